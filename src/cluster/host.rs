@@ -210,7 +210,12 @@ impl Store {
     }
 
     /// Returns the service of a container that runs although its task has ended.
-    fn leftover_of(&self, container: &Container, node: &Node, now: Timestamp) -> Option<ServiceId> {
+    pub fn leftover_of(
+        &self,
+        container: &Container,
+        node: &Node,
+        now: Timestamp,
+    ) -> Option<ServiceId> {
         if container.state != ContainerState::Running {
             return None;
         }

@@ -87,16 +87,20 @@ fn cluster_name(cluster: &ClusterTarget) -> String {
 
 /// Returns the options with which skep and the Docker CLI reach `cluster`.
 pub(super) fn command_target(cluster: &ClusterTarget, file: &ConfigFile) -> CommandTarget {
+    // Docker doesn't know the clusters of skep's config file.
+    let is_configured = file.clusters.iter().any(|c| Some(&c.name) == cluster.name.as_ref());
+    target_options(cluster, !is_configured)
+}
+
+pub(super) fn target_options(cluster: &ClusterTarget, is_docker_context: bool) -> CommandTarget {
     if cluster.endpoints == [Endpoint::default_socket()] {
         return CommandTarget::default();
     }
     let option = |flag: &str, value: &str| format!("{flag} {}", shell_quote(&clean(value)));
     let host = |endpoint: &Endpoint| option("-H", &endpoint.to_string());
     let context = cluster.name.as_deref().map(|name| option("--context", name));
-    // Docker doesn't know the clusters of skep's config file.
-    let is_configured = file.clusters.iter().any(|c| Some(&c.name) == cluster.name.as_ref());
     let docker = |endpoint: &Endpoint| match (&context, endpoint) {
-        (Some(context), _) if !is_configured => context.clone(),
+        (Some(context), _) if is_docker_context => context.clone(),
         (_, Endpoint::Tls { files, .. }) => {
             format!("--tls{} {}", if files.verify { "verify" } else { "" }, host(endpoint))
         }

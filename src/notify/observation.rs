@@ -289,7 +289,8 @@ fn problem_alert(store: &Store, problem: &Problem) -> Option<Alert> {
     let related = problem.related.iter().filter(|related| related.subject != problem.subject);
     let change = problem.preceding_change.as_ref();
     let steps = next_steps(store, problem).into_iter();
-    let (next_steps, commands) = steps.map(|(text, command)| (bounded(&text), command)).unzip();
+    let (next_steps, commands) =
+        steps.map(|step| (bounded(&step.text()), step.command.unwrap_or_default())).unzip();
     Some(Alert {
         key: alert_key(problem),
         rule: problem.rule.to_string(),

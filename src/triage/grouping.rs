@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::{
-    CauseEdge, Family, Onset, PrecedingChange, Problem, Remedy, Role, RuleId,
+    CauseEdge, Family, Fix, Onset, PrecedingChange, Problem, Remedy, Role, RuleId,
     causes::group_by_cause,
     context::format_names,
     preceding_change::{annotate_with_changes, attribution, describe_disruption, running_again_at},
@@ -186,20 +186,18 @@ fn stopped_service_problem(
     let mut finding = Finding::warning(predicate(state), since).explanation(
         "These services started failing afterward and share a stack or network with it.",
     );
-    let mut scale_target = None;
+
     if let DisruptionKind::Stopped(from) = event.kind
         && is_scaled_to_zero
         && !is_in_transfer
     {
-        finding = finding.remedy(Remedy::Scale, format!("back to {from}"));
-        scale_target = Some((event.service.clone(), from));
+        finding = finding.fix(Fix::Scale(event.service.clone(), from));
     }
     finding.evidence =
         dependents.iter().filter_map(|p| p.evidence.first().cloned()).take(8).collect();
     finding.impact = dependents.iter().map(|p| p.impact).max();
     let at = RuleId::ServiceDown as usize;
     let mut problem = problem(store, subject, at, &finding);
-    problem.scale_target = scale_target;
     let text = format!("{}{}", event.text, attribution(store, subject, event.at));
     problem.preceding_change = Some(PrecedingChange { at: event.at, text });
     problem
@@ -262,7 +260,7 @@ fn problem(store: &Store, subject: &Subject, at: usize, finding: &Finding) -> Pr
         evidence: finding.evidence.clone(),
         preceding_change: None,
         remedies,
-        scale_target: None,
+        fixes: finding.fixes.clone(),
         needs_older_spec: false,
         related: Vec::new(),
         impact: impact(at, finding),
@@ -337,6 +335,7 @@ fn symptoms(store: &Store, subject: &Subject, findings: &RuleFindings) -> Option
             }
         }
         main.remedies = remedies;
+        main.fixes.extend_from_slice(&cause.fixes);
         main.logged_error.clone_from(&cause.logged_error);
         main.caused_by = cause.caused_by.clone().or(main.caused_by);
     } else if main.caused_by.is_none()

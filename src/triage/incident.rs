@@ -115,6 +115,8 @@ pub fn remedy_label(remedy: Remedy) -> &'static str {
         Remedy::Node => "view nodes",
         Remedy::Events => "view events",
         Remedy::NodeLogs => "view node logs",
+        Remedy::Prune => "prune",
+        Remedy::Manual => "by hand",
     }
 }
 
@@ -295,12 +297,12 @@ impl Incident<'_> {
                     escape_markdown(&before.text)
                 );
             }
-            for (remedy, description) in &problem.remedies {
+            for step in super::next_steps(self.store, problem) {
                 let _ = writeln!(
                     out,
                     "- next step ({}): {}",
-                    remedy_label(*remedy),
-                    escape_markdown(description)
+                    remedy_label(step.remedy),
+                    escape_markdown(&step.text())
                 );
             }
             self.log_tail(out, problem);

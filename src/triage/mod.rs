@@ -14,6 +14,7 @@ mod detection;
 mod error_class;
 pub mod errors;
 pub mod evidence;
+mod fix;
 mod grouping;
 pub mod incident;
 pub mod network_check;
@@ -32,12 +33,14 @@ mod tracker;
 mod upstream;
 mod urgency;
 pub mod why;
+mod wiring_fixes;
 mod wording;
 
 pub use crate::text::pluralize;
 pub use blast_radius::{BlastRadius, ServiceImpact, blast_radius};
 pub use causes::{CauseEdge, ServerFault};
 pub use context::{Context, ServiceContext};
+pub use fix::{Caution, Fix, Setting};
 pub use next_steps::{NextStep, next_steps};
 pub use onset::Onset;
 pub use rule::{Evidence, Family, Role, Rule};
@@ -53,7 +56,7 @@ pub use wording::{Statement, Wording};
 use std::sync::Arc;
 
 use crate::{
-    cluster::{NodeId, ServiceId, Silence, Store, Subject, Timestamp},
+    cluster::{NodeId, Silence, Store, Subject, Timestamp},
     logs::StatedError,
 };
 
@@ -79,7 +82,7 @@ impl Severity {
     }
 }
 
-/// A suggested first step. The UI maps each variant to a key binding.
+/// A kind of step. The UI maps each variant to a key binding. See [`Fix`] for a complete change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Remedy {
     /// Read the logs from the time of the failure.
@@ -112,6 +115,10 @@ pub enum Remedy {
     Events,
     /// Read the log of a node's engine.
     NodeLogs,
+    /// Remove a node's unused images.
+    Prune,
+    /// Do something that skep can't do. The description names the host.
+    Manual,
 }
 
 /// A change that was made shortly before a problem started.
@@ -159,8 +166,8 @@ pub struct Problem {
     pub preceding_change: Option<PrecedingChange>,
     /// Suggested first steps, each with a description.
     pub remedies: Vec<(Remedy, String)>,
-    /// The service that [`Remedy::Scale`] starts again, and the number of replicas that it had.
-    pub scale_target: Option<(ServiceId, u64)>,
+    /// The changes that solve the problem. [`next_steps`] combines them with the remedies.
+    pub fixes: Vec<Fix>,
     /// True if [`Remedy::Rollback`] has to go further back than Docker's previous spec.
     pub needs_older_spec: bool,
     /// Other problems that have the same cause.

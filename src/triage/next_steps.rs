@@ -1,145 +1,169 @@
-//! Translates a problem's remedies into commands that the reader can paste.
+//! Turns a problem's fixes and remedies into the steps that every front end shows.
 
-use crate::{
-    cluster::{Mount, NodeId, Overlap, Repin, Service, Store, Subject, without_temporary_changes},
-    text::is_valid_host,
-    triage::{CauseEdge, Family, Problem, Remedy, RuleId},
+use super::{
+    CauseEdge, Caution, Family, Fix, Problem, Remedy, fix::command_name,
+    preceding_change::began_with_last_update,
 };
+use crate::cluster::{Availability, Service, Store, Subject, without_temporary_changes};
 
 const MAX_NEXT_STEPS: usize = 3;
-/// Longer names are replaced by IDs, so that a command is never truncated.
-const MAX_NAME_BYTES: usize = 100;
 
-/// A suggestion, and the command that applies it. The command is empty if the user has to decide
-/// on a value, work on another machine, or review a plan first.
-pub type NextStep = (String, String);
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NextStep {
+    /// The kind of action, which decides the key.
+    pub remedy: Remedy,
+    pub subject: Subject,
+    /// The change, unless the step only looks at something or the user has to choose a value.
+    pub fix: Option<Fix>,
+    /// A lowercase imperative.
+    pub description: String,
+    pub cautions: Vec<Caution>,
+    /// The command, without the options that select the cluster.
+    pub command: Option<String>,
+}
 
-/// Returns the first steps for a problem. At least one of them has a command.
-pub fn next_steps(store: &Store, problem: &Problem) -> Vec<NextStep> {
-    let mut steps: Vec<NextStep> = Vec::new();
-    for (remedy, text) in problem.remedies.iter().take(MAX_NEXT_STEPS) {
-        let command = command(store, problem, *remedy);
-        let command = command.filter(|new| steps.iter().all(|(_, earlier)| earlier != new));
+/// The order of the steps. Steps of the same rank stay in the order of their rules.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    /// A fix that removes the cause.
+    Exact,
+    /// The rollback of the update with which the problem began.
+    Rollback,
+    Estimate,
+    Other,
+    /// A step that changes nothing, or a rollback that nothing ties to the problem.
+    Last,
+}
 
-        let description = match remedy {
-            // This description is only a fragment, such as "back to 3".
-            Remedy::Scale => format!("scale: {text}"),
-            Remedy::Node if inactive_node(store, problem).is_some() => {
-                "make the node active again".to_owned()
+impl NextStep {
+    pub fn of_fix(store: &Store, fix: Fix) -> Self {
+        let fix = match fix {
+            // Scaling would ignore the node on which the stopped service has its data.
+            Fix::Scale(id, _) if store.service(&id).is_some_and(Service::is_stopped) => {
+                Fix::Start(id)
             }
-            _ => text.clone(),
+            other => other,
         };
-        steps.push((description, command.unwrap_or_default()));
+        Self {
+            remedy: fix.remedy(),
+            subject: fix.subject(),
+            description: fix.describe(store),
+            cautions: fix.cautions(store),
+            command: fix.command(store),
+            fix: Some(fix),
+        }
     }
-    if steps.iter().all(|(_, command)| command.is_empty()) {
-        steps.truncate(MAX_NEXT_STEPS - 1);
-        steps.push(match command(store, problem, Remedy::Tasks) {
-            Some(command) => ("list the tasks".to_owned(), command),
-            None => ("see the details".to_owned(), "skep report".to_owned()),
-        });
+
+    /// Returns the description, followed by the cautions.
+    pub fn text(&self) -> String {
+        let period = if self.cautions.is_empty() { "" } else { "." };
+        let cautions = self.cautions.iter().map(|caution| format!(" {caution}"));
+        format!("{}{period}{}", self.description, String::from_iter(cautions))
+    }
+}
+
+/// Returns the first steps for an open problem, with the most promising one first.
+pub fn next_steps(store: &Store, problem: &Problem) -> Vec<NextStep> {
+    if problem.resolved_at.is_some() {
+        return Vec::new();
+    }
+    let fixes = problem.fixes.iter().cloned().chain(fix_of_cause(store, problem));
+    let mut ranked = Vec::from_iter(fixes.map(|fix| {
+        let rank = if fix.is_estimate() { Rank::Estimate } else { Rank::Exact };
+        (rank, NextStep::of_fix(store, fix))
+    }));
+    for (remedy, text) in problem.remedies.iter().filter(|(r, _)| !adds_nothing(problem, *r)) {
+        ranked.push((rank(store, problem, *remedy), remedy_step(store, problem, *remedy, text)));
+    }
+    ranked.sort_by_key(|(rank, _)| *rank);
+
+    let mut steps: Vec<NextStep> = Vec::new();
+    for (_, step) in ranked {
+        let replaces_step = |earlier: &NextStep| {
+            let is_same_action = earlier.remedy == step.remedy && earlier.subject == step.subject;
+            is_same_action && earlier.fix.is_some() && step.fix.is_none()
+                || step.command.is_some() && earlier.command == step.command
+        };
+        if steps.len() < MAX_NEXT_STEPS && !steps.iter().any(replaces_step) {
+            steps.push(step);
+        }
     }
     steps
 }
 
-fn command(store: &Store, problem: &Problem, remedy: Remedy) -> Option<String> {
-    match (&problem.subject, remedy) {
-        // The description has the command, which has to run on the node.
-        _ if problem.family() == Family::Container => None,
-        // The managers can't list nodes without quorum.
-        (_, Remedy::Node) if problem.rule == RuleId::QuorumLost => Some("docker info".to_owned()),
-        (_, Remedy::Scale) => restart_command(store, problem),
-        (_, Remedy::Events) => Some("skep report".to_owned()),
-        (Subject::Node(id), _) => node_command(store, problem, id, remedy),
-        (_, Remedy::Node) => match inactive_node(store, problem) {
-            Some(id) => node_command(store, problem, id, Remedy::Activate),
-            None => Some("docker node ls".to_owned()),
-        },
-        (Subject::Service(id), Remedy::Update) if problem.rule == RuleId::VolumeLeft => {
-            let service = store.service(id)?;
-            Some(
-                Repin::to_data(service, store)?.command(plain_name([&*service.name, id.as_str()])?),
-            )
+/// Returns the fix for a cause that is a deliberate state of another object.
+fn fix_of_cause(store: &Store, problem: &Problem) -> Option<Fix> {
+    match problem.caused_by.as_ref()? {
+        CauseEdge::OnlyNode(id) => {
+            let node = store.node(id).filter(|node| node.is_up())?;
+            (node.availability != Availability::Active).then(|| Fix::Activate(id.clone()))
         }
-        (other, _) => service_command(store.service(other.service()?)?, problem, remedy),
+        CauseEdge::Server(id, _) => Fix::resume(store.service(id)?),
+        _ => None,
     }
 }
 
-/// Returns the node that causes `problem` only because it is drained or paused.
-fn inactive_node<'p>(store: &Store, problem: &'p Problem) -> Option<&'p NodeId> {
-    let Some(CauseEdge::OnlyNode(id)) = &problem.caused_by else { return None };
-    store.node(id)?.is_up().then_some(id)
+/// Returns true for a list of tasks whose errors a rule has already explained.
+fn adds_nothing(problem: &Problem, remedy: Remedy) -> bool {
+    let is_explained = problem.cause.is_some_and(|cause| cause.rule().family != Family::Waiting);
+    remedy == Remedy::Tasks && is_explained
 }
 
-/// Returns the command that starts the stopped service behind `problem` again.
-fn restart_command(store: &Store, problem: &Problem) -> Option<String> {
-    let service = store
-        .service(problem.scale_target.as_ref().map(|(id, _)| id).or(problem.subject.service())?)?;
-    let name = plain_name([&*service.name, service.id.as_str()])?;
-    if service.is_stopped() {
-        return Some(format!("skep service start {name}"));
+fn rank(store: &Store, problem: &Problem, remedy: Remedy) -> Rank {
+    match remedy {
+        Remedy::Rollback if problem.needs_older_spec => Rank::Other,
+        Remedy::Rollback if began_with_last_update(store, problem) => Rank::Rollback,
+        Remedy::Rollback | Remedy::Describe | Remedy::Tasks | Remedy::Events => Rank::Last,
+        // Until skep can quote the reason, the log is the best lead.
+        Remedy::Logs if problem.logged_error.is_some() => Rank::Last,
+        _ => Rank::Other,
     }
-    let replicas =
-        service.previous_replicas().filter(|replicas| *replicas > 0 && !service.wants_tasks())?;
-    Some(format!("skep service scale {name}={replicas}"))
 }
 
-/// Returns the first name that needs no quoting. A node chooses its own hostname, so a name could
-/// otherwise add to the command.
-fn plain_name<'n>(names: impl IntoIterator<Item = &'n str>) -> Option<&'n str> {
-    names.into_iter().find(|name| is_valid_host(name) && name.len() <= MAX_NAME_BYTES)
-}
-
-fn node_command(store: &Store, problem: &Problem, id: &NodeId, remedy: Remedy) -> Option<String> {
-    let hostname = store.hostname(id);
-    let is_unique = store.nodes().filter(|node| &*node.hostname == hostname).count() == 1;
-    let node = plain_name(is_unique.then_some(hostname).into_iter().chain([id.as_str()]))?;
-    let is_about_disk =
-        matches!(problem.rule, RuleId::DiskFull | RuleId::NodeDiskLow | RuleId::NodeDiskFilling);
-    Some(match remedy {
-        Remedy::Node | Remedy::Describe if is_about_disk => format!("skep prune --node {node}"),
-        Remedy::Describe | Remedy::Tasks => format!("docker node ps {node}"),
-        Remedy::Node => "docker node ls".to_owned(),
-        // Unlike Docker's commands, these show their effect and ask for confirmation.
-        Remedy::Drain => format!("skep node drain {node}"),
-        Remedy::Activate => format!("skep node activate {node}"),
-        Remedy::NodeLogs => format!("skep node logs {node}"),
-        Remedy::Demote => format!("docker node demote {node}"),
-        Remedy::Delete => format!("docker node rm {node}"),
-        _ => return None,
-    })
-}
-
-fn service_command(service: &Service, problem: &Problem, remedy: Remedy) -> Option<String> {
-    let name = plain_name([&*service.name, service.id.as_str()])?;
-    let is_out_of_memory =
-        problem.rule == RuleId::OomRepeated || problem.cause == Some(RuleId::OomKilled);
-    let action = match remedy {
-        Remedy::Logs => "logs --tail 50".to_owned(),
-        Remedy::Tasks => "ps --no-trunc".to_owned(),
-        Remedy::Describe => "inspect --pretty".to_owned(),
-        _ if needs_plan(service) => return None,
+fn remedy_step(store: &Store, problem: &Problem, remedy: Remedy, text: &str) -> NextStep {
+    let subject = problem.subject.clone();
+    let service = subject.service().and_then(|id| store.service(id));
+    let fix = service.and_then(|service| match remedy {
         Remedy::Rollback if problem.needs_older_spec || has_temporary_previous_spec(service) => {
-            return None;
+            None
         }
-        Remedy::Rollback => "rollback".to_owned(),
-        Remedy::Force => "update --force".to_owned(),
-        Remedy::Update if is_out_of_memory && service.limits.memory > 0 => {
-            format!("update --limit-memory {}M", service.limits.memory.div_ceil(1 << 19))
+        Remedy::Rollback => Some(Fix::Rollback(service.id.clone())),
+        Remedy::Scale => Fix::resume(service),
+        _ => None,
+    });
+    match fix {
+        Some(fix) => NextStep::of_fix(store, fix),
+        None => {
+            let (command, description) = (command(store, &subject, remedy), text.to_owned());
+            NextStep { remedy, subject, fix: None, description, cautions: Vec::new(), command }
         }
+    }
+}
+
+/// Returns the command that does what the remedy's key does in the UI.
+fn command(store: &Store, subject: &Subject, remedy: Remedy) -> Option<String> {
+    let start = match (subject, remedy) {
+        (_, Remedy::Events) => return Some("skep report".to_owned()),
+        (Subject::Node(_), Remedy::Drain) => "skep node drain",
+        (Subject::Node(_), Remedy::Activate) => "skep node activate",
+        (Subject::Node(_), Remedy::NodeLogs) => "skep node logs",
+        (Subject::Node(_), Remedy::Prune) => "skep prune --node",
+        // skep has no subcommands for these.
+        (Subject::Node(_), Remedy::Tasks) => "docker node ps",
+        (Subject::Node(_), Remedy::Demote) => "docker node demote",
+        (Subject::Node(_), Remedy::Delete) => "docker node rm",
+        (Subject::Node(_), _) => return None,
+        (_, Remedy::Force) => return Fix::Restart(subject.service()?.clone()).command(store),
+        (_, Remedy::Logs) => "skep service logs --tail 50",
+        (_, Remedy::Tasks) => "skep service ps",
+        (_, Remedy::Describe) => "skep service inspect",
         _ => return None,
     };
-    Some(format!("docker service {action} {name}"))
+    Some(format!("{start} {}", command_name(store, subject)?))
 }
 
-/// Returns true if replacing the service's tasks can lose data, start a second writer or disturb a
-/// drain. Docker's commands would do so without a warning.
-fn needs_plan(service: &Service) -> bool {
-    let has_data = !service.is_disposable() && service.mounts.iter().any(Mount::holds_data);
-    has_data || service.overlap() == Overlap::Never || service.handover_marker().is_some()
-}
-
-/// Returns true if `docker service rollback` would stop the service or bring back a drain's spec.
-fn has_temporary_previous_spec(service: &Service) -> bool {
+/// Returns true if a rollback would stop the service or bring back a drain's spec.
+pub(super) fn has_temporary_previous_spec(service: &Service) -> bool {
     let previous = service.previous.as_deref().and_then(|spec| serde_json::from_str(spec).ok());
     previous.is_some_and(|spec| without_temporary_changes(&spec) != spec)
         || service.previous_replicas() == Some(0)

@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use super::{
-    CauseEdge, Family, GRACE, Onset, PrecedingChange, Problem, Remedy, RuleId, Severity,
+    CauseEdge, Family, Fix, GRACE, Onset, PrecedingChange, Problem, Remedy, RuleId, Severity,
     context::nanos,
 };
 use crate::cluster::{
@@ -290,6 +290,19 @@ fn template_since(store: &Store, service: &Service) -> Option<Timestamp> {
     created(true).filter(|at| Some(*at) > last_other).chain(changed_at).min()
 }
 
+/// Returns true if the problem is about the service's last update, or was seen soon after it.
+pub(super) fn began_with_last_update(store: &Store, problem: &Problem) -> bool {
+    let service = problem.subject.service().and_then(|id| store.service(id));
+    let times = service.and_then(|s| store.spec_changed_at(s)).zip(problem.since.at_latest());
+    // A slow update has not failed, and may only need time.
+    problem.rule != RuleId::UpdateSlow
+        && (problem.family() == Family::Update
+            || problem.rule == RuleId::ErrorsNew
+            || times.is_some_and(|(changed, seen)| {
+                is_shortly_before(changed, seen.into(), CHANGE_WINDOW)
+            }))
+}
+
 /// Suggests a rollback if image or placement errors started right after a spec change.
 fn offer_rollback(store: &Store, problem: &mut Problem, since: Onset) {
     let Some(service) = problem.subject.service().and_then(|id| store.service(id)) else { return };
@@ -435,10 +448,8 @@ pub(super) fn annotate_with_changes(
             DisruptionKind::Stopped(from)
                 if store.service(&after.service).is_some_and(is_scaled_to_zero) =>
             {
-                let remedy_entry = (Remedy::Scale, format!("{} back to {from}", after.name));
                 problem.remedies.retain(|(remedy, _)| *remedy != Remedy::Scale);
-                problem.remedies.insert(0, remedy_entry);
-                problem.scale_target = Some((after.service.clone(), from));
+                problem.fixes.insert(0, Fix::Scale(after.service.clone(), from));
             }
             DisruptionKind::Removed if store.service_by_name(&after.name).is_none() => {
                 append_explanation(

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{
-    CauseEdge, Context, Onset, Remedy, RuleId, ServiceContext, Severity, Statement, Wording,
+    CauseEdge, Context, Fix, Onset, Remedy, RuleId, ServiceContext, Severity, Statement, Wording,
 };
 use crate::{
     cluster::{Node, NodeId, Subject, Task, TaskId, Timestamp},
@@ -108,6 +108,7 @@ impl Rule {
                     | RuleId::ExitCode
                     | RuleId::PortTaken
                     | RuleId::ServiceDown
+                    | RuleId::Unhealthy
             )
     }
 }
@@ -126,6 +127,7 @@ pub struct Finding {
     pub evidence: Vec<Evidence>,
     /// Suggested first steps, each with a description.
     pub remedies: Vec<(Remedy, String)>,
+    pub fixes: Vec<Fix>,
     /// The affected object, if it differs from the one that was checked.
     pub about: Option<Subject>,
     /// Another object that caused the finding, such as a node that went down with its tasks.
@@ -164,6 +166,7 @@ impl Finding {
             explanation: String::new(),
             evidence: Vec::new(),
             remedies: Vec::new(),
+            fixes: Vec::new(),
             about: None,
             caused_by: None,
             impact: None,
@@ -232,6 +235,12 @@ impl Finding {
     /// Sets the explanation of the probable cause.
     pub fn explanation(mut self, why: impl Into<String>) -> Self {
         self.explanation = why.into();
+        self
+    }
+
+    /// Adds a change that solves the problem, if one is known.
+    pub fn fix(mut self, fix: impl Into<Option<Fix>>) -> Self {
+        self.fixes.extend(fix.into());
         self
     }
 

@@ -301,7 +301,7 @@ impl TrackedProblem {
             if self.resolved_since.is_some() {
                 // A resolved problem needs no action.
                 problem.remedies.clear();
-                problem.scale_target = None;
+                problem.fixes.clear();
             }
         }
         self.annotated = Some((Arc::clone(current), Arc::clone(&problem)));

@@ -64,6 +64,8 @@ pub struct Wording {
     pub brief: Option<String>,
     /// The object's condition without numbers, such as `is down`, for the headline of a chain.
     pub condition: Option<&'static str>,
+    /// The kind of cause for the headline of a chain, such as `its route has the wrong port`.
+    pub reason: Option<&'static str>,
     /// The cause within the same object, as a clause.
     pub cause: Option<String>,
     pub brief_cause: Option<String>,
@@ -76,7 +78,7 @@ pub struct Wording {
 impl From<Statement> for Wording {
     fn from(statement: Statement) -> Self {
         let (brief, cause, brief_cause, after, details) = Default::default();
-        Self { statement, brief, condition: None, cause, brief_cause, after, details }
+        Self { statement, brief, condition: None, reason: None, cause, brief_cause, after, details }
     }
 }
 

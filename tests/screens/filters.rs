@@ -204,3 +204,14 @@ fn empty_result_names_the_filter_and_the_searched_fields() {
     let screen = driver.screen(80, 24);
     assert!(screen.contains("last 10m hides all 5 events. Press Esc to show them."), "{screen}");
 }
+
+#[test]
+fn word_matches_a_label_key_only_at_the_start_of_a_part() {
+    let mut c = crate::cluster_fixture::cluster().manager("m1").service("front", 2);
+    c.last().labels = vec![("proxy.loadbalancer.port".into(), "80".into())];
+    for (filter, is_listed) in [("db", false), ("!db", true), ("loadb", true), ("port=80", true)] {
+        let mut driver = Driver::new(&c, true);
+        driver.keys(&format!("2/{filter}<enter>"));
+        assert_eq!(driver.screen(80, 24).contains("front"), is_listed, "{filter}");
+    }
+}

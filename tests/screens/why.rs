@@ -1,13 +1,15 @@
 //! Tests `:why`, and when the UI investigates by itself.
 
 use skep::{
-    cluster::{Delta, Reading, TaskState},
-    session::Event,
+    action::plan::Target,
+    cluster::{Availability, Delta, Reading, TaskState},
+    session::{Command, Event},
     triage::evidence::EvidenceRequest,
+    ui::Effect,
 };
 
 use crate::support::{
-    cluster_fixture::{Cluster, cluster},
+    cluster_fixture::{Cluster, cluster, shop},
     driver::Driver,
     errors_fixture::{answer, is_new_task, released, repeated, startup},
     evidence_fixture::response,
@@ -83,4 +85,77 @@ fn why_shows_its_progress_and_then_the_reason_for_a_crash() {
     assert!(driver.screen(80, 24).contains("Reading logs and nodes"), "{}", driver.screen(80, 24));
     run_for(&mut driver, &c, 2);
     insta::assert_snapshot!(driver.screen(80, 24));
+}
+
+/// Returns the objects that `keys` have read in order to plan a change.
+fn planned(c: &Cluster, keys: &str) -> Vec<Target> {
+    let mut driver = Driver::new(c, false);
+    driver.keys(keys);
+    let targets = driver.effects.iter().flat_map(|effect| match effect {
+        Effect::Session(_, Command::Documents(_, targets)) => targets.clone(),
+        Effect::Session(_, Command::Versions(_, id)) if keys.contains("rollback") => {
+            vec![id.clone().into()]
+        }
+        _ => Vec::new(),
+    });
+    targets.collect()
+}
+
+fn service(name: &str) -> Target {
+    Target::Service(format!("id-of-{name}").as_str().into())
+}
+
+fn drained_database() -> Cluster {
+    let mut c = healthy().node("n3").service("shop_db", 1);
+    c.tasks.pop();
+    c.nodes[2].availability = Availability::Drain;
+    c.last().constraints = vec!["node.hostname==n3".into()];
+    let error = "no suitable node (1 node not available for new tasks; scheduling constraints not satisfied on 2 nodes)";
+    c = c.task(1, TaskState::Pending, error, 88);
+    let task = c.tasks.last_mut().unwrap();
+    (task.node, task.container) = (None, None);
+    c
+}
+
+#[test]
+fn enter_plans_the_selected_step_and_other_keys_act_on_the_selected_link() {
+    let c = drained_database();
+    assert_eq!(planned(&c, "7<tab><enter>"), [Target::Node("id-of-n3".into())]);
+    assert_eq!(planned(&c, "7<tab>kf"), []);
+    assert_eq!(planned(&c, "7<tab>kkf"), [service("shop_db")]);
+    let mut driver = Driver::new(&c, true);
+    driver.keys("7<tab><enter>");
+    assert_eq!(driver.documents_request(), None, "read-only mode plans nothing");
+}
+
+#[test]
+fn step_with_a_value_opens_its_plan() {
+    let mut driver = Driver::new(&shop(), false);
+    driver.keys("7u");
+    driver.respond_with_documents(vec![crate::views::document("shop_api", 3)]);
+    insta::assert_snapshot!(driver.screen(80, 24));
+}
+
+#[test]
+fn commands_never_act_on_a_hidden_cursor() {
+    for (keys, expected) in [
+        (":why shop_api<enter>:rollback<enter>", vec![service("shop_api")]),
+        (":describe shop_api<enter>:force<enter>", vec![service("shop_api")]),
+        (":describe shop_api<enter>:scale 9<enter>", vec![service("shop_api")]),
+        (":versions<enter>:force<enter>", vec![]),
+    ] {
+        assert_eq!(planned(&shop(), &format!("2/shop_web<enter>{keys}")), expected, "{keys}");
+    }
+}
+
+#[test]
+fn advice_is_one_row_until_the_cursor_reaches_it() {
+    let mut c = drained_database().service("single", 1);
+    c.last().image = "app:latest".into();
+    let mut driver = Driver::new(&c, false);
+    driver.keys("7");
+    insta::assert_snapshot!(driver.screen(80, 24));
+    assert_eq!(driver.screen(80, 24).matches("· advice").count(), 1);
+    driver.keys("j");
+    assert!(driver.screen(80, 24).matches("· advice").count() > 1);
 }

@@ -22,7 +22,7 @@ use crate::{
 /// outlast the monitor period of the service's update policy.
 const MIN_UPTIME_AFTER_CRASH: Duration = Duration::from_secs(30);
 
-/// Task failures within this time after convergence are attributed to the action.
+/// How long after convergence a node may still report an earlier task failure.
 const ATTRIBUTION_WINDOW: Duration = Duration::from_secs(15 * 60);
 
 /// The progress of one write to a service.
@@ -249,7 +249,8 @@ impl Rollout {
         }
     }
 
-    /// Resumes tracking if one of the action's tasks has failed since the action was done.
+    /// Resumes tracking if a node reports late that a task failed before the action was done.
+    /// Otherwise, success is final. A later failure is a problem of its own.
     fn recheck_done(
         &mut self,
         phase: &mut Phase,
@@ -271,12 +272,11 @@ impl Rollout {
             task.failed() && failures.iter().any(|failure| failure.id == task.id)
                 || exited_prematurely(task, service)
         };
-        // Nodes report failures with a delay, so a newly reported one may predate `done_at`. Count
-        // every failure since the newest task was created.
         let all_created_at = self.tasks.newest_task_at.unwrap_or(done_at).min(done_at);
         let is_new_failure = |task: &Task| {
             Some(task.spec.template) == self.template
                 && task.since > Some(all_created_at)
+                && task.since <= Some(done_at)
                 && has_failed(task)
         };
         if done_at.age(now) < ATTRIBUTION_WINDOW && store.tasks_of(&service.id).any(is_new_failure)

@@ -3,13 +3,10 @@
 use serde_json::Value;
 
 use super::{
-    Change, Document, DocumentError, OverlapCause, Plan, Recording, Risk, RolloutRole, StackPlan,
+    Change, DocumentError, OverlapCause, Plan, Recording, Risk, RolloutRole, StackPlan,
     StackWarning, document::set_field, name_of,
 };
-use crate::{
-    action::spec::StackObject,
-    cluster::{Repin, spec::items},
-};
+use crate::{action::spec::StackObject, cluster::spec::items};
 
 const CONSTRAINTS: [&str; 3] = ["TaskTemplate", "Placement", "Constraints"];
 
@@ -66,21 +63,6 @@ pub(super) fn add_constraint(spec: &mut Value, constraint: &str) -> Result<(), D
     let mut constraints = items(&spec["TaskTemplate"]["Placement"]["Constraints"]).to_vec();
     constraints.push(constraint.into());
     set_field(spec, &CONSTRAINTS, constraints)
-}
-
-impl Change {
-    /// Returns the change that applies `repin` to the service of `document`.
-    ///
-    /// # Errors
-    /// Fails if the spec is malformed.
-    pub fn repin(document: &Document, repin: &Repin) -> Result<Self, DocumentError> {
-        let mut spec = document.spec.clone();
-        let mut constraints = items(&spec["TaskTemplate"]["Placement"]["Constraints"]).to_vec();
-        constraints.retain(|old| repin.remove.iter().all(|removed| old != &**removed));
-        constraints.push(repin.add.as_str().into());
-        set_field(&mut spec, &CONSTRAINTS, constraints)?;
-        Ok(Self::Spec(Box::new(spec)))
-    }
 }
 
 impl Plan {

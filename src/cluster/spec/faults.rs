@@ -114,12 +114,17 @@ fn strings(list: &Value) -> impl Iterator<Item = &str> {
     items(list).iter().filter_map(Value::as_str)
 }
 
+/// Returns the hosts that must resolve for the health check of a service spec to pass.
+pub fn health_check_hosts(spec: &Value) -> Vec<String> {
+    let test = &spec["TaskTemplate"]["ContainerSpec"]["Healthcheck"]["Test"];
+    called_hosts(&Vec::from_iter(strings(test)), variables(spec).collect())
+}
+
 fn own_name_in_health_check(spec: &Value) -> Option<SpecFault> {
     let (template, name) = (&spec["TaskTemplate"], spec["Name"].as_str()?);
     let (container, networks) = (&template["ContainerSpec"], items(&template["Networks"]));
-    let test: Vec<&str> = strings(&container["Healthcheck"]["Test"]).collect();
     // Without a network, the name is looked up outside the Swarm.
-    if test.is_empty() || networks.is_empty() {
+    if networks.is_empty() {
         return None;
     }
     // These names are in the task's own /etc/hosts.
@@ -131,7 +136,7 @@ fn own_name_in_health_check(spec: &Value) -> Option<SpecFault> {
     let aliases = networks.iter().flat_map(|network| strings(&network["Aliases"]));
     let own: Vec<&str> = aliases.chain([name]).filter(|name| !name.contains('.')).collect();
     let is_among = |names: &[&str], host: &str| names.iter().any(|n| n.eq_ignore_ascii_case(host));
-    let hosts = called_hosts(&test, container_variables(container).collect());
+    let hosts = health_check_hosts(spec);
     let is_own = |host: &String| {
         is_among(&own, host.strip_prefix("tasks.").unwrap_or(host)) && !is_among(&local, host)
     };

@@ -25,7 +25,7 @@ pub use self::{
     },
     element::Element,
     element_syntax::{ParseElementError, split_assignment},
-    faults::{QuotedVariables, SpecFault, variables},
+    faults::{QuotedVariables, SpecFault, health_check_hosts, variables},
     field::{Case, Choice, Fallback, Field, Kind, Support, Topic, field_label},
     fingerprint::{TemplateParts, endpoint_fingerprint, template_fingerprint},
     handover::{

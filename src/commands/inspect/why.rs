@@ -66,7 +66,8 @@ pub async fn run(
     // A pasted command must reach the same cluster. The demo's socket is gone by then.
     if !store.nodes().any(|node| node.is_embedded()) {
         let options = command_target(&cluster, file);
-        for (_, command) in explanation.chains.iter_mut().flat_map(|chain| &mut chain.next_steps) {
+        let steps = explanation.chains.iter_mut().flat_map(|chain| &mut chain.next_steps);
+        for command in steps.chain(&mut explanation.next_steps).flat_map(|step| &mut step.command) {
             options.add_options(command, Some(&snapshot.endpoint));
         }
         for copy in &mut explanation.idle_copies {
@@ -142,6 +143,7 @@ fn to_json(explanation: &Explanation, cx: &Context<'_>) -> Value {
         "problems": Vec::from_iter(explanation.chains.iter().map(chain_json)),
         "request": explanation.request.as_ref().map(reach::to_json),
         "sites": Vec::from_iter(explanation.sites.iter().map(|s| site_json(s, cx.store, cx.now))),
+        "next_steps": next_steps_json(&explanation.next_steps),
         "notes": explanation.notes,
         "idle_copies": Vec::from_iter(idle_copies),
         "errors": Vec::from_iter(errors),

@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use crate::{
     cluster::{Since, StatePart, Store, Timestamp},
+    notify::CommandTarget,
     triage::{Problem, RuleId, Thresholds, incident::Incident, rank},
     watcher::Watcher,
 };
@@ -27,6 +28,8 @@ pub struct ClusterSnapshot {
     /// The problems found by triage.
     pub problems: Vec<Arc<Problem>>,
     pub thresholds: Thresholds,
+    /// The options that direct a suggested command to this Swarm.
+    pub command_target: CommandTarget,
 }
 
 impl ClusterSnapshot {
@@ -61,6 +64,7 @@ impl ClusterSnapshot {
             age,
             problems,
             thresholds,
+            command_target: CommandTarget::default(),
         };
         snapshot.set_title(name);
         snapshot

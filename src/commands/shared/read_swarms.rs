@@ -201,8 +201,13 @@ async fn read_cluster(
         let age = started_at.elapsed();
         let depth = depth(watcher.store());
         let problems = investigate(&mut watcher, &manager.engine, cluster, depth).await;
-        let snapshot =
+        let mut snapshot =
             ClusterSnapshot { problems, ..ClusterSnapshot::from_watcher(watcher, name, age) };
+        // The demo's socket is gone by the time that a command is pasted.
+        if !snapshot.store.nodes().any(|node| node.is_embedded()) {
+            // Unlike its name, the cluster's endpoints mean the same to Docker in every case.
+            snapshot.command_target = crate::commands::monitor::target_options(cluster, false);
+        }
         snapshots.results.push(Ok(snapshot));
     }
     // If only one Swarm responded, assume that the failed endpoints are its managers. With several

@@ -58,7 +58,7 @@ pub fn leftover(cx: &Context<'_>) -> Vec<Finding> {
         let since = container.task.as_ref().and_then(|task| cx.store.task(task)?.since);
         let finding = Finding::new(severity, message, since)
             .explanation(format!("{consequence} After docker restart or docker start, Swarm replaces the task, but the old container runs on."));
-        Some(about_containers(finding, id, &containers).remedy(Remedy::Tasks, remedy))
+        Some(about_containers(finding, id, &containers).remedy(Remedy::Manual, remedy))
     });
     findings.collect()
 }
@@ -83,7 +83,7 @@ pub fn paused(cx: &Context<'_>) -> Vec<Finding> {
         );
         Some(
             about_containers(finding, id, &containers)
-                .remedy(Remedy::Tasks, on_node(node, "unpause", container)),
+                .remedy(Remedy::Manual, on_node(node, "unpause", container)),
         )
     });
     findings.collect()
@@ -174,7 +174,7 @@ pub fn proxy_stopped(cx: &Context<'_>) -> Vec<Finding> {
         Finding::new(severity, message, proxy.stopped_at)
             .about(Subject::Node(proxy.node.clone()))
             .explanation("Swarm does not manage this container, and skep has found no other proxy.")
-            .remedy(Remedy::Describe, proxy.fix(store))
+            .remedy(Remedy::Manual, proxy.fix(store))
     });
     findings.collect()
 }
@@ -205,7 +205,7 @@ pub fn failed(cx: &Context<'_>) -> Vec<Finding> {
         let finding = Finding::warning(message, first.stopped_at)
             .about(Subject::Node(node.id.clone()))
             .explanation("The container is on an overlay network and has a restart policy, but the engine does not retry a failed start.")
-            .remedy(Remedy::Describe, format!("fix that error. Then, {step}"));
+            .remedy(Remedy::Manual, format!("fix that error. Then, {step}"));
         Some(failed.iter().fold(finding, |finding, details| {
             finding.fact(details.stopped_at, format!("{}: {}", details.container.name, details.error))
         }))

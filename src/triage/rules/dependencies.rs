@@ -27,7 +27,7 @@ pub fn bind_missing(s: &ServiceContext<'_>) -> Option<Finding> {
         Finding::cause(format!("bind mount source {path} does not exist on {}", s.hosts(&tasks)))
             .explanation("The source path must exist on every node that can run the task. The engine does not create it.")
             .remedy(Remedy::Update, "use a volume, or constrain the service to nodes that have the path")
-            .remedy(Remedy::Describe, "create the path on those nodes, and copy any existing data to it")
+            .remedy(Remedy::Manual, "create the path on those nodes, and copy any existing data to it")
             .tasks(s.cx, tasks),
     )
 }
@@ -86,7 +86,7 @@ pub fn address_conflict(s: &ServiceContext<'_>) -> Option<Finding> {
     Some(
         Finding::cause(format!("network setup failed on {}: {detail}", s.hosts(&tasks)))
         .explanation("The engine has already assigned this address or subnet. Either two networks overlap, or the node still holds a removed network.")
-        .remedy(Remedy::Describe, "check the networks, then run docker network ls on that node. Restarting its engine may help, but stops its containers")
+        .remedy(Remedy::Manual, "check the networks, then run docker network ls on that node. Restarting its engine may help, but stops its containers")
         .remedy(Remedy::Update, "use another network")
             .tasks(s.cx, tasks),
     )
@@ -180,7 +180,7 @@ pub fn port_taken(s: &ServiceContext<'_>) -> Option<Finding> {
                 )
         }
         None => Finding::cause(format!("{port} already in use on {}", s.hosts(&tasks)))
-            .remedy(Remedy::Describe, "check the published ports, then run ss -ltnp on the node"),
+            .remedy(Remedy::Manual, "check the published ports, then run ss -ltnp on the node"),
     };
     let explanation = "A process or container outside the Swarm is using the port on that node.";
     Some(finding.explanation(explanation).tasks(s.cx, tasks))

@@ -10,7 +10,7 @@ use crate::{
     cluster::{Crash, OBSERVATION_PERIOD, Task, TaskHealthCheck},
     text::{format_bytes, format_duration, pluralize},
     triage::{
-        Onset, Remedy, ServiceContext, Severity,
+        Fix, Onset, Remedy, ServiceContext, Setting, Severity,
         error_class::{ErrorClass, classify},
         rule::Finding,
         wording::predicate,
@@ -181,9 +181,10 @@ fn is_out_of_memory(s: &ServiceContext<'_>, tasks: &[&Task]) -> bool {
     exits.take(deciding).any(|end| end.out_of_memory)
 }
 
-/// Suggests doubling the memory limit.
-fn raise_limit_hint(limit: u64, condition: &str) -> String {
-    format!("raise the memory limit to {}{condition}", format_bytes(limit.saturating_mul(2)))
+/// Doubles a task's memory limit, unless the service already has another limit.
+pub(super) fn higher_memory_limit(s: &ServiceContext<'_>, limit: u64) -> Option<Fix> {
+    (limit > 0 && limit == s.service.limits.memory)
+        .then(|| Fix::Update(s.service.id.clone(), Setting::MemoryLimit(limit.saturating_mul(2))))
 }
 
 /// Explains exit code 137 under a memory limit. This is usually an OOM kill, but in testing the
@@ -196,7 +197,7 @@ pub fn oom_killed(s: &ServiceContext<'_>) -> Option<Finding> {
             Finding::cause(format!("out of memory at its limit of {}{}", format_bytes(limit), times(s, &tasks)))
                 .brief(format!("out of memory, limit {}{}", format_bytes(limit), short_count_suffix(s, &tasks)))
                 .explanation("The kernel killed the container for exceeding its memory limit. The node's engine confirms this.")
-                .remedy(Remedy::Update, raise_limit_hint(limit, ""))
+                .fix(higher_memory_limit(s, limit))
                 .remedy(Remedy::Rollback, "restore the previous spec")
                 .tasks(s.cx, tasks),
         );
@@ -205,7 +206,7 @@ pub fn oom_killed(s: &ServiceContext<'_>) -> Option<Finding> {
         Finding::cause(format!("killed (exit 137), possibly at its memory limit of {}{}", format_bytes(limit), times(s, &tasks)))
             .brief(format!("exit 137, limit {}{}", format_bytes(limit), short_count_suffix(s, &tasks)))
             .explanation("The kernel kills a container that exceeds its memory limit, but any other SIGKILL looks the same.")
-            .remedy(Remedy::Update, raise_limit_hint(limit, " if usage reaches it"))
+            .fix(higher_memory_limit(s, limit))
             .remedy(Remedy::Rollback, "restore the previous spec")
             .tasks(s.cx, tasks),
     )
@@ -233,9 +234,9 @@ pub fn oom_repeated(s: &ServiceContext<'_>) -> Option<Finding> {
         false if limit == 0 || kills.iter().all(is_inspected) => return None,
         false => "was killed (exit 137), probably for lack of memory,",
     };
-    let (limit_text, remedy) = match limit {
-        0 => ("no limit".to_owned(), "set a memory limit, or add memory to the node".to_owned()),
-        _ => (format!("limit {}", format_bytes(limit)), raise_limit_hint(limit, "")),
+    let limit_text = match limit {
+        0 => "no limit".to_owned(),
+        _ => format!("limit {}", format_bytes(limit)),
     };
     let since = kills.last()?.since?;
     let span = format_duration(since.age(kills.first()?.since?).max(Duration::from_secs(1)));
@@ -244,7 +245,8 @@ pub fn oom_repeated(s: &ServiceContext<'_>) -> Option<Finding> {
     Some(
         Finding { names_cause: true, ..Finding::warning(message, Onset::By(since)) }
             .explanation("Each task was replaced, but its work in progress was lost. Regular kills suggest a memory leak.")
-            .remedy(Remedy::Update, remedy)
+            .fix(higher_memory_limit(s, limit))
+            .remedy(Remedy::Update, "set a memory limit, or add memory to the node")
             .remedy(Remedy::Logs, "read the last task's output")
             .tasks(s.cx, kills),
     )

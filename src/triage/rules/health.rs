@@ -1,14 +1,27 @@
 //! Explains tasks that the engine stopped because their health check failed.
 
+use std::time::Duration;
+
 use super::{
     exits::{short_count_suffix, times},
     spec_faults::{Stage, with_fix, with_spec_faults},
 };
 use crate::{
-    cluster::{ContainerExit, HealthCheck, Task, TaskHealthCheck},
+    cluster::{
+        ContainerExit, HealthCheck, Service, Task, TaskHealthCheck, spec::health_check_hosts,
+    },
     order::Order,
-    triage::{Remedy, ServiceContext, error_class::ErrorClass, rule::Finding},
+    triage::{
+        CauseEdge, Fix, Remedy, ServerFault, ServiceContext, Setting, error_class::ErrorClass,
+        rule::Finding,
+    },
 };
+
+/// The range of start periods that skep suggests. A server that needs longer has another problem.
+const MIN_START_PERIOD: Duration = Duration::from_secs(60);
+const MAX_START_PERIOD: Duration = Duration::from_secs(600);
+/// The time that a task spends on its creation and its probes, which its settings don't show.
+const TASK_OVERHEAD: Duration = Duration::from_secs(10);
 
 /// What the output of a failed health check reveals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,7 +66,7 @@ impl HealthFailure {
                 "The health check can't resolve a host name. A service's name resolves only while it has a healthy task."
             }
             Self::Refused => {
-                "Nothing listened at the address of the health check. The port is wrong, localhost resolved to IPv6, or the server was still starting."
+                "Nothing listened at the address of the health check. The server was still starting, or it listens elsewhere."
             }
             Self::TimedOut => "The health check did not finish within its timeout.",
             Self::Other => {
@@ -66,9 +79,7 @@ impl HealthFailure {
         match self {
             Self::MissingCommand => "change the health check, or add its program to the image",
             Self::UnknownHost => "use 127.0.0.1 in the health check, or correct the name",
-            Self::Refused => {
-                "check the health check's port, use 127.0.0.1, or extend the start period"
-            }
+            Self::Refused => "check the health check's port and start period",
             Self::TimedOut => "raise the health check's timeout, or make it faster",
             Self::Other => "extend the start period or change the check (Healthcheck)",
         }
@@ -125,11 +136,62 @@ pub(super) fn with_check_diagnosis(
     if failure != HealthFailure::Other {
         finding = with_fix(finding.explanation(failure.explanation()), failure.fix());
     }
+    if failure == HealthFailure::Refused {
+        let hosts = checked_hosts(s.service);
+        if hosts.iter().any(|host| host == "localhost") {
+            finding = with_fix(
+                finding,
+                "use 127.0.0.1 in the health check, because localhost may resolve to IPv6",
+            );
+        }
+        finding = finding.fix(tasks.first().and_then(|task| longer_start_period(s, task)));
+    }
+    if let Some(peer) = waiting_peer(s).filter(|_| failure != HealthFailure::MissingCommand) {
+        let (name, other) = (&s.service.name, &peer.name);
+        finding.caused_by = Some(CauseEdge::Server(peer.id.clone(), ServerFault::Down));
+        finding.explanation = format!(
+            "The health checks of {name} and {other} wait for each other. A service's name resolves only while it has a healthy task."
+        );
+        return with_fix(finding, &format!("remove {other} from the health check of {name}"));
+    }
     // Nothing else matters until the check can run.
     match tasks.first().filter(|_| failure != HealthFailure::MissingCommand) {
         Some(task) => with_spec_faults(finding, s, task, Stage::HealthCheck),
         None => finding,
     }
+}
+
+fn checked_hosts(service: &Service) -> Vec<String> {
+    health_check_hosts(&serde_json::from_str(&service.spec).unwrap_or_default())
+}
+
+/// Returns another service such that neither has a healthy task, and each checks the other.
+fn waiting_peer<'s>(s: &ServiceContext<'s>) -> Option<&'s Service> {
+    let (store, hosts) = (s.cx.store, checked_hosts(s.service));
+    if hosts.is_empty() || !s.running.is_empty() {
+        return None;
+    }
+    store.services().find(|peer| {
+        peer.id != s.service.id
+            && hosts.iter().any(|host| peer.has_name(host))
+            && peer.networks.iter().any(|network| s.service.networks.contains(network))
+            && peer.wants_tasks()
+            && store.tally(&peer.id).running == 0
+            && checked_hosts(peer).iter().any(|host| s.service.has_name(host))
+    })
+}
+
+/// Extends the start period if `task` was stopped as early as its health check allows. A task that
+/// lived longer had been healthy, so it was not starting.
+fn longer_start_period(s: &ServiceContext<'_>, task: &Task) -> Option<Fix> {
+    let TaskHealthCheck::Defined(check) = task.spec.health else { return None };
+    let allowed = check.max_startup_time();
+    let delays = [s.service.restart.delay, task.spec.stop_grace, check.interval, TASK_OVERHEAD];
+    let was_starting = task.created?.age(task.since?)
+        <= delays.into_iter().fold(allowed, Duration::saturating_add);
+    let period = allowed.saturating_mul(2).max(MIN_START_PERIOD);
+    (was_starting && period <= MAX_START_PERIOD && task.spec.template == s.service.template)
+        .then(|| Fix::Update(s.service.id.clone(), Setting::StartPeriod(period)))
 }
 
 /// Returns the check output of the first of `tasks` that has any, among those of the same spec.

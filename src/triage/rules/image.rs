@@ -56,7 +56,7 @@ pub fn missing(s: &ServiceContext<'_>) -> Option<Finding> {
     let finding = if running_count > 0 {
         Finding::cause(format!("image {image} not found on {}, but runs on other nodes", hosts))
         .explanation("These nodes can't pull the image. They lack credentials (update with --with-registry-auth), they can't reach the registry, or the image was never pushed.")
-        .remedy(Remedy::Describe, "try docker pull on that node")
+        .remedy(Remedy::Manual, pull_by_hand(s, &tasks))
     } else {
         let finding = Finding::cause(format!("image {image} not found on {hosts}"));
         let finding = if is_not_in_registry {
@@ -66,13 +66,19 @@ pub fn missing(s: &ServiceContext<'_>) -> Option<Finding> {
         } else {
             finding
                 .explanation("Docker doesn't report why the pull failed. The name or tag may be wrong, the image may not be pushed, or the registry may be unreachable or need credentials (--with-registry-auth).")
-                .remedy(Remedy::Describe, "run docker pull on that node to see the reason")
+                .remedy(Remedy::Manual, pull_by_hand(s, &tasks))
         };
         finding
             .remedy(Remedy::Update, "use another image")
             .remedy(Remedy::Rollback, "restore the previous image")
     };
     Some(finding.tasks(s.cx, tasks))
+}
+
+/// Describes the pull that shows the registry's response, which the engine leaves out of a task.
+fn pull_by_hand(s: &ServiceContext<'_>, tasks: &[&Task]) -> String {
+    let image = tasks.first().map_or(s.service.image_tag(), |task| task.image_tag());
+    format!("on {}, run docker pull {}", s.hosts(tasks), crate::text::shell_quote(image))
 }
 
 /// Explains `pull access denied`, `unauthorized: …` and `no basic auth credentials`.
@@ -83,7 +89,7 @@ pub fn registry_auth(s: &ServiceContext<'_>) -> Option<Finding> {
     Some(
         Finding::cause(format!("the registry denied access to {image} on {hosts}"))
         .explanation(with_answer(&tasks, "The service's registry credentials are missing, expired or lack pull access, or the repository does not exist."))
-        .remedy(Remedy::Describe, "run docker login, then skep service update --with-registry-auth")
+        .remedy(Remedy::Manual, "run docker login, then skep service update --with-registry-auth")
             .tasks(s.cx, tasks),
     )
 }
@@ -94,7 +100,7 @@ pub fn registry_limit(s: &ServiceContext<'_>) -> Option<Finding> {
     (!tasks.is_empty()).then(|| {
         Finding::cause("registry rate limit reached")
         .explanation(with_answer(&tasks, "The nodes are pulling from this registry too often. This usually happens with anonymous pulls."))
-            .remedy(Remedy::Describe, "log in with --with-registry-auth, or use a mirror")
+            .remedy(Remedy::Manual, "log in with --with-registry-auth, or use a mirror")
             .tasks(s.cx, tasks)
     })
 }
@@ -105,7 +111,7 @@ pub fn registry_unreachable(s: &ServiceContext<'_>) -> Option<Finding> {
     (!tasks.is_empty()).then(|| {
         Finding::cause(format!("{} can't reach the registry", s.hosts(&tasks)))
             .explanation(with_answer(&tasks, "The registry is down, or there is a problem with DNS, routing, a proxy or the registry's certificate."))
-            .remedy(Remedy::Describe, "try docker pull on that node")
+            .remedy(Remedy::Manual, pull_by_hand(s, &tasks))
             .tasks(s.cx, tasks)
     })
 }

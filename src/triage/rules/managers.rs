@@ -197,7 +197,7 @@ pub fn load(cx: &Context<'_>, node: &Node) -> Option<Finding> {
         Finding::advice(predicate(format!("also runs {}, reserving {cpu}% of its CPU and {memory}% of its memory", pluralize(tally.running as usize, "task", "tasks"))).with_noun("manager"))
         .explanation("A busy manager responds late to heartbeats, which triggers elections and slows down scheduling.")
         .remedy(
-            Remedy::Describe,
+            Remedy::Manual,
             "see what is running there, then drain it or constrain heavy services to workers",
         )
     })

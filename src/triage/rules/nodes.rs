@@ -151,7 +151,7 @@ pub fn disconnected(cx: &Context<'_>, node: &Node) -> Option<Finding> {
                     "Nodes normally report to a new leader within seconds, but this one has not.",
                 )
                 .tasks(cx, stranded_tasks(cx, node))
-                .remedy(Remedy::Describe, "see what is running there")
+                .remedy(Remedy::Tasks, "see what is running there")
         });
     }
     if let NodeState::Other(state) = &node.state
@@ -167,7 +167,7 @@ pub fn disconnected(cx: &Context<'_>, node: &Node) -> Option<Finding> {
                     "The manager does not report the node as ready, so its tasks may not be running.",
                 )
                 .tasks(cx, stranded_tasks(cx, node))
-                .remedy(Remedy::Describe, "see what is running there")
+                .remedy(Remedy::Tasks, "see what is running there")
         });
     }
     let is_lost = node.state == NodeState::Disconnected && !is_stale_entry(cx, node);
@@ -175,7 +175,7 @@ pub fn disconnected(cx: &Context<'_>, node: &Node) -> Option<Finding> {
         node_loss(node, "is disconnected", since)
             .explanation("The node lost its connection to the manager. Its tasks may still be running but can't be changed.")
             .tasks(cx, stranded_tasks(cx, node))
-            .remedy(Remedy::Describe, "see what is running there")
+            .remedy(Remedy::Tasks, "see what is running there")
     })
 }
 
@@ -194,7 +194,7 @@ pub fn disk_full(cx: &Context<'_>, node: &Node) -> Option<Finding> {
         Finding::warning(predicate("has no disk space left").with_noun(role_label(node)), since)
             .explanation("The node is out of disk space or inodes. New tasks can't start, and running tasks can't write to disk.")
             .tasks(cx, failed)
-            .remedy(Remedy::Node, "free up space on the node (docker system df, skep prune)")
+            .remedy(Remedy::Prune, "remove unused images to free up space")
             .remedy(Remedy::Drain, "drain it until space is available"),
     )
 }
@@ -218,7 +218,7 @@ pub fn flapping(cx: &Context<'_>, node: &Node) -> Option<Finding> {
         )
         .explanation("The network is unstable, or the engine keeps restarting.")
         .remedy(Remedy::Drain, "keep tasks off it until it is stable")
-        .remedy(Remedy::Describe, "see what is running there")
+        .remedy(Remedy::Tasks, "see what is running there")
         .remedy(Remedy::NodeLogs, "read the engine's log");
         for at in lost {
             let Some(cause) = cx.store.outage_cause(&node.id, at) else {
@@ -331,7 +331,7 @@ pub fn cert_expiry(cx: &Context<'_>, node: &Node) -> Option<Finding> {
             earliest,
         )
         .explanation("Nodes renew their certificates at 50-80% of their lifetime, but only while connected.")
-        .remedy(Remedy::Describe, "only if it stays down after it starts: check its clock. Then demote it if it is a manager, run docker swarm leave on it, which stops its tasks, rejoin it and restore its labels"),
+        .remedy(Remedy::Manual, "only if it stays down after it starts: check its clock. Then demote it if it is a manager, run docker swarm leave on it, which stops its tasks, rejoin it and restore its labels"),
     )
 }
 
@@ -373,6 +373,6 @@ pub fn clock_skew(cx: &Context<'_>, node: &Node) -> Option<Finding> {
         )
         .explanation("The node is not running a time service, or can't reach its time servers.")
         .tasks(cx, skewed_tasks)
-        .remedy(Remedy::Describe, "check chrony or systemd-timesyncd on that node"),
+        .remedy(Remedy::Manual, "check chrony or systemd-timesyncd on that node"),
     )
 }

@@ -307,7 +307,7 @@ fn unused_finding(
             format_names(object_names)
         ))
         .explanation(explanation)
-        .remedy(Remedy::Describe, format!("if no longer needed, run {command}"))
+        .remedy(Remedy::Manual, format!("if no longer needed, run {command}"))
     })
 }
 

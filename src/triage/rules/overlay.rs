@@ -105,7 +105,7 @@ fn cut_off(cx: &Context<'_>, node: &Node, absence: &Absence, fact: String) -> Fi
     }
     finding
         .explanation("The node responds to the manager but takes no part in gossip, so its tasks and those on other nodes can't find each other. Overlay networks need TCP and UDP port 7946 and UDP port 4789 between all nodes.")
-        .remedy(Remedy::Describe, "open these ports in the node's firewall, then run skep network check --probe")
+        .remedy(Remedy::Manual, "open these ports in the node's firewall, then run skep network check --probe")
         .remedy(Remedy::Drain, "move its tasks to other nodes until the ports are open")
 }
 

@@ -377,7 +377,7 @@ pub fn volume(s: &ServiceContext<'_>) -> Option<Finding> {
     Some(
         finding(s, diagnosis, "no node can reach its CSI volume".to_owned())
             .explanation("The volume is drained, in use elsewhere, or not accessible from the remaining nodes.")
-            .remedy(Remedy::Describe, "run docker volume ls --cluster on a manager"),
+            .remedy(Remedy::Manual, "run docker volume ls --cluster on a manager"),
     )
 }
 
@@ -419,16 +419,22 @@ pub fn unavailable(s: &ServiceContext<'_>) -> Option<Finding> {
     let all_down = candidates.iter().all(|node| !node.is_up());
     let any_down = candidates.iter().any(|node| node.state != NodeState::Ready);
     let mut options = Vec::from_iter((any_down || all_down).then_some("bring the node back"));
-    options.extend((!all_down).then_some("make the node active again (activate)"));
+    // For a single node, the edge below leads to the fix.
+    options.extend(
+        (!all_down && candidates.len() > 1).then_some("make the node active again (activate)"),
+    );
     options.extend(uses_node_label(&failing).then_some("add the label to another node"));
     let mut found = finding(s, diagnosis, message)
-        .explanation("A node only accepts new tasks when it is ready and active.")
-        .remedy(Remedy::Node, options.join(", or "));
+        .explanation("A node only accepts new tasks when it is ready and active.");
+    if !options.is_empty() {
+        found = found.remedy(Remedy::Node, options.join(", or "));
+    }
     if !failing.is_empty() {
         found = found.remedy(Remedy::Update, "change the constraint");
     }
     if let [only] = candidates.as_slice() {
         found.caused_by = Some(CauseEdge::OnlyNode(only.id.clone()));
+        found = found.brief(format!("{} is {}", only.hostname, status_of(only)));
     }
     Some(found)
 }

@@ -12,7 +12,7 @@ use crate::{
     order::Order,
     text::{format_duration, pluralize},
     triage::{
-        Context, Remedy, ServiceContext,
+        Context, Fix, Remedy, ServiceContext, Setting,
         context::{RECENT_WINDOW, format_names},
         rule::Finding,
         wording::predicate,
@@ -132,7 +132,7 @@ pub fn volume_left(s: &ServiceContext<'_>) -> Option<Finding> {
         return Some(
             Finding::warning(message, since)
                 .explanation("Each node has its own copy of a local volume. skep can't tell which copy has the data.")
-                .remedy(Remedy::Describe, compare),
+                .remedy(Remedy::Manual, compare),
         );
     };
     let data_host = s.cx.store.hostname(home);
@@ -150,8 +150,9 @@ pub fn volume_left(s: &ServiceContext<'_>) -> Option<Finding> {
         reason += " The node with the data has left the Swarm. Restore a backup.";
         return Some(finding.explanation(reason).remedy(Remedy::Describe, "check the mounts"));
     };
+
     reason += &format!(" To return to the data, run: {}", repin.command(name));
-    let mut finding = finding.explanation(reason);
+    let finding = finding.explanation(reason);
     // Pinning the service to an unavailable node would take it down.
     let unavailable_state =
         s.cx.store.node(home).and_then(|node| match (&node.state, &node.availability) {
@@ -161,17 +162,12 @@ pub fn volume_left(s: &ServiceContext<'_>) -> Option<Finding> {
             (NodeState::Ready, other) => Some(other.to_string()),
             (state, _) => Some(state.to_string()),
         });
-    let mut constraint = format!("add constraint {} to move it back to its data", repin.add);
-    if let Some(unavailable_state) = unavailable_state {
-        let first = format!("make {data_host} available first (currently {unavailable_state})");
-        finding = finding.remedy(Remedy::Node, first);
-        constraint = format!("once {data_host} is available, {constraint}");
-    }
-    Some(
-        finding
-            .remedy(Remedy::Update, constraint)
-            .remedy(Remedy::Describe, "check the mounts and placement"),
-    )
+    let finding = match unavailable_state {
+        Some(state) => finding
+            .remedy(Remedy::Node, format!("make {data_host} available first (currently {state})")),
+        None => finding.fix(Fix::Update(s.service.id.clone(), Setting::Constraints(repin))),
+    };
+    Some(finding.remedy(Remedy::Describe, "check the mounts and placement"))
 }
 
 /// Reports an idle copy that is older than the one in use. This is only advice, because someone may

@@ -7,14 +7,15 @@ use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 use serde_json::Value;
 
 use crate::{
-    cluster::{Service, Task, Timestamp},
+    cluster::{Mount, Service, Task, Timestamp},
     logs::{ErrorKind, StatedError},
-    text::name_list,
+    text::{name_list, shell_quote},
     triage::{
         Remedy, ServerFault, ServiceContext,
         network_check::IssueKind,
         rule::Finding,
         upstream::{Obstacle, obstacle, servers_of},
+        wiring_fixes::fault_fix,
     },
 };
 
@@ -22,11 +23,10 @@ use crate::{
 pub(super) fn with_crash_reason(finding: Finding, s: &ServiceContext<'_>, task: &Task) -> Finding {
     let store = s.cx.store;
     match (store.crash_reason(task), store.task_output(task).map(|output| &output.tail)) {
-        (Some(error), _) => with_stated_error(
-            finding.explanation("The process logged an error and exited."),
-            s,
-            error,
-        ),
+        (Some(error), _) => {
+            let finding = finding.explanation("The process logged an error and exited.");
+            with_mount_owner(with_stated_error(finding, s, error), s, task, error)
+        }
         (None, Some(Ok(_))) => finding.explanation(
             "The process exited with an error. No line at the end of its log states a reason.",
         ),
@@ -35,6 +35,44 @@ pub(super) fn with_crash_reason(finding: Finding, s: &ServiceContext<'_>, task: 
         }
         (None, None) => finding,
     }
+}
+
+/// Names the user that was denied access to a mount, and the command that shows the mount's owner.
+/// The engine reveals an owner only with the files, which a read-only connection can't request.
+fn with_mount_owner(
+    mut finding: Finding,
+    s: &ServiceContext<'_>,
+    task: &Task,
+    error: &StatedError,
+) -> Finding {
+    let mount =
+        mount_of(s.service, error).filter(|_| error.kind == Some(ErrorKind::PermissionDenied));
+    let mut same_spec = s.tasks().iter().filter(|other| other.spec.template == task.spec.template);
+    let exit = same_spec.find_map(|other| s.cx.store.container_exit(&other.id));
+    let Some((mount, exit)) = mount.zip(exit) else { return finding };
+    let user = if exit.user.is_empty() { "root" } else { &exit.user };
+    finding.explanation += &format!(" It runs as user {user}.");
+    let directory = match mount.host_path() {
+        Some(path) => shell_quote(path),
+        None if mount.is_local_volume() && !mount.source.contains("{{") => {
+            format!(
+                "\"$(docker volume inspect -f '{{{{.Mountpoint}}}}' {})\"",
+                shell_quote(&mount.source)
+            )
+        }
+        None => return finding,
+    };
+    let host = s.hosts(&[task]);
+    let step =
+        format!("give user {user} access. To see the owner on {host}, run ls -ldn {directory}");
+    finding.remedy(Remedy::Manual, step)
+}
+
+/// Returns the mount that holds the path in `error`.
+fn mount_of<'s>(service: &'s Service, error: &StatedError) -> Option<&'s Mount> {
+    let path = std::path::Path::new(error.path.as_deref()?);
+    let mounts = service.mounts.iter().filter(|mount| path.starts_with(&*mount.target));
+    mounts.max_by_key(|mount| mount.target.len())
 }
 
 pub(super) fn with_stated_error(
@@ -46,17 +84,20 @@ pub(super) fn with_stated_error(
     let Some(kind) = error.kind else { return finding };
     let finding = finding.suffix(&format!(" ({})", kind.label()));
     match obstacle(s.cx, s.service, error) {
-        Some(obstacle) => with_obstacle(finding, &obstacle),
+        Some(obstacle) => with_obstacle(finding, s, &obstacle),
         None => finding.explanation(explain(s, error, kind)),
     }
 }
 
-fn with_obstacle(mut finding: Finding, obstacle: &Obstacle<'_>) -> Finding {
+fn with_obstacle(mut finding: Finding, s: &ServiceContext<'_>, obstacle: &Obstacle<'_>) -> Finding {
     finding.caused_by = obstacle.edge();
     let suffix = format!("; {}", obstacle.cause());
     let explanation = format!("The process can't connect, because {}.", obstacle.cause());
     let (fix, remedy) = match obstacle {
-        Obstacle::Unresolvable(fault) => (fault.fix(), "change the networks"),
+        Obstacle::Unresolvable(fault) => {
+            finding.fixes.extend(fault_fix(s.cx.store, fault));
+            (fault.fix(), "change the networks")
+        }
         Obstacle::NoIpvs(_) => (
             IssueKind::NoIpvs.hint().to_owned(),
             "load ip_vs, or give the server endpoint mode dnsrr",
@@ -116,10 +157,7 @@ fn is_loopback(host: &str) -> bool {
 
 /// Returns a phrase such as ` in the volume mount at /data`, if a mount holds the path in `error`.
 fn storage_of(service: &Service, error: &StatedError) -> String {
-    let path = std::path::Path::new(error.path.as_deref().unwrap_or_default());
-    let mounts = service.mounts.iter().filter(|mount| path.starts_with(&*mount.target));
-    let mount = mounts.max_by_key(|mount| mount.target.len());
-    mount
+    mount_of(service, error)
         .map(|mount| format!(" in the {} mount at {}", mount.kind, mount.target))
         .unwrap_or_default()
 }

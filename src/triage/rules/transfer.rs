@@ -54,7 +54,7 @@ pub fn split_volume(cx: &Context<'_>) -> Vec<Finding> {
         Finding::warning(message, services.iter().filter_map(|service| service.updated).max())
             .about(Subject::Volume(name.into()))
             .explanation("Each node has its own copy of a local volume, so services on different nodes don't see each other's files. 'skep volume ls' shows the copies.")
-            .remedy(Remedy::Describe, "constrain the services to the node with the data")
+            .remedy(Remedy::Manual, "constrain the services to the node with the data")
     };
     split_volumes(cx.store.services(), cx.store).into_iter().map(to_finding).collect()
 }

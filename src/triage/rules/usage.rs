@@ -6,7 +6,9 @@ use std::time::Duration;
 use crate::{
     cluster::{HostUsage, Metric, Node, Task, TaskUsage},
     text::{format_bytes, format_cpus, format_duration},
-    triage::{Context, Onset, Remedy, ServiceContext, rule::Finding, wording::predicate},
+    triage::{
+        Context, Fix, Onset, Remedy, ServiceContext, Setting, rule::Finding, wording::predicate,
+    },
 };
 
 /// How long a sample supports a finding. Sampling stops when the user opens the Problems view, and
@@ -53,7 +55,7 @@ pub fn memory_near_limit(s: &ServiceContext<'_>) -> Option<Finding> {
             .explanation("The kernel kills the task if it needs more memory than its limit. Steady growth suggests a leak.")
             .fact(at, format!("{name} used {} of {limit}", format_bytes(used as u64)))
             .remedy(Remedy::Describe, "see whether memory is growing")
-            .remedy(Remedy::Update, "raise the memory limit")
+            .fix(super::exits::higher_memory_limit(s, task.spec.limits.memory))
     })
 }
 
@@ -66,12 +68,13 @@ pub fn cpu_throttled(s: &ServiceContext<'_>) -> Option<Finding> {
     let (task, usage, since) = throttled.min_by_key(|(task, _, since)| (*since, &task.id))?;
     let (name, limit) = (s.cx.store.task_name(task), format_cpus(task.spec.limits.nano_cpus));
     let percent = usage.latest.throttled_percent?;
+    let higher = Setting::CpuLimit(task.spec.limits.nano_cpus.saturating_mul(2));
     Some(
         Finding::warning(format!("{name} is throttled by its limit of {limit} CPU"), Onset::By(since))
             .brief("CPU throttled")
             .explanation("The kernel pauses the task whenever it has used its CPU quota, which increases its response time.")
             .fact(usage.at, format!("{name} was throttled in {percent:.0}% of scheduler periods"))
-            .remedy(Remedy::Update, "raise the CPU limit")
+            .fix((task.spec.limits == s.service.limits).then(|| Fix::Update(s.service.id.clone(), higher)))
             .remedy(Remedy::Scale, "spread the load over more replicas"),
     )
 }
@@ -96,7 +99,7 @@ pub fn node_disk_low(cx: &Context<'_>, node: &Node) -> Option<Finding> {
         let finding = Finding::warning(predicate(format!("is low on disk space ({amount})")), Onset::Unknown)
             .explanation(format!("Image pulls and new tasks fail when the disk with {directory} is full. Old images and container logs are the usual cause."))
             .fact(host.at, amount)
-            .remedy(Remedy::Describe, "see what uses the space");
+            .remedy(Remedy::Prune, "remove unused images").remedy(Remedy::Describe, "see what uses the space");
         Some(finding)
     })
 }

@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 use super::exits::exit_code;
 use crate::{
     cluster::{
-        EVIDENCE_VALIDITY, Effect, Entrance, Fault, FaultKind, FaultStage, Route, Service,
-        ServiceId, Subject,
+        EVIDENCE_VALIDITY, Effect, Entrance, Fault, FaultKind, FaultStage, ListenFault, Route,
+        Service, ServiceId, Subject,
     },
     text::name_list,
     triage::{
-        Context, Onset, Remedy, ServiceContext, Severity,
+        Context, Fix, Onset, Remedy, ServiceContext, Severity,
         rule::Finding,
         upstream::{Obstacle, obstacle},
+        wiring_fixes::{fault_fix, port_fix},
     },
 };
 
@@ -54,8 +55,18 @@ fn closed_port(cx: &Context<'_>, service: &Service) -> Option<Finding> {
         Entrance::Port(port) => format!("port {} is closed", port.published),
     };
     let severity = if is_spare { Severity::Advice } else { Severity::Critical };
-    let finding =
-        route_finding(severity, &summary, &format!("{} {fault}", service.name), fault.fix());
+    let cause = format!("{} {fault}", service.name);
+    let fix = route.router().and_then(|_| port_fix(service, &fault));
+    let mut finding = route_finding(severity, &summary, &cause, fault.fix(), fix)
+        .brief(format!(" {fault}: {summary}"));
+    finding.wording.reason = Some(match fault {
+        ListenFault::WrongPort { .. } => "its route has the wrong port",
+        ListenFault::BoundAddress(_) => "its server listens on the wrong address",
+        ListenFault::NotListening(_) => "its server is not listening",
+    });
+    if matches!(fault, ListenFault::NotListening(_)) {
+        finding = finding.remedy(Remedy::Logs, "read the startup output");
+    }
     Some(finding.about(Subject::Service(service.id.clone())))
 }
 
@@ -84,6 +95,7 @@ pub fn route_doubtful(cx: &Context<'_>) -> Vec<Finding> {
                 Severity::Advice,
                 &format!("{} may not work", route.address()),
                 fault,
+                None,
             );
             findings.entry(&fault.service).or_insert(
                 finding.explanation(format!("This is harmless if {condition}. {}", fault.fix())),
@@ -110,7 +122,9 @@ fn route_findings(
         sites.dedup();
         let state = if sites.len() == 1 { singular } else { plural };
         let summary = format!("{} {state}", name_list(sites.iter().map(String::as_str)));
-        let mut finding = fault_finding(severity, &summary, routes[0].1);
+        let mut finding =
+            fault_finding(severity, &summary, routes[0].1, fault_fix(cx.store, routes[0].1));
+        finding.wording.reason = Some("a route is misconfigured");
         for (route, fault) in routes.iter().filter(|(_, fault)| *fault != routes[0].1).take(5) {
             finding = finding.fact(None, format!("{}: {}", route.address(), fault.cause()));
         }
@@ -128,7 +142,12 @@ pub fn proxy_broken(cx: &Context<'_>) -> Vec<Finding> {
             Effect::Down => (Severity::Critical, "has no routes"),
             _ => (Severity::Warning, "has no routes on some nodes"),
         };
-        let mut finding = fault_finding(severity, &format!("{} {summary}", proxy.name), &fault);
+        let mut finding = fault_finding(
+            severity,
+            &format!("{} {summary}", proxy.name),
+            &fault,
+            fault_fix(cx.store, &fault),
+        );
         if let Some(affected) = cx.store.affected_by([&proxy.id]) {
             finding.explanation += &format!(" This affects {affected}.");
         }
@@ -199,14 +218,19 @@ fn unresolvable<'a>(cx: &Context<'a>, client: &'a Service) -> Option<&'a Fault> 
     dependencies.find(|dependency| !dependency.connects())?.fault.as_ref()
 }
 
-fn fault_finding(severity: Severity, summary: &str, fault: &Fault) -> Finding {
-    route_finding(severity, summary, &fault.cause(), &fault.fix())
+fn fault_finding(severity: Severity, summary: &str, fault: &Fault, fix: Option<Fix>) -> Finding {
+    route_finding(severity, summary, &fault.cause(), &fault.fix(), fix)
         .about(Subject::Service(fault.service.clone()))
 }
 
-fn route_finding(severity: Severity, summary: &str, cause: &str, fix: &str) -> Finding {
-    Finding::new(severity, format!("{summary}: {cause}"), Onset::Unknown)
-        .brief(format!(": {summary}"))
-        .explanation(fix)
-        .remedy(Remedy::Edit, "change the spec")
+fn route_finding(
+    severity: Severity,
+    summary: &str,
+    cause: &str,
+    advice: &str,
+    fix: Option<Fix>,
+) -> Finding {
+    let mut finding = Finding::new(severity, summary, Onset::Unknown);
+    finding.wording.cause = Some(cause.to_owned());
+    finding.brief(format!(": {summary}")).explanation(advice).fix(fix)
 }

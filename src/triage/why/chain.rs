@@ -8,7 +8,7 @@ use crate::{
     logs::StatedError,
     text::pluralize,
     triage::{
-        CauseEdge, Context, Family, NextStep, Onset, Problem, RuleId, next_steps,
+        CauseEdge, Context, Family, Fix, NextStep, Onset, Problem, RuleId, next_steps,
         preceding_change::attribution,
         rules::sites::{page_title, site_failure},
         wording::optional,
@@ -32,6 +32,8 @@ pub struct Chain {
 #[derive(Clone, Debug)]
 pub struct Link {
     pub object: String,
+    /// The object that actions apply to. For a site, this is the service behind it.
+    pub subject: Subject,
     /// The object's state, without a final period.
     pub text: String,
     pub logged_error: Option<Arc<StatedError>>,
@@ -39,6 +41,8 @@ pub struct Link {
     as_effect: String,
     /// A clause that describes the object as the end of a chain.
     as_cause: String,
+    /// The part of `text` that the headline leaves out, if the link is the only one.
+    remainder: String,
 }
 
 impl Chain {
@@ -56,7 +60,10 @@ impl Chain {
         let headline = match links.as_slice() {
             [effect, ..] if root.is_about_requests() => format!("{}.", effect.as_cause),
             [effect, .., cause] => format!("{}, because {}.", effect.as_effect, cause.as_cause),
-            _ => format!("{}.", links[0].as_cause),
+            _ => match root.wording.reason {
+                Some(reason) => format!("{}, because {reason}.", root.summary()),
+                None => format!("{}.", root.summary()),
+            },
         };
         let others =
             root.related.iter().filter(|p| p.subject != Subject::Other).map(|p| p.object.clone());
@@ -71,6 +78,24 @@ impl Chain {
             also_affected,
             next_steps: next_steps(cx.store, root),
         }
+    }
+
+    /// Returns each link with the text to show below the headline, which may be empty.
+    pub fn rows(&self) -> impl Iterator<Item = (&Link, &str)> {
+        let is_alone = self.links.len() == 1;
+        self.links
+            .iter()
+            .map(move |link| (link, if is_alone { &*link.remainder } else { &link.text }))
+    }
+
+    /// Returns the rule's explanation, unless the last link or the fix makes it redundant.
+    pub fn explanation(&self) -> Option<&str> {
+        let root = &self.root;
+        // The explanation of a faulty route is advice on how to correct it.
+        let is_corrected =
+            root.wording.reason.is_some() && matches!(root.fixes[..], [Fix::Update(..)]);
+        let is_needed = self.cause() == root.object && !is_corrected;
+        Some(&*root.explanation).filter(|text| is_needed && !text.is_empty())
     }
 
     /// Returns the name of the object at which the chain ends.
@@ -114,7 +139,7 @@ fn site_link(cx: &Context<'_>, root: &Problem, problem: &Problem, target: &Targe
         return None;
     }
     let text = format!("Traefik has no stable task of {} to send requests to", problem.object);
-    Some(Link::new(&site, "is down", text))
+    Some(Link::new(problem.subject.clone(), &site, "is down", text))
 }
 
 /// Returns a site of `service` that has failed skep's requests, preferably the one in question.
@@ -124,7 +149,12 @@ fn failing_site_link(cx: &Context<'_>, service: &ServiceId, target: &Target) -> 
     let (site, check) = failures.min_by_key(|(site, _)| {
         !matches!(target, Target::Site { host, .. } if site.host.as_ref() == Some(host))
     })?;
-    let link = Link::new(&site.address, &check.to_string(), check.to_string());
+    let link = Link::new(
+        Subject::Service(service.clone()),
+        &site.address,
+        &check.to_string(),
+        check.to_string(),
+    );
     let as_effect = format!("{} fails", site.address);
     Some(Link { as_effect, logged_error: page_title(check), ..link })
 }
@@ -137,7 +167,7 @@ fn serving_link(cx: &Context<'_>, problem: &Problem) -> Link {
     let running = problem.subject.service().map_or(0, |id| cx.store.tally(id).running);
     let text =
         format!("serves the site with {}", pluralize(running, "running task", "running tasks"));
-    Link::new(&problem.object, &text, text.clone())
+    Link::new(problem.subject.clone(), &problem.object, &text, text.clone())
 }
 
 fn problem_link(cx: &Context<'_>, problem: &Problem) -> Link {
@@ -149,7 +179,7 @@ fn problem_link(cx: &Context<'_>, problem: &Problem) -> Link {
         None => problem.summary(),
     };
     let as_cause = match &wording.cause {
-        Some(cause) => format!("{as_effect}: {cause}"),
+        Some(_) => as_effect.clone(),
         None if problem.rule == RuleId::NodeDown => as_effect.clone(),
         None => problem.summary(),
     };
@@ -158,14 +188,23 @@ fn problem_link(cx: &Context<'_>, problem: &Problem) -> Link {
         Onset::By(at) => format!(", since {} or earlier", format_moment(at, cx.now)),
         Onset::Unknown => String::new(),
     };
-    let text = format!(
-        "{}{}{}{since}",
-        wording.statement.text(),
+    let rest = format!(
+        "{}{}{since}",
         optional(": ", wording.cause.as_ref()),
         optional("; ", wording.details.as_ref())
     );
     let logged_error = problem.logged_error.clone();
-    Link { object: name.clone(), text, logged_error, as_effect, as_cause }
+    let text = format!("{}{rest}", wording.statement.text());
+    let remainder = rest.trim_start_matches([':', ';', ',', ' ']).to_owned();
+    Link {
+        object: name.clone(),
+        subject: problem.subject.clone(),
+        remainder,
+        text,
+        logged_error,
+        as_effect,
+        as_cause,
+    }
 }
 
 /// Returns the object that causes `root` without having a problem itself, such as a drained node.
@@ -179,7 +218,12 @@ fn cause_link(cx: &Context<'_>, root: &Problem) -> Option<Link> {
         }
         CauseEdge::Server(id, fault) => {
             let condition = fault.to_string();
-            Some(Link::new(&cx.store.service(id)?.name, &condition, condition.clone()))
+            Some(Link::new(
+                edge.subject(),
+                &cx.store.service(id)?.name,
+                &condition,
+                condition.clone(),
+            ))
         }
         CauseEdge::NoAddress(_)
         | CauseEdge::Stop { .. }
@@ -202,15 +246,17 @@ fn inactive_node_link(cx: &Context<'_>, node: &Node) -> Option<Link> {
         let author = attribution(cx.store, &subject, at);
         format!("{condition}, and was last changed at {}{author}", format_moment(at, cx.now))
     });
-    Some(Link::new(&node.hostname, condition, text))
+    Some(Link::new(subject.clone(), &node.hostname, condition, text))
 }
 
 impl Link {
     /// Creates the link of an object without a problem. `condition` follows its name in a headline.
-    fn new(object: &str, condition: &str, text: String) -> Self {
+    fn new(subject: Subject, object: &str, condition: &str, text: String) -> Self {
         let clause = format!("{object} {condition}");
         Self {
             object: object.to_owned(),
+            subject,
+            remainder: text.clone(),
             text,
             logged_error: None,
             as_effect: clause.clone(),

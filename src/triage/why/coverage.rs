@@ -24,12 +24,15 @@ pub struct Coverage {
     pub services: usize,
     /// Sentences about what is missing. They contain untrusted text.
     pub gaps: Vec<String>,
+    /// True if a gap is due to a node that skep has no access to.
+    pub has_unreadable_nodes: bool,
 }
 
 #[derive(Default)]
 struct Gaps<'s> {
-    /// The names that each gap applies to, by the text before and after them.
-    names: BTreeMap<(&'static str, &'s str), BTreeSet<&'s str>>,
+    /// The names that each gap applies to, by its reason and by the part that is missing.
+    names: BTreeMap<&'s str, BTreeMap<&'static str, BTreeSet<&'s str>>>,
+    has_unreadable_nodes: bool,
     nodes: BTreeSet<&'s NodeId>,
     nodes_with_unread_logs: BTreeSet<&'s NodeId>,
 }
@@ -50,13 +53,18 @@ impl Coverage {
         let mesh_gap = routes.find_map(|route| store.mesh_gap(route));
         let is_examined = |id: &&NodeId| store.is_up(Some(id)) && !gaps.nodes.contains(id);
         let examined_nodes = store.nodes().map(|node| &node.id).filter(is_examined).count();
-        let describe = |((part, reason), names)| format!("{part} {}: {reason}", name_list(names));
+        let describe = |(reason, parts): (&str, BTreeMap<_, _>)| {
+            let parts =
+                parts.into_iter().map(|(part, names)| format!("{part} {}", name_list(names)));
+            format!("{}: {reason}", Vec::from_iter(parts).join(" and "))
+        };
         Self {
             since: scope.since.resolve(cx.now),
             nodes: store.nodes().len(),
             events_since: store.observations().oldest_event,
             examined_nodes,
             services,
+            has_unreadable_nodes: gaps.has_unreadable_nodes,
             gaps: store
                 .unavailable()
                 .summary()
@@ -70,7 +78,7 @@ impl Coverage {
 
 impl<'s> Gaps<'s> {
     fn add(&mut self, part: &'static str, name: &'s str, reason: &'s str) {
-        self.names.entry((part, reason)).or_default().insert(name);
+        self.names.entry(reason).or_default().entry(part).or_default().insert(name);
     }
 
     /// Records the unread logs of running tasks. Returns true if any log was searched.
@@ -110,6 +118,7 @@ impl<'s> Gaps<'s> {
             || store.tasks_on(&node.id).any(|task| scope.includes(&task.service))
         {
             self.add("the containers on", &node.hostname, reason);
+            self.has_unreadable_nodes |= access_error(store, &node.id).is_some();
         }
     }
 
@@ -123,7 +132,7 @@ impl<'s> Gaps<'s> {
             Some((check, _)) => match &check.listeners {
                 Err(reason) => {
                     self.nodes.insert(&check.query.node);
-                    reason
+                    access_error(cx.store, &check.query.node).unwrap_or(reason)
                 }
                 Ok(_) if check.query.is_starting && check.has_closed_port() => {
                     "a routed port is closed, but the task has run for less than a minute (see skep routes)"
@@ -133,4 +142,10 @@ impl<'s> Gaps<'s> {
         };
         self.add("the ports of", &service.name, reason);
     }
+}
+
+/// Returns the reason that nothing on `node` can be read.
+fn access_error<'s>(store: &'s Store, node: &NodeId) -> Option<&'s str> {
+    let HostReading::Unreadable(reason) = &store.host(node)?.reading else { return None };
+    Some(reason)
 }

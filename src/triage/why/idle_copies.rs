@@ -35,7 +35,7 @@ impl IdleCopy {
         let services = services.iter().filter_map(|id| store.service(id));
         let mut copies: Vec<Self> = services.flat_map(|s| Self::of_service(s, store)).collect();
         let steps = || chains.iter().flat_map(|chain| &chain.next_steps);
-        copies.retain(|copy| steps().all(|(_, command)| *command != copy.command));
+        copies.retain(|copy| steps().all(|step| step.command.as_ref() != Some(&copy.command)));
         copies.order_by_key(|copy| (copy.service.clone(), copy.created));
         copies
     }

@@ -17,10 +17,11 @@ pub use self::{
     text::LineStyle,
 };
 use super::{
-    Context, Problem, Severity,
+    Context, Fix, NextStep, Problem, Severity,
     preceding_change::attribution,
     rank,
-    reach::{PROXY_ERROR, ReachReport, Verdict},
+    reach::{PROXY_ERROR, ReachReport, StepKind, Verdict},
+    wiring_fixes::lost_route_fix,
 };
 use crate::{
     cluster::{
@@ -45,6 +46,8 @@ pub struct Explanation {
     pub site_tally: SiteTally,
     /// The trace of a request, if the target is a URL.
     pub request: Option<ReachReport>,
+    /// The steps for a request that has failed although the target has no problem.
+    pub next_steps: Vec<NextStep>,
     /// Facts that are not problems, but may be what the user is looking for.
     pub notes: Vec<String>,
     pub idle_copies: Vec<IdleCopy>,
@@ -92,6 +95,7 @@ impl Explanation {
             sites,
             target: target.name(store),
             chains: Vec::new(),
+            next_steps: Vec::new(),
             request,
             notes: target.notes(store, &open),
             idle_copies: IdleCopy::find(store, target, &own),
@@ -105,6 +109,9 @@ impl Explanation {
             Vec::from_iter(unexplained.filter_map(|c| c.root.subject.service().cloned()));
         if own.is_empty() {
             explanation.find_leads(store, target);
+            let fix =
+                explanation.request.as_ref().and_then(|report| request_fix(store, target, report));
+            explanation.next_steps.extend(fix.map(|fix| NextStep::of_fix(store, fix)));
         } else if !services.is_empty() {
             // The cause of failing requests often lies in another service of the same stack.
             let stacks = services.iter().filter_map(|id| store.service(id)?.stack.as_deref());
@@ -176,6 +183,16 @@ impl Explanation {
     pub fn is_complete(&self) -> bool {
         self.coverage.gaps.is_empty()
             && self.request.as_ref().is_none_or(|report| report.verdict != Verdict::NotFullyTested)
+    }
+}
+
+/// Returns the fix for a request that has found no router or no task.
+fn request_fix(store: &Store, target: &Target, report: &ReachReport) -> Option<Fix> {
+    let Target::Site { url: Some(url), services, .. } = target else { return None };
+    match report.decisive_step().filter(|_| report.verdict == Verdict::No)?.kind {
+        StepKind::Router => lost_route_fix(store, url),
+        StepKind::Tasks => services.iter().find_map(|id| Fix::resume(store.service(id)?)),
+        _ => None,
     }
 }
 

@@ -126,6 +126,11 @@ impl Target {
         Scope { services, since, ..Scope::default() }
     }
 
+    /// Returns true if the group of `root` involves the target, or something that it relies on.
+    pub fn involves(&self, store: &Store, scope: &Scope, root: &Problem) -> bool {
+        root.with_related().any(|p| self.has(store, p) || self.depends_on(store, scope, p))
+    }
+
     /// Returns true if the target has `problem` or causes it.
     pub(super) fn has(&self, store: &Store, problem: &Problem) -> bool {
         match self {

@@ -4,9 +4,10 @@ use unicode_width::UnicodeWidthStr;
 
 use super::{Chain, Explanation, format_moment};
 use crate::{
+    cluster::Timestamp,
     text::{clean, name_list, pluralize, truncate_end, wrap_options},
     triage::{
-        Severity,
+        NextStep, Severity,
         reach::{ReachReport, Verdict},
     },
 };
@@ -52,6 +53,28 @@ impl Page {
         self.end_paragraph();
     }
 
+    fn add_steps(&mut self, steps: &[NextStep]) {
+        const INDENT: &str = "      ";
+        self.end_paragraph();
+        for (index, step) in steps.iter().take(2).enumerate() {
+            let label = match (index, &step.fix) {
+                (0, Some(_)) => "Fix:  ",
+                (0, None) => "Next: ",
+                _ => "  or: ",
+            };
+            self.add(LineStyle::Text, label, &step.description);
+            // A command stays on one line, because a part of it would run when it is pasted.
+            let command = step.command.iter().map(|command| format!("{INDENT}{}", clean(command)));
+            self.lines.extend(command.map(|line| (LineStyle::Text, line)));
+            let is_new =
+                |caution: &&_| steps[..index].iter().all(|s| !s.cautions.contains(caution));
+            for caution in step.cautions.iter().filter(is_new) {
+                self.add(LineStyle::Text, INDENT, &caution.to_string());
+            }
+        }
+        self.end_paragraph();
+    }
+
     fn end_paragraph(&mut self) {
         if self.lines.last().is_some_and(|(_, line)| !line.is_empty()) {
             self.lines.push((LineStyle::Text, String::new()));
@@ -60,7 +83,7 @@ impl Page {
 }
 
 impl Explanation {
-    /// Returns sanitized lines of at most `width` columns.
+    /// Returns sanitized lines. Only a command can be wider than `width` columns.
     pub fn lines(&self, width: usize) -> Vec<(LineStyle, String)> {
         let mut page = Page { width, lines: Vec::new() };
         if self.severity().is_none() {
@@ -70,6 +93,19 @@ impl Explanation {
         if self.chains.len() > MAX_CHAINS {
             let rest = pluralize(self.chains.len() - MAX_CHAINS, "more problem", "more problems");
             page.add(LineStyle::Text, "", &format!("And {rest}. skep check lists all of them."));
+        }
+        self.request.iter().for_each(|report| add_request(&mut page, report));
+        page.add_steps(&self.next_steps);
+        self.add_leads(&mut page);
+        self.add_coverage(&mut page);
+        page.lines
+    }
+
+    /// Like [`Self::lines`], but without the chains and the steps, which the UI makes selectable.
+    pub fn context_lines(&self, width: usize) -> Vec<(LineStyle, String)> {
+        let mut page = Page { width, lines: Vec::new() };
+        if self.severity().is_none() {
+            self.add_result_without_problem(&mut page);
         }
         self.request.iter().for_each(|report| add_request(&mut page, report));
         self.add_leads(&mut page);
@@ -111,8 +147,8 @@ impl Explanation {
         let root = &chain.root;
         page.add(LineStyle::Headline(Some(root.severity)), "", &chain.headline);
         let mut rows = Vec::new();
-        for link in chain.links.iter().filter(|link| format!("{}.", link.text) != chain.headline) {
-            rows.push((link.object.as_str(), link.text.clone()));
+        for (link, text) in chain.rows() {
+            rows.extend((!text.is_empty()).then(|| (link.object.as_str(), text.to_owned())));
             rows.extend(
                 link.logged_error.as_ref().map(|error| ("", format!("\"{}\"", error.line))),
             );
@@ -121,9 +157,8 @@ impl Explanation {
             page.end_paragraph();
             page.add_rows(&rows);
         }
-        // If the chain goes on to another object, the last row is the explanation.
-        if chain.cause() == root.object && !root.explanation.is_empty() {
-            page.add(LineStyle::Text, "", &root.explanation);
+        if let Some(explanation) = chain.explanation() {
+            page.add(LineStyle::Text, "", explanation);
         }
         if let Some(change) = &root.preceding_change {
             let text = truncate_end(&change.text, MAX_CHANGE_CHARS);
@@ -140,13 +175,7 @@ impl Explanation {
                 &name_list(chain.also_affected.iter().map(String::as_str)),
             );
         }
-        for (index, (description, command)) in chain.next_steps.iter().take(2).enumerate() {
-            page.add(LineStyle::Text, if index == 0 { "Next: " } else { "  or: " }, description);
-            if !command.is_empty() {
-                page.add(LineStyle::Text, "      ", command);
-            }
-        }
-        page.end_paragraph();
+        page.add_steps(&chain.next_steps);
     }
 
     fn add_leads(&self, page: &mut Page) {
@@ -192,7 +221,13 @@ impl Explanation {
         if let Some(tally) = self.site_tally.describe().filter(|_| self.severity().is_some()) {
             page.add(LineStyle::Footnote, "", &format!("{tally}."));
         }
-        if let Some(at) = coverage.events_since {
+        // Missing events matter only if they could hide the change before a problem.
+        let may_hide_change = |at: &Timestamp| {
+            let mut unexplained =
+                self.chains.iter().filter(|chain| chain.root.preceding_change.is_none());
+            unexplained.any(|chain| chain.root.since.at_latest().is_some_and(|since| since < *at))
+        };
+        if let Some(at) = coverage.events_since.filter(may_hide_change) {
             page.add(
                 LineStyle::Footnote,
                 "",
@@ -200,6 +235,13 @@ impl Explanation {
             );
         }
         coverage.gaps.iter().for_each(|gap| page.add(LineStyle::Footnote, "Not examined: ", gap));
+        if coverage.has_unreadable_nodes {
+            page.add(
+                LineStyle::Footnote,
+                "",
+                "To set up access to the nodes, see skep help nodes.",
+            );
+        }
     }
 }
 

@@ -100,11 +100,14 @@ impl Workspace<'_> {
             Event::Reached(token, report) => {
                 if let Some(Popup::Page(page)) =
                     self.popups.iter_mut().rfind(|p| matches!(p, Popup::Page(_)))
-                    && let PageKind::Reach { token: pending, result }
-                    | PageKind::Why { token: pending, request: result, .. } = &mut page.kind
+                    && let PageKind::Reach { token: pending, result } = &mut page.kind
                     && *pending == token
                 {
                     *result = Some(report);
+                } else if let Some(question) = &mut self.screens.problems.question
+                    && question.token == token
+                {
+                    question.request = Some(report);
                 }
             }
             Event::Sockets(_, checks) => self.cluster.handle_sockets(checks),

@@ -157,7 +157,12 @@ impl Workspace<'_> {
         action: impl FnOnce(&mut Self),
     ) {
         let departures = self.screens.departures;
+        self.screens.page_subject = pages.last().map(|popup| match popup {
+            Popup::Page(page) => page.subject().unwrap_or(Subject::Other),
+            _ => Subject::Other,
+        });
         action(self);
+        self.screens.page_subject = None;
         // A plugin runs for as long as its page exists.
         pages.retain(|page| !matches!(page, Popup::Page(Page { kind: PageKind::Plugin(_), .. })));
         match (self.screens.back.last_mut(), self.popups.last()) {

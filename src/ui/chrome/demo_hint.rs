@@ -57,9 +57,12 @@ fn suggestion(state: ScreenState<'_>) -> Option<(String, ActionKind, &str)> {
     let selected = state.screens.problems.problem(cluster)?;
     let index = |of: &Problem| cluster.problems().iter().position(|p| std::ptr::eq(&**p, of));
     if fixable.is_none() {
+        if let Some(fix) = selected.fixes.first().filter(|_| !cluster.is_read_only()) {
+            return Some((summary(selected), action_for(fix.remedy())?, "fix it"));
+        }
         // The editor opens the whole spec, where a newcomer wouldn't know what to change.
         let remedies = selected.remedies.iter().filter(|(remedy, _)| *remedy != Remedy::Edit);
-        let mut steps = remedies.map(|(remedy, text)| (action_for(*remedy), text));
+        let mut steps = remedies.filter_map(|(remedy, text)| Some((action_for(*remedy)?, text)));
         let (act, purpose) =
             steps.find(|(act, _)| !(cluster.is_read_only() && action(*act).writes))?;
         selected.needs_attention().then(|| (summary(selected), act, purpose.as_str()))

@@ -7,7 +7,7 @@ use crate::{
     action::plan::{Change, ContentKind, NodeChange},
     cluster::{Availability, ContainerId, NodeId, Role, Subject, Timestamp},
     session::Command,
-    triage::{reach::ReachQuery, why},
+    triage::{NextStep, reach::ReachQuery, why},
     ui::{
         app::{
             Effect,
@@ -18,7 +18,6 @@ use crate::{
             actions::{self, ActionKind, KeyContext, Requirement, SortKey},
             availability::has_stopped_service,
             chord::Chord,
-            line_editor::LineEditor,
         },
         operate::operations::Deferred,
         popup::{
@@ -28,6 +27,7 @@ use crate::{
         screen::{
             FollowUp, Handled, Screen,
             kinds::{MultiClusterView, View},
+            problems::detail::action_for,
             tasks::TaskScope,
         },
     },
@@ -162,6 +162,9 @@ impl Workspace<'_> {
         if action.writes && self.cluster.is_read_only() {
             return self.cluster.show_toast("Read-only: changes are disabled.");
         }
+        if self.screens.page_subject.is_some() && object_requirements.contains(&action.requires) {
+            return self.act_on(act, &self.view_state().action_targets());
+        }
         let screen = match self.multi_cluster.screen_mut() {
             Some(overlay) => overlay,
             None => self.screens.focused_mut(),
@@ -170,13 +173,7 @@ impl Workspace<'_> {
             Handled::No => self.act_on(act, &self.view_state().action_targets()),
             Handled::Yes => {}
             Handled::FollowUp(FollowUp::OpenProblemLogs) => self.open_problem_logs(),
-            Handled::FollowUp(FollowUp::Scale(id, replicas)) => {
-                self.act_on_service(ActionKind::Scale, id);
-                if let Some(Popup::ValuePrompt(prompt)) = self.popups.last_mut() {
-                    prompt.input = LineEditor::prefilled(&replicas.to_string());
-                }
-            }
-            Handled::FollowUp(FollowUp::ReturnToData(id)) => self.operator().return_to_data(id),
+            Handled::FollowUp(FollowUp::Step(step)) => self.start_step(&step),
             Handled::FollowUp(FollowUp::Silence(problem)) => {
                 self.operator().toggle_silence(&problem)
             }
@@ -197,6 +194,22 @@ impl Workspace<'_> {
             Handled::FollowUp(FollowUp::Open(cluster, subject)) => {
                 self.cluster.requests.push(Request::Open(cluster, subject));
             }
+        }
+    }
+
+    /// Opens the plan of a step, or the place where the user continues.
+    fn start_step(&mut self, step: &NextStep) {
+        let Some(act) = action_for(step.remedy) else {
+            return self.cluster.show_toast("skep can't do this step for you.");
+        };
+        let selection = std::slice::from_ref(&step.subject);
+        match &step.fix {
+            _ if actions::action(act).writes && self.cluster.is_read_only() => {
+                self.cluster.show_toast("Read-only: changes are disabled.")
+            }
+            Some(fix) => self.operator().plan_fix(fix),
+            None if act == ActionKind::Prune => self.operator().prune(selection),
+            None => self.act_on(act, selection),
         }
     }
 

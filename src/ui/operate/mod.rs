@@ -257,8 +257,8 @@ impl Operator<'_> {
                 let plan = self.cluster.plan(&documents, &change);
                 self.open_plan(plan, None);
             }
-            PendingOperation::Repin(repin) => {
-                match documents.first().map(|d| Change::repin(d, &repin)) {
+            PendingOperation::Update(flags) => {
+                match documents.first().map(|d| flags.change(d, self.cluster.model.live())) {
                     Some(Ok(change)) => {
                         let plan = self.cluster.plan(&documents, &change);
                         self.open_plan(plan, None);

@@ -6,13 +6,13 @@ use crate::{
     action::{
         follow::{ActionTracker, MaintenanceTracker, PlanTracker},
         plan::{
-            Change, OriginalPolicy, Plan, ShellPlan,
+            Change, OriginalPolicy, Plan, ShellPlan, UpdateFlags,
             cleanup::{CleanupProgress, PruneOptions},
             maintenance::Maintenance,
             overrides_original,
         },
     },
-    cluster::{DataKind, NodeId, Repin, Store, Subject, Timestamp},
+    cluster::{DataKind, NodeId, Store, Subject, Timestamp},
     session::{Driver, StackRequest, Token},
     ui::{
         app::settings::{FormPurpose, StackPlanOptions},
@@ -77,8 +77,8 @@ pub(in crate::ui) enum Deferred {
 pub(in crate::ui) enum PendingOperation {
     /// Plans the given change.
     Plan(Change),
-    /// Plans the return of a service to its data.
-    Repin(Repin),
+    /// Plans the change that these flags make to a service.
+    Update(UpdateFlags),
     /// Shows the plan, with the given notice, once its lookups on the nodes have finished.
     Review(Box<dyn Review>, Option<String>),
     /// Shows the plan, with the given notice, once its image has been resolved.

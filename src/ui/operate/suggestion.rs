@@ -1,11 +1,35 @@
-//! Starts the operation that a plan recommends.
+//! Starts the operation that a plan or a problem recommends.
 
-use super::Operator;
+use super::{Operator, PendingOperation};
 use crate::{
-    action::plan::Suggestion, cluster::Subject, ui::popup::prompts::transfer::TransferKind,
+    action::plan::{Change, NodeChange, ScaleTo, Suggestion, UpdateFlags},
+    cluster::{Availability, Subject},
+    session::Command,
+    triage::Fix,
+    ui::popup::prompts::transfer::TransferKind,
 };
 
 impl Operator<'_> {
+    /// Shows the plan of `fix`.
+    pub(in crate::ui) fn plan_fix(&mut self, fix: &Fix) {
+        let change = match fix {
+            Fix::Rollback(_) => Change::Rollback,
+            Fix::Restart(_) => Change::Force,
+            Fix::Scale(_, replicas) => Change::Scale(ScaleTo::Exactly(*replicas)),
+            Fix::Start(_) => Change::Start,
+            Fix::Activate(_) => Change::Node(NodeChange::Availability(Availability::Active)),
+            Fix::Update(id, setting) => {
+                let description = format!("the spec of {}", self.cluster.service_name(id));
+                let next = PendingOperation::Update(UpdateFlags::from_pairs(&setting.flags()));
+                let token = self.wait("Reading", description, next);
+                return self
+                    .cluster
+                    .send_command(Command::Documents(token, vec![id.clone().into()]));
+            }
+        };
+        self.plan(&[fix.subject()], change);
+    }
+
     pub(in crate::ui) fn follow(&mut self, suggestion: &Suggestion) {
         match suggestion {
             Suggestion::CopyImage(image) => self.prompt_for_image_copy(Some(image)),

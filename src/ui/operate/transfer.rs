@@ -1,9 +1,8 @@
 //! Opens the form of a backup, a restore, a move or an image copy.
 
-use super::{Operator, PendingOperation};
+use super::Operator;
 use crate::{
-    cluster::{Repin, ServiceId, Subject},
-    session::Command,
+    cluster::Subject,
     ui::popup::{ArgumentForm, Popup, prompts::transfer::TransferKind},
 };
 
@@ -45,19 +44,6 @@ impl Operator<'_> {
         if kind == TransferKind::Restore {
             self.list_dir(self.cluster.settings.base_dirs().absolute(""));
         }
-    }
-
-    /// Plans the return of a service to its data. If that node is unclear, opens the usual prompt.
-    pub(in crate::ui) fn return_to_data(&mut self, id: ServiceId) {
-        let store = self.cluster.model.live();
-        let Some(repin) = store.service(&id).and_then(|service| Repin::to_data(service, store))
-        else {
-            return self.update(&[Subject::Service(id)]);
-        };
-        let targets = vec![id.into()];
-        let description = format!("the spec of {}", self.cluster.targets_label(&targets));
-        let token = self.wait("Reading", description, PendingOperation::Repin(repin));
-        self.cluster.send_command(Command::Documents(token, targets));
     }
 
     /// Offers to finish or undo an interrupted move. Returns false if there is none.

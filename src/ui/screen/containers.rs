@@ -39,6 +39,8 @@ pub(in crate::ui) struct ContainerRow {
     membership: Membership,
     name: String,
     condition: Condition,
+    /// True if the container still runs although its task has ended.
+    is_leftover: bool,
 }
 
 /// The condition of a container, ordered from worst to best.
@@ -48,7 +50,7 @@ pub(in crate::ui) enum Condition {
     Unhealthy,
     /// Exited with an error.
     Failed,
-    /// Paused or in an unrecognized state.
+    /// Paused, left over, or in an unrecognized state.
     Unusual,
     /// Starting or being removed.
     Transitioning,
@@ -109,10 +111,18 @@ impl Condition {
 
 impl ContainerRow {
     fn new(container: &Container, node: &NodeId, model: &Model) -> Self {
-        let membership = model.store().membership(container, node);
+        let store = model.store();
+        let membership = store.membership(container, node);
+        let is_leftover = store
+            .node(node)
+            .is_some_and(|node| store.leftover_of(container, node, model.now).is_some());
         Self {
             name: model.container_label(container, &membership).into_owned(),
-            condition: Condition::classify(container, &membership, model.store()),
+            condition: match is_leftover {
+                true => Condition::Unusual,
+                false => Condition::classify(container, &membership, store),
+            },
+            is_leftover,
             container: container.clone(),
             membership,
         }
@@ -127,11 +137,10 @@ impl Row for ContainerRow {
 }
 
 /// Returns the label and color that describe how a container relates to the Swarm.
-pub(in crate::ui) fn membership_label(
-    container: &Container,
-    membership: &Membership,
-) -> (Cow<'static, str>, Slot) {
-    match membership {
+fn membership_label(row: &ContainerRow) -> (Cow<'static, str>, Slot) {
+    let container = &row.container;
+    match row.membership {
+        _ if row.is_leftover => ("leftover".into(), Slot::Warn),
         Membership::Task(_) => ("task".into(), Slot::Dim),
         // The task is probably new and will be listed shortly.
         Membership::Unlisted if container.is_alive() => ("task ?".into(), Slot::Dim),
@@ -159,7 +168,7 @@ fn texts(row: &ContainerRow) -> Vec<Cow<'_, str>> {
     .map(Cow::Borrowed)
     .to_vec();
     texts.push(container.format_ports().into());
-    texts.push(membership_label(container, &row.membership).0);
+    texts.push(membership_label(row).0);
     texts
 }
 
@@ -218,10 +227,10 @@ const COLUMNS: &[Column<ContainerRow>] = &[
         0,
         false,
         |r, _| {
-            let (label, slot) = membership_label(&r.container, &r.membership);
+            let (label, slot) = membership_label(r);
             Cell::new(label, slot)
         },
-        |r, _| Key::text(membership_label(&r.container, &r.membership).0),
+        |r, _| Key::text(membership_label(r).0),
     ),
     column(
         "STATUS",

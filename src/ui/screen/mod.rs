@@ -118,10 +118,8 @@ pub(in crate::ui) enum FollowUp {
     OpenProblemLogs,
     /// Adds or removes the silence of a problem.
     Silence(Box<crate::triage::Problem>),
-    /// Scales a service other than the one under the cursor.
-    Scale(ServiceId, u64),
-    /// Plans the return of a service to the node with its data.
-    ReturnToData(ServiceId),
+    /// Starts one of a problem's steps.
+    Step(Box<crate::triage::NextStep>),
     /// Opens the log of a service at the line that one of its tasks logged at this time.
     OpenLogAt(ServiceId, TaskId, Timestamp),
     /// Traces a request to this URL.

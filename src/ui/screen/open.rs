@@ -21,6 +21,7 @@ use crate::{
         screen::{
             kinds::View,
             logs::{LogPane, LogSlot, LogSource, LoggedContainer},
+            problems::answer::Question,
             tasks::TaskScope,
         },
     },
@@ -87,6 +88,7 @@ impl Workspace<'_> {
                 Ok((LogSource::Services(users), title))
             }
             _ if self.screens.focus() == View::Services
+                && self.screens.page_subject.is_none()
                 && self.screens.services.table.current().is_some() =>
             {
                 Ok(services_source(self.view_state().target_services()))
@@ -109,6 +111,12 @@ impl Workspace<'_> {
         let in_problems = self.screens.focus() == View::Problems;
         let evidence_task =
             in_problems.then(|| self.screens.problems.evidence_task(self.cluster)).flatten();
+        // The selected link may be another service than the one whose task has failed.
+        let evidence_task = evidence_task.filter(|id| {
+            store.task(id).is_some_and(|task| {
+                targets.iter().all(|s| s.service().is_none_or(|id| *id == task.service))
+            })
+        });
         self.follow_log(source, title);
         if let (Some(at), Some(log)) = (event_time, &mut self.screens.logs.log) {
             log.seek_time(at);
@@ -439,15 +447,16 @@ impl Workspace<'_> {
         self.popups.push(Popup::Page(Page::new(title, kind)));
     }
 
-    /// Starts an investigation, and opens the page that shows its result.
+    /// Starts an investigation, and opens Problems with only those that involve `target`.
     pub(in crate::ui) fn open_why(&mut self, target: why::Target) {
         let (token, store) = (self.cluster.new_token(), self.cluster.model.live());
-        let title = target.name(store).map_or("Why".to_owned(), |name| format!("Why: {name}"));
         self.cluster.investigate(target.scope(store, Scope::default().since));
         self.cluster
             .send_commands(target.request().map(|query| Command::Reach(token, query.into())));
-        self.popups
-            .push(Popup::Page(Page::new(title, PageKind::Why { target, token, request: None })));
+        self.go_to(View::Problems);
+        self.set_filter("");
+        self.screens.problems.question =
+            Some(Question { target, token, asked_at: self.cluster.manager_now(), request: None });
     }
 
     /// Starts a trace, and opens the page that shows its result.

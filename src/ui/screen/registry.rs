@@ -19,6 +19,9 @@ macro_rules! screens {
             pub departures: u64,
             /// The view that was shown before the current one.
             pub last: Option<(View, TaskScope)>,
+            /// Set while a command from a page runs. The page's object then replaces the cursor and
+            /// the marks, which the page hides. A page without an object has `Subject::Other`.
+            pub page_subject: Option<crate::cluster::Subject>,
             pub overview: Overview,
             $($(#[$attr])* pub $module: crate::ui::screen::$module::$view,)*
         }
@@ -31,6 +34,7 @@ macro_rules! screens {
                     back: Vec::new(),
                     departures: 0,
                     last: None,
+                    page_subject: None,
                     overview: Overview::default(),
                     $($(#[$attr])* $module: crate::ui::screen::$module::$view::default(),)*
                 }

@@ -58,13 +58,17 @@ impl<'a> ScreenState<'a> {
 
     /// Returns the object under the cursor.
     pub fn subject(&self) -> Option<Subject> {
-        self.screen().subject(self.cluster).filter(|s| *s != Subject::Other)
+        let subject = self.screens.page_subject.clone();
+        subject.or_else(|| self.screen().subject(self.cluster)).filter(|s| *s != Subject::Other)
     }
 
     /// Returns the objects that an action applies to: the marked rows of the focused list, or the
     /// row under the cursor.
     pub fn action_targets(&self) -> Vec<Subject> {
-        let chosen = self.screen().action_targets(self.cluster);
+        let chosen = match &self.screens.page_subject {
+            Some(subject) => vec![subject.clone()],
+            None => self.screen().action_targets(self.cluster),
+        };
         chosen.into_iter().filter(|s| *s != Subject::Other).collect()
     }
 

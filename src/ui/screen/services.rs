@@ -212,7 +212,7 @@ const SEARCH_FIELDS: &str = "name, ID, stack, mode, replicas, severity, image an
     labels, constraints, addresses, networks, secrets, configs, mounts";
 
 /// Returns the strings that a filter is matched against.
-pub fn search_texts<'a>(service: &'a Service, model: &'a Model) -> Vec<Cow<'a, str>> {
+pub fn search_texts<'a>(service: &'a Service, model: &'a Model, filter: &str) -> Vec<Cow<'a, str>> {
     let borrowed = |text: &'a str| Cow::Borrowed(text);
     let mut texts = vec![
         borrowed(&service.name),
@@ -235,7 +235,15 @@ pub fn search_texts<'a>(service: &'a Service, model: &'a Model) -> Vec<Cow<'a, s
     }
     // Skip the stack labels, which every service in a stack has.
     let labels = service.labels.iter().filter(|(key, _)| !key.starts_with("com.docker.stack."));
-    texts.extend(labels.map(|(key, value)| Cow::Owned(format!("{key}={value}"))));
+    // A single word must start a part of the key. Otherwise, `db` would match every `loadbalancer`.
+    let word = filter.trim_start_matches('!');
+    let starts_part =
+        |part: &str| part.get(..word.len()).is_some_and(|start| start.eq_ignore_ascii_case(word));
+    let is_separator = |c: char| !c.is_ascii_alphanumeric();
+    for (key, value) in labels {
+        let searches_key = word.contains(is_separator) || key.split(is_separator).any(starts_part);
+        texts.push(if searches_key { format!("{key}={value}").into() } else { borrowed(value) });
+    }
     texts.extend(service.constraints.iter().map(|constraint| borrowed(constraint)));
     texts.extend(service.vips.iter().map(|(_, address)| borrowed(address)));
     texts.extend(service.aliases.iter().map(|(_, name)| borrowed(name)));
@@ -431,8 +439,9 @@ impl Screen for Services {
         let is_in_scope = |id: &&ServiceId| scope.as_ref().is_none_or(|scope| scope.contains(id));
         let services =
             model.order.services.iter().filter(is_in_scope).filter_map(|id| store.service(id));
-        let is_match =
-            |s: &&Service| table.filter.passes_object(s.id.as_str(), || search_texts(s, model));
+        let is_match = |s: &&Service| {
+            table.filter.passes_object(s.id.as_str(), || search_texts(s, model, &table.filter.text))
+        };
         let matching: Vec<_> = services.filter(is_match).collect();
         let key = COLUMNS[table.sort].key;
         let sorted = sort(&matching, table.reverse, |_| false, |s| key(s, model));

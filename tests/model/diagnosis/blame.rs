@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use skep::{
     cluster::{Availability, Mode, NodeState, Task, TaskState, UpdateState},
-    triage::{Problem, Remedy, RuleId, Severity, Thresholds, problems},
+    triage::{Fix, Problem, Remedy, RuleId, Severity, Thresholds, problems},
 };
 
 use crate::{
@@ -210,7 +210,7 @@ fn failures_after_a_dependency_is_scaled_to_zero_become_one_problem() {
     let [problem] = reported.as_slice() else { panic!("{reported:#?}") };
     assert_eq!(problem.message, "shop_db was scaled 1 → 0; crm, hr, shop_api are down");
     assert_eq!((problem.object.as_str(), problem.since.exact()), ("shop_db", Some(ago(-15))));
-    assert_eq!(problem.remedies, [(Remedy::Scale, "back to 1".to_owned())]);
+    assert_eq!(problem.fixes, [Fix::Scale("id-of-shop_db".into(), 1)]);
     for folded in &problem.related {
         let before = folded.preceding_change.as_ref().map(|before| &*before.text);
         assert_eq!(before, Some("shop_db replicas 1 → 0"), "should blame the database's change");
@@ -231,8 +231,9 @@ fn failures_after_a_dependency_is_scaled_to_zero_become_one_problem() {
     w.cluster.tasks.push(running_task);
     let reported = w.advance(3).iter().find(|p| p.needs_attention()).cloned();
     assert!(
-        reported
-            .is_some_and(|p| p.summary() == "shop_db is running again" && p.remedies.is_empty()),
+        reported.is_some_and(|p| p.summary() == "shop_db is running again"
+            && p.remedies.is_empty()
+            && p.fixes.is_empty()),
         "the dependent services should get time to recover"
     );
     let reported = w.advance(30);
@@ -267,9 +268,9 @@ fn single_failing_service_names_the_dependency_that_was_stopped() {
             w.advance(300).iter().find(|p| p.object == "hr").expect("hr should be down").clone();
         // Scaling the database back up is the first suggested remedy.
         let is_stopped = report.message.ends_with("scaled 1 → 0");
-        let scale_up = (Remedy::Scale, "shop_db back to 1".to_owned());
-        assert_eq!(report.remedies.first() == Some(&scale_up), is_stopped, "{report:?}");
-        assert_eq!(report.scale_target.is_some(), is_stopped);
+        let scale_up = Fix::Scale("id-of-shop_db".into(), 1);
+        assert_eq!(report.fixes.first() == Some(&scale_up), is_stopped, "{report:?}");
+        assert_eq!(!report.fixes.is_empty(), is_stopped);
         let is_removed = report.message.ends_with("removed");
         assert_eq!(
             report.explanation.ends_with("may depend on shop_db. Try redeploying that service."),
@@ -424,10 +425,10 @@ fn scale_remedy_disappears_once_the_dependency_is_scaled_up() {
     fail_dependents(&mut w.cluster, -15);
     let hr =
         |reported: &[Arc<Problem>]| reported.iter().find(|p| p.object == "hr").unwrap().clone();
-    assert!(hr(w.advance(8)).scale_target.is_some());
+    assert!(!hr(w.advance(8)).fixes.is_empty());
     scale_db(&mut w.cluster, 1, -21);
     let reported = hr(w.advance(2));
-    assert_eq!(reported.scale_target, None);
+    assert_eq!(reported.fixes, []);
     assert!(reported.remedies.iter().all(|(remedy, _)| *remedy != Remedy::Scale), "{reported:?}");
 }
 

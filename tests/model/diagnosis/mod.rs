@@ -7,6 +7,7 @@ pub mod crash_loops;
 pub mod crash_reasons;
 pub mod current_state;
 pub mod false_alarms;
+mod fixes;
 pub mod hosts;
 mod investigation;
 pub mod log_lines;

@@ -9,7 +9,9 @@ use skep::{
         Resources, RestartCondition, Role, StatePart, Store, Subject, Task, TaskId, TaskSpec,
         TaskState, Timestamp, UpdateState,
     },
-    triage::{Problem, RULES, Remedy, RuleId, Severity, Thresholds, problems},
+    triage::{
+        Fix, Problem, RULES, Remedy, RuleId, Setting, Severity, Thresholds, next_steps, problems,
+    },
 };
 
 use crate::{
@@ -566,21 +568,22 @@ fn volume_location_is_remembered_after_tasks_are_removed() {
         store.apply(Delta::Tasks(list, tasks), ago(70));
         store.apply(Delta::TasksEnd(list), ago(70));
     }
-    let remedies = |store: &Store| {
+    let steps = |store: &Store| {
         let all = problems(store, NOW, &Thresholds::default());
-        find(&all, RuleId::VolumeLeft).map(|found| found.remedies.clone()).unwrap_or_default()
+        next_steps(store, find(&all, RuleId::VolumeLeft).unwrap())
     };
-    assert!(
-        matches!(remedies(&store).as_slice(), [(Remedy::Update, _), ..]),
-        "{:?}",
-        remedies(&store)
-    );
+    assert!(matches!(steps(&store)[0].fix, Some(Fix::Update(_, Setting::Constraints(_)))));
     // Pinning the service to a drained node would stop it from running at all.
     let drained = c.nodes.iter_mut().find(|node| Some(&node.id) == home.as_ref()).unwrap();
     drained.availability = Availability::Drain;
     store.apply(Delta::Nodes(c.nodes), NOW);
-    let [(Remedy::Node, first), ..] = &*remedies(&store) else { panic!("{:?}", remedies(&store)) };
-    assert!(first.contains("currently drained"), "{first}");
+    let steps = steps(&store);
+    assert_eq!(steps[0].remedy, Remedy::Node);
+    assert!(
+        steps[0].description.contains("currently drained")
+            && steps.iter().all(|step| step.fix.is_none()),
+        "{steps:?}"
+    );
 }
 
 /// A service that moved between nodes has a volume of the same name on each. All but the first were
@@ -604,15 +607,15 @@ fn data_is_located_on_the_original_node_not_on_nodes_passed_through() {
         }
         let all = problems(&c.store(), NOW, &Thresholds::default());
         let found = find(&all, RuleId::VolumeLeft).unwrap();
-        let pins = found.remedies.iter().filter(|(remedy, _)| *remedy == Remedy::Update);
-        (found.message.clone(), pins.map(|(_, hint)| hint.clone()).collect::<String>())
+        let pins = found.fixes.iter().filter_map(|fix| fix.command(&c.store()));
+        (found.message.clone(), pins.collect::<String>())
     };
     let (message, pins) = report(&[(2, 90), (1, 600)]);
     assert_eq!(
         message,
         "db is running without its data: volume data is on n2, but its task is on m1"
     );
-    assert!(pins.contains("constraint node.hostname==n2 "), "{pins}");
+    assert!(pins.ends_with("--constraint-add node.hostname==n2"), "{pins}");
     // The service is back on a node where it ran only briefly.
     let (message, pins) = report(&[(2, 90), (0, 30), (1, 600)]);
     assert!(message.contains("volume data is on n2") && pins.contains("==n2 "), "{message}");

@@ -11,7 +11,7 @@ use skep::{
     commands::{ClusterSnapshot, check},
     logs::ErrorKind,
     triage::{
-        Context, RuleId, Severity, Thresholds,
+        Context, Fix, RuleId, Severity, Thresholds,
         evidence::{Depth, EvidenceRequest, Scope},
         problems,
         why::{Explanation, Target, TargetError},
@@ -41,7 +41,7 @@ pub struct World {
 }
 
 impl World {
-    fn of(cluster: Cluster) -> Self {
+    pub fn of(cluster: Cluster) -> Self {
         Self { cluster, ..Self::default() }
     }
 
@@ -101,7 +101,7 @@ impl World {
         self.investigate(&Depth::Full(Scope::default())).1
     }
 
-    fn why(&self, name: Option<&str>) -> Explanation {
+    pub fn why(&self, name: Option<&str>) -> Explanation {
         let (store, since) = (self.cluster.store(), Scope::default().since);
         let target = name.map_or(Target::Cluster, |name| Target::find(&store, name).unwrap());
         let (store, thresholds) =
@@ -151,7 +151,7 @@ impl World {
         self
     }
 
-    fn crashing(self, name: &'static str, line: &'static str) -> Self {
+    pub fn crashing(self, name: &'static str, line: &'static str) -> Self {
         self.exiting(name, 1, line)
     }
 
@@ -218,7 +218,7 @@ fn chain_leads_from_the_site_through_its_database_to_the_drained_node() {
     world.assert_same_chain_for_each_object();
     assert_eq!(world.chains(Some("shop_worker")), ["shop_worker shop_db node3"]);
     let explanation = world.why(Some("shop.example"));
-    assert_eq!(explanation.chains[0].next_steps[0].1, "skep node activate node3");
+    assert_eq!(explanation.chains[0].next_steps[0].fix, Some(Fix::Activate("id-of-node3".into())));
     let lines = Vec::from_iter(explanation.lines(80).into_iter().map(|(_, line)| line));
     insta::assert_snapshot!(lines.join("\n"));
 }
@@ -251,7 +251,10 @@ fn chain_ends_at_a_server_that_is_scaled_to_zero() {
         (Mode::Replicated(0), Some(ago(7_200)), Some(db.spec.clone()));
     db.spec = db.spec.replace("\"Replicas\":1", "\"Replicas\":0").into();
     assert_eq!(world.chains(None), ["shop_api shop_db"]);
-    assert_eq!(world.why(None).chains[0].next_steps[0].1, "skep service scale shop_db=1");
+    assert_eq!(
+        world.why(None).chains[0].next_steps[0].fix,
+        Some(Fix::Scale("id-of-shop_db".into(), 1))
+    );
 }
 
 #[test]

@@ -381,15 +381,16 @@ fn converged() -> (Cluster, ActionTracker) {
     (c, f)
 }
 
-/// The progress card stays on screen, so it must stop showing the service as converged.
 #[test]
-fn tracking_resumes_when_tasks_fail_after_convergence() {
+fn success_is_final_unless_a_task_had_already_failed() {
     let (mut c, mut f) = converged();
     let mut failed = c.clone();
     let task = &mut failed.tasks[0];
     (task.state, task.desired) = (TaskState::Failed, TaskState::Shutdown);
     (task.since, task.err) = (Some(later(20)), "task: non-zero exit (3)".into());
-    let mut much_later = f.clone();
+    f.update(&failed.store_at(later(21)), later(21));
+    assert_eq!((&f.phase, f.failing()), (&Phase::Done, None));
+    failed.tasks[0].since = Some(later(6));
     f.update(&failed.store_at(later(21)), later(21));
     assert_eq!((f.phase.clone(), f.done()), (Phase::Converging, 2));
     assert!(f.failing().unwrap().1.contains("non-zero exit (3)"));
@@ -400,10 +401,6 @@ fn tracking_resumes_when_tasks_fail_after_convergence() {
     assert!(matches!(f.phase, Phase::Verifying(_)) && !f.is_stalled(), "{:?}", f.phase);
     f.update(&c.store_at(later(60)), later(60));
     assert_eq!(f.phase, Phase::Done);
-    // A failure a day later is not attributed to this action.
-    failed.tasks[0].since = Some(later(80_000));
-    much_later.update(&failed.store_at(later(80_001)), later(80_001));
-    assert_eq!(much_later.phase, Phase::Done);
 }
 
 #[test]

@@ -6,7 +6,8 @@
 //! 2. if the specs prove the fault, the plan has warned of it and `skep check` reports it;
 //! 3. `skep why` without an argument names the faulty service first, unless the mutation is one of
 //!    the [`KNOWN_MISSES`], and a question about any object of its chain gives that chain;
-//! 4. if all requests succeed, nothing claims otherwise.
+//! 4. if all requests succeed, nothing claims otherwise;
+//! 5. the [`first_step`] of `skep why URL` repairs the site, and changes no innocent service.
 //!
 //! It then does the same for the [`faults`] of programs, which only their logs reveal. Finally, it
 //! sends requests to unusual [`sites`], and compares the verdicts on generated [`labels`] with those of Traefik's API.
@@ -16,6 +17,7 @@
 //! `traefik` program must be on the `PATH`.
 
 mod faults;
+mod first_step;
 mod labels;
 mod mutations;
 mod site;
@@ -50,6 +52,7 @@ const WIRING_RULES: [&str; 5] =
 pub fn run(filters: &[String]) -> ExitCode {
     let (harmless, breaking) =
         MUTATIONS.iter().partition(|(_, expected, _)| *expected == Expected::Works);
+    assert!(first_step::WITHOUT_FIX.len() * 3 <= Vec::len(&breaking), "two of three need a fix");
     let mutations: Vec<Mutation> = [
         select(breaking, |m: &Mutation| m.0, filters, SAMPLE[0]),
         select(harmless, |m| m.0, filters, SAMPLE[1]),
@@ -63,12 +66,19 @@ pub fn run(filters: &[String]) -> ExitCode {
     let started_at = Instant::now();
     let lab = Lab::with_size([1, 1]);
     let mut site = Site::start(&lab);
-    let mut failed = 0;
+    let (mut failed, mut broken, mut repaired) = (0, 0, 0);
     for (name, expected, mutate) in mutations {
         site.restore();
         let mut stacks = site.stacks.clone();
         mutate(&mut stacks);
-        failed += usize::from(!passes(name, || judge(&mut site, stacks, (name, expected))));
+        let changed = site.stacks.services_that_differ(&stacks);
+        broken += usize::from(expected != Expected::Works);
+        failed += usize::from(!passes(name, || {
+            judge(&mut site, stacks, (name, expected));
+            if expected != Expected::Works {
+                repaired += usize::from(first_step::judge(&mut site, name, &changed));
+            }
+        }));
     }
     site.restore();
     for fault in faults {
@@ -82,6 +92,7 @@ pub fn run(filters: &[String]) -> ExitCode {
         failed += usize::from(!passes(name, || labels::compare(&mut site)));
     }
     let (passed, seconds) = (count - failed, started_at.elapsed().as_secs());
+    println!("the first step repaired {repaired} of {broken} broken sites");
     println!("{passed} mutations passed, {failed} failed ({seconds} s)");
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

@@ -231,9 +231,15 @@ impl<'l> Site<'l> {
         String::from_utf8_lossy(&curl.output().unwrap().stdout).into_owned()
     }
 
-    fn run(&self, args: &[&str]) -> (i32, String) {
+    pub fn run(&self, args: &[&str]) -> (i32, String) {
+        self.run_as_given(&[&["-H", &self.lab.ssh_endpoint(1)], args].concat())
+    }
+
+    /// Runs skep with arguments that have to name the cluster themselves.
+    pub fn run_as_given(&self, args: &[&str]) -> (i32, String) {
+        assert_eq!(args[..2], ["-H", &self.lab.ssh_endpoint(1)]);
         let config = node_reach::config(&self.ssh, self.lab, "", &[]);
-        self.ssh.skep(&[&["--config", &config, "-H", &self.lab.ssh_endpoint(1)], args].concat())
+        self.ssh.skep(&[&["--config", &config], args].concat())
     }
 
     pub fn skep_json(&self, args: &[&str]) -> (i32, Value) {

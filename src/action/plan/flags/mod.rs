@@ -167,6 +167,17 @@ impl UpdateFlag {
 pub struct UpdateFlags(pub Vec<(UpdateFlag, String)>);
 
 impl UpdateFlags {
+    /// Creates the flags from their names, without dashes, and their values.
+    pub fn from_pairs(pairs: &[(&str, String)]) -> Self {
+        let with_values = |flag: UpdateFlag| {
+            pairs
+                .iter()
+                .filter(move |(name, _)| *name == flag.name)
+                .map(move |(_, value)| (flag, value.clone()))
+        };
+        Self(UpdateFlag::all().into_iter().flat_map(with_values).collect())
+    }
+
     /// Returns true if the flag was given. A switch must also be true.
     pub fn has(&self, name: &str) -> bool {
         self.0.iter().any(|(flag, text)| {

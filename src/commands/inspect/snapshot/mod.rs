@@ -61,6 +61,10 @@ pub fn time_json(at: impl Into<Option<Timestamp>>) -> Value {
 
 pub(in crate::commands) fn problems_json(snapshot: &ClusterSnapshot) -> Vec<Value> {
     let to_json = |p: &Problem, parent: Option<&Problem>| {
+        let mut steps = next_steps(&snapshot.store, p);
+        for command in steps.iter_mut().flat_map(|step| &mut step.command) {
+            snapshot.command_target.add_options(command, Some(&snapshot.endpoint));
+        }
         json!({
             "rule": p.rule,
             "severity": p.severity.as_str(),
@@ -73,7 +77,7 @@ pub(in crate::commands) fn problems_json(snapshot: &ClusterSnapshot) -> Vec<Valu
             "why": p.explanation,
             "log_line": p.logged_error.as_ref().map(|error| &error.line),
             "error_kind": p.logged_error.as_ref().and_then(|error| Some(error.kind?.id())),
-            "next_steps": next_steps_json(&next_steps(&snapshot.store, p)),
+            "next_steps": next_steps_json(&steps),
             "before": p.preceding_change.as_ref().map(|b| json!({ "at": time_json(b.at), "change": b.text })),
             "evidence": p.evidence.iter().map(|e| &e.text).collect::<Vec<_>>(),
             // The parent problem that explains this one, if it is grouped under another.
@@ -88,7 +92,7 @@ pub(in crate::commands) fn problems_json(snapshot: &ClusterSnapshot) -> Vec<Valu
 }
 
 pub(super) fn next_steps_json(steps: &[NextStep]) -> Vec<Value> {
-    let to_json = |(description, command): &NextStep| json!({ "description": description, "command": (!command.is_empty()).then_some(command) });
+    let to_json = |step: &NextStep| json!({ "description": step.text(), "command": step.command });
     steps.iter().map(to_json).collect()
 }
 

@@ -5,4 +5,3 @@ pub(crate) mod export;
 pub(crate) mod page;
 pub(crate) mod plugin_output;
 pub(crate) mod stats;
-pub(crate) mod why;

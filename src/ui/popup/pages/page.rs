@@ -15,7 +15,7 @@ use crate::{
     cluster::{Drift, NodeId, Subject},
     config::Slot,
     session::Token,
-    triage::{reach::ReachReport, why::Target},
+    triage::reach::ReachReport,
     ui::{
         app::{Effect, cluster::Cluster},
         chrome::{clear, draw_border},
@@ -33,7 +33,7 @@ use crate::{
                 },
                 export::ExportPage,
                 plugin_output::PluginOutput,
-                stats, why,
+                stats,
             },
             scroll::{Scroll, draw_scrolled, scroll_keys},
         },
@@ -55,8 +55,6 @@ pub enum PageKind {
     BlastRadius(NodeId),
     /// The trace of a connection or a request. The result is `None` while the trace runs.
     Reach { token: Token, result: Option<Result<ReachReport, String>> },
-    /// The causes of what is wrong with `target`. For a URL, `request` is the result of its trace.
-    Why { target: Target, token: Token, request: Option<Result<ReachReport, String>> },
     /// A diff of two configs.
     Compare(Box<Comparison>),
     /// A stack as a Compose file, or a diff of two stacks.
@@ -98,7 +96,7 @@ impl Page {
     }
 
     /// Returns the object that this page is about, if any.
-    fn subject(&self) -> Option<Subject> {
+    pub fn subject(&self) -> Option<Subject> {
         match &self.kind {
             PageKind::Describe { subject, .. } => Some(subject.clone()),
             PageKind::BlastRadius(id) => Some(Subject::Node(id.clone())),
@@ -109,7 +107,6 @@ impl Page {
             | PageKind::Live(_)
             | PageKind::Versions
             | PageKind::Reach { .. }
-            | PageKind::Why { .. }
             | PageKind::Compare(_) => None,
         }
     }
@@ -316,9 +313,6 @@ impl PopupBehavior for Page {
             }
             PageKind::Reach { result, .. } => {
                 describe::connectivity::reach_lines(cluster, result.as_ref(), body.width as usize)
-            }
-            PageKind::Why { target, request, .. } => {
-                why::lines(cluster, target, request.as_ref(), body.width as usize)
             }
             PageKind::Compare(comparison) => {
                 keys.push(reveal);

@@ -1,5 +1,7 @@
 //! The detail pane, which shows everything known about the selected problem.
 
+use std::{cell::Cell, ops::Range};
+
 use crate::{
     cluster::{LogTail, TaskId, Timestamp},
     config::Slot,
@@ -7,12 +9,19 @@ use crate::{
     triage::{
         Evidence, Family, Onset, Problem, Quiet, Remedy, Severity, describe_inexact_onset,
         evidence::evidence_task,
+        why::{Chain, LineStyle},
     },
     ui::{
         app::cluster::Cluster,
         input::actions::{ActionKind, KeyContext, action},
-        popup::scroll::Scroll,
-        screen::{kinds::View, problems::format},
+        screen::{
+            kinds::View,
+            problems::{
+                answer::{Answer, Item},
+                format,
+            },
+        },
+        table::rows::Navigable,
         widget::text,
     },
 };
@@ -29,7 +38,13 @@ pub(in crate::ui) struct Detail {
     pub requested_task: Option<TaskId>,
     pub focused: bool,
     pub zoomed: bool,
-    pub scroll: Scroll,
+    pub answer: Answer,
+    cursor: Item,
+    /// The number of lines that the user has scrolled past the last step.
+    lines_past: usize,
+    /// The limit of `lines_past` and the number of rows, as of the last draw.
+    max_lines_past: Cell<Option<usize>>,
+    height: Cell<usize>,
     /// The key of the problem being shown.
     problem_key: Option<String>,
 }
@@ -44,18 +59,46 @@ impl Detail {
     pub(in crate::ui) fn toggle_focus(&mut self) {
         self.focused = !self.has_focus();
         self.zoomed = false;
+        self.select_first_step();
     }
 
     /// Toggles whether the detail pane fills the screen.
     pub(in crate::ui) fn toggle_zoom(&mut self) {
         self.zoomed = !self.zoomed;
         self.focused = self.zoomed;
+        self.select_first_step();
+    }
+
+    fn select_first_step(&mut self) {
+        (self.cursor, self.lines_past) = (Item::default(), 0);
+    }
+
+    /// Returns the link or step under the cursor, if the pane has the focus.
+    pub(in crate::ui) fn selected(&self) -> Option<Item> {
+        let items = self.answer.items().filter(|_| self.has_focus() && self.lines_past == 0);
+        items.take_while(|item| *item <= self.cursor).last()
+    }
+
+    /// Returns the first line to draw, so that the selected link or step is visible.
+    pub(super) fn first_line(&self, content: &Content, height: usize) -> usize {
+        let start = content.steps_end.saturating_sub(height);
+        let last = content.lines.len().saturating_sub(height);
+        self.height.set(height);
+        self.max_lines_past.set(Some(last.saturating_sub(start)));
+        if let Some(lines) = &content.selected {
+            return lines.end.saturating_sub(height).min(lines.start);
+        }
+        match self.lines_past {
+            0 => 0,
+            past => (start + past).min(last),
+        }
     }
 
     /// Returns the focus to the list. Returns false if the list already had it.
     pub(in crate::ui) fn unfocus(&mut self) -> bool {
         let had_focus = self.has_focus();
         (self.focused, self.zoomed) = (false, false);
+        self.select_first_step();
         had_focus
     }
 
@@ -63,11 +106,32 @@ impl Detail {
     pub(in crate::ui) fn show(&mut self, key: Option<&str>) {
         if self.problem_key.as_deref() != key {
             self.problem_key = key.map(str::to_owned);
-            self.scroll = Scroll::default();
+            self.select_first_step();
             if key.is_none() {
                 self.unfocus();
             }
         }
+    }
+}
+
+/// The cursor moves through the links and the steps. Past the last one, the text scrolls.
+impl Navigable for Detail {
+    fn step(&mut self, delta: isize) {
+        let items = Vec::from_iter(self.answer.items());
+        let index = items.iter().rposition(|item| *item <= self.cursor).unwrap_or(0);
+        let position = index.saturating_add(self.lines_past).saturating_add_signed(delta);
+        let index = position.min(items.len().saturating_sub(1));
+        self.cursor = items.get(index).copied().unwrap_or_default();
+        self.lines_past =
+            (position - index).min(self.max_lines_past.get().unwrap_or(u16::MAX.into()));
+    }
+
+    fn jump(&mut self, to_top: bool) {
+        self.step(if to_top { isize::MIN } else { isize::MAX });
+    }
+
+    fn page_size(&self) -> usize {
+        self.height.get()
     }
 }
 
@@ -88,7 +152,17 @@ pub(in crate::ui) fn overflow_hint(cluster: &Cluster, hidden: usize) -> String {
 /// The width of the label column.
 const LABEL_WIDTH: usize = 7;
 
+/// The lines of the pane.
+pub(super) struct Content {
+    pub lines: Vec<Line<'static>>,
+    /// The lines of the selected link or step.
+    selected: Option<Range<usize>>,
+    steps_end: usize,
+}
+
 struct DetailBuilder<'b> {
+    cursor: Option<Item>,
+    selected: Option<Range<usize>>,
     cluster: &'b Cluster,
     width: usize,
     lines: Vec<Line<'static>>,
@@ -107,48 +181,136 @@ impl DetailBuilder<'_> {
         }
     }
 
+    /// Marks the lines from `start` on as those of `item`.
+    fn end_item(&mut self, item: Item, start: usize) {
+        if self.cursor != Some(item) {
+            return;
+        }
+        self.selected = Some(start..self.lines.len());
+        if let Some(line) = self.lines.get_mut(start)
+            && let Some(label) = line.spans.first_mut()
+        {
+            label.content.to_mut().replace_range(..1, "›");
+            line.style = self.cluster.style(Slot::Selected);
+        }
+    }
+
+    /// Cuts the lines from `start` on down to `count`.
+    fn limit(&mut self, start: usize, count: usize) {
+        if self.lines.len() - start > count {
+            self.lines.truncate(start + count);
+            self.lines[start + count - 1].push_span("…");
+        }
+    }
+
     fn ago(&self, at: Timestamp) -> String {
         format!("{} ago", text::format_age(at.age(self.cluster.model.now)))
     }
 }
 
-/// Builds the lines of the detail pane for a problem.
-pub(in crate::ui) fn detail_lines(
-    cluster: &Cluster,
-    problem: &Problem,
-    width: usize,
-) -> Vec<Line<'static>> {
-    let mut builder = DetailBuilder { cluster, width, lines: Vec::new() };
+/// The rows that the first step and the hint about hidden lines need below the chain.
+const STEP_ROWS: usize = 3;
+
+/// Builds the content of a pane with `height` rows.
+pub(super) fn content(cluster: &Cluster, detail: &Detail, width: usize, height: usize) -> Content {
+    let (answer, cursor) = (&detail.answer, detail.selected());
+    let mut builder = DetailBuilder { cluster, width, lines: Vec::new(), cursor, selected: None };
+    if let Some(chain) = &answer.chain {
+        // Shorten the chain until the cause and the first step fit. With the focus, the pane scrolls.
+        let cause = chain.links.len() - 1;
+        for (first_link, max_rows) in [(0, usize::MAX), (0, 2), (0, 1), (cause, 1)] {
+            builder.lines.clear();
+            push_chain(&mut builder, chain, first_link, max_rows);
+            if detail.has_focus() || builder.lines.len() + STEP_ROWS <= height {
+                break;
+            }
+        }
+    }
+    push_steps(&mut builder, answer);
+    let steps_end = builder.lines.len();
+    if let Some(chain) = &answer.chain {
+        push_details(&mut builder, chain);
+    }
+    let context = answer.context_lines(width.saturating_sub(2));
+    if !builder.lines.is_empty() && !context.is_empty() {
+        builder.lines.push(Line::default());
+    }
+    for (style, text) in context {
+        let slot = match style {
+            LineStyle::Headline(severity) => severity.map_or(Slot::Ok, format::slot),
+            LineStyle::Text => Slot::Text,
+            LineStyle::Footnote => Slot::Dim,
+        };
+        builder.lines.push(Line::styled(format!(" {text}"), cluster.style(slot)));
+    }
+    Content { lines: builder.lines, selected: builder.selected, steps_end }
+}
+
+fn accent(problem: &Problem) -> Slot {
+    if problem.needs_attention() { format::slot(problem.severity) } else { Slot::Text }
+}
+
+/// Adds the headline and the links from `first_link` on, each with at most `max_rows` rows.
+fn push_chain(builder: &mut DetailBuilder<'_>, chain: &Chain, first_link: usize, max_rows: usize) {
+    let problem = &chain.root;
+    if let Some(at) = problem.resolved_at {
+        let lasted = |since: Timestamp| text::format_age(since.age(at));
+        let duration =
+            match (problem.since.exact(), problem.since.at_latest().or(problem.detected_at)) {
+                (Some(since), _) => format!(", after {}", lasted(since)),
+                (None, Some(seen)) => format!(", after at least {}", lasted(seen)),
+                (None, None) => String::new(),
+            };
+        let text = format!("resolved at {} ({}){duration}", at.format_time(), builder.ago(at));
+        builder.push_field("ended", &text, Slot::Ok);
+    }
+    let push = |builder: &mut DetailBuilder<'_>, label: &str, text: &str, slot| {
+        let start = builder.lines.len();
+        builder.push_field(label, text, slot);
+        builder.limit(start, max_rows);
+    };
+    let top = builder.lines.len();
+    push(builder, "problem", &chain.headline, accent(problem));
+    for (index, (link, text)) in chain.rows().enumerate().skip(first_link) {
+        // The headline names the object of a single link.
+        let (start, text) = match chain.links.len() {
+            1 => (top, text.to_owned()),
+            _ => (builder.lines.len(), format!("{}  {text}", link.object)),
+        };
+        if !text.is_empty() {
+            push(builder, if start == top { "" } else { "→" }, &text, Slot::Text);
+        }
+        if let Some(error) = &link.logged_error {
+            push(builder, "log", &error.line, accent(problem));
+        }
+        builder.end_item(Item::Link(index), start);
+    }
+    if let Some(change) = problem.preceding_change.as_ref().filter(|_| first_link == 0) {
+        let text = format!("{}: {}", builder.ago(change.at), change.text);
+        push(builder, "changed", &text, Slot::Info);
+    }
+}
+
+fn push_details(builder: &mut DetailBuilder<'_>, chain: &Chain) {
+    let (cluster, problem) = (builder.cluster, &*chain.root);
     let store = cluster.model.live();
     let output = evidence_task(store, problem).and_then(|task| store.task_output(task));
     let tail = output.map(|output| &output.tail);
-    // With a log line to show, that line gets the accent. The list above already has the message.
-    let has_log = matches!(tail, Some(Ok(tail)) if !tail.lines.is_empty());
-    let accent =
-        if problem.needs_attention() { format::slot(problem.severity) } else { Slot::Text };
-    builder.push_field("problem", &problem.message, if has_log { Slot::Text } else { accent });
-    match &problem.logged_error {
-        // A running task has logged other lines since its error.
-        Some(error) if problem.family() == Family::Log || !has_log => {
-            builder.push_field("log", &error.line, accent)
-        }
-        _ => push_log_lines(&mut builder, tail, accent),
+    if let Some(explanation) = chain.explanation() {
+        let cause = problem.cause.map_or(String::new(), |c| format!(" (rule {c})"));
+        builder.push_field("cause", &format!("{explanation}{cause}"), Slot::Text);
+    }
+    // The chain quotes the line that states the reason, if there is one.
+    if problem.logged_error.is_none() {
+        push_log_lines(builder, tail, accent(problem));
     }
     let since = match (problem.since, problem.occurrences) {
-        (Onset::At(at), 1) => format!("{}, {}", at.format_time(), builder.ago(at)),
-        (Onset::At(at), n) => {
-            format!("{}, {}; occurred {n} times", at.format_time(), builder.ago(at))
-        }
-        _ if problem.severity == Severity::Advice => String::new(),
+        _ if problem.resolved_at.is_some() || problem.severity == Severity::Advice => String::new(),
+        (Onset::At(_), 1) => String::new(),
+        (Onset::At(at), n) => format!("{}; occurred {n} times", builder.ago(at)),
         _ => describe_inexact_onset(cluster.model.store(), problem, cluster.model.now),
     };
-    if let Some(resolved_at) = problem.resolved_at {
-        builder.push_field(
-            "ended",
-            &format!("{}, {}", resolved_at.format_time(), builder.ago(resolved_at)),
-            Slot::Text,
-        );
-    } else if !since.is_empty() {
+    if !since.is_empty() {
         builder.push_field("since", &since, Slot::Text);
     }
     if let Some(Quiet::Muted(until)) = problem.suppression {
@@ -168,23 +330,6 @@ pub(in crate::ui) fn detail_lines(
         }
         builder.push_field("silence", &content, Slot::Info);
     }
-    if !problem.explanation.is_empty() {
-        let cause = problem.cause.map_or(String::new(), |c| format!(" (rule {c})"));
-        builder.push_field("cause", &format!("{}{cause}", problem.explanation), Slot::Text);
-    }
-    if let Some(change) = &problem.preceding_change {
-        let second = std::time::Duration::from_secs(1);
-        let gap = problem.since.exact().map(|since| change.at.age(since));
-        let gap = gap.filter(|gap| *gap >= second).map_or(String::new(), |gap| {
-            format!(", {} before the problem started", text::format_age(gap))
-        });
-        builder.push_field(
-            "changed",
-            &format!("{}: {}{gap}", builder.ago(change.at), change.text),
-            Slot::Info,
-        );
-    }
-    push_remedies(&mut builder, problem);
     for (i, group) in group_evidence(&problem.evidence).into_iter().enumerate() {
         let times = || group.iter().filter_map(|item| item.at);
         let content = match (group, times().min(), times().max()) {
@@ -220,7 +365,6 @@ pub(in crate::ui) fn detail_lines(
     if related.len() > 30 {
         builder.push_field("", &format!("and {} more", related.len() - 30), Slot::Dim);
     }
-    builder.lines
 }
 
 /// Groups consecutive timestamped pieces of evidence that have the same text.
@@ -228,46 +372,46 @@ fn group_evidence(evidence: &[Evidence]) -> Vec<&[Evidence]> {
     evidence.chunk_by(|a, b| a.text == b.text && a.at.is_some() && b.at.is_some()).collect()
 }
 
-fn push_remedies(builder: &mut DetailBuilder<'_>, problem: &Problem) {
-    let read_only = builder.cluster.is_read_only();
-    let mut first = true;
-    for (remedy, description) in &problem.remedies {
-        let remedy_action = action_for(*remedy);
-        if read_only && action(remedy_action).writes {
-            continue;
-        }
-        let label = if first { "actions" } else { "" };
-        // The text may contain node names, which are untrusted.
-        let name = match remedy_action {
-            ActionKind::GoTo(view) => format!("{} view", view.name()),
-            _ => action(remedy_action).label.to_owned(),
+fn push_steps(builder: &mut DetailBuilder<'_>, answer: &Answer) {
+    let cluster = builder.cluster;
+    let key = |act| cluster.settings.keymap.first_key(act, KeyContext::Problems);
+    for (index, step) in answer.steps.iter().enumerate() {
+        let (start, earlier) = (builder.lines.len(), &answer.steps[..index]);
+        let act = action_for(step.remedy);
+        let is_disabled = cluster.is_read_only() && act.is_some_and(|act| action(act).writes);
+        let key = match act {
+            Some(_) if builder.cursor == Some(Item::Step(index)) => key(ActionKind::Enter),
+            // With the focus, keys act on the selection. Otherwise, they start their first step.
+            _ if builder.cursor.is_some() || earlier.iter().any(|s| s.remedy == step.remedy) => {
+                None
+            }
+            act => act.and_then(key),
         };
-        let content = text::clean(&format!("{name}: {description}")).into_owned();
-        let Some(key) =
-            builder.cluster.settings.keymap.first_key(remedy_action, KeyContext::Problems)
-        else {
-            continue;
+        let label = match (index, &step.fix) {
+            (0, Some(_)) => "fix",
+            (0, None) => "next",
+            _ => "or",
         };
-        let indent = LABEL_WIDTH + 4 + text::width(&key);
-        let mut spans = vec![
-            Span::styled(format!(" {label:>LABEL_WIDTH$}  "), builder.cluster.style(Slot::Dim)),
-            Span::styled(key, builder.cluster.style(Slot::Key)),
-            Span::styled(" ", builder.cluster.style(Slot::Text)),
-        ];
-        for part in text::wrap_words(&content, builder.width.saturating_sub(indent + 1).max(20)) {
-            let content =
-                Span::styled(part.trim_end().to_owned(), builder.cluster.style(Slot::Text));
-            spans.push(content);
-            builder.lines.push(Line::from(std::mem::take(&mut spans)));
-            spans.push(Span::raw(" ".repeat(indent)));
+        let key = key.filter(|_| !is_disabled).map(|key| key + " ").unwrap_or_default();
+        builder.push_field(label, &format!("{key}{}", step.description), Slot::Text);
+        if let Some(line) = builder.lines.get_mut(start)
+            && let Some(rest) = line.spans[1].content.strip_prefix(&key)
+        {
+            line.spans[1].content = rest.to_owned().into();
+            line.spans.insert(1, Span::styled(key, cluster.style(Slot::Key)));
         }
-        first = false;
+        for caution in &step.cautions {
+            if earlier.iter().all(|other| !other.cautions.contains(caution)) {
+                builder.push_field("", &caution.to_string(), Slot::Dim);
+            }
+        }
+        builder.end_item(Item::Step(index), start);
     }
 }
 
 /// Returns the action that applies a remedy from the Problems screen.
-pub(in crate::ui) fn action_for(remedy: Remedy) -> ActionKind {
-    match remedy {
+pub(in crate::ui) fn action_for(remedy: Remedy) -> Option<ActionKind> {
+    Some(match remedy {
         Remedy::Logs => ActionKind::OpenLogs,
         Remedy::Rollback => ActionKind::Rollback,
         Remedy::Scale => ActionKind::Scale,
@@ -283,7 +427,9 @@ pub(in crate::ui) fn action_for(remedy: Remedy) -> ActionKind {
         Remedy::Node => ActionKind::GoTo(View::Nodes),
         Remedy::Events => ActionKind::GoTo(View::Events),
         Remedy::NodeLogs => ActionKind::NodeLogs,
-    }
+        Remedy::Prune => ActionKind::Prune,
+        Remedy::Manual => return None,
+    })
 }
 
 /// Maximum number of log lines shown as evidence.

@@ -1,5 +1,6 @@
 //! The Problems screen, which lists problems worst first above a detail pane for the selected one.
 
+pub(in crate::ui) mod answer;
 pub(in crate::ui) mod detail;
 pub(in crate::ui) mod format;
 
@@ -12,12 +13,22 @@ use ratatui::{
 use crate::{
     cluster::{Subject, TaskId, Timestamp},
     config::Slot,
-    triage::{Onset, Problem, Quiet, RuleId, Severity, evidence::evidence_task},
+    triage::{
+        Fix, NextStep, Onset, Problem, Quiet, Severity,
+        evidence::{Scope, evidence_task},
+    },
     ui::{
         app::cluster::Cluster,
         chrome::{draw_border, draw_empty, draw_rows, title},
         input::actions::{ActionKind, KeyContext},
-        screen::{Count, Cx, FollowUp, Handled, Screen, kinds::View, problems::detail::Detail},
+        screen::{
+            Count, Cx, FollowUp, Handled, Screen,
+            kinds::View,
+            problems::{
+                answer::{Answer, Item, Question},
+                detail::Detail,
+            },
+        },
         table::{
             Row, Sorting, Table,
             columns::{Cell, Column, Key},
@@ -105,12 +116,22 @@ pub struct Problems {
     pub(in crate::ui) detail: Detail,
     /// The key of the last unresolved problem under the cursor.
     last_unresolved: Option<String>,
+    /// The question of `:why`, which limits the list.
+    pub(in crate::ui) question: Option<Question>,
+    /// The index of the problem whose row stands for all advice, and what that row shows.
+    collapsed_advice: Option<(usize, Problem)>,
 }
 
 impl Default for Problems {
     fn default() -> Self {
         let table = Table::with_sorting(Sorting::Fixed("sorted by impact"));
-        Self { table, detail: Detail::default(), last_unresolved: None }
+        Self {
+            table,
+            detail: Detail::default(),
+            last_unresolved: None,
+            question: None,
+            collapsed_advice: None,
+        }
     }
 }
 
@@ -122,9 +143,21 @@ impl Problems {
 
     fn rebuild_rows(&mut self, cluster: &Cluster) {
         let (problems, filter) = (cluster.problems(), &self.table.filter);
+        let store = cluster.model.store();
+        let asked = self
+            .question
+            .as_ref()
+            .map(|q| (&q.target, q.target.scope(store, Scope::default().since)));
+        // The answer to a question has the relevant advice in its notes.
+        let is_asked_for = |problem: &Problem| {
+            asked.as_ref().is_none_or(|(target, scope)| {
+                problem.severity > Severity::Advice && target.involves(store, scope, problem)
+            })
+        };
         let rows: Vec<ProblemRow> = problems
             .iter()
             .enumerate()
+            .filter(|(_, p)| is_asked_for(p))
             .filter(|(_, p)| filter.passes(format::search_texts(p, cluster.model.now).into_iter()))
             .map(|(i, p)| ProblemRow(i, p.key()))
             .collect();
@@ -138,7 +171,53 @@ impl Problems {
         {
             self.pin_cursor();
         }
+        self.collapse_advice(cluster);
+        let selected = self.table.current().and_then(|row| problems.get(row.0));
+        self.detail.answer = Answer::new(cluster, selected, self.question.as_ref());
         self.detail.show(self.table.current().map(|row| row.1.as_str()));
+    }
+
+    /// Shows all advice as one row while a problem needs attention, until the cursor reaches it.
+    fn collapse_advice(&mut self, cluster: &Cluster) {
+        let (problems, table) = (cluster.problems(), &self.table);
+        let is_advice = |row: &ProblemRow| {
+            problems[row.0].severity == Severity::Advice && problems[row.0].resolved_at.is_none()
+        };
+        self.collapsed_advice = None;
+        let is_wanted = table.current().is_some_and(is_advice) || !table.filter.is_empty();
+        let advice =
+            Vec::from_iter(table.rows().iter().filter(|row| is_advice(row)).map(|row| row.0));
+        if is_wanted || advice.len() < 2 || cluster.active_problems().next().is_none() {
+            return;
+        }
+        let message = format!("{} recommendations (move here to list them)", advice.len());
+        let summary = Problem {
+            message,
+            brief: String::new(),
+            logged_error: None,
+            ..Problem::clone(&problems[advice[0]])
+        };
+        let rows = table.rows().iter().filter(|row| !is_advice(row) || row.0 == advice[0]);
+        self.table.set_rows(rows.cloned().collect(), problems.len(), 0, cluster.now());
+        self.collapsed_advice = Some((advice[0], summary));
+    }
+
+    /// Returns the step that `act` starts, if any.
+    fn step_for(&self, act: ActionKind) -> Option<&NextStep> {
+        let steps = &self.detail.answer.steps;
+        match self.detail.selected() {
+            Some(Item::Step(index)) if act == ActionKind::Enter => steps.get(index),
+            Some(_) => None,
+            None => {
+                let step =
+                    steps.iter().find(|step| detail::action_for(step.remedy) == Some(act))?;
+                // The usual rollback is the same, except that it also offers older specs.
+                let root = self.detail.answer.chain.as_ref().map(|chain| &chain.root.subject);
+                let is_usual =
+                    matches!(step.fix, Some(Fix::Rollback(_))) && root == Some(&step.subject);
+                (!is_usual).then_some(step)
+            }
+        }
     }
 
     /// Moves the cursor back to the top if the selected problem has resolved and another one needs
@@ -148,7 +227,10 @@ impl Problems {
         let key = problem.key();
         if problem.resolved_at.is_none() {
             self.last_unresolved = Some(key);
-        } else if self.last_unresolved == Some(key) && cluster.active_problems().next().is_some() {
+        } else if self.last_unresolved == Some(key) && cluster.active_problems().next().is_some()
+// Whoever works in the detail pane is waiting for this result.
+&& !self.detail.has_focus()
+        {
             self.select_first();
         }
     }
@@ -241,7 +323,7 @@ impl Screen for Problems {
     }
 
     fn navigable_mut(&mut self) -> Option<&mut dyn Navigable> {
-        if self.detail.has_focus() { Some(&mut self.detail.scroll) } else { Some(&mut self.table) }
+        if self.detail.has_focus() { Some(&mut self.detail) } else { Some(&mut self.table) }
     }
 
     fn count(&self, cluster: &Cluster) -> Count {
@@ -249,10 +331,16 @@ impl Screen for Problems {
     }
 
     fn subject(&self, cluster: &Cluster) -> Option<Subject> {
-        self.problem(cluster).map(|problem| problem.subject.clone())
+        match self.detail.selected() {
+            Some(item) => self.detail.answer.subject(item).cloned(),
+            None => self.problem(cluster).map(|problem| problem.subject.clone()),
+        }
     }
 
     fn handle_action(&mut self, act: ActionKind, cluster: &mut Cluster) -> Handled {
+        if let Some(step) = self.step_for(act) {
+            return Handled::FollowUp(FollowUp::Step(Box::new(step.clone())));
+        }
         match act {
             ActionKind::Acknowledge => self.acknowledge(cluster),
             ActionKind::Mute => self.mute(cluster),
@@ -269,18 +357,6 @@ impl Screen for Problems {
                 self.detail.toggle_zoom();
             }
             ActionKind::OpenMoreLogs => return Handled::FollowUp(FollowUp::OpenProblemLogs),
-            ActionKind::Update => {
-                let stray =
-                    self.problem(cluster).filter(|problem| problem.rule == RuleId::VolumeLeft);
-                let id = stray.and_then(|problem| problem.subject.service().cloned());
-                return id.map_or(Handled::No, |id| Handled::FollowUp(FollowUp::ReturnToData(id)));
-            }
-            ActionKind::Scale => {
-                let other = self.problem(cluster).and_then(|problem| problem.scale_target.clone());
-                return other.map_or(Handled::No, |(id, replicas)| {
-                    Handled::FollowUp(FollowUp::Scale(id, replicas))
-                });
-            }
             _ => return Handled::No,
         }
         Handled::Yes
@@ -290,7 +366,8 @@ impl Screen for Problems {
         match act {
             ActionKind::OpenMoreLogs => Some(self.problem(cluster).is_some()),
             ActionKind::Zoom => Some(true),
-            ActionKind::GoTo(View::Problems) => Some(!self.is_at_top()),
+            _ if self.step_for(act).is_some() => Some(true),
+            ActionKind::GoTo(View::Problems) => Some(!self.is_at_top() || self.question.is_some()),
             _ => None,
         }
     }
@@ -306,6 +383,8 @@ impl Screen for Problems {
     fn on_open(&mut self, is_returning: bool, cluster: &Cluster) {
         if is_returning {
             self.rebuild_rows(cluster);
+        } else {
+            self.question = None;
         }
         // When returning with Esc, keep the selection unless that problem has been resolved.
         if !is_returning
@@ -330,12 +409,17 @@ const DETAIL_HEIGHT: u16 = 24;
 impl Problems {
     fn draw_list_and_detail(&self, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
         let (table, detail) = (&self.table, &self.detail);
-        let Some(problem) =
-            self.problem(cluster).filter(|_| area.height >= MIN_SPLIT_HEIGHT || detail.has_focus())
-        else {
+        let is_split = area.height >= MIN_SPLIT_HEIGHT || detail.has_focus();
+        let problem = self.problem(cluster);
+        // Without a problem, the answer to a question takes the place of the list.
+        let is_answer_only =
+            problem.is_none() && self.question.is_some() && table.filter.is_empty();
+        if !is_answer_only && (problem.is_none() || !is_split) {
             return self.draw_list(cluster, frame, area);
-        };
-        let lines = detail::detail_lines(cluster, problem, area.width.saturating_sub(2) as usize);
+        }
+        let content =
+            |height| detail::content(cluster, detail, area.width.saturating_sub(2).into(), height);
+        let lines = content(usize::MAX).lines;
         // The minimum height of the list depends on neither the selected problem nor the Actions panel.
         let full_height = frame.area().bottom().saturating_sub(area.y + 1);
         let max_height = (full_height / 3).max(full_height.saturating_sub(DETAIL_HEIGHT));
@@ -345,21 +429,32 @@ impl Problems {
             .min(table.rows().len().min(usize::from(full_height)) as u16 + 3);
         let [above, below] =
             Layout::vertical([Constraint::Length(top.max(5)), Constraint::Min(6)]).areas(area);
-        let below = if detail.zoomed || area.height < MIN_SPLIT_HEIGHT {
+        let below = if is_answer_only || detail.zoomed || area.height < MIN_SPLIT_HEIGHT {
             area
         } else {
             self.draw_list(cluster, frame, above);
             below
         };
-        let name = text::clean(&problem.object).into_owned();
-        let mut heading = Line::from(vec![
-            Span::styled(format!(" {name} "), cluster.style(Slot::Title)),
-            Span::styled(format!("{} ", problem.rule), cluster.style(Slot::Dim)),
-        ]);
+        let name =
+            problem.map_or_else(|| self.title(cluster), |p| text::clean(&p.object).into_owned());
+        let mut heading = Line::from(Span::styled(format!(" {name} "), cluster.style(Slot::Title)));
+        heading.extend(
+            problem.map(|p| Span::styled(format!("{} ", p.rule), cluster.style(Slot::Dim))),
+        );
+        if let Some(key) = cluster.key_for(ActionKind::NextPane, KeyContext::Problems)
+            && !detail.has_focus()
+            && !detail.answer.steps.is_empty()
+        {
+            heading.push_span(Span::styled(
+                format!("· {key} selects a step "),
+                cluster.style(Slot::Dim),
+            ));
+        }
         // If the text overflows, the last row shows a hint instead.
         let available = below.height.saturating_sub(2) as usize;
-        let line_count = lines.len();
-        let first_line = detail.scroll.clamp(line_count, available);
+        let content = content(available);
+        let (line_count, first_line) =
+            (content.lines.len(), detail.first_line(&content, available));
         if first_line > 0 || (detail.has_focus() && line_count > available) {
             let message = format!(
                 "lines {}–{} of {line_count} ",
@@ -370,7 +465,7 @@ impl Problems {
         }
         let inner = draw_border(cluster, frame, below, heading, detail.has_focus());
         let hidden = line_count.saturating_sub(first_line + available);
-        for (row, line) in lines.into_iter().skip(first_line).take(available).enumerate() {
+        for (row, line) in content.lines.into_iter().skip(first_line).take(available).enumerate() {
             let rect = Rect { y: inner.y + row as u16, height: 1, ..inner };
             if hidden > 0 && row + 1 == available && !detail.has_focus() {
                 frame.render_widget(
@@ -386,10 +481,16 @@ impl Problems {
         }
     }
 
+    fn title(&self, cluster: &Cluster) -> String {
+        let name = self.question.as_ref().and_then(|q| q.target.name(cluster.model.store()));
+        name.map_or("Problems".to_owned(), |name| format!("Problems of {}", text::clean(&name)))
+    }
+
     fn draw_list(&self, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
         let table = &self.table;
-        let mut heading =
-            title(cluster, "Problems", table.rows().len(), table.total, &table.filter);
+        let listed = if self.collapsed_advice.is_some() { table.total } else { table.rows().len() };
+        let name = self.title(cluster);
+        let mut heading = title(cluster, &name, listed, table.total, &table.filter);
         let count = |predicate: fn(&Problem) -> bool| {
             cluster.problems().iter().map(|p| &**p).filter(|p| predicate(p)).count()
         };
@@ -410,7 +511,7 @@ impl Problems {
         ];
         let others = others.iter().filter(|(n, _)| *n > 0);
         let others: String = others.map(|(n, label)| format!(", {n} {label}")).collect();
-        if table.filter.is_empty() && !others.is_empty() {
+        if self.question.is_none() && table.filter.is_empty() && !others.is_empty() {
             heading.push_span(Span::styled(
                 format!("({active} active{others}) "),
                 cluster.style(Slot::Dim),
@@ -437,7 +538,10 @@ impl Problems {
             return draw_empty(cluster, frame, inner, hidden, &empty_message);
         }
         draw_rows(cluster, frame, inner, (table, COLUMNS, !self.detail.has_focus()), |row| {
-            cluster.problems().get(row.0).map(|p| &**p)
+            match &self.collapsed_advice {
+                Some((index, summary)) if *index == row.0 => Some(summary),
+                _ => cluster.problems().get(row.0).map(|p| &**p),
+            }
         });
     }
 }

@@ -10,7 +10,8 @@ use skep::{
     },
     session::{ConnectionStatus, Event, Generation},
     triage::{
-        HealthFailure, Problem, Remedy, RuleId, Thresholds, evidence::EvidenceRequest, problems,
+        Fix, HealthFailure, Problem, Remedy, RuleId, Setting, Thresholds,
+        evidence::EvidenceRequest, next_steps, problems,
     },
     watcher::Watcher,
 };
@@ -18,7 +19,7 @@ use skep::{
 use super::all_problems;
 use crate::{
     cluster_fixture::{Cluster, NOW, ago, cluster},
-    support::evidence_fixture::requests_in,
+    support::evidence_fixture::{output_of, requests_in},
 };
 
 const UNHEALTHY: &str = "task: non-zero exit (137): dockerexec: unhealthy container";
@@ -197,4 +198,29 @@ fn network_whose_subnet_contains_a_node_gets_advice() {
     };
     assert!(has_advice("10.0.0.0/24", "overlay"));
     assert!(!has_advice("10.0.1.0/24", "overlay") && !has_advice("10.0.0.0/24", "macvlan"));
+}
+
+#[test]
+fn start_period_is_extended_only_for_a_task_that_was_still_starting() {
+    let fixes = |age| {
+        let mut c = ending(TaskState::Failed, UNHEALTHY);
+        c.tasks.iter_mut().for_each(|task| task.created = Some(ago(age)));
+        problem(&c, failed_checks(3, "Connection refused")).fixes.clone()
+    };
+    let longer = Setting::StartPeriod(Duration::from_secs(180));
+    assert_eq!(fixes(100), [Fix::Update("id-of-shop_web".into(), longer)]);
+    assert_eq!(fixes(3_600), []);
+}
+
+#[test]
+fn denied_access_to_a_volume_names_the_user_and_the_node() {
+    let mut c = ending(TaskState::Failed, "task: non-zero exit (1)");
+    c.last().mounts.clone_from(&cluster().manager("m1").service("shop_db", 1).last().mounts);
+    let (mut store, task) = (c.store(), &c.tasks[2]);
+    let exit = ContainerExit { user: "472".into(), ..ContainerExit::default() };
+    store.apply(Delta::Evidence(Reading::ContainerExited(task.id.clone(), exit)), NOW);
+    store.apply(output_of(task, &["open /data/db: permission denied"]), NOW);
+    let steps = next_steps(&store, &problems(&store, NOW, &Thresholds::default())[0]);
+    assert_eq!((steps[0].remedy, &steps[0].command), (Remedy::Manual, &None));
+    insta::assert_snapshot!(steps[0].description);
 }

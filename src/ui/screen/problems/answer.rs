@@ -1,0 +1,122 @@
+//! The chain and the steps of the selected problem, as `skep why` would print them.
+
+use std::sync::Arc;
+
+use crate::{
+    cluster::{Subject, Timestamp},
+    session::Token,
+    triage::{
+        Context, NextStep, Problem, Severity,
+        evidence::Scope,
+        reach::ReachReport,
+        why::{Chain, Explanation, LineStyle, Target},
+    },
+    ui::app::cluster::Cluster,
+};
+
+/// What the user has asked with `:why`.
+pub(in crate::ui) struct Question {
+    pub target: Target,
+    pub token: Token,
+    /// The time of the question, on the manager's clock.
+    pub asked_at: Timestamp,
+    /// For a URL, the result of its trace. It is `None` while the trace runs.
+    pub request: Option<Result<ReachReport, String>>,
+}
+
+/// A selectable part of an answer, ordered from top to bottom.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::ui) enum Item {
+    Link(usize),
+    Step(usize),
+}
+
+impl Default for Item {
+    fn default() -> Self {
+        Self::Step(0)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(in crate::ui) struct Answer {
+    pub chain: Option<Chain>,
+    pub steps: Vec<NextStep>,
+    /// The request, the leads and the coverage.
+    explanation: Option<Explanation>,
+    /// The work that the answer is still waiting for.
+    progress: Option<String>,
+}
+
+impl Answer {
+    pub fn new(
+        cluster: &Cluster,
+        selected: Option<&Arc<Problem>>,
+        question: Option<&Question>,
+    ) -> Self {
+        let cx = Context::new(
+            cluster.model.store(),
+            cluster.manager_now(),
+            &cluster.settings.thresholds,
+        );
+        let target = question.map_or(&Target::Cluster, |question| &question.target);
+        let chain = selected.map(|problem| Chain::new(&cx, problem, target));
+        let mut steps = chain.as_ref().map(|chain| chain.next_steps.clone()).unwrap_or_default();
+        let problems = match selected {
+            Some(open) if open.resolved_at.is_none() && open.severity > Severity::Advice => {
+                std::slice::from_ref(open)
+            }
+            _ if question.is_some() => cluster.problems(),
+            _ => return Self { chain, steps, ..Self::default() },
+        };
+        let request = question.and_then(|question| question.request.as_ref());
+        let report = request.and_then(|result| result.clone().ok());
+        let mut explanation =
+            Explanation::new(&cx, problems, target, Scope::default().since, report);
+        if let Some(Err(reason)) = request {
+            explanation.coverage.gaps.push(format!("the request: {reason}"));
+        }
+        if !cluster.is_live() || !cx.store.is_loaded() {
+            explanation.coverage.gaps.push("the current state: no manager has delivered it".into());
+        }
+        // The request was sent once, so its steps are out of date after any change.
+        let is_unchanged = |step: &NextStep| {
+            let service = step.subject.service().and_then(|id| cx.store.service(id));
+            service.and_then(|s| cx.store.spec_changed_at(s)) <= question.map(|q| q.asked_at)
+        };
+        steps.extend(explanation.next_steps.drain(..).filter(is_unchanged));
+        let progress = match cluster.watcher().investigation_progress() {
+            Some((finished, all)) => Some(format!("Reading logs and nodes: {finished} of {all}")),
+            None => target
+                .request()
+                .filter(|_| request.is_none())
+                .map(|_| "Sending the request…".into()),
+        };
+        Self { chain, steps, explanation: Some(explanation), progress }
+    }
+
+    pub fn items(&self) -> impl Iterator<Item = Item> {
+        let links = self.chain.as_ref().map_or(0, |chain| chain.links.len());
+        (0..links).map(Item::Link).chain((0..self.steps.len()).map(Item::Step))
+    }
+
+    pub fn subject(&self, item: Item) -> Option<&Subject> {
+        Some(match item {
+            Item::Link(index) => &self.chain.as_ref()?.links.get(index)?.subject,
+            Item::Step(index) => &self.steps.get(index)?.subject,
+        })
+    }
+
+    /// Returns the lines that follow the problem's own.
+    pub fn context_lines(&self, width: usize) -> Vec<(LineStyle, String)> {
+        let Some(explanation) = &self.explanation else { return Vec::new() };
+        let mut lines = explanation.context_lines(width);
+        // Known problems are shown at once, but an all-clear has to wait for the evidence.
+        if let Some(progress) = &self.progress {
+            lines.retain(|(style, _)| {
+                *style != LineStyle::Footnote && explanation.severity().is_some()
+            });
+            lines.push((LineStyle::Footnote, progress.clone()));
+        }
+        lines
+    }
+}
