@@ -133,7 +133,7 @@ impl Fix {
     }
 
     /// Describes the fix as a lowercase imperative.
-    pub(super) fn describe(&self, store: &Store) -> String {
+    pub fn describe(&self, store: &Store) -> String {
         let name = store.name_of(&self.subject());
         match self {
             Self::Rollback(_) => format!("roll back {name}"),

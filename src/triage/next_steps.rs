@@ -78,7 +78,8 @@ pub fn next_steps(store: &Store, problem: &Problem) -> Vec<NextStep> {
     ranked.sort_by_key(|(rank, _)| *rank);
 
     let mut steps: Vec<NextStep> = Vec::new();
-    for (_, step) in ranked {
+    for (_, mut step) in ranked {
+        step.cautions.retain(|caution| !repeats_change(problem, caution));
         let replaces_step = |earlier: &NextStep| {
             let is_same_action = earlier.remedy == step.remedy && earlier.subject == step.subject;
             is_same_action && earlier.fix.is_some() && step.fix.is_none()
@@ -89,6 +90,14 @@ pub fn next_steps(store: &Store, problem: &Problem) -> Vec<NextStep> {
         }
     }
     steps
+}
+
+/// Returns true if a rollback undoes nothing but the change that the problem already shows.
+fn repeats_change(problem: &Problem, caution: &Caution) -> bool {
+    let (Caution::Undoes(changes), Some(shown)) = (caution, &problem.preceding_change) else {
+        return false;
+    };
+    matches!(&changes[..], [only] if shown.text.starts_with(only))
 }
 
 /// Returns the fix for a cause that is a deliberate state of another object.

@@ -297,7 +297,8 @@ pub(super) fn began_with_last_update(store: &Store, problem: &Problem) -> bool {
     // A slow update has not failed, and may only need time.
     problem.rule != RuleId::UpdateSlow
         && (problem.family() == Family::Update
-            || problem.rule == RuleId::ErrorsNew
+            // These offer a rollback only after they have compared the onset with the release.
+|| problem.family() == Family::Log || problem.trace.is_some()
             || times.is_some_and(|(changed, seen)| {
                 is_shortly_before(changed, seen.into(), CHANGE_WINDOW)
             }))

@@ -208,6 +208,7 @@ fn empty_result_names_the_filter_and_the_searched_fields() {
 #[test]
 fn word_matches_a_label_key_only_at_the_start_of_a_part() {
     let mut c = crate::cluster_fixture::cluster().manager("m1").service("front", 2);
+    c.last().secrets.clear();
     c.last().labels = vec![("proxy.loadbalancer.port".into(), "80".into())];
     for (filter, is_listed) in [("db", false), ("!db", true), ("loadb", true), ("port=80", true)] {
         let mut driver = Driver::new(&c, true);

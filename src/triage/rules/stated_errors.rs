@@ -11,7 +11,7 @@ use crate::{
     logs::{ErrorKind, StatedError},
     text::{name_list, shell_quote},
     triage::{
-        Remedy, ServerFault, ServiceContext,
+        Fix, Remedy, ServerFault, ServiceContext,
         network_check::IssueKind,
         rule::Finding,
         upstream::{Obstacle, obstacle, servers_of},
@@ -104,6 +104,10 @@ fn with_obstacle(mut finding: Finding, s: &ServiceContext<'_>, obstacle: &Obstac
         ),
         Obstacle::Server(_, ServerFault::NotListening(fault)) => {
             (fault.fix().to_owned(), "correct the port or the address")
+        }
+        Obstacle::OldAddress(_) => {
+            finding.fixes.push(Fix::Restart(s.service.id.clone()));
+            return finding.elaborate(&suffix).explanation("The process resolves the name only once. A virtual IP would stay the same when tasks are replaced.");
         }
         Obstacle::Server(..) => {
             // The client's own spec is not at fault, and grouping names the server.

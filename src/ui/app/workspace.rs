@@ -275,6 +275,9 @@ impl Workspace<'_> {
                 self.cluster.send_watcher_commands();
             }
         }
+        if shown {
+            self.screens.problems.refresh_answer(self.cluster);
+        }
     }
 
     fn refresh_logs(&mut self) {

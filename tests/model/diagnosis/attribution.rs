@@ -89,13 +89,14 @@ fn alert_has_no_rollback_command_that_is_harmful_or_useless() {
         change(&mut c);
         let mut sim = webhook();
         sim.load(&c);
-        sim.notices(20)[0].alert.commands.iter().any(|line| line == "docker service rollback web")
+        sim.notices(20)[0].alert.commands.iter().any(|line| line == "skep service rollback web")
     };
     assert!(has_command(|_| {}));
-    assert!(!has_command(|c| c.last().mounts = cluster().service("db", 1).last().mounts.clone()));
+    // The plan of the command covers the risks to data.
+    assert!(has_command(|c| c.last().mounts = cluster().service("db", 1).last().mounts.clone()));
     assert!(!has_command(|c| c.last().previous_template = Some(c.last().template)), "same tasks");
     assert!(!has_command(|c| set_specs(c, &spec("web:1", 0), &spec("web:2", 1))), "stops it");
-    assert!(!has_command(|c| c.last().labels.push(("skep.overlap".into(), "never".into()))));
+    assert!(has_command(|c| c.last().labels.push(("skep.overlap".into(), "never".into()))));
 }
 
 /// Builds a service whose task was OOM-killed after 10 minutes. Its replacement ran for 13 minutes

@@ -397,7 +397,7 @@ fn detailed_pull_error_takes_precedence_over_no_such_image() {
         "{}",
         problem.explanation
     );
-    assert_eq!(problem.remedies[0].0, Remedy::Describe, "the description shows the reason");
+    assert_eq!(problem.remedies[0].0, Remedy::Manual, "a pull on the node shows the reason");
 }
 
 #[test]

@@ -7,7 +7,7 @@ use skep::{
     action::plan::{Change, ConfirmMode, Document, Plan, Risk},
     cluster::{Port, PublishMode, Resources, Subject, TaskState, UpdateState},
     grant::ClusterNo,
-    triage::{Onset, Problem, Remedy, RuleId, Severity, Thresholds, problems},
+    triage::{Fix, Onset, Problem, Remedy, RuleId, Setting, Severity, Thresholds, problems},
 };
 
 use crate::{
@@ -248,8 +248,7 @@ fn suggested_memory_limit_is_twice_the_current_one() {
     c.last().limits = Resources { memory: 8 << 20, ..Resources::default() };
     let problem =
         most_urgent_problem(&c.task(1, TaskState::Failed, "task: non-zero exit (137)", 20));
-    let (_, hint) = problem.remedies.iter().find(|(remedy, _)| *remedy == Remedy::Update).unwrap();
-    assert!(hint.contains("16 MiB"), "{hint}");
+    assert_eq!(problem.fixes, [Fix::Update("id-of-web".into(), Setting::MemoryLimit(16 << 20))]);
 }
 
 #[test]

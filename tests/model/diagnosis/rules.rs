@@ -618,7 +618,7 @@ fn data_is_located_on_the_original_node_not_on_nodes_passed_through() {
     assert!(pins.ends_with("--constraint-add node.hostname==n2"), "{pins}");
     // The service is back on a node where it ran only briefly.
     let (message, pins) = report(&[(2, 90), (0, 30), (1, 600)]);
-    assert!(message.contains("volume data is on n2") && pins.contains("==n2 "), "{message}");
+    assert!(message.contains("volume data is on n2") && pins.ends_with("==n2"), "{message}");
     // After long stays on several nodes, any of them may have the important data.
     for before in [[(2, 5 * HOUR), (1, 48 * HOUR)], [(2, 900), (1, 600)]] {
         let (message, pins) = report(&before);

@@ -396,7 +396,7 @@ fn message_has_the_start_time_and_commands_within_the_limit_of_discord() {
         let json = message(vec![notice.clone(); count]).slack_json();
         let text = json["text"].as_str().unwrap();
         assert!(text.len() <= 2_000, "{text}");
-        let commands = text.matches("\n  docker service logs --tail 50 shop_web\n").count();
+        let commands = text.matches("\n  skep service logs --tail 50 shop_web\n").count();
         assert_eq!(commands, count.min(5), "{text}");
     }
 }
@@ -409,7 +409,7 @@ fn commands_name_a_node_by_its_id_unless_its_hostname_is_plain() {
         c.nodes[5].created = Some(ago(60));
         let mut sim = webhook();
         sim.load(&c);
-        assert_eq!(sim.notices(20)[0].alert.commands[0], format!("docker node ps {name}"));
+        assert_eq!(sim.notices(20)[0].alert.commands[0], format!("skep node logs {name}"));
     }
 }
 
@@ -586,8 +586,9 @@ fn docker_commands_use_the_connected_manager() {
     sim.notices(20);
     let docker = ["m1", "m2"].map(|host| (host.to_owned(), format!("-H {host}"))).into();
     let mut observation = sim.observe();
+    observation.conditions[0].alert.commands[0] = "docker node rm w1".into();
     observation
         .direct_commands(&skep::notify::CommandTarget { skep: String::new(), docker }, Some("m2"));
     let command = &observation.conditions[0].alert.commands[0];
-    assert_eq!(command, "docker -H m2 service logs --tail 50 shop_web");
+    assert_eq!(command, "docker -H m2 node rm w1");
 }

@@ -296,13 +296,13 @@ fn push_details(builder: &mut DetailBuilder<'_>, chain: &Chain) {
     let store = cluster.model.live();
     let output = evidence_task(store, problem).and_then(|task| store.task_output(task));
     let tail = output.map(|output| &output.tail);
-    if let Some(explanation) = chain.explanation() {
-        let cause = problem.cause.map_or(String::new(), |c| format!(" (rule {c})"));
-        builder.push_field("cause", &format!("{explanation}{cause}"), Slot::Text);
-    }
     // The chain quotes the line that states the reason, if there is one.
     if problem.logged_error.is_none() {
         push_log_lines(builder, tail, accent(problem));
+    }
+    if let Some(explanation) = chain.explanation() {
+        let cause = problem.cause.map_or(String::new(), |c| format!(" (rule {c})"));
+        builder.push_field("cause", &format!("{explanation}{cause}"), Slot::Text);
     }
     let since = match (problem.since, problem.occurrences) {
         _ if problem.resolved_at.is_some() || problem.severity == Severity::Advice => String::new(),
@@ -354,8 +354,10 @@ fn push_details(builder: &mut DetailBuilder<'_>, chain: &Chain) {
     let related: Vec<&Problem> =
         problem.related.iter().map(|f| &**f).filter(|f| !is_own_shortage(f)).collect();
     for (i, related) in related.iter().enumerate().take(30) {
-        let content =
-            format!("{} {}", format::glyph(related.severity), related.message_with_log_line());
+        let is_quoted = related.logged_error == problem.logged_error;
+        let message =
+            if is_quoted { related.message.clone() } else { related.message_with_log_line() };
+        let content = format!("{} {message}", format::glyph(related.severity));
         builder.push_field(
             if i == 0 { "related" } else { "" },
             &content,

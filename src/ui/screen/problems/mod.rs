@@ -4,6 +4,8 @@ pub(in crate::ui) mod answer;
 pub(in crate::ui) mod detail;
 pub(in crate::ui) mod format;
 
+use std::borrow::Cow;
+
 use ratatui::{
     Frame,
     layout::{Constraint, Layout, Rect},
@@ -158,10 +160,15 @@ impl Problems {
             .iter()
             .enumerate()
             .filter(|(_, p)| is_asked_for(p))
-            .filter(|(_, p)| filter.passes(format::search_texts(p, cluster.model.now).into_iter()))
+            .filter(|(_, p)| {
+                let texts =
+                    format::search_texts(p, cluster.model.now).into_iter().map(Cow::Borrowed);
+                filter.passes(texts.chain(p.fixes.iter().map(|fix| fix.describe(store).into())))
+            })
             .map(|(i, p)| ProblemRow(i, p.key()))
             .collect();
-        self.table.set_rows(rows, problems.len(), 0, cluster.now());
+        let total = problems.iter().filter(|problem| is_asked_for(problem)).count();
+        self.table.set_rows(rows, total, 0, cluster.now());
         self.deselect_if_resolved(cluster);
         // The next key must act on the problem being read, even if a worse one arrives above it.
         // Advice at the top gives way to what the investigation finds.
@@ -172,9 +179,13 @@ impl Problems {
             self.pin_cursor();
         }
         self.collapse_advice(cluster);
-        let selected = self.table.current().and_then(|row| problems.get(row.0));
-        self.detail.answer = Answer::new(cluster, selected, self.question.as_ref());
         self.detail.show(self.table.current().map(|row| row.1.as_str()));
+    }
+
+    /// Updates the detail pane. Call this after starting an investigation, whose progress it shows.
+    pub(in crate::ui) fn refresh_answer(&mut self, cluster: &Cluster) {
+        let selected = self.table.current().and_then(|row| cluster.problems().get(row.0));
+        self.detail.answer = Answer::new(cluster, selected, self.question.as_ref());
     }
 
     /// Shows all advice as one row while a problem needs attention, until the cursor reaches it.

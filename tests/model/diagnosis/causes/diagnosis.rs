@@ -205,6 +205,7 @@ fn start_period_is_extended_only_for_a_task_that_was_still_starting() {
     let fixes = |age| {
         let mut c = ending(TaskState::Failed, UNHEALTHY);
         c.tasks.iter_mut().for_each(|task| task.created = Some(ago(age)));
+        c.tasks.reverse();
         problem(&c, failed_checks(3, "Connection refused")).fixes.clone()
     };
     let longer = Setting::StartPeriod(Duration::from_secs(180));
@@ -215,7 +216,7 @@ fn start_period_is_extended_only_for_a_task_that_was_still_starting() {
 #[test]
 fn denied_access_to_a_volume_names_the_user_and_the_node() {
     let mut c = ending(TaskState::Failed, "task: non-zero exit (1)");
-    c.last().mounts.clone_from(&cluster().manager("m1").service("shop_db", 1).last().mounts);
+    c.last().mounts[0].driver = "local".into();
     let (mut store, task) = (c.store(), &c.tasks[2]);
     let exit = ContainerExit { user: "472".into(), ..ContainerExit::default() };
     store.apply(Delta::Evidence(Reading::ContainerExited(task.id.clone(), exit)), NOW);
