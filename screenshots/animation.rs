@@ -24,12 +24,11 @@ struct Scene {
 
 const SCENES: &[Scene] = &[
     Scene { keys: "", expected: "update is paused", caption: "An update has failed", frames: 5 },
-    Scene { keys: ":why shop_api\r", expected: "Next", caption: ":why finds the cause", frames: 8 },
     Scene {
-        keys: "\x1b~~7",
-        expected: "actions",
-        caption: "7 shows the keys that fix it",
-        frames: 5,
+        keys: ":why shop_api\r",
+        expected: "roll back",
+        caption: ":why finds the cause",
+        frames: 8,
     },
     Scene {
         keys: "l",

@@ -132,6 +132,19 @@ impl Fix {
         )
     }
 
+    /// Returns true if the fix would not raise a limit. Rules take limits from tasks, and the service
+    /// may have been updated or rolled back since.
+    pub(super) fn is_outdated(&self, store: &Store) -> bool {
+        let Self::Update(id, setting) = self else { return false };
+        let Some(service) = store.service(id) else { return true };
+        let (current, new) = match setting {
+            Setting::MemoryLimit(new) => (service.limits.memory, *new),
+            Setting::CpuLimit(new) => (service.limits.nano_cpus, *new),
+            _ => return false,
+        };
+        current == 0 || current >= new
+    }
+
     /// Describes the fix as a lowercase imperative.
     pub fn describe(&self, store: &Store) -> String {
         let name = store.name_of(&self.subject());

@@ -68,7 +68,7 @@ pub fn next_steps(store: &Store, problem: &Problem) -> Vec<NextStep> {
         return Vec::new();
     }
     let fixes = problem.fixes.iter().cloned().chain(fix_of_cause(store, problem));
-    let mut ranked = Vec::from_iter(fixes.map(|fix| {
+    let mut ranked = Vec::from_iter(fixes.filter(|fix| !fix.is_outdated(store)).map(|fix| {
         let rank = if fix.is_estimate() { Rank::Estimate } else { Rank::Exact };
         (rank, NextStep::of_fix(store, fix))
     }));

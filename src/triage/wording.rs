@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Problem, RuleId, context::format_names};
+use super::{CauseEdge, Problem, RuleId, context::format_names};
 use crate::text::pluralize;
 
 /// What a finding states, with the relevant numbers and without a final period.
@@ -91,6 +91,19 @@ impl Problem {
     /// Returns the start of the message, without its cause and the consequences for other objects.
     pub fn summary(&self) -> String {
         self.wording.statement.about(&self.object)
+    }
+
+    /// Returns a message that starts with the cause, if the usual one starts with another object.
+    pub fn cause_first_message(&self) -> Option<String> {
+        let wording = &self.wording;
+        let cause = match self.caused_by {
+            Some(CauseEdge::OnlyNode(_)) => wording.brief_cause.as_ref()?,
+            _ => wording.reason.and(wording.cause.as_ref())?,
+        };
+        let effect = wording
+            .condition
+            .map_or_else(|| self.summary(), |state| format!("{} {state}", self.object));
+        Some(format!("{cause}: {effect}"))
     }
 
     /// Renders the message and its short form from the wording and the grouped problems.

@@ -181,9 +181,9 @@ fn is_out_of_memory(s: &ServiceContext<'_>, tasks: &[&Task]) -> bool {
     exits.take(deciding).any(|end| end.out_of_memory)
 }
 
-/// Doubles a task's memory limit, unless the service already has another limit.
+/// Doubles a task's memory limit, if it has one.
 pub(super) fn higher_memory_limit(s: &ServiceContext<'_>, limit: u64) -> Option<Fix> {
-    (limit > 0 && limit == s.service.limits.memory)
+    (limit > 0)
         .then(|| Fix::Update(s.service.id.clone(), Setting::MemoryLimit(limit.saturating_mul(2))))
 }
 

@@ -94,7 +94,7 @@ pub fn cpu_throttled(s: &ServiceContext<'_>) -> Option<Finding> {
             .brief("CPU throttled")
             .explanation("The kernel pauses the task whenever it has used its CPU quota, which increases its response time.")
             .fact(at, format!("{name} was throttled in {percent:.0}% of scheduler periods"))
-            .fix((task.spec.limits == s.service.limits).then(|| Fix::Update(s.service.id.clone(), higher)))
+            .fix(Fix::Update(s.service.id.clone(), higher))
             .remedy(Remedy::Scale, "spread the load over more replicas"),
     )
 }

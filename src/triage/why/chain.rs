@@ -57,6 +57,7 @@ impl Chain {
         let headline = match links.as_slice() {
             [effect, ..] if !has_cause => format!("{}.", effect.as_cause),
             [effect, .., cause] => format!("{}, because {}.", effect.as_effect, cause.as_cause),
+            [only] if has_counts_as_summary(root) => format!("{}.", only.as_effect),
             _ => match root.wording.reason {
                 Some(reason) => format!("{}, because {reason}.", root.summary()),
                 None => format!("{}.", root.summary()),
@@ -239,6 +240,11 @@ fn serving_link(cx: &Context<'_>, problem: &Problem) -> Link {
     Link::new(problem.subject.clone(), &problem.object, &text, text.clone())
 }
 
+/// Returns true for a summary such as `web 0/2`, which makes a worse headline than the condition.
+fn has_counts_as_summary(problem: &Problem) -> bool {
+    problem.family() == Family::Shortage && problem.wording.condition.is_some()
+}
+
 fn problem_link(cx: &Context<'_>, problem: &Problem) -> Link {
     let (name, wording) = (&problem.object, &problem.wording);
     // An update problem can lead a service that is down, and the outage matters more.
@@ -264,7 +270,10 @@ fn problem_link(cx: &Context<'_>, problem: &Problem) -> Link {
     );
     let logged_error = problem.logged_error.clone();
     let text = format!("{}{rest}", wording.statement.text());
-    let remainder = rest.trim_start_matches([':', ';', ',', ' ']).to_owned();
+    let remainder = match has_counts_as_summary(problem) && outage.is_none() {
+        true => text.clone(),
+        false => rest.trim_start_matches([':', ';', ',', ' ']).to_owned(),
+    };
     Link {
         object: name.clone(),
         subject: problem.subject.clone(),

@@ -413,12 +413,17 @@ fn problem_line(cluster: &Cluster, available: usize) -> Line<'static> {
         available.saturating_sub(used + 4)
     };
     let short_width = text::width(&text::clean(&format::short_message(worst, usize::MAX)));
-    let message_width = text::width(&text::clean(&worst.message)).min(short_width);
+    // The end of the line may be cut off, so the cause must not be there.
+    let cause_first = worst.cause_first_message().map(|message| text::clean(&message).into_owned());
+    let message_width = match &cause_first {
+        Some(message) => text::width(message),
+        None => text::width(&text::clean(&worst.message)).min(short_width),
+    };
     let hint = format!("  press {} ", cluster.key_hint(ActionKind::GoTo(View::Problems)));
     let tails = [(&*since, &*more, &*hint), (&*since, &*others, &*hint), ("", &*others, &*hint)];
     let tail = tails.iter().find(|tail| message_width <= available(tail)).unwrap_or(&tails[2]);
     let (available, (since, more, key)) = (available(tail), *tail);
-    let message = format::fit_message(worst, available);
+    let message = cause_first.unwrap_or_else(|| format::fit_message(worst, available));
     let style = cluster.style(format::slot(worst.severity));
     Line::from(vec![
         Span::styled(format!(" {glyph} {prefix}"), style),

@@ -145,3 +145,14 @@ fn every_fix_has_a_valid_command_in_which_values_stay_text() {
     }
     assert_eq!(label("a", "\x1b[2J").command(&store), None);
 }
+
+#[test]
+fn memory_limit_of_a_killed_task_is_doubled_unless_the_service_has_more_by_now() {
+    for (current, is_offered) in [(8 << 20, true), (64 << 20, false), (0, false)] {
+        let mut c = swarm(&[spec("shop_web", &[])]);
+        (c.last().limits.memory, c.tasks) = (8 << 20, Vec::new());
+        c = c.task(1, TaskState::Failed, "task: non-zero exit (137)", 20);
+        c.last().limits.memory = current;
+        assert_eq!(first_fix(c), is_offered.then(|| update(Setting::MemoryLimit(16 << 20))));
+    }
+}

@@ -407,6 +407,25 @@ fn tracking_resumes_when_tasks_fail_after_convergence() {
 }
 
 #[test]
+fn converged_rollback_is_final_at_once() {
+    let spec = |user| serde_json::json!({ "Name": "web", "TaskTemplate": { "ContainerSpec": { "User": user } } });
+    let raw = serde_json::json!({ "ID": "id-of-web", "Version": { "Index": 1 },
+        "Spec": spec("2"), "PreviousSpec": spec("1") });
+    let (mut c, document) = (converged().0, Document::from_service(&raw).unwrap());
+    let plan = Plan::new(ClusterNo(0), &[document], &Change::Rollback, &c.store());
+    let mut f = ActionTracker::new(&plan.steps[0], NOW);
+    f.mark_applied(100);
+    for second in [1, 7, 8] {
+        f.update(&c.store_at(later(second)), later(second));
+    }
+    let task = &mut c.tasks[0];
+    (task.state, task.desired) = (TaskState::Failed, TaskState::Shutdown);
+    (task.since, task.err) = (Some(later(20)), "task: non-zero exit (3)".into());
+    f.update(&c.store_at(later(21)), later(21));
+    assert_eq!((&f.phase, f.failing()), (&Phase::Done, None));
+}
+
+#[test]
 fn tracking_resumes_when_an_earlier_failure_is_reported_after_convergence() {
     let (mut c, mut f) = converged();
     let task = &mut c.tasks[0];

@@ -217,8 +217,10 @@ impl Problems {
     fn step_for(&self, act: ActionKind) -> Option<&NextStep> {
         let steps = &self.detail.answer.steps;
         match self.detail.selected() {
-            Some(Item::Step(index)) if act == ActionKind::Enter => steps.get(index),
-            Some(_) => None,
+            Some(Item::Step(index)) => steps.get(index).filter(|step| {
+                act == ActionKind::Enter || detail::action_for(step.remedy) == Some(act)
+            }),
+            Some(Item::Link(_)) => None,
             None => {
                 let step =
                     steps.iter().find(|step| detail::action_for(step.remedy) == Some(act))?;
