@@ -1,4 +1,4 @@
-//! Records the README's animation: find the crash, read the log line and roll back.
+//! Records the README's animation: follow a failing site to its cause and roll back.
 
 use std::{
     collections::BTreeMap,
@@ -23,32 +23,26 @@ struct Scene {
 }
 
 const SCENES: &[Scene] = &[
-    Scene { keys: "", expected: "update is paused", caption: "An update has failed", frames: 5 },
-    Scene { keys: ":why shop_api\r", expected: "Next", caption: ":why finds the cause", frames: 8 },
     Scene {
-        keys: "\x1b~~7",
-        expected: "actions",
-        caption: "7 shows the keys that fix it",
-        frames: 5,
+        keys: "",
+        expected: "shop.example",
+        caption: "Every task runs, but the shop fails",
+        frames: 6,
     },
     Scene {
-        keys: "l",
-        expected: "Logs of shop_api",
-        caption: "l jumps to the crash in the logs",
-        frames: 7,
+        keys: "7",
+        expected: "NOAUTH",
+        caption: "7 follows its requests to the cause",
+        frames: 12,
     },
-    Scene { keys: "\x1b~~r", expected: "y apply", caption: "r plans a rollback", frames: 8 },
-    Scene {
-        keys: "y~~1",
-        expected: "Services",
-        caption: "y applies it, and skep follows it to the end",
-        frames: 14,
-    },
+    Scene { keys: "r", expected: "y apply", caption: "r plans the rollback", frames: 8 },
+    Scene { keys: "y", expected: "Actions", caption: "y applies it", frames: 5 },
+    Scene { keys: "", expected: "resolved", caption: "The shop works again", frames: 8 },
 ];
 
 /// Runs the scenes and returns them as an SVG animation.
 pub fn record(exe: &Path) -> String {
-    let mut demo = Demo::start(exe, SIZE, &[]);
+    let mut demo = Demo::start(exe, SIZE, &["--demo"]);
     let mut frames = Vec::new();
     for scene in SCENES {
         demo.type_keys(scene.keys);

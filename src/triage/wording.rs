@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Problem, RuleId, context::format_names};
+use super::{CauseEdge, Problem, RuleId, context::format_names};
 use crate::text::pluralize;
 
 /// What a finding states, with the relevant numbers and without a final period.
@@ -64,6 +64,8 @@ pub struct Wording {
     pub brief: Option<String>,
     /// The object's condition without numbers, such as `is down`, for the headline of a chain.
     pub condition: Option<&'static str>,
+    /// The kind of cause for the headline of a chain, such as `its route has the wrong port`.
+    pub reason: Option<&'static str>,
     /// The cause within the same object, as a clause.
     pub cause: Option<String>,
     pub brief_cause: Option<String>,
@@ -76,7 +78,7 @@ pub struct Wording {
 impl From<Statement> for Wording {
     fn from(statement: Statement) -> Self {
         let (brief, cause, brief_cause, after, details) = Default::default();
-        Self { statement, brief, condition: None, cause, brief_cause, after, details }
+        Self { statement, brief, condition: None, reason: None, cause, brief_cause, after, details }
     }
 }
 
@@ -89,6 +91,19 @@ impl Problem {
     /// Returns the start of the message, without its cause and the consequences for other objects.
     pub fn summary(&self) -> String {
         self.wording.statement.about(&self.object)
+    }
+
+    /// Returns a message that starts with the cause, if the usual one starts with another object.
+    pub fn cause_first_message(&self) -> Option<String> {
+        let wording = &self.wording;
+        let cause = match self.caused_by {
+            Some(CauseEdge::OnlyNode(_)) => wording.brief_cause.as_ref()?,
+            _ => wording.reason.and(wording.cause.as_ref())?,
+        };
+        let effect = wording
+            .condition
+            .map_or_else(|| self.summary(), |state| format!("{} {state}", self.object));
+        Some(format!("{cause}: {effect}"))
     }
 
     /// Renders the message and its short form from the wording and the grouped problems.

@@ -43,10 +43,8 @@ fn remedies_are_not_truncated() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("7z");
     let screen = driver.screen(80, 24);
-    let from = screen
-        .lines()
-        .position(|line| line.contains(" actions  "))
-        .expect("a remedy should be shown");
+    let from =
+        screen.lines().position(|line| line.contains(" fix  ")).expect("a remedy should be shown");
     let to = screen
         .lines()
         .position(|line| line.contains(" details  "))
@@ -101,10 +99,10 @@ fn scale_key_on_a_problem_targets_the_stopped_dependency() {
     let mut driver = Driver::new(&c, false);
     driver.keys("7");
     let screen = driver.screen(120, 40);
-    assert!(line(&screen, " actions ").contains("s scale: shop_db back to 1"), "{screen}");
+    assert!(line(&screen, " fix ").contains("s scale shop_db to 1"), "{screen}");
     driver.keys("s");
-    assert!(driver.screen(120, 40).contains("Scale shop_db"), "{}", driver.screen(120, 40));
-    insta::assert_snapshot!("scale_prompt_has_the_earlier_count", driver.screen(80, 24));
+    driver.respond_with_documents(vec![document("shop_db", 0)]);
+    insta::assert_snapshot!("scale_plan_has_the_earlier_count", driver.screen(80, 24));
 }
 
 #[test]
@@ -140,15 +138,19 @@ fn problem_shows_the_last_log_lines_of_the_failed_task() {
 }
 
 #[test]
-fn read_only_mode_hides_remedies_that_write() {
+fn read_only_mode_hides_the_keys_of_steps_that_write() {
     let offers = |read_only| {
         let mut driver = Driver::new(&shop(), read_only);
         driver.keys("7");
         driver.screen(120, 40)
     };
-    assert!(offers(false).contains("rollback: restore"));
+    assert!(offers(false).contains("r roll back"));
     let screen = offers(true);
-    assert!(!screen.contains("rollback") && line(&screen, " actions ").contains("logs:"));
+    assert!(
+        !screen.contains("rollback")
+            && !screen.contains("r roll back")
+            && screen.contains("l read")
+    );
 }
 
 #[test]
@@ -418,10 +420,7 @@ fn problems_view_selects_the_worst_and_lists_resolved_problems_last() {
     let screen = driver.screen(80, 24);
     assert!(line(&screen, "›").contains("✓ resolved"), "{screen}");
     assert!(screen.contains("1 resolved)"), "the title should count resolved rows:\n{screen}");
-    assert!(
-        !screen.contains(" actions  ") && line(&screen, " ended ").contains("2s ago"),
-        "{screen}"
-    );
+    assert!(!screen.contains(" next  ") && line(&screen, " ended ").contains("2s ago"), "{screen}");
     // Reopening the view from the Overview selects the worst problem again.
     driver.keys("17");
     assert!(line(&driver.screen(80, 24), "›").contains("✗ critical"));

@@ -22,7 +22,10 @@ use crate::{
 /// outlast the monitor period of the service's update policy.
 const MIN_UPTIME_AFTER_CRASH: Duration = Duration::from_secs(30);
 
-/// Task failures within this time after convergence are attributed to the action.
+/// A new task that fails within this time after convergence has never really started.
+const SETTLING_TIME: Duration = Duration::from_secs(30);
+
+/// How long after convergence a node may still report an earlier task failure.
 const ATTRIBUTION_WINDOW: Duration = Duration::from_secs(15 * 60);
 
 /// The progress of one write to a service.
@@ -249,7 +252,8 @@ impl Rollout {
         }
     }
 
-    /// Resumes tracking if one of the action's tasks has failed since the action was done.
+    /// Resumes tracking if one of the action's tasks has failed before the success became final. A
+    /// later failure is a problem of its own.
     fn recheck_done(
         &mut self,
         phase: &mut Phase,
@@ -271,12 +275,15 @@ impl Rollout {
             task.failed() && failures.iter().any(|failure| failure.id == task.id)
                 || exited_prematurely(task, service)
         };
-        // Nodes report failures with a delay, so a newly reported one may predate `done_at`. Count
-        // every failure since the newest task was created.
+        // A rollback is final at once, because undoing it would bring back the broken spec.
+        let final_at =
+            if self.is_rolling_back() { done_at } else { done_at.saturating_add(SETTLING_TIME) };
+        // Nodes report failures with a delay, so a newly reported one may predate `done_at`.
         let all_created_at = self.tasks.newest_task_at.unwrap_or(done_at).min(done_at);
         let is_new_failure = |task: &Task| {
             Some(task.spec.template) == self.template
                 && task.since > Some(all_created_at)
+                && task.since <= Some(final_at)
                 && has_failed(task)
         };
         if done_at.age(now) < ATTRIBUTION_WINDOW && store.tasks_of(&service.id).any(is_new_failure)

@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    cluster::{ReachedLimit, VITALS_VALIDITY},
+    cluster::{ReachedLimit, Service, VITALS_VALIDITY},
     text::name_list,
-    triage::{Onset, Remedy, ServiceContext, rule::Finding, wording::predicate},
+    triage::{Fix, Onset, Remedy, ServiceContext, Setting, rule::Finding, wording::predicate},
 };
 
 /// Reports a task that has reached a limit. `cpu-throttled` covers the CPU limit.
@@ -25,20 +25,33 @@ pub fn limit_reached(s: &ServiceContext<'_>) -> Option<Finding> {
     let kills = s.cx.store.memory_kills(&s.service.id).map(|(_, at)| at);
     let since = kills.min().filter(|_| matches!(limit, ReachedLimit::Memory { .. }));
     let finding = Finding::warning(predicate(limit.to_string()), Onset::from(since));
-    Some(with_remedy_for(finding.condition(limit.condition()).tasks(s.cx, [task]), &limit))
+    Some(with_remedy_for(
+        finding.condition(limit.condition()).tasks(s.cx, [task]),
+        s.service,
+        &limit,
+    ))
 }
 
-pub(in crate::triage) fn with_remedy_for(finding: Finding, limit: &ReachedLimit) -> Finding {
+pub(in crate::triage) fn with_remedy_for(
+    finding: Finding,
+    service: &Service,
+    limit: &ReachedLimit,
+) -> Finding {
+    let raise = |setting: fn(u64) -> Setting, limit: u64| {
+        Fix::Update(service.id.clone(), setting(limit.saturating_mul(2)))
+    };
     match limit {
-        ReachedLimit::Space { target, .. } | ReachedLimit::Inodes { target } => finding
-            .remedy(Remedy::Describe, format!("delete files in {target}, or enlarge its disk")),
+        ReachedLimit::Space { target, .. } | ReachedLimit::Inodes { target } => finding.remedy(
+            Remedy::Manual,
+            format!("enlarge the disk that holds {target}, or free up space on it"),
+        ),
         ReachedLimit::Memory { limit: 0, .. } => {
             finding.remedy(Remedy::Node, "free up memory on the node")
         }
-        ReachedLimit::Memory { .. } => finding.remedy(Remedy::Update, "raise the memory limit"),
-        ReachedLimit::Processes(_) => finding.remedy(Remedy::Update, "raise the process limit"),
+        ReachedLimit::Memory { limit, .. } => finding.fix(raise(Setting::MemoryLimit, *limit)),
+        ReachedLimit::Processes(usage) => finding.fix(raise(Setting::PidsLimit, usage.limit)),
         ReachedLimit::OpenFiles(_) => finding.remedy(Remedy::Update, "raise the ulimit nofile"),
-        ReachedLimit::Cpu { .. } => finding.remedy(Remedy::Update, "raise the CPU limit"),
+        ReachedLimit::Cpu { nano_cpus, .. } => finding.fix(raise(Setting::CpuLimit, *nano_cpus)),
         ReachedLimit::Workers(_) => finding.remedy(Remedy::Logs, "read its last output"),
     }
 }

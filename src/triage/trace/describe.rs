@@ -13,8 +13,8 @@ use crate::{
     logs::ErrorKind,
     text::{name_list, pluralize},
     triage::{
-        Evidence, Onset, Remedy, rule::Finding, rules::limits::with_remedy_for, why::format_moment,
-        wording::predicate,
+        Evidence, Fix, Onset, Remedy, rule::Finding, rules::limits::with_remedy_for,
+        why::format_moment, wording::predicate,
     },
 };
 
@@ -161,7 +161,7 @@ impl Case<'_> {
     }
 
     /// Returns the number of replicas that `service` had before it caused the symptom.
-    pub fn earlier_replicas(&self, service: &Service, sign: Option<&Sign<'_>>) -> Option<u64> {
+    fn earlier_replicas(&self, service: &Service, sign: Option<&Sign<'_>>) -> Option<u64> {
         match (sign?, self.change_at_onset(service).map(|change| change.kind)) {
             (Sign::Stopped, _) if service.transfer().is_some() => None,
             (Sign::Stopped, _) => {
@@ -179,7 +179,7 @@ impl Case<'_> {
         sign: Option<&Sign<'_>>,
     ) -> Finding {
         if let Some(replicas) = self.earlier_replicas(service, sign) {
-            finding = finding.remedy(Remedy::Scale, format!("back to {replicas}"));
+            finding = finding.fix(Fix::Scale(service.id.clone(), replicas));
         }
         let was_released =
             self.change_at_onset(service).is_some_and(|c| c.kind == ChangeKind::Released);
@@ -192,7 +192,7 @@ impl Case<'_> {
             finding = finding.remedy(Remedy::Rollback, "restore the previous spec");
         }
         match sign {
-            Some(Sign::Limit(limit)) => with_remedy_for(finding, limit),
+            Some(Sign::Limit(limit)) => with_remedy_for(finding, service, limit),
             Some(Sign::Stopped) => finding,
             _ => finding.remedy(Remedy::Logs, format!("read the log of {}", service.name)),
         }

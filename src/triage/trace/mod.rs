@@ -83,7 +83,14 @@ impl Traced<'_> {
             None => TraceEnd::Unknown,
         };
         if !matches!(end, TraceEnd::Problem(_)) {
-            hops.push(self.case.last_hop(self.end, self.sign.as_ref()));
+            let last = self.case.last_hop(self.end, self.sign.as_ref());
+            // Clients often repeat the error of their server.
+            let is_repetition = |error: &StatedError| {
+                last.logged_error.as_ref().is_some_and(|own| error.line.contains(&*own.line))
+            };
+            hops.iter_mut()
+                .for_each(|hop| drop(hop.logged_error.take_if(|error| is_repetition(error))));
+            hops.push(last);
         }
         Arc::new(Trace { symptom: Arc::clone(symptom), hops, end })
     }
@@ -154,8 +161,6 @@ impl Traced<'_> {
         let subject = Subject::Service(cause.id.clone());
         let mut root = problem(case.store, &subject, rule as usize, &finding);
         root.preceding_change = case.change_at_onset(cause).map(|c| c.describe(cause, case.store));
-        root.scale_target =
-            case.earlier_replicas(cause, sign).map(|count| (cause.id.clone(), count));
         root.trace = Some(trace);
         root
     }

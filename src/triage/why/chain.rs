@@ -10,7 +10,7 @@ use crate::{
     logs::StatedError,
     text::pluralize,
     triage::{
-        CauseEdge, Context, Family, Hop, NextStep, Onset, Problem, RuleId, Trace, TraceEnd,
+        CauseEdge, Context, Family, Fix, Hop, NextStep, Onset, Problem, RuleId, Trace, TraceEnd,
         next_steps,
         preceding_change::attribution,
         rules::sites::{failing_requests, page_title, site_failure},
@@ -35,6 +35,8 @@ pub struct Chain {
 #[derive(Clone, Debug)]
 pub struct Link {
     pub object: String,
+    /// The object that actions apply to. For a site, this is the service behind it.
+    pub subject: Subject,
     /// The object's state, without a final period.
     pub text: String,
     pub logged_error: Option<Arc<StatedError>>,
@@ -42,6 +44,8 @@ pub struct Link {
     as_effect: String,
     /// A clause that describes the object as the end of a chain.
     as_cause: String,
+    /// The part of `text` that the headline leaves out, if the link is the only one.
+    remainder: String,
 }
 
 impl Chain {
@@ -53,7 +57,11 @@ impl Chain {
         let headline = match links.as_slice() {
             [effect, ..] if !has_cause => format!("{}.", effect.as_cause),
             [effect, .., cause] => format!("{}, because {}.", effect.as_effect, cause.as_cause),
-            _ => format!("{}.", links[0].as_cause),
+            [only] if has_counts_as_summary(root) => format!("{}.", only.as_effect),
+            _ => match root.wording.reason {
+                Some(reason) => format!("{}, because {reason}.", root.summary()),
+                None => format!("{}.", root.summary()),
+            },
         };
         let others =
             root.related.iter().filter(|p| p.subject != Subject::Other).map(|p| p.object.clone());
@@ -68,6 +76,24 @@ impl Chain {
             also_affected,
             next_steps: next_steps(cx.store, root),
         }
+    }
+
+    /// Returns each link with the text to show below the headline, which may be empty.
+    pub fn rows(&self) -> impl Iterator<Item = (&Link, &str)> {
+        let is_alone = self.links.len() == 1;
+        self.links
+            .iter()
+            .map(move |link| (link, if is_alone { &*link.remainder } else { &link.text }))
+    }
+
+    /// Returns the rule's explanation, unless the last link or the fix makes it redundant.
+    pub fn explanation(&self) -> Option<&str> {
+        let root = &self.root;
+        // The explanation of a faulty route is advice on how to correct it.
+        let is_corrected =
+            root.wording.reason.is_some() && matches!(root.fixes[..], [Fix::Update(..)]);
+        let is_needed = self.cause() == root.object && !is_corrected;
+        Some(&*root.explanation).filter(|text| is_needed && !text.is_empty())
     }
 
     /// Returns the name of the object at which the chain ends.
@@ -125,7 +151,7 @@ fn traced_links(cx: &Context<'_>, root: &Problem, target: &Target) -> Option<Vec
 fn hop_link(hop: &Hop) -> Link {
     Link {
         logged_error: hop.logged_error.clone(),
-        ..Link::new(&hop.name, &hop.text, hop.text.clone())
+        ..Link::new(Subject::Service(hop.service.clone()), &hop.name, &hop.text, hop.text.clone())
     }
 }
 
@@ -140,7 +166,8 @@ fn requests_link(cx: &Context<'_>, symptom: &Problem, target: &Target) -> Option
         .filter(|_| sites.next().is_none())
         .map_or(&symptom.object, |site| &site.address);
     let condition = if requests.is_majority() { "fails" } else { "partly fails" };
-    let link = site.unwrap_or_else(|| Link::new(name, condition, String::new()));
+    let link =
+        site.unwrap_or_else(|| Link::new(symptom.subject.clone(), name, condition, String::new()));
     let FailingRequests { failed, total, status, first, last_success } = requests;
     let since =
         format_moment(first, cx.now) + if last_success.is_some() { "" } else { " or earlier" };
@@ -185,7 +212,7 @@ fn site_link(cx: &Context<'_>, root: &Problem, problem: &Problem, target: &Targe
         return None;
     }
     let text = format!("Traefik has no stable task of {} to send requests to", problem.object);
-    Some(Link::new(&site, "is down", text))
+    Some(Link::new(problem.subject.clone(), &site, "is down", text))
 }
 
 /// Returns a site of `service` that has failed skep's requests, preferably the one in question.
@@ -195,7 +222,12 @@ fn failing_site_link(cx: &Context<'_>, service: &ServiceId, target: &Target) -> 
     let (site, check) = failures.min_by_key(|(site, _)| {
         !matches!(target, Target::Site { host, .. } if site.host.as_ref() == Some(host))
     })?;
-    let link = Link::new(&site.address, &check.to_string(), check.to_string());
+    let link = Link::new(
+        Subject::Service(service.clone()),
+        &site.address,
+        &check.to_string(),
+        check.to_string(),
+    );
     let as_effect = format!("{} fails", site.address);
     Some(Link { as_effect, logged_error: page_title(check), ..link })
 }
@@ -205,7 +237,12 @@ fn serving_link(cx: &Context<'_>, problem: &Problem) -> Link {
     let running = problem.subject.service().map_or(0, |id| cx.store.tally(id).running);
     let text =
         format!("serves the site with {}", pluralize(running, "running task", "running tasks"));
-    Link::new(&problem.object, &text, text.clone())
+    Link::new(problem.subject.clone(), &problem.object, &text, text.clone())
+}
+
+/// Returns true for a summary such as `web 0/2`, which makes a worse headline than the condition.
+fn has_counts_as_summary(problem: &Problem) -> bool {
+    problem.family() == Family::Shortage && problem.wording.condition.is_some()
 }
 
 fn problem_link(cx: &Context<'_>, problem: &Problem) -> Link {
@@ -217,7 +254,7 @@ fn problem_link(cx: &Context<'_>, problem: &Problem) -> Link {
         None => problem.summary(),
     };
     let as_cause = match &wording.cause {
-        Some(cause) => format!("{as_effect}: {cause}"),
+        Some(_) => as_effect.clone(),
         None if problem.rule == RuleId::NodeDown => as_effect.clone(),
         None => problem.summary(),
     };
@@ -226,14 +263,26 @@ fn problem_link(cx: &Context<'_>, problem: &Problem) -> Link {
         Onset::By(at) => format!(", since {} or earlier", format_moment(at, cx.now)),
         Onset::Unknown => String::new(),
     };
-    let text = format!(
-        "{}{}{}{since}",
-        wording.statement.text(),
+    let rest = format!(
+        "{}{}{since}",
         optional(": ", wording.cause.as_ref()),
         optional("; ", wording.details.as_ref())
     );
     let logged_error = problem.logged_error.clone();
-    Link { object: name.clone(), text, logged_error, as_effect, as_cause }
+    let text = format!("{}{rest}", wording.statement.text());
+    let remainder = match has_counts_as_summary(problem) && outage.is_none() {
+        true => text.clone(),
+        false => rest.trim_start_matches([':', ';', ',', ' ']).to_owned(),
+    };
+    Link {
+        object: name.clone(),
+        subject: problem.subject.clone(),
+        remainder,
+        text,
+        logged_error,
+        as_effect,
+        as_cause,
+    }
 }
 
 /// Returns the object that causes `root` without having a problem itself, such as a drained node.
@@ -247,7 +296,12 @@ fn cause_link(cx: &Context<'_>, root: &Problem) -> Option<Link> {
         }
         CauseEdge::Server(id, fault) => {
             let condition = fault.to_string();
-            Some(Link::new(&cx.store.service(id)?.name, &condition, condition.clone()))
+            Some(Link::new(
+                edge.subject(),
+                &cx.store.service(id)?.name,
+                &condition,
+                condition.clone(),
+            ))
         }
         CauseEdge::NoAddress(_)
         | CauseEdge::Stop { .. }
@@ -270,15 +324,17 @@ fn inactive_node_link(cx: &Context<'_>, node: &Node) -> Option<Link> {
         let author = attribution(cx.store, &subject, at);
         format!("{condition}, and was last changed at {}{author}", format_moment(at, cx.now))
     });
-    Some(Link::new(&node.hostname, condition, text))
+    Some(Link::new(subject.clone(), &node.hostname, condition, text))
 }
 
 impl Link {
     /// Creates the link of an object without a problem. `condition` follows its name in a headline.
-    fn new(object: &str, condition: &str, text: String) -> Self {
+    fn new(subject: Subject, object: &str, condition: &str, text: String) -> Self {
         let clause = format!("{object} {condition}");
         Self {
             object: object.to_owned(),
+            subject,
+            remainder: text.clone(),
             text,
             logged_error: None,
             as_effect: clause.clone(),

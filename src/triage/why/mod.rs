@@ -17,16 +17,19 @@ pub use self::{
     text::LineStyle,
 };
 use super::{
-    Context, Problem, Severity, TraceEnd,
+    Context, Fix, NextStep, Problem, Severity, TraceEnd,
+    evidence::evidence_task,
     preceding_change::attribution,
     rank,
-    reach::{PROXY_ERROR, ReachReport, Verdict},
+    reach::{PROXY_ERROR, ReachReport, StepKind, Verdict},
     trace::{suspects::suspects_of, symptom::QUIET_PERIOD},
+    wiring_fixes::lost_route_fix,
 };
 use crate::{
     cluster::{
         RunningError, Service, Since, Site, SiteTally, Store, Subject, Timestamp, traefik_name,
     },
+    logs::Quote,
     order::Order,
 };
 
@@ -43,6 +46,8 @@ pub struct Explanation {
     pub site_tally: SiteTally,
     /// The trace of a request, if the target is a URL.
     pub request: Option<ReachReport>,
+    /// The steps for a request that has failed although the target has no problem.
+    pub next_steps: Vec<NextStep>,
     /// Facts that are not problems, but may be what the user is looking for.
     pub notes: Vec<String>,
     pub idle_copies: Vec<IdleCopy>,
@@ -50,6 +55,8 @@ pub struct Explanation {
     pub errors: Vec<(Arc<str>, RunningError)>,
     /// Without a cause, the last changes, newest first.
     pub changes: Vec<LastChange>,
+    /// Without a cause, the end of the log of the deepest service that fails, with its name.
+    pub last_lines: Vec<(String, Quote)>,
     pub coverage: Coverage,
     now: Timestamp,
 }
@@ -90,11 +97,16 @@ impl Explanation {
             sites,
             target: target.name(store),
             chains: Vec::new(),
+            next_steps: Vec::new(),
             request,
             notes: target.notes(store, &open),
             idle_copies: IdleCopy::find(store, target, &own),
             errors: Vec::new(),
             changes: Vec::new(),
+            last_lines: own
+                .iter()
+                .find_map(|chain| last_lines(store, &chain.root))
+                .unwrap_or_default(),
             coverage: Coverage::new(cx, &scope),
             now: cx.now,
         };
@@ -106,6 +118,9 @@ impl Explanation {
         let services = Vec::from_iter(suspects.map(|suspect| suspect.service.id.clone()));
         if own.is_empty() {
             explanation.find_leads(store, target);
+            let fix =
+                explanation.request.as_ref().and_then(|report| request_fix(store, target, report));
+            explanation.next_steps.extend(fix.map(|fix| NextStep::of_fix(store, fix)));
         } else if !services.is_empty() {
             explanation.find_leads(store, &Target::Services { name: String::new(), services });
         }
@@ -176,6 +191,16 @@ impl Explanation {
     }
 }
 
+/// Returns the fix for a request that has found no router or no task.
+fn request_fix(store: &Store, target: &Target, report: &ReachReport) -> Option<Fix> {
+    let Target::Site { url: Some(url), services, .. } = target else { return None };
+    match report.decisive_step().filter(|_| report.verdict == Verdict::No)?.kind {
+        StepKind::Router => lost_route_fix(store, url),
+        StepKind::Tasks => services.iter().find_map(|id| Fix::resume(store.service(id)?)),
+        _ => None,
+    }
+}
+
 /// Returns what the proxies have logged about the routers of `service` since its last change.
 fn proxy_errors(store: &Store, service: &Service) -> Vec<(Arc<str>, RunningError)> {
     let (name, mut found) = (traefik_name(&service.name), Vec::new());
@@ -190,6 +215,13 @@ fn proxy_errors(store: &Store, service: &Service) -> Vec<(Arc<str>, RunningError
         found.extend(own.map(|logged| (proxy.name.clone(), logged.clone())));
     }
     found
+}
+
+fn last_lines(store: &Store, root: &Problem) -> Option<Vec<(String, Quote)>> {
+    root.trace.as_ref().filter(|trace| trace.end == TraceEnd::Unknown)?;
+    let lines = &store.task_output(evidence_task(store, root)?)?.tail.as_ref().ok()?.lines;
+    let last = &lines[lines.len().saturating_sub(MAX_LEADS)..];
+    Some(last.iter().map(|(_, line)| (root.object.clone(), line.clone())).collect())
 }
 
 fn last_change(store: &Store, service: &Service) -> Option<LastChange> {

@@ -100,7 +100,7 @@ fn repeated_oom_kills_are_reported_although_the_service_is_up() {
     stateless.last().mounts.clear();
     sim.load(&stateless);
     let commands = sim.notices(20).remove(0).alert.commands;
-    assert_eq!(commands[0], "docker service update --limit-memory 1024M web");
+    assert_eq!(commands[0], "skep service update web --limit-memory 1G");
 
     let fresh = problems(&killed_at(&[250, 170, 1]).store(), NOW, &Thresholds::default());
     assert_eq!(

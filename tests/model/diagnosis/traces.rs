@@ -10,7 +10,7 @@ use skep::{
         find_config_references,
     },
     triage::{
-        Context, Remedy, RuleId, Thresholds, TraceEnd,
+        Context, Fix, Remedy, RuleId, Thresholds, TraceEnd,
         errors::has_outside_cause,
         evidence::{Depth, EvidenceRequest, Scope},
         problems,
@@ -25,7 +25,7 @@ use super::{
 use crate::support::{
     cluster_fixture::{Cluster, NOW, ago, cluster},
     errors_fixture::{Log, answer, repeated, startup},
-    evidence_fixture::investigate,
+    evidence_fixture::{investigate, output_of},
 };
 
 const WEB: &str = "shop_web";
@@ -127,6 +127,9 @@ impl Shop {
     pub fn investigate(&self) -> (Store, Vec<(Delta, Timestamp)>) {
         let (mut store, mut evidence) = (self.cluster.store(), Vec::new());
         investigate(&mut store, &Depth::Full(Scope::default()), |store, request| {
+            if let EvidenceRequest::TaskOutput(task) = request {
+                return Some(output_of(task, &["ready", "GET / 500"]));
+            }
             let name = |id| &*store.service(id).unwrap().name;
             let delta = Delta::Evidence(match request {
                 EvidenceRequest::RecentErrors(query) | EvidenceRequest::EarlierErrors(query) => {
@@ -183,7 +186,7 @@ impl Shop {
 
     #[track_caller]
     fn offers(&self, remedy: Remedy) -> bool {
-        self.chain().root.remedies.iter().any(|(offered, _)| *offered == remedy)
+        self.chain().next_steps.iter().any(|step| step.remedy == remedy)
     }
 
     fn text(&self) -> String {
@@ -257,7 +260,7 @@ fn only_a_change_that_matters_and_coincides_with_the_onset_is_blamed() {
         assert_eq!((shop.cause(), shop.offers(Remedy::Rollback)), (None, false), "{field}");
     }
     let scaled = failing(503, 60).changed(APP, 62, "Mode/Replicated/Replicas", json!(4));
-    assert_eq!(scaled.chain().root.scale_target, Some(("id-of-shop_app".into(), 4)));
+    assert_eq!(scaled.chain().next_steps[0].fix, Some(Fix::Scale("id-of-shop_app".into(), 4)));
     assert!(!scaled.offers(Remedy::Rollback));
 }
 

@@ -400,10 +400,29 @@ fn tracking_resumes_when_tasks_fail_after_convergence() {
     assert!(matches!(f.phase, Phase::Verifying(_)) && !f.is_stalled(), "{:?}", f.phase);
     f.update(&c.store_at(later(60)), later(60));
     assert_eq!(f.phase, Phase::Done);
-    // A failure a day later is not attributed to this action.
-    failed.tasks[0].since = Some(later(80_000));
-    much_later.update(&failed.store_at(later(80_001)), later(80_001));
+    // Success is final, so a later incident is not attributed to this action.
+    failed.tasks[0].since = Some(later(60));
+    much_later.update(&failed.store_at(later(61)), later(61));
     assert_eq!(much_later.phase, Phase::Done);
+}
+
+#[test]
+fn converged_rollback_is_final_at_once() {
+    let spec = |user| serde_json::json!({ "Name": "web", "TaskTemplate": { "ContainerSpec": { "User": user } } });
+    let raw = serde_json::json!({ "ID": "id-of-web", "Version": { "Index": 1 },
+        "Spec": spec("2"), "PreviousSpec": spec("1") });
+    let (mut c, document) = (converged().0, Document::from_service(&raw).unwrap());
+    let plan = Plan::new(ClusterNo(0), &[document], &Change::Rollback, &c.store());
+    let mut f = ActionTracker::new(&plan.steps[0], NOW);
+    f.mark_applied(100);
+    for second in [1, 7, 8] {
+        f.update(&c.store_at(later(second)), later(second));
+    }
+    let task = &mut c.tasks[0];
+    (task.state, task.desired) = (TaskState::Failed, TaskState::Shutdown);
+    (task.since, task.err) = (Some(later(20)), "task: non-zero exit (3)".into());
+    f.update(&c.store_at(later(21)), later(21));
+    assert_eq!((&f.phase, f.failing()), (&Phase::Done, None));
 }
 
 #[test]
