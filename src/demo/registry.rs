@@ -8,7 +8,8 @@ use super::{
 };
 
 /// The tags of each repository.
-const REPOSITORIES: [(&str, &[&str]); 8] = [
+const REPOSITORIES: [(&str, &[&str]); 9] = [
+    ("redis", &["7"]),
     ("shop/web", &["2.0", "2.2", "2.3", "2.4"]),
     ("shop/api", &["1.8", "1.9", "1.10"]),
     ("shop/worker", &["3.1"]),

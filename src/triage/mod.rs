@@ -246,7 +246,10 @@ impl Problem {
     pub fn key(&self) -> String {
         // New evidence can move the cause, but the incident stays the same.
         if let Some(trace) = &self.trace {
-            return trace.symptom.key();
+            return match trace.symptom.is_about_requests() {
+                true => Self::key_of(RuleId::SiteFailing.as_str(), &trace.symptom.subject),
+                false => trace.symptom.key(),
+            };
         }
         let kind = match (self.rule, self.rule.rule().role) {
             (RuleId::QuorumRisk | RuleId::QuorumLost, _) => "quorum",

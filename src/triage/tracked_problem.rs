@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use super::{
-    Family, Onset, Problem, Quiet, RuleId, Severity,
+    Family, Onset, Problem, Quiet, RuleId, Severity, TraceEnd,
     detection::Detection,
     preceding_change::{is_after, preceding_change},
     stored_onsets::stored_onset,
@@ -142,6 +142,11 @@ fn weight(problem: &Problem) -> (Severity, bool, u8) {
     (problem.severity, is_explained(problem), problem.impact)
 }
 
+/// Ranks traced problems by whether their cause is known, and then by whether it has a fix.
+fn certainty(problem: &Problem) -> Option<(bool, bool)> {
+    problem.trace.as_ref().map(|trace| (trace.end != TraceEnd::Unknown, !problem.fixes.is_empty()))
+}
+
 /// Returns true if the problem has a known cause other than waiting tasks.
 fn is_explained(problem: &Problem) -> bool {
     problem.cause.map(RuleId::rule).is_some_and(|cause| cause.family != Family::Waiting)
@@ -246,7 +251,9 @@ impl TrackedProblem {
         if self.problem != problem {
             self.problem = problem;
         }
-        if is_recurrence || weight(&self.problem) >= weight(&self.worst) {
+        // A fix removes the cause before the symptom ends, which leaves the trace with weaker evidence.
+        let has_lost_cause = certainty(&self.problem) < certainty(&self.worst);
+        if is_recurrence || weight(&self.problem) >= weight(&self.worst) && !has_lost_cause {
             self.worst = Arc::clone(&self.problem);
         }
     }

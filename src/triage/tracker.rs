@@ -19,7 +19,7 @@ use super::{
     tracked_problem::TrackedProblem,
 };
 use crate::{
-    cluster::{DirtySet, ProblemOnset, Store, Subject, Timestamp},
+    cluster::{DirtySet, EVIDENCE_VALIDITY, ProblemOnset, Store, Subject, Timestamp},
     order::Order,
 };
 
@@ -455,9 +455,16 @@ impl Triage {
                 return true;
             }
             // Grouped problems and advice disappear without being listed as resolved. So do logged
-            // errors, which may only have stopped being read.
+            // errors that may only have stopped being read.
+            let symptom =
+                entry.problem.trace.as_ref().and_then(|trace| trace.symptom.subject.service());
+            let is_still_read = symptom
+                .and_then(|id| store.recent_errors(id))
+                .is_some_and(|recent| recent.read_at.age(now) < EVIDENCE_VALIDITY);
             if entry.is_grouped
                 || entry.problem.family() == Family::Log
+                    && entry.resolved_since.is_none()
+                    && !is_still_read
                 || entry.problem.severity == Severity::Advice
             {
                 return false;

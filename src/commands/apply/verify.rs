@@ -318,7 +318,8 @@ impl Verifier {
         let watched = if has_ports { "the tasks and their ports" } else { "the tasks" };
         self.log.print_line(&match compared.is_empty() {
             true => format!("✓ {names}: only {watched} were watched, as there was no site, request or log line to compare"),
-            false => format!("✓ {names}: verified: {}", compared.join(", ")),
+            false if self.requests.is_still_failing(end) => format!("! {names}: {}", compared.join(", ")),
+false => format!("✓ {names}: verified: {}", compared.join(", ")),
         });
         ApplyOutcome::Converged
     }

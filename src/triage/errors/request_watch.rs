@@ -287,17 +287,31 @@ impl RequestWatch {
             let kind = RequestFaultKind::Site(site.address.clone(), verdict);
             is_fault.then(|| RequestFault { service: site.service.clone(), kind })
         });
-        let logs = self.logs.iter().filter_map(|(id, log)| {
-            let (before, after) =
-                log.after.as_ref()?.0.rise_over(log.before.as_ref()?, decisive_from)?;
-            let kind = RequestFaultKind::MoreFailures {
-                name: store.service(id)?.name.clone(),
-                before,
-                after,
-            };
-            Some(RequestFault { service: id.clone(), kind })
-        });
+        let logs =
+            self.logs.iter().filter(|(id, _)| !self.was_failing(id)).filter_map(|(id, log)| {
+                let (before, after) =
+                    log.after.as_ref()?.0.rise_over(log.before.as_ref()?, decisive_from)?;
+                let kind = RequestFaultKind::MoreFailures {
+                    name: store.service(id)?.name.clone(),
+                    before,
+                    after,
+                };
+                Some(RequestFault { service: id.clone(), kind })
+            });
         sites.chain(logs).collect()
+    }
+
+    /// Returns true if a site of `service`, or one in front of it, failed before the release.
+    fn was_failing(&self, service: &ServiceId) -> bool {
+        let mut fronts =
+            std::iter::successors(Some(service), |id| self.logs.get(*id)?.front.as_ref())
+                .take(MAX_LOGS);
+        fronts.any(|id| self.sites.iter().any(|site| site.service == *id && site.has_failed()))
+    }
+
+    /// Returns true if a site fails as it did before the release.
+    pub fn is_still_failing(&self, now: Timestamp) -> bool {
+        self.verdicts(now).any(|(_, verdict)| verdict == SiteVerdict::FailedBefore)
     }
 
     /// Returns clauses that say what was compared, such as `2 sites respond as before`.
@@ -319,6 +333,7 @@ impl RequestWatch {
             requests.total += counts.total;
         }
         let clauses = [
+            sites(SiteVerdict::FailedBefore, "site fails as before", "sites fail as before"),
             sites(SiteVerdict::AsBefore, "site responds as before", "sites respond as before"),
             sites(SiteVerdict::Works, "site works", "sites work"),
             (requests.total > 0).then(|| format!("{requests} requests failed")),

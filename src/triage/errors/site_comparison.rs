@@ -52,7 +52,7 @@ impl fmt::Display for SiteVerdict {
             Self::Pending => f.write_str("has not been compared yet"),
             Self::AsBefore => f.write_str("responds as before"),
             Self::Works => f.write_str("works"),
-            Self::Broken(response) => write!(f, "worked before, and now {response}"),
+            Self::Broken(response) => write!(f, "{response} since the release"),
             Self::Empty => f.write_str("now returns an empty page"),
             Self::Slower { before, after } => {
                 write!(f, "now takes {after:.1?} instead of {} ms", before.as_millis())
@@ -99,7 +99,7 @@ impl SiteComparison {
         !self.before.is_empty() && self.before.iter().all(works)
     }
 
-    fn has_failed(&self) -> bool {
+    pub fn has_failed(&self) -> bool {
         self.before.iter().any(|check| is_failure(&check.result))
     }
 

@@ -68,6 +68,7 @@ impl Traffic {
         let usual = self.requests.iter().filter(|request| self.usual_paths.contains(&request.path));
         let usual = Vec::from_iter(usual.copied());
         last_episode(&usual, has_failed, now)
+            .or_else(|| broken_path(&usual, now))
             .or_else(|| self.outage_without_success(now))
             .or_else(|| rejections(&usual, now))
     }
@@ -154,6 +155,20 @@ impl Traffic {
     fn has_success_since(&self, at: i64) -> bool {
         self.requests.iter().rev().take_while(|request| request.at >= at).any(has_succeeded)
     }
+}
+
+/// Finds an episode of the path that has failed last. Among all `usual` requests, a series of visits
+/// to other paths would look like its end.
+fn broken_path(usual: &[LoggedRequest], now: Timestamp) -> Option<FailingRequests> {
+    let path = usual.iter().rfind(|request| has_failed(request))?.path;
+    // If other paths have failed too and work again, the outage has ended for all of them.
+    let mut latest = usual.iter().rev().filter(|request| has_failed(request)).take(MIN_FAILURES);
+    latest.all(|request| request.path == path).then_some(())?;
+    let own = Vec::from_iter(usual.iter().filter(|request| request.path == path).copied());
+    let episode = last_episode(&own, has_failed, now).filter(|own| own.failed == own.total)?;
+    let total = usual.iter().filter(|request| request.at >= episode.first.nanos()).count();
+    (episode.failed as f64 >= total as f64 * MIN_FAILED_SHARE)
+        .then_some(FailingRequests { total, ..episode })
 }
 
 /// Finds an episode in which the `usual` requests, which used to succeed, get a 4xx status.

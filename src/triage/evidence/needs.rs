@@ -167,6 +167,10 @@ fn read_services(plan: &mut Plan<'_>, scope: &Scope, suspects: &Suspects<'_>) {
     let Situation { store, now, .. } = plan.cx;
     let services = by_priority(&plan.cx, scope, suspects);
     servers_to_check(&plan.cx, &services).into_iter().for_each(|s| read_sockets(plan, s));
+    services
+        .iter()
+        .filter(|s| suspects.logs.contains_key(&s.id))
+        .for_each(|s| read_sockets(plan, s));
     for proxy in store.standalone_proxies().filter(|proxy| proxy.is_running()) {
         if scope.is_cluster_wide || scope.includes(&proxy.service.id) {
             let query = |since| ErrorQuery::of_container(proxy, store, since..=now);

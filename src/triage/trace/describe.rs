@@ -1,6 +1,6 @@
 //! Turns a verdict into the hops of a chain, and into a finding with the steps that follow from it.
 
-use std::sync::Arc;
+use std::{net::Ipv4Addr, sync::Arc};
 
 use super::{
     Hop,
@@ -9,7 +9,7 @@ use super::{
     verdict::{Case, OnsetError, Sign, is_rejection},
 };
 use crate::{
-    cluster::{ReachedLimit, Service},
+    cluster::{ListenFault, ReachedLimit, Service},
     logs::ErrorKind,
     text::{name_list, pluralize},
     triage::{
@@ -54,7 +54,9 @@ impl Case<'_> {
                 )
             }
             (_, Some(error)) => self.describe_error(error),
-            (_, None) => self.describe_silent(service),
+            (_, None) => self
+                .closed_port(index)
+                .map_or_else(|| self.describe_silent(service), |fault| fault.to_string()),
         };
         if self.rejection(index, sign) == Some(ErrorKind::TooManyConnections)
             && let Some((client, count, total)) = self.largest_client(service)
@@ -78,6 +80,17 @@ impl Case<'_> {
             Some(at) => format!("began to log this at {}, {times}", format_moment(at, self.now)),
             None => format!("has logged this {times}"),
         }
+    }
+
+    /// Returns the reason that the server `index` can't accept its client's connections.
+    fn closed_port(&self, index: usize) -> Option<ListenFault> {
+        const DOCKER_DNS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
+        let server = Some(&self.suspects[index]).filter(|suspect| suspect.client.is_some())?;
+        let (check, _) = self.store.sockets(server.service)?;
+        // Without a known port, any socket that other tasks can reach may be the right one.
+        let own = check.listeners.as_ref().ok()?.iter().filter(|socket| socket.ip() != DOCKER_DNS);
+        let likely = own.min_by_key(|socket| socket.ip().is_loopback()).map(|socket| socket.port());
+        check.fault_on(server.port.or(likely)?.into())
     }
 
     fn describe_silent(&self, service: &Service) -> String {
@@ -153,7 +166,7 @@ impl Case<'_> {
         finding.evidence.extend(task.or(self.store.representative_task(service)).map(|task| {
             Evidence {
                 at: error.map(|error| error.last),
-                text: self.store.task_name(task),
+                text: format!("the log of {}", self.store.task_name(task)),
                 task: Some(task.id.clone()),
             }
         }));

@@ -153,7 +153,11 @@ impl Traced<'_> {
         finding.since = symptom.own_findings().fold(finding.since, |at, p| at.or_earlier(p.since));
         finding.logged_error = trace.hops.iter().rev().find_map(|hop| hop.logged_error.clone());
         match sign {
-            Some(_) => finding.wording.details = Some(symptom.summary()),
+            Some(_) => {
+                let (condition, effect) = (finding.wording.statement.text(), symptom.summary());
+                finding.wording.brief = Some(format!(" {condition}; {effect}"));
+                finding.wording.details = Some(effect);
+            }
             None => finding.wording.statement = symptom.summary().into(),
         }
         let keeps_rule = symptom.is_about_requests() || self.end == 0;

@@ -145,6 +145,7 @@ impl<'a> Case<'a> {
             Sign::Changed(ChangeKind::Created | ChangeKind::Restarted) => None,
             // A server that has been started again ends an outage.
             Sign::Changed(ChangeKind::Scaled { from: 0, .. }) => None,
+            Sign::Changed(_) if self.has_lost_server_since_release(index) => None,
             Sign::Limit(_) | Sign::Changed(_) => by_involvement,
             Sign::Unresponsive(_) => Some(Weight::Stall),
             // A name that does not resolve has never led to the server.
@@ -156,6 +157,26 @@ impl<'a> Case<'a> {
                 _ => Some(Weight::Error),
             },
         }
+    }
+
+    /// Returns true if the new tasks of a suspect had served the failing paths, and then could no
+    /// longer reach a server.
+    fn has_lost_server_since_release(&self, index: usize) -> bool {
+        let service = self.suspects[index].service;
+        let requests =
+            self.store.recent_errors(&service.id).and_then(|recent| recent.failing_requests);
+        let Some(worked_at) = requests.and_then(|requests| requests.last_success) else {
+            return false;
+        };
+        let mut old_tasks =
+            self.store.tasks_of(&service.id).filter(|task| task.spec.template != service.template);
+        let servers =
+            (0..self.suspects.len()).filter(|at| self.suspects[*at].client == Some(index));
+        self.store.spec_changed_at(service) < Some(worked_at)
+            && old_tasks.all(|task| task.state.is_terminal() && task.since < Some(worked_at))
+            && servers
+                .flat_map(|server| self.complaints_about(server))
+                .any(StatedError::is_connection_failure)
     }
 
     /// Returns the sign of a server that can't respond at all, unless it was absent long before.

@@ -7,7 +7,7 @@ use crate::{
     cluster::Timestamp,
     text::{clean, name_list, pluralize, truncate_end, wrap_options},
     triage::{
-        NextStep, Severity,
+        NextStep, RuleId, Severity,
         reach::{ReachReport, Verdict},
     },
 };
@@ -222,8 +222,14 @@ impl Explanation {
             format_moment(coverage.since, self.now),
         );
         page.add(LineStyle::Footnote, "", &text);
-        // A headline without a problem has the same numbers.
-        if let Some(tally) = self.site_tally.describe().filter(|_| self.severity().is_some()) {
+        // A headline without a problem has the same numbers. A site that partly fails counts as working.
+        let has_failing_requests =
+            self.chains.iter().any(|chain| chain.root.rule == RuleId::RequestsFailing);
+        if let Some(tally) = self
+            .site_tally
+            .describe()
+            .filter(|_| self.severity().is_some() && !has_failing_requests)
+        {
             page.add(LineStyle::Footnote, "", &format!("{tally}."));
         }
         // Missing events matter only if they could hide the change before a problem.

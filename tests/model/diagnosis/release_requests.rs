@@ -73,6 +73,8 @@ fn site_that_stops_working_fails_the_release_of_a_service_behind_it() {
 #[test]
 fn site_that_failed_before_does_not_fail_the_release() {
     assert_eq!([fault(page(500), page(502)), fault(page(404), page(404))], [None, None]);
+    let log = [pages(200, (900, 42)), pages(500, (42, 0))];
+    assert_eq!(verify(&healthy().cluster, |_| page(500), &log), [], "the outage had just begun");
     assert!(fault(page(404), page(500)).is_some(), "an API has no home page");
 }
 

@@ -10,7 +10,7 @@ use skep::{
         find_config_references,
     },
     triage::{
-        Context, Fix, Remedy, RuleId, Thresholds, TraceEnd,
+        Context, Fix, Remedy, RuleId, Thresholds, TraceEnd, Triage,
         errors::has_outside_cause,
         evidence::{Depth, EvidenceRequest, Scope},
         problems,
@@ -445,4 +445,29 @@ fn error_of_a_client_counts_for_the_silent_server_that_it_names() {
     assert_eq!(cause("db.exceptions.ResponseError: writes are disabled"), Some(DB));
     assert_eq!(cause("ERROR Pool(host='pay.example', port=443): Read timed out."), Some(APP));
     assert_eq!(cause("KeyError: 'db'"), Some(APP));
+}
+
+#[test]
+fn incident_is_resolved_once_and_keeps_its_cause() {
+    let (mut store, _) = failing(500, 60).logs_since(DB, DENIED, 60).investigate();
+    let mut triage = Triage::new(Thresholds::default());
+    triage.update(&mut store, NOW);
+    // The site responds again before the logs have been searched again.
+    for (delta, at) in healthy().investigate().1 {
+        store.apply(delta, at);
+        triage.update(&mut store, NOW);
+    }
+    let listed = triage.problems().iter().filter(|problem| problem.is_about_requests());
+    assert_eq!(Vec::from_iter(listed.map(|p| (&*p.object, p.resolved_at))), [(DB, Some(NOW))]);
+}
+
+#[test]
+fn release_that_has_served_requests_is_not_blamed_for_a_server_that_hangs() {
+    let cause = |age| {
+        failing(500, 60)
+            .logs_since(WEB, "ERROR http://app:9000: Read timed out", 60)
+            .released(WEB, age)
+            .cause()
+    };
+    assert_eq!([70, 59].map(cause), [Some(APP), Some(WEB)]);
 }

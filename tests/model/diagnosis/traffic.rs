@@ -180,3 +180,11 @@ fn failing_pages_rank_before_the_errors_that_scanners_cause() {
     let rows = ranked(&found, |service| service.rows());
     assert_eq!(Vec::from_iter(rows.iter().map(|(_, row)| row.kind.is_request())), [true, false]);
 }
+
+#[test]
+fn broken_path_keeps_failing_until_it_succeeds_itself() {
+    let cart = |status, period| requests("/cart", status, period, 1);
+    let log = |rest| [pages(200, (900, 0)), cart(200, (900, 40)), cart(500, (40, 12)), rest];
+    assert!(failures(&log(Vec::new())).is_some());
+    assert_eq!(failures(&log(cart(200, (2, 1)))), None);
+}

@@ -351,8 +351,15 @@ fn push_details(builder: &mut DetailBuilder<'_>, chain: &Chain) {
     // Skip the subject's own replica shortage, because the message already includes the counts.
     let is_own_shortage =
         |f: &&Problem| f.subject == problem.subject && f.family() == Family::Shortage;
-    let related: Vec<&Problem> =
-        problem.related.iter().map(|f| &**f).filter(|f| !is_own_shortage(f)).collect();
+    // A traced chain starts with the requests of its symptom.
+    let symptom = problem.trace.as_ref().map(|trace| &trace.symptom.subject);
+    let is_in_chain = |f: &&Problem| f.is_about_requests() && Some(&f.subject) == symptom;
+    let related: Vec<&Problem> = problem
+        .related
+        .iter()
+        .map(|f| &**f)
+        .filter(|f| !is_own_shortage(f) && !is_in_chain(f))
+        .collect();
     for (i, related) in related.iter().enumerate().take(30) {
         let is_quoted = related.logged_error == problem.logged_error;
         let message =
