@@ -1,8 +1,9 @@
 //! Turns a problem's fixes and remedies into the steps that every front end shows.
 
 use super::{
-    CauseEdge, Caution, Family, Fix, Problem, Remedy, fix::command_name,
-    preceding_change::began_with_last_update,
+    CauseEdge, Caution, Family, Fix, Problem, Remedy,
+    fix::command_name,
+    preceding_change::{began_with_last_update, last_change_kept_tasks},
 };
 use crate::cluster::{Availability, Service, Store, Subject, without_temporary_changes};
 
@@ -72,7 +73,7 @@ pub fn next_steps(store: &Store, problem: &Problem) -> Vec<NextStep> {
         let rank = if fix.is_estimate() { Rank::Estimate } else { Rank::Exact };
         (rank, NextStep::of_fix(store, fix))
     }));
-    for (remedy, text) in problem.remedies.iter().filter(|(r, _)| !adds_nothing(problem, *r)) {
+    for (remedy, text) in problem.remedies.iter().filter(|(r, _)| can_help(store, problem, *r)) {
         ranked.push((rank(store, problem, *remedy), remedy_step(store, problem, *remedy, text)));
     }
     ranked.sort_by_key(|(rank, _)| *rank);
@@ -112,10 +113,21 @@ fn fix_of_cause(store: &Store, problem: &Problem) -> Option<Fix> {
     }
 }
 
-/// Returns true for a list of tasks whose errors a rule has already explained.
-fn adds_nothing(problem: &Problem, remedy: Remedy) -> bool {
-    let is_explained = problem.cause.is_some_and(|cause| cause.rule().family != Family::Waiting);
-    remedy == Remedy::Tasks && is_explained
+fn can_help(store: &Store, problem: &Problem, remedy: Remedy) -> bool {
+    match remedy {
+        // The list of tasks shows only the errors that a rule has already explained.
+        Remedy::Tasks => problem.cause.is_none_or(|cause| cause.rule().family == Family::Waiting),
+        // A change that has left the containers alone can't have cut them off from a server.
+        Remedy::Rollback => {
+            let error =
+                problem.trace.as_ref().and_then(|trace| trace.hops.last()?.logged_error.as_ref());
+            let is_cut_off =
+                error.and_then(|error| error.kind).is_some_and(|kind| kind.involves_server());
+            let service = problem.subject.service().and_then(|id| store.service(id));
+            !(is_cut_off && service.is_some_and(last_change_kept_tasks))
+        }
+        _ => true,
+    }
 }
 
 fn rank(store: &Store, problem: &Problem, remedy: Remedy) -> Rank {

@@ -388,7 +388,7 @@ fn note_earlier_update(store: &Store, problem: &mut Problem, since: Onset) {
 
 /// Returns true if the last change affected neither the tasks nor their placement. Placement is
 /// compared separately because the template fingerprint excludes it.
-fn last_change_kept_tasks(service: &Service) -> bool {
+pub(super) fn last_change_kept_tasks(service: &Service) -> bool {
     let placement = |spec: &str| {
         let spec: serde_json::Value = serde_json::from_str(spec).unwrap_or_default();
         spec["TaskTemplate"]["Placement"].clone()

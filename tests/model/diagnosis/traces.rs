@@ -434,3 +434,11 @@ fn image_ids_are_compared_only_within_one_kind_of_image_store() {
         [true, false, false]
     );
 }
+
+#[test]
+fn label_change_is_not_rolled_back_for_a_failed_connection() {
+    let label = "Labels/traefik.http.services.web.loadbalancer.server.scheme";
+    let shop = failing(500, 60).changed(WEB, 62, label, json!("https"));
+    assert!(shop.offers(Remedy::Rollback));
+    assert!(!shop.logs_since(WEB, "nc: timed out", 60).offers(Remedy::Rollback));
+}

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use super::site::Site;
 use crate::support::wait;
 
-/// The breaking mutations for which skep knows no fix. The first step must repair all others.
+/// The breaking mutations for which skep may know no fix. The first step must repair all others.
 pub const WITHOUT_FIX: &[&str] = &[
     "another stack reuses the router",
     "another stack reuses the service",
