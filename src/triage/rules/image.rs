@@ -77,7 +77,7 @@ pub fn missing(s: &ServiceContext<'_>) -> Option<Finding> {
 
 /// Describes the pull that shows the registry's response, which the engine leaves out of a task.
 fn pull_by_hand(s: &ServiceContext<'_>, tasks: &[&Task]) -> String {
-    let image = tasks.first().map_or(s.service.image_tag(), |task| task.image_tag());
+    let image = tasks.first().map(|task| task.image_tag()).unwrap_or_default();
     format!("on {}, run docker pull {}", s.hosts(tasks), crate::text::shell_quote(image))
 }
 
