@@ -72,7 +72,7 @@ pub fn next_steps(store: &Store, problem: &Problem) -> Vec<NextStep> {
         let rank = if fix.is_estimate() { Rank::Estimate } else { Rank::Exact };
         (rank, NextStep::of_fix(store, fix))
     }));
-    for (remedy, text) in problem.remedies.iter().filter(|(r, _)| !adds_nothing(problem, *r)) {
+    for (remedy, text) in problem.remedies.iter().filter(|(r, _)| can_help(problem, *r)) {
         ranked.push((rank(store, problem, *remedy), remedy_step(store, problem, *remedy, text)));
     }
     ranked.sort_by_key(|(rank, _)| *rank);
@@ -112,10 +112,12 @@ fn fix_of_cause(store: &Store, problem: &Problem) -> Option<Fix> {
     }
 }
 
-/// Returns true for a list of tasks whose errors a rule has already explained.
-fn adds_nothing(problem: &Problem, remedy: Remedy) -> bool {
-    let is_explained = problem.cause.is_some_and(|cause| cause.rule().family != Family::Waiting);
-    remedy == Remedy::Tasks && is_explained
+fn can_help(problem: &Problem, remedy: Remedy) -> bool {
+    match remedy {
+        // The list of tasks shows only the errors that a rule has already explained.
+        Remedy::Tasks => problem.cause.is_none_or(|cause| cause.rule().family == Family::Waiting),
+        _ => true,
+    }
 }
 
 fn rank(store: &Store, problem: &Problem, remedy: Remedy) -> Rank {

@@ -142,9 +142,12 @@ fn weight(problem: &Problem) -> (Severity, bool, u8) {
     (problem.severity, is_explained(problem), problem.impact)
 }
 
-/// Ranks traced problems by whether their cause is known, and then by whether it has a fix.
+/// Ranks traced problems by whether their cause is known, and then by whether that is a change.
 fn certainty(problem: &Problem) -> Option<(bool, bool)> {
-    problem.trace.as_ref().map(|trace| (trace.end != TraceEnd::Unknown, !problem.fixes.is_empty()))
+    problem
+        .trace
+        .as_ref()
+        .map(|trace| (trace.end != TraceEnd::Unknown, problem.preceding_change.is_some()))
 }
 
 /// Returns true if the problem has a known cause other than waiting tasks.

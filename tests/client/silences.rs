@@ -82,7 +82,7 @@ async fn invalid_silence_writes_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn key_in_problems_adds_a_silence_and_removes_it_again() {
-    let (demo, dir) = serve("story", &[]);
+    let (demo, dir) = serve("incidents", &[]);
     let mut ui = HeadlessUi::start(&demo, false);
     ui.keys("7").await;
     ui.wait_for("update is paused").await;

@@ -307,10 +307,9 @@ impl Verifier {
             print_notices(&[format!("not compared: {gap}")]);
         }
         let mut compared = self.requests.comparisons(end);
-        let has_read = !compared.is_empty()
-            || self.checks.iter().any(|check| check.read_counts(end) != (0, 0));
+        let has_read = self.checks.iter().any(|check| check.read_counts(end) != (0, 0));
         if !has_read && self.checks.iter().any(|check| check.has_anything_to_read(store)) {
-            return unverified("no site, log or port could be read");
+            return unverified("no log and no port could be read");
         }
         compared.extend(self.log_comparison(end).map(str::to_owned));
         let names = name_list(self.checks.iter().map(|check| &*check.name));

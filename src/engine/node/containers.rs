@@ -1,6 +1,9 @@
 //! Lists and inspects containers through the engine of the node that they run on.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use bollard::{
     Docker,
@@ -19,7 +22,7 @@ use crate::{
         wire::{DecodedList, decode_containers},
     },
     logs::mask_credentials,
-    text::truncate_middle,
+    text::{shell_quote, truncate_middle},
 };
 
 /// The timeout for the response headers of a container list.
@@ -30,6 +33,12 @@ const MAX_MESSAGE_BYTES: usize = 200;
 
 /// A container that ran longer than this has executed its command.
 const MAX_FAILED_EXEC_TIME: Duration = Duration::from_secs(3);
+
+/// The owners of mounts are optional, so they must not hold up the other details of an exit.
+const OWNER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The maximum number of a container's mounts that are examined on its host.
+pub(super) const MAX_MOUNTS: usize = 8;
 
 /// Extracts the details that explain why a container exited.
 fn exit_details(container: ContainerInspectResponse) -> ContainerExit {
@@ -52,6 +61,7 @@ fn exit_details(container: ContainerInspectResponse) -> ContainerExit {
             .unwrap_or(0),
         user: single_line(&user).into(),
         unexecutable_platform: None,
+        mount_owners: Vec::new(),
     }
 }
 
@@ -95,7 +105,32 @@ impl Engine {
             }
             _ => None,
         };
-        Ok(ContainerExit { unexecutable_platform, ..exit_details(details) })
+        let owners = tokio::time::timeout(OWNER_TIMEOUT, self.mount_owners(&details)).await;
+        let mount_owners = owners.ok().flatten().unwrap_or_default();
+        Ok(ContainerExit { unexecutable_platform, mount_owners, ..exit_details(details) })
+    }
+
+    /// Reads the owners of the mounts of a container that has run as a user, and so may lack access.
+    async fn mount_owners(
+        &self,
+        details: &ContainerInspectResponse,
+    ) -> Option<Vec<(Arc<str>, u32)>> {
+        details.config.as_ref()?.user.as_ref().filter(|user| !user.is_empty())?;
+        let mounts = details.mounts.as_ref().filter(|mounts| !mounts.is_empty())?;
+        let sources = mounts.iter().take(MAX_MOUNTS).filter_map(|mount| mount.source.as_deref());
+        // A socket may be forwarded from another host. Only the right one has the container's files.
+        let command = format!(
+            "test -e {} && stat -L -c '%u %n' -- {}",
+            shell_quote(details.hostname_path.as_ref()?),
+            Vec::from_iter(sources.map(shell_quote)).join(" ")
+        );
+        let output = self.connector().run_on_host(&command).await.ok()?;
+        let owners = output.lines().filter_map(|line| {
+            let (owner, source) = line.split_once(' ')?;
+            let mount = mounts.iter().find(|mount| mount.source.as_deref() == Some(source))?;
+            Some((mount.destination.as_deref()?.into(), owner.parse().ok()?))
+        });
+        Some(owners.collect())
     }
 
     /// Returns the platform of `image` if `container` could not execute its command. The runtime

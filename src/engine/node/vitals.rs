@@ -2,6 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
+use super::containers::MAX_MOUNTS;
 use crate::{
     cluster::{
         Connections, Disk, Inodes, LimitUsage, MountSpace, SocketTable, Vitals, parse_socket,
@@ -12,8 +13,6 @@ use crate::{
 
 /// The time between the two readings, which spans ten periods of the CPU scheduler.
 const SAMPLE_TIME: Duration = Duration::from_secs(1);
-
-const MAX_MOUNTS: usize = 8;
 
 impl Engine {
     /// Reads the vitals of a container on this node. Without a shell on the host, they hold only

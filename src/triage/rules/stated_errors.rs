@@ -16,6 +16,7 @@ use crate::{
         rule::Finding,
         upstream::{Obstacle, obstacle, servers_of},
         wiring_fixes::fault_fix,
+        wording::predicate,
     },
 };
 
@@ -37,8 +38,7 @@ pub(super) fn with_crash_reason(finding: Finding, s: &ServiceContext<'_>, task: 
     }
 }
 
-/// Names the user that was denied access to a mount, and the command that shows the mount's owner.
-/// The engine reveals an owner only with the files, which a read-only connection can't request.
+/// Names the user that was denied access to a mount, and the mount's owner or a command that shows it.
 fn with_mount_owner(
     mut finding: Finding,
     s: &ServiceContext<'_>,
@@ -52,6 +52,11 @@ fn with_mount_owner(
     let Some((mount, exit)) = mount.zip(exit) else { return finding };
     let user = if exit.user.is_empty() { "root" } else { &exit.user };
     finding.explanation += &format!(" It runs as user {user}.");
+    if let Some((_, owner)) = exit.mount_owners.iter().find(|(target, _)| *target == mount.target) {
+        finding.explanation += &format!(" {} belongs to user {owner}.", mount.target);
+        let step = format!("give user {user} access to {} on {}", mount.source, s.hosts(&[task]));
+        return finding.remedy(Remedy::Manual, step);
+    }
     let directory = match mount.host_path() {
         Some(path) => shell_quote(path),
         None if mount.is_local_volume() && !mount.source.contains("{{") => {
@@ -105,9 +110,11 @@ fn with_obstacle(mut finding: Finding, s: &ServiceContext<'_>, obstacle: &Obstac
         Obstacle::Server(_, ServerFault::NotListening(fault)) => {
             (fault.fix().to_owned(), "correct the port or the address")
         }
-        Obstacle::OldAddress(_) => {
+        Obstacle::OldAddress(server) => {
             finding.fixes.push(Fix::Restart(s.service.id.clone()));
-            return finding.elaborate(&suffix).explanation("The process resolves the name only once. A virtual IP would stay the same when tasks are replaced.");
+            finding.wording.statement =
+                predicate(format!("still uses an old address of {}", server.name));
+            return finding.explanation("The task that had this address was replaced. A virtual IP would have stayed the same.");
         }
         Obstacle::Server(..) => {
             // The client's own spec is not at fault, and grouping names the server.

@@ -137,9 +137,6 @@ impl Case<'_> {
             }
             (Sign::Changed(_), _) if suspect.service.was_rolled_back() => "was rolled back".into(),
             (Sign::Changed(_), _) => "was updated".into(),
-            (Sign::Named(Some(ErrorKind::ConnectionRefused | ErrorKind::ConnectionFailed)), _) => {
-                format!("accepts no connections from {client}")
-            }
             (Sign::Named(kind), _) if *kind != Some(ErrorKind::Timeout) => {
                 format!("returns errors to {client}")
             }

@@ -13,6 +13,7 @@ use crate::{
     order::Order,
     triage::{
         Problem, RuleId,
+        preceding_change::last_change_kept_tasks,
         upstream::{neighbors, services_at},
     },
 };
@@ -148,8 +149,12 @@ impl<'a> Case<'a> {
             Sign::Changed(_) if self.has_lost_server_since_release(index) => None,
             Sign::Limit(_) | Sign::Changed(_) => by_involvement,
             Sign::Unresponsive(_) => Some(Weight::Stall),
-            // A name that does not resolve has never led to the server.
-            Sign::Named(Some(ErrorKind::NameNotResolved)) => None,
+            // These attempts may never have reached the server. The rules compare them with its sockets.
+            Sign::Named(Some(
+                ErrorKind::NameNotResolved
+                | ErrorKind::ConnectionRefused
+                | ErrorKind::ConnectionFailed,
+            )) => None,
             Sign::Rejects(_) | Sign::Named(_) => Some(Weight::Error),
             Sign::Logged(OnsetError { logged, .. }) => match logged.error.kind {
                 None if is_doubtful => None,
@@ -219,7 +224,15 @@ impl<'a> Case<'a> {
                     && errors.any(|error| began_with_release(error.logged, service, self.store))
             }
         };
-        began_with_it.then_some(change)
+        // A route only decides how requests arrive, so it can't cut a service off from its server.
+        let is_route_change =
+            change.kind == ChangeKind::Released && last_change_kept_tasks(service);
+        let lacks_server = || {
+            onset_errors(self.store, &self.symptom, service)
+                .iter()
+                .any(|e| e.logged.error.kind.is_some_and(ErrorKind::involves_server))
+        };
+        (began_with_it && !(is_route_change && lacks_server())).then_some(change)
     }
 
     /// Returns the errors of a suspect's client that are about that suspect.

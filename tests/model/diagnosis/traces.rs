@@ -471,3 +471,12 @@ fn release_that_has_served_requests_is_not_blamed_for_a_server_that_hangs() {
     };
     assert_eq!([70, 59].map(cause), [Some(APP), Some(WEB)]);
 }
+
+#[test]
+fn label_change_is_not_blamed_for_a_failed_connection() {
+    let label = "Labels/traefik.http.services.web.loadbalancer.server.scheme";
+    let shop = failing(500, 60).changed(WEB, 62, label, json!("https"));
+    assert!(shop.offers(Remedy::Rollback));
+    let cut_off = shop.logs_since(WEB, "nc: timed out", 60);
+    assert!(!cut_off.offers(Remedy::Rollback) && cut_off.chain().root.preceding_change.is_none());
+}
