@@ -97,7 +97,7 @@ fn failures_and_invalid_targets_never_reveal_the_url() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn alert_is_sent_once_despite_a_busy_receiver_a_hung_receiver_and_a_restart() {
-    let (demo, dir) = serve("story", &[]);
+    let (demo, dir) = serve("incidents", &[]);
     let receiver = Receiver::start(&["429 Too Many Requests\r\nRetry-After: 1"]);
     let hung = TcpListener::bind("127.0.0.1:0").unwrap();
     let config = [
@@ -186,7 +186,7 @@ async fn prometheus_scrapes_the_monitor_and_alertmanager_follows_an_alert() {
             return crate::report_skip(&format!("{program} is not installed"));
         }
     }
-    let (demo, dir) = serve("story", &[]);
+    let (demo, dir) = serve("incidents", &[]);
     let (dir, examples) = (dir.path(), Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/monitor"));
     let (alertmanager, prometheus) = (free_address(), free_address());
     fs::write(dir.join("am.yml"), "{route: {receiver: none}, receivers: [{name: none}]}").unwrap();

@@ -90,7 +90,7 @@ async fn services_are_the_only_required_list() {
 /// When tasks are denied, skep falls back to the engine's replica counts.
 #[tokio::test(flavor = "multi_thread")]
 async fn missing_replicas_are_detected_without_the_task_list() {
-    let (demo, _dir) = serve("story", &["deny=tasks"]);
+    let (demo, _dir) = serve("incidents", &["deny=tasks"]);
     let (code, out, _) = skep(&["-H", &host(&demo), "check"]).await;
     assert!((1..=3).contains(&code) && out.contains("tasks unknown"), "{out}");
     let mut live = HeadlessUi::start(&demo, true);

@@ -224,4 +224,15 @@ fn denied_access_to_a_volume_names_the_user_and_the_node() {
     let steps = next_steps(&store, &problems(&store, NOW, &Thresholds::default())[0]);
     assert_eq!((steps[0].remedy, &steps[0].command), (Remedy::Manual, &None));
     insta::assert_snapshot!(steps[0].description);
+
+    let exit = ContainerExit {
+        user: "472".into(),
+        mount_owners: vec![("/data".into(), 104)],
+        ..ContainerExit::default()
+    };
+    store.apply(Delta::Evidence(Reading::ContainerExited(task.id.clone(), exit)), NOW);
+    insta::assert_snapshot!(
+        "mount_owner",
+        problems(&store, NOW, &Thresholds::default())[0].explanation
+    );
 }
