@@ -30,6 +30,8 @@ pub enum Fix {
 /// The new value of a field in a service spec.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Setting {
+    /// An image that the service has run before.
+    Image(Arc<str>),
     Label {
         key: String,
         value: String,
@@ -50,6 +52,7 @@ impl Setting {
     pub fn flags(&self) -> Vec<(&'static str, String)> {
         let notation = |amount: &u64, unit| Quantity { amount: *amount, unit }.docker_notation();
         vec![match self {
+            Self::Image(image) => ("image", image.to_string()),
             Self::Label { key, value } => ("label-add", format!("{key}={value}")),
             Self::Network(name) => ("network-add", name.to_string()),
             Self::MemoryLimit(bytes) => ("limit-memory", notation(bytes, Unit::Bytes)),
@@ -74,6 +77,9 @@ impl Setting {
             Self::Label { key, value } => {
                 let option = key.rsplit('.').next().unwrap_or(key);
                 format!("set the {option} label of {service} to {value}")
+            }
+            Self::Image(image) => {
+                format!("return {service} to {}", image.split('@').next().unwrap_or(image))
             }
             Self::Network(name) => format!("attach {service} to the network {name}"),
             Self::MemoryLimit(bytes) => raise("memory", bytes, Unit::Bytes),
@@ -183,12 +189,16 @@ impl Fix {
             return cautions;
         };
         let Some(service) = store.service(id) else { return cautions };
+        let has_data = !service.is_disposable() && service.mounts.iter().any(Mount::holds_data);
+        if has_data && matches!(self, Self::Update(_, Setting::Image(_))) {
+            cautions.push(Caution::MigratedData);
+        }
         if let (Self::Rollback(_), Some(previous)) = (self, &service.previous) {
             let parse = |spec: &str| serde_json::from_str(spec).unwrap_or_default();
             let changes = describe_differences(&parse(previous), &parse(&service.spec));
             let has_new_image =
                 changes.iter().any(|c| matches!(c.topic, Topic::Image | Topic::ImageDigest));
-            let has_data = !service.is_disposable() && service.mounts.iter().any(Mount::holds_data);
+
             cautions.extend((has_new_image && has_data).then_some(Caution::MigratedData));
             cautions.push(Caution::Undoes(changes.into_iter().map(|c| c.text).collect()));
         }

@@ -294,14 +294,23 @@ fn template_since(store: &Store, service: &Service) -> Option<Timestamp> {
 pub(super) fn began_with_last_update(store: &Store, problem: &Problem) -> bool {
     let service = problem.subject.service().and_then(|id| store.service(id));
     let times = service.and_then(|s| store.spec_changed_at(s)).zip(problem.since.at_latest());
+    // These offer a rollback only after they have compared the onset with the release.
+    let is_dated = problem.family() == Family::Log || problem.trace.is_some();
+    let is_soon_after =
+        times.is_some_and(|(changed, seen)| is_shortly_before(changed, seen.into(), CHANGE_WINDOW));
     // A slow update has not failed, and may only need time.
     problem.rule != RuleId::UpdateSlow
-        && (problem.family() == Family::Update
-            // These offer a rollback only after they have compared the onset with the release.
-|| problem.family() == Family::Log || problem.trace.is_some()
-            || times.is_some_and(|(changed, seen)| {
-                is_shortly_before(changed, seen.into(), CHANGE_WINDOW)
-            }))
+        && (problem.family() == Family::Update || is_dated || is_soon_after)
+}
+
+/// Returns true if the last change was a forced restart and nothing else.
+fn was_only_restarted(service: &Service) -> bool {
+    let counter = |spec: &str| {
+        let spec: serde_json::Value = serde_json::from_str(spec).unwrap_or_default();
+        spec["TaskTemplate"]["ForceUpdate"].as_u64().unwrap_or(0)
+    };
+    service.previous.as_ref().is_some_and(|previous| counter(previous) != counter(&service.spec))
+        && service.last_changes().len() == 1
 }
 
 /// Suggests a rollback if image or placement errors started right after a spec change.
@@ -441,6 +450,14 @@ pub(super) fn annotate_with_changes(
     qualify_rollback(store, problem, since);
     note_earlier_update(store, problem, since);
     note_later_change(store, problem, since);
+    let service = problem.subject.service().and_then(|id| store.service(id));
+    // The same tasks would fail in the same way. A rollback can still end an update that can't place them.
+    if problem.cause.is_some_and(|cause| cause.rule().family == Family::Exit)
+        && !problem.needs_older_spec
+        && service.is_some_and(was_only_restarted)
+    {
+        problem.remedies.retain(|(remedy, _)| *remedy != Remedy::Rollback);
+    }
     let after = other.filter(|event| event.kind != DisruptionKind::Updated);
     if let Some(after) = after.as_ref().filter(|event| event.until.is_none()) {
         problem.wording.after = Some(format!("{} was {}", after.name, describe_disruption(after)));

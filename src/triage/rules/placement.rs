@@ -429,7 +429,8 @@ pub fn unavailable(s: &ServiceContext<'_>) -> Option<Finding> {
     if !options.is_empty() {
         found = found.remedy(Remedy::Node, options.join(", or "));
     }
-    if !failing.is_empty() {
+    // On another node, a local volume would be empty.
+    if !failing.is_empty() && s.service.local_volume().is_none() {
         found = found.remedy(Remedy::Update, "change the constraint");
     }
     if let [only] = candidates.as_slice() {

@@ -13,7 +13,7 @@ use crate::{
     logs::ErrorKind,
     text::{name_list, pluralize},
     triage::{
-        Evidence, Fix, Onset, Remedy, rule::Finding, rules::limits::with_remedy_for,
+        Evidence, Fix, Onset, Remedy, Setting, rule::Finding, rules::limits::with_remedy_for,
         why::format_moment, wording::predicate,
     },
 };
@@ -191,15 +191,17 @@ impl Case<'_> {
         if let Some(replicas) = self.earlier_replicas(service, sign) {
             finding = finding.fix(Fix::Scale(service.id.clone(), replicas));
         }
-        let was_released =
-            self.change_at_onset(service).is_some_and(|c| c.kind == ChangeKind::Released);
+        let release = self.change_at_onset(service).filter(|c| c.kind == ChangeKind::Released);
         let may_be_undone = match sign {
             Some(Sign::Limit(ReachedLimit::Space { .. } | ReachedLimit::Inodes { .. })) => false,
             Some(Sign::Limit(_) | Sign::Changed(_)) => true,
             _ => false,
         };
-        if was_released && may_be_undone && !service.was_rolled_back() {
-            finding = finding.remedy(Remedy::Rollback, "restore the previous spec");
+        if let Some(release) = release.filter(|_| may_be_undone && !service.was_rolled_back()) {
+            finding = match release.earlier_image {
+                Some(image) => finding.fix(Fix::Update(service.id.clone(), Setting::Image(image))),
+                None => finding.remedy(Remedy::Rollback, "restore the previous spec"),
+            };
         }
         match sign {
             Some(Sign::Limit(limit)) => with_remedy_for(finding, service, limit),

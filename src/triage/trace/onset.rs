@@ -1,6 +1,6 @@
 //! Dates a symptom, and decides whether a change or an error began with it.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use serde_json::{Value, json};
 
@@ -61,13 +61,15 @@ impl OnsetWindow {
     }
 }
 
-/// The last change to a service's spec.
+/// A change to a service's spec.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::triage) struct SpecChange {
     pub kind: ChangeKind,
     pub at: Timestamp,
     /// The time by which all tasks had the change.
     rolled_out_at: Timestamp,
+    /// The image before this release, if a later change has put it out of reach of a rollback.
+    pub earlier_image: Option<Arc<str>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,7 +96,26 @@ impl SpecChange {
         let starts = tasks.filter(|task| task.created <= created_by).filter_map(|task| task.since);
         let rolled_out_at =
             if service.is_updating() { now } else { starts.max().unwrap_or(completed).max(at) };
-        Some(Self { kind: kind_of_change(service)?, at, rolled_out_at })
+        Some(Self { kind: kind_of_change(service)?, at, rolled_out_at, earlier_image: None })
+    }
+
+    /// Returns the release of the current image, if only the tasks still show it. People often scale
+    /// or restart a service that fails, which replaces its previous spec.
+    pub fn hidden_release(service: &Service, store: &Store) -> Option<Self> {
+        let previous: Value = serde_json::from_str(service.previous.as_ref()?).ok()?;
+        if previous["TaskTemplate"]["ContainerSpec"]["Image"] != *service.image {
+            return None;
+        }
+        let tasks = || store.tasks_of(&service.id);
+        let old_tasks = || tasks().filter(|task| task.spec.image != service.image);
+        let last_old = old_tasks().max_by_key(|task| task.created).filter(|task| !task.failed())?;
+        let at = tasks()
+            .filter(|task| task.created > last_old.created)
+            .filter_map(|task| task.created)
+            .min()?;
+        let rolled_out_at = old_tasks().filter_map(|task| task.since).fold(at, Timestamp::max);
+        let earlier_image = Some(last_old.spec.image.clone());
+        Some(Self { kind: ChangeKind::Released, at, rolled_out_at, earlier_image })
     }
 
     pub fn coincides_with(&self, onset: OnsetWindow) -> bool {
@@ -102,8 +123,10 @@ impl SpecChange {
     }
 
     pub fn describe(&self, service: &Service, store: &Store) -> PrecedingChange {
-        let text = match self.kind {
-            ChangeKind::Created => "created".to_owned(),
+        let earlier_tag = self.earlier_image.as_ref().and_then(|image| image.split('@').next());
+        let text = match (self.kind, earlier_tag) {
+            (_, Some(tag)) => format!("image {tag} → {}", service.image_tag()),
+            (ChangeKind::Created, _) => "created".to_owned(),
             _ => service.last_changes().join(", "),
         };
         let subject = crate::cluster::Subject::Service(service.id.clone());

@@ -147,6 +147,12 @@ impl<'a> Case<'a> {
             // A server that has been started again ends an outage.
             Sign::Changed(ChangeKind::Scaled { from: 0, .. }) => None,
             Sign::Changed(_) if self.has_lost_server_since_release(index) => None,
+            Sign::Changed(_)
+                if by_involvement == Some(Weight::Coincidence)
+                    && self.has_client_with_own_error(index) =>
+            {
+                None
+            }
             Sign::Limit(_) | Sign::Changed(_) => by_involvement,
             Sign::Unresponsive(_) => Some(Weight::Stall),
             // These attempts may never have reached the server. The rules compare them with its sockets.
@@ -162,6 +168,15 @@ impl<'a> Case<'a> {
                 _ => Some(Weight::Error),
             },
         }
+    }
+
+    /// Returns true if a suspect's client logs new errors, and none of them is about any server.
+    fn has_client_with_own_error(&self, index: usize) -> bool {
+        let errors =
+            self.suspects[index].client.into_iter().flat_map(|client| &self.errors[client]);
+        let mut kinds =
+            errors.filter(|e| !e.logged.is_warning).map(|e| e.logged.error.kind).peekable();
+        kinds.peek().is_some() && !kinds.flatten().any(ErrorKind::involves_server)
     }
 
     /// Returns true if the new tasks of a suspect had served the failing paths, and then could no
@@ -213,8 +228,13 @@ impl<'a> Case<'a> {
         (is_timely || self.is_named_by_client(index)).then_some(sign)
     }
 
-    /// Returns the last change to `service`, if the trouble began with it.
+    /// Returns the change to `service` with which the trouble began, if there is one.
     pub fn change_at_onset(&self, service: &Service) -> Option<SpecChange> {
+        let hidden = SpecChange::hidden_release(service, self.store).zip(self.symptom.onset);
+        if let Some((release, _)) = hidden.filter(|(release, onset)| release.coincides_with(*onset))
+        {
+            return Some(release);
+        }
         let change = SpecChange::of(service, self.store, self.now)?;
         let began_with_it = match self.symptom.onset {
             Some(onset) => change.coincides_with(onset),

@@ -117,6 +117,7 @@ fn has_changed_tasks_or_routes(service: &Service) -> bool {
     let labels =
         |spec: &str| serde_json::from_str::<serde_json::Value>(spec).ok()?.get("Labels").cloned();
     service.previous_template != Some(service.template)
+        || !service.wants_tasks() && !service.is_cron_job()
         || endpoint_fingerprint(previous) != endpoint_fingerprint(&service.spec)
         || service.has_router_labels() && labels(previous) != labels(&service.spec)
 }

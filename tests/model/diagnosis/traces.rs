@@ -10,7 +10,7 @@ use skep::{
         find_config_references,
     },
     triage::{
-        Context, Fix, Remedy, RuleId, Thresholds, TraceEnd, Triage,
+        Context, Fix, Remedy, RuleId, Setting, Thresholds, TraceEnd, Triage,
         errors::has_outside_cause,
         evidence::{Depth, EvidenceRequest, Scope},
         problems,
@@ -479,4 +479,42 @@ fn label_change_is_not_blamed_for_a_failed_connection() {
     assert!(shop.offers(Remedy::Rollback));
     let cut_off = shop.logs_since(WEB, "nc: timed out", 60);
     assert!(!cut_off.offers(Remedy::Rollback) && cut_off.chain().root.preceding_change.is_none());
+}
+
+#[test]
+fn release_is_found_although_the_service_was_scaled_afterward() {
+    let mut shop = failing(500, 60).changed(APP, 40, "Mode/Replicated/Replicas", json!(4));
+    let old = &mut shop.cluster.tasks[1];
+    (old.state, old.desired, old.since) = (TaskState::Shutdown, TaskState::Shutdown, Some(ago(61)));
+    let fix = Fix::Update(old.service.clone(), Setting::Image(old.spec.image.clone()));
+    shop.cluster.services.sort_by_key(|service| *service.name == *APP);
+    shop.cluster = shop.cluster.task(1, TaskState::Running, "", 60);
+    std::sync::Arc::make_mut(&mut shop.cluster.tasks.last_mut().unwrap().spec).image =
+        "app:1".into();
+    assert_eq!(shop.chain().next_steps[0].fix, Some(fix));
+}
+
+#[test]
+fn changed_server_is_not_blamed_for_an_unrelated_error_of_its_client() {
+    let cause = |line| failing(500, 60).released(DB, 65).logs_since(APP, line, 60).cause();
+    assert_eq!(
+        ["ERROR undefined function", "ERROR Connection refused"].map(cause),
+        [Some(APP), Some(DB)]
+    );
+}
+
+#[test]
+fn crash_after_a_forced_restart_offers_no_rollback() {
+    let offers_rollback = |field| {
+        let mut shop = healthy().changed(WEB, 40, field, json!(7));
+        shop.cluster.tasks.pop();
+        for age in [35, 20, 10] {
+            shop.cluster = shop.cluster.task(1, TaskState::Failed, "task: non-zero exit (1)", age);
+        }
+        shop.offers(Remedy::Rollback)
+    };
+    assert_eq!(
+        ["TaskTemplate/ForceUpdate", "TaskTemplate/ContainerSpec/User"].map(offers_rollback),
+        [false, true]
+    );
 }
