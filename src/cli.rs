@@ -924,7 +924,7 @@ pub struct DeployArgs {
     /// Roll back the whole deploy, without asking, if it fails or does not converge
     #[arg(long, alias = "go-back")]
     pub rollback_on_failure: bool,
-    /// After convergence, watch this long for failing tasks, closed ports and new errors
+    /// After convergence, watch this long for failing tasks, failing requests and new errors
     #[arg(long, value_name = "DURATION", value_parser = parse_verify_duration)]
     pub verify: Option<Duration>,
     /// Compare existing secrets with their files even if nothing else has changed

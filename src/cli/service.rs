@@ -94,7 +94,7 @@ pub struct UpdateArgs {
     /// Update one task at a time, and monitor it before continuing
     #[arg(long)]
     pub canary: bool,
-    /// After convergence, watch this long for failing tasks, closed ports and new errors
+    /// After convergence, watch this long for failing tasks, failing requests and new errors
     #[arg(long, value_name = "DURATION", value_parser = super::parse_verify_duration)]
     pub verify: Option<std::time::Duration>,
     /// Roll back, without asking, if the update does not converge or fails --verify
