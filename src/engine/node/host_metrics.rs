@@ -253,7 +253,7 @@ mod tests {
         assert!(command("/var/lib/docker").ends_with("df -Pk /var/lib/docker 2>/dev/null"));
         for root in ["/a b", "/$(id)", "a", "", "/a;b", "/a'b", "-x"] {
             let command = command(root);
-            assert!(command.ends_with("echo @df") && !command.contains('\''), "{root}: {command}");
+            assert!(command.ends_with("; done") && !command.contains('\''), "{root}: {command}");
         }
     }
 }
