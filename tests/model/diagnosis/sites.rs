@@ -10,10 +10,10 @@ use skep::{
     },
     logs::mask_credentials,
     triage::{
-        Context, RuleId, Thresholds,
+        Context, RuleId, Severity, Thresholds,
         evidence::{Depth, EvidenceRequest, Investigation, Scope, SiteWatch, Situation, Watchlist},
         problems,
-        why::{Explanation, Target},
+        why::{Explanation, LineStyle, Target},
     },
 };
 
@@ -302,4 +302,16 @@ fn name_with_a_port_or_a_slash_and_an_address_mean_their_objects() {
     assert_eq!(find("shop/"), find("shop"));
     assert_eq!(find("10.1.2.3"), find("m1"));
     assert!(find("http://10.1.2.3/").request().is_some());
+}
+
+#[test]
+fn site_that_fails_while_its_tasks_start_gets_no_all_clear() {
+    let headline = |c: &Cluster| why(&after(c, status(404)), &Target::Cluster).lines(200).remove(0);
+    let mut starting = shop().update(UpdateState::Updating, "update in progress");
+    starting.tasks.pop();
+    let starting = starting.task(1, TaskState::Starting, "", 5);
+    assert_eq!(rules(&after(&starting, status(404))), []);
+    let (style, text) = headline(&starting);
+    assert_eq!(style, LineStyle::Headline(Some(Severity::Warning)));
+    insta::assert_snapshot!(format!("starting: {text}\nrunning: {}", headline(&shop()).1));
 }
