@@ -75,23 +75,31 @@ fn network_fix(store: &Store, client: &Service, server: &Service) -> Option<Fix>
 /// Corrects the label that leads a router to a closed port, if the right port is clear.
 pub(super) fn port_fix(service: &Service, fault: &ListenFault) -> Option<Fix> {
     let ListenFault::WrongPort { port, others } = fault else { return None };
+    let open_port = match others.as_slice() {
+        [only] => *only,
+        _ => previous_open_port(service, fault)?,
+    };
+    let key = port_label(service, *port)?.to_owned();
+    Some(Fix::Update(service.id.clone(), Setting::Label { key, value: open_port.to_string() }))
+}
+
+/// Returns the port that the route led to before the last change, if the task still listens on it.
+pub(super) fn previous_open_port(service: &Service, fault: &ListenFault) -> Option<u16> {
+    let ListenFault::WrongPort { port, others } = fault else { return None };
+    let previous = previous_version(service)?.label(port_label(service, *port)?)?.parse().ok()?;
+    others.contains(&previous).then_some(previous)
+}
+
+/// Returns the key of the only label that leads Traefik to `port`.
+fn port_label(service: &Service, port: u32) -> Option<&str> {
     let labels = service.labels.iter().filter(|(key, value)| {
         let key = key.to_ascii_lowercase();
         key.starts_with("traefik.")
             && key.ends_with(".loadbalancer.server.port")
-            && value.parse() == Ok(*port)
+            && value.parse() == Ok(port)
     });
     let [(key, _)] = Vec::from_iter(labels)[..] else { return None };
-    let open_port = match others.as_slice() {
-        [only] => *only,
-        _ => previous_version(service)?
-            .label(key)?
-            .parse()
-            .ok()
-            .filter(|old| others.contains(old))?,
-    };
-    let label = Setting::Label { key: key.to_string(), value: open_port.to_string() };
-    Some(Fix::Update(service.id.clone(), label))
+    Some(key)
 }
 
 /// Undoes the change that took the router of `url` away. Such a change is valid in itself, so it

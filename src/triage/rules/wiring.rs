@@ -11,9 +11,10 @@ use crate::{
     text::name_list,
     triage::{
         Context, Fix, Onset, Remedy, ServiceContext, Severity,
+        preceding_change::last_change_kept_tasks,
         rule::Finding,
         upstream::{Obstacle, obstacle},
-        wiring_fixes::{fault_fix, port_fix},
+        wiring_fixes::{fault_fix, port_fix, previous_open_port},
     },
 };
 
@@ -44,7 +45,11 @@ fn closed_port(cx: &Context<'_>, service: &Service) -> Option<Finding> {
     let routes = || cx.store.wiring().routes_to(&service.id).filter(|route| !route.is_disabled());
     // Routers are listed before published ports.
     let (route, fault) = routes().find_map(|route| Some((route, check.route_fault(route)?)))?;
-    if check.may_be_starting(&fault) || !cx.is_recent(read_at, EVIDENCE_VALIDITY) {
+    // A task that already serves the port that it was deployed for has finished starting.
+    let has_started =
+        || last_change_kept_tasks(service) && previous_open_port(service, &fault).is_some();
+    let may_be_starting = check.may_be_starting(&fault) && !has_started();
+    if may_be_starting || !cx.is_recent(read_at, EVIDENCE_VALIDITY) {
         return None;
     }
     // Compose files often publish a port for a feature that is turned off.

@@ -388,6 +388,22 @@ fn closed_port_breaks_a_route_unless_it_is_spare_or_the_task_is_starting() {
 }
 
 #[test]
+fn label_that_leads_away_from_an_open_port_breaks_the_route_to_a_new_task() {
+    let rules = |previous_port: &str, previous_template| {
+        let mut world = World::of(swarm(&[traefik_3(), site("shop_web", &["proxy"], "web")]));
+        let task = world.cluster.tasks.last_mut().unwrap();
+        (task.since, task.updated) = (Some(ago(5)), Some(ago(5)));
+        let web = world.cluster.last();
+        web.previous = Some(web.spec.replace("8080", previous_port).into());
+        web.previous_template = Some(previous_template);
+        world.rules()
+    };
+    assert_eq!(rules("80", 1), [RuleId::RouteBroken]);
+    assert_eq!(rules("81", 1), [], "the previous port is not open yet either");
+    assert_eq!(rules("80", 2), [], "a new release may still open the new port");
+}
+
+#[test]
 fn unreadable_logs_make_the_result_incomplete() {
     let explanation = World { is_unreadable: true, ..backend() }.why(None);
     assert_eq!((explanation.is_complete(), explanation.coverage.examined_nodes), (false, 0));
