@@ -371,11 +371,11 @@ async fn logs_resume_after_failover_and_start_after_reconnect() {
     live.keys("2/shop_web\r").await;
     live.keys("l").await;
     live.wait_for("GET / 200").await;
-    drop(fast);
-    live.wait_for("Now connected via").await;
-    live.wait_for("● live").await;
     let has_log_request = |demo: &Demo| demo.requests().iter().any(|r| r.contains("/logs"));
+    assert!(has_log_request(&fast));
+    drop(fast);
     live.wait_until("the logs resume", |_| has_log_request(&slow)).await;
+    live.wait_for("● live").await;
     live.keys("\u{1b}").await;
     drop(slow);
     live.wait_for("✗ lost").await;

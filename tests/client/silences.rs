@@ -101,6 +101,10 @@ async fn key_in_problems_adds_a_silence_and_removes_it_again() {
     ui.keys("S").await;
     ui.wait_for("Monitors and walls").await;
     ui.confirm().await;
-    ui.wait_for("✗ critical").await;
+    ui.wait_until("the silence has ended", |screen| {
+        screen.contains("✗ critical") && !screen.contains("– silenced")
+    })
+    .await;
+    ui.wait_until("the config is removed", |_| writes(&demo).len() > 1).await;
     assert_eq!(writes(&demo), ["POST", "DELETE"]);
 }
