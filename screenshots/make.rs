@@ -48,7 +48,7 @@ const SCREENSHOTS: &[Screenshot] = &[
     screenshot("logs", (120, 30), 30.0, "2/worker\r~l", 2.0),
     screenshot("describe", (100, 44), 31.0, "2/shop_api\r~d", 1.0),
     screenshot("drain", (100, 30), 6.0, "3jjj~D", 1.0),
-    screenshot("problems", (120, 36), 50.0, "7", 1.5),
+    screenshot("problems", (120, 36), 45.0, "7", 14.0),
     screenshot("usage", (140, 36), 1.0, "%~~~~~~j", 50.0),
     screenshot("map", (140, 42), 1.0, "M~~~~\t\t", 50.0),
     screenshot("stacks", (120, 20), 50.0, "9", 1.0),
