@@ -27,9 +27,9 @@ impl Case<'_> {
             let port = server.port.map(|port| format!(":{port}")).unwrap_or_default();
             let verb = if server.is_guess { "shares a network with" } else { "connects to" };
             let mut hop = self.hop(client, format!("{verb} {}{port}", server.service.name));
-            let complaint = self.complaints_about(index).next().cloned().map(Arc::new);
+            let client_error = self.client_errors_about(index).next().cloned().map(Arc::new);
             // A stuck client logs its own timeouts and kills, which distract from the server.
-            hop.logged_error = complaint.or(hop.logged_error.filter(|_| !self.symptom.is_stall));
+            hop.logged_error = client_error.or(hop.logged_error.filter(|_| !self.symptom.is_stall));
             hops.insert(0, hop);
             index = client;
         }
@@ -107,9 +107,9 @@ impl Case<'_> {
         recent.is_some_and(|recent| !recent.unread.iter().any(|(task, _)| is_running(task)))
     }
 
-    /// Returns the way in which the suspect `index` turns its client away, if it does.
+    /// Returns how the suspect `index` rejects its client, if it does.
     fn rejection(&self, index: usize, sign: Option<&Sign<'_>>) -> Option<ErrorKind> {
-        // A service that has servers of its own may be the one that is turned away.
+        // A service that has servers of its own may be the one that is rejected.
         let is_only_a_server = index > 0 && self.suspects.iter().all(|s| s.client != Some(index));
         match sign? {
             Sign::Rejects(kind) => Some(*kind),

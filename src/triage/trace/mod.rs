@@ -55,7 +55,7 @@ pub enum TraceEnd {
 pub struct Hop {
     pub service: ServiceId,
     pub name: Arc<str>,
-    /// What the service does or shows, as it follows its name.
+    /// The text after the service's name, such as `connects to shop_api:8080`.
     pub text: String,
     pub logged_error: Option<Arc<StatedError>>,
 }

@@ -19,7 +19,7 @@ const CLOCK_TOLERANCE: Duration = Duration::from_secs(5);
 /// How long a program may take to log an error, for example after its startup or a timeout.
 const MAX_LOGGING_DELAY: Duration = Duration::from_secs(60);
 
-/// However rare an error is, a later start is no sign that it came with a release.
+/// An error that first appears later than this is not attributed to a release, even if it is rare.
 const MAX_RARE_ERROR_DELAY: Duration = Duration::from_secs(3 * 60);
 
 /// The period in which a symptom started.

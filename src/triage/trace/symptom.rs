@@ -19,7 +19,7 @@ pub(in crate::triage) const SLOW_RESPONSE: Duration = Duration::from_secs(2);
 pub(in crate::triage) struct Symptom<'a> {
     pub service: &'a Service,
     pub onset: Option<OnsetWindow>,
-    /// True if something waits in vain, rather than failing at once.
+    /// True if requests hang or time out instead of failing at once.
     pub is_stall: bool,
     /// The reason with which the service's tasks exit.
     pub crash_reason: Option<&'a StatedError>,

@@ -37,7 +37,7 @@ pub(super) enum Sign<'a> {
     Changed(ChangeKind),
     /// The client's workers wait on this many connections.
     Unresponsive(u64),
-    /// The client's error states that the service turns it away.
+    /// The client's error states that the service rejects it.
     Rejects(ErrorKind),
     Logged(OnsetError<'a>),
     /// The service shows nothing itself, but its client's new error is about it.
@@ -55,7 +55,7 @@ enum Weight {
     Error,
     /// A server that is seen to keep its client waiting.
     Stall,
-    /// A change or a limit that nothing but the time connects with the symptom.
+    /// A change or a limit whose only link to the symptom is its timing.
     Coincidence,
     Confirmed,
 }
@@ -75,7 +75,7 @@ pub(super) struct Case<'a> {
     pub now: Timestamp,
     pub symptom: Symptom<'a>,
     pub suspects: Vec<Suspect<'a>>,
-    /// The errors of each suspect, most telling first.
+    /// The errors of each suspect, most relevant first.
     pub errors: Vec<Vec<OnsetError<'a>>>,
 }
 
@@ -115,10 +115,10 @@ impl<'a> Case<'a> {
         signs.extend(limits.map(|(_, limit)| Sign::Limit(limit)));
         signs.extend(self.change_at_onset(service).map(|change| Sign::Changed(change.kind)));
         signs.extend(self.unanswered_connections(index).map(Sign::Unresponsive));
-        let complaints = self.complaints_about(index).filter_map(|error| error.kind);
-        signs.extend(complaints.filter(|kind| is_rejection(*kind)).take(1).map(Sign::Rejects));
+        let error_kinds = self.client_errors_about(index).filter_map(|error| error.kind);
+        signs.extend(error_kinds.filter(|kind| is_rejection(*kind)).take(1).map(Sign::Rejects));
         signs.extend(self.errors[index].iter().copied().map(Sign::Logged));
-        signs.extend(self.complaints_about(index).take(1).map(|error| Sign::Named(error.kind)));
+        signs.extend(self.client_errors_about(index).take(1).map(|error| Sign::Named(error.kind)));
         signs
     }
 
@@ -195,7 +195,7 @@ impl<'a> Case<'a> {
         self.store.spec_changed_at(service) < Some(worked_at)
             && old_tasks.all(|task| task.state.is_terminal() && task.since < Some(worked_at))
             && servers
-                .flat_map(|server| self.complaints_about(server))
+                .flat_map(|server| self.client_errors_about(server))
                 .any(StatedError::is_connection_failure)
     }
 
@@ -256,7 +256,7 @@ impl<'a> Case<'a> {
     }
 
     /// Returns the errors of a suspect's client that are about that suspect.
-    pub fn complaints_about(&self, index: usize) -> impl Iterator<Item = &'a StatedError> {
+    pub fn client_errors_about(&self, index: usize) -> impl Iterator<Item = &'a StatedError> {
         let server = self.suspects[index].service;
         self.suspects[index].client.into_iter().flat_map(move |client| {
             let service = self.suspects[client].service;
@@ -283,7 +283,7 @@ impl<'a> Case<'a> {
     }
 
     fn is_named_by_client(&self, index: usize) -> bool {
-        self.complaints_about(index).next().is_some()
+        self.client_errors_about(index).next().is_some()
     }
 
     /// Returns true if the errors of a suspect's client are only about its other servers.
@@ -307,7 +307,7 @@ impl<'a> Case<'a> {
     fn is_kept_waiting(&self, index: usize) -> bool {
         self.symptom.is_stall
             || self.has_backlog(index)
-            || self.complaints_about(index).any(|error| error.kind == Some(ErrorKind::Timeout))
+            || self.client_errors_about(index).any(|error| error.kind == Some(ErrorKind::Timeout))
     }
 
     /// Returns the number of connections on which a stuck client waits for this suspect, if it waits
@@ -378,7 +378,7 @@ fn onset_in_logs(store: &Store, suspects: &[Suspect<'_>]) -> Option<OnsetWindow>
     })
 }
 
-/// Returns the errors and warnings of `service` that belong to `symptom`, most telling first.
+/// Returns the errors and warnings of `service` that belong to `symptom`, most relevant first.
 fn onset_errors<'a>(
     store: &'a Store,
     symptom: &Symptom<'_>,
