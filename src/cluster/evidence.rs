@@ -13,7 +13,8 @@ use crate::logs::{LabeledObject, Quote, Recurrence, StatedError, crash_reason, m
 
 /// How long evidence about something that runs is used if it is not read again.
 pub const EVIDENCE_VALIDITY: Duration = Duration::from_secs(10 * 60);
-/// A single kill can come from one oversized request.
+/// The number of OOM kills at which the memory limit counts as reached. A single kill can come from
+/// one oversized request.
 const MIN_MEMORY_KILLS: usize = 3;
 
 const QUOTED_LINES: usize = 10;
@@ -338,7 +339,8 @@ impl Store {
         self.evidence_to_update(&self.task(task)?.service.clone())
     }
 
-    /// Discards the errors and the limits of running tasks, which ends the problems that rest on them.
+    /// Discards the logged errors and the measurements of running tasks. The problems that are
+    /// based on this evidence disappear.
     pub fn forget_recent_errors(&mut self) {
         self.dirty.all |= self.has_searched_logs();
         for (service, evidence) in &mut self.evidence {

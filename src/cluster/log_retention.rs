@@ -58,7 +58,7 @@ impl Store {
 impl Service {
     /// Returns an option of the service's log driver.
     pub fn log_option(&self, name: &str) -> Option<String> {
-        // Views ask for each task, and few specs have the option.
+        // Views call this for every task, so skip parsing a spec that can't have the option.
         self.log_driver.as_ref().filter(|_| self.spec.contains(name))?;
         let spec: Value = serde_json::from_str(&self.spec).ok()?;
         Some(spec["TaskTemplate"]["LogDriver"]["Options"].get(name)?.as_str()?.to_owned())

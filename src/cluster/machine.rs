@@ -67,7 +67,8 @@ pub struct Inodes {
 }
 
 impl Disk {
-    /// Returns true if writes are likely to fail. A database frees a little after each failed write.
+    /// Returns true if writes are likely to fail. The free space may never reach 0, because a
+    /// database frees a little after each failed write.
     pub fn is_full(self) -> bool {
         self.free < (self.total / 100).min(32 << 20)
     }

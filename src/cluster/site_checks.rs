@@ -63,7 +63,8 @@ impl SiteCheck {
         Self { result, at, is_transient: false, worked_at: None, failing_since: None }
     }
 
-    /// Returns true if the site has turned skep away. Further requests could get the sender banned.
+    /// Returns true if the site denied or rate-limited the request. Further requests could get the
+    /// sender banned.
     pub fn was_rejected(&self) -> bool {
         matches!(self.result, Ok(Response { status: 401 | 403 | 429, .. }))
     }
@@ -175,8 +176,8 @@ impl Store {
         SiteTally::of(self.wiring().sites().iter().map(|site| self.site_state(site, now)))
     }
 
-    /// Returns true if the specs, the tasks or the sockets show that `site` can't work. Other rules
-    /// report such a fault, and it removes the doubt about a 404 or a failed connection.
+    /// Returns true if the specs, the tasks or the sockets show that `site` can't work. A 404 or a
+    /// failed connection then counts as a failure. Other rules report the fault itself.
     fn has_evident_fault(&self, site: &Site) -> bool {
         let front = site.entry.as_ref().and_then(|e| Some((self.service(&e.front)?, &e.port)));
         site.is_down

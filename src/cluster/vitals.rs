@@ -10,10 +10,10 @@ use std::{
 use super::{Disk, Inodes, Task, TaskId, Timestamp};
 use crate::text::{format_bytes, format_cpus, pluralize};
 
-/// How long vitals describe the present. A queue or a busy CPU can clear at any moment.
+/// How long a reading stays valid. The time is short, because load can drop at any moment.
 pub const VITALS_VALIDITY: Duration = Duration::from_secs(90);
 
-/// The sample lasts only a second, in which a single request can exceed the usual 25%.
+/// Higher than the usual threshold of 25%, which one request can exceed in a one-second sample.
 const MIN_THROTTLED_PERCENT: u8 = 50;
 const MIN_PROCESSES_PERCENT: u64 = 90;
 const MIN_OPEN_FILES_PERCENT: u64 = 95;
@@ -72,8 +72,8 @@ pub struct SocketTable {
 pub struct Connections {
     pub server: SocketAddr,
     pub open: u64,
-    /// The connections on which the task has sent last, and has had no reply for a second. Only root
-    /// can see them.
+    /// The number of connections on which the task has been waiting for a reply for at least a
+    /// second. Reading this number requires root.
     pub unanswered: Option<u64>,
 }
 
@@ -109,7 +109,7 @@ impl LimitUsage {
 }
 
 impl Vitals {
-    /// Returns the limits that `task` has reached. An earlier one can be the cause of a later one.
+    /// Returns the limits that `task` has reached, with possible causes before their effects.
     pub fn reached_limits(&self, task: &Task) -> Vec<ReachedLimit> {
         let mut limits = Vec::from_iter(self.mounts.iter().filter_map(MountSpace::reached_limit));
         let processes = self.processes.filter(|usage| usage.percent() >= MIN_PROCESSES_PERCENT);
@@ -137,7 +137,8 @@ impl MountSpace {
 }
 
 impl ReachedLimit {
-    /// Returns the condition without numbers, as it follows the service's name.
+    /// Returns a phrase without numbers to put after the service's name, such as `is out of
+    /// inodes`.
     pub fn condition(&self) -> &'static str {
         match self {
             Self::Space { .. } => "is out of disk space",
@@ -151,7 +152,7 @@ impl ReachedLimit {
     }
 }
 
-/// Formats the measurement, as it follows the service's name.
+/// Formats the measurement as a phrase to put after the service's name.
 impl fmt::Display for ReachedLimit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -310,8 +310,8 @@ impl Ssh {
             None => Vec::new(),
         };
         match self.start_with(prompts, host_key_checking, &inherited).await {
-            // The node may accept only the settings of all hosts. An entry that repeats those
-            // settings looks like no entry.
+            // Retry with the node's own settings. A `Host` entry that only repeats the defaults
+            // can't be detected, so the manager's login may have overridden it.
             Err(error) if error.is_denied && !inherited.is_empty() => {
                 self.start_with(prompts, host_key_checking, &[]).await.or(Err(error))
             }

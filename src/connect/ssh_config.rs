@@ -8,7 +8,7 @@ use super::SshTarget;
 
 /// Evaluating the config can run `Match exec` commands and DNS lookups, which may hang.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// A name that no entry lists, so that it gets the settings of all hosts.
+/// A host name without its own `Host` entry, for which `ssh -G` prints the user's defaults.
 const UNLISTED_HOST: &str = "unlisted.invalid";
 /// The settings that select the keys for a login.
 const KEY_SETTINGS: [&str; 4] =
@@ -37,7 +37,8 @@ impl SshConfig {
         self.values("stricthostkeychecking") == ["accept-new"]
     }
 
-    /// Returns the ssh options that give `node`, whose config this is, the login of `manager`.
+    /// Returns the ssh options for logging in to `node` with the user and keys of `manager`. `self`
+    /// is the config of `node`.
     pub async fn inherit_login(&self, node: &SshTarget, manager: &SshTarget) -> Vec<String> {
         let unlisted = SshTarget { host: UNLISTED_HOST.into(), ..node.clone() };
         match tokio::join!(Self::read(manager), Self::read(&unlisted)) {

@@ -16,9 +16,10 @@ const COMPACTION_SIZE: usize = MAX_GROUPS + MAX_GROUPS / 2;
 pub const TREND_CELLS: usize = 8;
 /// Stands for the word in which the patterns of a merged group differ.
 pub const VARIABLE_WORD: &str = "<*>";
-/// The number of words below which one word is too much of a message to be a variable.
+/// The minimum number of words in patterns that are merged. In a shorter pattern, one word carries
+/// too much of the meaning.
 pub const MIN_WORDS_WITH_VARIABLE: usize = 4;
-/// The number of different words at one position from which their groups are merged.
+/// The minimum number of patterns that must differ in the same word before they are merged.
 const MIN_MERGED_VARIANTS: usize = 6;
 
 /// What the lines of a group report.
@@ -171,7 +172,8 @@ impl<G: Group> GroupTable<G> {
         }
     }
 
-    /// Keeps the most frequent groups. Among equals, the paths of a scanner and old groups go first.
+    /// Keeps the most frequent groups. In a tie, failed requests are dropped first, because they
+    /// may come from a scanner, and then the oldest groups.
     fn drop_rarest(&mut self) {
         let mut groups = Vec::from_iter(self.by_pattern.drain());
         groups.order_by_key(|(_, group)| {

@@ -82,7 +82,7 @@ impl Recurrence {
     pub fn usual_interval(&self) -> i64 {
         let mut intervals = Vec::from_iter(self.latest.windows(2).map(|pair| pair[1] - pair[0]));
         intervals.sort_unstable();
-        // One or two long pauses separate episodes. From the third, they are the usual interval.
+        // Use the third-longest interval, so that up to two pauses between episodes are ignored.
         intervals.get(intervals.len().saturating_sub(3)).copied().unwrap_or(0)
     }
 
@@ -95,7 +95,7 @@ impl Recurrence {
         self.latest.last().is_none_or(|last| now.saturating_sub(*last) > self.max_absence())
     }
 
-    /// Returns the first occurrence after the event had last ceased.
+    /// Returns the time at which the event resumed after its last long pause, if it had one.
     pub fn resumed_at(&self) -> Option<i64> {
         let max_absence = self.max_absence();
         let index = (0..self.runs.len()).rfind(|index| self.pause_before(*index) > max_absence)?;

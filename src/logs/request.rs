@@ -127,7 +127,8 @@ impl<'l> Request<'l> {
         }
     }
 
-    /// Returns the part of `line` in which the server, and not the client, could state a level.
+    /// Returns the part of `line` to search for a level. In a plain-text line, this excludes the
+    /// request, whose text the client controls.
     pub(super) fn own_text(&self, line: &'l str) -> &'l str {
         if self.status_key().is_some() { line } else { &line[..self.start] }
     }

@@ -32,7 +32,7 @@ pub struct Criteria {
     pub after: usize,
     /// If set, the only match is the first line at or after this time.
     pub anchor: Option<i64>,
-    /// If true, every line of the period is selected without a role. The receiver parses the lines.
+    /// If true, every line of the period is passed on unparsed, because the receiver parses it.
     pub skips_parsing: bool,
 }
 

@@ -58,7 +58,7 @@ impl Collector {
     }
 }
 
-/// Adds the evidence of a `depth` that depends only on the routes, and not on any problem.
+/// Collects evidence without running the rules. `depth` must depend only on the routes.
 pub async fn add_route_evidence(store: &mut Store, at: Timestamp, access: LogAccess, depth: Depth) {
     let collector =
         Collector::new(access, Default::default(), evidence_deadline(depth.time_limit()));

@@ -27,7 +27,7 @@ pub enum CauseEdge {
     Backend(ServiceId),
     /// The failing requests pass through this proxy.
     Proxy(ServiceId),
-    /// The managers lack votes.
+    /// Too few managers are reachable.
     Quorum,
 }
 
@@ -165,7 +165,7 @@ fn follow_edges(store: &Store, problems: &mut [Arc<Problem>]) -> Vec<Option<usiz
             }
         }
     }
-    // A full network does harm only through a service, so the worst such service leads the group.
+    // A full network matters only to its services, so group it under the worst affected one.
     for (index, full) in problems.iter().enumerate().filter(|(_, p)| p.rule == RuleId::NetworkFull)
     {
         let lacking = (0..problems.len()).filter(|at| problems[*at].is_caused_by(&full.subject));

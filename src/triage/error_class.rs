@@ -178,7 +178,7 @@ pub fn classify(task: &Task) -> Option<ErrorClass> {
     {
         return Some(ErrorClass::Command(task.exit_code.unwrap_or(127)));
     }
-    // A registry's sentence is never about the node or the spec, whichever words it uses.
+    // A message from a registry is always a pull failure, even if it matches the phrases below.
     if PullFailure::registry_answer(err).is_none() {
         if let Some(object_kind) = parse_not_found(&lower) {
             return Some(ErrorClass::Missing(object_kind));

@@ -100,7 +100,7 @@ fn repeats_change(problem: &Problem, caution: &Caution) -> bool {
     matches!(&changes[..], [only] if shown.text.starts_with(only))
 }
 
-/// Returns the fix for a cause that is a deliberate state of another object.
+/// Returns the fix if the cause is a drained or paused node, or a stopped server.
 fn fix_of_cause(store: &Store, problem: &Problem) -> Option<Fix> {
     match problem.caused_by.as_ref()? {
         CauseEdge::OnlyNode(id) => {

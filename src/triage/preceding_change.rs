@@ -294,7 +294,7 @@ fn template_since(store: &Store, service: &Service) -> Option<Timestamp> {
 pub(super) fn began_with_last_update(store: &Store, problem: &Problem) -> bool {
     let service = problem.subject.service().and_then(|id| store.service(id));
     let times = service.and_then(|s| store.spec_changed_at(s)).zip(problem.since.at_latest());
-    // These offer a rollback only after they have compared the onset with the release.
+    // Log rules and traces have already compared the onset with the time of the release.
     let is_dated = problem.family() == Family::Log || problem.trace.is_some();
     let is_soon_after =
         times.is_some_and(|(changed, seen)| is_shortly_before(changed, seen.into(), CHANGE_WINDOW));
@@ -451,7 +451,8 @@ pub(super) fn annotate_with_changes(
     note_earlier_update(store, problem, since);
     note_later_change(store, problem, since);
     let service = problem.subject.service().and_then(|id| store.service(id));
-    // The same tasks would fail in the same way. A rollback can still end an update that can't place them.
+    // Rolling back a forced restart can't fix a crash, because the tasks would be the same. Other
+    // causes keep the rollback, which can end an update whose tasks can't be placed.
     if problem.cause.is_some_and(|cause| cause.rule().family == Family::Exit)
         && !problem.needs_older_spec
         && service.is_some_and(was_only_restarted)

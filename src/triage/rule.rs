@@ -250,8 +250,8 @@ impl Finding {
         self
     }
 
-    /// Adds up to five of `tasks` as evidence. The logged reason for the exit of the first one
-    /// belongs to that failure, whichever rule reports it.
+    /// Adds up to five of `tasks` as evidence. If the finding has no logged error yet, it takes the
+    /// crash reason of the first task.
     pub fn tasks<'t>(
         mut self,
         cx: &Context<'_>,

@@ -454,8 +454,8 @@ impl Triage {
             if heads.contains(key) || grouped_keys.contains(key) {
                 return true;
             }
-            // Grouped problems and advice disappear without being listed as resolved. So do logged
-            // errors that may only have stopped being read.
+            // Grouped problems and advice disappear without being listed as resolved. So does a
+            // logged error once skep stops reading its log, because the error may still occur.
             let symptom =
                 entry.problem.trace.as_ref().and_then(|trace| trace.symptom.subject.service());
             let is_still_read = symptom

@@ -57,7 +57,8 @@ pub(super) fn fault_fix(store: &Store, fault: &Fault) -> Option<Fix> {
     }
 }
 
-/// Reconnects a client and its server. If one of them has left their network, that one returns.
+/// Returns the fix that reconnects a client and its server. If the last update of either removed
+/// their shared network, the fix is a rollback of that update.
 fn network_fix(store: &Store, client: &Service, server: &Service) -> Option<Fix> {
     let has_left = |(service, other): &(&Service, &Service)| {
         previous_version(service)

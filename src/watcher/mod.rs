@@ -37,7 +37,7 @@ const STALE_AFTER: Duration = Duration::from_secs(6);
 /// How often the period in which skep has been watching is stored.
 const STORE_WATCHED_INTERVAL: Duration = Duration::from_secs(30);
 
-/// How often the stays are derived from the tasks.
+/// How often the watcher records the nodes on which services use their local volumes.
 const STAYS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The overall health of a cluster, ordered from worst to best.

@@ -22,7 +22,7 @@ use crate::{
 /// outlast the monitor period of the service's update policy.
 const MIN_UPTIME_AFTER_CRASH: Duration = Duration::from_secs(30);
 
-/// A new task that fails within this time after convergence has never really started.
+/// How long after convergence the failure of a new task still counts against the rollout.
 const SETTLING_TIME: Duration = Duration::from_secs(30);
 
 /// How long after convergence a node may still report an earlier task failure.

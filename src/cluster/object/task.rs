@@ -101,7 +101,8 @@ pub struct Task {
 /// Exit details of a task's container, from its node's engine. The text is untrusted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ContainerExit {
-    /// The path and the owner of each mount, if the container ran as a user and its host was readable.
+    /// The path and the owner's UID of each mount. Empty unless the container has a configured user
+    /// and its host was readable.
     pub mount_owners: Vec<(Arc<str>, u32)>,
     /// True if the kernel's OOM killer stopped the container.
     pub out_of_memory: bool,

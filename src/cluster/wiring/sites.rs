@@ -136,7 +136,7 @@ fn may_be_requested(service: &Service) -> bool {
 fn port_site(service: &Service, port: &Port) -> Option<Site> {
     let is_web_port =
         |port: &Port| matches!(port.published, 80 | 443) && !NON_HTTP_PORTS.contains(&port.target);
-    // Routers describe a service better than its ports do, and a proxy serves only its routers.
+    // The sites of a routed service or a proxy come from the routers, not from published ports.
     let has_routes = service.has_router_labels() || service.wiring.proxy.is_some();
     let path = match service.probe() {
         _ if &*port.protocol != "tcp" => None,

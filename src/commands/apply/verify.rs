@@ -344,7 +344,8 @@ impl Driver for Verifier {
         if let Some(command) = self.request_sites(store, now) {
             return Some(command);
         }
-        // While a site is undecided, its proxy may still be catching up.
+        // Read the access logs only after each site has a verdict. Until then, the proxy may still
+        // be sending requests to the old tasks.
         if self.requests.are_sites_decided(end) {
             let queries = self.requests.next_queries(store, end, now);
             if !queries.is_empty() {

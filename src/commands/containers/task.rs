@@ -171,7 +171,7 @@ async fn check_files(plan: &mut TaskPlan, args: ConfirmArgs) -> Result<()> {
     Ok(())
 }
 
-/// Lets a backup start if `--fail-on` rejects only the doubt about its copy.
+/// Lets a backup start if `--fail-on` rejects it only because it may read the wrong copy.
 ///
 /// # Errors
 /// Returns that rejection, which the command reports after the backup.

@@ -205,7 +205,7 @@ async fn read_cluster(
             ClusterSnapshot { problems, ..ClusterSnapshot::from_watcher(watcher, name, age) };
         // The demo's socket is gone by the time that a command is pasted.
         if !snapshot.store.nodes().any(|node| node.is_embedded()) {
-            // Unlike its name, the cluster's endpoints mean the same to Docker in every case.
+            // Suggested commands use the endpoints, because Docker may not know the cluster's name.
             snapshot.command_target = crate::commands::monitor::target_options(cluster, false);
         }
         snapshots.results.push(Ok(snapshot));

@@ -110,7 +110,7 @@ impl Engine {
         Ok(ContainerExit { unexecutable_platform, mount_owners, ..exit_details(details) })
     }
 
-    /// Reads the owners of the mounts of a container that has run as a user, and so may lack access.
+    /// Reads the owner of each mount if the container has a configured user, who may lack access.
     async fn mount_owners(
         &self,
         details: &ContainerInspectResponse,

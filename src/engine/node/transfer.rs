@@ -29,8 +29,8 @@ pub const HELPER_MOUNT: &str = "skep-volume";
 const HELPER_LABEL: &str = "skep.helper";
 /// The image of helper containers. It has no files, because a helper is never started.
 const HELPER_IMAGE: &str = "skep-helper:empty";
-/// The maximum number of imports for one helper. Until a container uses the image, any other
-/// transfer that ends on the node removes it.
+/// The maximum number of attempts to import the helper image. Another transfer's cleanup can remove
+/// the image before a container uses it.
 const MAX_HELPER_IMPORTS: usize = 8;
 /// A tar archive without entries.
 const EMPTY_ARCHIVE: [u8; 1024] = [0; 1024];

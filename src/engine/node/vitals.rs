@@ -58,7 +58,7 @@ impl Engine {
     }
 }
 
-/// Keeps the counts that both readings show. A healthy server also has a queue for an instant.
+/// Keeps the lower count of the two readings, because even a healthy server has brief queues.
 fn lasting(mut table: SocketTable, earlier: &SocketTable) -> SocketTable {
     table.queued = table.queued.min(earlier.queued);
     table.unattended = table.unattended.min(earlier.unattended);

@@ -104,7 +104,8 @@ async fn find_second_file(backup: &Backup, has_files: bool) -> Result<Option<Sec
 pub fn review_output(backup: &Backup, plan: &mut TaskPlan) -> Result<()> {
     let TaskPlan { warnings, details, command, .. } = plan;
     let Some(path) = &backup.output else { return Ok(()) };
-    // The archive is either protected or accepted by the user, so the backup is no danger to it.
+    // Soften the warning if the existing archive records this volume as its source. A backup of
+    // another copy never overwrites such an archive.
     if read_existing(path)?.is_some_and(|old| backup.is_of_same_volume(&old)) {
         for warning in warnings.iter_mut() {
             if let TaskWarning::Transfer(TransferWarning::DataLeftBehind {

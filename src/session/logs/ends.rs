@@ -13,7 +13,8 @@ use crate::{
 
 /// The usual time for reading the end of a log.
 pub(in crate::session) const TAIL_TIMEOUT: Duration = Duration::from_secs(5);
-/// A distant deadline extends that time. It leaves time for this many logs that hang in turn.
+/// One read may take the remaining time divided by this number, if that exceeds [`TAIL_TIMEOUT`]. A
+/// few logs that hang therefore can't use up a long deadline.
 const MAX_HANGING_TAILS: u32 = 6;
 /// The rest of a longer line is ignored.
 const MAX_LINE_BYTES: usize = 4_096;

@@ -66,7 +66,8 @@ impl LoggedError {
         let is_warning = self.kind == GroupKind::Warning;
         // A failed request is a symptom, whereas another error may be its cause.
         let is_symptom = self.kind.is_request();
-        // A path that a release has broken looks like a scanner's, so novelty counts first.
+        // New errors rank first, because a path that a release broke can be mistaken for one that
+        // only scanners request.
         let distinction = (!self.is_new(), is_from_scanners, is_symptom, self.only_on.is_none());
         (
             is_warning,

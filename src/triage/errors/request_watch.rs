@@ -63,7 +63,7 @@ pub enum RequestFaultKind {
 }
 
 impl RequestFault {
-    /// Returns false if the release may be innocent, for example because a cache is cold.
+    /// Returns false if the fault may have another cause than the release, such as a cold cache.
     pub fn justifies_rollback(&self) -> bool {
         use SiteVerdict::{FailsWithoutBaseline, Slower};
         !matches!(self.kind, RequestFaultKind::Site(_, Slower { .. } | FailsWithoutBaseline(_)))
@@ -129,7 +129,8 @@ impl RequestWatch {
                 }
             }
         }
-        // A secret or an image can name a server, and skep sees neither.
+        // Assume that `front` uses the other services of its stack. It may get their names from a
+        // secret or its image, which skep can't read.
         let mut services = self.changed.iter().filter_map(|id| store.service(id));
         !changed.is_empty() || services.any(|s| s.stack.is_some() && s.stack == front.stack)
     }
@@ -168,7 +169,7 @@ impl RequestWatch {
     ) {
         self.converged_at = Some(now);
         self.add(changed, store, now);
-        // A route that the release has broken stays, unlike one that it has removed on purpose.
+        // Stop watching the sites that the release removed, but keep those whose route it broke.
         let is_removed = |site: &mut SiteComparison| {
             store.wiring().site(&site.address).is_none()
                 && !store.wiring().routes_to(&site.service).any(|route| route.is_down())
@@ -278,7 +279,7 @@ impl RequestWatch {
             .filter_map(move |site| Some((site, site.verdict(self.converged_at?, decisive_from))))
     }
 
-    /// Returns what has become worse, and has lasted until `decisive_from`.
+    /// Returns the regressions that still occurred at `decisive_from` or later.
     pub fn faults(&self, store: &Store, decisive_from: Timestamp) -> Vec<RequestFault> {
         use SiteVerdict::{Broken, Empty, FailsWithoutBaseline, Slower};
         let sites = self.verdicts(decisive_from).filter_map(|(site, verdict)| {

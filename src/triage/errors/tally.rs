@@ -146,7 +146,7 @@ impl<'q> ErrorTally<'q> {
             oldest: self.oldest,
             baseline: self.baseline,
         };
-        // A status is as new as the path that fails with it most often.
+        // The group for a status counts as new if its most frequent path is new.
         for index in 0..result.failed_requests.len() {
             let paths = result.failed_paths(&result.failed_requests[index]);
             result.failed_requests[index].novelty =
@@ -191,7 +191,7 @@ impl<'q> ErrorTally<'q> {
             GroupKind::Error | GroupKind::FailedPath(_) => {
                 self.baseline.novelty(pattern, error.outlasts_startup)
             }
-            // The baseline has no such groups.
+            // The baseline records neither warnings nor the totals for each status.
             GroupKind::Warning | GroupKind::FailedRequests(_) => Novelty::Unknown,
         }
     }

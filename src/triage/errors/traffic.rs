@@ -12,7 +12,7 @@ const MIN_FAILED_SHARE: f64 = 0.1;
 
 /// A 4xx status is often the right response, so it only counts if nearly every request gets one.
 const MIN_REJECTED_SHARE: f64 = 0.8;
-/// A series of requests without a failure separates two episodes if chance would hardly produce it.
+/// A run of successes ends an episode of failures if its probability is below this value.
 const MAX_COINCIDENCE: f64 = 0.01;
 /// The longest time between an error and the line of the request that has caused it, in nanoseconds.
 const MAX_LOGGING_DELAY: u64 = 1_000_000_000;
@@ -112,7 +112,7 @@ impl Traffic {
         let outage = earlier.failures(Timestamp::from_nanos(earlier.requests.last()?.at));
         let before = outage
             .map_or(earlier.counts(self), |o| RequestCounts { failed: o.failed, total: o.total });
-        // One added failure keeps a short baseline from making failures seem impossible.
+        // Laplace smoothing keeps the expected rate above 0 for a baseline without failures.
         let expected = (before.failed + 1) as f64 / (before.total + 2) as f64 * late.len() as f64;
         let margin = (3.0 * expected.sqrt()).max(expected).max(MIN_RISE * late.len() as f64);
         let has_risen =
@@ -157,8 +157,8 @@ impl Traffic {
     }
 }
 
-/// Finds an episode of the path that has failed last. Among all `usual` requests, a series of visits
-/// to other paths would look like its end.
+/// Finds an episode of failures for the path that failed last. The path is judged alone, because
+/// successful requests for other paths would look like a recovery.
 fn broken_path(usual: &[LoggedRequest], now: Timestamp) -> Option<FailingRequests> {
     let path = usual.iter().rfind(|request| has_failed(request))?.path;
     // If other paths have failed too and work again, the outage has ended for all of them.
@@ -191,7 +191,8 @@ fn last_episode(
     let positions = requests.iter().enumerate().filter(|(_, request)| has_failed(request));
     let positions = Vec::from_iter(positions.map(|(position, _)| position));
     let mut failures = &positions[..];
-    // Each cut raises the share of failures, which can make a shorter series improbable too.
+    // Drop the failures before an improbably long run of successes. Repeat, because the remaining
+    // failures are denser, which can make a shorter run improbable too.
     while let Some(cut) = failures.windows(2).rposition(|pair| {
         odds_of_series(pair[1] - pair[0] - 1, failures) * (failures.len() as f64) < MAX_COINCIDENCE
     }) {
@@ -225,7 +226,7 @@ fn last_episode(
 /// at the positions `failures`.
 fn odds_of_series(length: usize, failures: &[usize]) -> f64 {
     let span = failures.last().zip(failures.first()).map_or(0, |(last, first)| last - first + 1);
-    // The added requests keep a few failures in a row from making a success seem impossible.
+    // Adding 2 keeps the estimated failure rate below 100%, even if every request failed.
     let share = failures.len() as f64 / (span + 2) as f64;
     (1.0 - share).powf(length as f64)
 }

@@ -32,7 +32,8 @@ struct Suspicion {
     ports: BTreeSet<u32>,
 }
 
-/// Reads the nodes for which `is_wanted` holds. `login` applies unless a node is worth more effort.
+/// Reads the nodes for which `is_wanted` holds. `login` is the default login policy. A node that is
+/// involved in a problem can get a higher level.
 pub(super) fn read_hosts(
     plan: &mut Plan<'_>,
     login: Login,

@@ -40,7 +40,7 @@ pub struct Situation<'a> {
 pub struct Watchlist {
     /// The containers of the nodes that `check` reads. They may be paused or left over.
     pub connected_nodes: bool,
-    /// The entrances and the sockets of all routes.
+    /// The listening sockets of all routes, and the nodes through which their requests enter.
     pub routes: bool,
     pub sites: SiteWatch,
 }
@@ -87,7 +87,7 @@ struct Round {
     depth: Depth,
     started_at: Timestamp,
     time_limit: Duration,
-    /// The keys of the round, each with the greatest effort with which it was requested.
+    /// The requests of the round, each with the highest [`Login`] level that it was sent with.
     keys: HashMap<EvidenceKey, Login>,
     counts: HashMap<Discriminant<EvidenceKey>, usize>,
 }
@@ -260,7 +260,7 @@ impl<'a> Plan<'a> {
         self.add_with_login(key, Login::IfConfigured, build);
     }
 
-    /// Like [`Self::add`]. A request is repeated at once if its node has become worth more effort.
+    /// Like [`Self::add`], but repeats a request at once if `login` is a higher level than before.
     pub fn add_with_login(
         &mut self,
         key: EvidenceKey,
@@ -269,7 +269,8 @@ impl<'a> Plan<'a> {
     ) {
         let now = self.cx.now;
         if self.is_pending(&key) {
-            // The round waits for the response, and then decides whether its own effort is needed.
+            // Make the round wait for the pending response. Recording the lowest level lets the
+            // round repeat the request afterward with a higher one.
             if let Budget::Round(round) = &mut self.budget {
                 round.keys.entry(key).or_insert(Login::IfConfigured);
             }

@@ -32,7 +32,7 @@ pub enum Depth {
     Entrances,
     /// All nodes, because a standalone container may publish a port.
     Nodes,
-    /// The entrances, and the sockets that the routes lead to.
+    /// The same nodes as [`Self::Entrances`], and the sockets that the routes lead to.
     Routes,
     /// Only evidence about the existing problems.
     Light,

@@ -64,7 +64,8 @@ pub(super) fn of_round(plan: &mut Plan<'_>, depth: &Depth, follows_problems: boo
                 plan.add(EvidenceKey::OldestEvent, || Some(EvidenceRequest::OldestEvent(now)));
             }
             read_log_tails(plan, true);
-            // A watcher keeps to its quotas, because a crash loop keeps offering new tasks.
+            // A watcher inspects containers outside its rounds, where quotas limit the load that a
+            // crash loop causes.
             if !follows_problems {
                 inspect_containers(plan);
             }
@@ -201,7 +202,8 @@ fn search_logs(
     let Situation { store, now, .. } = plan.cx;
     let (key, known) =
         (EvidenceKey::RecentErrors(service.id.clone()), store.recent_errors(&service.id));
-    // Once the onset has been found, the problem must not vanish with a shorter period.
+    // While a symptom lasts, keep reading from the same start. A shorter period could miss the
+    // onset, and the problem would disappear.
     let has_symptom = |known: &&RecentErrors| {
         known.failing_requests.is_some()
             || known.errors.iter().any(|e| e.keeps_occurring && e.new_since.is_some())
@@ -255,8 +257,8 @@ fn failed_tasks<'s>(store: &'s Store, problem: &Problem) -> impl Iterator<Item =
     })
 }
 
-/// Reads the end of the log of one task for each service that has a problem. Unless the reading
-/// `is_thorough`, that is only a task that has failed.
+/// Reads the end of the log of one task for each service that has a problem. Only failed tasks are
+/// read unless `is_thorough` is true.
 fn read_log_tails(plan: &mut Plan<'_>, is_thorough: bool) {
     let store = plan.cx.store;
     let problems = open_problems(&plan.cx).filter(|problem| problem.severity > Severity::Advice);

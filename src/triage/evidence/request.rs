@@ -13,13 +13,14 @@ use crate::{
 
 /// The maximum number of tasks whose last lines are read. The worst problems take priority.
 pub const MAX_TASK_OUTPUTS: usize = 40;
-/// The age up to which the cause of an outage is always looked up. No other pause is longer.
+/// The age up to which the cause of an outage is always looked up. Requests that are not about a
+/// task are forgotten after this time, so their pauses must not be longer.
 pub(super) const MAX_OUTAGE_AGE: Duration = Duration::from_secs(3_600);
 /// The maximum number of sites that are requested in one round, and by a watcher in one minute.
 const MAX_SITES: usize = 60;
 /// The time before a failed login is tried again. Hosts ban clients that fail often.
 const LOGIN_PAUSE: Duration = Duration::from_secs(15 * 60);
-/// The pause for evidence that decides about a problem.
+/// The minimum time between two readings of evidence that may confirm or resolve a problem.
 const SUSPECT_PAUSE: Duration = Duration::from_secs(30);
 
 /// One piece of evidence to collect.
@@ -128,7 +129,7 @@ impl EvidenceKey {
         }
     }
 
-    /// Returns the limits of this request. `login` is the effort that its node is worth.
+    /// Returns the limits of this request. `login` is the login policy for its node.
     pub(super) fn limit(&self, login: Login, cx: &Situation<'_>) -> Limit {
         let task = self.task().and_then(|id| cx.store.task(id));
         let (per_round, pause, quotas) = match self {

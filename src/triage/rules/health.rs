@@ -165,7 +165,8 @@ fn checked_hosts(service: &Service) -> Vec<String> {
     health_check_hosts(&serde_json::from_str(&service.spec).unwrap_or_default())
 }
 
-/// Returns another service such that neither has a healthy task, and each checks the other.
+/// Returns a service that is deadlocked with this one. The health check of each calls the other,
+/// and neither has a healthy task.
 fn waiting_peer<'s>(s: &ServiceContext<'s>) -> Option<&'s Service> {
     let (store, hosts) = (s.cx.store, checked_hosts(s.service));
     if hosts.is_empty() || !s.running.is_empty() {

@@ -20,7 +20,7 @@ pub fn limit_reached(s: &ServiceContext<'_>) -> Option<Finding> {
         }
         _ => true,
     })?;
-    // The finding has to end with its evidence.
+    // Schedule another evaluation, so that the finding disappears when the vitals expire.
     s.cx.has_elapsed(s.cx.now, VITALS_VALIDITY / 10);
     let kills = s.cx.store.memory_kills(&s.service.id).map(|(_, at)| at);
     let since = kills.min().filter(|_| matches!(limit, ReachedLimit::Memory { .. }));

@@ -129,8 +129,8 @@ pub fn starting(s: &ServiceContext<'_>) -> Option<Finding> {
     Some(with_check_diagnosis(finding, s, &tasks).tasks(s.cx, tasks))
 }
 
-/// Returns true if only the engine of its node can move `task` on. A starting task may be
-/// waiting for its health check instead.
+/// Returns true if `task` is waiting for its node's engine. A starting task counts only if it has
+/// no health check to wait for.
 pub(in crate::triage) fn waits_for_its_node(task: &Task) -> bool {
     use TaskState::{Accepted, Assigned, Preparing, Starting};
     matches!(task.state, Assigned | Accepted | Preparing)

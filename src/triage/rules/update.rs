@@ -146,7 +146,8 @@ fn has_recovered(s: &ServiceContext<'_>, update: &UpdateStatus) -> bool {
         store.is_up_to_date(task, s.service)
             && node.is_none_or(|node| unmet_constraint(&s.service.constraints, node).is_none())
     };
-    // A task that ran until it was stopped counts too, so that a later drain revives no alarm.
+    // A task that ran until it was shut down also proves that the spec works. Otherwise, draining
+    // its node would make the paused update a problem again.
     let proves_spec = |task: &&Task| {
         let has_lasted = match task.state {
             TaskState::Running => s.cx.has_elapsed(running_since(task, grace), grace),

@@ -70,7 +70,7 @@ pub fn cpu_throttled(s: &ServiceContext<'_>) -> Option<Finding> {
             since,
         ))
     });
-    // An investigation has only one sample, so the age of the task has to rule out its startup.
+    // An investigation has only one sample, so ignore young tasks, which may be busy starting up.
     let measured = s.cx.store.reached_limits(&s.service.id, s.cx.now).into_iter().filter_map(
         |(task, limit)| {
             let ReachedLimit::Cpu { percent, .. } = limit else { return None };

@@ -109,7 +109,7 @@ impl Case<'_> {
 
     /// Returns how the suspect `index` rejects its client, if it does.
     fn rejection(&self, index: usize, sign: Option<&Sign<'_>>) -> Option<ErrorKind> {
-        // A service that has servers of its own may be the one that is rejected.
+        // If the suspect is also a client, its error may mean that another server rejected it.
         let is_only_a_server = index > 0 && self.suspects.iter().all(|s| s.client != Some(index));
         match sign? {
             Sign::Rejects(kind) => Some(*kind),
@@ -243,7 +243,7 @@ impl Case<'_> {
         Some(Vec::from_iter(sentences.into_iter().flatten()).join(" "))
     }
 
-    /// Names the other suspects that have changed at the onset, or else dates the last change.
+    /// Names the other suspects that changed at the onset, or else the time of the last change.
     fn other_changes(&self, cause: usize) -> Option<String> {
         let services =
             || self.suspects.iter().filter(|s| !s.is_guess).map(|suspect| suspect.service);

@@ -31,7 +31,7 @@ use crate::{
 /// The maximum number of symptoms that are traced. The worst ones take priority.
 pub(super) const MAX_TRACES: usize = 20;
 
-/// The way from a symptom to the service at which its trace has ended.
+/// The path from a symptom to the service at which the trace ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trace {
     /// The problem from which the trace has started.
@@ -110,7 +110,8 @@ impl Traced<'_> {
             && is_release(other)
             && own.stack == cause.stack
             && own.last_changes() == cause.last_changes();
-        // A server's new errors are an effect if the trace through its client has overruled them.
+        // `other` blames a service only for its new errors. If this trace saw those errors and
+        // still chose its own cause, they are an effect of that cause.
         let is_overruled = self.sign.is_some()
             && matches!(other.sign, Some(Sign::Logged(_)))
             && (self.case.suspects.iter().zip(&self.case.errors))
@@ -145,7 +146,8 @@ impl Traced<'_> {
         }
     }
 
-    /// Returns the problem that states the cause. It keeps the rule of a symptom that isn't a crash.
+    /// Returns the problem that states the cause. It keeps the symptom's rule if the symptom is
+    /// about requests or the cause is in the same service. Otherwise, it is `dependency-failing`.
     fn cause_problem(&self, symptom: &Arc<Problem>) -> Problem {
         let (case, cause, sign) = (&self.case, self.cause(), self.sign.as_ref());
         let trace = self.trace(symptom);
@@ -258,7 +260,8 @@ fn find_parents(traces: &[Traced<'_>], problems: &[Arc<Problem>]) -> Vec<Option<
     parents
 }
 
-/// Returns `group` with its `trace`, followed by its problems that have an identity of their own.
+/// Returns `group` with its `trace`, followed by the grouped problems whose key differs from its
+/// own.
 fn flatten(group: &Problem, trace: Option<Arc<Trace>>) -> Vec<Arc<Problem>> {
     let mut head = Problem { trace, ..group.clone() };
     let key = group.key();

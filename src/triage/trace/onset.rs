@@ -36,7 +36,7 @@ impl OnsetWindow {
         Self { earliest: at, latest: at }
     }
 
-    /// Returns the period in which the cause of `error` appeared. A rare error dates it less exactly.
+    /// Returns the period in which the cause of `error` appeared. It is longer for a rare error.
     pub fn of_error(error: &RunningError) -> Self {
         let interval = Duration::from_nanos(error.recurrence.usual_interval().unsigned_abs());
         let latest = error.recurring_since();
@@ -68,7 +68,7 @@ pub(in crate::triage) struct SpecChange {
     pub at: Timestamp,
     /// The time by which all tasks had the change.
     rolled_out_at: Timestamp,
-    /// The image before this release, if a later change has put it out of reach of a rollback.
+    /// The image before this release, if a rollback can't restore it because of a later change.
     pub earlier_image: Option<Arc<str>>,
 }
 
@@ -89,7 +89,7 @@ impl SpecChange {
     /// Returns the last change to `service`, unless it can't have affected any request.
     pub fn of(service: &Service, store: &Store, now: Timestamp) -> Option<Self> {
         let at = store.spec_changed_at(service)?;
-        // An update only completes after its monitoring period, so the tasks date its end better.
+        // Prefer the start times of the tasks, because `completed` includes the monitoring period.
         let completed = service.update.as_ref().and_then(|update| update.completed).unwrap_or(at);
         let created_by = Some(completed.saturating_add(CLOCK_TOLERANCE));
         let tasks = store.tasks_of(&service.id).filter(|task| store.is_running(task));
@@ -99,8 +99,8 @@ impl SpecChange {
         Some(Self { kind: kind_of_change(service)?, at, rolled_out_at, earlier_image: None })
     }
 
-    /// Returns the release of the current image, if only the tasks still show it. People often scale
-    /// or restart a service that fails, which replaces its previous spec.
+    /// Infers the last image change from the task history, if the previous spec no longer shows it.
+    /// People often scale or restart a failing service, which overwrites its previous spec.
     pub fn hidden_release(service: &Service, store: &Store) -> Option<Self> {
         let previous: Value = serde_json::from_str(service.previous.as_ref()?).ok()?;
         if previous["TaskTemplate"]["ContainerSpec"]["Image"] != *service.image {
@@ -171,7 +171,8 @@ fn behavior(spec: &str) -> Value {
     })
 }
 
-/// Returns true if the previous release didn't log `error`, and the current one has from its start.
+/// Returns true if `error` is new in the current release, and appeared soon after its tasks
+/// started.
 pub(in crate::triage) fn began_with_release(
     error: &RunningError,
     service: &Service,

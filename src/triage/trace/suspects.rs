@@ -1,4 +1,4 @@
-//! Finds the suspects of a symptom: its service, and everything that this uses, transitively.
+//! Finds the suspects of a symptom: the failing service and its transitive dependencies.
 
 use std::collections::BTreeMap;
 
@@ -138,7 +138,7 @@ pub(super) fn connections_of<'s>(
     })
 }
 
-/// Returns the services that may hold the connections of a suspect which has run out of them.
+/// Returns the possible clients of the suspects, if an error reports too many connections.
 pub(in crate::triage) fn competing_clients<'s>(
     store: &'s Store,
     suspects: &[Suspect<'s>],

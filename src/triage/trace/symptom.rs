@@ -9,7 +9,7 @@ use crate::{
     triage::{CauseEdge, HealthFailure, Problem, RuleId, ServerFault, Severity},
 };
 
-/// An error is known to have begun only if this much of the log before it was read.
+/// How much log without an error must precede its first occurrence for that to count as the onset.
 pub(in crate::triage) const QUIET_PERIOD: Duration = Duration::from_secs(3 * 60);
 
 /// A site that takes this long to respond is slow.

@@ -21,7 +21,8 @@ use crate::{
 /// An error that was logged this close to skep's failing request may belong to that request.
 const PROBE_TIME: Duration = Duration::from_secs(12);
 
-/// If the onset is unknown, only a stop within this period counts. A spec can name an unused server.
+/// If the onset is unknown, a stopped server counts only if it stopped within this period. A spec
+/// may still name a server that was retired long ago.
 const RECENT_STOP: Duration = Duration::from_secs(3_600);
 
 /// The evidence that a suspect is the cause.
@@ -31,7 +32,7 @@ pub(super) enum Sign<'a> {
     Stopped,
     /// A rule has reported that the service doesn't work. The index is that of the problem's group.
     Broken(usize),
-    /// The service is between two tasks.
+    /// The service has no running task, but a new one is starting.
     Starting,
     Limit(ReachedLimit),
     Changed(ChangeKind),
@@ -49,9 +50,9 @@ pub(super) enum Sign<'a> {
 enum Weight {
     /// A warning of no known kind. Servers log those when a failing client drops its connection.
     Warning,
-    /// Busy workers, for which any error may have a better explanation.
+    /// All workers are busy. A logged error ranks higher, because it may explain the backlog.
     Backlog,
-    /// A line in a log, which is an effect if a client has been changed or is at a limit.
+    /// A logged error. Changes and limits rank higher, because they often cause such errors.
     Error,
     /// A server that is seen to keep its client waiting.
     Stall,
@@ -101,7 +102,7 @@ impl<'a> Case<'a> {
         Some((index, sign))
     }
 
-    /// Returns the last suspect on the way of the requests whose own access log shows them to fail.
+    /// Returns the index of the deepest suspect whose access log shows failing requests, or else 0.
     pub fn deepest_failing(&self) -> usize {
         let fails = |s: &Suspect<'_>| !s.is_guess && has_failing_requests(self.store, s.service);
         self.suspects.iter().rposition(fails).unwrap_or(0)
@@ -144,7 +145,7 @@ impl<'a> Case<'a> {
             Sign::Limit(ReachedLimit::Cpu { .. }) if !self.is_kept_waiting(index) => None,
             Sign::Limit(ReachedLimit::Workers(_)) => (!suspect.is_guess).then_some(Weight::Backlog),
             Sign::Changed(ChangeKind::Created | ChangeKind::Restarted) => None,
-            // A server that has been started again ends an outage.
+            // Scaling up from 0 ends an outage, so it can't be the cause.
             Sign::Changed(ChangeKind::Scaled { from: 0, .. }) => None,
             Sign::Changed(_) if self.has_lost_server_since_release(index) => None,
             Sign::Changed(_)
@@ -155,7 +156,8 @@ impl<'a> Case<'a> {
             }
             Sign::Limit(_) | Sign::Changed(_) => by_involvement,
             Sign::Unresponsive(_) => Some(Weight::Stall),
-            // These attempts may never have reached the server. The rules compare them with its sockets.
+            // The client may never have reached the server, so these errors don't implicate it.
+            // Other rules check them against the server's listening sockets.
             Sign::Named(Some(
                 ErrorKind::NameNotResolved
                 | ErrorKind::ConnectionRefused
@@ -199,7 +201,8 @@ impl<'a> Case<'a> {
                 .any(StatedError::is_connection_failure)
     }
 
-    /// Returns the sign of a server that can't respond at all, unless it was absent long before.
+    /// Returns the sign for a server that is stopped, broken or starting. That state must have
+    /// begun with the symptom, unless the client's errors name the server.
     fn absence(&self, index: usize, problems: &[Arc<Problem>]) -> Option<Sign<'a>> {
         let Suspect { service, client, is_guess, .. } = self.suspects[index];
         client?;
@@ -244,7 +247,7 @@ impl<'a> Case<'a> {
                     && errors.any(|error| began_with_release(error.logged, service, self.store))
             }
         };
-        // A route only decides how requests arrive, so it can't cut a service off from its server.
+        // A route change affects only incoming requests, so it can't explain errors about a server.
         let is_route_change =
             change.kind == ChangeKind::Released && last_change_kept_tasks(service);
         let lacks_server = || {
@@ -310,8 +313,8 @@ impl<'a> Case<'a> {
             || self.client_errors_about(index).any(|error| error.kind == Some(ErrorKind::Timeout))
     }
 
-    /// Returns the number of connections on which a stuck client waits for this suspect, if it waits
-    /// for no other server as much.
+    /// Returns the number of connections on which a stuck client waits for this suspect. Returns
+    /// `None` if the client waits on at least as many connections to another server.
     fn unanswered_connections(&self, index: usize) -> Option<u64> {
         let client = self.suspects[index].client?;
         let count = |index: usize| {
@@ -399,7 +402,7 @@ fn onset_errors<'a>(
             Some(onset) => onset.started(logged).map(|(at, count)| (Some(at), count))?,
             None => (onset_of_error(store, service, logged).map(|own| own.latest), logged.count),
         };
-        // Without a start or a known kind, the error can't be told from the service's usual ones.
+        // An error with no known start time or kind may be one that the service always logs.
         let stands_out = began_at.is_some() || logged.error.kind.is_some();
         (stands_out && count > 1).then_some(OnsetError { logged, began_at, count })
     };

@@ -106,7 +106,7 @@ impl Chain {
 fn grouped_links(cx: &Context<'_>, root: &Problem, target: &Target) -> Vec<Link> {
     let path = longest_path(cx, root, target);
     let mut links = Vec::from_iter(site_link(cx, root, path[0], target));
-    // A link shows the site of a problem about requests, and not the problem's own message.
+    // The site's link already describes the failing requests, so the service's link omits them.
     let has_site = !links.is_empty();
     links.extend(path.iter().map(|problem| match problem.rule {
         RuleId::SiteFailing if has_site => serving_link(cx, problem),
@@ -247,7 +247,7 @@ fn has_counts_as_summary(problem: &Problem) -> bool {
 
 fn problem_link(cx: &Context<'_>, problem: &Problem) -> Link {
     let (name, wording) = (&problem.object, &problem.wording);
-    // An update problem can lead a service that is down, and the outage matters more.
+    // If an outage is grouped under an update problem, show the outage, which matters more.
     let outage = problem.own_findings().find(|own| own.rule == RuleId::ServiceDown);
     let as_effect = match outage.unwrap_or(problem).wording.condition {
         Some(condition) => format!("{name} {condition}"),

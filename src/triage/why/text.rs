@@ -229,7 +229,8 @@ impl Explanation {
             format_moment(coverage.since, self.now),
         );
         page.add(LineStyle::Footnote, "", &text);
-        // A headline without a problem has the same numbers. A site that partly fails counts as working.
+        // Omit the site counts if there is no problem, because the headline has them. Also omit
+        // them if an access log shows failures, because a partly failing site counts as working.
         let has_failing_requests =
             self.chains.iter().any(|chain| chain.root.rule == RuleId::RequestsFailing);
         if let Some(tally) = self

@@ -34,7 +34,7 @@ impl Cluster {
     pub(super) fn handle_sockets(&mut self, checks: Vec<SocketCheck>) {
         let (warnings, now) = (self.model.live().closed_port_warnings(&checks), self.manager_now());
         warnings.into_iter().for_each(|warning| self.show_warning(warning));
-        // The rules must not contradict the warnings.
+        // Store the sockets, so that Problems uses the same evidence as these warnings.
         for check in checks {
             self.model.live_mut().apply(Delta::Evidence(Reading::Sockets(check.into())), now);
         }

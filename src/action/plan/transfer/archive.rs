@@ -183,7 +183,7 @@ fn check_older_copies(
     unread: &[Site],
 ) -> bool {
     let here = draft.lineage(copy, site);
-    // Before Engine 23, the reported time is that of the last change, so the copy is no newer.
+    // Before Engine 23, `created` is the time of the last change, which is only an upper bound.
     let created_by = here.first_created().or(copy.created);
     // A copy from before the service existed may hold the data of its predecessor.
     let owner = sole_user(draft.store, &copy.name);

@@ -160,8 +160,8 @@ pub enum TransferWarning {
 }
 
 impl TransferWarning {
-    /// Returns true for a warning that a backup may read the wrong copy. That is no reason to leave
-    /// the copy without a backup.
+    /// Returns true for a warning that a backup may read the wrong copy. Such a warning must not
+    /// prevent the backup.
     pub fn is_doubt_about_copy(&self) -> bool {
         matches!(self, Self::DataLeftBehind { .. } | Self::MayLackData(_) | Self::Superseded)
     }

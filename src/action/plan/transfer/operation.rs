@@ -75,7 +75,7 @@ pub struct Backup {
     pub may_omit_directories: bool,
     /// The identity of the copy, which the archive records.
     pub lineage: Box<Lineage>,
-    /// The stamp of the file without a source that the copy was restored from, if any.
+    /// Identifies the archive that the copy was restored from, if that archive records no source.
     pub restored_file: Option<String>,
     /// True if the service has or may have left another copy behind, so that an archive without a
     /// source may have data that this copy lacks.
@@ -164,7 +164,8 @@ pub enum Existing {
     /// Data that is copied to the volume `safety` before it is removed.
     Data {
         safety: String,
-        /// The labels of `safety`, which let a restore of that volume continue the replaced copy.
+        /// The labels of the `safety` volume. They give it the identity of the replaced copy, in
+        /// case its data is restored later.
         safety_labels: BTreeMap<String, String>,
         size: Option<u64>,
         /// The IDs of the task containers that are removed with the volume.

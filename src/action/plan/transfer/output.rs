@@ -12,7 +12,7 @@ use crate::{
     text::{name_list, shell_quote, truncate_message},
 };
 
-/// The label of a volume that was restored from a file without a source. It holds the file's stamp.
+/// The volume label that identifies the restored archive, if that archive records no source.
 pub(super) const RESTORED_FILE_LABEL: &str = "skep.origin.file";
 
 /// The maximum number of names that are tried next to a protected archive.

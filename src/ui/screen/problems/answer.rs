@@ -41,7 +41,7 @@ impl Default for Item {
 pub(in crate::ui) struct Answer {
     pub chain: Option<Chain>,
     pub steps: Vec<NextStep>,
-    /// The request, the leads and the coverage.
+    /// The rest of the answer: the traced request, recent errors and changes, and what was read.
     explanation: Option<Explanation>,
     /// The work that the answer is still waiting for.
     progress: Option<String>,

@@ -390,7 +390,8 @@ fn push_steps(builder: &mut DetailBuilder<'_>, answer: &Answer) {
         let is_disabled = cluster.is_read_only() && act.is_some_and(|act| action(act).writes);
         let key = match act {
             Some(_) if builder.cursor == Some(Item::Step(index)) => key(ActionKind::Enter),
-            // With the focus, keys act on the selection. Otherwise, they start their first step.
+            // Show a key only next to the first step that it starts. Show none while the pane has
+            // the focus, because keys then act on the selection.
             _ if builder.cursor.is_some() || earlier.iter().any(|s| s.remedy == step.remedy) => {
                 None
             }

@@ -150,7 +150,7 @@ impl Problems {
             .question
             .as_ref()
             .map(|q| (&q.target, q.target.scope(store, Scope::default().since)));
-        // The answer to a question has the relevant advice in its notes.
+        // `:why` lists no advice, because its notes already include the relevant advice.
         let is_asked_for = |problem: &Problem| {
             asked.as_ref().is_none_or(|(target, scope)| {
                 problem.severity > Severity::Advice && target.involves(store, scope, problem)
@@ -241,7 +241,7 @@ impl Problems {
         if problem.resolved_at.is_none() {
             self.last_unresolved = Some(key);
         } else if self.last_unresolved == Some(key) && cluster.active_problems().next().is_some()
-// Whoever works in the detail pane is waiting for this result.
+// Keep the selection while the user is in the detail pane, so that they see it resolve.
 && !self.detail.has_focus()
         {
             self.select_first();
