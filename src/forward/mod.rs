@@ -2,6 +2,8 @@
 //!
 //! A forward listens on 127.0.0.1 and picks a running task, its destination. Each connection
 //! goes to the task's bridge address if possible, and otherwise through a helper container.
+//!
+//! A forward needs the shell grant. It looks up the tasks itself, because the store may be stale.
 
 mod destination;
 mod relay;

@@ -1,5 +1,9 @@
 //! Jobs: task restarts, commands, copies, backups, restores and moves. The commands and the UI only
 //! start a job and render its events.
+//!
+//! A job writes through `JobContext::write`, which audits each request and records whether anything
+//! has changed. A failure therefore becomes the right `JobOutcome`, which decides the exit code,
+//! the audit result and the status in the Actions panel.
 
 pub(crate) mod cleanup;
 mod context;

@@ -1,4 +1,7 @@
 //! Converts between Compose documents and what `docker stack deploy` reads and writes.
+//!
+//! Each field is removed from its input when it is mapped, and whatever remains is reported. An
+//! unknown field is therefore never dropped silently. This module performs no I/O.
 
 mod convert;
 mod export;

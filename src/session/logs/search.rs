@@ -1,4 +1,8 @@
 //! Searches the history of logs, each by the fastest route that works for it.
+//!
+//! The routes are the node's files, the node's engine and the manager, in that order. On the first
+//! route, a script on the node drops lines that can't match, and the selector checks the rest. The
+//! search tries the next route only if no line has been delivered yet, so no line is sent twice.
 
 use std::{
     collections::{HashMap, VecDeque},

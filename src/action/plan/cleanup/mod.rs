@@ -1,4 +1,7 @@
 //! Plans for freeing disk space on nodes: pruning images and the build cache, and removing a volume.
+//!
+//! Cleanup has its own plan and grant, because these objects belong to the engine of one node, have
+//! no spec or version, and need no time to converge.
 
 mod disk_notes;
 mod keep;

@@ -2,6 +2,7 @@
 //!
 //! These take several writes, and each depends on how the Swarm reacted to the one before. The user
 //! therefore approves a [`Goal`], and [`Goal::next`] derives each write from the cluster's state.
+//! `MaintenanceTracker` turns each write into an ordinary plan with one step.
 
 mod goal;
 mod handover;
