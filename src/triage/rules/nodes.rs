@@ -136,12 +136,16 @@ pub fn never_joined(cx: &Context<'_>, node: &Node) -> Option<Finding> {
 }
 
 /// The time that a node gets to report to a new leader. Its state is `unknown` until it does.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(20);
+///
+/// A healthy agent keeps dialing the lost leader, with pauses of up to eight seconds. Swarm allows
+/// for that with six heartbeat periods, by default at most 33 seconds, and then marks the node as
+/// down. An earlier warning would report nodes that are about to reconnect.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(35);
 
 /// Reports a node that stays `disconnected` after its agent's session ended.
 ///
 /// Also warns about a node in an unrecognized state, and about one that stays `unknown` after an
-/// election, since the manager takes a while to mark it as down.
+/// election. With a long heartbeat period, the manager takes minutes to mark it as down.
 pub fn disconnected(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let since = cx.state_since(node);
     if node.state == NodeState::Unknown && !node.never_joined() && !is_stale_entry(cx, node) {

@@ -485,11 +485,11 @@ fn host_port_conflict_names_the_service_using_the_port_on_each_node() {
     assert!(message.ends_with(&end), "{message}\n{end}");
 }
 
-/// An election puts every node in the unknown state for a few seconds. A node that stays there may
-/// be lost.
+/// An election puts every node in the unknown state, and Swarm waits up to 33 seconds for each. A
+/// node that stays unknown for longer may be lost.
 #[test]
 fn node_that_stays_unknown_after_an_election_is_reported() {
-    for (age, is_reported) in [(5, false), (60, true)] {
+    for (age, is_reported) in [(5, false), (33, false), (36, true)] {
         let mut c = healthy_cluster();
         for node in &mut c.nodes {
             (node.state, node.updated) = (NodeState::Unknown, Some(ago(age)));
