@@ -94,6 +94,7 @@ fn verdict(explanation: &Explanation) -> Verdict {
     match explanation.severity() {
         Some(Severity::Critical) => Verdict::Critical,
         Some(Severity::Warning) => Verdict::Warning,
+        _ if explanation.has_unexplained_site_failure => Verdict::Warning,
         Some(Severity::Advice) | None if explanation.is_complete() => Verdict::Ok,
         Some(Severity::Advice) | None => Verdict::Unknown,
     }

@@ -17,7 +17,7 @@ pub use self::{
     text::LineStyle,
 };
 use super::{
-    Context, Fix, NextStep, Problem, Severity, TraceEnd,
+    Context, Fix, NextStep, Problem, RuleId, Severity, TraceEnd,
     evidence::evidence_task,
     preceding_change::attribution,
     rank,
@@ -27,7 +27,8 @@ use super::{
 };
 use crate::{
     cluster::{
-        RunningError, Service, Since, Site, SiteTally, Store, Subject, Timestamp, traefik_name,
+        RunningError, Service, Since, Site, SiteState, SiteTally, Store, Subject, Timestamp,
+        traefik_name,
     },
     logs::Quote,
     order::Order,
@@ -44,6 +45,9 @@ pub struct Explanation {
     /// The sites of the target.
     pub sites: Vec<Site>,
     pub site_tally: SiteTally,
+    /// True if one of the sites fails although no rule reports a problem with its service. The rules
+    /// give starting tasks time, but users already see the failure.
+    pub has_unexplained_site_failure: bool,
     /// The trace of a request, if the target is a URL.
     pub request: Option<ReachReport>,
     /// The steps for a request that has failed although the target has no problem.
@@ -92,7 +96,16 @@ impl Explanation {
         }
         let sites = store.wiring().sites().iter().filter(|site| scope.includes(&site.service));
         let sites = Vec::from_iter(sites.cloned());
+        let is_reported = |site: &Site| {
+            let mut all = open.iter().flat_map(|root| root.with_related());
+            all.any(|p| p.severity > Severity::Advice && p.subject.service() == Some(&site.service))
+        };
+        let mut failing =
+            sites.iter().filter(|site| store.site_state(site, cx.now) == SiteState::Fails);
+        let has_unexplained_site_failure = failing.any(|site| !is_reported(site))
+            && !cx.thresholds.ignore.contains(RuleId::SiteFailing.as_str());
         let mut explanation = Self {
+            has_unexplained_site_failure,
             site_tally: SiteTally::of(sites.iter().map(|site| store.site_state(site, cx.now))),
             sites,
             target: target.name(store),

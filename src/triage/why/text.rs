@@ -123,8 +123,7 @@ impl Explanation {
                     "No problem confirmed{target}, but Traefik has logged an error. Test the site with why URL."
                 ),
             ),
-            // The rules give starting tasks time, but users already see the failure.
-            _ if self.site_tally.failing > 0 => (
+            _ if self.has_unexplained_site_failure => (
                 Some(Severity::Warning),
                 format!(
                     "No problem confirmed{target}, but a site fails. Its tasks may still be starting, so check again in a minute."

@@ -315,3 +315,21 @@ fn site_that_fails_while_its_tasks_start_gets_no_all_clear() {
     assert_eq!(style, LineStyle::Headline(Some(Severity::Warning)));
     insta::assert_snapshot!(format!("starting: {text}\nrunning: {}", headline(&shop()).1));
 }
+
+#[test]
+fn site_failure_is_unexplained_only_if_no_rule_reports_or_ignores_it() {
+    let is_unexplained = |store: &Store, thresholds: &Thresholds| {
+        let (cx, found) = (Context::new(store, NOW, thresholds), problems(store, NOW, thresholds));
+        Explanation::new(&cx, &found, &Target::Cluster, Scope::default().since, None)
+            .has_unexplained_site_failure
+    };
+    let mut starting = shop().update(UpdateState::Updating, "update in progress");
+    starting.tasks.pop();
+    let starting = starting.task(1, TaskState::Starting, "", 5);
+    let mut thresholds = Thresholds::default();
+    assert!(is_unexplained(&after(&starting, status(404)), &thresholds));
+    assert!(!is_unexplained(&after(&shop(), status(404)), &thresholds));
+    assert!(!is_unexplained(&after(&shop(), status(500)), &thresholds));
+    thresholds.ignore.insert(RuleId::SiteFailing.to_string());
+    assert!(!is_unexplained(&after(&shop(), status(500)), &thresholds));
+}
