@@ -250,7 +250,7 @@ fn triage() {
         times.sort();
         let elapsed = times[times.len() / 2];
         let detail = format!("{:.2} ms, max {:.2} ms", ms(elapsed), ms(times[times.len() - 1]));
-        let name = format!("reevaluate rules after a task change in {services} services / 5 ms");
+        let name = format!("one batch of rules after a task change in {services} services / 5 ms");
         print_row(&name, ratio(elapsed, Duration::from_millis(5)), &detail);
     }
     let mut nodes = c.nodes.clone();

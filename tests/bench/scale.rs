@@ -14,7 +14,7 @@ use super::{
 const MB: f64 = 1_048_576.0;
 /// Number of times that skep's load time is compared with curl's.
 const PAIRS: usize = 15;
-/// Number of times that the key latencies of two builds are compared. Each pair takes half a minute.
+/// Number of times that the key latencies of two builds are compared. Each pair takes a minute.
 const LATENCY_PAIRS: usize = 5;
 const LARGEST: &[&str] = &["--nodes", "5000", "--services", "2000", "--tasks", "100000"];
 
@@ -78,26 +78,34 @@ pub fn largest() {
         format!("{:.1}% of a core (simulated Swarm: {:.0}%)", used * 100.0, engine * 100.0);
     print_row("500 task changes per second: CPU / 25%", used / 0.25, &detail);
 
-    let [p50, p99, worst] = key_latency(&mut skep);
-    let detail =
-        format!("p99 {:.1} ms, median {:.1} ms, max {:.1} ms", ms(p99), ms(p50), ms(worst));
-    print_row(
-        "500 task changes per second: p99 key latency / 16 ms",
-        ratio(p99, Duration::from_millis(16)),
-        &detail,
-    );
+    print_key_latency(&mut skep, "500 task changes per second");
     let bytes = skep.bytes_written();
     std::thread::sleep(Duration::from_secs(5));
     let bytes_per_sec = (skep.bytes_written() - bytes) as f64 / 5.0;
     println!("| 500 task changes per second: terminal output | | {bytes_per_sec:.0} B/s |");
+
+    // By then, most services have failed tasks and a problem.
+    std::thread::sleep(Duration::from_secs(180).saturating_sub(skep.started_at.elapsed()));
+    let (skep_cpu, started_at) = (cpu_time(skep.pid()), Instant::now());
+    print_key_latency(&mut skep, "after three minutes of that");
+    let used = ratio(cpu_time(skep.pid()) - skep_cpu, started_at.elapsed());
+    println!("| after three minutes: CPU while typing | | {:.0}% of a core |", used * 100.0);
 }
 
-/// Moves the cursor 400 times, and returns the median, the 99th percentile and the maximum of the
+fn print_key_latency(skep: &mut Skep, situation: &str) {
+    let [p50, p99, worst] = key_latency(skep);
+    let detail =
+        format!("p99 {:.1} ms, median {:.1} ms, max {:.1} ms", ms(p99), ms(p50), ms(worst));
+    let label = format!("{situation}: p99 key latency / 16 ms");
+    print_row(&label, ratio(p99, Duration::from_millis(16)), &detail);
+}
+
+/// Moves the cursor 1,000 times, and returns the median, the 99th percentile and the maximum of the
 /// time from the key to its frame.
 fn key_latency(skep: &mut Skep) -> [Duration; 3] {
     let cursor_row = |s: &str| s.lines().position(|l| l.contains('›'));
     let mut times = Vec::new();
-    for i in 0..400 {
+    for i in 0..1_000 {
         let before = cursor_row(&skep.screen());
         let started_at = Instant::now();
         skep.keys(if i % 20 < 10 { "j" } else { "k" });
@@ -114,8 +122,8 @@ fn churning_server() -> DemoServer {
     DemoServer::start(&[LARGEST, &["--churn", "500"]].concat())
 }
 
-/// Compares the binary in `SKEP_BINARY` with this build, on the loads in [`largest`]. Both read from
-/// the same server, because the simulated Swarm's own speed also depends on the build.
+/// Compares the binary in `SKEP_BINARY` with this build, on the loads in [`largest`]. This build
+/// serves both, because the simulated Swarm's own speed also depends on the build.
 pub fn compare_builds() {
     let Some(other) = std::env::var_os("SKEP_BINARY") else {
         return println!("| other build | | skipped: set SKEP_BINARY to its path |");
@@ -139,8 +147,9 @@ pub fn compare_builds() {
     print_pairs(pairs, [("load time", "ms"), ("CPU time", "ms"), ("peak memory", "MiB")]);
     drop(server);
 
-    let server = churning_server();
     let measure = |binary: &Path| {
+        // Failed tasks accumulate, so a shared Swarm would be harder on the second build.
+        let server = churning_server();
         let [median, p99, _] = key_latency(&mut load(binary, &server).0);
         [ms(median), ms(p99)]
     };
