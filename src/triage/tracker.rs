@@ -25,8 +25,15 @@ use crate::{
 
 /// The number of tasks to evaluate per update. The rest is deferred to keep input responsive.
 const MAX_TASKS_PER_UPDATE: usize = 1_000;
-/// The delay between rebuilds, in nanoseconds, for each problem beyond [`UNTHROTTLED_PROBLEMS`].
-const REBUILD_DELAY_PER_PROBLEM: i64 = 250_000;
+/// The same limit for a large cluster, where a task takes longer because of CPU cache misses.
+const MAX_TASKS_PER_LARGE_UPDATE: usize = 250;
+const LARGE_CLUSTER_TASKS: usize = 10_000;
+/// The delay between rebuilds for each problem beyond [`UNTHROTTLED_PROBLEMS`]. Rebuilding a
+/// thousand problems takes milliseconds, which is too slow for every task change.
+const REBUILD_DELAY_PER_PROBLEM: Duration = Duration::from_millis(1);
+/// The delay that each of those problems adds to [`SWARM_CHECK_INTERVAL`], because a swarm-wide
+/// check also evaluates most failing services again.
+const SWARM_CHECK_DELAY_PER_PROBLEM: Duration = Duration::from_millis(10);
 const UNTHROTTLED_PROBLEMS: usize = 100;
 /// The minimum interval between swarm-wide checks when only tasks have changed.
 const SWARM_CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -142,39 +149,27 @@ impl Triage {
     }
 
     /// Evaluates changed objects, up to the per-update limit. Returns true if the problems changed.
+    ///
+    /// The work is done in passes, and the problems are rebuilt at the end of each. Changes that arrive
+    /// during a pass wait for the next one, so that constant changes can't keep a pass from ending.
     pub fn update(&mut self, store: &mut Store, now: Timestamp) -> bool {
-        let dirty = store.take_dirty();
         // A partially loaded model would look like an outage.
         if !store.is_loaded() {
+            store.take_dirty();
             return false;
         }
-        self.enqueue_changed(store, dirty, now);
-        while let Some((at, subject)) = self.due.first().cloned() {
-            if at > now {
-                break;
-            }
-            self.due.pop_first();
-            self.due_at.remove(&subject);
-            self.enqueue(subject);
+        if self.queue.is_empty() {
+            let dirty = store.take_dirty();
+            self.enqueue_changed(store, dirty, now);
+            self.enqueue_due(now);
         }
-        let mut work_done = 0;
-        while work_done < MAX_TASKS_PER_UPDATE
-            && let Some(subject) = self.next()
-        {
-            work_done += 1 + match &subject {
-                Subject::Service(id) => store.tally(id).all as usize,
-                Subject::Node(id) => store.node_tally(id).all as usize,
-                _ => store.nodes().len(),
-            };
-            self.evaluate(store, now, subject);
+        self.evaluate_batch(store, now);
+        if self.has_work() {
+            return false;
         }
         // Expire resolved problems, mutes and silences once per second.
         let second = |at: Timestamp| at.nanos() / 1_000_000_000;
         let is_new_second = self.expired_at.map(second) != Some(second(now));
-        // Rebuilding a thousand problems takes milliseconds, which is too slow for every task
-        // change.
-        let min_interval = REBUILD_DELAY_PER_PROBLEM
-            * i64::try_from(self.problems.len().saturating_sub(UNTHROTTLED_PROBLEMS)).unwrap_or(0);
         // A problem that groups a stopped service with its dependents also depends on the time and
         // on that service's replica count.
         let has_dependents =
@@ -184,16 +179,39 @@ impl Triage {
         self.stale |= is_new_second && self.problems.iter().any(is_traced);
         let revision = std::mem::replace(&mut self.evidence_revision, store.evidence_revision());
         self.stale |= revision != self.evidence_revision && store.has_searched_logs();
+        let min_interval = self.throttle(REBUILD_DELAY_PER_PROBLEM);
         let may_rebuild =
-            self.rebuilt_at.is_none_or(|rebuilt_at| rebuilt_at.nanos_until(now) >= min_interval)
-                || !self.is_initialized;
-        if self.queue.is_empty() && (self.stale || is_new_second) && may_rebuild {
+            self.rebuilt_at.is_none_or(|at| at.age(now) >= min_interval) || !self.is_initialized;
+        if (self.stale || is_new_second) && may_rebuild {
             self.expired_at = Some(now);
             self.rebuilt_at = Some(now);
             self.silences.refresh(store, now);
             return self.rebuild_problems(store, now);
         }
         false
+    }
+
+    /// Evaluates queued objects, up to the per-update limit.
+    fn evaluate_batch(&mut self, store: &Store, now: Timestamp) {
+        let is_large = store.task_count() > LARGE_CLUSTER_TASKS;
+        let limit = if is_large { MAX_TASKS_PER_LARGE_UPDATE } else { MAX_TASKS_PER_UPDATE };
+        let mut work_done = 0;
+        while work_done < limit
+            && let Some(subject) = self.next()
+        {
+            work_done += 1 + match &subject {
+                Subject::Service(id) => store.tally(id).all as usize,
+                Subject::Node(id) => store.node_tally(id).all as usize,
+                _ => store.nodes().len(),
+            };
+            self.evaluate(store, now, subject);
+        }
+    }
+
+    /// Returns `delay_per_problem` for each problem beyond [`UNTHROTTLED_PROBLEMS`].
+    fn throttle(&self, delay_per_problem: Duration) -> Duration {
+        let excess = self.problems.len().saturating_sub(UNTHROTTLED_PROBLEMS);
+        delay_per_problem.saturating_mul(u32::try_from(excess).unwrap_or(u32::MAX))
     }
 
     /// Makes the next update run the swarm-wide rules if a change is waiting for them.
@@ -208,17 +226,28 @@ impl Triage {
         self.rebuild_problems(store, now)
     }
 
+    /// Queues the objects whose scheduled re-evaluation is due.
+    fn enqueue_due(&mut self, now: Timestamp) {
+        while self.due.first().is_some_and(|(at, _)| *at <= now)
+            && let Some((_, subject)) = self.due.pop_first()
+        {
+            self.due_at.remove(&subject);
+            self.enqueue(subject);
+        }
+    }
+
     fn enqueue_changed(&mut self, store: &Store, dirty: DirtySet, now: Timestamp) {
         // Loading persisted history does not change the findings, but it can change how they are
         // shown.
         self.stale |= dirty.all;
-        if dirty.all || (!self.is_initialized && self.queue.is_empty()) {
+        if dirty.all || !self.is_initialized {
             self.enqueue_all(store);
             return;
         }
         self.swarm_check_pending |= !dirty.node_tasks.is_empty();
+        let interval = SWARM_CHECK_INTERVAL + self.throttle(SWARM_CHECK_DELAY_PER_PROBLEM);
         let is_due = self.swarm_check_pending
-            && self.swarm_checked_at.is_none_or(|at| at.age(now) >= SWARM_CHECK_INTERVAL);
+            && self.swarm_checked_at.is_none_or(|at| at.age(now) >= interval);
         if is_due || dirty.swarm || !dirty.nodes.is_empty() {
             self.enqueue(Subject::Other);
             self.enqueue_dependent();

@@ -47,12 +47,10 @@ impl Problem {
 
 /// Sorts problems by urgency within these groups: active, suppressed, advice, resolved.
 pub(crate) fn rank(problems: &mut [Arc<Problem>]) {
-    problems.order_by(|a, b| {
-        let is_resolved = |p: &Problem| p.resolved_at.is_some();
-        let is_advice = |p: &Problem| p.severity == Severity::Advice;
-        (is_resolved(a), is_advice(a), a.is_suppressed())
-            .cmp(&(is_resolved(b), is_advice(b), b.is_suppressed()))
-            .then(b.resolved_at.cmp(&a.resolved_at))
-            .then_with(|| a.urgency().cmp(&b.urgency()))
+    // Computing a key visits the grouped problems, so it is done only once for each problem.
+    problems.order_by_cached_key(|p| {
+        let group = (p.resolved_at.is_some(), p.severity == Severity::Advice, p.is_suppressed());
+        let (urgency, object, rule) = p.urgency();
+        (group, Reverse(p.resolved_at), urgency, object.to_owned(), rule)
     });
 }

@@ -223,9 +223,13 @@ impl Store {
             return false;
         }
         let tally = group.tally;
+        // Swarm always replaces a failed task unless its restart policy has a limit.
+        let may_stay_down =
+            |task: &Task| task.state == TaskState::Complete || limits_restarts(task);
         let may_be_idle = |service: &Service| {
-            tally.complete + tally.failed > 0
-                || matches!(service.mode, Mode::Replicated(replicas) if tally.desired < replicas)
+            let has_ended_tasks = tally.complete + tally.failed > 0
+                || matches!(service.mode, Mode::Replicated(replicas) if tally.desired < replicas);
+            has_ended_tasks && self.tasks_of(id).any(may_stay_down)
         };
         let is_known = |t: &&Task| {
             t.slot > 0 || t.node.as_ref().is_none_or(|node| self.nodes.contains_key(node))

@@ -48,6 +48,18 @@ pub struct Subnet {
     pub reserved: u64,
 }
 
+/// Nodes sorted by address, so that many subnets can be checked against many nodes.
+pub struct NodesByAddress<'n>(Vec<(IpAddr, &'n Node)>);
+
+impl<'n> FromIterator<&'n Node> for NodesByAddress<'n> {
+    fn from_iter<I: IntoIterator<Item = &'n Node>>(nodes: I) -> Self {
+        let with_address = |node: &'n Node| Some((node.addr.parse().ok()?, node));
+        let mut nodes = Vec::from_iter(nodes.into_iter().filter_map(with_address));
+        nodes.sort_unstable_by_key(|(address, _)| *address);
+        Self(nodes)
+    }
+}
+
 impl Subnet {
     /// Returns the number of assignable addresses in `subnets`, or `None` if none is IPv4.
     pub fn total_capacity(subnets: &[Self]) -> Option<u64> {
@@ -56,11 +68,11 @@ impl Subnet {
 
     /// Returns the first by name of the `nodes` whose address is in the subnet. Tasks on an overlay
     /// network with this subnet can't reach that address.
-    pub fn hidden_node<'n>(&self, nodes: impl Iterator<Item = &'n Node>) -> Option<&'n Node> {
+    pub fn hidden_node<'n>(&self, nodes: &NodesByAddress<'n>) -> Option<&'n Node> {
         let subnet: IpNet = self.subnet.parse().ok()?;
-        let is_inside =
-            |node: &&Node| node.addr.parse::<IpAddr>().is_ok_and(|a| subnet.contains(&a));
-        nodes.filter(is_inside).min_by_key(|node| &node.hostname)
+        let first = nodes.0.partition_point(|(address, _)| *address < subnet.network());
+        let inside = nodes.0[first..].iter().take_while(|(address, _)| subnet.contains(address));
+        inside.map(|(_, node)| *node).min_by_key(|node| &node.hostname)
     }
 
     /// Returns the number of assignable IPv4 addresses. This excludes reserved addresses, and the

@@ -47,7 +47,10 @@ impl Store {
             let since = previous.get(&node.id).map_or(at, |absence| absence.since);
             (node.id.clone(), Absence { since, is_confirmed: since.age(at) >= CONFIRMATION_TIME })
         };
-        let is_missing = |node: &&Node| node.state == NodeState::Ready && !node.is_among(peers);
+        let listed: hashbrown::HashSet<&IpAddr> = peers.iter().collect();
+        let is_missing = |node: &&Node| {
+            node.state == NodeState::Ready && !node.ip_addresses().any(|ip| listed.contains(&ip))
+        };
         // Finding the members scans the network's tasks, which is rarely necessary.
         let members = match self.nodes().any(|node| is_missing(&node)) {
             true => self.network_members(network),

@@ -18,7 +18,15 @@ impl Store {
             return;
         }
         self.bump_revision(DataKind::Services);
-        self.relations.take();
+        // The engine's task counts change without a new version, and the relations don't use them.
+        let has_same_version = |new: &Arc<Service>| {
+            self.services
+                .get(&new.id)
+                .is_some_and(|old| old.version == new.version && old.spec == new.spec)
+        };
+        if services.len() != self.services.len() || !services.iter().all(has_same_version) {
+            self.relations.take();
+        }
         let has_same_wiring = |new: &Arc<Service>| {
             self.services
                 .get(&new.id)

@@ -165,9 +165,9 @@ impl Store {
         self.tasks.remove(index);
     }
 
-    /// Returns the tasks that have failed or have exited unexpectedly since `since`, oldest first.
+    /// Returns the tasks that have failed or have exited unexpectedly since `since`, newest first.
     pub fn abnormal_ends_since(&self, since: Timestamp) -> impl Iterator<Item = &Task> {
-        let ends = self.abnormal_ends.range((since, 0)..);
+        let ends = self.abnormal_ends.range((since, 0)..).rev();
         ends.filter_map(|(_, index)| Some(&self.tasks.row(*index)?.task))
     }
 

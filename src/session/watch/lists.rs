@@ -145,7 +145,6 @@ pub(in crate::session) async fn stream_list(
         };
         match chunk {
             Ok(Some(chunk)) => {
-                batch_len += chunk.len();
                 for task in &chunk {
                     // Sum the hashes so that the fingerprint does not depend on task order.
                     if let Some(fingerprint) = fingerprints.get_mut(&task.service) {
@@ -161,10 +160,16 @@ pub(in crate::session) async fn stream_list(
                         stopping.insert((task.service.clone(), node.clone()));
                     }
                 }
-                batch.push(Delta::Tasks(list, chunk));
-                if batch_len > TASK_BATCH_SIZE {
-                    full_batches.push(std::mem::take(&mut batch));
-                    batch_len = 0;
+                // A fast connection delivers chunks that are larger than a batch.
+                let mut rest = chunk.into_iter();
+                while rest.len() > 0 {
+                    let part = Vec::from_iter(rest.by_ref().take(TASK_BATCH_SIZE - batch_len));
+                    batch_len += part.len();
+                    batch.push(Delta::Tasks(list, part));
+                    if batch_len == TASK_BATCH_SIZE {
+                        full_batches.push(std::mem::take(&mut batch));
+                        batch_len = 0;
+                    }
                 }
                 if let Some(sender) = &resolved_sender {
                     for batch in full_batches.drain(..) {

@@ -22,6 +22,8 @@ use crate::{
 const MAX_NODES: usize = 200;
 /// How long the end of a task gives reason to read its node.
 const SUSPICION_PERIOD: Duration = Duration::from_secs(10 * 60);
+/// The maximum number of ended tasks that are examined, newest first.
+const MAX_ENDED_TASKS: usize = 1_000;
 
 /// The reasons to read one node.
 #[derive(Default)]
@@ -53,14 +55,18 @@ pub(super) fn read_hosts(
             nodes.push((Reverse((is_suspect, node.manager.is_some())), node, effort, suspicion));
         }
     }
+    if nodes.len() > MAX_NODES {
+        nodes.select_nth_unstable_by_key(MAX_NODES, |(priority, node, ..)| (*priority, &node.id));
+        nodes.truncate(MAX_NODES);
+    }
     nodes.order_by_key(|(priority, node, ..)| (*priority, &node.id));
 
     let overlay_networks = LazyCell::new(|| {
         let attachable = store.networks().filter(|n| n.attachable && n.is_overlay());
         Arc::new(attachable.flat_map(|n| [n.name.clone(), n.id.as_str().into()]).collect())
     });
-    let nodes = nodes.into_iter().take(MAX_NODES);
-    for (_, node, login, suspicion) in nodes.filter(|(_, n, login, _)| is_wanted(&n.id, *login)) {
+    nodes.retain(|(_, node, login, _)| is_wanted(&node.id, *login));
+    for (_, node, login, suspicion) in nodes {
         plan.add_with_login(EvidenceKey::Host(node.id.clone()), login, || {
             let Suspicion { is_troubled, ports } = suspicion;
             Some(EvidenceRequest::Host(Box::new(HostQuery {
@@ -93,7 +99,8 @@ fn suspects<'s>(cx: &Situation<'s>) -> HashMap<&'s NodeId, Suspicion> {
             suspects.entry(id).or_default().is_troubled = true;
         }
     }
-    for task in cx.store.abnormal_ends_since(Since::Ago(SUSPICION_PERIOD).resolve(cx.now)) {
+    let ended = cx.store.abnormal_ends_since(Since::Ago(SUSPICION_PERIOD).resolve(cx.now));
+    for task in ended.take(MAX_ENDED_TASKS) {
         let port = taken_port(cx.store, task);
         if let Some(node) = &task.node
             && (port.is_some() || task.may_have_been_restarted())

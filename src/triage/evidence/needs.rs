@@ -26,6 +26,9 @@ const MAX_SEARCHED_LOGS: usize = 2_000;
 const PERIOD_GROWTH: u32 = 8;
 const MAX_SEARCHED_PERIOD: Duration = Duration::from_secs(24 * 3_600);
 const MAX_OUTAGES: usize = 16;
+/// The maximum number of failed tasks whose containers are considered for inspection at one time.
+/// Those of the worst problems take priority.
+const MAX_INSPECTED_TASKS: usize = 1_000;
 /// In a crash loop, the log of a newer task is read after this time.
 const CRASH_REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -230,7 +233,8 @@ fn search_logs(
 
 fn inspect_containers(plan: &mut Plan<'_>) {
     let cx = plan.cx;
-    for task in open_problems(&cx).flat_map(|problem| failed_tasks(cx.store, problem)) {
+    let failed = open_problems(&cx).flat_map(|problem| failed_tasks(cx.store, problem));
+    for task in failed.take(MAX_INSPECTED_TASKS) {
         let request = || Some(EvidenceRequest::ContainerExit(task.clone()));
         plan.add(EvidenceKey::container_exit(task), request);
     }

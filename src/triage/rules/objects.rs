@@ -110,10 +110,10 @@ pub fn network_full(cx: &Context<'_>) -> Vec<Finding> {
 /// Reports overlay networks that hide the nodes' own network from their tasks. Swarm's default
 /// address pool, 10.0.0.0/8, does not avoid the addresses of the nodes.
 pub fn subnet_covers_nodes(cx: &Context<'_>) -> Vec<Finding> {
+    let nodes = cx.store.nodes().collect();
     let to_finding = |network: &Network| {
         let mut subnets = network.subnets.iter();
-        let (subnet, node) =
-            subnets.find_map(|s| Some((&s.subnet, s.hidden_node(cx.store.nodes())?)))?;
+        let (subnet, node) = subnets.find_map(|s| Some((&s.subnet, s.hidden_node(&nodes)?)))?;
         let message = format!(
             "tasks on network {} can't reach {} or other hosts in {subnet}",
             network.name, node.hostname

@@ -157,6 +157,9 @@ impl<R: Row> Rows for Table<R> {
     }
 
     fn mark_counts(&self) -> (usize, usize) {
+        if self.marked.is_empty() {
+            return (0, 0);
+        }
         let shown = self.rows().iter().filter(|row| self.marked.contains(&row.id())).count();
         (shown, self.marked.len().saturating_sub(shown))
     }

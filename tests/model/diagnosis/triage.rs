@@ -621,6 +621,22 @@ fn stored_history_counts_toward_node_flapping() {
     assert!(reported[0].related.iter().any(|p| p.rule == RuleId::NodeFlapping));
 }
 
+/// Each update brings more changes than it can evaluate, as in an incident on a large cluster.
+#[test]
+fn lost_node_is_reported_although_tasks_keep_changing() {
+    let services = (0..30).map(|index| format!("busy{index}"));
+    let mut w = Simulation::new(services.fold(healthy_cluster(), |c, name| c.service(&name, 50)));
+    w.advance(1);
+    w.set_node_state("n4", NodeState::Down);
+    for list_id in 100..120 {
+        w.now = w.now.add_nanos(100_000_000);
+        w.cluster.tasks.iter_mut().for_each(|task| task.version += 1);
+        w.cluster.deltas(list_id).into_iter().for_each(|delta| w.store.apply(delta, w.now));
+        w.triage.update(&mut w.store, w.now);
+    }
+    assert!(w.triage.problems().iter().any(|problem| problem.rule == RuleId::NodeDown));
+}
+
 /// Applies random changes and checks after each step that both evaluations agree.
 #[test]
 fn incremental_triage_matches_a_full_evaluation() {

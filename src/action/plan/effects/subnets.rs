@@ -43,7 +43,7 @@ pub(in crate::action::plan) fn conflicts(request: &Value, store: &Store) -> Vec<
         if let Some(network) = networks.min_by_key(|network| &network.name) {
             risks.push(Risk::SubnetOverlaps { subnet, network: network.name.to_string() });
         }
-        if let Some(node) = pool.hidden_node(store.nodes()) {
+        if let Some(node) = pool.hidden_node(&store.nodes().collect()) {
             risks.push(Risk::SubnetHidesNode { subnet, node: node.hostname.to_string() });
         }
     }

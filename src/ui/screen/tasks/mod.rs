@@ -288,7 +288,7 @@ pub const COLUMNS: &[Column<TaskRow>] = &[
 ];
 
 /// The approximate number of off-screen tasks to sort per frame after their services change.
-const OFFSCREEN_TASKS_PER_FRAME: usize = 16_384;
+const OFFSCREEN_TASKS_PER_FRAME: usize = 4_096;
 
 /// The object kinds that the rows depend on. Each row shows a service name and a node name.
 const SOURCE_KINDS: &[DataKind] =
