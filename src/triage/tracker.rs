@@ -27,10 +27,10 @@ use crate::{
 const MAX_TASKS_PER_UPDATE: usize = 1_000;
 /// The same limit for a large cluster, where a task takes longer because of CPU cache misses.
 const MAX_TASKS_PER_LARGE_UPDATE: usize = 250;
-const LARGE_CLUSTER_TASKS: usize = 10_000;
-/// The delay between rebuilds for each problem beyond [`UNTHROTTLED_PROBLEMS`]. Rebuilding a
-/// thousand problems takes milliseconds, which is too slow for every task change.
-const REBUILD_DELAY_PER_PROBLEM: Duration = Duration::from_millis(1);
+
+/// The pause between two passes for each problem beyond [`UNTHROTTLED_PROBLEMS`]. With a thousand
+/// failing services, the passes would otherwise occupy the thread all the time.
+const PAUSE_PER_PROBLEM: Duration = Duration::from_millis(3);
 /// The delay that each of those problems adds to [`SWARM_CHECK_INTERVAL`], because a swarm-wide
 /// check also evaluates most failing services again.
 const SWARM_CHECK_DELAY_PER_PROBLEM: Duration = Duration::from_millis(10);
@@ -159,6 +159,9 @@ impl Triage {
             return false;
         }
         if self.queue.is_empty() {
+            if !self.may_start_pass(store, now) {
+                return false;
+            }
             let dirty = store.take_dirty();
             self.enqueue_changed(store, dirty, now);
             self.enqueue_due(now);
@@ -179,10 +182,7 @@ impl Triage {
         self.stale |= is_new_second && self.problems.iter().any(is_traced);
         let revision = std::mem::replace(&mut self.evidence_revision, store.evidence_revision());
         self.stale |= revision != self.evidence_revision && store.has_searched_logs();
-        let min_interval = self.throttle(REBUILD_DELAY_PER_PROBLEM);
-        let may_rebuild =
-            self.rebuilt_at.is_none_or(|at| at.age(now) >= min_interval) || !self.is_initialized;
-        if (self.stale || is_new_second) && may_rebuild {
+        if self.stale || is_new_second {
             self.expired_at = Some(now);
             self.rebuilt_at = Some(now);
             self.silences.refresh(store, now);
@@ -191,10 +191,19 @@ impl Triage {
         false
     }
 
+    /// Returns true if the pause after the last pass has ended. A change to a node and an expedited
+    /// check don't wait for it.
+    fn may_start_pass(&self, store: &Store, now: Timestamp) -> bool {
+        let pause = self.throttle(PAUSE_PER_PROBLEM);
+        self.rebuilt_at.is_none_or(|at| now < at || at.age(now) >= pause)
+            || store.has_dirty_nodes()
+            || self.swarm_checked_at.is_none()
+    }
+
     /// Evaluates queued objects, up to the per-update limit.
     fn evaluate_batch(&mut self, store: &Store, now: Timestamp) {
-        let is_large = store.task_count() > LARGE_CLUSTER_TASKS;
-        let limit = if is_large { MAX_TASKS_PER_LARGE_UPDATE } else { MAX_TASKS_PER_UPDATE };
+        let limit =
+            if store.is_large() { MAX_TASKS_PER_LARGE_UPDATE } else { MAX_TASKS_PER_UPDATE };
         let mut work_done = 0;
         while work_done < limit
             && let Some(subject) = self.next()

@@ -228,6 +228,17 @@ impl Store {
         self.tasks.len()
     }
 
+    /// Returns true if the cluster is so large that work on all of its tasks can delay a frame.
+    pub fn is_large(&self) -> bool {
+        const LARGE_CLUSTER_TASKS: usize = 10_000;
+        self.task_count() > LARGE_CLUSTER_TASKS
+    }
+
+    /// Returns true if a node has changed since the last call to [`Self::take_dirty`].
+    pub fn has_dirty_nodes(&self) -> bool {
+        !self.dirty.nodes.is_empty()
+    }
+
     pub fn node(&self, id: &NodeId) -> Option<&Node> {
         self.nodes.get(id)
     }

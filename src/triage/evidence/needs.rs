@@ -28,7 +28,7 @@ const MAX_SEARCHED_PERIOD: Duration = Duration::from_secs(24 * 3_600);
 const MAX_OUTAGES: usize = 16;
 /// The maximum number of failed tasks whose containers are considered for inspection at one time.
 /// Those of the worst problems take priority.
-const MAX_INSPECTED_TASKS: usize = 1_000;
+const MAX_INSPECTED_TASKS: usize = 400;
 /// In a crash loop, the log of a newer task is read after this time.
 const CRASH_REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 

@@ -108,6 +108,8 @@ pub(super) struct Limit {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Quota {
     Inspections(ServiceId),
+    /// The inspections of all services. Each may need a login, so a large incident must not cause thousands.
+    AllInspections,
     LogTails,
     Logins(NodeId),
     Sites,
@@ -165,7 +167,10 @@ impl EvidenceKey {
 fn inspection_quotas(task: &Task, cx: &Situation<'_>) -> Vec<(Quota, usize)> {
     let unconnected = task.node.clone().filter(|node| !(cx.is_accessible)(node));
     let logins = unconnected.map(|node| (Quota::Logins(node), task.needs_exit_details().into()));
-    [(Quota::Inspections(task.service.clone()), 3)].into_iter().chain(logins).collect()
+    [(Quota::Inspections(task.service.clone()), 3), (Quota::AllInspections, 256)]
+        .into_iter()
+        .chain(logins)
+        .collect()
 }
 
 fn host_pause(id: &NodeId, login: Login, cx: &Situation<'_>) -> Duration {
@@ -195,7 +200,7 @@ impl Quota {
         const WINDOW: Duration = Duration::from_secs(120);
         match self {
             // The details of a task are gone once the manager has pruned it.
-            Self::Inspections(_) => {
+            Self::Inspections(_) | Self::AllInspections => {
                 age < WINDOW && key.task().is_some_and(|task| cx.store.task(task).is_some())
             }
             Self::Sites => age < Duration::from_secs(60),

@@ -185,6 +185,11 @@ pub fn name_ambiguous(cx: &Context<'_>) -> Vec<Finding> {
 
 /// Explains the failures of a client with a host name that it can't resolve.
 pub fn dependency_unreachable(s: &ServiceContext<'_>) -> Option<Finding> {
+    // Explaining the exit is expensive, and is pointless without a log or an unresolvable name.
+    let has_log = s.task_errors.iter().any(|(task, _)| s.cx.store.task_output(task).is_some());
+    if !has_log && unresolvable(s.cx, s.service).is_none() {
+        return None;
+    }
     let exit = exit_code(s)?;
     // An error of a known kind is better evidence than a name in the spec, which may be unused.
     if let Some(error) = exit.logged_error.as_ref().filter(|error| error.kind.is_some()) {

@@ -84,6 +84,9 @@ pub struct Cluster {
     pub(in crate::ui) trend: Trend,
     /// True if derived state needs to be recomputed.
     pub(in crate::ui) needs_refresh: bool,
+    /// True from a key press until its frame is ready, if the cluster is large. Updates that the key
+    /// doesn't need then wait for the next event or tick.
+    pub(in crate::ui) defers_updates: bool,
     /// The store revision and the value of `is_live` when state was last derived.
     last_derived: (u64, bool),
     subscriptions: Subscriptions,
@@ -123,6 +126,7 @@ impl Cluster {
             model: Model::new(watcher),
             trend: Trend::default(),
             needs_refresh: false,
+            defers_updates: false,
             last_derived: (0, false),
             subscriptions: Subscriptions::default(),
             sampling,
@@ -287,7 +291,9 @@ impl Cluster {
         self.needs_refresh = false;
         self.set_now(now);
         self.toasts.expire(now);
-        self.dirty |= self.model.update();
+        if !self.defers_updates {
+            self.dirty |= self.model.update();
+        }
         self.update_operations();
         self.check_rolled_out_ports();
         self.record_successes();

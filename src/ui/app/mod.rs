@@ -179,6 +179,8 @@ impl App {
             Msg::Key(key) => {
                 self.update_other_clusters();
                 self.handle_input(Input::Key(key), now);
+                let cluster = &mut self.clusters[self.current];
+                cluster.defers_updates = cluster.model.live().is_large();
             }
             Msg::Paste(text) => self.handle_input(Input::Paste(text), now),
             Msg::Mouse(event, screen) => {
@@ -328,6 +330,7 @@ impl App {
         self.handle_requests();
         // A request may have switched to another cluster.
         self.derive_updated_clusters(now);
+        self.clusters.iter_mut().for_each(|cluster| cluster.defers_updates = false);
         self.update_other_cluster_alert();
         if let Some(screen) = self.multi_cluster.screen_mut() {
             screen.refresh(Cx::new(&self.clusters, self.current));

@@ -126,7 +126,7 @@ pub struct Table<R: Row> {
 /// immediately.
 const REBUILD_NANOS_PER_ROW: i64 = 10_000;
 /// Like `REBUILD_NANOS_PER_ROW`, for rows that are merged from presorted groups.
-const PRESORTED_REBUILD_NANOS_PER_ROW: i64 = 1_000;
+const PRESORTED_REBUILD_NANOS_PER_ROW: i64 = 3_000;
 /// Rebuilds are not throttled for tables with at most this many rows.
 const MAX_UNTHROTTLED_ROWS: usize = 1_000;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use skep::{
     cluster::{
         Availability, Delta, EngineTaskCounts, Entry, EntryCategory, EntryLevel, ListId, ListScope,
-        NodeState, ProblemOnset, Reachability, Role, StatePart, Store, Subject, TaskState,
+        NodeState, ProblemOnset, Reachability, Role, StatePart, Store, Subject, Task, TaskState,
         Timestamp, UpdateState,
     },
     triage::{
@@ -635,6 +635,26 @@ fn lost_node_is_reported_although_tasks_keep_changing() {
         w.triage.update(&mut w.store, w.now);
     }
     assert!(w.triage.problems().iter().any(|problem| problem.rule == RuleId::NodeDown));
+}
+
+#[test]
+fn many_problems_delay_the_report_of_a_failed_task_but_not_of_a_lost_node() {
+    let services = (0..1_000).map(|index| format!("broken{index}"));
+    let mut w = Simulation::new(services.fold(healthy_cluster(), |c, name| c.service(&name, 1)));
+    let fail = |task: &mut Task| {
+        (task.state, task.desired) = (TaskState::Failed, TaskState::Shutdown);
+        task.version += 1;
+    };
+    let count =
+        |problems: &[Arc<Problem>], rule| problems.iter().filter(|p| p.rule == rule).count();
+    w.advance(1);
+    w.cluster.tasks.iter_mut().rev().skip(1).take(999).for_each(fail);
+    assert_eq!(count(w.advance(600), RuleId::ServiceDown), 999);
+    fail(w.cluster.tasks.last_mut().unwrap());
+    assert_eq!(count(w.advance(1), RuleId::ServiceDown), 999);
+    assert_eq!(count(w.advance(2), RuleId::ServiceDown), 1_000);
+    w.set_node_state("n4", NodeState::Down);
+    assert_eq!(count(w.advance(0), RuleId::NodeDown), 1);
 }
 
 /// Applies random changes and checks after each step that both evaluations agree.

@@ -371,10 +371,9 @@ impl Screen for Tasks {
         let scope = self.scope(cx);
         let (model, now) = (&cx.cluster.model, cx.cluster.now());
         let is_behind = self.rows.has_deferred_work() && !self.table.is_throttled(now);
-        if self.table.is_fresh(model.cache_key(SOURCE_KINDS), now)
-            && !is_behind
-            && self.built_scope == scope
-        {
+        let is_fresh = self.table.is_fresh(model.cache_key(SOURCE_KINDS), now) && !is_behind;
+        let can_wait = cx.cluster.defers_updates && self.table.is_built();
+        if (is_fresh || can_wait) && self.built_scope == scope {
             return;
         }
         let is_default_order = self.table.sort == NAME_COLUMN
