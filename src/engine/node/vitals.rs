@@ -108,7 +108,7 @@ fn parse_line(
         ["files", used, limit] => {
             let usage = LimitUsage { used: number(used)?, limit: number(limit)? };
             let both = vitals.open_files.into_iter().chain([usage]);
-            vitals.open_files = both.max_by_key(|usage| usage.percent());
+            vitals.open_files = both.max_by_key(|usage| (usage.percent(), usage.used));
         }
         ["mount", index, block_size, blocks, free_blocks, inodes, free_inodes] => {
             let bytes = |blocks| number(blocks)?.checked_mul(number(block_size)?);
