@@ -1,10 +1,14 @@
 //! Turns a problem's fixes and remedies into the steps that every front end shows.
 
+use serde_json::Value;
+
 use super::{
-    CauseEdge, Caution, Family, Fix, Problem, Remedy, fix::command_name,
+    CauseEdge, Caution, Family, Fix, Problem, Remedy, Setting, fix::command_name,
     preceding_change::began_with_last_update,
 };
-use crate::cluster::{Availability, Service, Store, Subject, without_temporary_changes};
+use crate::cluster::{
+    Availability, Service, Store, Subject, differences, without_temporary_changes,
+};
 
 const MAX_NEXT_STEPS: usize = 3;
 
@@ -72,7 +76,7 @@ pub fn next_steps(store: &Store, problem: &Problem) -> Vec<NextStep> {
         let rank = if fix.is_estimate() { Rank::Estimate } else { Rank::Exact };
         (rank, NextStep::of_fix(store, fix))
     }));
-    for (remedy, text) in problem.remedies.iter().filter(|(r, _)| can_help(problem, *r)) {
+    for (remedy, text) in problem.remedies.iter().filter(|(r, _)| can_help(store, problem, *r)) {
         ranked.push((rank(store, problem, *remedy), remedy_step(store, problem, *remedy, text)));
     }
     ranked.sort_by_key(|(rank, _)| *rank);
@@ -112,8 +116,31 @@ fn fix_of_cause(store: &Store, problem: &Problem) -> Option<Fix> {
     }
 }
 
-fn can_help(problem: &Problem, remedy: Remedy) -> bool {
+/// Returns true if `fix` raises a limit, and the last change did nothing but raise the same limit.
+fn continues_last_change(store: &Store, fix: &Fix) -> bool {
+    let (id, field) = match fix {
+        Fix::Update(id, Setting::MemoryLimit(_)) => (id, "MemoryBytes"),
+        Fix::Update(id, Setting::CpuLimit(_)) => (id, "NanoCPUs"),
+        Fix::Update(id, Setting::PidsLimit(_)) => (id, "Pids"),
+        _ => return false,
+    };
+    let pointer = format!("/TaskTemplate/Resources/Limits/{field}");
+    let split_off_limit = |spec: &str| {
+        let mut rest: Value = serde_json::from_str(spec).ok()?;
+        let limit = rest.pointer_mut(&pointer)?.take().as_u64().filter(|limit| *limit > 0)?;
+        Some((limit, rest))
+    };
+    let Some(service) = store.service(id) else { return false };
+    let previous = service.previous.as_deref().and_then(split_off_limit);
+    previous.zip(split_off_limit(&service.spec)).is_some_and(|((old_limit, old), (limit, new))| {
+        old_limit < limit && differences(&old, &new).is_empty()
+    })
+}
+
+fn can_help(store: &Store, problem: &Problem, remedy: Remedy) -> bool {
     match remedy {
+        // A limit that is still too low would only be lower after a rollback.
+        Remedy::Rollback => !problem.fixes.iter().any(|fix| continues_last_change(store, fix)),
         // The list of tasks shows only the errors that a rule has already explained.
         Remedy::Tasks => problem.cause.is_none_or(|cause| cause.rule().family == Family::Waiting),
         _ => true,

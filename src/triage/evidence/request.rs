@@ -154,13 +154,23 @@ impl EvidenceKey {
             Self::Site(address) => {
                 (MAX_SITES, site_pause(address, cx), vec![(Quota::Sites, MAX_SITES)])
             }
-            Self::RecentErrors(_) => (usize::MAX, Duration::from_secs(20), Vec::new()),
+            Self::RecentErrors(service) => (usize::MAX, search_pause(service, cx), Vec::new()),
             Self::Vitals(_) => (64, SUSPECT_PAUSE, Vec::new()),
             Self::Resources(_) => (usize::MAX, SUSPECT_PAUSE, Vec::new()),
             Self::OldestEvent | Self::EarlierErrors(..) => (usize::MAX, Duration::MAX, Vec::new()),
         };
         Limit { per_round, pause, quotas }
     }
+}
+
+/// Returns the pause between two searches of a log. After a change to any service, the user is
+/// probably waiting to see whether the failing requests succeed again.
+fn search_pause(service: &ServiceId, cx: &Situation<'_>) -> Duration {
+    let is_failing =
+        cx.store.recent_errors(service).is_some_and(|recent| recent.failing_requests.is_some());
+    let mut changes = cx.store.services().filter_map(|other| cx.store.spec_changed_at(other));
+    let awaits_recovery = is_failing && changes.any(|at| at.age(cx.now) < super::RECOVERY_TIME);
+    Duration::from_secs(if awaits_recovery { 5 } else { 20 })
 }
 
 /// The tasks of a crash loop tend to exit in the same way, so a few inspections are enough.

@@ -13,8 +13,8 @@ use crate::{
     logs::ErrorKind,
     text::{name_list, pluralize},
     triage::{
-        Evidence, Fix, Onset, Remedy, Setting, rule::Finding, rules::limits::with_remedy_for,
-        why::format_moment, wording::predicate,
+        Evidence, Fix, Onset, Remedy, Setting, evidence::RECOVERY_TIME, rule::Finding,
+        rules::limits::with_remedy_for, why::format_moment, wording::predicate,
     },
 };
 
@@ -252,6 +252,17 @@ impl Case<'_> {
         let names = name_list(changed.map(|service| &*service.name));
         if !names.is_empty() {
             return Some(format!("{names} also changed at about the same time."));
+        }
+        let is_attempted_fix = |service: &&Service| {
+            let times = self.store.spec_changed_at(service).zip(self.symptom.onset);
+            times.is_some_and(|(at, onset)| at > onset.latest && at.age(self.now) < RECOVERY_TIME)
+                && self.change_at_onset(service).is_none()
+        };
+        if let Some(service) = services().find(is_attempted_fix) {
+            return Some(format!(
+                "{} has just been changed. If that was the fix, the problem should clear within a minute.",
+                service.name
+            ));
         }
         let last = services().chain([cause]).filter_map(|s| self.store.spec_changed_at(s)).max()?;
         let last = format_moment(last, self.now);

@@ -5,7 +5,7 @@ use unicode_width::UnicodeWidthStr;
 use super::{Chain, Explanation, format_moment};
 use crate::{
     cluster::Timestamp,
-    text::{clean, name_list, pluralize, truncate_end, wrap_options},
+    text::{clean, format_age, name_list, pluralize, truncate_end, wrap_options},
     triage::{
         NextStep, RuleId, Severity,
         reach::{ReachReport, Verdict},
@@ -116,6 +116,8 @@ impl Explanation {
     fn add_result_without_problem(&self, page: &mut Page) {
         let target = self.target.as_ref().map(|name| format!(" with {name}")).unwrap_or_default();
         let logging = self.services_with_ongoing_errors();
+        let ongoing = self.errors.iter().filter(|(_, error)| error.keeps_occurring);
+        let last_error_age = ongoing.map(|(_, error)| error.last.age(self.now)).min();
         let (severity, headline) = match (logging.is_empty(), self.is_complete()) {
             _ if self.errors.iter().any(|(_, error)| error.proxy_object.is_some()) => (
                 Some(Severity::Advice),
@@ -138,8 +140,9 @@ impl Explanation {
             (false, _) => (
                 Some(Severity::Advice),
                 format!(
-                    "No problem confirmed{target}, but errors keep occurring in {}.",
-                    name_list(logging)
+                    "No problem confirmed{target}, but errors keep occurring in {} (last seen {} ago).",
+                    name_list(logging),
+                    format_age(last_error_age.unwrap_or_default())
                 ),
             ),
         };

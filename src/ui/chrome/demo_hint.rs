@@ -45,6 +45,11 @@ fn suggestion(state: ScreenState<'_>) -> Option<(String, ActionKind, &str)> {
         let usage = ActionKind::GoTo(View::Usage);
         return (view != View::Usage).then(|| ("No problems".into(), usage, "see resource usage"));
     };
+    // The site is about to recover, so another step would only mislead.
+    let service = problem.subject.service().and_then(|id| cluster.model.store().service(id));
+    if problem.is_about_requests() && service.is_some_and(|service| service.was_rolled_back()) {
+        return None;
+    }
     let has_asked_why = cluster
         .popup_memory
         .commands

@@ -337,6 +337,40 @@ fn memory_kills_are_a_problem_only_while_they_repeat() {
 }
 
 #[test]
+fn rollback_is_not_offered_if_it_would_lower_a_limit_that_is_too_low() {
+    let offers_rollback = |previous_mib: u64| {
+        let mut shop = Shop { kills: vec![30, 20, 10], ..failing(500, 60) };
+        let service = &mut shop.cluster.services[1];
+        let mut spec: Value = serde_json::from_str(&service.spec).unwrap();
+        spec["TaskTemplate"]["Resources"]["Limits"]["MemoryBytes"] = json!(14 << 20);
+        (service.spec, service.limits.memory) = (spec.to_string().into(), 14 << 20);
+        let shop = shop.changed(
+            APP,
+            62,
+            "TaskTemplate/Resources/Limits/MemoryBytes",
+            json!(previous_mib << 20),
+        );
+        assert!(shop.offers(Remedy::Update));
+        shop.offers(Remedy::Rollback)
+    };
+    assert_eq!([7, 512, 0].map(offers_rollback), [false, true, true]);
+}
+
+#[test]
+fn change_after_the_onset_is_described_as_a_possible_fix_for_a_minute() {
+    let explanation = |age| {
+        failing(500, 300)
+            .logs_since(DB, DENIED, 300)
+            .released(DB, age)
+            .chain()
+            .root
+            .explanation
+            .clone()
+    };
+    insta::assert_snapshot!([10, 90].map(explanation).join("\n"));
+}
+
+#[test]
 fn server_without_free_connections_names_the_client_that_holds_them() {
     let shop = failing(500, 60).logs_since(DB, "FATAL: sorry, too many clients already", 60);
     let chain = shop
