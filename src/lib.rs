@@ -27,7 +27,6 @@
 //! | [`grant`] | Typed permissions for writes, shells and disk cleanup |
 //! | `https` | TLS, credentials and proxies for requests to web servers |
 //! | [`text`] | Sanitizing untrusted text, and formatting durations and sizes |
-//! | `order` | Sorts that share one copy of the algorithm |
 //! | `background` | Asynchronous work that shares one copy of Tokio's task code |
 //! | [`demo`] | A simulated Swarm that serves the Engine API |
 
@@ -49,7 +48,6 @@ pub mod job;
 pub mod logs;
 pub mod monitor;
 pub mod notify;
-mod order;
 pub mod recorder;
 pub mod session;
 pub mod state;

@@ -8,7 +8,6 @@
 use std::sync::Arc;
 
 use super::{Leaderless, Node, NodeId, NodeState, Reachability, Store, needed};
-use crate::order::Order;
 
 /// The reason why a manager's vote does not count.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,7 +58,7 @@ impl<'s> Quorum<'s> {
     /// Returns the lost managers, sorted by hostname.
     pub fn lost(&self) -> Vec<&Voter<'s>> {
         let mut lost: Vec<_> = self.voters.iter().filter(|v| v.lost.is_some()).collect();
-        lost.order_by(|a, b| (&a.node.hostname, &a.node.id).cmp(&(&b.node.hostname, &b.node.id)));
+        lost.sort_by(|a, b| (&a.node.hostname, &a.node.id).cmp(&(&b.node.hostname, &b.node.id)));
         lost
     }
 

@@ -5,7 +5,6 @@
 use std::{sync::Arc, time::Duration};
 
 use super::{Config, Store, Timestamp};
-use crate::order::Order;
 
 /// The label that marks a config as a silence. Its value is the version of the format.
 pub const SILENCE_LABEL: &str = "skep.silence";
@@ -142,7 +141,7 @@ impl Store {
     /// Returns the well-formed silences, including expired ones, in the order in which they expire.
     pub fn silences(&self) -> Vec<Silence> {
         let mut silences: Vec<Silence> = self.configs().filter_map(Silence::from_config).collect();
-        silences.order_by(|a, b| (a.until, &a.name).cmp(&(b.until, &b.name)));
+        silences.sort_by(|a, b| (a.until, &a.name).cmp(&(b.until, &b.name)));
         silences
     }
 }

@@ -13,7 +13,6 @@ use super::{
     Mode, Mount, Node, NodeId, Service, ServiceId, Store, Timestamp, VolumeCopy,
     scheduling::volume_users, started_tasks,
 };
-use crate::order::Order;
 
 /// How long a service is reported after it has left its data.
 pub const STRAY_WARNING_PERIOD: Duration = Duration::from_secs(7 * 86_400);
@@ -68,7 +67,7 @@ impl Store {
             stays.retain(|stored| *stored != stay);
             stays.extend(may_have_written.then_some(stay));
         }
-        stays.order_by_key(|stay| stay.since);
+        stays.sort_by_key(|stay| stay.since);
         stays.dedup_by(|later, earlier| later.node == earlier.node);
         if stays.len() > MAX_STAYS {
             stays.drain(MAX_STAYS / 2..stays.len() - MAX_STAYS / 2);

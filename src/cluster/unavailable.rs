@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use super::Timestamp;
-use crate::order::Order;
 
 /// A part of the cluster state with its own API path, which a proxy may block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -75,7 +74,7 @@ impl UnavailableParts {
     fn insert(&mut self, part: StatePart, cause: Cause, why: Arc<str>) {
         self.remove(part);
         self.0.push((part, cause, why));
-        self.0.order();
+        self.0.sort();
     }
 
     /// Returns the part that has been unresponsive the longest, and the time it stopped responding.

@@ -2,10 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::{
-    order::Order,
-    text::{clean, truncate_end},
-};
+use crate::text::{clean, truncate_end};
 
 /// A combination of versions and the nodes that run it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,7 +62,7 @@ pub fn version_matrix<'a>(
             VersionRow { cells, nodes }
         })
         .collect();
-    matrix.order_by_key(|row| std::cmp::Reverse(row.nodes.len()));
+    matrix.sort_by_key(|row| std::cmp::Reverse(row.nodes.len()));
     matrix
 }
 

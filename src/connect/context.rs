@@ -8,7 +8,6 @@ use std::{
 use serde::Deserialize;
 
 use super::{Endpoint, EndpointError, tls::TlsFiles};
-use crate::order::Order;
 
 /// A Docker context, which may be invalid.
 #[derive(Clone, Debug)]
@@ -122,7 +121,7 @@ impl DockerDir {
             .filter(|entry| entry.path().is_dir())
             .map(|entry| read_context(dir, &entry.path()))
             .collect();
-        found.order_by(|a, b| a.name.cmp(&b.name));
+        found.sort_by(|a, b| a.name.cmp(&b.name));
         found
     }
 

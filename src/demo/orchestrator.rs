@@ -8,7 +8,6 @@ use std::{
 use serde_json::Value;
 
 use super::sim::{ImageBehavior, MS, Nanos, SECOND, Sim, SimService, SimState, SimTask};
-use crate::order::Order;
 
 /// Number of finished tasks retained per slot.
 const TASK_HISTORY_LIMIT: usize = 5;
@@ -81,7 +80,7 @@ impl Sim {
         }
         let mut slots: Vec<u64> = occupied.keys().copied().collect();
         if slots.len() > desired {
-            slots.order_by_key(|slot| occupied[slot].iter().all(|t| t.state != SimState::Running));
+            slots.sort_by_key(|slot| occupied[slot].iter().all(|t| t.state != SimState::Running));
             let mut counts: HashMap<&str, usize> = HashMap::new();
             let mut rank = |node| *counts.entry(node).and_modify(|n| *n += 1).or_insert(1);
             let node_of = |slot: &u64| match occupied[slot][..] {
@@ -92,12 +91,12 @@ impl Sim {
                 .iter()
                 .map(|slot| (node_of(slot).map_or(usize::MAX, &mut rank), *slot))
                 .collect();
-            ranked.order_by_key(|(rank, _)| *rank);
+            ranked.sort_by_key(|(rank, _)| *rank);
             slots = ranked.into_iter().take(desired).map(|(_, slot)| slot).collect();
         }
         let missing = desired - slots.len();
         slots.extend((1..).filter(|slot| !occupied.contains_key(slot)).take(missing));
-        slots.order();
+        slots.sort();
         slots
     }
 
@@ -485,7 +484,7 @@ impl Sim {
         }
         let mut gone = Vec::new();
         for mut slot in dead.into_values().filter(|s| s.len() > TASK_HISTORY_LIMIT) {
-            slot.order();
+            slot.sort();
             gone.extend(slot[..slot.len() - TASK_HISTORY_LIMIT].iter().map(|(_, n)| *n));
         }
         for number in gone {

@@ -20,7 +20,6 @@ use super::{
     },
     sim::Nanos,
 };
-use crate::order::Order;
 
 /// Interval at which log streams poll for new lines.
 const LOG_POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -179,7 +178,7 @@ pub(super) fn log_stream(shared: &Shared, tasks: Vec<String>, query: &Query) -> 
                     }
                 }
             }
-            frames.order_by_key(|(at, _)| *at);
+            frames.sort_by_key(|(at, _)| *at);
             tail = None;
             for (_, frame) in frames {
                 if tx.send(frame.into()).await.is_err() {

@@ -24,7 +24,6 @@ use crate::{
     cluster::{AuditResult, ListScope, ProbeOutput, Task, TaskId, TaskState},
     connect::{Endpoint, Tunnel},
     engine::{ContainerNetwork, Engine, EngineError, ForwardHelper},
-    order::Order,
 };
 
 /// The maximum number of nodes to try when looking for a task.
@@ -106,7 +105,7 @@ impl Destination {
             }
             error => ForwardError::Manager(error.to_string()),
         })?;
-        tasks.order_by_key(|task| {
+        tasks.sort_by_key(|task| {
             let is_remote = task.node.as_ref() != Some(&manager_node);
             (
                 previous.as_ref() != Some(&task.id),

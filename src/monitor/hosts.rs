@@ -5,7 +5,6 @@ use std::{collections::HashMap, time::Duration};
 use crate::{
     access::{NodeAccess, NodeAccessStatus},
     cluster::{NodeId, Store, Timestamp},
-    order::Order,
     text::pluralize,
 };
 
@@ -81,7 +80,7 @@ impl HostPoller {
                 due.push((id, host));
             }
         }
-        due.order_by_key(|(id, host)| (host.polled_at, *id));
+        due.sort_by_key(|(id, host)| (host.polled_at, *id));
         let start = |(id, host): (&NodeId, &mut Host)| {
             (host.polled_at, host.is_polling) = (Some(now), true);
             id.clone()

@@ -19,7 +19,6 @@ use crate::{
     cluster::{
         Delta, Drift, Service, ServiceId, SpecVersion, Stack, Store, Timestamp, UnfinishedDeploy,
     },
-    order::Order,
     state::SpecHistory,
 };
 
@@ -202,7 +201,7 @@ impl DriftDetector {
             .filter(|one| one.has_drifted())
             .cloned()
             .collect();
-        drifts.order_by(|a, b| a.stack.cmp(&b.stack));
+        drifts.sort_by(|a, b| a.stack.cmp(&b.stack));
         drifts
     }
 

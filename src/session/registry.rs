@@ -11,7 +11,6 @@ use crate::{
     cluster::{Manifest, RegistryError},
     connect::{CredentialError, CredentialStore, RegistryAuth, registry_of},
     engine::Engine,
-    order::Order,
 };
 
 /// The number of registries that a check queries at a time.
@@ -63,7 +62,7 @@ pub async fn read_image_facts(
         facts.manifests.extend(registry.manifests);
         facts.login_errors.extend(registry.login_errors);
     }
-    facts.login_errors.order();
+    facts.login_errors.sort();
     facts.login_errors.dedup();
     while let Some(read) = node_reads.join_next().await {
         facts.nodes.extend(read.ok());

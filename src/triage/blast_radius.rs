@@ -6,7 +6,6 @@ use super::context::format_names;
 use crate::cluster::{
     Affected, Node, ServiceId, Store, TaskState, services_at_risk_on, simulate_eviction,
 };
-use crate::order::Order;
 use crate::text::pluralize;
 
 /// How the loss of a node affects one service.
@@ -100,7 +99,7 @@ pub fn blast_radius(store: &Store, node: &Node) -> BlastRadius {
             })
         })
         .collect();
-    services.order_by(|a, b| {
+    services.sort_by(|a, b| {
         (b.goes_down(), b.is_unschedulable, b.lost_tasks)
             .cmp(&(a.goes_down(), a.is_unschedulable, a.lost_tasks))
             .then(a.name.cmp(&b.name))

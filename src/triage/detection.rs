@@ -3,7 +3,7 @@
 use std::{cmp::Reverse, sync::Arc, time::Duration};
 
 use super::{Problem, RuleId, Severity, urgency::rank};
-use crate::{cluster::Timestamp, order::Order};
+use crate::cluster::Timestamp;
 
 /// How long a problem counts as new.
 const NEW_PROBLEM_WINDOW: Duration = Duration::from_secs(5 * 60);
@@ -21,7 +21,7 @@ impl Problem {
 /// Sorts like [`rank`], but puts new problems first within each severity, newest first.
 pub(super) fn rank_new_first(problems: &mut [Arc<Problem>], now: Timestamp) {
     rank(problems);
-    problems.order_by_key(|problem| {
+    problems.sort_by_key(|problem| {
         let new = problem.detected_at.filter(|_| problem.is_new(now));
         Reverse(problem.needs_attention().then_some((problem.severity, new)))
     });

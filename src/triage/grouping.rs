@@ -17,9 +17,8 @@ use super::{
     trace::trace_symptoms,
     wording::{Statement, predicate},
 };
-use crate::{
-    cluster::{Disruption, DisruptionKind, Mode, Service, ServiceId, Store, Subject, Timestamp},
-    order::Order,
+use crate::cluster::{
+    Disruption, DisruptionKind, Mode, Service, ServiceId, Store, Subject, Timestamp,
 };
 
 /// The findings for one object, each paired with its rule's index in `RULES`.
@@ -69,7 +68,7 @@ impl SubjectProblems {
             })
             .collect();
         let head = |mut problem: Problem| {
-            problem.related.order_by(compare_by_impact);
+            problem.related.sort_by(compare_by_impact);
             // Reuse the disruption found earlier, because the manager prunes the tasks that show
             // it.
             let last = last.into_iter().flat_map(|last| &last.heads);
@@ -147,7 +146,7 @@ fn add_stopped_services(
         let is_planned = store.service(&id).is_some_and(|service| is_planned_stop(service, now));
         let mut dependents = Vec::from_iter(group.into_iter().map(|head| head.problem));
         if let Some(event) = last.filter(|_| dependents.len() > 1 || is_planned) {
-            dependents.order_by(compare_by_impact);
+            dependents.sort_by(compare_by_impact);
             let mut stopped = stopped_service_problem(store, &event, &dependents);
             // The stopped service may have a symptom of its own, such as a rolled-back update.
             // That problem has the same key, and keys must be unique.
@@ -298,7 +297,7 @@ fn symptoms(store: &Store, subject: &Subject, findings: &RuleFindings) -> Option
     let mut symptoms: Vec<&(usize, Finding)> =
         findings.iter().filter(|(at, _)| RULES[*at].role == Role::Symptom).collect();
     // At equal severity, prefer an update symptom, whose message also has the replica counts.
-    symptoms.order_by_key(|(at, f)| {
+    symptoms.sort_by_key(|(at, f)| {
         let rule = &RULES[*at];
         (f.is_resolved, Reverse((f.severity, rule.family == Family::Update, rule.impact)), *at)
     });
@@ -310,7 +309,7 @@ fn symptoms(store: &Store, subject: &Subject, findings: &RuleFindings) -> Option
         findings.iter().filter(|(at, _)| is_cause(*at)).collect();
     // Prefer the cause with the newest evidence. A waiting task explains the least, so it goes
     // last.
-    causes.order_by_key(|(at, f)| {
+    causes.sort_by_key(|(at, f)| {
         let newest = f.evidence.iter().filter_map(|e| e.at).max();
         (RULES[*at].family == Family::Waiting, Reverse(newest), *at)
     });

@@ -16,7 +16,6 @@ use crate::{
         EnteredState, Entry, EntryCategory, EntryLevel, NodeState, Period, ServiceId, StatePart,
         Store, Subject, Timestamp, describe_clock_skew,
     },
-    order::Order,
     text::{clean, format_duration, pluralize, truncate_message},
 };
 
@@ -393,7 +392,7 @@ impl Incident<'_> {
             self.store.outage_causes(&node.id).iter().map(move |cause| (&node.hostname, cause))
         });
         let mut causes: Vec<_> = causes.filter(|(_, cause)| cause.lost_at >= self.since).collect();
-        causes.order_by_key(|(hostname, cause)| (cause.lost_at, *hostname));
+        causes.sort_by_key(|(hostname, cause)| (cause.lost_at, *hostname));
         if !causes.is_empty() {
             let _ = writeln!(out, "\n## Node outages\n");
         }

@@ -18,10 +18,7 @@ use super::{
     stored_onsets::{OnsetWriter, stored_onset},
     tracked_problem::TrackedProblem,
 };
-use crate::{
-    cluster::{DirtySet, EVIDENCE_VALIDITY, ProblemOnset, Store, Subject, Timestamp},
-    order::Order,
-};
+use crate::cluster::{DirtySet, EVIDENCE_VALIDITY, ProblemOnset, Store, Subject, Timestamp};
 
 /// The number of tasks to evaluate per update. The rest is deferred to keep input responsive.
 const MAX_TASKS_PER_UPDATE: usize = 1_000;
@@ -547,7 +544,7 @@ impl Triage {
     /// Returns the acknowledged and muted problems for persisting.
     pub fn suppressed(&self) -> Vec<SuppressedProblem> {
         let mut all: Vec<SuppressedProblem> = self.suppressed.values().cloned().collect();
-        all.order_by(|a, b| a.key.cmp(&b.key));
+        all.sort_by(|a, b| a.key.cmp(&b.key));
         all
     }
 

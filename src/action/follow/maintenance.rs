@@ -21,7 +21,6 @@ use crate::{
     cluster::{
         Availability, Mode, Service, ServiceId, Store, Timestamp, same_spec, simulate_eviction,
     },
-    order::Order,
     text::name_list,
 };
 
@@ -158,7 +157,7 @@ impl MaintenanceTracker {
         let replicated = services.filter(|service| matches!(service.mode, Mode::Replicated(_)));
         let mut states: Vec<_> =
             replicated.map(|service| ServiceState::of(service, store)).collect();
-        states.order_by(|a, b| a.name.cmp(&b.name));
+        states.sort_by(|a, b| a.name.cmp(&b.name));
         states
     }
 

@@ -2,11 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::{
-    cluster::{
-        IdleState, Mode, NodeState, Service, SlotKey, Store, Task, TaskState, Timestamp, may_run,
-    },
-    order::Order,
+use crate::cluster::{
+    IdleState, Mode, NodeState, Service, SlotKey, Store, Task, TaskState, Timestamp, may_run,
 };
 
 /// Maximum number of slots for which per-slot progress bars are shown.
@@ -167,7 +164,7 @@ fn bars(service: &Service, store: &Store, slots: &Slots<'_>, total: u64) -> Vec<
                 state: slot_task.task.state.clone(),
             })
             .collect();
-        bars.order_by(|a, b| a.label.cmp(&b.label));
+        bars.sort_by(|a, b| a.label.cmp(&b.label));
         return bars;
     }
     // Scaling down leaves gaps in the slot numbers.

@@ -99,7 +99,6 @@ use crate::{
     action::spec::{Adjustment, DiffLine, StackObject, VolumeChange, diff},
     cluster::{EvictionImpact, NodeQuery, Service, Store, same_spec},
     grant::{ClusterNo, Grant, WriteGrant},
-    order::Order,
 };
 
 /// The planned change to a single object.
@@ -443,7 +442,7 @@ impl Plan {
         if let Some(lists) = store.unavailable().essential_names() {
             plan.warnings.insert(0, Risk::IncompleteData { lists }.into());
         }
-        plan.warnings.order_by_key(|warning| Reverse(warning.severity()));
+        plan.warnings.sort_by_key(|warning| Reverse(warning.severity()));
         let verb = change.verb();
         plan.title = match (plan.steps.as_slice(), documents) {
             ([], [document]) => format!("{verb} {}", document.name),
@@ -477,7 +476,7 @@ impl Plan {
             self.confirm = ConfirmMode::Type(self.confirm_name());
         }
         self.warnings.push(risk.into());
-        self.warnings.order_by_key(|warning| Reverse(warning.severity()));
+        self.warnings.sort_by_key(|warning| Reverse(warning.severity()));
     }
 
     /// Returns true if there is nothing to apply.

@@ -16,7 +16,6 @@ use crate::{
         ImageInUse, Manifest, NodeId, NodeListings, RegistryError, Service, ServiceId, Store,
         StoredImage, Task, reference_key,
     },
-    order::Order,
     text::{name_list, pluralize},
 };
 
@@ -121,7 +120,7 @@ impl TagCheck {
     pub fn all(store: &Store, facts: &ImageFacts) -> Vec<Self> {
         let services = store.services().filter(|s| s.is_unreadable || !s.image.is_empty());
         let mut checks: Vec<Self> = services.map(|s| Self::new(s, store, facts)).collect();
-        checks.order_by(|a, b| (a.status, &a.name).cmp(&(b.status, &b.name)));
+        checks.sort_by(|a, b| (a.status, &a.name).cmp(&(b.status, &b.name)));
         checks
     }
 
@@ -247,7 +246,7 @@ impl TaskImages {
         if !store.tasks_known() {
             result.unverified += service.counts.as_ref().map_or(1, |c| c.running as usize);
         }
-        result.stale.order();
+        result.stale.sort();
         result
     }
 }

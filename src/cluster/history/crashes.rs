@@ -6,10 +6,7 @@ use super::{
     engine_restart::ended_by_engine_restart,
     slots::{SlotHistory, TaskHistory, slot_range},
 };
-use crate::{
-    cluster::{Clock, Service, Store, Task, TaskHealthCheck, TaskId, TaskState, Timestamp},
-    order::Order,
-};
+use crate::cluster::{Clock, Service, Store, Task, TaskHealthCheck, TaskId, TaskState, Timestamp};
 
 /// How long a failure remains relevant. This is also the longest gap within a crash loop.
 pub const RECENT_WINDOW: Duration = Duration::from_secs(15 * 60);
@@ -90,7 +87,7 @@ impl<'t> ServiceHistory<'t> {
                 && !ended_by_engine_restart(task, tasks.slot(task.slot_key()), store, limits.grace)
         };
         let mut failures: Vec<&Task> = all().filter(is_failure).collect();
-        failures.order_by_key(|task| (Reverse(task.since), &task.id));
+        failures.sort_by_key(|task| (Reverse(task.since), &task.id));
         // Run times vary on a busy node, so one premature exit makes all exits count. Unless it is
         // a server, a service that also has real failures is judged by those alone.
         let exits_are_crashes = (failures.is_empty() || service.is_server())
@@ -319,7 +316,7 @@ impl<'t> ServiceHistory<'t> {
             return None;
         }
         let mut crashes: Vec<&Task> = streaks.iter().copied().flatten().map(|c| c.task).collect();
-        crashes.order_by_key(|task| (Reverse(task.since), &task.id));
+        crashes.sort_by_key(|task| (Reverse(task.since), &task.id));
         let started_at = crashes.last()?.since;
         // Skip the first crash of each slot, because that task may have been healthy for long.
         let retries = streaks.iter().flat_map(|streak| &streak[..streak.len() - 1]);
@@ -358,7 +355,7 @@ fn count_within(crashes: &[Crash<'_>], period: Duration, clock: &Clock) -> usize
 fn regular_interval(crashes: &[Crash<'_>]) -> Option<Duration> {
     let gap = |pair: &[Crash<'_>]| Some(pair[1].task.since?.age(pair[0].task.since?));
     let mut gaps: Vec<Duration> = crashes.windows(2).filter_map(gap).collect();
-    gaps.order();
+    gaps.sort();
     (*gaps.last()? <= gaps.first()?.saturating_mul(2)).then(|| gaps[gaps.len() / 2])
 }
 

@@ -6,12 +6,9 @@ use std::{cmp::Reverse, time::Duration};
 use hashbrown::HashMap;
 
 use super::slots::{SlotHistory, TaskHistory};
-use crate::{
-    cluster::{
-        Mode, RestartCondition, Service, ServiceId, SlotKey, Store, Task, TaskHealthCheck,
-        TaskState, Timestamp,
-    },
-    order::Order,
+use crate::cluster::{
+    Mode, RestartCondition, Service, ServiceId, SlotKey, Store, Task, TaskHealthCheck, TaskState,
+    Timestamp,
 };
 
 /// The task count above which a service's idle slots are not recounted while a list is streaming.
@@ -114,7 +111,7 @@ impl<'t> TaskHistory<'t> {
             // A scale-down can leave a slot with only old tasks, which looks the same as a drained
             // slot. Count only as many stopped slots as the service is missing, newest first.
             let slots = self.slots().filter(|slot| slot.tasks().any(occupies_slot)).count();
-            stopped.order_by_key(|task| (Reverse(task.since), task.slot));
+            stopped.sort_by_key(|task| (Reverse(task.since), task.slot));
             let replicas = usize::try_from(replicas).unwrap_or(usize::MAX);
             stopped.truncate(replicas.saturating_sub(slots - stopped.len()));
             idle.extend(stopped.into_iter().map(|task| (task.slot_key(), IdleState::GivenUp)));

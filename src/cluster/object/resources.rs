@@ -2,10 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::{
-    order::Order,
-    text::{format_bytes, format_cpus},
-};
+use crate::text::{format_bytes, format_cpus};
 
 /// A kind of resource.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -78,7 +75,7 @@ impl Resources {
             Some((_, sum)) => *sum = sum.saturating_add(n),
             None => {
                 self.generic.push((kind.clone(), n));
-                self.generic.order();
+                self.generic.sort();
             }
         }
     }

@@ -6,10 +6,7 @@ use std::{
 };
 
 use super::ProbeOutput;
-use crate::{
-    cluster::{NodeId, NodeState, PublishMode, ServiceId, Store},
-    order::Order,
-};
+use crate::cluster::{NodeId, NodeState, PublishMode, ServiceId, Store};
 
 /// The maximum number of ports that are tested.
 const MAX_PORTS: usize = 48;
@@ -51,7 +48,7 @@ impl PortTargets {
                 ports.extend(tcp.map(|port| (port, service)));
             }
         }
-        ports.order_by_key(|(port, service)| (port.published, &service.name));
+        ports.sort_by_key(|(port, service)| (port.published, &service.name));
         let omitted = ports.len().saturating_sub(MAX_PORTS);
         let ports = ports.into_iter().take(MAX_PORTS).map(|(port, service)| {
             let is_mesh = port.mode != PublishMode::Host;

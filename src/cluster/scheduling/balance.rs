@@ -15,11 +15,8 @@ use std::{
 use serde_json::Value;
 
 use super::{is_eligible, supports_platform};
-use crate::{
-    cluster::{
-        Availability, Node, NodeId, NodeState, PublishMode, Resources, Service, Store, spec::items,
-    },
-    order::Order,
+use crate::cluster::{
+    Availability, Node, NodeId, NodeState, PublishMode, Resources, Service, Store, spec::items,
 };
 
 /// The number of spread preferences that are considered.
@@ -201,7 +198,7 @@ impl<'s> Balancer<'s> {
             NodeLoad { node, free: store.free_on(node), tasks: tasks().count() as u64, host_ports }
         };
         let mut loads: Vec<NodeLoad<'s>> = store.nodes().map(load).collect();
-        loads.order_by_key(|load| (load.node.hostname.clone(), load.node.id.clone()));
+        loads.sort_by_key(|load| (load.node.hostname.clone(), load.node.id.clone()));
         Self { store, loads }
     }
 

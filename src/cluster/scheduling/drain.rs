@@ -6,12 +6,9 @@ use std::{
 };
 
 use super::{NoRestart, is_eligible, no_restart, supports_platform, unmet_constraint};
-use crate::{
-    cluster::{
-        Availability, Node, NodeId, NodeState, PublishMode, Resources, Service, ServiceId, Store,
-        Task, TaskState, current_spec_failure,
-    },
-    order::Order,
+use crate::cluster::{
+    Availability, Node, NodeId, NodeState, PublishMode, Resources, Service, ServiceId, Store, Task,
+    TaskState, current_spec_failure,
 };
 
 /// The effect of an eviction on one service.
@@ -92,7 +89,7 @@ pub fn simulate_eviction(
     let on_node = store.tasks_on(&node.id);
     let on_node = on_node.map(|task| pending_replacement(task, node, store).unwrap_or(task));
     let mut tasks: Vec<&Task> = on_node.filter(is_affected).collect();
-    tasks.order_by_key(|t| {
+    tasks.sort_by_key(|t| {
         let size = (t.spec.reserved.memory, t.spec.reserved.nano_cpus);
         (t.is_in_restart_delay(), std::cmp::Reverse(size), &t.id)
     });

@@ -2,10 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use crate::{
-    cluster::{Mode, NodeId, Service, ServiceId, Store},
-    order::Order,
-};
+use crate::cluster::{Mode, NodeId, Service, ServiceId, Store};
 
 /// The effect on a service of losing one node, before its tasks are rescheduled.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,7 +75,7 @@ pub fn services_at_risk_on(store: &Store, node: &NodeId) -> Vec<(ServiceId, Node
     };
     let mut impacts: Vec<(&str, ServiceId, NodeLossImpact)> =
         services.into_iter().filter_map(loss).collect();
-    impacts.order_by(|a, b| a.0.cmp(b.0).then_with(|| a.1.cmp(&b.1)));
+    impacts.sort_by(|a, b| a.0.cmp(b.0).then_with(|| a.1.cmp(&b.1)));
     impacts.into_iter().map(|(_, id, loss)| (id, loss)).collect()
 }
 
@@ -86,7 +83,7 @@ pub fn services_at_risk_on(store: &Store, node: &NodeId) -> Vec<(ServiceId, Node
 /// name.
 pub fn services_at_risk(store: &Store) -> Vec<(ServiceId, NodeLossImpact)> {
     let mut services: Vec<&Service> = store.services().collect();
-    services.order_by(|a, b| a.name.cmp(&b.name).then_with(|| a.id.cmp(&b.id)));
+    services.sort_by(|a, b| a.name.cmp(&b.name).then_with(|| a.id.cmp(&b.id)));
     let worst_case =
         |service: &Service| Some((service.id.clone(), worst_node_loss(store, service)?));
     services.into_iter().filter_map(worst_case).collect()

@@ -9,7 +9,6 @@
 use serde_json::{Map, Value};
 
 use super::field::{Field, Implied, Kind};
-use crate::order::Order;
 
 /// Returns true if `value` is null, false, zero or empty.
 fn is_empty(value: &Value) -> bool {
@@ -58,7 +57,7 @@ fn normalize_value(field: &Field, value: &Value) -> Value {
         }
         Value::Array(items) => {
             let mut items: Vec<&Value> = items.iter().collect();
-            items.order_by_cached_key(|item| sort_key(field, item));
+            items.sort_by_cached_key(|item| sort_key(field, item));
             let normalized = items.into_iter().map(|item| match item {
                 Value::Object(_) => normalize_value(field.item(), item),
                 _ => item.clone(),

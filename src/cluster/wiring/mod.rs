@@ -30,7 +30,7 @@ pub use self::{
     traefik::{EntryPoint, LabelError, Protocol, Proxy, Request, Router, RuleError, traefik_name},
 };
 use super::{Mode, Network, NetworkId, Node, Port, PublishMode, Service, ServiceId, Store};
-use crate::{order::Order, text::name_list};
+use crate::text::name_list;
 
 /// A network, as far as it matters for names and routes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -184,7 +184,7 @@ impl Wiring {
         services.retain(|service| !service.is_unreadable && !service.is_one_off());
         services.sort_unstable_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));
         let mut routes = traefik::routes(topology, &services);
-        routes.order_by_cached_key(Route::address);
+        routes.sort_by_cached_key(Route::address);
         let first_port = routes.len();
         for service in &services {
             routes.extend(service.ports.iter().filter(|port| port.published > 0).map(|port| {
@@ -196,7 +196,7 @@ impl Wiring {
                 }
             }));
         }
-        routes[first_port..].order_by_key(|route| match &route.entrance {
+        routes[first_port..].sort_by_key(|route| match &route.entrance {
             Entrance::Port(port) => port.published,
             Entrance::Router(_) => 0,
         });
@@ -340,7 +340,7 @@ impl Store {
         let proxy = route.router().and_then(|router| self.service(router.proxy.as_ref()?));
         let mut faults = proxy.map(|proxy| self.proxy_faults(proxy)).unwrap_or_default();
         faults.extend(route.faults.iter().cloned());
-        faults.order_by_key(|fault| std::cmp::Reverse(fault.effect));
+        faults.sort_by_key(|fault| std::cmp::Reverse(fault.effect));
         faults
     }
 

@@ -7,7 +7,7 @@
 use hashbrown::HashMap;
 
 use super::{Dependency, Effect, Fault, FaultKind, HostReference, NetworkFacts, Topology};
-use crate::{cluster::Service, order::Order};
+use crate::cluster::Service;
 
 /// The services that hold each lowercase name, with the network on which they hold it.
 struct Names<'a> {
@@ -49,7 +49,7 @@ impl<'a> Topology<'a> {
     /// Resolves a name for `client`. Returns `None` for its own names and for external hosts.
     pub fn resolve(&'a self, client: &Service, name: &HostReference) -> Option<Resolution<'a>> {
         let mut services = self.services.clone();
-        services.order_by_key(|service| &service.name);
+        services.sort_by_key(|service| &service.name);
         Names::new(self, &services).resolve(client, name)
     }
 }
@@ -95,7 +95,7 @@ impl<'a> Names<'a> {
         }
         let fault = |kind, effect| Some(Fault::new(client, kind, effect));
         let mut networks = self.topology.networks_of(client)?;
-        networks.order_by_key(|network| (network.is_internal, &network.name));
+        networks.sort_by_key(|network| (network.is_internal, &network.name));
         let first_answer = |has_tasks: bool| {
             networks.iter().find_map(|network| {
                 let here = holders.iter().filter(|(service, on)| {

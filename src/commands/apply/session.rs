@@ -10,7 +10,6 @@ use crate::{
     cluster::{Delta, ServiceId, Store, Timestamp},
     commands::shared::{output::print_notices, read_swarms::now},
     grant::ClusterNo,
-    order::Order,
     session::{Command, ConnectionStatus, Driver, Event, SessionConfig, SessionEvent, Sessions},
 };
 
@@ -102,7 +101,7 @@ impl Session {
         let store = Some(&self.store).filter(|_| self.is_connected && self.has_listed_services);
         driver.advance(store, self.now()).into_iter().for_each(|command| self.send(command));
         let mut services = driver.watched(&self.store);
-        services.order();
+        services.sort();
         services.dedup();
         // After a failure, the driver may still wait for a task's error.
         if services != self.watched && !services.is_empty() {

@@ -23,7 +23,6 @@ use crate::{
         },
     },
     connect::ClusterSelection,
-    order::Order,
     state::History,
     text::clean,
 };
@@ -45,7 +44,7 @@ pub async fn list(choice: ClusterSelection, args: &ListArgs) -> Result<u8> {
     let store = &loaded.store;
     ensure!(store.has_list(StatePart::Networks), "can't read the list of networks");
     let mut networks: Vec<&Network> = store.networks().filter(|n| is_match(n, store)).collect();
-    networks.order_by_key(|network| (&network.name, &network.id));
+    networks.sort_by_key(|network| (&network.name, &network.id));
     let networks = networks.into_iter();
     print(&if args.quiet {
         id_lines(networks.map(|network| network.id.as_str()))

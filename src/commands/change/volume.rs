@@ -32,7 +32,6 @@ use crate::{
     },
     connect::{ClusterSelection, ClusterTarget},
     grant::ClusterNo,
-    order::Order,
     state::History,
     text::{clean, format_bytes},
 };
@@ -154,7 +153,7 @@ pub async fn list(choice: ClusterSelection, json: bool) -> Result<u8> {
             Err(error) => skipped.push((node, store.node_label(node), error)),
         }
     }
-    rows.order_by_key(|row| row.copy.name.clone());
+    rows.sort_by_key(|row| row.copy.name.clone());
     let mut notices: Vec<String> =
         skipped.iter().map(|(_, host, error)| format!("{host}: {error}")).collect();
     if !store.has_list(StatePart::Configs) {

@@ -16,7 +16,6 @@ use crate::{
     },
     connect::{ClusterSelection, ClusterTarget},
     engine::Engine,
-    order::Order,
     state::SpecHistory,
     text::{clean, format_age, format_bytes, name_list},
 };
@@ -120,7 +119,7 @@ pub fn select_nodes(store: &Store, names: &[String]) -> Result<Vec<NodeId>> {
     if names.is_empty() {
         nodes.extend(store.nodes().map(|node| node.id.clone()));
     }
-    nodes.order_by_cached_key(|node| (store.hostname(node).to_owned(), node.clone()));
+    nodes.sort_by_cached_key(|node| (store.hostname(node).to_owned(), node.clone()));
     nodes.dedup();
     Ok(nodes)
 }

@@ -14,7 +14,6 @@ use crate::{
         table::{format_columns, json_text},
     },
     connect::ClusterSelection,
-    order::Order,
     session::SampleSources,
     text::clean,
 };
@@ -86,7 +85,7 @@ impl Report<'_> {
             TopOrder::Memory => Metric::Memory,
             TopOrder::Cpu => Metric::Cpu,
         };
-        rows.order_by_cached_key(|(name, subject)| {
+        rows.sort_by_cached_key(|(name, subject)| {
             (store.usage_of(subject, metric, self.at).measurement.sort_key(), name.clone())
         });
         rows

@@ -17,7 +17,6 @@ use crate::{
         },
     },
     connect::ClusterTarget,
-    order::Order,
     text::{clean, format_age},
 };
 
@@ -149,7 +148,7 @@ pub(in crate::commands) fn sorted_tasks<'s>(
 ) -> Vec<&'s Task> {
     let mut tasks: Vec<_> = services.iter().flat_map(|id| store.tasks_of(id)).collect();
     let service_index = |id: &ServiceId| services.iter().position(|service| service == id);
-    tasks.order_by_key(|task| {
+    tasks.sort_by_key(|task| {
         let node = task.node.as_ref().filter(|_| task.slot == 0).map(|node| store.hostname(node));
         (service_index(&task.service), task.slot, node, Reverse(task.created.or(task.since)))
     });

@@ -20,7 +20,6 @@ use super::{
     sim::{Nanos, SECOND, Sim, SimState, SimTask},
     story::DAY,
 };
-use crate::order::Order;
 
 /// A standalone container, created with `docker run` or Docker Compose.
 struct StandaloneContainer {
@@ -297,7 +296,7 @@ fn all(sim: &Sim, node: &str) -> Vec<SimContainer> {
         ended: None,
     }));
     // The engine lists the newest first.
-    all.order_by(|a, b| b.created.cmp(&a.created).then_with(|| a.id.cmp(&b.id)));
+    all.sort_by(|a, b| b.created.cmp(&a.created).then_with(|| a.id.cmp(&b.id)));
     all
 }
 

@@ -10,7 +10,6 @@ use crate::session::protocol::{ManagerStatus, Reachability};
 use crate::{
     connect::Connector,
     engine::{Engine, EngineError, Probe},
-    order::Order,
 };
 
 /// The number of round-trip times to store per manager.
@@ -70,7 +69,7 @@ impl KnownManager {
 
     fn round_trip(&self) -> Option<Duration> {
         let mut sorted: Vec<_> = self.round_trips.iter().copied().collect();
-        sorted.order();
+        sorted.sort();
         (sorted.len() == ROUND_TRIP_SAMPLES).then(|| sorted[ROUND_TRIP_SAMPLES / 2])
     }
 }
@@ -148,7 +147,7 @@ impl Managers {
     pub fn avoided(&self) -> Vec<usize> {
         let mut all: Vec<usize> =
             (0..self.managers.len()).filter(|index| self.managers[*index].is_avoided()).collect();
-        all.order_by_key(|index| self.managers[*index].unreadable_at);
+        all.sort_by_key(|index| self.managers[*index].unreadable_at);
         all
     }
 

@@ -12,7 +12,6 @@ use super::lists::TaskListSummary;
 use crate::{
     cluster::{ServiceId, TaskId},
     engine::TaskExit,
-    order::Order,
 };
 
 /// The delay before each request for an exited task. A manager normally knows the new state 40 to
@@ -84,7 +83,7 @@ impl PendingExits {
         }
         let mut services: Vec<ServiceId> =
             self.exits.values().map(|exit| exit.service.clone()).collect();
-        services.order();
+        services.sort();
         services.dedup();
         services
     }

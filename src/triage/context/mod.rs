@@ -15,12 +15,9 @@ use super::{
     rules::placement_diagnosis::PlacementDiagnosis,
 };
 pub use crate::cluster::RECENT_WINDOW;
-use crate::{
-    cluster::{
-        Clock, CrashLoop, IdleState, Node, NodeId, Service, ServiceHistory, ServiceProgress,
-        SlotHistory, SlotKey, Store, Task, TaskState, Timestamp, UpdateState, UpdateStatus,
-    },
-    order::Order,
+use crate::cluster::{
+    Clock, CrashLoop, IdleState, Node, NodeId, Service, ServiceHistory, ServiceProgress,
+    SlotHistory, SlotKey, Store, Task, TaskState, Timestamp, UpdateState, UpdateStatus,
 };
 
 /// The model at one point in time.
@@ -218,7 +215,7 @@ impl<'a> ServiceContext<'a> {
                 task_errors.push((task, class));
             }
         }
-        task_errors.order_by_key(|(t, _)| (std::cmp::Reverse(t.since), &t.id));
+        task_errors.sort_by_key(|(t, _)| (std::cmp::Reverse(t.since), &t.id));
         self.task_errors = task_errors;
     }
 
@@ -259,7 +256,7 @@ impl<'a> ServiceContext<'a> {
         tasks.retain(|t| {
             t.completed_unexpectedly() && t.created >= update.started && self.is_relevant(t)
         });
-        tasks.order_by_key(|task| (std::cmp::Reverse(task.since), &task.id));
+        tasks.sort_by_key(|task| (std::cmp::Reverse(task.since), &task.id));
         tasks
     }
 

@@ -8,7 +8,6 @@ use crate::{
     logs::{
         GroupKind, ProxyError, Quote, Recurrence, StatedError, TREND_CELLS, host_in, package_in,
     },
-    order::Order,
 };
 
 /// The number of occurrences from which an error can count as recurring.
@@ -128,7 +127,7 @@ impl ServiceErrors {
         };
         let mut errors: Vec<&LoggedError> = self.errors.iter().collect();
         // An access log only shows that a request failed, whereas another line may show why.
-        errors.order_by_cached_key(|error| (!keeps_occurring(error), error.kind.is_request()));
+        errors.sort_by_cached_key(|error| (!keeps_occurring(error), error.kind.is_request()));
         // A proxy has errors for many sites, and logs most of them only once.
         let proxy_object =
             |error: &LoggedError| ProxyError::parse(&error.example)?.labeled_object();
@@ -136,7 +135,7 @@ impl ServiceErrors {
         errors.extend(rare.into_iter().filter(|error| proxy_object(error).is_some()));
         let mut warnings = Vec::from_iter(&self.warnings);
         // The most frequent warnings are usually those that never stop, which explain nothing.
-        warnings.order_by_cached_key(|w| {
+        warnings.sort_by_cached_key(|w| {
             (!keeps_occurring(w), w.count < 2, Reverse(w.recurrence.resumed_at()))
         });
         warnings.truncate(MAX_ERRORS_AS_EVIDENCE);
@@ -178,7 +177,7 @@ impl ServiceErrors {
         let GroupKind::FailedRequests(status) = requests.kind else { return Vec::new() };
         let paths = self.errors.iter().filter(|error| error.kind == GroupKind::FailedPath(status));
         let mut paths = Vec::from_iter(paths);
-        paths.order_by_key(|path| Reverse(path.count));
+        paths.sort_by_key(|path| Reverse(path.count));
         paths
     }
 

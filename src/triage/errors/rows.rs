@@ -3,7 +3,6 @@
 use super::{LoggedError, ServiceErrors};
 use crate::{
     logs::{GroupKind, Histogram, TREND_CELLS, shorten},
-    order::Order,
     text::{sparkline, truncate_end},
 };
 
@@ -21,7 +20,7 @@ pub fn ranked<'s, I: Iterator<Item = &'s LoggedError>>(
     for service in services {
         errors.extend(select(service).map(|error| (service, error)));
     }
-    errors.order_by_cached_key(|&(service, error)| {
+    errors.sort_by_cached_key(|&(service, error)| {
         let is_from_scanners = service.traffic.is_caused_by_scanners(&error.recurrence);
         (error.rank(*service.period.end(), is_from_scanners), &service.name)
     });

@@ -8,7 +8,6 @@ use super::{
 use crate::{
     cluster::{TaskId, Timestamp},
     logs::{ErrorGroup, Group, GroupKind, GroupTable, RequestLog, mask_credentials},
-    order::Order,
 };
 
 /// An error is attributed to a node if the odds that it spared the others by chance are lower.
@@ -178,7 +177,7 @@ impl<'q> ErrorTally<'q> {
         let quotes =
             errors.iter_mut().flat_map(|e| [&mut e.pattern, &mut e.example, &mut e.message]);
         self.query.secrets.hide_in(quotes);
-        errors.order_by(|a, b| a.rank(now, false).cmp(&b.rank(now, false)));
+        errors.sort_by(|a, b| a.rank(now, false).cmp(&b.rank(now, false)));
         errors
     }
 

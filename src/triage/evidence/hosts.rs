@@ -11,7 +11,6 @@ use std::{
 use super::{EvidenceKey, EvidenceRequest, Situation, investigation::Plan, needs::open_problems};
 use crate::{
     cluster::{HostQuery, Login, NodeId, Since, Subject},
-    order::Order,
     triage::{
         RuleId,
         rules::containers::{has_faulty_container, taken_port},
@@ -59,7 +58,7 @@ pub(super) fn read_hosts(
         nodes.select_nth_unstable_by_key(MAX_NODES, |(priority, node, ..)| (*priority, &node.id));
         nodes.truncate(MAX_NODES);
     }
-    nodes.order_by_key(|(priority, node, ..)| (*priority, &node.id));
+    nodes.sort_by_key(|(priority, node, ..)| (*priority, &node.id));
 
     let overlay_networks = LazyCell::new(|| {
         let attachable = store.networks().filter(|n| n.attachable && n.is_overlay());

@@ -16,7 +16,6 @@ use crate::{
         Host, Login, NodeId, RecentErrors, Service, ServiceId, Since, Site, Store, Subject, Task,
         TaskState, Timestamp, is_failure,
     },
-    order::Order,
     triage::{Problem, RuleId, Severity, errors::ErrorQuery, upstream::servers_of},
 };
 
@@ -291,7 +290,7 @@ fn read_log_tails(plan: &mut Plan<'_>, is_thorough: bool) {
 fn explain_outages(plan: &mut Plan<'_>, since: Timestamp) {
     let since = since.min(Since::Ago(MAX_OUTAGE_AGE).resolve(plan.cx.now));
     let mut outages = plan.cx.store.unexplained_outages(since);
-    outages.order_by_key(|outage| Reverse(outage.lost_at));
+    outages.sort_by_key(|outage| Reverse(outage.lost_at));
     for request in outages.into_iter().take(MAX_OUTAGES).map(EvidenceRequest::OutageCause) {
         plan.add(request.key(), || Some(request));
     }
@@ -306,7 +305,7 @@ fn by_priority<'s>(cx: &Situation<'s>, scope: &Scope, suspects: &Suspects<'_>) -
     let services = running_services(cx.store);
     let mut services =
         Vec::from_iter(services.filter(|s| scope.is_cluster_wide || is_in_question(&s.id)));
-    services.order_by_key(|s| {
+    services.sort_by_key(|s| {
         (
             !is_in_question(&s.id),
             !troubled.contains(&s.id) && !suspects.logs.contains_key(&s.id),

@@ -5,7 +5,6 @@ use std::collections::{HashMap, HashSet};
 use super::{EvidenceKey, EvidenceRequest, Situation, investigation::Plan, needs::open_problems};
 use crate::{
     cluster::{Node, PublishMode, ServiceId, Site, SiteCheck, Store},
-    order::Order,
     triage::Severity,
 };
 
@@ -61,7 +60,7 @@ pub(super) fn request_sites(
         let is_urgent = is_suspect(&site.service) || troubled.contains(&site.service);
         sites.push(((!is_urgent, store.site_check(site).map(|check| check.at), *position), site));
     }
-    sites.order_by_key(|(priority, _)| *priority);
+    sites.sort_by_key(|(priority, _)| *priority);
     for (_, site) in sites {
         let request = || Some(EvidenceRequest::Site(SiteQuery::new(site, store)?.into()));
         plan.add(EvidenceKey::Site(site.address.clone()), request);

@@ -7,7 +7,6 @@ use super::{
 };
 use crate::{
     cluster::{Host, Period, Service, ServiceId, Since, Task, Timestamp},
-    order::Order,
     triage::trace::{
         MAX_TRACES,
         suspects::{competing_clients, suspects_of},
@@ -78,7 +77,7 @@ impl<'s> Suspects<'s> {
         let mut nodes = Vec::new();
         for service in self.measured.iter().map(|service| &service.id).chain(named) {
             let mut tasks = Vec::from_iter(store.tasks_of(service).filter(is_readable));
-            tasks.order_by_key(|task| (task.slot, &task.id));
+            tasks.sort_by_key(|task| (task.slot, &task.id));
             for task in tasks.into_iter().take(MAX_TASKS_PER_SERVICE) {
                 plan.add(EvidenceKey::Vitals(task.id.clone()), || {
                     Some(EvidenceRequest::Vitals(task.clone()))

@@ -23,7 +23,6 @@ pub use self::{
 };
 use crate::{
     cluster::{Network, NetworkId, NetworkView, NodeId, PortRun, ProbeRun, Store},
-    order::Order,
     text::name_list,
 };
 
@@ -95,7 +94,7 @@ impl<'s> Survey<'s> {
             Some((self.store.node_label(node), views.as_ref().err()?.clone()))
         });
         let mut unreadable: Vec<(String, String)> = unreadable.collect();
-        unreadable.order();
+        unreadable.sort();
         NetworkReport { networks: networks.collect(), unreadable, is_probed: runs.is_some() }
     }
 
@@ -139,7 +138,7 @@ impl<'s> Survey<'s> {
 
         let Diagnosis { paths, mut issues, untested, .. } = diagnosis;
         // The probe in a task and the probe on its host both detect missing IPVS.
-        issues.order_by(|a, b| (a.kind, &a.node).cmp(&(b.kind, &b.node)));
+        issues.sort_by(|a, b| (a.kind, &a.node).cmp(&(b.kind, &b.node)));
         issues.dedup();
         let is_unread = nodes_read == 0 && !members.is_empty();
         let status = if !issues.is_empty() {

@@ -8,7 +8,6 @@ use crate::{
         ConnectResult, FaultStage, HostReference, Origin, ProbeOutput, Service, SocketCheck, Store,
         Task, Topology, are_all_tasks_crashing,
     },
-    order::Order,
     text::name_list,
     triage::network_check::IssueKind,
 };
@@ -41,7 +40,7 @@ impl<'s> ConnectionTest<'s> {
         };
         let tasks = server.into_iter().flat_map(|server| store.tasks_of(&server.id));
         let mut tasks: Vec<_> = tasks.filter(|t| store.is_serving(t)).filter_map(address).collect();
-        tasks.order_by_key(|(task, _)| (task.slot, &task.node));
+        tasks.sort_by_key(|(task, _)| (task.slot, &task.node));
         tasks.truncate(MAX_TASKS);
         Self { source, host, port, tasks }
     }

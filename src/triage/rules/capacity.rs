@@ -4,7 +4,6 @@ use std::collections::BinaryHeap;
 
 use crate::{
     cluster::{Node, Resource, Resources, format_resource},
-    order::Order,
     text::{format_bytes, format_cpus, pluralize},
     triage::{Context, Onset, Remedy, Severity, rule::Finding},
 };
@@ -100,7 +99,7 @@ pub fn unschedulable_tasks(cx: &Context<'_>, lost: &Node) -> usize {
         .filter(|t| t.is_wanted() && !t.spec.reserved.is_empty())
         .map(|t| &t.spec.reserved)
         .collect();
-    reservations.order_by_key(|reservation| {
+    reservations.sort_by_key(|reservation| {
         std::cmp::Reverse((reservation.memory, reservation.nano_cpus, &reservation.generic))
     });
     let mut unplaced = 0;

@@ -10,7 +10,6 @@ use crate::{
         AddressUsage, Network, NetworkId, PublishMode, Service, ServiceDrift, Stack, StaleCopy,
         StatePart, Subject, Timestamp,
     },
-    order::Order,
     text::pluralize,
     triage::{
         Context, Onset, Remedy, ServiceContext, Severity, context::format_names, rule::Finding,
@@ -103,7 +102,7 @@ pub fn network_full(cx: &Context<'_>) -> Vec<Finding> {
     };
     let mut full: Vec<(&Network, AddressUsage)> =
         store.networks().filter_map(|n| Some((n, is_full(n)?))).collect();
-    full.order_by_key(|(network, _)| (&network.name, &network.id));
+    full.sort_by_key(|(network, _)| (&network.name, &network.id));
     full.into_iter().map(to_finding).collect()
 }
 
@@ -127,7 +126,7 @@ pub fn subnet_covers_nodes(cx: &Context<'_>) -> Vec<Finding> {
     };
     let mut overlays: Vec<&Network> =
         cx.store.networks().filter(|network| &*network.driver == "overlay").collect();
-    overlays.order_by_key(|network| (&network.name, &network.id));
+    overlays.sort_by_key(|network| (&network.name, &network.id));
     overlays.into_iter().filter_map(to_finding).collect()
 }
 

@@ -9,7 +9,6 @@ use crate::{
         STRAY_WARNING_PERIOD, Stray, TaskState, is_eligible, may_run, older_idle_copy,
         unmet_constraint, worst_node_loss,
     },
-    order::Order,
     text::{format_duration, pluralize},
     triage::{
         Context, Fix, Remedy, ServiceContext, Setting,
@@ -237,7 +236,7 @@ pub fn global_nowhere(s: &ServiceContext<'_>) -> Option<Finding> {
     if nodes.is_empty() || nodes.iter().any(|node| may_run(s.service, node)) {
         return None;
     }
-    nodes.order_by(|a, b| a.hostname.cmp(&b.hostname));
+    nodes.sort_by(|a, b| a.hostname.cmp(&b.hostname));
     let eligible_nodes =
         || nodes.iter().filter(|node| unmet_constraint(constraints, node).is_none());
     let reason = match eligible_nodes().next() {

@@ -25,7 +25,6 @@ use super::{
 use crate::{
     cluster::{ReachedLimit, Service, ServiceId, Store, Subject, Timestamp},
     logs::StatedError,
-    order::Order,
 };
 
 /// The maximum number of symptoms that are traced. The worst ones take priority.
@@ -181,7 +180,7 @@ pub(super) fn trace_symptoms(
     if !store.has_searched_logs() {
         return problems;
     }
-    problems.order_by(compare_by_impact);
+    problems.sort_by(compare_by_impact);
     let traces = follow_symptoms(store, now, &problems);
     let parents = find_parents(&traces, &problems);
 
@@ -227,7 +226,7 @@ fn follow_symptoms<'a>(
         let (end, sign) = case.verdict(problems).unzip();
         Some(Traced { group, end: end.unwrap_or_else(|| case.deepest_failing()), case, sign })
     }));
-    traces.order_by_key(|traced| {
+    traces.sort_by_key(|traced| {
         let is_about_requests =
             problems[traced.group].with_related().any(Problem::is_about_requests);
         Reverse((is_about_requests, traced.sign.is_some(), traced.case.suspects[traced.end].depth))

@@ -10,7 +10,6 @@ use super::{
 use crate::{
     cluster::{ReachedLimit, RunningError, Service, Store, Timestamp},
     logs::{ErrorKind, StatedError},
-    order::Order,
     triage::{
         Problem, RuleId,
         preceding_change::last_change_kept_tasks,
@@ -407,6 +406,6 @@ fn onset_errors<'a>(
         (stands_out && count > 1).then_some(OnsetError { logged, began_at, count })
     };
     let mut errors = Vec::from_iter(recent.errors.iter().chain(&recent.warnings).filter_map(judge));
-    errors.order_by_key(|e| (e.logged.error.kind.is_none(), e.logged.is_warning, Reverse(e.count)));
+    errors.sort_by_key(|e| (e.logged.error.kind.is_none(), e.logged.is_warning, Reverse(e.count)));
     errors
 }

@@ -31,7 +31,6 @@ use crate::{
         traefik_name,
     },
     logs::Quote,
-    order::Order,
 };
 
 const MAX_LEADS: usize = 3;
@@ -152,7 +151,7 @@ impl Explanation {
             }
         };
         let mut services: Vec<&Service> = store.services().filter(is_lead).collect();
-        services.order_by_key(|service| (Reverse(store.spec_changed_at(service)), &service.name));
+        services.sort_by_key(|service| (Reverse(store.spec_changed_at(service)), &service.name));
         self.changes =
             services.iter().filter_map(|s| last_change(store, s)).take(MAX_LEADS).collect();
         let has_recent_onset = |service: &&Service| {
@@ -171,7 +170,7 @@ impl Explanation {
                 self.errors.extend((!self.errors.contains(&error)).then_some(error));
             }
         }
-        self.errors.order_by_key(|(_, error)| {
+        self.errors.sort_by_key(|(_, error)| {
             (error.proxy_object.is_none(), !error.keeps_occurring, Reverse(error.count))
         });
         self.errors.truncate(MAX_LEADS);

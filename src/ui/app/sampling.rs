@@ -10,7 +10,6 @@ use crate::{
         MAX_SAMPLED_NODES, MAX_SAMPLED_TASKS, NodeId, SamplePace, SampleSource, SampleTarget,
         Store, Subject, Timestamp,
     },
-    order::Order,
     session::Command,
 };
 
@@ -88,7 +87,7 @@ impl Sampling {
         self.is_truncated = targets.len() > MAX_SAMPLED_TASKS;
         targets.truncate(MAX_SAMPLED_TASKS);
         self.nodes = targets.iter().map(|target| target.node.clone()).collect();
-        self.nodes.order();
+        self.nodes.sort();
         self.nodes.dedup();
         if self.samples_all && !self.is_idle(now) && is_small_swarm(store) {
             targets.extend(targets_of(&[Subject::Other]));

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use crate::{
     cluster::{NodeId, ServiceId, Timestamp},
-    order::Order,
     session::Command,
 };
 
@@ -25,7 +24,7 @@ pub(super) struct Subscriptions {
 impl Subscriptions {
     /// Sets the services to poll more often.
     pub fn set_services(&mut self, mut ids: Vec<ServiceId>) -> Option<Command> {
-        ids.order();
+        ids.sort();
         ids.dedup();
         update(&mut self.services, ids).map(Command::Watch)
     }
@@ -33,7 +32,7 @@ impl Subscriptions {
     /// Sets the nodes to stay connected to.
     pub fn set_nodes(&mut self, mut ids: Vec<NodeId>) -> Option<Command> {
         ids.retain(|node| !node.as_str().is_empty());
-        ids.order();
+        ids.sort();
         ids.dedup();
         update(&mut self.nodes, ids).map(Command::WatchNodes)
     }

@@ -2,7 +2,6 @@
 
 use crate::{
     cluster::{Node, NodeId, Subject},
-    order::Order,
     session::Command,
     triage::RuleId,
     ui::{
@@ -76,7 +75,7 @@ impl Layers {
             visible.push((&*cluster.model.live().info().manager_id).into());
             if cluster.settings.has_node_access {
                 let mut nodes: Vec<&Node> = cluster.model.store().nodes().collect();
-                nodes.order_by(|a, b| (&a.hostname, &a.id).cmp(&(&b.hostname, &b.id)));
+                nodes.sort_by(|a, b| (&a.hostname, &a.id).cmp(&(&b.hostname, &b.id)));
                 visible.extend(nodes.into_iter().take(MAX_COMPARED_NODES).map(|n| n.id.clone()));
             }
         }

@@ -8,7 +8,6 @@ use ratatui::{
 
 use crate::{
     config::Slot,
-    order::Order,
     ui::{
         chrome::pane::is_blank_border,
         input::actions::{ACTIONS, Action, ActionKind},
@@ -65,7 +64,7 @@ fn tabs(state: ScreenState<'_>, width: u16) -> Vec<Tab> {
         Some((position.unwrap_or(KEY_ORDER.len() + usize::from(action.keys.is_empty())), tab))
     };
     let mut tabs: Vec<_> = ACTIONS.iter().filter_map(tab).collect();
-    tabs.order_by_key(|(position, _)| *position);
+    tabs.sort_by_key(|(position, _)| *position);
     let mut tabs: Vec<Tab> = tabs.into_iter().map(|(_, tab)| tab).collect();
     // All kinds leads to the views that are left out.
     let is_optional = |tab: &Tab| !tab.is_current && tab.action != ActionKind::GoTo(View::All);

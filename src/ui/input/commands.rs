@@ -5,7 +5,6 @@ use std::sync::Arc;
 use crate::{
     action::plan::{Change, ScaleTo},
     cluster::{ConfigId, NodeId, ServiceId, Store, Subject},
-    order::Order,
     session::JournalKind,
     triage::{
         reach::{QueryError, ReachQuery},
@@ -321,7 +320,7 @@ fn find_node(store: &Store, name: &str) -> Result<NodeId, String> {
     }
     let mut matches: Vec<NodeId> =
         store.nodes().filter(|n| &*n.hostname == name).map(|n| n.id.clone()).collect();
-    matches.order();
+    matches.sort();
     match matches.as_slice() {
         [id] => Ok(id.clone()),
         [] => Err(format!("No such node: {name}")),

@@ -6,7 +6,6 @@ use clap::{ArgAction, CommandFactory, FromArgMatches, Parser, builder::BoolishVa
 
 use crate::{
     action::plan::Rotation,
-    order::Order,
     session::{DeployOptions, DeployedFiles, StackRequest},
     text::shell_quote,
 };
@@ -150,7 +149,7 @@ impl DeployArgs {
                 ));
             }
         }
-        files.order();
+        files.sort();
         parsed.files = files.into_iter().map(|(_, file)| file).collect();
         if parsed.rollback_on_failure {
             return Err(

@@ -9,7 +9,6 @@ use super::{
 use crate::{
     action::plan::cleanup::{ApprovedCleanup, CleanupPlan, CleanupProgress, PruneOptions},
     cluster::{DiskScope, NodeId, Subject},
-    order::Order,
     session::{Command, StorageEvent, StorageRequest, Token},
     text::pluralize,
     ui::{
@@ -135,7 +134,7 @@ impl Operator<'_> {
         let mut plans = Vec::new();
         let mut refusal = format!("No reachable node has the volume {name}.");
         let mut nodes = nodes.to_vec();
-        nodes.order_by_key(|node| store.stale_copy(name, node).is_none());
+        nodes.sort_by_key(|node| store.stale_copy(name, node).is_none());
         for node in &nodes {
             let volumes = storage.volumes.on(node).unwrap_or_default();
             let Some(volume) = volumes.iter().find(|volume| volume.name == *name) else { continue };

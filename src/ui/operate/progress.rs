@@ -17,7 +17,6 @@ use crate::{
     },
     cluster::{ServiceId, TaskHealthCheck, TaskId, TaskState, Timestamp},
     config::Slot,
-    order::Order,
     session::StackRequest,
     text::{bar, format_duration, format_duration_exact, pluralize},
     ui::{
@@ -143,7 +142,7 @@ fn cards(
     let abandoned = || maintenance_card::unfinished_lines(cluster, width, max_lines);
     add(false, cluster.manager_now(), "", &abandoned);
     cards.retain(|card| !card.lines.is_empty());
-    cards.order_by_key(|card| (card.is_finished, Reverse(card.started_at)));
+    cards.sort_by_key(|card| (card.is_finished, Reverse(card.started_at)));
     cards
 }
 

@@ -7,7 +7,6 @@ use super::card::Card;
 use crate::{
     action::follow::{ActionTracker, Phase, PlanStatus, PlanTracker, Rollout, StopCause},
     config::Slot,
-    order::Order,
     text::pluralize,
     ui::{
         app::cluster::Cluster,
@@ -104,7 +103,7 @@ pub(super) fn lines_with_limit(
     }
     let mut unconverged: Vec<&ActionTracker> = plan.unconverged().collect();
     unconverged
-        .order_by_key(|service| (service.phase.failure().is_none(), service.failing().is_none()));
+        .sort_by_key(|service| (service.phase.failure().is_none(), service.failing().is_none()));
     for tracked in unconverged {
         let (message, slot) = service_line(cluster, tracked);
         push_detail(&message, slot, max_lines);

@@ -12,7 +12,6 @@ use ratatui::{
 use crate::{
     cluster::{Node, Store, Subject, Timestamp},
     config::{Slot, Theme, Themes},
-    order::Order,
     ui::{
         chrome::popup,
         input::{
@@ -253,7 +252,7 @@ impl Palette {
             {
                 let matching = |n: &&Node| n.hostname.contains(rest) || n.id.as_str() == rest;
                 let mut nodes: Vec<&Node> = store.nodes().filter(matching).collect();
-                nodes.order_by(|a, b| {
+                nodes.sort_by(|a, b| {
                     let is_substring_match = |n: &Node| !n.hostname.starts_with(rest);
                     let names = || natural_cmp(&a.hostname, &b.hostname);
                     is_substring_match(a)
@@ -371,7 +370,7 @@ impl Palette {
             results.splice(0..0, recent_commands);
             return results;
         }
-        results.order_by_key(|s| (s.command.trim() != verb, !s.command.starts_with(verb)));
+        results.sort_by_key(|s| (s.command.trim() != verb, !s.command.starts_with(verb)));
         let mut search_cache = self.search_cache.borrow_mut();
         let hits = search_cache.search(literal, sources).iter().cloned();
         let (exact_hits, partial_hits): (Vec<SearchResult>, _) =
@@ -561,7 +560,7 @@ fn complete_names<'n>(
     // For `web`, rank `shop_web` above `blog_webhook`.
     let is_unprefixed_name =
         |name: &str| name.strip_suffix(rest).is_some_and(|stack| stack.ends_with('_'));
-    names.order_by_key(|name| {
+    names.sort_by_key(|name| {
         (*name != rest && !is_unprefixed_name(name), !name.starts_with(rest), *name)
     });
     // Add a space after the first of two names so that the user can type the second.

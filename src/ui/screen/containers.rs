@@ -17,7 +17,6 @@ use crate::{
         Store, Subject,
     },
     config::Slot,
-    order::Order,
     ui::{
         app::{cluster::Cluster, containers::NodeContainers, model::Model},
         chrome::{draw_border, draw_empty, draw_rows_with_staleness, title},
@@ -375,7 +374,7 @@ impl Screen for Containers {
         }
         let mut rows: Vec<ContainerRow> =
             containers.iter().map(|container| ContainerRow::new(container, &node, model)).collect();
-        rows.order_by(|a, b| natural_cmp(&a.name, &b.name));
+        rows.sort_by(|a, b| natural_cmp(&a.name, &b.name));
         let is_match = |row: &&ContainerRow| table.filter.passes_ids(&ids(row), || texts(row));
         let matching: Vec<&ContainerRow> = rows.iter().filter(is_match).collect();
         let key = COLUMNS[table.sort].key;

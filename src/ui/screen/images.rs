@@ -8,7 +8,6 @@ use crate::{
     action::plan::cleanup::{KeepReason, SwarmImage},
     cluster::{DataKind, Store, Subject},
     config::Slot,
-    order::Order,
     ui::{
         app::cluster::Cluster,
         chrome::{draw_border, draw_empty, draw_notes, draw_rows, title},
@@ -36,7 +35,7 @@ impl ImageRow {
     fn new(entry: &SwarmImage, store: &Store) -> Self {
         let mut hosts: Vec<String> =
             entry.nodes.iter().map(|node| store.hostname(node).to_owned()).collect();
-        hosts.order_by(|a, b| natural_cmp(a, b));
+        hosts.sort_by(|a, b| natural_cmp(a, b));
         Self { entry: entry.clone(), name: entry.image.label(), hosts }
     }
 

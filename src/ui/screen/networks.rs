@@ -5,7 +5,6 @@ use std::{borrow::Cow, sync::Arc};
 use crate::{
     cluster::{AddressUsage, DataKind, Network, NetworkId, StatePart, Store, Subject},
     config::Slot,
-    order::Order,
     ui::{
         app::{cluster::Cluster, model::Model},
         screen::list::{List, ListKind, column, usage_cell},
@@ -176,7 +175,7 @@ impl ListKind for NetworkKind {
                 network: network.clone(),
             })
             .collect();
-        rows.order_by(|a, b| natural_cmp(&a.network.name, &b.network.name));
+        rows.sort_by(|a, b| natural_cmp(&a.network.name, &b.network.name));
         rows
     }
 

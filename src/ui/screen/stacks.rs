@@ -5,7 +5,6 @@ use std::{borrow::Cow, collections::HashMap, sync::Arc};
 use crate::{
     cluster::{DataKind, ServiceId, StackProgress, StatePart, Store, Subject, Timestamp},
     config::Slot,
-    order::Order,
     triage::{Problem, Severity},
     ui::{
         app::{cluster::Cluster, model::Model},
@@ -252,7 +251,7 @@ impl ListKind for StackKind {
             })
             .collect();
         // Services without a stack come last.
-        rows.order_by(|a, b| {
+        rows.sort_by(|a, b| {
             a.name.is_empty().cmp(&b.name.is_empty()).then_with(|| natural_cmp(&a.name, &b.name))
         });
         rows

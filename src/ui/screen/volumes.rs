@@ -10,7 +10,6 @@ use std::{
 use crate::{
     cluster::{DataKind, StaleCopy, StatePart, Store, StoredVolume, Subject, Volume},
     config::Slot,
-    order::Order,
     text::name_list,
     ui::{
         app::{cluster::Cluster, model::Model},
@@ -204,9 +203,9 @@ impl ListKind for VolumeKind {
         }
         let mut rows: Vec<VolumeRow> = rows.into_values().collect();
         for row in &mut rows {
-            row.nodes.order();
+            row.nodes.sort();
         }
-        rows.order_by(|a, b| natural_cmp(&a.volume.name, &b.volume.name));
+        rows.sort_by(|a, b| natural_cmp(&a.volume.name, &b.volume.name));
         rows
     }
 

@@ -7,7 +7,6 @@ use ratatui::{buffer::Buffer, layout::Rect, style::Style};
 use crate::{
     cluster::Timestamp,
     config::{Slot, Theme},
-    order::Order,
     ui::{app::model::Model, table::layout::ChosenColumn, widget::text},
 };
 
@@ -421,7 +420,7 @@ impl Grid<'_> {
         // Give any leftover space to truncated columns, starting with names.
         let mut remaining = available.saturating_sub(total(&visible, &widths));
         let mut in_order: Vec<usize> = (0..visible.len()).filter(|i| visible[*i]).collect();
-        in_order.order_by_key(|i| !has_names[*i]);
+        in_order.sort_by_key(|i| !has_names[*i]);
         for i in in_order {
             let extra = content[i].saturating_sub(widths[i]).min(remaining);
             (widths[i], remaining) = (widths[i] + extra, remaining - extra);

@@ -2,8 +2,6 @@
 
 use std::{collections::VecDeque, time::Duration};
 
-use crate::order::Order;
-
 /// The number of recent samples stored per metric.
 const MAX_SAMPLES: usize = 512;
 
@@ -46,7 +44,7 @@ impl Durations {
     /// Returns the median, the 99th percentile, and the maximum.
     pub fn percentiles(&self) -> [Duration; 3] {
         let mut sorted: Vec<_> = self.0.iter().copied().collect();
-        sorted.order();
+        sorted.sort();
         let percentile = |percent: usize| {
             sorted.get((sorted.len() * percent / 100).min(sorted.len().max(1) - 1))
         };

@@ -8,12 +8,9 @@ use std::{
 
 use serde_json::Value;
 
-use crate::{
-    cluster::{
-        CacheRecord, DiskScope, NodeId, NodeListings, Service, ServiceId, SpecVersion, Store,
-        StoredImage, Task, Timestamp, reference_key,
-    },
-    order::Order,
+use crate::cluster::{
+    CacheRecord, DiskScope, NodeId, NodeListings, Service, ServiceId, SpecVersion, Store,
+    StoredImage, Task, Timestamp, reference_key,
 };
 
 /// The number of distinct images that are kept from each service's spec history.
@@ -311,10 +308,10 @@ impl KeepRules {
         }
         let mut images: Vec<SwarmImage> = by_id.into_values().collect();
         for image in &mut images {
-            image.services.order();
+            image.services.sort();
             image.services.dedup();
         }
-        images.order_by_cached_key(|entry| entry.image.label());
+        images.sort_by_cached_key(|entry| entry.image.label());
         images
     }
 }

@@ -13,7 +13,6 @@ use crate::{
         StoredVolume, VolumeUse, sum_bytes,
     },
     grant::{CleanupGrant, ClusterNo},
-    order::Order,
     text::{format_bytes, name_list, pluralize, shell_quote},
 };
 
@@ -259,7 +258,7 @@ impl CleanupPlan {
             let is_skipped = self.skipped.iter().any(|skipped| skipped.node == *node);
             (nodes.contains(node) && !is_skipped).then(|| (store.node_label(node), node, usage))
         }));
-        measured.order_by(|a, b| a.0.cmp(&b.0));
+        measured.sort_by(|a, b| a.0.cmp(&b.0));
         for (host, node, usage) in measured {
             if !usage.as_ref().is_ok_and(|usage| usage.logs.is_ok()) {
                 self.notes.unmeasured.push(host.clone());
@@ -293,7 +292,7 @@ impl CleanupPlan {
             self.notes.is_cache_pruned = true;
         }
         // The sort is stable, so each node's build cache follows the images that share its data.
-        self.removals.order_by(|a, b| (&a.host, &a.node).cmp(&(&b.host, &b.node)));
+        self.removals.sort_by(|a, b| (&a.host, &a.node).cmp(&(&b.host, &b.node)));
         self.warn_about_local_images();
         self
     }

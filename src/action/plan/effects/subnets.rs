@@ -10,7 +10,6 @@ use crate::{
         EndpointMode, Mode, Network, Service, Store, Subnet, may_run,
         spec::{is_stopped_spec, items},
     },
-    order::Order,
 };
 
 pub(in crate::action::plan) fn overlaps(a: &IpNet, b: &IpNet) -> bool {
@@ -81,7 +80,7 @@ pub(in crate::action::plan) fn shortages(
             .then(|| Risk::SubnetTooSmall { network: name.to_owned(), needed, capacity })
     };
     let mut existing: Vec<&Network> = store.networks().collect();
-    existing.order_by_key(|network| &network.name);
+    existing.sort_by_key(|network| &network.name);
     let existing = existing.into_iter().filter_map(|n| shortage(&n.name, Some(n), &n.subnets));
     let new = new_networks
         .iter()

@@ -15,7 +15,6 @@ use crate::{
         NodeQuery, Port, Protocol, PublishMode, Request, Route, Router, STACK_LABEL, Service,
         ServiceId, Store, Timestamp, Topology, Wiring, may_run, spec::items,
     },
-    order::Order,
     text::name_list,
 };
 
@@ -385,6 +384,6 @@ fn dependency_faults(
             faults.extend(is_new.then_some(NewFault { fault, sites: Vec::new(), is_regression }));
         }
     }
-    faults.order_by(|a, b| a.fault.service_name.cmp(&b.fault.service_name));
+    faults.sort_by(|a, b| a.fault.service_name.cmp(&b.fault.service_name));
     faults
 }

@@ -7,12 +7,9 @@ use super::{
     layout::{CONSTRAINTS, FormRow},
     values,
 };
-use crate::{
-    cluster::{
-        Constraint, Node, Store,
-        spec::{Element, Kind, items},
-    },
-    order::Order,
+use crate::cluster::{
+    Constraint, Node, Store,
+    spec::{Element, Kind, items},
 };
 
 impl Draft {
@@ -65,7 +62,7 @@ impl FormRow {
 fn nodes_matching<'s>(constraints: &[Constraint<'_>], store: &'s Store) -> Vec<&'s Node> {
     let matches = |node: &&Node| constraints.iter().all(|constraint| constraint.matches(node));
     let mut nodes: Vec<&Node> = store.nodes().filter(matches).collect();
-    nodes.order_by(|a, b| a.hostname.cmp(&b.hostname));
+    nodes.sort_by(|a, b| a.hostname.cmp(&b.hostname));
     nodes
 }
 

@@ -29,7 +29,6 @@ use crate::{
         spec::{Difference, describe_differences},
         without_scale, without_temporary_changes,
     },
-    order::Order,
 };
 
 /// A freshly read service and its spec history.
@@ -103,7 +102,7 @@ fn removed_since<'v>(
         (last["Labels"][STACK_LABEL] == *stack).then_some((last["Name"].as_str()?, deployed))
     });
     let mut services: Vec<(&str, &Value)> = services.collect();
-    services.order_by_key(|(name, _)| *name);
+    services.sort_by_key(|(name, _)| *name);
     services
 }
 

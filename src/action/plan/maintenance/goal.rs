@@ -15,7 +15,6 @@ use crate::{
         Availability, Mode, Node, NodeId, Service, ServiceId, Store, Task, Timestamp, UpdateStatus,
         spec::{ForcedUpdate, HandoverMarker, HandoverSettings},
     },
-    order::Order,
     text::name_list,
 };
 
@@ -44,7 +43,7 @@ impl Maintenance {
         let marked =
             store.services().filter_map(|service| Some((service, service.handover_marker()?)));
         let mut marked: Vec<_> = marked.filter(|(_, marker)| Self::of(marker) == *self).collect();
-        marked.order_by(|(a, _), (b, _)| a.name.cmp(&b.name));
+        marked.sort_by(|(a, _), (b, _)| a.name.cmp(&b.name));
         marked
     }
 

@@ -9,7 +9,6 @@ use crate::{
         preview::sort_rows, warning::notices,
     },
     cluster::{EvictionImpact, Mode, Rebalancing, Service, Store},
-    order::Order,
     text::{name_list, pluralize},
 };
 
@@ -146,7 +145,7 @@ impl MaintenancePlan {
             );
         }
         warnings.extend(notes.into_iter().map(|note| (Severity::Note, note)));
-        warnings.order_by_key(|(severity, _)| std::cmp::Reverse(*severity));
+        warnings.sort_by_key(|(severity, _)| std::cmp::Reverse(*severity));
         warnings
     }
 

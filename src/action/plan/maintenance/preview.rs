@@ -13,7 +13,6 @@ use crate::{
         ServiceId, Store, Task, simulate_eviction,
     },
     grant::{ClusterNo, WriteGrant},
-    order::Order,
 };
 
 /// The reason why an operation can't be planned.
@@ -181,7 +180,7 @@ impl MaintenancePlan {
             self.risks.extend(risks);
             self.query.merge(query);
         }
-        self.risks.order_by_key(|risk| Reverse(risk.severity()));
+        self.risks.sort_by_key(|risk| Reverse(risk.severity()));
         if self.risks.iter().any(|risk| risk.severity() == Severity::Danger) {
             self.require_typed_confirmation();
         }
@@ -210,7 +209,7 @@ impl MaintenancePlan {
             };
             self.services.push(ServicePreview::new(service, treatment));
         }
-        self.services.order_by(|a, b| a.name.cmp(&b.name));
+        self.services.sort_by(|a, b| a.name.cmp(&b.name));
     }
 
     /// Plans to even out the services in `selection`, or all services if it is empty. An unfinished
@@ -229,7 +228,7 @@ impl MaintenancePlan {
                 && plan.services.iter().all(|resumed| resumed.id != service.id)
         };
         let mut services: Vec<&Service> = store.services().filter(is_selected).collect();
-        services.order_by(|a, b| a.name.cmp(&b.name));
+        services.sort_by(|a, b| a.name.cmp(&b.name));
         plan.selection = selection.to_vec();
         plan.add_rebalancing(&services, store);
         Ok(plan)

@@ -1,9 +1,6 @@
 //! Resolves the name or ID of a task that the user typed.
 
-use crate::{
-    cluster::{Store, Task, TaskState},
-    order::Order,
-};
+use crate::cluster::{Store, Task, TaskState};
 
 /// The maximum number of candidates listed when a name is ambiguous.
 const MAX_CANDIDATES: usize = 8;
@@ -54,7 +51,7 @@ pub fn find_task<'s>(store: &'s Store, query: &str) -> Result<&'s Task, FindTask
         found.retain(|task| store.is_running(task));
     } else {
         // No match is running. Pick the newest, which best reflects the current state.
-        found.order_by_key(|task| {
+        found.sort_by_key(|task| {
             std::cmp::Reverse((task.state == TaskState::Running, task.created))
         });
         found.truncate(1);

@@ -31,7 +31,7 @@ pub use self::{
     rule::RuleError,
 };
 use super::{Effect, Entrance, Fault, FaultKind, Route, Topology};
-use crate::{cluster::Service, order::Order};
+use crate::cluster::Service;
 
 /// Returns true if the labels define a router or a service, and don't turn Traefik off.
 pub(super) fn has_routes(labels: &[(Arc<str>, Arc<str>)]) -> bool {
@@ -68,7 +68,7 @@ pub(super) fn routes(topology: &Topology<'_>, services: &[&Service]) -> Vec<Rout
     }
     shadowing::add_faults(&mut routes);
     for (_, route) in &mut routes {
-        route.faults.order_by_key(|fault| Reverse(fault.effect));
+        route.faults.sort_by_key(|fault| Reverse(fault.effect));
     }
     routes.into_iter().map(|(_, route)| route).collect()
 }

@@ -21,7 +21,6 @@ use crate::{
         stack::list::{report_unreadable, services_table, sorted_tasks, tasks_table},
     },
     connect::ClusterTarget,
-    order::Order,
     text::{clean, format_age, sanitize_json, sanitize_multiline},
 };
 
@@ -128,7 +127,7 @@ pub(super) async fn services(cluster: &ClusterTarget, args: &ListArgs) -> Result
     let loaded = load(cluster).await?;
     let store = &loaded.store;
     let mut services: Vec<&Service> = store.services().filter(|s| is_match(s, store)).collect();
-    services.order_by_key(|service| &service.name);
+    services.sort_by_key(|service| &service.name);
     print(&if args.quiet {
         id_lines(services.iter().map(|service| service.id.as_str()))
     } else if args.format.is_some() {

@@ -20,7 +20,6 @@ use crate::{
     },
     connect::{ClusterSelection, ClusterTarget, Connector, SshPrompts},
     engine::{Engine, Probe},
-    order::Order,
     session::{ProbeOnly, Selected, select_managers},
 };
 
@@ -91,7 +90,7 @@ async fn read_swarm_nodes(
     login: bool,
 ) -> Result<SwarmNodes> {
     let (mut listed, _) = engine.nodes().await?;
-    listed.items.order_by(|a, b| a.hostname.cmp(&b.hostname));
+    listed.items.sort_by(|a, b| a.hostname.cmp(&b.hostname));
     let (engines, _) = NodeEngines::start(cluster.nodes.clone());
     engines.use_manager(engine, NodeId::from(&*probe.info.manager_id));
     if login {

@@ -7,10 +7,7 @@ use std::{
 };
 
 use super::lists::{RECENT_FAILURE_WINDOW, ServiceTaskCounts, TaskListSummary};
-use crate::{
-    cluster::{Node, NodeId, Service, ServiceId},
-    order::Order,
-};
+use crate::cluster::{Node, NodeId, Service, ServiceId};
 
 /// How long a service stays hot after a change.
 const HOT_DURATION: Duration = Duration::from_secs(15);
@@ -375,7 +372,7 @@ impl HotServices {
         if hot.len() <= MAX_SERVICES_PER_REQUEST {
             return hot.into_iter().cloned().collect();
         }
-        hot.order();
+        hot.sort();
         let start = self.batch_offset % hot.len();
         let batch = hot
             .iter()

@@ -10,7 +10,6 @@ use crate::{
         transfer::{BackupMode, CopyChoice, TransferRequest},
     },
     cluster::{Availability, Constraint, Node, Service, Store, Timestamp},
-    order::Order,
     text::shell_quote,
     ui::{
         app::{Effect, cluster::Cluster, settings::StackPlanOptions},
@@ -115,7 +114,7 @@ fn move_targets(service: &Service, store: &Store) -> Vec<String> {
             && tasks.all(|task| task.node.as_ref() != Some(&node.id))
     };
     let mut nodes: Vec<&Node> = store.nodes().filter(is_target).collect();
-    nodes.order_by_cached_key(|node| {
+    nodes.sort_by_cached_key(|node| {
         let constraints = service.constraints.iter().filter_map(|text| Constraint::parse(text));
         (constraints.filter(|constraint| !constraint.matches(node)).count(), node.hostname.clone())
     });

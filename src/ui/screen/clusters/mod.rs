@@ -13,7 +13,6 @@ use self::rows::{
 use crate::{
     cluster::{Subject, Timestamp},
     grant::ClusterNo,
-    order::Order,
     triage::Severity,
     ui::{
         app::{Effect, cluster::Cluster},
@@ -87,7 +86,7 @@ impl Clusters {
 
     /// Updates the problem list, sorted by urgency.
     fn set_problems(&mut self, mut problems: Vec<ClusterProblem>, now: Timestamp) {
-        problems.order_by(|a, b| {
+        problems.sort_by(|a, b| {
             let first = (b.severity, b.is_prioritized).cmp(&(a.severity, a.is_prioritized));
             first.then_with(|| a.urgency().cmp(&b.urgency()))
         });
@@ -147,7 +146,7 @@ impl Screen for Clusters {
         let count = rows.len();
         if count > MAX_UNSORTED_CLUSTERS {
             // Warnings are often transient, so they don't affect the order.
-            rows.order_by_key(|row| row.health.min(ClusterHealth::Connecting));
+            rows.sort_by_key(|row| row.health.min(ClusterHealth::Connecting));
         }
         self.clusters.set_rows(rows, count, 0, now);
         let selected = self.clusters.current().map(|row| row.no);

@@ -4,7 +4,6 @@ use crate::{
     cluster::{Entry, EntryLevel, NodeId, Subject, Timestamp},
     config::Slot,
     grant::ClusterNo,
-    order::Order,
     session::{Reachability, Transport},
     text::format_elapsed,
     triage::{RuleId, Severity, Urgency},
@@ -270,7 +269,7 @@ pub(super) fn newest_events<'c>(clusters: impl Iterator<Item = &'c Cluster>) -> 
         let at = |e: &Entry| e.at.add_nanos(-cluster.connection().skew);
         events.extend(journal.skip(skip).map(|e| (at(e), cluster, e)));
     }
-    events.order_by_key(|(at, ..)| *at);
+    events.sort_by_key(|(at, ..)| *at);
     let newest = events.iter().skip(events.len().saturating_sub(MAX_EVENTS));
     let row = |(at, cluster, e): &(Timestamp, &Cluster, &Entry)| ClusterEvent {
         cluster: cluster.no,

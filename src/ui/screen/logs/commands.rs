@@ -6,7 +6,6 @@ use jiff::tz::TimeZone;
 
 use crate::{
     cluster::{NodeId, ServiceId, Since, Subject, Task, Timestamp},
-    order::Order,
     session::JournalKind,
     text::parse_ago,
     triage::{Family, RuleId},
@@ -175,7 +174,7 @@ impl Workspace<'_> {
                 _ => None,
             })
             .collect();
-        ids.order();
+        ids.sort();
         ids.dedup();
         if ids.is_empty() {
             return self.cluster.show_toast("No service has a problem.");
@@ -188,7 +187,7 @@ impl Workspace<'_> {
         let services = self.cluster.model.store().services();
         let mut ids: Vec<ServiceId> =
             services.filter(|s| s.stack.as_deref() == Some(stack)).map(|s| s.id.clone()).collect();
-        ids.order();
+        ids.sort();
         if ids.is_empty() {
             return Err(format!("no such stack: {stack}"));
         }

@@ -17,7 +17,6 @@ use crate::{
         ansi::{self, AnsiColor, TextStyle},
         compact, expand, leading_timestamp_len, stated_exception,
     },
-    order::Order,
     session::LogSourceId,
     text::{clean, filter::Filter},
     triage::pluralize,
@@ -170,7 +169,7 @@ fn read_errors(cluster: &Cluster, log: &LogPane) -> Vec<(String, String)> {
         !(is_gone && matches!(error, SourceError::NotFound(_)))
     });
     errors.extend(troubles.map(|(task, error)| (name(log, task), error.to_string())));
-    errors.order_by(|a, b| a.0.cmp(&b.0));
+    errors.sort_by(|a, b| a.0.cmp(&b.0));
     errors.dedup_by(|a, b| a.0 == b.0);
     errors
 }

@@ -11,7 +11,6 @@ use super::search::{Excerpt, Matches};
 use crate::{
     cluster::{ContainerId, NodeId, ServiceId, Since, Store, Task, TaskId, Timestamp},
     logs::{Buffer, Criteria, Line, LineKind, LogLevel, RawLine, ansi, passes_as_shown},
-    order::Order,
     session::{FollowedLog, JournalKind, LogFrame, LogSourceId, Token},
     text::{clean, sanitize_multiline},
     ui::{
@@ -364,7 +363,7 @@ impl LogPane {
             self.register_writer(task, store);
         }
         candidates.retain(|t| t.container.is_some());
-        candidates.order_by_key(|t| (!t.is_live(), std::cmp::Reverse(t.created), t.id.clone()));
+        candidates.sort_by_key(|t| (!t.is_live(), std::cmp::Reverse(t.created), t.id.clone()));
         for task in candidates.iter().take(MAX_STREAMS) {
             self.register_writer(task, store);
         }
@@ -374,7 +373,7 @@ impl LogPane {
             .iter()
             .map(|t| FollowedLog { source: t.id.clone().into(), alive: !t.state.is_terminal() })
             .collect();
-        tasks.order();
+        tasks.sort();
         if tasks == self.tasks {
             return false;
         }

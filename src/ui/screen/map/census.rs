@@ -5,7 +5,6 @@ use std::time::Duration;
 use crate::{
     cluster::{Node, NodeId, Store, Task, TaskState, Timestamp},
     config::Slot,
-    order::Order,
     ui::{
         app::model::Model,
         screen::tasks,
@@ -104,7 +103,7 @@ impl NodeCensus {
 pub(in crate::ui) fn take_census(model: &Model, filter: impl Fn(&Node) -> bool) -> Vec<NodeCensus> {
     let store = model.store();
     let mut nodes: Vec<&Node> = store.nodes().filter(|node| filter(node)).collect();
-    nodes.order_by(|a, b| natural_cmp(&a.hostname, &b.hostname).then_with(|| a.id.cmp(&b.id)));
+    nodes.sort_by(|a, b| natural_cmp(&a.hostname, &b.hostname).then_with(|| a.id.cmp(&b.id)));
     let count = |node: &Node| {
         let mut counts = [0; 4];
         for state in store.tasks_on(&node.id).filter_map(|t| CellState::of(t, store, model.now)) {
@@ -113,7 +112,7 @@ pub(in crate::ui) fn take_census(model: &Model, filter: impl Fn(&Node) -> bool) 
         NodeCensus { id: node.id.clone(), counts }
     };
     let mut census: Vec<NodeCensus> = nodes.into_iter().map(count).collect();
-    census.order_by_key(|node| {
+    census.sort_by_key(|node| {
         (store.node(&node.id).is_some_and(Node::is_up), node.count(CellState::Failed) == 0)
     });
     census

@@ -8,7 +8,6 @@ use hashbrown::{HashMap, HashSet};
 
 use crate::{
     cluster::{ServiceId, TaskRef},
-    order::Order,
     ui::{
         app::model::Model,
         screen::tasks::{
@@ -116,7 +115,7 @@ impl RowsByService {
                     .services_with_tasks()
                     .filter(|id| !order.service_ranks.contains_key(*id))
                     .collect();
-                unknown_services.order();
+                unknown_services.sort();
                 for id in order.services.iter().chain(unknown_services) {
                     self.append_service_rows(
                         model,

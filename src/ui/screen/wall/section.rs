@@ -16,7 +16,6 @@ use super::{
 use crate::{
     cluster::{EntryCategory, Metric, Node, Period, Service, StatePart, Subject, failures},
     config::Slot,
-    order::Order,
     text::pluralize,
     ui::{
         app::cluster::Cluster,
@@ -70,7 +69,7 @@ pub(super) fn draw(assessment: &Assessment<'_>, area: Rect, buf: &mut Buffer) {
         draw_notice(cluster, &format!("nodes {message}"), nodes, buf);
     } else {
         let mut all: Vec<&Node> = store.nodes().collect();
-        all.order_by(|a, b| natural_cmp(&a.hostname, &b.hostname));
+        all.sort_by(|a, b| natural_cmp(&a.hostname, &b.hostname));
         let tiles = all.into_iter().map(|node| node_tile(assessment, node)).collect();
         grid(nodes).draw_folded("nodes", tiles, buf);
     }
@@ -85,7 +84,7 @@ fn draw_notice(cluster: &Cluster, message: &str, area: Rect, buf: &mut Buffer) {
 /// Draws the services in the most detailed arrangement that fits.
 fn draw_services(assessment: &Assessment<'_>, grid: &Grid<'_>, buf: &mut Buffer) {
     let mut all: Vec<&Service> = assessment.cluster.model.live().services().collect();
-    all.order_by(|a, b| natural_cmp(&a.name, &b.name));
+    all.sort_by(|a, b| natural_cmp(&a.name, &b.name));
     let mut by_stack: BTreeMap<_, Vec<Tile>> = BTreeMap::new();
     for service in all {
         let key = text::clean(service.stack.as_deref().unwrap_or(""));
@@ -93,7 +92,7 @@ fn draw_services(assessment: &Assessment<'_>, grid: &Grid<'_>, buf: &mut Buffer)
     }
     let mut stacks: Vec<(&str, &Vec<Tile>)> =
         (by_stack.iter()).map(|(stack, tiles)| (&**stack, tiles)).collect();
-    stacks.order_by(|(a, _), (b, _)| a.is_empty().cmp(&b.is_empty()).then(natural_cmp(a, b)));
+    stacks.sort_by(|(a, _), (b, _)| a.is_empty().cmp(&b.is_empty()).then(natural_cmp(a, b)));
     let no_stack = if stacks.len() > 1 { "no stack" } else { "services" };
     let label = |stack: &str| if stack.is_empty() { no_stack } else { stack }.to_owned();
     let expand = |(stack, tiles): &(&str, &Vec<Tile>)| {

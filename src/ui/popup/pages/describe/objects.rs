@@ -11,7 +11,6 @@ use crate::{
         Timestamp, Volume, is_eligible, rotation_base_name,
     },
     config::Slot,
-    order::Order,
     text::{format_bytes, pluralize},
     ui::{
         chrome::unavailable_message,
@@ -130,7 +129,7 @@ impl PageBuilder<'_> {
                     .collect::<Vec<_>>()
             })
             .collect();
-        task_addresses.order_by(|a, b| crate::ui::table::order::natural_cmp(&a.0, &b.0));
+        task_addresses.sort_by(|a, b| crate::ui::table::order::natural_cmp(&a.0, &b.0));
         let more = task_addresses.len().saturating_sub(MAX_TASKS);
         for (name, at) in task_addresses.into_iter().take(MAX_TASKS) {
             self.styled_field("", format!("{name}  {at}"), Slot::Dim);
@@ -373,7 +372,7 @@ impl PageBuilder<'_> {
 
     /// Adds the other versions of a secret or config. Rotation gives each version a new name.
     fn other_versions(&mut self, mut names: Vec<&str>) {
-        names.order_by(|a, b| crate::ui::table::order::natural_cmp(a, b));
+        names.sort_by(|a, b| crate::ui::table::order::natural_cmp(a, b));
         self.field("other versions", names.join(", "));
     }
 
