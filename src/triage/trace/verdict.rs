@@ -162,6 +162,11 @@ impl<'a> Case<'a> {
                 | ErrorKind::ConnectionRefused
                 | ErrorKind::ConnectionFailed,
             )) => None,
+            Sign::Rejects(_) | Sign::Named(_) | Sign::Logged(_)
+                if self.has_never_worked_with(index) =>
+            {
+                None
+            }
             Sign::Rejects(_) | Sign::Named(_) => Some(Weight::Error),
             Sign::Logged(OnsetError { logged, .. }) => match logged.error.kind {
                 None if is_doubtful => None,
@@ -169,6 +174,21 @@ impl<'a> Case<'a> {
                 _ => Some(Weight::Error),
             },
         }
+    }
+
+    /// Returns true if the errors of the server `index` began when the crashing service was created.
+    /// The server then only reports that its new client is misconfigured.
+    fn has_never_worked_with(&self, index: usize) -> bool {
+        if index == 0 || self.symptom.crash_reason.is_none() {
+            return false;
+        }
+        let change = SpecChange::of(self.symptom.service, self.store, self.now);
+        let Some(creation) = change.filter(|change| change.kind == ChangeKind::Created) else {
+            return false;
+        };
+        let first_error = self.errors[index].iter().filter_map(|error| error.began_at).min();
+        let onset = first_error.map(OnsetWindow::at).or(self.symptom.onset);
+        onset.is_some_and(|onset| onset.coincides_with(creation.at, creation.at))
     }
 
     /// Returns true if a suspect's client logs new errors, and none of them is about any server.
