@@ -29,6 +29,9 @@ const MIN_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Replaces [`MIN_POLL_INTERVAL`] while the user is idle. A manager retains the failed tasks of a fast crash
 /// loop for about 25 s.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(9);
+/// The polling interval for a large service whose tasks are not changing, such as one that can't be
+/// scheduled. The service list still reveals when a task starts or stops.
+const LARGE_SERVICE_POLL_INTERVAL: Duration = Duration::from_secs(60);
 /// Changes within this window count as one, because a change appears in both the counts and the
 /// task list, at different times.
 const SAME_CHANGE_WINDOW: Duration = Duration::from_secs(5);
@@ -138,6 +141,10 @@ impl TrackedService {
         self.task_counts.is_some_and(|task_counts| task_counts.running != self.snapshot.running)
     }
 
+    fn is_large(&self) -> bool {
+        self.snapshot.running.max(self.snapshot.desired) > LARGE_SERVICE_TASKS
+    }
+
     /// Returns true if the tasks are likely to change. `down_nodes` report no changes.
     fn is_hot(&self, down_nodes: &HashSet<NodeId>, now: Instant) -> bool {
         self.changed_at.is_some_and(|at| now.duration_since(at) < HOT_DURATION)
@@ -159,8 +166,13 @@ impl TrackedService {
             self.needs_fetch || recent(self.changed_at, HOT_DURATION) || self.snapshot.updating;
         let expects_change =
             !is_flapping && (self.has_count_mismatch() || !self.stopping.is_empty());
-        let interval =
-            if is_user_active || expects_change { MIN_POLL_INTERVAL } else { IDLE_POLL_INTERVAL };
+        let interval = if self.is_large() && !has_changed && !expects_change {
+            LARGE_SERVICE_POLL_INTERVAL
+        } else if is_user_active || expects_change {
+            MIN_POLL_INTERVAL
+        } else {
+            IDLE_POLL_INTERVAL
+        };
         has_changed && !is_flapping || !recent(self.fetched_at, interval)
     }
 
@@ -345,9 +357,7 @@ impl HotServices {
 
     /// Returns true if the service has so many tasks that listing them is slow.
     pub fn is_large(&self, id: &ServiceId) -> bool {
-        self.known.get(id).is_some_and(|known| {
-            known.snapshot.running.max(known.snapshot.desired) > LARGE_SERVICE_TASKS
-        })
+        self.known.get(id).is_some_and(TrackedService::is_large)
     }
 
     /// Returns the off-screen hot services if there are few enough to add to the request for the

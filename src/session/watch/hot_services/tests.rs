@@ -324,3 +324,24 @@ fn failure_counts_as_recent_for_a_while_but_a_completed_task_does_not() {
     assert!(is_recent_after(ServiceTaskCounts { failed: 1, ..completed }, start));
     assert!(!is_recent_after(completed, start + RECENT_FAILURE_WINDOW));
 }
+
+#[test]
+fn large_pending_service_is_polled_rarely_until_a_task_starts() {
+    let list = |running: u64| {
+        let json = format!(
+            r#"[{{"ID":"web","Version":{{"Index":1}},"Spec":{{"Name":"web"}},"ServiceStatus":{{"RunningTasks":{running},"DesiredTasks":25000}}}}]"#
+        );
+        crate::engine::ServiceReader::default().read(json.as_bytes()).unwrap().items
+    };
+    let mut services = HotServices { is_user_active: true, ..HotServices::default() };
+    let start = Instant::now();
+    let at = |secs| start + Duration::from_secs(secs);
+    services.update_services(&list(0), start);
+    services.update_tasks(running(0), true, start);
+    assert_eq!(services.mergeable_hot(at(30)), Some(Vec::new()));
+    assert_eq!(services.hot(at(60)), service_ids(&["web"]));
+
+    services.update_tasks(running(0), true, at(60));
+    services.update_services(&list(1), at(61));
+    assert_eq!(services.hot(at(61)), service_ids(&["web"]));
+}
