@@ -40,6 +40,8 @@ pub struct Shop {
     logs: HashMap<&'static str, Log>,
     vitals: HashMap<&'static str, Vitals>,
     response: RequestResult,
+    /// The last line in the log of each task that has exited.
+    last_line: &'static str,
     /// The ages of the memory kills in the application.
     kills: Vec<i64>,
 }
@@ -67,7 +69,7 @@ pub fn healthy() -> Shop {
                 .into();
     }
     let (logs, vitals, kills) = Default::default();
-    Shop { cluster: c, logs, vitals, kills, response: status(200) }
+    Shop { cluster: c, logs, vitals, kills, response: status(200), last_line: "GET / 500" }
 }
 
 /// Returns the shop, whose requests have failed with `code` for `age` seconds.
@@ -128,7 +130,7 @@ impl Shop {
         let (mut store, mut evidence) = (self.cluster.store(), Vec::new());
         investigate(&mut store, &Depth::Full(Scope::default()), |store, request| {
             if let EvidenceRequest::TaskOutput(task) = request {
-                return Some(output_of(task, &["ready", "GET / 500"]));
+                return Some(output_of(task, &["ready", self.last_line]));
             }
             let name = |id| &*store.service(id).unwrap().name;
             let delta = Delta::Evidence(match request {
@@ -551,4 +553,20 @@ fn crash_after_a_forced_restart_offers_no_rollback() {
         ["TaskTemplate/ForceUpdate", "TaskTemplate/ContainerSpec/User"].map(offers_rollback),
         [false, true]
     );
+}
+
+#[test]
+fn server_that_rejects_a_crashing_client_is_blamed_unless_that_client_is_new() {
+    const REJECTED: &str = "FATAL: password authentication failed for user \"shop\"";
+    let cause = |client_age| {
+        let mut shop = Shop { last_line: REJECTED, ..healthy() }.logs_since(DB, REJECTED, 60);
+        shop.cluster.tasks.remove(1);
+        shop.cluster.services.sort_by_key(|service| *service.name == *APP);
+        shop.cluster.last().created = Some(ago(client_age));
+        for age in [60, 40, 20, 10] {
+            shop.cluster = shop.cluster.task(1, TaskState::Failed, "task: non-zero exit (1)", age);
+        }
+        shop.cause()
+    };
+    assert_eq!([62, 3_600].map(cause), [Some(APP), Some(DB)]);
 }
