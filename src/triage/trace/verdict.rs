@@ -238,7 +238,14 @@ impl<'a> Case<'a> {
             }
             None => return None,
         };
+        let has_kept_serving = || {
+            self.store
+                .tasks_of(&service.id)
+                .any(|task| self.store.is_running(task) && task.since < since)
+        };
         let is_timely = match (since, self.symptom.onset) {
+            // Timing alone is too little to blame a mere neighbor that has never been down.
+            _ if is_guess && broken.is_some() && has_kept_serving() => false,
             // The manager prunes the first tasks of a crash loop, so it can seem to start later.
             (Some(since), Some(onset)) if broken.is_some() => {
                 onset.coincides_with(onset.latest, since)

@@ -570,3 +570,25 @@ fn server_that_rejects_a_crashing_client_is_blamed_unless_that_client_is_new() {
     };
     assert_eq!([62, 3_600].map(cause), [Some(APP), Some(DB)]);
 }
+
+#[test]
+fn crashing_neighbor_is_blamed_only_if_it_is_down() {
+    let problem_count = |keeps_a_task: bool| {
+        let mut shop = Shop { last_line: "panic: connection refused", ..healthy() };
+        shop.cluster.tasks.remove(3);
+        if !keeps_a_task {
+            shop.cluster.tasks.remove(2);
+        }
+        for (name, replicas) in [(DB, 2), (REPORTS, 1)] {
+            shop.cluster.services.sort_by_key(|service| *service.name == *name);
+            shop.cluster.last().mode = Mode::Replicated(replicas);
+            for age in [30, 20, 10] {
+                // The database is killed, so it has no error that points to another service.
+                let error = format!("task: non-zero exit ({})", if name == DB { 137 } else { 1 });
+                shop.cluster = shop.cluster.task(replicas, TaskState::Failed, &error, age);
+            }
+        }
+        shop.why().chains.len()
+    };
+    assert_eq!([true, false].map(problem_count), [2, 1]);
+}
