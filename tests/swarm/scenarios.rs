@@ -37,12 +37,16 @@ const fn custom(title: &'static str, test: fn()) -> Scenario {
     Scenario { title, swarm: Swarm::Custom(test) }
 }
 
-/// The scenarios that every change must pass. They cover the main path of each feature.
-/// Add others to [`FULL_ONLY`], so that `.ci/run` stays short.
+/// The scenarios that every change must pass. They cover each feature, and everything that protects
+/// data. Add others to [`FULL_ONLY`], so that `.ci/run` stays short.
 pub const REGULAR: &[Scenario] = &[
     shared(
         "calm: completed and periodic services are not reported",
         calm::completed_services_are_not_reported,
+    ),
+    shared(
+        "causes: reports the correct cause when several are plausible",
+        causes::reports_correct_cause,
     ),
     shared(
         "cluster: shows nodes and services on all three engine versions",
@@ -70,6 +74,10 @@ pub const REGULAR: &[Scenario] = &[
         hosts::reports_what_really_runs,
     ),
     shared(
+        "log search: all routes find the same lines",
+        log_search::all_routes_find_the_same_lines,
+    ),
+    shared(
         "log search: reports pruned tasks and rotated logs",
         log_search::reports_pruned_tasks_and_rotated_logs,
     ),
@@ -82,6 +90,10 @@ pub const REGULAR: &[Scenario] = &[
         maintenance::only_a_plain_drain_loses_replicas,
     ),
     shared("monitor: a crash loop opens and resolves one alert", monitor::crash_loop_is_one_alert),
+    fresh(
+        "monitor: a reboot under a silence sends nothing",
+        monitor::silenced_reboot_sends_nothing,
+    ),
     shared(
         "networks: a probe explains why a published port is dead",
         networks::probe_explains_why_a_published_port_is_dead,
@@ -111,6 +123,10 @@ pub const REGULAR: &[Scenario] = &[
         "port-forward: follows its service and reaches no other",
         forward::forward_follows_its_service_and_no_other,
     ),
+    fresh(
+        "production: routine operations raise no alarms",
+        production::routine_operations_raise_no_alarms,
+    ),
     shared(
         "proxy: denied requests are reported and do not affect others",
         proxy::denied_endpoints_are_reported,
@@ -118,6 +134,10 @@ pub const REGULAR: &[Scenario] = &[
     shared(
         "prune: keeps what a rollback needs, and the logs of crashed tasks",
         cleanup::prune_preserves_rollbacks_and_logs,
+    ),
+    fresh(
+        "quorum: a loss is reported everywhere until quorum is restored",
+        quorum::loss_is_reported,
     ),
     shared("read-only mode rejects all changes", basics::read_only_rejects_changes),
     shared("registry: pins and updates a private image", registry::updates_private_image),
@@ -188,10 +208,12 @@ pub const REGULAR: &[Scenario] = &[
         "TLS: verifies connections and explains each kind of failure",
         reach::verifies_tls_connections,
     ),
+    fresh("triage: the timeline is recorded and survives a restart", triage::records_timeline),
     fresh(
         "triage: reports the impact of lost, partitioned and drained nodes",
         triage::diagnoses_lost_nodes,
     ),
+    fresh("usage: a lost node turns stale", usage::lost_node_turns_stale),
     shared(
         "versions: rolls back to a spec that the engine no longer has",
         versions::rolls_back_to_older_spec,
@@ -202,6 +224,10 @@ pub const REGULAR: &[Scenario] = &[
         volumes::data_survives_backup_move_and_restore,
     ),
     shared(
+        "volumes: a kill and a crash after the start are reported",
+        volumes::outcome_reflects_what_the_service_does,
+    ),
+    shared(
         "volumes: an archive without a root keeps the owner",
         volumes::archive_without_a_root_keeps_the_owner,
     ),
@@ -210,40 +236,14 @@ pub const REGULAR: &[Scenario] = &[
         volumes::backup_of_a_stray_keeps_the_archive,
     ),
     shared("volumes: an image is copied between engines", volumes::image_reaches_other_engines),
-];
-
-/// The scenarios that run only with `SKEP_SWARM=full`, or when they are selected by title.
-pub const FULL_ONLY: &[Scenario] = &[
     fresh(
         "volumes: a full disk, a cut connection and a killed skep lose nothing",
         volumes::failed_transfers_lose_nothing,
     ),
-    fresh(
-        "production: routine operations raise no alarms",
-        production::routine_operations_raise_no_alarms,
-    ),
-    fresh(
-        "quorum: a loss is reported everywhere until quorum is restored",
-        quorum::loss_is_reported,
-    ),
-    shared(
-        "volumes: a kill and a crash after the start are reported",
-        volumes::outcome_reflects_what_the_service_does,
-    ),
-    shared(
-        "log search: all routes find the same lines",
-        log_search::all_routes_find_the_same_lines,
-    ),
-    shared(
-        "causes: reports the correct cause when several are plausible",
-        causes::reports_correct_cause,
-    ),
-    fresh("triage: the timeline is recorded and survives a restart", triage::records_timeline),
-    fresh(
-        "monitor: a reboot under a silence sends nothing",
-        monitor::silenced_reboot_sends_nothing,
-    ),
-    fresh("usage: a lost node turns stale", usage::lost_node_turns_stale),
+];
+
+/// The scenarios that run only with `SKEP_SWARM=full`, or when they are selected by title.
+pub const FULL_ONLY: &[Scenario] = &[
     custom(
         "hosts: a standalone proxy runs, stops and is replaced",
         hosts::follows_a_standalone_proxy,
