@@ -72,6 +72,7 @@ mod shell;
 mod stacks;
 mod swarm_page;
 mod tasks;
+mod tools;
 mod triage;
 mod usage;
 mod versions;
@@ -111,9 +112,18 @@ fn main() -> ExitCode {
     let filters: Vec<String> =
         std::env::args().skip(1).filter(|arg| !arg.starts_with('-')).collect();
     match filters.split_first().map(|(name, rest)| (&**name, rest)) {
-        Some(("workload", cells)) => workload::run(cells, workload::Route::HostPorts),
-        Some(("wiring", mutations)) => wiring::run(mutations),
-        Some(("mesh", cells)) => workload::run(cells, workload::Route::Mesh),
+        Some(("workload", cells)) => {
+            tools::install(&[]);
+            workload::run(cells, workload::Route::HostPorts)
+        }
+        Some(("wiring", mutations)) => {
+            tools::install(&["traefik"]);
+            wiring::run(mutations)
+        }
+        Some(("mesh", cells)) => {
+            tools::install(&["full"]);
+            workload::run(cells, workload::Route::Mesh)
+        }
         _ => runner::run(&filters),
     }
 }

@@ -51,7 +51,7 @@ impl<'l> Registry<'l> {
             "http": { "addr": address, "tls": { "certificate": certificate, "key": key } },
             "auth": { "htpasswd": { "realm": "lab", "path": write("htpasswd", &htpasswd) } },
         });
-        let process = Command::new("docker-registry")
+        let process = Command::new(crate::tools::program("docker-registry"))
             .args(["serve", &write("registry.yml", &settings.to_string())])
             .stdout(Stdio::null())
             .stderr(Stdio::null())

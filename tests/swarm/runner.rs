@@ -33,6 +33,10 @@ pub fn run(filters: &[String]) -> ExitCode {
     let (seed, started_at) = (crate::seed(), Instant::now());
     let selected = order(select(filters), seed);
     assert!(!selected.is_empty(), "no scenario matches {filters:?}");
+    let is_regular = |scenario: &&Scenario| {
+        scenarios::REGULAR.iter().any(|regular| regular.title == scenario.title)
+    };
+    crate::tools::install(if selected.iter().all(is_regular) { &[] } else { &["traefik", "full"] });
     let (count, jobs) = (selected.len(), crate::setting("SKEP_JOBS").unwrap_or(DEFAULT_JOBS));
     assert!(jobs > 0, "SKEP_JOBS must be at least 1");
     println!("running {count} scenarios with SKEP_SEED={seed} SKEP_JOBS={jobs}");

@@ -57,9 +57,7 @@ pub fn stack(services: Value) -> Value {
 }
 
 pub fn traefik_program() -> std::path::PathBuf {
-    let path = std::env::var_os("PATH").unwrap();
-    let program = std::env::split_paths(&path).map(|dir| dir.join("traefik")).find(|p| p.exists());
-    program.expect("traefik should be on the PATH")
+    crate::tools::program("traefik")
 }
 
 impl Stacks {
