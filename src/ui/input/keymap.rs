@@ -231,12 +231,11 @@ impl Keymap {
             let context = binding.context;
             binding.keys.retain(|(key, priority)| priorities[&(context, *key)] == *priority);
         }
-        for (index, binding) in self.bindings.iter().enumerate() {
-            let can_conflict =
-                |other: &&Binding| binding.context == other.context && binding.act != other.act;
-            for other in self.bindings[..index].iter().filter(can_conflict) {
-                let key = binding.keys.iter().map(|(key, _)| *key).find(|key| other.has(*key));
-                let Some(key) = key else { continue };
+        let mut owners = HashMap::new();
+        for binding in &self.bindings {
+            for (key, _) in &binding.keys {
+                let owner = owners.insert((binding.context, *key), binding);
+                let Some(other) = owner.filter(|other| other.act != binding.act) else { continue };
                 // Report the error against the user's override rather than the existing binding.
                 let (changed, existing) = if binding.change >= other.change {
                     (binding, other)
