@@ -20,7 +20,7 @@ use crate::{
     host,
     mock_proxy::{MockProxy, ProxyAction},
     serve,
-    support::{binary, isolated, output, with_bounded_load},
+    support::{Sweep, binary, isolated, output, with_bounded_load},
     tui::{LONG_TIMEOUT, Tui},
 };
 
@@ -133,11 +133,14 @@ async fn run_with_failure(action: &str, line: &str, index: usize) -> (AuditResul
 
 #[tokio::test(flavor = "multi_thread")]
 async fn audit_and_exit_code_match_the_final_state_whichever_write_of_a_job_fails() {
-    for (action, line) in [
-        ("back up volume", "volume backup shop_db_data --stop -o out.tgz"),
-        ("restore volume", "volume restore shop_db_data --replace in.tgz"),
-        ("move service", "service move shop_db --to node-4"),
-    ] {
+    for (action, line) in Sweep::Essential.one_in(
+        3,
+        [
+            ("back up volume", "volume backup shop_db_data --stop -o out.tgz"),
+            ("restore volume", "volume restore shop_db_data --replace in.tgz"),
+            ("move service", "service move shop_db --to node-4"),
+        ],
+    ) {
         let (result, writes) = run_with_failure(action, line, usize::MAX).await;
         assert_eq!(result, AuditResult::Applied);
         let runs =

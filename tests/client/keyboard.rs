@@ -3,6 +3,8 @@
 
 use super::tui::{LONG_TIMEOUT, Tui};
 
+use crate::support::Sweep;
+
 /// Sends `bytes` all at once, then checks that the next key works without further input.
 fn send_burst(tui: &mut Tui, bytes: &str) {
     tui.keys(bytes);
@@ -18,12 +20,15 @@ fn send_burst(tui: &mut Tui, bytes: &str) {
 fn key_after_a_burst_takes_effect_immediately() {
     let mut tui = Tui::start(100, 30, &["--demo"]);
     tui.wait_for_text(LONG_TIMEOUT, "● live");
-    for size in [1, 1_023, 1_024, 1_025, 2_048, 4_096, 5_000] {
+    for size in Sweep::Ordinary.one_in(3, [1, 1_023, 1_024, 1_025, 2_048, 4_096, 5_000]) {
         send_burst(&mut tui, &"k".repeat(size));
     }
-    send_burst(&mut tui, &"\x1b[A".repeat(230_000 / 3));
+    let bytes = if Sweep::Ordinary.is_whole() { 230_000 } else { 9_000 };
+    send_burst(&mut tui, &"\x1b[A".repeat(bytes / 3));
     // Mouse drag and scroll events, first complete and then with the start cut off.
-    let mouse_events: String = (0..4_000)
+    let mouse_events: String = Sweep::Ordinary
+        .one_in(8, 0..4_000)
+        .into_iter()
         .map(|i| format!("\x1b[<{};{};{}M", [32, 64, 65][i % 3], i % 99 + 1, i % 29 + 1))
         .collect();
     send_burst(&mut tui, &mouse_events);

@@ -19,6 +19,8 @@ use super::{
     serve, skep,
 };
 
+use crate::support::Sweep;
+
 /// Runs `check`, `snapshot` and `report` through a proxy that denies the given endpoints. Returns
 /// the exit code of `check`, the combined text output, and the cluster's JSON snapshot.
 async fn run_with_denied(deny: &[&str]) -> (i32, String, Value) {
@@ -48,7 +50,9 @@ async fn run_with_denied(deny: &[&str]) -> (i32, String, Value) {
 async fn denied_part_is_unknown_and_the_rest_still_works() {
     let (code, _, complete) = run_with_denied(&[]).await;
     assert!(code == 0 && complete["unknown"].is_null());
-    for part in ["info", "nodes", "tasks", "networks", "secrets", "configs", "events", "ping"] {
+    for part in Sweep::Essential
+        .one_in(4, ["info", "nodes", "tasks", "networks", "secrets", "configs", "events", "ping"])
+    {
         let (code, text, state) = run_with_denied(&[part]).await;
         // Health is derived from nodes and tasks, so the check can't pass without them.
         let is_required = matches!(part, "nodes" | "tasks");

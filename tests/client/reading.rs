@@ -1,7 +1,7 @@
 //! skep's session against the simulated Swarm: the data that it reads and the requests that it must
 //! never send.
 
-use std::{collections::BTreeSet, slice, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
 use crossterm::event::{KeyCode, KeyModifiers};
 use skep::{
@@ -24,7 +24,7 @@ use super::{
     serve, skep,
     tui::LONG_TIMEOUT,
 };
-use crate::support::skep_command;
+use crate::{support::Sweep, support::skep_command};
 
 /// The stream goes silent while its task keeps logging. No line may be shown twice afterward.
 #[tokio::test(flavor = "multi_thread")]
@@ -133,39 +133,54 @@ const SCREENS: [(&str, KeyContext); 18] = [
     (":containers mgr-1@l", KeyContext::Log),
 ];
 
-/// On each of the given screens, presses every action's keys, runs every action from the palette,
-/// and confirms any dialog that opens.
-async fn press_everything(live: &mut HeadlessUi, screens: &[(&str, KeyContext)]) {
+/// A way to trigger an action.
+#[derive(Clone, Copy)]
+enum Trigger {
+    Key(&'static str),
+    Command(&'static str),
+}
+
+/// Returns every key and every palette command, each with whether it can write in `context`.
+fn triggers(context: KeyContext) -> Vec<(Trigger, bool)> {
     let keymap = Keymap::default();
     // Include keys that are bound in other contexts. They may do something else here, or nothing.
     let keys = ACTIONS.iter().flat_map(|action| {
         let elsewhere = action.keys_in.iter().flat_map(|(_, keys)| keys.iter());
         action.keys.iter().chain(elsewhere)
     });
-    let keys: BTreeSet<&str> = keys.copied().collect();
-    let press = |key| Keymap::parse_key(key).unwrap_or_else(|| panic!("invalid key: {key}"));
-    for (screen, context) in screens {
-        for key in &keys {
-            let event = press(key);
-            let bound_action = keymap.lookup(*context, &event);
-            for action in ACTIONS.iter() {
-                let is_bound_here =
-                    action.contexts.contains(context) && action.keys_in(*context).contains(key);
-                let triggers_action = bound_action.is_some_and(|a| a.id == action.id);
-                assert_eq!(triggers_action, is_bound_here, "{key} {}", context.location_phrase());
-            }
-            go_to(live, screen).await;
-            live.key(event.code, event.modifiers).await;
-            confirm_dialogs(live, bound_action.is_some_and(|a| a.writes)).await;
-        }
+    let keys = BTreeSet::from_iter(keys.copied()).into_iter().map(|key| {
+        let bound_action = keymap.lookup(context, &Keymap::parse_key(key).expect(key));
         for action in ACTIONS.iter() {
-            go_to(live, screen).await;
-            live.command(action.id).await;
-            confirm_dialogs(live, action.writes).await;
+            let is_bound_here =
+                action.contexts.contains(&context) && action.keys_in(context).contains(&key);
+            let triggers_action = bound_action.is_some_and(|a| a.id == action.id);
+            assert_eq!(triggers_action, is_bound_here, "{key} {}", context.location_phrase());
         }
-        live.run_for(Duration::from_millis(100)).await;
-    }
-    live.run_for(Duration::from_secs(1)).await;
+        (Trigger::Key(key), bound_action.is_some_and(|a| a.writes))
+    });
+    keys.chain(ACTIONS.iter().map(|action| (Trigger::Command(action.id), action.writes))).collect()
+}
+
+/// Uses each of the triggers on `screen`, and confirms any dialog that opens.
+async fn press_all(
+    live: HeadlessUi,
+    screen: &'static str,
+    triggers: Vec<(Trigger, bool)>,
+) -> HeadlessUi {
+    let script = async move |live: &mut HeadlessUi| {
+        for (trigger, writes) in triggers {
+            go_to(live, screen).await;
+            match trigger {
+                Trigger::Key(key) => {
+                    live.send(skep::ui::Msg::Key(Keymap::parse_key(key).unwrap())).await
+                }
+                Trigger::Command(id) => live.command(id).await,
+            }
+            confirm_dialogs(live, writes).await;
+        }
+        live.run_for(Duration::from_secs(1)).await;
+    };
+    live.run_on_own_thread(script).await
 }
 
 async fn go_to(live: &mut HeadlessUi, screen: &str) {
@@ -203,8 +218,6 @@ async fn confirm_dialogs(live: &mut HeadlessUi, writes: bool) {
     for _ in 0..4 {
         live.key(KeyCode::Esc, KeyModifiers::NONE).await;
     }
-    // Pressing keys never waits, which would starve the sessions that share the runtime.
-    tokio::task::yield_now().await;
 }
 
 fn writes(demo: &Demo) -> Vec<String> {
@@ -214,23 +227,14 @@ fn writes(demo: &Demo) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_key_or_action_sends_a_write_in_read_only_mode() {
     let (demo, _dir) = serve("incidents", &[]);
-    // Connect first, because pressing keys keeps the runtime busy enough to time out a probe.
-    let mut connected = Vec::new();
-    for screen in &SCREENS {
+    for (screen, context) in SCREENS {
         let mut live = HeadlessUi::start(&demo, true);
         live.resize(100, 24);
         live.wait_for("● live").await;
         live.wait_for("shop_api").await;
-        connected.push((live, screen));
+        let live = press_all(live, screen, Sweep::Essential.one_in(16, triggers(context))).await;
+        assert_eq!(live.applied_plans, 0);
     }
-    let mut pressed = tokio::task::JoinSet::new();
-    for (mut live, screen) in connected {
-        pressed.spawn(async move {
-            press_everything(&mut live, slice::from_ref(screen)).await;
-            assert_eq!(live.applied_plans, 0);
-        });
-    }
-    pressed.join_all().await;
     assert_eq!(writes(&demo), Vec::<String>::new());
     assert!(demo.requests().len() > 10, "reads should still be sent");
     let documents = demo.requests().into_iter().filter(|r| r.contains("/containers/"));
@@ -246,7 +250,14 @@ async fn same_keys_send_writes_in_read_write_mode() {
     let (demo, _dir) = serve("calm", &[]);
     let mut live = HeadlessUi::start(&demo, false);
     live.wait_until_loaded().await;
-    press_everything(&mut live, &SCREENS[1..3]).await;
+    for (screen, context) in &SCREENS[1..3] {
+        // A random sample might have no write.
+        let mut triggers = triggers(*context);
+        triggers.retain(|(trigger, writes)| {
+            Sweep::Essential.is_whole() || *writes && matches!(trigger, Trigger::Key(_))
+        });
+        live = press_all(live, screen, triggers).await;
+    }
     let writes = writes(&demo).join("\n");
     assert!(live.applied_plans > 3, "{writes}");
     assert!(writes.contains("/services/") && writes.contains("/nodes/"), "{writes}");

@@ -29,7 +29,7 @@ use super::{
     serve, skep,
     tui::LONG_TIMEOUT,
 };
-use crate::support::skep_command;
+use crate::{support::Sweep, support::skep_command};
 
 #[derive(Clone, Copy, Debug)]
 enum Body {
@@ -375,7 +375,9 @@ async fn huge_engine_errors_are_truncated_in_output_and_log_file() {
     }
     // Run `check` against every body, and rotate through the other commands.
     let others = [&["snapshot"][..], &["report", "--since=10s"], &["logs", "shop_web"]];
-    for ((paths, body), other) in bodies.into_iter().zip(others.into_iter().cycle()) {
+    for ((paths, body), other) in
+        Sweep::Ordinary.one_in(8, bodies.into_iter().zip(others.into_iter().cycle()))
+    {
         let proxy = FaultyProxy::new(paths, body);
         let Endpoint::Unix(socket) = &proxy.endpoint else { unreachable!() };
         let host = format!("unix://{}", socket.display());

@@ -1,6 +1,8 @@
 //! Tests `skep why` against the simulated Swarm.
 
-use crate::{host, serve, skep, skep_at, skep_with_evidence_timeout, support::leading_json};
+use crate::{
+    host, serve, skep, skep_at, skep_with_evidence_timeout, support::Sweep, support::leading_json,
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn healthy_swarm_is_fully_examined_in_read_only_mode() {
@@ -52,7 +54,9 @@ async fn demo_opens_with_one_chain_whose_first_step_repairs_the_site() {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_differences_explain_the_stall_in_the_demo() {
     let (demo, _dir) = serve("stall", &[]);
-    for (arguments, is_shown) in [("", true), (" --at 200s", true), (" --at 12m", false)] {
+    for (arguments, is_shown) in
+        Sweep::Essential.one_in(3, [("", true), (" --at 200s", true), (" --at 12m", false)])
+    {
         let (_, out, _) = skep_at(&host(&demo), &format!("why --json{arguments}")).await;
         let answer = leading_json(&out);
         assert_eq!(answer["problems"].as_array().unwrap().len(), 0, "{out}");

@@ -68,7 +68,7 @@ fn run(target: &Target, duration: Duration, seed: u64) -> bool {
 
 fn main() -> ExitCode {
     let seconds =
-        std::env::var("SKEP_FUZZ_SECONDS").ok().and_then(|s| s.parse().ok()).unwrap_or(0.4);
+        std::env::var("SKEP_FUZZ_SECONDS").ok().and_then(|s| s.parse().ok()).unwrap_or(0.1);
     let filters: Vec<String> = std::env::args().skip(1).filter(|a| !a.starts_with('-')).collect();
     // Short runs use a fixed seed so that the suite is reproducible. Long runs use a random one.
     let seed = if seconds > 5.0 { fastrand::u64(..) } else { 7 };

@@ -17,6 +17,7 @@ use skep::{
 use crate::{
     cluster_fixture::{Cluster, NOW, ago, cluster},
     driver::Driver,
+    support::Sweep,
 };
 
 /// The first `IN_RANGE_COUNT` values fit every numeric field, except that the last of them is too large for a
@@ -189,7 +190,7 @@ fn run_with_values(pick: &mut Pick<'_>) {
 
 #[test]
 fn extreme_numbers_and_timestamps_do_not_panic() {
-    for round in 0..ROUNDS {
+    for round in Sweep::Ordinary.one_in(8, 0..ROUNDS) {
         let mut random = fastrand::Rng::with_seed(round);
         let mut chosen: HashMap<[String; 2], Option<Value>> = HashMap::new();
         run_with_values(&mut |path, is_number| {

@@ -15,6 +15,7 @@ use skep::{
 use crate::{
     cluster_fixture::{ago, cluster, shop},
     driver::Driver,
+    support::Sweep,
 };
 
 /// The UI states to test: a name, the key context, and the keys that lead to the state.
@@ -160,6 +161,7 @@ fn assert_help_matches_keys(read_only: bool) {
         let footer = driver.screen(400, 50).lines().last().unwrap_or("").to_owned();
         driver.keys("?");
         let help = driver.screen(160, 100);
+        let pressed = Sweep::Ordinary.one_in(16, ACTIONS.iter().map(|action| action.id));
         for action in ACTIONS.iter() {
             let line = format!(
                 "{:>14}  {}",
@@ -177,7 +179,7 @@ fn assert_help_matches_keys(read_only: bool) {
             if !has_keys {
                 continue;
             }
-            for key in action.keys_in(context) {
+            for key in action.keys_in(context).iter().filter(|_| pressed.contains(&action.id)) {
                 let in_footer =
                     action.footer && footer.contains(&format!(" {key} {}", action.label));
                 let start_count = if MOVEMENT_ACTIONS.contains(&action.id) { 3 } else { 1 };
@@ -204,7 +206,7 @@ fn log_view_uses_pager_keys() {
     for (key, equivalent) in
         [("f", "PgDn"), ("b", "PgUp"), ("d", "Ctrl-d"), ("u", "Ctrl-u"), ("F", "G")]
     {
-        for position_keys in ["", "g", "<pgup>"] {
+        for position_keys in Sweep::Ordinary.one_in(3, ["", "g", "<pgup>"]) {
             let [actual, expected] = [key, equivalent].map(|key| {
                 let mut driver = driver_after(log, false);
                 driver.keys(position_keys);
@@ -310,7 +312,9 @@ fn ctrl_d_and_ctrl_u_move_half_a_page() {
 /// A skipped line could be a warning in a plan.
 #[test]
 fn paging_through_a_popup_skips_no_line() {
-    for (open, rows) in [("?", 24), ("?", 16), ("2/shop_api<enter>d", 16)] {
+    for (open, rows) in
+        Sweep::Ordinary.one_in(3, [("?", 24), ("?", 16), ("2/shop_api<enter>d", 16)])
+    {
         let [by_lines, by_pages] = [("j", 120), ("<pgdn>", 20)].map(|(key, times)| {
             let mut driver = Driver::new(&shop(), false);
             driver.keys(open);

@@ -10,6 +10,7 @@ use skep::{
 use crate::{
     cluster_fixture::{cluster, shop},
     driver::{Driver, is_write},
+    support::Sweep,
     views::document,
 };
 
@@ -85,7 +86,7 @@ fn no_key_in_the_log_view_starts_a_write() {
     let ctrl = ('a'..='z').map(|c| (KeyCode::Char(c), KeyModifiers::CONTROL));
     let named = [KeyCode::Enter, KeyCode::Delete, KeyCode::Backspace, KeyCode::Insert];
     let named = named.map(|code| (code, KeyModifiers::NONE));
-    for (code, modifiers) in plain.chain(ctrl).chain(named) {
+    for (code, modifiers) in Sweep::Essential.one_in(8, plain.chain(ctrl).chain(named)) {
         let mut driver = Driver::new(&shop(), false);
         driver.keys("2/shop_web<enter>l6");
         driver.press(KeyEvent::new(code, modifiers));
@@ -109,8 +110,8 @@ fn every_view_renders_at_any_height() {
     {
         let mut driver = Driver::new(&shop(), false);
         driver.keys(keys);
-        for (width, rows) in
-            [60, 90, 180, 400].into_iter().flat_map(|w| (1..40).map(move |r| (w, r)))
+        for (width, rows) in Sweep::Ordinary
+            .one_in(12, [60, 90, 180, 400].into_iter().flat_map(|w| (1..40).map(move |r| (w, r))))
         {
             let lines = driver.screen(width, rows).lines().filter(|l| !l.trim().is_empty()).count();
             assert!(rows < 9 || lines > 3, "{keys:?} {width}x{rows}");

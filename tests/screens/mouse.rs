@@ -7,6 +7,7 @@ use skep::ui::Msg;
 use crate::{
     cluster_fixture::shop,
     driver::{Driver, is_write},
+    support::Sweep,
 };
 
 impl Driver {
@@ -138,7 +139,7 @@ fn random_mouse_input_never_panics_or_writes() {
         MouseEventKind::ScrollDown,
         MouseEventKind::ScrollUp,
     ];
-    for _ in 0..3_000 {
+    for _ in Sweep::Ordinary.one_in(12, 0..3_000) {
         let size = (rng.u16(1..200), rng.u16(1..60));
         let position = (rng.u16(0..=size.0), rng.u16(0..=size.1));
         driver.mouse(*rng.choice(&kinds).unwrap(), position, size);

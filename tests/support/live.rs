@@ -120,6 +120,20 @@ impl HeadlessUi {
         }
     }
 
+    /// Runs `script` on a thread of its own. Pressing keys never waits, so on a worker of the runtime it
+    /// would starve the sessions and the mock engine.
+    pub async fn run_on_own_thread(
+        mut self,
+        script: impl AsyncFnOnce(&mut Self) + Send + 'static,
+    ) -> Self {
+        let runtime = tokio::runtime::Handle::current();
+        let thread = tokio::task::spawn_blocking(move || {
+            runtime.block_on(script(&mut self));
+            self
+        });
+        thread.await.unwrap()
+    }
+
     fn now(&self) -> Timestamp {
         now().add_nanos(self.clock_offset)
     }

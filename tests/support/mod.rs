@@ -13,6 +13,7 @@ pub mod monitor_process;
 pub mod overlay_fixture;
 mod polling;
 mod process;
+mod sweep;
 pub mod tui;
 
 pub use self::{
@@ -21,4 +22,5 @@ pub use self::{
         binary, combined_output, environment, isolated, leading_json, output, run, skep,
         skep_command, skep_with_env, state_home, with_bounded_load,
     },
+    sweep::Sweep,
 };

@@ -10,6 +10,8 @@ use skep::{
     ui::actions::ACTIONS,
 };
 
+use crate::sweep::Sweep;
+
 /// Returns the page or the section that `query` opens. A list of search results opens nothing.
 fn opened_by(query: &str) -> Option<String> {
     let section = match look_up(query)? {
@@ -56,7 +58,11 @@ fn released_topics_commands_actions_and_rules_open_a_section() {
     let names = (released.split(' ').chain(commands.iter().map(String::as_str)))
         .chain(ACTIONS.iter().map(|action| action.name()))
         .chain(RULES.iter().map(|rule| rule.id.as_str()));
-    let missing: Vec<_> = names.filter(|name| opened_by(name).is_none()).collect();
+    let missing: Vec<_> = Sweep::Essential
+        .one_in(10, names)
+        .into_iter()
+        .filter(|name| opened_by(name).is_none())
+        .collect();
     assert!(missing.is_empty(), "{missing:?}");
 }
 

@@ -8,6 +8,9 @@ mod imports;
 mod json_indexing;
 mod licenses;
 mod manual;
+#[path = "../support/sweep.rs"]
+#[allow(dead_code, reason = "this suite has only one kind of sweep")]
+mod sweep;
 
 use std::{
     collections::BTreeMap,

@@ -59,7 +59,7 @@ fn short_lived_tasks(rng: &mut Rng, current: &TaskState, age: i64) -> Cluster {
 fn service_without_a_stable_task_is_never_ok_until_one_stays_up() {
     let states =
         [TaskState::Pending, TaskState::Preparing, TaskState::Starting, TaskState::Running];
-    for seed in 0..500 {
+    for seed in crate::support::Sweep::Ordinary.one_in(10, 0..500) {
         let mut rng = Rng::with_seed(seed);
         let (current, age) = (rng.choice(&states).unwrap(), rng.i64(0..3));
         assert_ne!(alarms(&short_lived_tasks(&mut rng, current, age)), [], "seed {seed}");

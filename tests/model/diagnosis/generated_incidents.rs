@@ -16,13 +16,15 @@ use super::{
     traffic::requests,
     wiring::{spec, swarm, with_container},
 };
-use crate::support::{
-    cluster_fixture::{Cluster, NOW, ago},
-    errors_fixture::{Log, answer},
+use crate::{
+    support::Sweep,
+    support::{
+        cluster_fixture::{Cluster, NOW, ago},
+        errors_fixture::{Log, answer},
+    },
 };
 
-/// The number of incidents, unless `SKEP_INCIDENTS` sets another.
-const DEFAULT_INCIDENTS: u64 = 500;
+const INCIDENTS: u64 = 2_000;
 /// The age of the first failure, and the interval between requests, in seconds.
 const ONSET: i64 = 60;
 const INTERVAL: usize = 4;
@@ -401,9 +403,9 @@ fn blame_stays_in_the_true_chain_whatever_else_happens() {
         .collect();
     let (thresholds, mut named, mut violations) =
         (Thresholds { ignore, ..Thresholds::default() }, 0, Vec::new());
-    let count =
-        std::env::var("SKEP_INCIDENTS").map_or(DEFAULT_INCIDENTS, |count| count.parse().unwrap());
-    for seed in 0..count {
+    let seeds = Sweep::Ordinary.one_in(20, 0..INCIDENTS);
+    let count = seeds.len() as u64;
+    for seed in seeds {
         let mut rng = Rng::with_seed(seed);
         let incident = Incident::generate(&mut rng);
         let answer = incident.answer(&thresholds);

@@ -82,7 +82,7 @@ fn happening() -> impl Strategy<Value = Happening> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(ProptestConfig::with_cases(if crate::support::Sweep::Ordinary.is_whole() { 64 } else { 12 }))]
 
     #[test]
     fn round_ends_by_its_deadline_whatever_arrives(

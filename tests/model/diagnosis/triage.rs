@@ -675,7 +675,7 @@ fn incremental_triage_matches_a_full_evaluation() {
         TaskState::Preparing,
     ];
     let mut w = Simulation::new(healthy_cluster().service("db", 2).service("api", 3));
-    for step in 0..400 {
+    for step in crate::support::Sweep::Ordinary.one_in(5, 0..400) {
         for _ in 0..=random(3) {
             match random(12) {
                 0 => {

@@ -73,7 +73,9 @@ fn problem_never_yields_a_healthy_banner_or_tile() {
                 service.name.trim_start_matches(&prefix.unwrap_or_default()).to_owned()
             }),
         };
-        for (width, height) in [(80, 24), (120, 40), (240, 67)] {
+        for (width, height) in
+            crate::support::Sweep::Ordinary.one_in(3, [(80, 24), (120, 40), (240, 67)])
+        {
             let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
             let buffer = terminal.draw(|frame| draw(&app, frame)).unwrap().buffer;
             let (allowed, context) = (allowed(problem.severity), format!("{rule} at {width}"));

@@ -13,6 +13,7 @@ use skep::{
 use crate::{
     cluster_fixture::NOW,
     monitor::alerts::{Simulation, healthy, with_exits},
+    support::Sweep,
 };
 
 const SEEDS: u64 = 40;
@@ -82,7 +83,7 @@ fn every_target_ends_up_with_the_real_state_after_a_bounded_number_of_messages()
         states.iter().map(|s| s.conditions.first().map(|c| summary(&c.alert))).collect();
     assert_eq!(distinct.len(), states.len());
     let failures = [DeliveryError::temporary("busy"), DeliveryError::Rejected("no".into())];
-    for seed in 0..SEEDS {
+    for seed in Sweep::Ordinary.one_in(8, 0..SEEDS) {
         let critical = "severity = 'critical'";
         let targets =
             [("webhook", ""), ("webhook", critical), ("command", ""), ("alertmanager", "")];

@@ -22,7 +22,10 @@ use skep::{
 };
 
 use super::transfers;
-use crate::cluster_fixture::{Cluster, NOW, ago};
+use crate::{
+    cluster_fixture::{Cluster, NOW, ago},
+    support::Sweep,
+};
 
 /// The rows of a copy or an archive, each identified by the time at which it was written.
 type Rows = BTreeSet<i64>;
@@ -290,7 +293,8 @@ impl History {
 #[test]
 fn location_is_the_copy_that_was_written_last_or_is_ambiguous() {
     let (mut ambiguous, mut found_among_several) = (0, 0);
-    for seed in 0..1_000 {
+    let seeds = Sweep::Essential.one_in(16, 0..1_000);
+    for &seed in &seeds {
         let mut history = History::new(seed);
         for _ in 0..20 {
             history.step();
@@ -315,7 +319,7 @@ fn location_is_the_copy_that_was_written_last_or_is_ambiguous() {
         }
     }
     assert!(
-        ambiguous > 100 && found_among_several > ambiguous,
+        ambiguous > seeds.len() / 10 && found_among_several > ambiguous,
         "{ambiguous} {found_among_several}"
     );
 }
@@ -323,7 +327,8 @@ fn location_is_the_copy_that_was_written_last_or_is_ambiguous() {
 #[test]
 fn backup_to_one_file_loses_no_rows_and_works_whenever_the_service_has_them() {
     let (nightly, mut replaced, mut diverted) = (Path::new("nightly.tgz"), 0, 0);
-    for seed in 0..500 {
+    let seeds = Sweep::Essential.one_in(16, 0..500);
+    for &seed in &seeds {
         let mut history = History::new(seed);
         let mut files: BTreeMap<PathBuf, (ArchiveInfo, Rows)> = BTreeMap::new();
         for _ in 0..25 {
@@ -350,13 +355,14 @@ fn backup_to_one_file_loses_no_rows_and_works_whenever_the_service_has_them() {
             }
         }
     }
-    assert!(replaced > 500 && diverted > 500, "{replaced} {diverted}");
+    assert!(replaced > seeds.len() && diverted > seeds.len(), "{replaced} {diverted}");
 }
 
 #[test]
 fn archive_without_a_source_loses_no_rows_while_any_evidence_remains() {
     let (nightly, mut replaced, mut saved) = (Path::new("nightly.tgz"), 0, 0);
-    for seed in 0..500 {
+    let seeds = Sweep::Essential.one_in(16, 0..500);
+    for &seed in &seeds {
         let (mut history, mut last) = (History::new(seed), None::<(ArchiveInfo, Rows)>);
         for _ in 0..25 {
             let Some(node) = history.next_night() else { continue };
@@ -385,13 +391,15 @@ fn archive_without_a_source_loses_no_rows_while_any_evidence_remains() {
             last = Some((ArchiveInfo { modified, has_files: true, ..Default::default() }, rows));
         }
     }
-    assert!(replaced > 300 && saved > 300, "{replaced} {saved}");
+    let min = seeds.len() * 3 / 5;
+    assert!(replaced > min && saved > min, "{replaced} {saved}");
 }
 
 #[test]
 fn backup_to_dated_files_never_pins_a_service_that_has_left_older_rows_behind() {
     let (mut pinned, mut unpinned) = (0, 0);
-    for seed in 0..500 {
+    let seeds = Sweep::Essential.one_in(16, 0..500);
+    for &seed in &seeds {
         let mut history = History::new(seed);
         for night in 0..25 {
             let Some(node) = history.next_night() else { continue };
@@ -415,5 +423,5 @@ fn backup_to_dated_files_never_pins_a_service_that_has_left_older_rows_behind() 
             }
         }
     }
-    assert!(pinned > 100 && unpinned > 100, "{pinned} {unpinned}");
+    assert!(pinned > seeds.len() / 5 && unpinned > seeds.len() / 5, "{pinned} {unpinned}");
 }

@@ -15,7 +15,7 @@ use skep::{
     grant::ClusterNo,
 };
 
-use crate::cluster_fixture::cluster;
+use crate::{cluster_fixture::cluster, support::Sweep};
 
 fn service() -> Value {
     let spec = |image: &str| {
@@ -147,7 +147,7 @@ fn plan_service_with(wrong: &[Value]) {
             "{change:?}"
         );
     }
-    for (pointer, odd) in malformed(&service(), wrong) {
+    for (pointer, odd) in Sweep::Ordinary.one_in(16, malformed(&service(), wrong)) {
         // The previous spec is used only to roll back and to show that a rollback is possible.
         let is_previous_spec = pointer.starts_with("/PreviousSpec");
         let changes = if is_previous_spec { &all[2..4] } else { &all[..] };
