@@ -224,6 +224,8 @@ pub enum Command {
     Job(Token, Box<ApprovedTaskPlan>, Option<tokio::sync::watch::Receiver<bool>>),
     /// Replaces the set of followed logs. The token identifies the log view.
     Logs(Token, Vec<FollowedLog>),
+    /// Like [`Self::Logs`], for the preview. Its streams have a short tail and a limited bandwidth.
+    PreviewLogs(Token, Vec<FollowedLog>),
     /// Loads older log lines, given each log's oldest loaded timestamp and its loaded line count.
     OlderLogs(Token, Vec<(LogSourceId, Timestamp, usize)>),
     /// Replaces the set of log searches. A search whose token is already known is not started again.
@@ -443,7 +445,8 @@ pub enum Event {
     EvidenceCost(Duration),
     /// The log of a stopped task or container was read to the end.
     LogEnd(Token, LogSourceId),
-    /// The lines between these two times are lost because the engine no longer has them.
+    /// The lines between these two times are missing. The engine no longer has them, or a preview has
+    /// skipped them.
     LogGap(Token, LogSourceId, Timestamp, Timestamp),
     /// The reason that a log cannot be read, or `None` once it is readable again.
     LogError(Token, LogSourceId, Option<SourceError>),

@@ -52,6 +52,7 @@ impl Actor {
             let end = catch_panic(&endpoint, self.run_connection(winner, backoff)).await;
             let end = end.unwrap_or_else(ConnectionEnd::Lost);
             self.tails.pause();
+            self.preview_tails.pause();
             match end {
                 ConnectionEnd::UiClosed => return SessionEnd::UiClosed,
                 ConnectionEnd::Lost(error) => {
@@ -102,6 +103,8 @@ impl Actor {
         self.own_requests = crate::session::OwnRequests::new(&self.config.history, skew);
         self.last_log_access = Some(self.log_reader(&engine));
         self.tails.set(&self.log_reader(&engine), &self.out, self.logs.0, &self.logs.1);
+        let (view, tasks) = &self.preview_logs;
+        self.preview_tails.set(&self.log_reader(&engine), &self.out, *view, tasks);
         let started_at = Instant::now();
         // Run the first probe early, because the race ended before every manager had responded.
         let mut probe_interval =

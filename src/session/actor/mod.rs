@@ -110,6 +110,8 @@ pub(super) struct Actor {
     is_background: bool,
     logs: (Token, Vec<FollowedLog>),
     tails: Tails,
+    preview_logs: (Token, Vec<FollowedLog>),
+    preview_tails: Tails,
     searches: Searches,
     error_readers: HashMap<Token, AbortHandle>,
     /// Log access through the manager that was last in use.
@@ -218,6 +220,8 @@ impl Actor {
             is_background: false,
             logs: (Token(0), Vec::new()),
             tails: Tails::default(),
+            preview_logs: (Token(0), Vec::new()),
+            preview_tails: Tails::for_preview(),
             searches: Searches::default(),
             error_readers: HashMap::new(),
             last_log_access: None,

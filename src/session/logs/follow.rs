@@ -21,7 +21,7 @@ use crate::{
     engine::{EngineError, LogFrame, LogRequest, LogStream, Output},
     logs::{LineKind, SelectedLine, SourceError},
     session::{
-        logs::access::LogAccess,
+        logs::{access::LogAccess, throttle::Throttle},
         outbox::{EventSender, UiClosed},
         protocol::{Event, FollowedLog, LogSourceId, Token},
     },
@@ -29,6 +29,10 @@ use crate::{
 
 /// Number of existing lines to read when a task's log is first opened.
 pub const INITIAL_TAIL: usize = 500;
+/// Number of existing lines that the preview reads whenever it opens a stream.
+const PREVIEW_TAIL: usize = 50;
+/// The size of a line's header and timestamp in a stream.
+const FRAME_OVERHEAD: usize = 40;
 /// Bounds of the backoff before a failed or closed stream is reopened.
 const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
@@ -57,6 +61,8 @@ impl Default for StartPosition {
 pub(in crate::session) struct Tails {
     view: Token,
     start: StartPosition,
+    /// Whether the streams may skip lines to limit their bandwidth.
+    is_throttled: bool,
     running: HashMap<LogSourceId, AbortHandle>,
     /// Per-log state, which outlives a lost connection so that reading can resume.
     states: HashMap<LogSourceId, Arc<LogState>>,
@@ -171,6 +177,13 @@ impl Tails {
         tails
     }
 
+    /// Creates an empty set whose streams have a short tail and a limited bandwidth.
+    pub fn for_preview() -> Self {
+        let mut tails = Self::starting_at(StartPosition { tail: Some(PREVIEW_TAIL), since: None });
+        tails.is_throttled = true;
+        tails
+    }
+
     /// Replaces the set of followed logs. Streams for logs that stay in the set keep running.
     pub fn set(
         &mut self,
@@ -204,6 +217,7 @@ impl Tails {
                     view,
                     source: log_to_follow.source.clone(),
                     start: self.start,
+                    is_throttled: self.is_throttled,
                     state,
                 };
                 background::spawn(tail.follow()).abort_handle()
@@ -261,6 +275,7 @@ struct Tail {
     view: Token,
     source: LogSourceId,
     start: StartPosition,
+    is_throttled: bool,
     state: Arc<LogState>,
 }
 
@@ -270,6 +285,8 @@ enum StreamEnd {
     UiClosed,
     /// The engine closed the stream normally.
     Clean,
+    /// The stream has exceeded its bandwidth, and must pause for this long.
+    Throttled(Duration),
     /// The stream stalled or failed.
     Broken(Option<EngineError>),
 }
@@ -297,14 +314,20 @@ fn source_error(error: &EngineError) -> SourceError {
 impl Tail {
     async fn follow(self) {
         let mut delay = MIN_RETRY_DELAY;
+        let mut throttle = Throttle::new(Instant::now());
         loop {
             let started_at = Instant::now();
             let alive = self.state.alive.load(Ordering::Relaxed);
-            let read = catch_panic(&self.access.endpoint(), self.stream(alive)).await;
+            let read =
+                catch_panic(&self.access.endpoint(), self.stream(alive, &mut throttle)).await;
             let (end, received_any) =
                 read.unwrap_or_else(|panic_error| (StreamEnd::Broken(Some(panic_error)), false));
             match end {
                 StreamEnd::UiClosed => return,
+                StreamEnd::Throttled(pause) => {
+                    tokio::time::sleep(pause).await;
+                    continue;
+                }
                 // The task has stopped, so its log is complete.
                 StreamEnd::Clean if !alive => {
                     self.state.delivered.lock().await.close();
@@ -334,12 +357,12 @@ impl Tail {
     }
 
     /// Reads one stream to the end. Also returns whether it delivered any new lines.
-    async fn stream(&self, follow: bool) -> (StreamEnd, bool) {
+    async fn stream(&self, follow: bool, throttle: &mut Throttle) -> (StreamEnd, bool) {
         let from = self.state.delivered.lock().await.newest;
         let resumed = from.is_some();
         let request = LogRequest {
             follow,
-            tail: if resumed { None } else { self.start.tail },
+            tail: if resumed && !self.is_throttled { None } else { self.start.tail },
             since: from.or(self.start.since),
         };
         let mut stream = match self.access.open(&self.source, request).await {
@@ -385,12 +408,19 @@ impl Tail {
             }
             let entries: Vec<_> =
                 new_frames.iter().map(|f| (f.at, output(f), DeliveredLines::key(f))).collect();
+            let bytes = new_frames.iter().map(|frame| frame.text.len() + FRAME_OVERHEAD).sum();
             let lines = Event::Lines(self.view, self.source.clone(), new_frames);
             if self.out.send(lines).await.is_err() {
                 return (StreamEnd::UiClosed, received_any);
             }
             for entry in entries {
                 delivered.record(entry);
+            }
+            if self.is_throttled
+                && follow
+                && let Some(pause) = throttle.record(bytes, Instant::now())
+            {
+                return (StreamEnd::Throttled(pause), received_any);
             }
         }
     }

@@ -9,6 +9,7 @@ mod outage;
 mod scripted;
 pub(super) mod search;
 mod silence;
+mod throttle;
 
 use std::{
     collections::HashMap,
