@@ -2,7 +2,7 @@
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, HashSet},
+    collections::{BTreeMap, BTreeSet, HashSet},
     time::Duration,
 };
 
@@ -46,6 +46,8 @@ pub struct SiteTraffic {
     pub chart: Vec<Option<Figures>>,
     /// The spans in which the service or one of its servers was changed.
     pub releases: Vec<usize>,
+    /// The figures of each task template, for the requests whose task is known.
+    pub by_template: BTreeMap<u64, Figures>,
     /// The tasks and then the paths, each with the worst first.
     pub parts: Vec<TrafficPart>,
     /// The texts that mark the site's lines in a proxy's log.
@@ -146,7 +148,7 @@ impl SiteRow {
             .map(|same| {
                 let (status, routes) =
                     (same[0].clone(), Vec::from_iter(same.iter().map(|status| &status.route)));
-                let traffic = SiteTraffic::new(store, &routes, [period, chart_period]);
+                let traffic = SiteTraffic::new(store, &routes, [period, chart_period], CHART_CELLS);
                 let slowdown = slow_requests(store, &status.route.service).zip(traffic.as_ref());
                 let is_slow = slowdown.is_some_and(|((slowdown, ..), traffic)| {
                     traffic.figures.p95 >= Some(slowdown.after / 2)
@@ -200,7 +202,7 @@ impl SiteRow {
                 Some(_) => bar,
                 None => ' ',
             });
-        let age = Some(traffic.read_at.age(now)).filter(|age| *age > MAX_FRESH_AGE);
+        let age = traffic.stale_age(now);
         String::from_iter(cells)
             + &age.map(|age| format!(" {} ago", format_age(age))).unwrap_or_default()
     }
@@ -233,10 +235,37 @@ fn note_of(store: &Store, status: &RouteStatus) -> String {
 }
 
 impl SiteTraffic {
+    /// Returns the requests of a service's sites, with a chart of `cells` spans.
+    pub fn of_service(
+        store: &Store,
+        service: &ServiceId,
+        periods: [Duration; 2],
+        cells: usize,
+    ) -> Option<Self> {
+        let wiring = store.wiring();
+        let sites = wiring.sites().iter().filter(|site| site.service == *service);
+        // Only one log counts, because a request can be in the proxy's log and in the service's own.
+        let main = sites
+            .filter_map(|site| wiring.route_of(site))
+            .max_by_key(|route| route.router().is_some())?;
+        let source = |route: &Route| store.traffic_source(route).map(|source| &source.id);
+        let others = wiring
+            .routes()
+            .iter()
+            .filter(|route| route.service == *service && source(route) == source(main));
+        Self::new(store, &Vec::from_iter(std::iter::once(main).chain(others)), periods, cells)
+    }
+
+    /// Returns the age of the figures, unless they are fresh.
+    pub fn stale_age(&self, now: Timestamp) -> Option<Duration> {
+        Some(self.read_at.age(now)).filter(|age| *age > MAX_FRESH_AGE)
+    }
+
     fn new(
         store: &Store,
         routes: &[&Route],
         [period, chart_period]: [Duration; 2],
+        cells: usize,
     ) -> Option<Self> {
         store.wiring().sites_of(routes[0]).next()?;
         let service = store.service(&routes[0].service)?;
@@ -269,11 +298,10 @@ impl SiteTraffic {
         let streams = streamed_paths(all);
         let counter = |period| Counter::new(log, period, &streams);
         let time = |cell: usize| {
-            Since::Ago(chart_period * (CHART_CELLS - cell) as u32 / CHART_CELLS as u32).resolve(end)
+            Since::Ago(chart_period * (cells - cell) as u32 / cells as u32).resolve(end)
         };
-        let spans = Vec::from_iter(
-            (0..CHART_CELLS).map(|cell| Period { from: time(cell), to: time(cell + 1) }),
-        );
+        let spans =
+            Vec::from_iter((0..cells).map(|cell| Period { from: time(cell), to: time(cell + 1) }));
         let mut changes = Vec::new();
         for suspect in
             suspects_of(store, service, None, end).iter().filter(|suspect| !suspect.is_guess)
@@ -297,31 +325,38 @@ impl SiteTraffic {
         })?;
         let requests = requests_in(current.period);
         let name = |id: NameId| log.names.get(id).unwrap_or("(other)").to_owned();
-        let replicas = current
-            .split(
-                &requests,
-                |r| if is_by_proxy { (r.upstream, None) } else { (None, Some(r.log)) },
-            )
-            .map(|((upstream, index), figures)| {
-                let upstream = upstream.map(name);
+        let server_of =
+            |r: &LoggedRequest| if is_by_proxy { (r.upstream, None) } else { (None, Some(r.log)) };
+        let servers = BTreeSet::from_iter(requests.iter().map(|request| server_of(request)));
+        let tasks =
+            BTreeMap::from_iter(servers.into_iter().filter_map(|server @ (upstream, index)| {
                 let own = index.and_then(|index| store.task(&log.tasks.get(&index)?.task));
-                let task = own
-                    .or_else(|| task_of(store, service, &Confinement::Upstream(upstream.clone()?)));
-                TrafficPart {
-                    name: task
-                        .map(|task| {
-                            store.task_name(task)
-                                + if task.state.is_terminal() { " (stopped)" } else { "" }
-                        })
-                        .or(upstream.clone())
-                        .unwrap_or("(no task)".into()),
-                    node: task
-                        .and_then(|task| Some(store.node_label(task.node.as_ref()?)))
-                        .unwrap_or_default(),
-                    kind: PartKind::Replica { task: task.map(|task| task.id.clone()), upstream },
-                    figures,
-                }
-            });
+                Some((
+                    server,
+                    own.or_else(|| {
+                        task_of(store, service, &Confinement::Upstream(name(upstream?)))
+                    })?,
+                ))
+            }));
+        let templates =
+            current.split(&requests, |request| Some(tasks.get(&server_of(request))?.spec.template));
+        let replicas = current.split(&requests, server_of).map(|(server, figures)| {
+            let (upstream, task) = (server.0.map(name), tasks.get(&server).copied());
+            TrafficPart {
+                name: task
+                    .map(|task| {
+                        store.task_name(task)
+                            + if task.state.is_terminal() { " (stopped)" } else { "" }
+                    })
+                    .or(upstream.clone())
+                    .unwrap_or("(no task)".into()),
+                node: task
+                    .and_then(|task| Some(store.node_label(task.node.as_ref()?)))
+                    .unwrap_or_default(),
+                kind: PartKind::Replica { task: task.map(|task| task.id.clone()), upstream },
+                figures,
+            }
+        });
         let paths =
             current.split(&requests, |request| request.path).map(|(path, figures)| TrafficPart {
                 name: mask_credentials(&name(path)).to_string(),
@@ -352,6 +387,9 @@ impl SiteTraffic {
             releases: changes
                 .iter()
                 .filter_map(|at| spans.iter().position(|span| span.contains(*at)))
+                .collect(),
+            by_template: templates
+                .filter_map(|(template, figures)| Some((template?, figures)))
                 .collect(),
             parts: replicas.chain(paths).collect(),
             log_terms: groups

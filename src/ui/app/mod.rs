@@ -18,6 +18,7 @@ pub(in crate::ui) mod startup_options;
 pub(in crate::ui) mod storage;
 mod subscriptions;
 pub(in crate::ui) mod toast;
+mod traffic;
 pub(in crate::ui) mod trend;
 pub(in crate::ui) mod workspace;
 
@@ -363,6 +364,9 @@ impl App {
             let model = &mut self.clusters[index].model;
             model.refresh_order();
             model.refresh_versions();
+            if screens.visible().contains(&View::Services) {
+                model.refresh_traffic();
+            }
             if screens.visible().contains(&View::Events) {
                 model.refresh_consequences();
             }

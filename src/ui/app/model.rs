@@ -11,7 +11,7 @@ use crate::{
     text::format_age,
     triage::{Problem, Severity},
     ui::{
-        app::{containers::NodeContainers, storage::Storage},
+        app::{containers::NodeContainers, storage::Storage, traffic::ServiceTraffic},
         screen::usage::columns::SparklineScales,
         table::order::NameOrder,
     },
@@ -42,6 +42,7 @@ pub struct Model {
     /// Services and nodes sorted by name.
     pub(in crate::ui) order: NameOrder,
     pub(in crate::ui) sparkline_scales: SparklineScales,
+    pub(in crate::ui) traffic: ServiceTraffic,
 }
 
 /// The snapshot that is displayed during a pause.
@@ -67,6 +68,7 @@ impl Model {
             consequences_key: None,
             order: NameOrder::default(),
             sparkline_scales: SparklineScales::default(),
+            traffic: ServiceTraffic::default(),
         }
     }
 
@@ -193,6 +195,13 @@ impl Model {
     pub(in crate::ui) fn refresh_order(&mut self) {
         let paused = self.paused.as_ref();
         self.order.refresh(paused.map_or(self.watcher.store(), |paused| &paused.store));
+    }
+
+    /// Updates the request figures of the services, unless the display is paused.
+    pub(in crate::ui) fn refresh_traffic(&mut self) {
+        if !self.is_paused() {
+            self.traffic.refresh(self.watcher.store());
+        }
     }
 
     /// Recomputes which images a prune would keep, unless the display is paused.

@@ -11,14 +11,14 @@ use crate::{
     },
     config::Slot,
     text::bar,
-    triage::Severity,
+    triage::{Severity, site_traffic::Figures},
     ui::{
         app::{cluster::Cluster, model::Model},
         chrome::{draw_border, draw_empty, title, unavailable_message},
         screen::{
             Count, Cx, Screen,
             usage::columns::{
-                HasUsage, cpu_column, draw_rows_with_usage, memory_column, sampled_rows,
+                HasUsage, MEMORY, cpu_column, draw_rows_with_usage, memory_column, sampled_rows,
             },
         },
         table::{
@@ -257,6 +257,31 @@ pub fn search_texts<'a>(service: &'a Service, model: &'a Model, filter: &str) ->
     texts
 }
 
+const RATE: &str = "REQ/S";
+const FAILED: &str = "FAILED";
+
+/// Returns a cell with one of the service's request figures. Figures that aren't fresh are dimmed.
+fn traffic_cell(
+    service: &Service,
+    model: &Model,
+    pick: fn([String; 3]) -> String,
+) -> Cell<'static> {
+    let Some(traffic) = model.traffic.get(&service.id, model.now) else { return Cell::dim("") };
+    let slot = match traffic.stale_age(model.now) {
+        Some(_) => Slot::Dim,
+        None if traffic.figures.is_failing() => Slot::Critical,
+        None => Slot::Text,
+    };
+    Cell::new(pick(Figures::cells(Some(&traffic.figures))), slot)
+}
+
+/// Returns a key that sorts the service with the highest figure first.
+fn traffic_key(service: &Service, model: &Model, pick: fn(Figures) -> Option<f64>) -> Key<'static> {
+    let figure =
+        model.traffic.get(&service.id, model.now).and_then(|traffic| pick(traffic.figures));
+    Key::Number(figure.map_or(1, |figure| (figure * -1e6) as i64))
+}
+
 impl HasUsage for Service {
     fn usage_subject(&self, _: &Model) -> Subject {
         Subject::Service(self.id.clone())
@@ -345,6 +370,24 @@ pub const COLUMNS: &[Column<Service>] = &[
             }
         },
         key: |s, _| Key::text(&*s.image),
+    },
+    Column {
+        title: RATE,
+        min: 5,
+        max: 6,
+        drop_priority: 3,
+        align_right: true,
+        cell: |s, c| traffic_cell(s, c, |[rate, ..]| rate),
+        key: |s, c| traffic_key(s, c, |figures| Some(figures.per_second)),
+    },
+    Column {
+        title: FAILED,
+        min: 6,
+        max: 7,
+        drop_priority: 1,
+        align_right: true,
+        cell: |s, c| traffic_cell(s, c, |[_, failed, _]| failed),
+        key: |s, c| traffic_key(s, c, |figures| figures.failed_share),
     },
     Column {
         title: "UPDATE",
@@ -485,7 +528,14 @@ impl Screen for Services {
             return draw_empty(cluster, frame, inner, hidden, empty_message);
         }
         let store = cluster.model.store();
-        draw_rows_with_usage(cx, frame, inner, (table, COLUMNS), |id| store.service(id));
+        let columns = Vec::from_iter(COLUMNS.iter().map(|column| match column.title {
+            RATE | FAILED if cluster.model.traffic.is_empty() => column.hidden(),
+            // Requests matter more than memory, and than the registry in the name of an image.
+            MEMORY if !cluster.model.traffic.is_empty() => Column { drop_priority: 4, ..*column },
+            "IMAGE" if !cluster.model.traffic.is_empty() => Column { min: 12, ..*column },
+            _ => Column { ..*column },
+        }));
+        draw_rows_with_usage(cx, frame, inner, (table, &columns), |id| store.service(id));
     }
 
     fn sampled_subjects(&self, cx: Cx<'_>) -> Vec<Subject> {

@@ -108,6 +108,11 @@ impl<R> Column<R> {
     /// The drop priority of a column that is drawn on a line of its own, below the other cells.
     pub const SECOND_LINE: u8 = u8::MAX - 1;
 
+    /// Returns a copy of the column that is shown only while the table is sorted by it.
+    pub fn hidden(&self) -> Self {
+        Self { drop_priority: Self::HIDDEN, ..*self }
+    }
+
     /// Returns the number of lines that a row with these columns takes.
     pub fn row_height(columns: &[Self]) -> u16 {
         1 + u16::from(columns.iter().any(|column| column.drop_priority == Self::SECOND_LINE))

@@ -18,7 +18,7 @@ use crate::{
 };
 
 const CPU: &str = "CPU";
-const MEMORY: &str = "MEM";
+pub(in crate::ui) const MEMORY: &str = "MEM";
 /// The width of a value such as `≥123M`.
 const VALUE_WIDTH: usize = 5;
 /// The width of a limit such as `/128M`.
@@ -171,7 +171,7 @@ pub(in crate::ui) fn draw_rows_with_usage<'a, T: Row, R: 'a>(
     let has_values = is_shown && cluster.model.store().usage().has_samples();
     let adjust = |column: &Column<R>| match (has_values, is_usage_column(column)) {
         (true, _) => Column { min: column.min.min(MIN_TEXT_WIDTH), ..*column },
-        (false, true) => Column { drop_priority: Column::<R>::HIDDEN, ..*column },
+        (false, true) => column.hidden(),
         (false, false) => Column { ..*column },
     };
     let columns: Vec<Column<R>> = columns.iter().map(adjust).collect();
