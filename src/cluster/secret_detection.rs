@@ -115,17 +115,26 @@ impl SpecSecrets {
         if quotes.is_empty() {
             return;
         }
+        for secret in self.values() {
+            for quote in quotes.iter_mut().filter(|quote| quote.contains(&secret)) {
+                **quote = quote.map(|text| text.replace(&secret, SECRET_PLACEHOLDER));
+            }
+        }
+    }
+
+    /// Returns the texts that must not appear in a quoted log line.
+    pub fn values(&self) -> Vec<String> {
+        let mut values = Vec::new();
         for spec in &self.0 {
             let spec: Value = serde_json::from_str(spec).unwrap_or_default();
             let entries =
                 spec["TaskTemplate"]["ContainerSpec"]["Env"].as_array().into_iter().flatten();
             let variables = entries.filter_map(|entry| entry.as_str()?.split_once('='));
-            for secret in variables.flat_map(|(name, value)| secret_parts(name, value)) {
-                for quote in quotes.iter_mut().filter(|quote| quote.contains(secret)) {
-                    **quote = quote.map(|text| text.replace(secret, SECRET_PLACEHOLDER));
-                }
-            }
+            values.extend(
+                variables.flat_map(|(name, value)| secret_parts(name, value)).map(str::to_owned),
+            );
         }
+        values
     }
 }
 

@@ -289,6 +289,7 @@ pub(super) async fn run(
         help_marker: Some(state_dir().join("help-used")).filter(|path| !path.exists()),
         is_demo: demo.is_some(),
         view,
+        hides_preview: file.no_preview || low_bandwidth,
         start_in_clusters_view: show_clusters,
         log_keys,
         thresholds,

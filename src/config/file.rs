@@ -70,6 +70,8 @@ pub struct ConfigFile {
     pub borders: Borders,
     /// Disables mouse capture.
     pub no_mouse: bool,
+    /// Starts with the preview hidden.
+    pub no_preview: bool,
     /// The keys of JSON log lines to show in addition to the level and message. Empty means all.
     pub log_keys: Vec<String>,
 }

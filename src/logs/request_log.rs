@@ -145,7 +145,7 @@ pub struct RequestLog {
 }
 
 impl RequestLog {
-    pub(super) fn add(&mut self, request: &Request<'_>, at: i64) {
+    pub fn add(&mut self, request: &Request<'_>, at: i64) {
         let (path, details) = (request.path(), request.details());
         let last_segment = path.trim_end_matches('/').rsplit('/').next().unwrap_or_default();
         let is_own = details.user_agent.is_some_and(|agent| agent.starts_with("skep/"));

@@ -47,7 +47,7 @@ impl MonitoredCluster {
         let sites = watcher.thresholds().site_requests == SiteRequests::Always;
         watcher.ignore_rule(crate::triage::RuleId::SiteSlow);
         let connected_nodes = !config.host_interval.is_zero();
-        watcher.watch(Watchlist { connected_nodes, routes: false, sites });
+        watcher.watch(Watchlist { connected_nodes, sites, ..Watchlist::default() });
         Self {
             metrics: ClusterMetrics::new(&name, watcher.now()),
             name,

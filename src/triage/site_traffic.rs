@@ -14,7 +14,7 @@ use crate::{
         AccessLog, Confinement, EntryCategory, Period, RequestGroup, Route, RouteState,
         RouteStatus, ServiceId, Since, Store, Subject, TaskId, Timestamp,
     },
-    logs::{LoggedRequest, NameId, mask_credentials, streamed_paths},
+    logs::{LoggedRequest, NameId, RequestLog, mask_credentials, streamed_paths},
     text::{format_age, sparkline},
 };
 
@@ -85,6 +85,17 @@ pub struct Figures {
 }
 
 impl Figures {
+    /// Counts the requests in `log`, if it has any. `seconds_read` is the time that each task's lines cover.
+    pub fn of_logs(
+        log: &RequestLog,
+        period: Period,
+        seconds_read: BTreeMap<u32, f64>,
+    ) -> Option<Self> {
+        let requests = Vec::from_iter(&log.requests);
+        let counter = Counter { period, seconds_read, streams: &streamed_paths(requests.clone()) };
+        (!requests.is_empty()).then(|| counter.figures(&requests))
+    }
+
     /// Formats the rate, the failed share and the 95th percentile. `~` marks a sample.
     pub fn cells(figures: Option<&Self>) -> [String; 3] {
         let Some(figures) = figures else { return [UNKNOWN; 3].map(str::to_owned) };
@@ -254,6 +265,11 @@ impl SiteTraffic {
             .iter()
             .filter(|route| route.service == *service && source(route) == source(main));
         Self::new(store, &Vec::from_iter(std::iter::once(main).chain(others)), periods, cells)
+    }
+
+    /// Returns true unless the access log has been read again since the figures were counted.
+    pub fn is_latest(&self, store: &Store) -> bool {
+        store.access_log(&self.source).is_some_and(|log| log.summary.read_at == self.read_at)
     }
 
     /// Returns the age of the figures, unless they are fresh.

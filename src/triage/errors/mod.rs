@@ -24,7 +24,7 @@ mod watch;
 pub use access_log::AccessLogQuery;
 pub use baseline::{Baseline, BaselineGap, Novelty};
 pub use coverage::Coverage;
-pub use query::{ErrorQuery, LogScan, TaskLog};
+pub use query::{ErrorQuery, LogScan, TaskLog, health_paths};
 pub use report::{LoggedError, ServiceErrors, UnreadLog};
 pub use request_watch::{RequestFault, RequestFaultKind, RequestWatch};
 pub use rows::{MAX_LISTED_PATHS, MIN_MESSAGE_COLUMNS, ranked};

@@ -280,7 +280,7 @@ impl TaskLog {
     }
 }
 
-fn health_paths(service: &Service) -> Vec<String> {
+pub fn health_paths(service: &Service) -> Vec<String> {
     let spec = service
         .health_check
         .then(|| serde_json::from_str::<serde_json::Value>(&service.spec).ok())

@@ -45,6 +45,8 @@ pub struct Watchlist {
     pub routes: bool,
     /// One request to each site, and the new lines of the access logs.
     pub sites: bool,
+    /// With `sites`, the access logs are read every few seconds.
+    pub traffic: bool,
 }
 
 /// Requests that share a time limit.

@@ -138,7 +138,7 @@ pub(super) fn of_watchlist(plan: &mut Plan<'_>, watchlist: Watchlist) {
         }
     }
     if watchlist.sites || watchlist.routes {
-        read_traffic(plan, watchlist.routes);
+        read_traffic(plan, watchlist.routes || watchlist.traffic);
     }
     if watchlist.sites {
         read_proxy_files(plan, Login::IfExpected);

@@ -71,6 +71,7 @@ fn screen(app: &App, frame: &mut Frame<'_>, area: Rect) {
     if let Some(fullscreen) = overlay.filter(|screen| screen.is_fullscreen()) {
         fullscreen.draw(cx, frame, area);
     } else if is_tiny(area) {
+        screens.preview.lacks_room.set(true);
         let popup_hint = "Dialog open. Enlarge the terminal or press Esc.";
         return draw_tiny(cluster, (!popups.is_empty()).then_some(popup_hint), frame, area);
     } else {

@@ -80,10 +80,7 @@ pub struct App {
 impl App {
     /// Creates the UI in its initial state, before any session events have arrived.
     pub fn new(options: StartupOptions, open_clusters: Vec<OpenCluster>, now: Timestamp) -> Self {
-        let layers = open_clusters
-            .iter()
-            .map(|_| Layers::new(options.view, &options.customization))
-            .collect();
+        let layers = open_clusters.iter().map(|_| Layers::new(&options)).collect();
         let clusters: Vec<Cluster> = open_clusters
             .into_iter()
             .enumerate()
@@ -355,7 +352,8 @@ impl App {
         }
         let shows_routes = is_shown && self.layers[index].screens.view == View::Routes;
         let sites = self.clusters[index].settings.thresholds.site_requests != SiteRequests::Never;
-        let watchlist = Watchlist { connected_nodes: true, routes: shows_routes, sites };
+        let traffic = self.layers[index].screens.preview.needs_fresh_traffic();
+        let watchlist = Watchlist { connected_nodes: true, routes: shows_routes, sites, traffic };
         self.clusters[index].model.watcher.watch(watchlist);
         self.clusters[index].derive(now);
         if is_shown {
@@ -413,6 +411,11 @@ impl App {
                 && self
                     .visible_cluster()
                     .is_some_and(|index| self.layers[index].has_pending_rows()))
+    }
+
+    /// Returns when the app needs a [`Msg::Tick`] in addition to the periodic ones.
+    pub(in crate::ui) fn wakes_at(&self) -> Option<Timestamp> {
+        self.layers[self.current].screens.preview.settles_at
     }
 
     /// Returns the index of the visible cluster, or `None` if a multi-cluster screen covers it.

@@ -51,6 +51,10 @@ impl Workspace<'_> {
 
     /// Applies an event that is meant for the UI rather than for the watcher.
     fn handle_response(&mut self, event: Event) {
+        let Some(event) = self.screens.preview.handle_event(event, self.cluster.manager_now())
+        else {
+            return;
+        };
         match event {
             // The watcher has consumed these events.
             Event::Connection(..)

@@ -27,6 +27,7 @@ pub struct StartupOptions {
     pub wall: WallSettings,
     /// The initial view.
     pub view: View,
+    pub hides_preview: bool,
     /// Whether to start in the Clusters view.
     pub start_in_clusters_view: bool,
     /// The fields to show from JSON log lines. If empty, all fields are shown.
@@ -57,6 +58,7 @@ impl Default for StartupOptions {
             is_demo: false,
             wall: WallSettings::default(),
             view: View::Overview,
+            hides_preview: false,
             start_in_clusters_view: false,
             log_keys: Vec::new(),
             thresholds: Thresholds::default(),

@@ -31,11 +31,7 @@ impl ServiceTraffic {
         if self.revision.replace(revision) == Some(revision) {
             return;
         }
-        self.by_service.retain(|_, traffic| {
-            store
-                .access_log(&traffic.source)
-                .is_some_and(|log| log.summary.read_at == traffic.read_at)
-        });
+        self.by_service.retain(|_, traffic| traffic.is_latest(store));
         for site in store.wiring().sites() {
             let log =
                 || store.access_log(&store.traffic_source(store.wiring().route_of(site)?)?.id);

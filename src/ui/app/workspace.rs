@@ -5,7 +5,7 @@ use crate::{
     session::Command,
     triage::RuleId,
     ui::{
-        app::{cluster::Cluster, settings::Request, startup_options::Customization},
+        app::{cluster::Cluster, settings::Request, startup_options::StartupOptions},
         operate::Operator,
         popup::{Contexts, Help, Page, PageKind, Popup},
         screen::{
@@ -29,10 +29,11 @@ pub(in crate::ui) struct Layers {
 }
 
 impl Layers {
-    /// Creates layers that show `view`, with no popups.
-    pub fn new(view: View, customization: &Customization) -> Self {
-        let mut screens = Screens::new(view);
-        for (view, layout) in &customization.columns {
+    /// Creates layers that show the initial view, with no popups.
+    pub fn new(options: &StartupOptions) -> Self {
+        let mut screens = Screens::new(options.view);
+        screens.preview.is_hidden = options.hides_preview;
+        for (view, layout) in &options.customization.columns {
             if let Some(rows) = screens.get_mut(*view).rows_mut() {
                 rows.set_layout(layout.clone());
             }
@@ -223,6 +224,8 @@ impl Workspace<'_> {
         self.refresh_evidence(is_shown);
         self.refresh_logs();
         self.cluster.update_releases(is_shown);
+        let previewed = self.screens.preview_subject(self.cluster).filter(|_| is_shown);
+        self.screens.preview.update(previewed, self.cluster);
         let shows_errors = is_shown && self.screens.view == View::Errors;
         self.screens.errors.update_requests(self.cluster, shows_errors);
         if is_shown {

@@ -46,6 +46,8 @@ impl Priority {
             | ActionKind::Edit
             | ActionKind::Shell
             | ActionKind::OpenLogs
+            | ActionKind::NextTab
+            | ActionKind::Rollback
             | ActionKind::OnlySeverity => Self::High,
             _ => Self::Normal,
         }
@@ -99,7 +101,12 @@ pub(in crate::ui) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: R
     // Skip the help key if it already has its own hint on the right.
     offered.retain(|(action, _)| hint_width == 0 || *action != ActionKind::Help);
     let key_hint = |(action, label): (ActionKind, &str)| {
-        let key = format!(" {} ", keymap.first_key(action, context)?);
+        let mut key = format!(" {} ", keymap.first_key(action, context)?);
+        if action == ActionKind::NextTab
+            && let Some(previous) = keymap.first_key(ActionKind::PreviousTab, context)
+        {
+            key = format!(" {previous}{key}");
+        }
         let label = format!("{} ", screen.footer_label(action).unwrap_or(label));
         Some(KeyHint { priority: Priority::of(action), key, label })
     };

@@ -114,6 +114,10 @@ impl ScreenState<'_> {
             }
             ActionKind::Start => self.is_on_stopped(),
             ActionKind::Zoom => screens.can_zoom(),
+            ActionKind::PreviousTab | ActionKind::NextTab => {
+                screens.preview.has_tabs() && !screens.preview.lacks_room.get()
+            }
+            ActionKind::TogglePreview => screens.previewed_list().is_some(),
             ActionKind::Edit => {
                 services_in(self.subject().as_slice(), cluster.model.store()).len() <= 1
             }

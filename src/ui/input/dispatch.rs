@@ -27,6 +27,7 @@ use crate::{
         screen::{
             FollowUp, Handled, Screen,
             kinds::{MultiClusterView, View},
+            preview::Tab,
             problems::detail::action_for,
             tasks::TaskScope,
         },
@@ -229,7 +230,7 @@ impl Workspace<'_> {
                         if self.screens.logs.log.is_none()
                             && self.view_state().single_target().is_ok() =>
                     {
-                        self.open_logs(false);
+                        self.open_logs();
                     }
                     View::Logs if !self.screens.visible().contains(&View::Logs) => {
                         if let Some(log) = &mut self.screens.logs.log {
@@ -248,9 +249,15 @@ impl Workspace<'_> {
             ActionKind::NextPane => self.screens.cycle_focus(1, self.cluster),
             ActionKind::PreviousPane => self.screens.cycle_focus(-1, self.cluster),
             ActionKind::Zoom if !self.screens.can_zoom() => {
-                self.cluster.show_toast("Only Overview panes can be zoomed.");
+                self.cluster.show_toast("Only the preview and Overview panes can be zoomed.");
             }
             ActionKind::Zoom => self.screens.toggle_zoom(self.cluster),
+            ActionKind::PreviousTab => self.step_preview_tab(-1),
+            ActionKind::NextTab => self.step_preview_tab(1),
+            ActionKind::TogglePreview if self.screens.previewed_list().is_none() => {
+                self.cluster.show_toast("Services, Tasks and Stacks have a preview.");
+            }
+            ActionKind::TogglePreview => self.screens.preview.is_hidden ^= true,
             ActionKind::Down
             | ActionKind::Up
             | ActionKind::Top
@@ -259,7 +266,9 @@ impl Workspace<'_> {
             | ActionKind::HalfUp
             | ActionKind::PageDown
             | ActionKind::PageUp => {
-                if let Some(scrollable) = self.screen_mut().navigable_mut() {
+                if self.screens.preview.is_zoomed {
+                    self.screens.preview.navigable_mut().navigate(act);
+                } else if let Some(scrollable) = self.screen_mut().navigable_mut() {
                     scrollable.navigate(act);
                 }
                 self.screens.logs.load_older_if_requested(self.cluster);
@@ -271,6 +280,11 @@ impl Workspace<'_> {
             ActionKind::Back => self.popups.extend(self.screens.go_back(self.cluster)),
             ActionKind::LastView => self.screens.go_to_last_view(self.cluster),
             ActionKind::Filter => {
+                // The preview has only the latest lines, so a search continues in the whole log.
+                if self.screens.preview.is_zoomed && self.screens.preview.tab() == Tab::Logs {
+                    self.open_logs();
+                }
+                self.screens.preview.unzoom();
                 let prompt = LinePrompt::filter(self.filter_text());
                 self.popups.push(Popup::Line(prompt));
             }
@@ -364,7 +378,7 @@ impl Workspace<'_> {
                 let image = self.view_state().screen().selected_image();
                 self.operator().prompt_for_image_copy(image.as_deref());
             }
-            ActionKind::OpenLogs => self.open_logs(true),
+            ActionKind::OpenLogs => self.open_logs(),
             ActionKind::NodeLogs => self.open_selected_node_logs(),
             ActionKind::GroupErrors => self.open_errors_of_log(),
             ActionKind::PreviousLog => self.open_previous_log(),
@@ -466,6 +480,15 @@ impl Workspace<'_> {
             | ActionKind::PruneBuildCache
             | ActionKind::Apply
             | ActionKind::ToggleDiff => {}
+        }
+    }
+
+    /// Switches the preview's tab, or shows the preview if it is hidden.
+    fn step_preview_tab(&mut self, delta: isize) {
+        if self.screens.previewed_list() != Some(View::Services) {
+            self.cluster.show_toast("Only the preview of a service has tabs.");
+        } else if !std::mem::take(&mut self.screens.preview.is_hidden) {
+            self.screens.preview.step_tab(delta, self.cluster.now());
         }
     }
 

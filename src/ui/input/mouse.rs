@@ -67,13 +67,17 @@ impl MouseState {
         // Terminals can report coordinates outside the screen.
         let (x, y) = (event.column.min(area.right()), event.row.min(area.bottom()));
         if wheel != 0 {
-            if workspace.focus_pane_at(area, x, y) {
+            if workspace.screens.preview.is_zoomed || workspace.focus_pane_at(area, x, y) {
                 workspace.move_cursor(wheel);
             }
             return;
         }
         match event.kind {
             MouseEventKind::Down(MouseButton::Left) => {
+                if workspace.screens.preview.click(x, y, now) || workspace.screens.preview.is_zoomed
+                {
+                    return;
+                }
                 let edge = workspace.screens.edge_at(area, x, y);
                 if let Some(pane) = workspace.screens.tab_at(area, x, y) {
                     return workspace.screens.focus_pane(pane);

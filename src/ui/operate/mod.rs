@@ -35,7 +35,7 @@ pub(in crate::ui) mod operations;
 pub(in crate::ui) mod outcome;
 pub(in crate::ui) mod progress;
 pub(in crate::ui) mod registry;
-mod releases;
+pub(in crate::ui) mod releases;
 pub(in crate::ui) mod report;
 pub(in crate::ui) mod rollback;
 pub(in crate::ui) mod shell;

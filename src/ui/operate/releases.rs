@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// How long the logs are read after a rollout has ended.
-const WATCH_AFTER_END: Duration = Duration::from_secs(180);
+pub(in crate::ui) const WATCH_AFTER_END: Duration = Duration::from_secs(180);
 /// How long failing requests must outlast a rollout before its card shows them.
 const MIN_FAULT_TIME: Duration = Duration::from_secs(10);
 
@@ -99,6 +99,11 @@ impl ReleaseRequests {
 }
 
 impl Operations {
+    /// Returns the watch on the rollout of `service`, if that rollout is in the panel.
+    pub fn release_watch(&self, service: &ServiceId) -> Option<&ReleaseWatch> {
+        self.releases.iter().map(|release| &release.watch).find(|watch| watch.service == *service)
+    }
+
     /// Returns the requests of the action of `follow`. A deploy shows them with its first service.
     fn requests_of(&self, follow: &ActionTracker) -> Option<&ReleaseRequests> {
         let mut earlier =

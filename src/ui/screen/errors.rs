@@ -2,7 +2,11 @@
 
 use std::time::Duration;
 
-use ratatui::{Frame, layout::Rect, text::Span};
+use ratatui::{
+    Frame,
+    layout::Rect,
+    text::{Line, Span},
+};
 
 use crate::{
     cluster::{ServiceId, Since, Subject, Timestamp},
@@ -223,6 +227,48 @@ impl Errors {
         let from = if is_long_ago { from.format_date_time() } else { from.format_time() };
         let slot = if self.coverage.is_complete { Slot::Dim } else { Slot::Warn };
         (format!("searched {from} to {}, {tasks}; :since 1h searches more", at.format_time()), slot)
+    }
+
+    /// Returns one line for each error, followed by what the search has covered, for the preview.
+    pub fn brief_lines(&self, cluster: &Cluster, width: usize) -> Vec<Line<'static>> {
+        let styled =
+            |text: &str, slot| Span::styled(text::clean(text).into_owned(), cluster.style(slot));
+        let Some((results, at)) = &self.results else {
+            return vec![styled("searching…", Slot::Dim).into()];
+        };
+        let mut errors = ranked(results, ServiceErrors::rows);
+        errors.sort_by_key(|(_, error)| !error.is_new());
+        let line = |(service, error): &(&ServiceErrors, &LoggedError)| {
+            let mut line = Line::from(vec![
+                styled(&format!("{:>5}× ", error.count), Slot::Text),
+                styled(
+                    &format!("{:>3} ago  ", format_age(error.last.age(cluster.model.now))),
+                    Slot::Dim,
+                ),
+                styled(if error.is_new() { "new  " } else { "" }, Slot::Critical),
+            ]);
+            let message = error.fit(&service.describe(error), width.saturating_sub(line.width()));
+            line.push_span(styled(
+                &message,
+                if error.is_new() { Slot::Critical } else { Slot::Text },
+            ));
+            line
+        };
+        let coverage = Coverage::of(results, cluster.model.store());
+        let (result, from) = (
+            if errors.is_empty() { "No errors from" } else { "Searched" },
+            coverage.since.unwrap_or(*at),
+        );
+        let summary = format!(
+            "{result} {} to {}, {}.",
+            from.format_time(),
+            at.format_time(),
+            coverage.task_count()
+        );
+        let notes = [styled(&summary, Slot::Dim)]
+            .into_iter()
+            .chain(coverage.gaps.iter().map(|gap| styled(gap, Slot::Warn)));
+        errors.iter().map(line).chain(notes.map(Line::from)).collect()
     }
 
     /// Returns the lines below the table: the selected error's example, and the search's gaps.

@@ -20,6 +20,7 @@ pub(in crate::ui) mod networks;
 pub(in crate::ui) mod nodes;
 pub(in crate::ui) mod open;
 pub(in crate::ui) mod overview;
+pub(in crate::ui) mod preview;
 pub(in crate::ui) mod problems;
 pub(in crate::ui) mod registry;
 pub(in crate::ui) mod routes;
@@ -61,22 +62,13 @@ pub(in crate::ui) struct Cx<'a> {
     pub is_full_size: bool,
     /// The service or node selected on the Overview, whose tasks the Tasks pane shows.
     pub task_parent: Option<&'a Subject>,
-    /// The name of the hidden screen that shares this pane of the Overview.
-    pub hidden_tab: Option<&'static str>,
 }
 
 impl<'a> Cx<'a> {
     /// Creates the context for a focused, full-size screen.
     pub fn new(clusters: &'a [Cluster], index: usize) -> Self {
         let cluster = &clusters[index];
-        Self {
-            clusters,
-            cluster,
-            focused: true,
-            is_full_size: true,
-            task_parent: None,
-            hidden_tab: None,
-        }
+        Self { clusters, cluster, focused: true, is_full_size: true, task_parent: None }
     }
 
     /// Returns the open clusters.

@@ -8,6 +8,7 @@ use crate::{
         screen::{
             Count, Cx, Screen,
             kinds::{MultiClusterView, View},
+            overview::PANES,
             registry::{MultiClusterScreens, Screens},
             tasks::TaskScope,
         },
@@ -24,7 +25,7 @@ pub(in crate::ui) struct Location {
     /// The focused pane of the Overview.
     pane: View,
     is_zoomed: bool,
-    shows_logs: bool,
+
     /// The pages that were open on top of the view.
     pub pages: Vec<Popup>,
 }
@@ -49,10 +50,8 @@ impl Screens {
 
     /// Returns the views that may be visible in the current layout.
     pub fn visible(&self) -> &'static [View] {
-        const OVERVIEW: &[View] =
-            &[View::Services, View::Nodes, View::Tasks, View::Events, View::Logs];
         match self.view {
-            View::Overview => OVERVIEW,
+            View::Overview => &PANES,
             view => {
                 let index = View::ALL.iter().position(|other| *other == view).unwrap_or(0);
                 &View::ALL[index..=index]
@@ -110,6 +109,7 @@ impl Screens {
         let views = self.visible().iter().filter(|view| !is_zoomed || **view == self.focus());
         views
             .flat_map(|view| self.get(*view).sampled_subjects(self.cx(*view, cx, parent.as_ref())))
+            .chain(self.preview.sampled_subject())
             .chain(self.sidebar_subject(cx.cluster))
             .collect()
     }
@@ -151,6 +151,7 @@ impl Screens {
             self.switch_to(view);
         }
         self.get_mut(view).on_open(false, cluster);
+        self.preview.unzoom();
         self.reset_overview_scope();
         self.overview.zoomed = false;
         self.tasks.invalidate();
@@ -163,7 +164,7 @@ impl Screens {
             scope: self.tasks.scope.clone(),
             pane: self.overview.pane(),
             is_zoomed: self.overview.zoomed,
-            shows_logs: self.overview.shows_logs,
+
             pages: Vec::new(),
         });
         self.departures += 1;
@@ -197,7 +198,9 @@ impl Screens {
     /// Handles Esc by clearing marks or a filter, closing a detail pane, or returning to the
     /// previous screen. Returns the pages that were open there.
     pub fn go_back(&mut self, cluster: &Cluster) -> Vec<Popup> {
-        if self.has_visible_marks() {
+        if self.preview.is_zoomed {
+            self.preview.unzoom();
+        } else if self.has_visible_marks() {
             self.clear_marks();
         } else if self.focused_mut().handle_escape() {
         } else if self.overview.zoomed {
@@ -206,8 +209,7 @@ impl Screens {
             self.switch_to(location.view);
             self.tasks.scope = location.scope;
             self.focus_pane(location.pane);
-            (self.overview.zoomed, self.overview.shows_logs) =
-                (location.is_zoomed, location.shows_logs);
+            self.overview.zoomed = location.is_zoomed;
             self.get_mut(location.view).on_open(true, cluster);
             self.reset_overview_scope();
             return location.pages;
@@ -224,6 +226,7 @@ impl Screens {
     pub fn can_go_back(&self) -> bool {
         self.view != View::Overview
             || self.overview.zoomed
+            || self.preview.is_zoomed
             || !self.back.is_empty()
             || self.focused().handles_escape()
             || self.has_any_marks()
@@ -242,17 +245,24 @@ impl Screens {
     /// Focuses a pane of the Overview.
     pub fn focus_pane(&mut self, pane: View) {
         self.overview.focus(pane);
+        self.preview.unzoom();
         self.tasks.invalidate();
     }
 
-    /// Returns true if the current view is the Overview or has a pane on it.
+    /// Returns true if the current view has a preview, is the Overview or has a pane on it.
     pub fn can_zoom(&self) -> bool {
-        self.view == View::Overview || self.overview.has_pane(self.view)
+        self.previews_focus() || self.view == View::Overview || self.overview.has_pane(self.view)
     }
 
-    /// Toggles between a pane of the Overview and its full-size view.
+    /// Zooms the preview of the focused list, or else the focused pane of the Overview.
     pub fn toggle_zoom(&mut self, cluster: &Cluster) {
-        if self.view == View::Overview {
+        if self.preview.is_zoomed {
+            self.preview.unzoom();
+        } else if self.previews_focus() {
+            self.preview.is_zoomed = true;
+            // A cursor that has never moved would stay on the top row when the order changes.
+            self.focused_mut().rows_mut().into_iter().for_each(|rows| rows.step(0));
+        } else if self.view == View::Overview {
             self.overview.zoomed = !self.overview.zoomed;
         } else if self.can_zoom() {
             // A full-size view is already zoomed, so return to its pane on the Overview.

@@ -19,7 +19,7 @@ use crate::{
         },
         screen::{
             kinds::View,
-            logs::{LogPane, LogSlot, LogSource, LoggedContainer},
+            logs::{LogPane, LogSource, LoggedContainer},
             problems::answer::Question,
             tasks::TaskScope,
         },
@@ -62,8 +62,8 @@ fn inspect_command(subject: &Subject, token: Token) -> Option<Command> {
 }
 
 impl Workspace<'_> {
-    /// Opens the logs of the selection. With `prefers_pane`, the Overview shows them in a pane.
-    pub(in crate::ui) fn open_logs(&mut self, prefers_pane: bool) {
+    /// Opens the logs of the selection.
+    pub(in crate::ui) fn open_logs(&mut self) {
         let services_source = |ids: Vec<ServiceId>| {
             let names = self.cluster.services_label(&ids);
             (LogSource::Services(ids), names)
@@ -126,14 +126,7 @@ impl Workspace<'_> {
         {
             log.seek_end(task.into());
         }
-        // Logs open in the bottom pane first. Pressing `l` again, or `6`, makes them full size.
-        let has_panes = self.screens.view == View::Overview && !self.screens.overview.zoomed;
-        if prefers_pane && has_panes && self.screens.focus() != View::Logs {
-            self.screens.remember_location();
-            self.screens.overview.focus(View::Logs);
-        } else {
-            self.go_to(View::Logs);
-        }
+        self.go_to(View::Logs);
     }
 
     /// Opens the logs of `subject`, regardless of the cursor position.
@@ -170,12 +163,7 @@ impl Workspace<'_> {
             Subject::Task(id, _) => {
                 let task = store.task(&id);
                 let name = task.map(|t| store.task_name(t)).unwrap_or_default();
-                // Follow the whole slot of a live task. If the task is pending or has restarted,
-                // the cause is in its predecessor's log.
-                match task.filter(|task| task.is_live()) {
-                    Some(task) => (LogSource::Slot(LogSlot::from_task(task)), name),
-                    None => (LogSource::Tasks(vec![id]), name),
-                }
+                (LogSource::of_task(&id, store), name)
             }
             Subject::Node(id) => {
                 let name = store.hostname(&id).to_owned();

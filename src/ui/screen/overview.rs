@@ -1,5 +1,5 @@
-//! The Overview, which lays out panes for services, nodes, the selection's tasks, and events or
-//! logs. A wide terminal adds a sidebar with problems and usage.
+//! The Overview, which lays out panes for services, nodes, the preview, the selection's tasks, and
+//! events. A wide terminal adds a sidebar with problems and usage.
 
 mod sidebar;
 
@@ -40,11 +40,9 @@ pub enum Edge {
 }
 
 /// The panes, in Tab order.
-const PANES: [View; 5] = [View::Services, View::Nodes, View::Tasks, View::Events, View::Logs];
+pub(super) const PANES: [View; 4] = [View::Services, View::Nodes, View::Tasks, View::Events];
 
-/// Minimum terminal width for showing events and logs side by side.
-const SIDE_BY_SIDE_MIN_WIDTH: u16 = 180;
-/// Minimum terminal width for showing the sidebar next to the events.
+/// Minimum terminal width for showing the sidebar next to the preview or the events.
 const SIDEBAR_MIN_WIDTH: u16 = 140;
 /// The height that the sidebar keeps even if there are few events.
 const SIDEBAR_HEIGHT: u16 = 12;
@@ -57,8 +55,6 @@ pub struct Overview {
     pane: View,
     /// Whether the focused pane fills the body.
     pub zoomed: bool,
-    /// Whether the bottom pane shows logs instead of events.
-    pub shows_logs: bool,
     /// Whether the Tasks pane follows the selected node instead of the selected service.
     pub shows_node_tasks: bool,
     split: Split,
@@ -71,7 +67,7 @@ impl Default for Overview {
         Self {
             pane: View::Services,
             zoomed: false,
-            shows_logs: false,
+
             shows_node_tasks: false,
             split: Split::default(),
             has_charts: Cell::default(),
@@ -97,8 +93,6 @@ impl Overview {
         match self.pane {
             View::Services => self.shows_node_tasks = false,
             View::Nodes => self.shows_node_tasks = true,
-            View::Events => self.shows_logs = false,
-            View::Logs => self.shows_logs = true,
             _ => {}
         }
     }
@@ -116,18 +110,24 @@ fn is_tabbed(area: Rect) -> bool {
     area.width < 100 || area.height < 26
 }
 
+/// The areas of everything in the body of a screen.
+#[derive(Default)]
+struct Arrangement {
+    panes: Vec<(View, Rect)>,
+    preview: Option<Rect>,
+    sidebar: Option<Rect>,
+}
+
+/// Splits the sidebar off `row`, if the terminal is wide enough.
+fn split_sidebar(row: Rect) -> (Rect, Option<Rect>) {
+    if row.width < SIDEBAR_MIN_WIDTH {
+        return (row, None);
+    }
+    let width = row.width * LEFT_PERCENT / 100;
+    (Rect { width, ..row }, Some(Rect { x: row.x + width, width: row.width - width, ..row }))
+}
+
 impl Screens {
-    /// Returns true if a log is open and fits next to the events.
-    fn shows_events_and_logs(&self, columns: u16) -> bool {
-        columns >= SIDE_BY_SIDE_MIN_WIDTH && self.logs.log.is_some()
-    }
-
-    /// Returns true if the events leave room for the sidebar. Logs need the whole width.
-    fn has_sidebar(&self, area: Rect) -> bool {
-        let shows_logs = self.overview.shows_logs || self.shows_events_and_logs(area.width);
-        area.width >= SIDEBAR_MIN_WIDTH && !is_tabbed(area) && !self.overview.zoomed && !shows_logs
-    }
-
     /// Returns the object whose usage the sidebar shows, if any.
     pub fn sidebar_subject(&self, cluster: &Cluster) -> Option<Subject> {
         let is_shown = self.view == View::Overview && self.overview.has_charts.get();
@@ -136,38 +136,63 @@ impl Screens {
 
     /// Returns the visible panes and their areas.
     pub fn panes(&self, area: Rect) -> Vec<(View, Rect)> {
-        let pane = self.overview.pane;
-        if self.overview.zoomed {
-            return vec![(pane, area)];
+        self.arrange(area, 0).panes
+    }
+
+    /// Arranges the current screen. The Actions panel covers the bottom `reserved_rows` rows, which a
+    /// list and its preview give up together.
+    fn arrange(&self, area: Rect, reserved_rows: u16) -> Arrangement {
+        let focus = self.focus();
+        let rows = self.focused().rows().map_or(0, |rows| rows.row_count());
+        let with_preview = |area: Rect| {
+            let (list, preview) = self
+                .preview
+                .split(Rect { height: area.height.saturating_sub(reserved_rows), ..area }, rows);
+            Arrangement { panes: vec![(focus, list)], preview, sidebar: None }
+        };
+        if self.preview.is_zoomed {
+            return Arrangement { preview: Some(area), ..Arrangement::default() };
         }
-        let split = self.overview.split;
-        let services = self.services.table.rows().len();
-        let nodes = self.nodes.table.rows().len();
-        if is_tabbed(area) {
-            let body = Rect { y: area.y + 1, height: area.height - 1, ..area };
-            let list = match pane {
-                View::Services => services,
-                View::Nodes => nodes,
-                _ => return vec![(pane, body)],
-            };
-            if body.height < 14 {
-                return vec![(pane, body)];
+        if self.view != View::Overview || self.overview.zoomed {
+            return with_preview(area);
+        }
+        if !is_tabbed(area) {
+            return self.arrange_all_panes(area);
+        }
+        let body = Rect { y: area.y + 1, height: area.height - 1, ..area };
+        let panes = match focus {
+            _ if self.previews_focus() => return with_preview(body),
+            View::Services | View::Nodes if body.height >= 14 => {
+                let top = self
+                    .overview
+                    .split
+                    .top_height
+                    .unwrap_or(rows as u16 + 3)
+                    .clamp(6, body.height * 3 / 5);
+                let [top, bottom] =
+                    Layout::vertical([Constraint::Length(top), Constraint::Min(5)]).areas(body);
+                vec![(focus, top), (View::Tasks, bottom)]
             }
-            let top = split.top_height.unwrap_or(list as u16 + 3).clamp(6, body.height * 3 / 5);
-            let [top, bottom] =
-                Layout::vertical([Constraint::Length(top), Constraint::Min(5)]).areas(body);
-            return vec![(pane, top), (View::Tasks, bottom)];
-        }
-        let rows = services.max(nodes) as u16 + 3;
-        let max_top_height = area.height - 12;
+            _ => vec![(focus, body)],
+        };
+        Arrangement { panes, ..Arrangement::default() }
+    }
+
+    /// Arranges the Overview in three rows. The middle row has the preview, or else the tasks.
+    fn arrange_all_panes(&self, area: Rect) -> Arrangement {
+        let (split, has_preview) = (self.overview.split, self.preview.has_subject());
+        let rows = self.services.table.rows().len().max(self.nodes.table.rows().len()) as u16 + 3;
         let top = split
             .top_height
-            .map_or(rows.clamp(7, area.height * 2 / 5), |n| n.clamp(4, max_top_height));
-        let task_rows = self.tasks.table.rows().len() as u16 + 3;
-        let middle = split.middle_height.map_or(task_rows.clamp(6, area.height * 3 / 10), |n| {
-            n.clamp(4, area.height - top - 6)
-        });
-        let (top, middle) = self.distribute_spare_rows(area, top, middle, (rows, task_rows));
+            .map_or(rows.clamp(7, area.height * 2 / 5), |n| n.clamp(4, area.height - 12));
+        let dragged_middle = split.middle_height.map(|n| n.clamp(4, area.height - top - 6));
+        let (top, middle) = if has_preview {
+            (top, dragged_middle.unwrap_or((area.height - top) * 5 / 8))
+        } else {
+            let task_rows = self.tasks.table.rows().len() as u16 + 3;
+            let middle = dragged_middle.unwrap_or(task_rows.clamp(6, area.height * 3 / 10));
+            self.distribute_spare_rows(area, top, middle, (rows, task_rows))
+        };
         let [top, middle, bottom] = Layout::vertical([
             Constraint::Length(top),
             Constraint::Length(middle),
@@ -177,21 +202,15 @@ impl Screens {
         let left = split
             .left_width
             .map_or(area.width * LEFT_PERCENT / 100, |n| n.clamp(30, area.width - 30));
-        let [left, right] =
+        let [services, nodes] =
             Layout::horizontal([Constraint::Length(left), Constraint::Min(30)]).areas(top);
-        let mut panes = vec![(View::Services, left), (View::Nodes, right), (View::Tasks, middle)];
-        if self.shows_events_and_logs(area.width) {
-            let [events, logs] =
-                Layout::horizontal([Constraint::Percentage(45), Constraint::Min(80)]).areas(bottom);
-            panes.extend([(View::Events, events), (View::Logs, logs)]);
-        } else if self.has_sidebar(area) {
-            let width = area.width * LEFT_PERCENT / 100;
-            panes.push((View::Events, Rect { width, ..bottom }));
-        } else {
-            let shown = if self.overview.shows_logs { View::Logs } else { View::Events };
-            panes.push((shown, bottom));
-        }
-        panes
+        let (beside_sidebar, sidebar) = split_sidebar(if has_preview { middle } else { bottom });
+        let [tasks, events] = match has_preview {
+            true => Layout::horizontal([Constraint::Fill(1); 2]).areas(bottom),
+            false => [middle, beside_sidebar],
+        };
+        let panes = PANES.into_iter().zip([services, nodes, tasks, events]).collect();
+        Arrangement { panes, preview: has_preview.then_some(beside_sidebar), sidebar }
     }
 
     /// Returns the heights of the top and middle panes after giving them any rows that they need
@@ -203,11 +222,8 @@ impl Screens {
         middle: u16,
         desired: (u16, u16),
     ) -> (u16, u16) {
-        if self.overview.shows_logs {
-            return (top, middle);
-        }
         let (split, total_height) = (self.overview.split, area.height);
-        let min_height = if self.has_sidebar(area) { SIDEBAR_HEIGHT } else { 6 };
+        let min_height = if area.width >= SIDEBAR_MIN_WIDTH { SIDEBAR_HEIGHT } else { 6 };
         let events = (self.events.table.rows().len() as u16).saturating_add(3).max(min_height);
         let mut spare =
             total_height.saturating_sub(top + middle).saturating_sub(events.max(total_height / 5));
@@ -221,10 +237,17 @@ impl Screens {
         (top, grow(middle, desired.1, split.middle_height))
     }
 
-    /// Returns the tab at the given position. Only small terminals show tabs.
+    /// Returns true if the first row of `area` lists the panes, because they don't all fit.
+    fn has_pane_tabs(&self, area: Rect) -> bool {
+        self.view == View::Overview
+            && !self.overview.zoomed
+            && !self.preview.is_zoomed
+            && is_tabbed(area)
+    }
+
+    /// Returns the tab at the given position.
     pub fn tab_at(&self, area: Rect, x: u16, y: u16) -> Option<View> {
-        let is_overview = self.view == View::Overview && !self.overview.zoomed;
-        if !is_overview || !is_tabbed(area) || y != area.y {
+        if !self.has_pane_tabs(area) || y != area.y {
             return None;
         }
         let mut end = area.x;
@@ -240,13 +263,13 @@ impl Screens {
             return None;
         }
         let panes = self.panes(area);
-        let &[(_, left), _, (_, middle), _, ..] = panes.as_slice() else { return None };
+        let &[(_, left), _, _, (_, events)] = panes.as_slice() else { return None };
         let near = |a: u16, b: u16| a == b || a + 1 == b;
         if y < left.bottom() - 1 && near(x, left.right()) {
             Some(Edge::Left)
         } else if near(y, left.bottom()) {
             Some(Edge::Top)
-        } else if near(y, middle.bottom()) {
+        } else if near(y, events.y) {
             Some(Edge::Middle)
         } else {
             None
@@ -274,15 +297,11 @@ impl Screens {
             let available = (area.bottom() - reserved_rows.min(area.height)).saturating_sub(pane.y);
             Rect { height: pane.height.min(available), ..pane }
         };
-        if self.view != View::Overview {
-            return self.get(self.view).draw(cx(self.view), frame, clip(area));
-        }
-        if !self.overview.zoomed && is_tabbed(area) {
+        if self.has_pane_tabs(area) {
             self.draw_tabs(shared_cx.cluster, frame, area);
         }
-        let hidden_tab = (!self.shows_events_and_logs(frame.area().width)).then_some("Logs");
-        let mut panes: Vec<_> =
-            self.panes(area).into_iter().map(|(view, pane)| (view, clip(pane))).collect();
+        let Arrangement { mut panes, preview, sidebar } = self.arrange(area, reserved_rows);
+        panes.iter_mut().for_each(|(_, pane)| *pane = clip(*pane));
         // If the lower pane is too short to show a row, give its space to the pane above.
         if is_tabbed(area)
             && let [(_, first), (_, second)] = panes.as_mut_slice()
@@ -290,17 +309,16 @@ impl Screens {
         {
             first.height += std::mem::take(&mut second.height);
         }
-        let events = panes.last().map(|(_, events)| *events).filter(|_| self.has_sidebar(area));
-        self.overview.has_charts.set(events.is_some_and(|events| {
-            let place = Rect { x: events.right(), width: area.width - events.width, ..events };
-            sidebar::draw(shared_cx.cluster, task_parent.as_ref(), frame, place)
+        self.overview.has_charts.set(sidebar.is_some_and(|area| {
+            sidebar::draw(shared_cx.cluster, task_parent.as_ref(), frame, clip(area))
         }));
-        for (view, area) in panes {
-            let mut cx = cx(view);
-            cx.hidden_tab = hidden_tab;
-            if area.height > 2 {
-                self.get(view).draw(cx, frame, area);
-            }
+        for (view, area) in panes.into_iter().filter(|(_, area)| area.height > 2) {
+            self.get(view).draw(cx(view), frame, area);
+        }
+        let preview = preview.map(clip).filter(|area| area.height > 2);
+        self.preview.lacks_room.set(self.preview.has_subject() && preview.is_none());
+        if let Some(area) = preview {
+            self.preview.draw(shared_cx.cluster, frame, area);
         }
     }
 
@@ -315,9 +333,6 @@ impl Screens {
             }
         }
         spans.push(Span::styled(" (Tab)", cluster.style(Slot::Dim)));
-        if !cluster.model.store().wiring().sites().is_empty() {
-            spans.push(Span::styled("   :sites", cluster.style(Slot::Dim)));
-        }
         frame.render_widget(Line::from(spans), Rect { height: 1, ..area });
     }
 }

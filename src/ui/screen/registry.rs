@@ -5,6 +5,7 @@ use crate::ui::screen::{
     kinds::{MultiClusterView, View, kinds, multi_cluster_kinds},
     navigate::Location,
     overview::Overview,
+    preview::Preview,
     tasks::TaskScope,
 };
 
@@ -23,6 +24,7 @@ macro_rules! screens {
             /// the marks, which the page hides. A page without an object has `Subject::Other`.
             pub page_subject: Option<crate::cluster::Subject>,
             pub overview: Overview,
+            pub preview: Preview,
             $($(#[$attr])* pub $module: crate::ui::screen::$module::$view,)*
         }
 
@@ -36,6 +38,7 @@ macro_rules! screens {
                     last: None,
                     page_subject: None,
                     overview: Overview::default(),
+                    preview: Preview::default(),
                     $($(#[$attr])* $module: crate::ui::screen::$module::$view::default(),)*
                 }
             }

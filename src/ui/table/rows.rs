@@ -40,6 +40,9 @@ pub(in crate::ui) trait Navigable {
 
 /// A list that can be filtered, sorted, and marked.
 pub(in crate::ui) trait Rows: Navigable {
+    /// Returns the number of rows that pass the filter.
+    fn row_count(&self) -> usize;
+
     /// Returns the filter as the user typed it.
     fn filter_text(&self) -> &str;
 
@@ -107,6 +110,10 @@ impl<R: Row> Navigable for Table<R> {
 }
 
 impl<R: Row> Rows for Table<R> {
+    fn row_count(&self) -> usize {
+        self.rows().len()
+    }
+
     fn filter_text(&self) -> &str {
         &self.filter.text
     }

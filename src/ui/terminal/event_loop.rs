@@ -237,6 +237,7 @@ pub async fn run(
             tracing::warn!(ms = iteration_start.elapsed().as_millis(), "slow event loop iteration");
         }
         let mut should_suspend = false;
+        let wakes_in = app.wakes_at().map(|at| clock.now().age(at));
         let effects = tokio::select! {
             biased;
             _ = exit_signals.next() => return Ok(ExitReason::Signal),
@@ -313,6 +314,10 @@ pub async fn run(
             () = std::future::ready(()), if app.has_work(!dirty) => {
                 iteration_start = Instant::now();
                 app.run_deferred_work(clock.now())
+            }
+            () = tokio::time::sleep(wakes_in.unwrap_or_default()), if wakes_in.is_some() => {
+                iteration_start = Instant::now();
+                app.update(Msg::Tick, clock.now())
             }
             _ = tick.tick() => {
                 iteration_start = Instant::now();

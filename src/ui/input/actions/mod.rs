@@ -537,7 +537,34 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             SCREENS_AND_WALL,
             Nothing,
         ),
-        row(ActionKind::Zoom, "zoom", &["z"], "zoom the pane", VIEWS, Nothing),
+        row(ActionKind::Zoom, "zoom", &["z"], "zoom the preview or the pane", VIEWS, Nothing),
+        overridable(row(
+            ActionKind::PreviousTab,
+            "previous-tab",
+            &[","],
+            "previous tab of the preview",
+            &[Table, Events],
+            Nothing,
+        )),
+        overridable(in_footer(
+            row(
+                ActionKind::NextTab,
+                "next-tab",
+                &["."],
+                "next tab of the preview",
+                &[Table, Events],
+                Nothing,
+            ),
+            "tabs",
+        )),
+        overridable(row(
+            ActionKind::TogglePreview,
+            "preview",
+            &["H"],
+            "hide or show the preview",
+            &[Table, Events],
+            Nothing,
+        )),
     ]);
     all.extend(View::ALL.iter().map(|view| open_view(*view)));
     all.extend([

@@ -252,10 +252,6 @@ impl Screen for Events {
             heading.push_span(Span::styled("· Esc clear ", cluster.style(Slot::Info)));
         }
         if !cx.is_full_size {
-            if let Some(hidden_tab) = cx.hidden_tab {
-                heading
-                    .push_span(Span::styled(format!("│ {hidden_tab} "), cluster.style(Slot::Dim)));
-            }
             for span in trend_spans(cluster, area.width) {
                 heading.push_span(span);
             }

@@ -45,8 +45,7 @@ const MIN_HEIGHT_FOR_HISTOGRAM: u16 = 4;
 pub(in crate::ui) fn draw(log: Option<&LogPane>, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
     let (cluster, focused) = (cx.cluster, cx.focused);
     let Some(log) = log else {
-        let name = if cx.is_full_size { " Logs " } else { " Events │ Logs " };
-        let head = Row::styled(name, cluster.style(Slot::Title));
+        let head = Row::styled(" Logs ", cluster.style(Slot::Title));
         let inner = draw_border(cluster, frame, area, head, focused);
         let [one, stack] =
             [ActionKind::OpenLogs, ActionKind::OpenMoreLogs].map(|act| cluster.key_hint(act));
@@ -55,8 +54,7 @@ pub(in crate::ui) fn draw(log: Option<&LogPane>, cx: Cx<'_>, frame: &mut Frame<'
         return draw_message(cluster, frame, inner, &message);
     };
     let mut inner = draw_border(cluster, frame, area, title_line(cluster, log), focused);
-    let errors = read_errors(cluster, log);
-    let (covered, slot) = coverage::describe(cluster, log, errors.len());
+    let (covered, slot) = coverage::describe(cluster, log, read_errors(cluster, log).len());
     if !covered.is_empty() && area.height > 1 {
         let covered =
             format!(" {} ", text::truncate(&covered, usize::from(inner.width).saturating_sub(2)));
@@ -69,6 +67,18 @@ pub(in crate::ui) fn draw(log: Option<&LogPane>, cx: Cx<'_>, frame: &mut Frame<'
         frame.render_widget(row, Rect { height: 1, ..inner });
         inner = Rect { y: inner.y + 1, height: inner.height - 1, ..inner };
     }
+    draw_body(cluster, log, focused, frame, inner);
+}
+
+/// Draws the lines, and below them the tasks whose logs can't be read.
+pub(in crate::ui) fn draw_body(
+    cluster: &Cluster,
+    log: &LogPane,
+    focused: bool,
+    frame: &mut Frame<'_>,
+    inner: Rect,
+) {
+    let errors = read_errors(cluster, log);
     let error_rows = errors.len().min(3).min(inner.height as usize / 3);
     let height = (inner.height as usize).saturating_sub(error_rows);
     let time_width = match log.timestamp_format {
@@ -77,7 +87,7 @@ pub(in crate::ui) fn draw(log: Option<&LogPane>, cx: Cx<'_>, frame: &mut Frame<'
         TimestampFormat::Off => 0,
     };
     let label_width =
-        log.writers.values().map(|w| text::width(&w.label)).max().unwrap_or(0).min(NAME);
+        log.writers.values().map(|w| text::width(&w.label())).max().unwrap_or(0).min(NAME);
     // A single task needs no label.
     let label_width = if log.writers.len() > 1 { label_width + 1 } else { 0 };
     let width = (inner.width as usize).saturating_sub(time_width + label_width + 1).max(10);
@@ -365,8 +375,8 @@ fn render_line<'a>(
         prefix.push(Span::styled(format!("{clock}{}", " ".repeat(pad)), dim));
     }
     if label_width > 0 {
-        let label = writer.map_or(line.source.short(), |w| w.label.as_str());
-        let name = text::name(&text::clean(label), label_width - 1).into_owned();
+        let label = writer.map_or(line.source.short().into(), |w| w.label());
+        let name = text::name(&text::clean(&label), label_width - 1).into_owned();
         let pad = label_width.saturating_sub(text::width(&name));
         prefix.push(Span::styled(name, label_style));
         prefix.push(Span::raw(" ".repeat(pad)));

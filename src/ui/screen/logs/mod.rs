@@ -4,6 +4,7 @@ pub(in crate::ui) mod commands;
 mod coverage;
 pub(in crate::ui) mod draw;
 pub(in crate::ui) mod pane;
+mod sample;
 mod search;
 
 use ratatui::{Frame, layout::Rect};
@@ -21,9 +22,7 @@ use crate::{
     },
 };
 
-pub(in crate::ui) use pane::{
-    LogFilter, LogPane, LogSlot, LogSource, LoggedContainer, TimestampFormat,
-};
+pub(in crate::ui) use pane::{LogFilter, LogPane, LogSource, LoggedContainer, TimestampFormat};
 
 /// The state of the Logs screen.
 #[derive(Default)]

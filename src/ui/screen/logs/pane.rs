@@ -1,16 +1,23 @@
 //! The state of the log pane: its source, buffered lines, navigation, and display options.
 
 use std::{
+    borrow::Cow,
     cell::Cell,
     collections::{HashMap, HashSet},
     path::PathBuf,
     time::Duration,
 };
 
-use super::search::{Excerpt, Matches};
+use super::{
+    sample::keep_sample,
+    search::{Excerpt, Matches},
+};
 use crate::{
     cluster::{ContainerId, NodeId, ServiceId, Since, Store, Task, TaskId, Timestamp},
-    logs::{Buffer, Criteria, Line, LineKind, LogLevel, RawLine, ansi, passes_as_shown},
+    logs::{
+        Buffer, Criteria, Line, LineKind, LogLevel, RawLine, ansi, mask_credentials,
+        passes_as_shown,
+    },
     session::{FollowedLog, JournalKind, LogFrame, LogSourceId, Token},
     text::{clean, sanitize_multiline},
     ui::{
@@ -71,6 +78,15 @@ impl LogSlot {
 }
 
 impl LogSource {
+    /// Returns the source for a task. A live task stands for its whole slot, because the cause of a
+    /// restart is in its predecessor's log.
+    pub fn of_task(id: &TaskId, store: &Store) -> Self {
+        match store.task(id).filter(|task| task.is_live()) {
+            Some(task) => Self::Slot(LogSlot::from_task(task)),
+            None => Self::Tasks(vec![id.clone()]),
+        }
+    }
+
     /// Returns true if all lines are known to come from a single service.
     fn is_single_service(&self) -> bool {
         match self {
@@ -84,6 +100,8 @@ impl LogSource {
 
 /// Maximum number of concurrent log streams, to limit the load on the manager.
 pub const MAX_STREAMS: usize = 64;
+/// The number of lines that a preview holds.
+const PREVIEW_LINES: usize = 3_000;
 /// The number of tracked tasks above which those without buffered lines are dropped.
 const MAX_IDLE_WRITERS: usize = 1_024;
 /// The number of lines to filter per iteration of the event loop.
@@ -222,18 +240,32 @@ impl LogFilter {
 }
 
 /// A task or container with lines in the buffer. It outlives the manager's record of the task.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct LogWriter {
     pub name: String,
     /// The prefix for each line: the name, or just the slot and node if the title names the
     /// service.
-    pub label: String,
+    label: String,
+    /// During a rollout, the name of the task's version. It replaces the node in the label.
+    pub version: Option<String>,
+    pub service: Option<ServiceId>,
+    pub template: Option<u64>,
     /// The node that runs or ran the task.
     pub node: Option<NodeId>,
     /// An index into the label colors.
     pub color: usize,
     /// Whether the end-of-task marker has been added to the buffer.
     ended: bool,
+}
+
+impl LogWriter {
+    /// Returns the prefix for each line.
+    pub fn label(&self) -> Cow<'_, str> {
+        match (&self.version, self.label.split(' ').next()) {
+            (Some(version), Some(slot)) => format!("{slot} {version}").into(),
+            _ => self.label.as_str().into(),
+        }
+    }
 }
 
 /// A position to jump to once the relevant lines have loaded.
@@ -296,6 +328,8 @@ pub struct LogPane {
     pub(in crate::ui) seek: Option<Seek>,
     /// The store revision that `tasks` was computed from.
     store_revision: Option<u64>,
+    /// Whether the pane follows only a sample of the tasks, with throttled streams.
+    pub(super) is_preview: bool,
 }
 
 impl LogPane {
@@ -328,6 +362,15 @@ impl LogPane {
             older_requested: false,
             seek: None,
             store_revision: None,
+            is_preview: false,
+        }
+    }
+
+    pub fn for_preview(token: Token, source: LogSource) -> Self {
+        Self {
+            is_preview: true,
+            followed: Buffer::with_limit(PREVIEW_LINES),
+            ..Self::new(token, source, String::new())
         }
     }
 
@@ -360,6 +403,7 @@ impl LogPane {
             LogSource::Slot(slot) => slot.tasks(store).collect(),
             LogSource::Container(_) | LogSource::Journal(..) => Vec::new(),
         };
+        let unsampled = if self.is_preview { keep_sample(&mut candidates) } else { Vec::new() };
         // A task that never had a container has no log, so only its error is shown.
         for task in candidates.iter().filter(|t| t.container.is_none() && !t.err.is_empty()) {
             self.register_writer(task, store);
@@ -370,7 +414,7 @@ impl LogPane {
             self.register_writer(task, store);
         }
         let unfollowed = candidates.drain(MAX_STREAMS.min(candidates.len())..);
-        self.unfollowed = unfollowed.map(|task| task.id.clone().into()).collect();
+        self.unfollowed = unfollowed.chain(unsampled).map(|task| task.id.clone().into()).collect();
         let mut tasks: Vec<FollowedLog> = candidates
             .iter()
             .map(|t| FollowedLog { source: t.id.clone().into(), alive: !t.state.is_terminal() })
@@ -389,7 +433,7 @@ impl LogPane {
             return false;
         }
         let label = name.clone();
-        let writer = LogWriter { name, label, node: Some(node), color: 0, ended: false };
+        let writer = LogWriter { name, label, node: Some(node), ..LogWriter::default() };
         self.writers.insert(log.source.clone(), writer);
         self.tasks = vec![log];
         true
@@ -442,7 +486,9 @@ impl LogPane {
             label,
             node: task.node.clone(),
             color,
-            ended: false,
+            service: Some(task.service.clone()),
+            template: Some(task.spec.template),
+            ..LogWriter::default()
         });
         if task.state.is_terminal() && !writer.ended {
             writer.ended = true;
@@ -450,6 +496,7 @@ impl LogPane {
                 task.node.as_ref().map_or(String::new(), |n| format!(" on {}", store.hostname(n)));
             let exit = task.exit_code.map_or(String::new(), |code| format!(", exit {code}"));
             let err = if task.err.is_empty() { String::new() } else { format!(": {}", task.err) };
+            let err = if self.is_preview { mask_credentials(&err).to_string() } else { err };
             let no_container_note =
                 if task.container.is_none() { ", never had a container" } else { "" };
             let message =
@@ -496,8 +543,12 @@ impl LogPane {
     pub fn push_gap(&mut self, task: &LogSourceId, from: Timestamp, to: Timestamp) {
         let name = self.writers.get(task).map_or("", |w| w.name.as_str());
         let secs = from.nanos_until(to) as f64 / 1e9;
-        let message = format!("{name}: {secs:.1}s gap (the engine no longer has these lines)");
-        self.push_ruler(task, from.nanos().saturating_add(1), LogLevel::Error, &message);
+        let (level, reason) = match self.is_preview {
+            true => (LogLevel::None, "the preview has skipped these lines"),
+            false => (LogLevel::Error, "the engine no longer has these lines"),
+        };
+        let message = format!("{name}: {secs:.1}s gap ({reason})");
+        self.push_ruler(task, from.nanos().saturating_add(1), level, &message);
     }
 
     /// Formats a line for a file or the clipboard.
@@ -829,6 +880,10 @@ impl Navigable for LogPane {
 }
 
 impl Rows for LogPane {
+    fn row_count(&self) -> usize {
+        self.buffer().passing()
+    }
+
     fn filter_text(&self) -> &str {
         &self.filter.text.text
     }

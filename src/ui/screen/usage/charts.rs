@@ -34,7 +34,7 @@ const AXIS_WIDTH: u16 = 7;
 
 /// An event that is marked on the time axis.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Mark {
+pub(in crate::ui) enum Mark {
     Restart,
     Deploy,
 }
@@ -61,7 +61,7 @@ fn causes_restart(task: &Task) -> bool {
 }
 
 /// Returns the restarts of the subject's tasks, followed by the spec changes of its services.
-fn marks(store: &Store, subject: &Subject) -> Vec<(Timestamp, Mark)> {
+pub(in crate::ui) fn marks(store: &Store, subject: &Subject) -> Vec<(Timestamp, Mark)> {
     let restarts = store.usage_tasks(subject).filter(|task| causes_restart(task));
     let mut marks: Vec<_> = restarts.filter_map(|t| Some((t.since?, Mark::Restart))).collect();
     let services = match subject {
@@ -81,10 +81,7 @@ pub(in crate::ui) fn draw(cluster: &Cluster, subject: &Subject, frame: &mut Fram
     let (store, now) = (cluster.model.store(), cluster.model.now);
     let history =
         |metric, steps| store.usage().history(store.usage_tasks(subject), metric, steps, now);
-    let unsampled = history(Metric::Memory, USAGE_HISTORY_LEN).into_iter();
-    let sampled_steps = USAGE_HISTORY_LEN - unsampled.take_while(Option::is_none).count();
-    let steps =
-        PERIODS.into_iter().find(|steps| *steps >= sampled_steps).unwrap_or(USAGE_HISTORY_LEN);
+    let steps = steps_to_show(&history(Metric::Memory, USAGE_HISTORY_LEN));
     let marks = marks(store, subject);
     let name = match subject {
         Subject::Other => "all tasks".to_owned(),
@@ -105,6 +102,12 @@ pub(in crate::ui) fn draw(cluster: &Cluster, subject: &Subject, frame: &mut Fram
         let chart = Chart { cluster, metric, total, capacity, history, limits, marks: &marks };
         chart.draw(&name, frame, area);
     }
+}
+
+/// Returns the shortest period that has all values of `history`, in steps.
+pub(in crate::ui) fn steps_to_show(history: &[Option<f64>]) -> usize {
+    let sampled_steps = history.iter().skip_while(|value| value.is_none()).count();
+    PERIODS.into_iter().find(|steps| *steps >= sampled_steps).unwrap_or(USAGE_HISTORY_LEN)
 }
 
 /// Returns the metrics that fit in `area`, and the area of each.
@@ -159,7 +162,11 @@ impl Chart<'_> {
         let (x, width) = (inner.x + AXIS_WIDTH, inner.width - AXIS_WIDTH - 1);
         let plot = Rect { x, width, height: inner.height - 1, ..inner };
         self.draw_plot(frame, plot);
-        self.draw_time_axis(frame, Rect { y: plot.bottom(), height: 1, ..plot });
+        let axis = Rect { y: plot.bottom(), height: 1, ..plot };
+        let legend = draw_time_axis(self.cluster, self.marks, self.history.len(), frame, axis);
+        if self.metric == Metric::Cpu {
+            frame.buffer_mut().set_line(axis.x, axis.y + 1, &legend, axis.width);
+        }
     }
 
     /// Returns a title such as `Memory 96M, limit 128M  shop_db`, without the parts that don't fit.
@@ -233,36 +240,41 @@ impl Chart<'_> {
             label(row_of(limit), "limit");
         }
     }
+}
 
-    /// Draws the time axis with its marks, and their legend on the border below it.
-    fn draw_time_axis(&self, frame: &mut Frame<'_>, axis: Rect) {
-        let (cluster, steps) = (self.cluster, self.history.len());
-        let (buffer, dim) = (frame.buffer_mut(), cluster.style(Slot::Dim));
-        let period = format!("-{}", format_age(USAGE_HISTORY_STEP * steps as u32));
-        let period = format!("{period:>width$}", width = usize::from(AXIS_WIDTH) - 1);
-        buffer.set_string(axis.x - AXIS_WIDTH, axis.y, period, dim);
-        let line = "─".repeat(axis.width.into());
-        buffer.set_string(axis.x, axis.y, line, cluster.style(Slot::Border));
-        // Marks move with the bars, one step at a time.
-        let step_nanos = USAGE_HISTORY_STEP.as_nanos() as i64;
-        let end = (cluster.model.now.nanos().div_euclid(step_nanos) + 1) * step_nanos;
-        let period = step_nanos * steps as i64;
-        let mut legend = Line::default();
-        for kind in [Mark::Restart, Mark::Deploy] {
-            let (glyph, slot, name) = kind.appearance();
-            let times = self.marks.iter().filter(|(_, mark)| *mark == kind);
-            let offsets = times.map(|(at, _)| at.nanos().saturating_sub(end - period));
-            let mut is_drawn = false;
-            for offset in offsets.filter(|offset| (0..period).contains(offset)) {
-                let x = axis.x + (offset * i64::from(axis.width) / period) as u16;
-                buffer[(x, axis.y)].set_symbol(glyph).set_style(cluster.style(slot));
-                is_drawn = true;
-            }
-            if is_drawn && self.metric == Metric::Cpu {
-                legend.push_span(Span::styled(format!(" {glyph}"), cluster.style(slot)));
-                legend.push_span(Span::styled(format!(" {name} "), dim));
-            }
+/// Draws a time axis of `steps` steps with its marks, and returns their legend.
+pub(in crate::ui) fn draw_time_axis(
+    cluster: &Cluster,
+    marks: &[(Timestamp, Mark)],
+    steps: usize,
+    frame: &mut Frame<'_>,
+    axis: Rect,
+) -> Line<'static> {
+    let (buffer, dim) = (frame.buffer_mut(), cluster.style(Slot::Dim));
+    let period = format!("-{}", format_age(USAGE_HISTORY_STEP * steps as u32));
+    let period = format!("{period:>width$}", width = usize::from(AXIS_WIDTH) - 1);
+    buffer.set_string(axis.x - AXIS_WIDTH, axis.y, period, dim);
+    let line = "─".repeat(axis.width.into());
+    buffer.set_string(axis.x, axis.y, line, cluster.style(Slot::Border));
+    // Marks move with the bars, one step at a time.
+    let step_nanos = USAGE_HISTORY_STEP.as_nanos() as i64;
+    let end = (cluster.model.now.nanos().div_euclid(step_nanos) + 1) * step_nanos;
+    let period = step_nanos * steps as i64;
+    let mut legend = Line::default();
+    for kind in [Mark::Restart, Mark::Deploy] {
+        let (glyph, slot, name) = kind.appearance();
+        let times = marks.iter().filter(|(_, mark)| *mark == kind);
+        let offsets = times.map(|(at, _)| at.nanos().saturating_sub(end - period));
+        let mut is_drawn = false;
+        for offset in offsets.filter(|offset| (0..period).contains(offset)) {
+            let x = axis.x + (offset * i64::from(axis.width) / period) as u16;
+            buffer[(x, axis.y)].set_symbol(glyph).set_style(cluster.style(slot));
+            is_drawn = true;
         }
-        buffer.set_line(axis.x, axis.y + 1, &legend, axis.width);
+        if is_drawn {
+            legend.push_span(Span::styled(format!(" {glyph}"), cluster.style(slot)));
+            legend.push_span(Span::styled(format!(" {name} "), dim));
+        }
     }
+    legend
 }

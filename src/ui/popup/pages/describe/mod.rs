@@ -1,6 +1,7 @@
 //! The describe page, which shows all details of an object. Fields from the model appear at once
 //! and stay up to date. The remaining fields appear once the full object has been fetched.
 
+pub(in crate::ui) mod brief;
 pub(in crate::ui) mod compare;
 pub(in crate::ui) mod connectivity;
 mod container;
@@ -304,7 +305,7 @@ impl PageBuilder<'_> {
         if !entries.is_empty() {
             self.heading("Recent events");
             for (at, description) in entries {
-                self.field(&at, description);
+                self.field(&at, &*crate::logs::mask_credentials(&description));
             }
         }
     }

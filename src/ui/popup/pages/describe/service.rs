@@ -315,6 +315,11 @@ impl PageBuilder<'_> {
             self.field("health check", "not set (the image may define one)");
         }
         self.field("log driver", json_str(&document["Spec"]["TaskTemplate"]["LogDriver"]["Name"]));
+        self.environment(container);
+        self.extra_fields(container);
+    }
+
+    pub(super) fn environment(&mut self, container: &Value) {
         let env: Vec<&str> =
             container["Env"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
         for (index, line) in env.iter().enumerate() {
@@ -325,11 +330,10 @@ impl PageBuilder<'_> {
             };
             self.field(if index == 0 { "environment" } else { "" }, pair);
         }
-        self.extra_fields(container);
     }
 
     /// Adds the mounts, secrets and configs, noting how each mount affects placement.
-    fn mounts_and_files(&mut self) {
+    pub(super) fn mounts_and_files(&mut self) {
         let document = self.document;
         let container = &document["Spec"]["TaskTemplate"]["ContainerSpec"];
         let list = |key: &str| container[key].as_array().cloned().unwrap_or_default();
@@ -500,7 +504,7 @@ impl PageBuilder<'_> {
     }
 }
 
-fn resources(r: &crate::cluster::Resources) -> String {
+pub(super) fn resources(r: &crate::cluster::Resources) -> String {
     let mut parts = Vec::new();
     if r.nano_cpus > 0 {
         parts.push(format!("{} CPU", text::format_cpus(r.nano_cpus)));

@@ -1,0 +1,79 @@
+//! The short pages about a service that the preview shows. They always mask credentials.
+
+use ratatui::text::Line;
+use serde_json::{Value, json};
+
+use super::{PageBuilder, join_strings, service::resources};
+use crate::{
+    cluster::{Service, SpecVersion, Subject, spec::describe_differences},
+    logs::mask_credentials,
+    ui::{app::cluster::Cluster, screen::services},
+};
+
+/// The number of specs that are listed above the events.
+const MAX_SPECS: usize = 5;
+
+/// Returns the service's image, ports, limits, environment, mounts, secrets and configs.
+pub(in crate::ui) fn settings(
+    cluster: &Cluster,
+    service: &Service,
+    width: usize,
+) -> Vec<Line<'static>> {
+    let document =
+        &json!({ "Spec": serde_json::from_str::<Value>(&service.spec).unwrap_or_default() });
+    let container = &document["Spec"]["TaskTemplate"]["ContainerSpec"];
+    let mut page = PageBuilder { cluster, document, reveal: false, lines: Vec::new(), width };
+    if service.is_unreadable {
+        page.note("The spec could not be parsed.");
+    }
+    page.field("image", service.image_tag());
+    page.field("ports", services::ports(service));
+    page.field("limits", resources(&service.limits));
+    page.field("reserved", resources(&service.reserved));
+    page.environment(container);
+    let command = [&container["Command"], &container["Args"]].map(join_strings).join(" ");
+    page.field("command", &*mask_credentials(&page.mask_command(command.trim())));
+    page.field("constraints", service.constraints.join(", "));
+    page.mounts_and_files();
+    without_blank_lines(page)
+}
+
+/// Returns what each of the stored `specs` changed, and the service's events. Both are newest first.
+pub(in crate::ui) fn changes(
+    cluster: &Cluster,
+    service: &Service,
+    specs: &[SpecVersion],
+    width: usize,
+) -> Vec<Line<'static>> {
+    let mut page =
+        PageBuilder { cluster, document: &Value::Null, reveal: false, lines: Vec::new(), width };
+    let ago = |at| format!("{} ago", cluster.model.age(at));
+    page.heading("Specs");
+    for (newer, older) in specs.iter().zip(specs.iter().skip(1)).take(MAX_SPECS) {
+        let differences = describe_differences(&older.spec, &newer.spec)
+            .into_iter()
+            .map(|difference| difference.text);
+        let author =
+            newer.who.as_deref().or(newer.action.as_deref()).map(|who| format!(" ({who})"));
+        let description = Vec::from_iter(differences).join(", ") + &author.unwrap_or_default();
+        page.field(&ago(newer.exactly.then_some(newer.at)), description);
+    }
+    // Without a stored history, the engine still knows the last change.
+    if specs.len() < 2 {
+        page.field(
+            &ago(cluster.model.store().spec_changed_at(service)),
+            service.last_changes().join(", "),
+        );
+    }
+    if specs.len() > MAX_SPECS + 1 {
+        page.field("", format!("and {} more", specs.len() - MAX_SPECS - 1));
+    }
+    page.field(&ago(service.created), "created");
+    page.history(&Subject::Service(service.id.clone()));
+    without_blank_lines(page)
+}
+
+fn without_blank_lines(mut page: PageBuilder<'_>) -> Vec<Line<'static>> {
+    page.lines.retain(|line| line.width() > 0);
+    page.lines
+}

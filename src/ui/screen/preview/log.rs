@@ -1,0 +1,71 @@
+//! The log in the preview, whose credentials are masked before they reach its buffer.
+
+use std::collections::BTreeSet;
+
+use crate::{
+    cluster::{SECRET_PLACEHOLDER, SpecSecrets, Subject},
+    logs::{ansi, mask_credentials},
+    session::{Command, LogFrame, LogSourceId},
+    ui::{
+        app::cluster::Cluster,
+        screen::logs::{LogPane, LogSource},
+    },
+};
+
+pub(super) struct PreviewLog {
+    pub pane: LogPane,
+    /// Whether the session follows the pane's tasks.
+    is_streaming: bool,
+    /// The secret values in the environments of the followed services, longest first.
+    secrets: Vec<String>,
+}
+
+impl PreviewLog {
+    pub fn new(subject: &Subject, cluster: &mut Cluster) -> Self {
+        let (token, store) = (cluster.new_token(), cluster.model.live());
+        let source = match subject {
+            Subject::Service(id) => LogSource::Services(vec![id.clone()]),
+            Subject::Task(id, _) => LogSource::of_task(id, store),
+            stack => LogSource::Services(store.users_of(stack).to_vec()),
+        };
+        let mut pane = LogPane::for_preview(token, source);
+        pane.json_keys.clone_from(&cluster.settings.log_keys);
+        Self { pane, is_streaming: false, secrets: Vec::new() }
+    }
+
+    /// Has the session follow the current tasks, or none unless `should_stream` is true.
+    pub fn update(&mut self, should_stream: bool, cluster: &mut Cluster) {
+        let store = cluster.model.live();
+        let has_other_tasks = should_stream && self.pane.update_tasks(store);
+        if has_other_tasks {
+            let ids = BTreeSet::from_iter(
+                self.pane.writers.values().filter_map(|writer| writer.service.as_ref()),
+            );
+            let services = ids.into_iter().filter_map(|id| store.service(id));
+            self.secrets.extend(services.flat_map(|service| SpecSecrets::of(service).values()));
+            self.secrets.sort_by(|a, b| (b.len(), b).cmp(&(a.len(), a)));
+            self.secrets.dedup();
+        }
+        if has_other_tasks || should_stream != self.is_streaming {
+            self.is_streaming = should_stream;
+            let tasks = if should_stream { self.pane.tasks.clone() } else { Vec::new() };
+            cluster.send_command(Command::PreviewLogs(self.pane.token, tasks));
+        }
+    }
+
+    pub fn push(&mut self, task: &LogSourceId, mut frames: Vec<LogFrame>) {
+        for frame in &mut frames {
+            let text = String::from_utf8_lossy(&frame.text);
+            // A color can separate a name from its value. A line without credentials keeps its colors.
+            let plain = ansi::strip_escapes(&text);
+            let mut masked = mask_credentials(&plain).to_string();
+            for secret in self.secrets.iter().filter(|secret| plain.contains(*secret)) {
+                masked = masked.replace(secret, SECRET_PLACEHOLDER);
+            }
+            if masked != plain {
+                frame.text = masked.into_bytes();
+            }
+        }
+        self.pane.push_frames(task, frames);
+    }
+}

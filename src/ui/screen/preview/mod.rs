@@ -1,0 +1,254 @@
+//! The preview, which shows the selected service, task or stack below its list.
+//!
+//! The preview never has the focus, so all keys of the list keep working. It appears unasked, and
+//! therefore masks credentials and limits what it reads.
+
+mod charts;
+mod draw;
+mod layout;
+mod log;
+mod rollout;
+
+use std::{cell::Cell, time::Duration};
+
+use ratatui::layout::Rect;
+
+use self::{log::PreviewLog, rollout::Rollout};
+use crate::{
+    cluster::{Service, SpecVersion, Subject, Timestamp},
+    session::{Command, Event, Token},
+    triage::site_traffic::SiteTraffic,
+    ui::{
+        app::cluster::Cluster, popup::scroll::Scroll, screen::errors::Errors,
+        table::rows::Navigable,
+    },
+};
+
+/// How long the cursor must rest before anything is read. A held key repeats faster than this.
+const SETTLE_TIME: Duration = Duration::from_millis(120);
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(in crate::ui) enum Tab {
+    #[default]
+    Logs,
+    Errors,
+    Charts,
+    Settings,
+    Changes,
+}
+
+impl Tab {
+    const ALL: [Self; 5] = [Self::Logs, Self::Errors, Self::Charts, Self::Settings, Self::Changes];
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Logs => "Logs",
+            Self::Errors => "Errors",
+            Self::Charts => "Charts",
+            Self::Settings => "Settings",
+            Self::Changes => "Changes",
+        }
+    }
+}
+
+/// The state of the preview.
+#[derive(Default)]
+pub(in crate::ui) struct Preview {
+    pub is_hidden: bool,
+    /// Whether the preview covers its list. The navigation keys then scroll the preview.
+    pub is_zoomed: bool,
+    /// The tab for services. Tasks and stacks have only a log.
+    service_tab: Tab,
+    subject: Option<Subject>,
+    /// When the subject or the tab will have been shown for long enough to read its data.
+    pub settles_at: Option<Timestamp>,
+    /// Whether the last frame had no room for the preview.
+    pub lacks_room: Cell<bool>,
+    /// Whether reading has stopped, because the user is away or has paused the display.
+    is_paused: bool,
+    /// The area of each tab's name in the last frame.
+    tab_areas: Cell<[Rect; Tab::ALL.len()]>,
+    scroll: Scroll,
+    log: Option<PreviewLog>,
+    rollout: Option<Rollout>,
+    errors: Errors,
+    traffic: Option<SiteTraffic>,
+    /// The service's stored specs, newest first.
+    specs: Vec<SpecVersion>,
+    /// The latest request for `specs`, and the version of the service at that time.
+    specs_request: Option<(Token, u64)>,
+}
+
+impl Preview {
+    pub fn has_tabs(&self) -> bool {
+        matches!(self.subject, Some(Subject::Service(_)))
+    }
+
+    pub fn tab(&self) -> Tab {
+        if self.has_tabs() { self.service_tab } else { Tab::Logs }
+    }
+
+    /// Moves by `delta` tabs, wrapping around.
+    pub fn step_tab(&mut self, delta: isize, now: Timestamp) {
+        let index = (self.service_tab as isize + delta).rem_euclid(Tab::ALL.len() as isize);
+        (self.service_tab, self.scroll) = (Tab::ALL[index as usize], Scroll::default());
+        self.settles_at = Some(now.saturating_add(SETTLE_TIME));
+    }
+
+    /// Selects the tab whose name is at the given position. Returns false if there is none.
+    pub fn click(&mut self, x: u16, y: u16, now: Timestamp) -> bool {
+        let clicked = self.tab_areas.get().iter().position(|area| area.contains((x, y).into()));
+        let clicked = clicked.filter(|_| self.has_tabs() && !self.lacks_room.get());
+        clicked
+            .inspect(|index| self.step_tab(*index as isize - self.service_tab as isize, now))
+            .is_some()
+    }
+
+    /// Returns the widget that the navigation keys control while the preview is zoomed.
+    pub fn navigable_mut(&mut self) -> &mut dyn Navigable {
+        match (self.tab(), &mut self.log) {
+            (Tab::Logs, Some(log)) => &mut log.pane,
+            _ => &mut self.scroll,
+        }
+    }
+
+    /// Shows the list again. The preview can't be scrolled there, so it returns to its initial position.
+    pub fn unzoom(&mut self) {
+        (self.is_zoomed, self.scroll) = (false, Scroll::default());
+        self.log.iter_mut().for_each(|log| log.pane.follow());
+    }
+
+    /// Returns true while the preview compares the versions of a rollout.
+    pub fn shows_rollout(&self) -> bool {
+        self.rollout.is_some()
+    }
+
+    /// Returns true if the access logs should be read as often as for the Sites view.
+    pub fn needs_fresh_traffic(&self) -> bool {
+        !self.is_paused && (self.shows_rollout() || self.tab() == Tab::Charts)
+    }
+
+    /// Returns the object whose usage the preview charts.
+    pub fn sampled_subject(&self) -> Option<Subject> {
+        let is_charted = self.tab() == Tab::Charts && self.settles_at.is_none() && !self.is_paused;
+        self.subject.clone().filter(|_| is_charted)
+    }
+
+    fn service<'c>(&self, cluster: &'c Cluster) -> Option<&'c Service> {
+        let Some(Subject::Service(id)) = &self.subject else { return None };
+        cluster.model.store().service(id)
+    }
+
+    /// Follows the cursor to `subject`, and has the session read what the current tab needs.
+    pub fn update(&mut self, subject: Option<Subject>, cluster: &mut Cluster) {
+        if subject != self.subject {
+            self.switch_to(subject, cluster);
+        }
+        self.settles_at.take_if(|at| *at <= cluster.now());
+        let services = self.subject.as_ref().map(|subject| {
+            super::screen_state::services_in(std::slice::from_ref(subject), cluster.model.live())
+        });
+        let is_rolling_out = || {
+            services
+                .iter()
+                .flatten()
+                .filter_map(|id| cluster.model.live().service(id))
+                .any(|service| rollout::is_active(service, cluster))
+        };
+        self.is_paused = cluster.model.is_paused()
+            || cluster.sampling.is_idle(cluster.now()) && !is_rolling_out();
+        let may_read = self.subject.is_some() && !self.is_paused && !self.lacks_room.get();
+        let may_start = may_read && self.settles_at.is_none();
+
+        self.errors.update_requests(cluster, may_start && self.tab() == Tab::Errors);
+        if may_start && self.tab() == Tab::Logs && self.log.is_none() {
+            self.log = self.subject.as_ref().map(|subject| PreviewLog::new(subject, cluster));
+        }
+        let follows_log = may_read && self.tab() == Tab::Logs;
+        if let Some(log) = &mut self.log {
+            log.update(follows_log, cluster);
+        }
+        if may_start {
+            self.update_service(cluster);
+        }
+    }
+
+    fn switch_to(&mut self, subject: Option<Subject>, cluster: &mut Cluster) {
+        if let Some(mut log) = self.log.take() {
+            log.update(false, cluster);
+        }
+        if let Some(rollout) = self.rollout.take() {
+            rollout.stop(cluster);
+        }
+        // Keys must not act on another object that has slipped under the hidden cursor.
+        self.unzoom();
+        self.errors.set_scope(Vec::from_iter(subject.as_ref().and_then(Subject::service).cloned()));
+        (self.traffic, self.specs, self.specs_request) = (None, Vec::new(), None);
+        self.settles_at = subject.is_some().then(|| cluster.now().saturating_add(SETTLE_TIME));
+        self.subject = subject;
+    }
+
+    /// Updates the data that only a service has.
+    fn update_service(&mut self, cluster: &mut Cluster) {
+        let Some(service) = self.service(cluster) else { return };
+        let (id, version) = (service.id.clone(), service.version);
+        let is_compared = rollout::is_compared(service, cluster);
+        if is_compared || self.tab() == Tab::Charts {
+            charts::refresh_traffic(&mut self.traffic, &id, cluster.model.store());
+        }
+        if let Some(ended) =
+            self.rollout.take_if(|rollout| !is_compared || !rollout.leads_to(service))
+        {
+            ended.stop(cluster);
+        }
+        if is_compared && self.rollout.is_none() {
+            self.rollout = Rollout::new(&id, cluster);
+        }
+        let log =
+            self.log.as_mut().filter(|_| self.service_tab == Tab::Logs).map(|log| &mut log.pane);
+        match &mut self.rollout {
+            Some(rollout) => rollout.update(log, self.traffic.as_ref(), cluster),
+            None => log
+                .into_iter()
+                .flat_map(|log| log.writers.values_mut())
+                .for_each(|writer| writer.version = None),
+        }
+        let has_specs = self.specs_request.is_some_and(|(_, requested)| requested == version);
+        if self.tab() == Tab::Changes && !has_specs && cluster.is_live() {
+            let token = cluster.new_token();
+            self.specs_request = Some((token, version));
+            cluster.send_command(Command::Versions(token, id));
+        }
+    }
+
+    /// Applies `event` if it responds to a request of the preview. Returns any other event.
+    pub fn handle_event(&mut self, event: Event, now: Timestamp) -> Option<Event> {
+        let is_for_log = |token| self.log.as_ref().is_some_and(|log| log.pane.token == token);
+        match event {
+            Event::Lines(token, task, frames) if is_for_log(token) => {
+                self.log.as_mut()?.push(&task, frames)
+            }
+            Event::LogGap(token, task, from, to) if is_for_log(token) => {
+                self.log.as_mut()?.pane.push_gap(&task, from, to);
+            }
+            Event::LogError(token, task, reason) if is_for_log(token) => {
+                self.log.as_mut()?.pane.followed.set_error(task, reason)
+            }
+            Event::Errors(token, result) if self.errors.expects(token) => {
+                self.errors.record(*result, now)
+            }
+            Event::Errors(token, result)
+                if self.rollout.as_ref().is_some_and(|rollout| rollout.token == token) =>
+            {
+                self.rollout.as_mut()?.errors.record(*result, now);
+            }
+            Event::Versions(token, history)
+                if self.specs_request.is_some_and(|(own, _)| own == token) =>
+            {
+                self.specs = history.map(|history| history.versions).unwrap_or_default();
+            }
+            other => return Some(other),
+        }
+        None
+    }
+}
