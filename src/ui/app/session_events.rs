@@ -204,7 +204,7 @@ impl Workspace<'_> {
                 continue;
             }
             match &mut page.kind {
-                PageKind::Yaml { value: slot, token: page_token }
+                PageKind::Yaml { value: slot, token: page_token, .. }
                 | PageKind::Describe { document: slot, token: page_token, .. }
                     if *page_token == token =>
                 {

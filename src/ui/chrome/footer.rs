@@ -15,7 +15,7 @@ use crate::{
         app::cluster::Cluster,
         chrome::clear,
         input::{
-            actions::{ACTIONS, ActionKind},
+            actions::{ACTIONS, ActionKind, action},
             availability::is_rotation,
         },
         screen::screen_state::ScreenState,
@@ -74,7 +74,10 @@ pub(in crate::ui) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: R
     let used: usize = spans.iter().map(Span::width).sum();
     let on_stack = matches!(state.subject(), Some(Subject::Stack(name)) if !name.is_empty());
     let mut offered: Vec<(ActionKind, &str)> = match screen.footer() {
-        Some(custom) => custom.to_vec(),
+        Some(custom) => {
+            let is_offered = |act| !action(act).writes || state.is_available(action(act));
+            custom.iter().copied().filter(|(act, _)| is_offered(*act)).collect()
+        }
         None => ACTIONS
             .iter()
             .filter(|a| {

@@ -150,12 +150,7 @@ impl ScreenState<'_> {
                 _ => false,
             },
             ActionKind::FailedLog => cluster.most_relevant_task().is_some(),
-            ActionKind::FailedRollback => {
-                let operations = &cluster.operations;
-                operations.stack_to_roll_back().is_some()
-                    || cluster.rollback_change().is_some()
-                    || operations.last_removed_service(cluster.model.live()).is_some()
-            }
+            ActionKind::FailedRollback => cluster.can_roll_back_action(),
             ActionKind::RestorePolicy => cluster.restore_policy_label().is_some(),
             ActionKind::Dismiss => cluster.has_finished_actions(),
             ActionKind::Actions => !cluster.operations.is_empty(),

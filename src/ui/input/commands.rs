@@ -297,11 +297,7 @@ impl Workspace<'_> {
                 self.follow_log(LogSource::Services(vec![id]), name);
                 self.go_to(View::Logs);
             }
-            ActionKind::Describe => self.describe_subject(Subject::Service(id)),
-            ActionKind::Yaml => self.open_yaml_for(&Subject::Service(id)),
-            ActionKind::Shell => self.operator().open_shell(Some(Subject::Service(id))),
-            _ if actions::action(act).writes => self.act_on(act, &[Subject::Service(id)]),
-            _ => {}
+            _ => self.act_on_subject(act, Subject::Service(id)),
         }
     }
 }

@@ -171,7 +171,7 @@ impl Workspace<'_> {
             None => self.screens.focused_mut(),
         };
         match screen.handle_action(act, self.cluster) {
-            Handled::No => self.act_on(act, &self.view_state().action_targets()),
+            Handled::No => self.act_on_selection(act),
             Handled::Yes => {}
             Handled::FollowUp(FollowUp::OpenProblemLogs) => self.open_problem_logs(),
             Handled::FollowUp(FollowUp::Step(step)) => self.start_step(&step),
@@ -215,8 +215,15 @@ impl Workspace<'_> {
         }
     }
 
+    /// Performs an action as if the cursor were on `subject`.
+    pub(in crate::ui) fn act_on_subject(&mut self, act: ActionKind, subject: Subject) {
+        let outer = self.screens.page_subject.replace(subject.clone());
+        self.act_on(act, &[subject]);
+        self.screens.page_subject = outer;
+    }
+
     /// Performs an action that the focused screen did not handle. Operations apply to `selection`.
-    pub(super) fn act_on(&mut self, act: ActionKind, selection: &[Subject]) {
+    pub(in crate::ui) fn act_on(&mut self, act: ActionKind, selection: &[Subject]) {
         let availability = |to| Change::Node(NodeChange::Availability(to));
         let role = |to| Change::Node(NodeChange::Role(to));
         match act {

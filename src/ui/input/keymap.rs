@@ -38,6 +38,10 @@ pub struct KeymapError {
 /// The priority of a binding. When two bindings share a key, the higher priority wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Priority {
+    /// A default key in one of the contexts of [`Action::added_in`].
+    AddedDefault,
+    /// A key that the user has set for all contexts, in one of the contexts of [`Action::added_in`].
+    AddedOverride,
     /// A key of a preset, or a default added after 0.1.0, which must not break an older config file.
     Overridable,
     /// An original default or a user override. A conflict between two of these is an error.
@@ -61,6 +65,7 @@ impl Binding {
     fn default_for(action: &Action, context: KeyContext) -> Self {
         let priority = |key: &str| match () {
             () if action.fixed.contains(&context) => Priority::Fixed,
+            () if action.added_in.contains(&context) => Priority::AddedDefault,
             () if action.overridable || !action.keys.contains(&key) => Priority::Overridable,
             () => Priority::Normal,
         };
@@ -162,7 +167,7 @@ impl Keymap {
     ) -> Result<(), ActionKind> {
         let owner = self.bindings.iter_mut().find(|b| b.context == context && b.has(key));
         let Some(owner) = owner else { return Ok(()) };
-        owner.keys.retain(|binding| *binding != (key, Priority::Overridable));
+        owner.keys.retain(|(bound, priority)| *bound != key || *priority > Priority::Overridable);
         if owner.has(key) {
             return Err(owner.act);
         }
@@ -212,7 +217,9 @@ impl Keymap {
             if action.fixed.contains(&context) || text.is_some() {
                 continue;
             }
-            binding.keys = chords.iter().map(|key| (*key, Priority::Normal)).collect();
+            let is_added = only_context.is_none() && action.added_in.contains(&context);
+            let priority = if is_added { Priority::AddedOverride } else { Priority::Normal };
+            binding.keys = chords.iter().map(|key| (*key, priority)).collect();
             binding.change = Some(index);
         }
         Ok(())

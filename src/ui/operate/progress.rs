@@ -449,6 +449,13 @@ impl Cluster {
         candidates.max_by_key(|(started_at, _)| *started_at).map(|(_, task)| task)
     }
 
+    /// Returns true if [`Operator::roll_back_failed_action`] has something to undo.
+    pub(in crate::ui) fn can_roll_back_action(&self) -> bool {
+        self.operations.stack_to_roll_back().is_some()
+            || self.rollback_change().is_some()
+            || self.operations.last_removed_service(self.model.live()).is_some()
+    }
+
     /// Returns the change that rolls back the most recent failed action or canary rollout.
     pub(in crate::ui) fn rollback_change(&self) -> Option<(ServiceId, Change)> {
         self.operations.follows.iter().rev().filter(|f| f.can_be_undone()).find_map(|f| {

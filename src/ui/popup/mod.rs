@@ -17,6 +17,7 @@ pub(crate) mod prompts;
 pub(in crate::ui) mod quit;
 pub(in crate::ui) mod review;
 pub(in crate::ui) mod scroll;
+pub(in crate::ui) mod service_menu;
 pub(in crate::ui) mod swarm;
 pub(in crate::ui) mod waiting;
 
@@ -89,6 +90,8 @@ pub enum Popup {
     Palette(Palette),
     /// A menu for copying an object's name or ID.
     Copy(CopyMenu),
+    /// A choice among the services of a log.
+    ServiceMenu(service_menu::ServiceMenu),
     /// The list of contexts and clusters that can be opened.
     Contexts(Contexts),
     /// The services whose tags point to newer images.
@@ -159,6 +162,7 @@ impl Popup {
             Self::Help(popup) => popup,
             Self::Palette(popup) => popup,
             Self::Copy(popup) => popup,
+            Self::ServiceMenu(popup) => popup,
             Self::Contexts(popup) => popup,
             Self::ImageUpdates(popup) => popup,
             Self::Swarm(popup) => &**popup,
@@ -188,6 +192,7 @@ impl Popup {
             Self::Help(popup) => popup,
             Self::Palette(popup) => popup,
             Self::Copy(popup) => popup,
+            Self::ServiceMenu(popup) => popup,
             Self::Contexts(popup) => popup,
             Self::ImageUpdates(popup) => popup,
             Self::Swarm(popup) => &mut **popup,

@@ -272,7 +272,7 @@ impl Workspace<'_> {
             return self.cluster.show_toast(message);
         };
         let title = format!("{} · YAML", self.subject_title(subject));
-        let page = PageKind::Yaml { value: None, token };
+        let page = PageKind::Yaml { subject: subject.clone(), value: None, token };
         self.popups.push(Popup::Page(Page::new(title, page)));
         self.cluster.send_command(command);
     }

@@ -17,7 +17,7 @@ pub use crate::ui::input::actions::{
 };
 use crate::ui::{
     input::actions::row::{
-        fixed, in_footer, mutating, open_view, overridable, row, with_context_keys,
+        added_in, fixed, in_footer, mutating, open_view, overridable, row, with_context_keys,
     },
     screen::kinds::View,
 };
@@ -27,9 +27,10 @@ use Requirement::{Node, NodeOrTask, Nothing, Object, Problem, Removable, Rows, S
 
 /// The contexts of all single-cluster views.
 pub const VIEWS: &[KeyContext] = &[Table, Events, Problems, Log];
-/// All single-cluster views except the log, which is read-only and uses pager keys.
+/// All single-cluster views except the log, which uses pager keys.
 pub const LIST_VIEWS: &[KeyContext] = &[Table, Events, Problems];
 const SERVICE_CONTEXTS: &[KeyContext] = &[Table, Events, Problems, Page];
+const VIEWS_AND_PAGES: &[KeyContext] = &[Table, Events, Problems, Log, Page];
 const LOG_AND_EVENTS: &[KeyContext] = &[Events, Log];
 const SCREENS: &[KeyContext] = &[Table, Events, Problems, Log, Clusters];
 const SCREENS_AND_PAGES: &[KeyContext] = &[Table, Events, Problems, Log, Clusters, Page];
@@ -41,13 +42,16 @@ const SCROLL_CONTEXTS: &[KeyContext] = &[Table, Events, Problems, Log, Clusters,
 pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
     let mut all = Vec::from([
         mutating(in_footer(
-            row(
-                ActionKind::Scale,
-                "scale",
-                &["s"],
-                "scale the selected service (5, +2, -1)",
-                SERVICE_CONTEXTS,
-                Service,
+            added_in(
+                &[Log],
+                row(
+                    ActionKind::Scale,
+                    "scale",
+                    &["s"],
+                    "scale the selected service (5, +2, -1)",
+                    VIEWS_AND_PAGES,
+                    Service,
+                ),
             ),
             "scale",
         )),
@@ -88,13 +92,16 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             "create",
         ))),
         mutating(in_footer(
-            row(
-                ActionKind::Rollback,
-                "rollback",
-                &["r"],
-                "roll back a service or stack",
-                SERVICE_CONTEXTS,
-                Service,
+            added_in(
+                &[Log],
+                row(
+                    ActionKind::Rollback,
+                    "rollback",
+                    &["r"],
+                    "roll back a service or stack",
+                    VIEWS_AND_PAGES,
+                    Service,
+                ),
             ),
             "rollback",
         )),
@@ -130,13 +137,16 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             &[(Page, &["A"])],
         )),
         mutating(overridable(in_footer(
-            row(
-                ActionKind::Shell,
-                "shell",
-                &["!"],
-                "open a shell in the task's container, on any node",
-                SERVICE_CONTEXTS,
-                Task,
+            added_in(
+                &[Log],
+                row(
+                    ActionKind::Shell,
+                    "shell",
+                    &["!"],
+                    "open a shell in the task's container, on any node",
+                    VIEWS_AND_PAGES,
+                    Task,
+                ),
             ),
             "shell",
         ))),
@@ -608,13 +618,16 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             VIEWS,
             Nothing,
         ),
-        mutating(row(
-            ActionKind::FailedRollback,
-            "failed-rollback",
-            &["Ctrl-r"],
-            "roll back a failed action or canary rollout",
-            LIST_VIEWS,
-            Nothing,
+        mutating(added_in(
+            &[Log, Page],
+            row(
+                ActionKind::FailedRollback,
+                "failed-rollback",
+                &["Ctrl-r"],
+                "roll back a failed action or canary rollout",
+                VIEWS_AND_PAGES,
+                Nothing,
+            ),
         )),
         mutating(overridable(row(
             ActionKind::RestorePolicy,

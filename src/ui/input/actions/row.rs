@@ -26,6 +26,9 @@ pub struct Action {
     pub keys_in: &'static [(KeyContext, &'static [&'static str])],
     /// True if the default keys were added after 0.1.0. Conflicting user bindings override them.
     pub overridable: bool,
+    /// The contexts that the action gained after its release. An older config file may use its keys
+    /// for something else there, which takes precedence.
+    pub added_in: &'static [KeyContext],
     /// The contexts in which the keys cannot be rebound.
     pub fixed: &'static [KeyContext],
     /// Whether the action appears in the footer.
@@ -90,6 +93,7 @@ pub(in crate::ui) const fn row(
         keys,
         keys_in: &[],
         overridable: false,
+        added_in: &[],
         fixed: &[],
         footer: false,
     }
@@ -108,6 +112,11 @@ pub(in crate::ui) const fn mutating(mut action: Action) -> Action {
 
 pub(in crate::ui) const fn overridable(mut action: Action) -> Action {
     action.overridable = true;
+    action
+}
+
+pub(in crate::ui) const fn added_in(contexts: &'static [KeyContext], mut action: Action) -> Action {
+    action.added_in = contexts;
     action
 }
 

@@ -68,7 +68,7 @@ pub enum PageKind {
     /// skep's API usage and performance.
     Stats,
     /// An object's API representation, shown as YAML.
-    Yaml { value: Option<DocumentResult>, token: Token },
+    Yaml { subject: Subject, value: Option<DocumentResult>, token: Token },
 }
 
 /// A scrollable, read-only popup that fills the screen.
@@ -98,10 +98,11 @@ impl Page {
     /// Returns the object that this page is about, if any.
     pub fn subject(&self) -> Option<Subject> {
         match &self.kind {
-            PageKind::Describe { subject, .. } => Some(subject.clone()),
+            PageKind::Describe { subject, .. } | PageKind::Yaml { subject, .. } => {
+                Some(subject.clone())
+            }
             PageKind::BlastRadius(id) => Some(Subject::Node(id.clone())),
-            PageKind::Yaml { .. }
-            | PageKind::Export(_)
+            PageKind::Export(_)
             | PageKind::Plugin(_)
             | PageKind::Stats
             | PageKind::Live(_)
@@ -137,9 +138,12 @@ impl Page {
             (ActionKind::CopyPage | ActionKind::SavePage, _) => {
                 matches!(&self.kind, PageKind::Export(page) if page.has_file())
             }
+            (ActionKind::FailedRollback, _) => cluster.can_roll_back_action(),
             (ActionKind::MeasureVolumes, _) => self.node().is_some(),
             (_, None) => matches!(action.requires, Requirement::Nothing | Requirement::Rows),
-            (ActionKind::Yaml, Some(subject)) => subject.is_inspectable(),
+            (ActionKind::Yaml, Some(subject)) => {
+                subject.is_inspectable() && !matches!(self.kind, PageKind::Yaml { .. })
+            }
             (ActionKind::Compare, Some(subject)) => matches!(subject, Subject::Config(_)),
             (ActionKind::Shell, Some(subject)) => cluster.model.shell_task(subject).is_some(),
             (ActionKind::Update, Some(Subject::Stack(name))) => !name.is_empty(),
@@ -147,7 +151,7 @@ impl Page {
                 has_stopped_service(subject.as_slice(), store)
             }
             (act, Some(subject)) if action.requires == Requirement::Service => {
-                matches!(subject, Subject::Service(_)) || is_rotation(act, Some(subject))
+                subject.service().is_some() || is_rotation(act, Some(subject))
             }
             _ => true,
         }
@@ -165,6 +169,7 @@ impl PopupBehavior for Page {
         match action.kind {
             ActionKind::Reveal => self.reveal = !self.reveal,
             ActionKind::Redraw => return redraw(),
+            ActionKind::Yaml if matches!(self.kind, PageKind::Yaml { .. }) => {}
             ActionKind::Yaml => {
                 let subject = self.subject();
                 return Reaction::stay_and(move |host| {
@@ -216,6 +221,9 @@ impl PopupBehavior for Page {
                 return Reaction::stay_and(|host| host.show_help(help));
             }
             ActionKind::Back => return Reaction::Cancel,
+            act @ ActionKind::FailedRollback => {
+                return Reaction::stay_and(move |host| host.act(act));
+            }
             act @ ActionKind::GoTo(_) => return Reaction::close_and(move |host| host.act(act)),
             ActionKind::Update if matches!(self.subject(), Some(Subject::Stack(_))) => {
                 if let Some(Subject::Stack(name)) = self.subject()
@@ -237,9 +245,9 @@ impl PopupBehavior for Page {
                 });
             }
             act if self.scroll.navigate(act) => {}
-            // Service actions apply to the service that the page describes.
+            // Service actions apply to the page's service, or to the service of its task.
             act => {
-                if let Some(Subject::Service(id)) = self.subject()
+                if let Some(Subject::Service(id) | Subject::Task(_, id)) = self.subject()
                     && action.requires == Requirement::Service
                 {
                     return Reaction::close_and(move |host| host.act_on_service(act, id));

@@ -6,6 +6,7 @@ pub(in crate::ui) mod draw;
 pub(in crate::ui) mod pane;
 mod sample;
 mod search;
+mod target;
 
 use ratatui::{Frame, layout::Rect};
 
@@ -92,6 +93,7 @@ impl Logs {
 
 /// The key hints shown in the footer.
 const FOOTER: &[(ActionKind, &str)] = &[
+    (ActionKind::Rollback, "rollback"),
     (ActionKind::Filter, "filter"),
     (ActionKind::Highlight, "highlight"),
     (ActionKind::NextError, "next error"),
@@ -102,6 +104,7 @@ const FOOTER: &[(ActionKind, &str)] = &[
     (ActionKind::Wrap, "wrap"),
     (ActionKind::Copy, "copy"),
     (ActionKind::Enter, "expand"),
+    (ActionKind::Scale, "scale"),
     (ActionKind::Help, "help"),
 ];
 
@@ -155,8 +158,12 @@ impl Screen for Logs {
             let service = store.task(id)?.service.clone();
             Some(Subject::Task(id.clone(), service))
         };
-        match &self.log.as_ref()?.source {
-            LogSource::Services(ids) => ids.first().cloned().map(Subject::Service),
+        let log = self.log.as_ref()?;
+        match &log.source {
+            LogSource::Services(_) => match log.target_services(store).as_slice() {
+                [id] => Some(Subject::Service(id.clone())),
+                _ => None,
+            },
             LogSource::Tasks(ids) => ids.first().and_then(task),
             LogSource::Slot(slot) => {
                 let newest = slot.tasks(store).max_by_key(|task| task.created);
@@ -228,9 +235,13 @@ impl Screen for Logs {
         Handled::Yes
     }
 
-    fn is_action_enabled(&self, act: ActionKind, _: &Cluster) -> Option<bool> {
+    fn is_action_enabled(&self, act: ActionKind, cluster: &Cluster) -> Option<bool> {
         match act {
-            ActionKind::Mark => Some(self.log.is_some()),
+            ActionKind::Rollback | ActionKind::Scale | ActionKind::Shell => {
+                let services = self.log.as_ref()?.target_services(cluster.model.store());
+                (!services.is_empty()).then_some(true)
+            }
+            ActionKind::Mark | ActionKind::Copy | ActionKind::Enter => Some(self.log.is_some()),
             ActionKind::WidenRange => {
                 Some(self.log.as_ref().is_some_and(|log| log.filter.since.is_some()))
             }

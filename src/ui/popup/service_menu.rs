@@ -1,0 +1,78 @@
+//! A menu that asks which service of a log an action applies to.
+
+use crossterm::event::{KeyCode, KeyEvent};
+use ratatui::{
+    Frame,
+    layout::Rect,
+    text::{Line, Span},
+};
+
+use crate::{
+    cluster::ServiceId,
+    config::Slot,
+    ui::{
+        app::cluster::Cluster,
+        chrome::popup,
+        input::actions::{ActionKind, action},
+        popup::behavior::{PopupBehavior, Reaction, draw_lines, key_hints, move_cursor, title},
+        screen::{screen_state::ScreenState, services::health},
+        widget::text,
+    },
+};
+
+#[derive(Debug)]
+pub struct ServiceMenu {
+    act: ActionKind,
+    services: Vec<ServiceId>,
+    cursor: usize,
+}
+
+impl ServiceMenu {
+    /// Lists the services by name. `services` must not be empty.
+    pub(in crate::ui) fn new(act: ActionKind, services: &[ServiceId], cluster: &Cluster) -> Self {
+        let mut services = services.to_vec();
+        services.sort_by_cached_key(|id| cluster.service_name(id));
+        Self { act, services, cursor: 0 }
+    }
+}
+
+impl PopupBehavior for ServiceMenu {
+    fn key(&mut self, key: &KeyEvent, _: ScreenState<'_>) -> Reaction {
+        self.cursor = move_cursor(key, self.cursor, self.services.len()).unwrap_or(self.cursor);
+        let (act, id) = (self.act, self.services[self.cursor].clone());
+        match key.code {
+            KeyCode::Enter => Reaction::close_and(move |host| host.act_on_service(act, id)),
+            KeyCode::Esc => Reaction::Cancel,
+            _ => Reaction::Stay,
+        }
+    }
+
+    fn draw(&self, view_state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
+        let cluster = view_state.cluster;
+        let rows = self.services.len().min(usize::from(area.height) - 5);
+        let title = title(cluster, &format!("{}: which service?", action(self.act).label));
+        let inner = popup(cluster, frame, 56, rows as u16 + 3, title);
+        let line = |(index, id): (usize, &ServiceId)| {
+            let service = cluster.model.store().service(id);
+            let (glyph, slot) = service.map_or(("?", Slot::Dim), |service| {
+                health(service, &cluster.model).glyph_and_color()
+            });
+            let (marker, row_slot) =
+                if index == self.cursor { ('›', Slot::Selected) } else { (' ', Slot::Text) };
+            let name = text::clean(&cluster.service_name(id)).into_owned();
+            Line::from(vec![
+                Span::styled(format!("{marker}{glyph} "), cluster.style(slot)),
+                Span::raw(name),
+            ])
+            .style(cluster.style(row_slot))
+        };
+        let shown = self
+            .services
+            .iter()
+            .enumerate()
+            .skip((self.cursor + 1).saturating_sub(rows))
+            .take(rows);
+        let hints = key_hints(cluster, &[("Enter", "choose"), ("Esc", "cancel")]);
+        draw_lines(frame, inner, shown.map(line).chain([hints]).collect());
+    }
+}
