@@ -8,7 +8,7 @@ use crate::{
         app::{cluster::Cluster, workspace::Workspace},
         input::actions::ActionKind,
         operate::Operator,
-        popup::{CompletionSources, Help, Host, Popup},
+        popup::{CompletionSources, Help, Host, Popup, pages::search::PageSearch},
     },
 };
 
@@ -95,6 +95,12 @@ impl Host for Workspace<'_> {
 
     fn set_highlight(&mut self, text: &str) {
         Self::set_highlight(self, text);
+    }
+
+    fn search_page(&mut self, text: &str) {
+        if let Some(Popup::Page(page)) = self.popups.iter_mut().rfind(|popup| popup.is_page()) {
+            page.search = PageSearch::new(text);
+        }
     }
 
     fn show_logs(&mut self, subject: Subject) {

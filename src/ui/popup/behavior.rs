@@ -54,6 +54,8 @@ pub(in crate::ui) trait Host {
     /// Sets the text to highlight in the log.
     fn set_highlight(&mut self, text: &str);
 
+    /// Sets the text to search for on the topmost page.
+    fn search_page(&mut self, text: &str);
     /// Opens the logs of an object.
     fn show_logs(&mut self, subject: Subject);
 

@@ -21,6 +21,10 @@ pub struct Scroll {
 }
 
 impl Scroll {
+    pub fn scroll_to(&self, first: usize) {
+        self.first.set(first);
+    }
+
     /// Clamps the position so that the last page is full, and returns the first visible line.
     pub fn clamp(&self, lines: usize, visible_rows: usize) -> usize {
         self.visible_rows.set(visible_rows);

@@ -421,13 +421,16 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
         ),
         row(ActionKind::LastView, "last-view", &[], "switch to the last view", SCREENS, Nothing),
         in_footer(
-            row(
-                ActionKind::Filter,
-                "filter",
-                &["/"],
-                "filter (! inverts, /regex/, ~fuzzy)",
-                VIEWS,
-                Rows,
+            added_in(
+                &[Page],
+                row(
+                    ActionKind::Filter,
+                    "filter",
+                    &["/"],
+                    "filter (! inverts, /regex/, ~fuzzy)",
+                    VIEWS_AND_PAGES,
+                    Rows,
+                ),
             ),
             "filter",
         ),
@@ -443,8 +446,21 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             &[Log],
             Rows,
         )),
-        row(ActionKind::NextMatch, "next-hit", &["n"], "next match", &[Log], Rows),
-        row(ActionKind::PreviousMatch, "previous-hit", &["N"], "previous match", &[Log], Rows),
+        added_in(
+            &[Page],
+            row(ActionKind::NextMatch, "next-hit", &["n"], "next match", &[Log, Page], Rows),
+        ),
+        added_in(
+            &[Page],
+            row(
+                ActionKind::PreviousMatch,
+                "previous-hit",
+                &["N"],
+                "previous match",
+                &[Log, Page],
+                Rows,
+            ),
+        ),
         row(ActionKind::NextError, "next-error", &["e"], "next error", &[Log], Rows),
         row(ActionKind::PreviousError, "previous-error", &["E"], "previous error", &[Log], Rows),
         overridable(row(

@@ -49,6 +49,7 @@ impl Action {
             (ActionKind::Remove, _) => "remove the selected object",
             (ActionKind::OpenMoreLogs, Problems) => "view logs of all affected services",
             (ActionKind::OpenMoreLogs, _) => "view logs of the whole stack",
+            (ActionKind::Filter, KeyContext::Page) => "search the page",
             (ActionKind::Mark, Log) => "select a range of lines",
             (ActionKind::Mark, _) => "mark for bulk actions",
             (ActionKind::Enter, Log) => "expand the line",

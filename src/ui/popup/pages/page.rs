@@ -24,7 +24,7 @@ use crate::{
             availability::{has_stopped_service, is_rotation},
         },
         popup::{
-            Help,
+            Help, LinePrompt, Popup,
             behavior::{Placement, PopupBehavior, Reaction, redraw, title},
             pages::{
                 describe::{
@@ -33,9 +33,10 @@ use crate::{
                 },
                 export::ExportPage,
                 plugin_output::PluginOutput,
+                search::PageSearch,
                 stats,
             },
-            scroll::{Scroll, draw_scrolled, scroll_keys},
+            scroll::{Scroll, scroll_keys},
         },
         screen::screen_state::ScreenState,
         table::rows::Navigable,
@@ -77,6 +78,7 @@ pub struct Page {
     pub title: String,
     pub kind: PageKind,
     pub scroll: Scroll,
+    pub search: PageSearch,
     /// Whether sensitive values are shown unmasked.
     pub reveal: bool,
 }
@@ -84,7 +86,13 @@ pub struct Page {
 impl Page {
     /// Creates a page that is scrolled to the top, with sensitive values masked.
     pub fn new(title: String, kind: PageKind) -> Self {
-        Self { title, kind, scroll: Scroll::default(), reveal: false }
+        Self {
+            title,
+            kind,
+            scroll: Scroll::default(),
+            search: PageSearch::default(),
+            reveal: false,
+        }
     }
 
     /// Returns the node's ID if this page describes a node.
@@ -139,6 +147,9 @@ impl Page {
                 matches!(&self.kind, PageKind::Export(page) if page.has_file())
             }
             (ActionKind::FailedRollback, _) => cluster.can_roll_back_action(),
+            (ActionKind::NextMatch | ActionKind::PreviousMatch, _) => {
+                !self.search.filter.is_empty()
+            }
             (ActionKind::MeasureVolumes, _) => self.node().is_some(),
             (_, None) => matches!(action.requires, Requirement::Nothing | Requirement::Rows),
             (ActionKind::Yaml, Some(subject)) => {
@@ -219,6 +230,15 @@ impl PopupBehavior for Page {
                 let help =
                     Help::for_page(&self.title, self.subject(), offered.map(|a| a.kind).collect());
                 return Reaction::stay_and(|host| host.show_help(help));
+            }
+            ActionKind::Filter => {
+                let prompt = Popup::Line(LinePrompt::page_search(&self.search.filter.text));
+                return Reaction::stay_and(|host| host.operator().popups.push(prompt));
+            }
+            ActionKind::NextMatch => self.search.step(1),
+            ActionKind::PreviousMatch => self.search.step(-1),
+            ActionKind::Back if !self.search.filter.text.is_empty() => {
+                self.search = PageSearch::default()
             }
             ActionKind::Back => return Reaction::Cancel,
             act @ ActionKind::FailedRollback => {
@@ -356,11 +376,23 @@ impl PopupBehavior for Page {
                 yaml.lines().map(|l| yaml_line(cluster, l)).collect()
             }
         };
-        draw_scrolled(frame, body, lines, &self.scroll);
+        let status = self.search.draw(frame, body, lines, &self.scroll);
+        if let Some(status) = &status {
+            let pattern =
+                format!("/{}", text::truncate(&text::clean(&self.search.filter.text), 24));
+            keys.splice(
+                ..0,
+                [
+                    (Some(pattern), status.as_str()),
+                    (cluster.key_for(ActionKind::NextMatch, KeyContext::Page), "next"),
+                ],
+            );
+        }
         if self.subject().is_some() {
             keys.push((cluster.key_for(ActionKind::OpenLogs, KeyContext::Page), "logs"));
         }
         keys.push((cluster.key_for(ActionKind::Help, KeyContext::Page), "help"));
+        keys.push((cluster.key_for(ActionKind::Filter, KeyContext::Page), "search"));
         let footer = Rect { y: inner.bottom().saturating_sub(1), height: 1, ..inner };
         let mut spans: Vec<Span<'_>> = Vec::new();
         let mut remaining = footer.width as usize;

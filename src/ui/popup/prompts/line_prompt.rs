@@ -1,4 +1,4 @@
-//! The prompt at the bottom of the screen for table filters and log highlights.
+//! The prompt at the bottom of the screen for table filters, log highlights and page searches.
 
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::{
@@ -28,6 +28,7 @@ pub struct LinePrompt {
 enum Purpose {
     Filter,
     Highlight,
+    PageSearch,
 }
 
 impl LinePrompt {
@@ -39,6 +40,10 @@ impl LinePrompt {
     /// Opens the highlight prompt with the current pattern ready for editing.
     pub fn highlight(current: &str) -> Self {
         Self { purpose: Purpose::Highlight, input: LineEditor::with_text(current) }
+    }
+
+    pub fn page_search(current: &str) -> Self {
+        Self { purpose: Purpose::PageSearch, input: LineEditor::prefilled(current) }
     }
 
     pub fn is_filter(&self) -> bool {
@@ -56,6 +61,7 @@ impl Purpose {
         match self {
             Self::Filter => host.set_filter(text),
             Self::Highlight => host.set_highlight(text),
+            Self::PageSearch => host.search_page(text),
         }
     }
 }
@@ -64,7 +70,7 @@ impl PopupBehavior for LinePrompt {
     fn key(&mut self, key: &KeyEvent, _: ScreenState<'_>) -> Reaction {
         let purpose = self.purpose;
         match (key.code, purpose) {
-            (KeyCode::Enter, Purpose::Filter) => Reaction::close(),
+            (KeyCode::Enter, Purpose::Filter | Purpose::PageSearch) => Reaction::close(),
             (KeyCode::Enter, Purpose::Highlight) => {
                 Reaction::close_and(|host| host.act(ActionKind::PreviousMatch))
             }
@@ -89,7 +95,7 @@ impl PopupBehavior for LinePrompt {
     fn draw(&self, view_state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
         let cluster = view_state.cluster;
         clear(cluster, frame, area);
-        let prefix = if self.purpose == Purpose::Filter { " / " } else { " & " };
+        let prefix = if self.purpose == Purpose::Highlight { " & " } else { " / " };
         let mut line = vec![Span::styled(prefix, cluster.style(Slot::Key))];
         line.extend(input_spans(cluster, &self.input, area.width.saturating_sub(3)));
         line.push(Span::styled(
