@@ -25,6 +25,8 @@ pub(in crate::ui) struct Location {
     /// The focused pane of the Overview.
     pane: View,
     is_zoomed: bool,
+    /// Whether Services listed only the services of one object.
+    has_service_scope: bool,
 
     /// The pages that were open on top of the view.
     pub pages: Vec<Popup>,
@@ -164,6 +166,7 @@ impl Screens {
             scope: self.tasks.scope.clone(),
             pane: self.overview.pane(),
             is_zoomed: self.overview.zoomed,
+            has_service_scope: self.services.is_scoped(),
 
             pages: Vec::new(),
         });
@@ -208,6 +211,9 @@ impl Screens {
         } else if let Some(location) = self.back.pop() {
             self.switch_to(location.view);
             self.tasks.scope = location.scope;
+            if location.view == View::Services && !location.has_service_scope {
+                self.services.clear_scope();
+            }
             self.focus_pane(location.pane);
             self.overview.zoomed = location.is_zoomed;
             self.get_mut(location.view).on_open(true, cluster);

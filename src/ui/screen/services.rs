@@ -446,15 +446,17 @@ impl Services {
     /// Lists the services that use or belong to an object, or all services if `scope` is `None`.
     pub fn open(&mut self, scope: Option<Subject>) {
         self.scope = scope;
-        self.table.set_filter("");
-        self.table.reset();
+        self.table.enter_scope();
+    }
+
+    pub fn is_scoped(&self) -> bool {
+        self.scope.is_some()
     }
 
     /// Clears the scope so that all services are listed.
     pub fn clear_scope(&mut self) {
-        if self.scope.take().is_some() {
-            self.table.invalidate();
-        }
+        self.scope = None;
+        self.table.leave_scope();
     }
 }
 

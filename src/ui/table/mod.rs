@@ -119,6 +119,8 @@ pub struct Table<R: Row> {
     /// The version of the data that the rows were built from, or `None` if they must be rebuilt.
     built_version: Option<u64>,
     built_at: Option<Timestamp>,
+    /// The selected row and the filter of the whole list, while the table shows a part of it.
+    unscoped: Option<(Option<R::Id>, Filter)>,
 }
 
 /// The minimum time between rebuilds caused by new data, in nanoseconds per row. Sorting a long
@@ -157,6 +159,7 @@ impl<R: Row> Default for Table<R> {
             needs_jump_to_match: false,
             built_version: None,
             built_at: None,
+            unscoped: None,
         }
     }
 }
@@ -304,6 +307,21 @@ impl<R: Row> Table<R> {
         self.cursor_moved = false;
         self.index = 0;
         self.built_version = None;
+    }
+
+    /// Starts at the top and without a filter, because the table is about to show a part of its list.
+    pub fn enter_scope(&mut self) {
+        let filter = std::mem::take(&mut self.filter);
+        self.unscoped.get_or_insert((self.selected.clone(), filter));
+        self.reset();
+    }
+
+    /// Restores the selection and the filter from before [`Self::enter_scope`].
+    pub fn leave_scope(&mut self) {
+        let Some((selected, filter)) = self.unscoped.take() else { return };
+        self.filter = filter;
+        self.reset();
+        selected.into_iter().for_each(|id| self.select(id));
     }
 
     /// Toggles the mark on the current row and moves the cursor down.

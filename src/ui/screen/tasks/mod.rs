@@ -329,8 +329,7 @@ impl Tasks {
     /// Sets the scope, and resets the filter and the cursor.
     pub fn open(&mut self, scope: TaskScope) {
         self.scope = scope;
-        self.table.set_filter("");
-        self.table.reset();
+        self.table.enter_scope();
     }
 
     /// Shows or hides the older tasks of each slot.
@@ -369,6 +368,9 @@ impl Tasks {
 impl Screen for Tasks {
     fn refresh(&mut self, cx: Cx<'_>) {
         let scope = self.scope(cx);
+        if scope == TaskScope::All {
+            self.table.leave_scope();
+        }
         let (model, now) = (&cx.cluster.model, cx.cluster.now());
         let is_behind = self.rows.has_deferred_work() && !self.table.is_throttled(now);
         let is_fresh = self.table.is_fresh(model.cache_key(SOURCE_KINDS), now) && !is_behind;
