@@ -58,14 +58,13 @@ impl Toasts {
         self.queue.last()
     }
 
-    /// Dismisses the visible toast in response to a keypress. Returns true if one was dismissed.
-    pub fn dismiss(&mut self, now: Timestamp) -> bool {
+    /// Dismisses the visible toast in response to a keypress.
+    pub fn dismiss(&mut self, now: Timestamp) {
         let can_dismiss = |toast: &mut Toast| toast.shown_at.nanos_until(now) >= MIN_DISPLAY_NANOS;
         let dismissed = self.queue.pop_if(can_dismiss).is_some();
         if let Some(next) = self.queue.last_mut().filter(|_| dismissed) {
             next.shown_at = now;
         }
-        dismissed
     }
 
     /// Removes transient toasts that have expired.

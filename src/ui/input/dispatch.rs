@@ -44,9 +44,9 @@ impl Workspace<'_> {
         match input {
             Input::Key(key) => {
                 self.cluster.notify_activity(now);
-                let dismissed = self.cluster.toasts.dismiss(self.cluster.now());
+                self.cluster.toasts.dismiss(self.cluster.now());
                 if self.popups.is_empty() {
-                    self.handle_screen_key(&key, dismissed);
+                    self.handle_screen_key(&key);
                 } else {
                     self.handle_popup_key(&key);
                 }
@@ -108,12 +108,10 @@ impl Workspace<'_> {
         }
     }
 
-    fn handle_screen_key(&mut self, key: &KeyEvent, dismissed: bool) {
+    fn handle_screen_key(&mut self, key: &KeyEvent) {
         let ctrl_c =
             key.code == KeyCode::Char('c') && key.modifiers.contains(KeyModifiers::CONTROL);
         match self.view_state().keymap().lookup(self.view_state().context(), key) {
-            // Esc dismissed a toast, so it should not also navigate back.
-            Some(action) if dismissed && action.kind == ActionKind::Back => {}
             Some(action) => self.act(action.kind),
             None if ctrl_c => self.act(ActionKind::Quit),
             None => {

@@ -198,14 +198,14 @@ impl Screens {
         }
     }
 
-    /// Handles Esc by clearing marks or a filter, closing a detail pane, or returning to the
+    /// Handles Esc by clearing a filter or the marks, closing a detail pane, or returning to the
     /// previous screen. Returns the pages that were open there.
     pub fn go_back(&mut self, cluster: &Cluster) -> Vec<Popup> {
         if self.preview.is_zoomed {
             self.preview.unzoom();
+        } else if self.focused_mut().handle_escape() {
         } else if self.has_visible_marks() {
             self.clear_marks();
-        } else if self.focused_mut().handle_escape() {
         } else if self.overview.zoomed {
             self.overview.zoomed = false;
         } else if let Some(location) = self.back.pop() {
