@@ -21,6 +21,7 @@ mod lineage;
 mod log_retention;
 mod lost_route;
 mod machine;
+mod named_services;
 mod node_facts;
 mod object;
 mod observation;
@@ -86,6 +87,7 @@ pub use leaderless::{
 pub use lineage::{Lineage, Source};
 pub use lost_route::{EarlierResponse, LostRoute};
 pub use machine::{Disk, Inodes, Machine, Pressures};
+pub use named_services::{NameEvent, NamedServices};
 pub use node_facts::{ContainerStorage, ImageNeed, NodeContents, NodeFacts, NodeQuery, Pull};
 pub use object::{
     Attachment, Availability, Config, Container, ContainerExit, ContainerHealth, ContainerPort,

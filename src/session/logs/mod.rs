@@ -20,7 +20,10 @@ use tokio::{sync::mpsc, time::MissedTickBehavior};
 
 use crate::{
     access::{clock::wall_clock, panics::WorkSet},
-    cluster::{Delta, ListId, ListScope, ServiceId, Since, StatePart, Store, TaskId, Timestamp},
+    cluster::{
+        Delta, ListId, ListScope, NamedServices, ServiceId, Since, StatePart, Store, TaskId,
+        Timestamp,
+    },
     connect::{Connector, NodeSettings},
     engine::{Engine, EngineError, LogRequest, ServiceReader},
     logs::{Criteria, SelectedLine, Selector, entry_count},
@@ -40,6 +43,8 @@ use crate::{
 
 /// Interval between refreshes of the task list.
 const TASK_REFRESH_INTERVAL: Duration = Duration::from_secs(2);
+/// The services are listed again with every Nth task list, in case a stack has gained one.
+const TASK_LISTS_PER_SERVICE_LIST: u64 = 15;
 /// Interval between checks for unresponsive logs.
 const SILENCE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Timeout for checking whether a log has lines before its tail.
@@ -136,7 +141,8 @@ pub async fn read_logs(
     let mut engine = Engine::new(connector);
     let probe = engine.probe(wall_clock).await?;
     let access = LogAccess::new(engine.clone(), (&*probe.info.manager_id).into(), nodes);
-    let mut context = LogContext { engine, store: Store::default(), ids: Vec::new(), list: 0 };
+    let mut context =
+        LogContext { engine, store: Store::default(), services: NamedServices::default(), list: 0 };
     context.store.apply(Delta::Cluster(probe.info), wall_clock());
     context.resolve_services(&query.services).await?;
     let (out, mut receiver) = EventSender::standalone(256);
@@ -163,6 +169,7 @@ pub async fn read_logs(
     let mut lists = WorkSet::new(context.engine.endpoint().to_string());
     let mut is_listing = false;
     let mut is_first_list = true;
+    let mut has_list_failed = false;
     // An incomplete task list counts as one missing log.
     let mut has_gaps = false;
     let missing = |unreadable: &HashMap<_, _>, gaps| unreadable.len() + usize::from(gaps);
@@ -172,12 +179,18 @@ pub async fn read_logs(
         tokio::select! {
             _ = refresh.tick(), if !is_listing && (is_first_list || query.follow) => {
                 is_listing = true;
-                lists.spawn(context.list());
+                // The engine rejects a filter that names a removed service.
+                let may_have_other_services = has_list_failed
+                    || context.services.has_removed()
+                    || (context.list + 1).is_multiple_of(TASK_LISTS_PER_SERVICE_LIST);
+                lists.spawn(context.list(may_have_other_services));
             }
             // The list request runs in the background so that logs keep streaming if it hangs.
             Some(result) = lists.next() => {
                 is_listing = false;
-                match result.and_then(|result| result) {
+                let result = result.and_then(|result| result);
+                has_list_failed = result.is_err();
+                match result {
                     Err(error) if is_first_list => return Err(error.into()),
                     // The list is requested again on the next tick.
                     Err(_) => {}
@@ -353,7 +366,7 @@ async fn has_older_lines(
 struct LogContext {
     engine: Engine,
     store: Store,
-    ids: Vec<ServiceId>,
+    services: NamedServices,
     list: u64,
 }
 
@@ -366,7 +379,7 @@ impl LogContext {
         output: &mpsc::Sender<LogEvent>,
     ) -> Result<usize, ReadLogsError> {
         let (mut unreadable, mut pending) = (HashMap::new(), Vec::new());
-        let deltas = self.list().await?;
+        let deltas = self.list(false).await?;
         let tasks = self.tasks(deltas, false, &mut unreadable, &mut pending);
         let list_warning = self.incomplete_list_warning();
         let list_gaps = usize::from(list_warning.is_some());
@@ -423,7 +436,7 @@ impl LogContext {
                 "Logs of {name} before {before} may be missing, because Swarm has pruned older tasks."
             )))
         };
-        self.ids.iter().filter(|_| is_search).filter_map(warning).collect()
+        self.services.ids().iter().filter(|_| is_search).filter_map(warning).collect()
     }
 
     fn rotation_warning(&self, task: &TaskId, start: Timestamp) -> LogEvent {
@@ -448,27 +461,41 @@ impl LogContext {
             self.store.apply(Delta::Nodes(nodes.items), wall_clock());
         }
         self.store.apply(Delta::Services(services.items), wall_clock());
-        self.ids = match names {
+        let ids = match names {
             [] => self.store.services().map(|service| service.id.clone()).collect(),
             _ => resolve_log_services(names, &self.store)?,
         };
+        self.services = NamedServices::new(&ids, &self.store);
+        self.services.stacks.extend(
+            names.iter().filter(|name| self.store.resolve_service(name).is_none()).cloned(),
+        );
         Ok(())
     }
 
-    /// Returns a future that fetches the current tasks.
-    fn list(&mut self) -> impl Future<Output = Result<Vec<Delta>, EngineError>> + Send + 'static {
+    /// Returns a future that fetches the current tasks, and the services if `with_services` is true.
+    fn list(
+        &mut self,
+        with_services: bool,
+    ) -> impl Future<Output = Result<Vec<Delta>, EngineError>> + Send + 'static {
         self.list += 1;
         let list = ListId(self.list);
         // A socket proxy may reject the long URL of a filter with more services.
         const MAX_FILTERED_SERVICES: usize = 100;
-        let scope = match self.ids.len() {
-            ..=MAX_FILTERED_SERVICES => ListScope::Services(self.ids.clone()),
-            _ => ListScope::All,
-        };
-        let engine = self.engine.clone();
+        let (engine, mut ids) = (self.engine.clone(), self.services.ids());
         async move {
+            let mut deltas = Vec::new();
+            if with_services {
+                let (services, _) = engine.services(&mut ServiceReader::default(), false).await?;
+                ids.retain(|id| services.items.iter().any(|service| service.id == *id));
+                deltas.push(Delta::Services(services.items));
+            }
+            let scope = match ids.len() {
+                0 => return Ok(deltas),
+                1..=MAX_FILTERED_SERVICES => ListScope::Services(ids),
+                _ => ListScope::All,
+            };
             let mut tasks = engine.tasks(&scope).await?;
-            let mut deltas = vec![Delta::TasksBegin(list, scope)];
+            deltas.push(Delta::TasksBegin(list, scope));
             while let Some(chunk) = tasks.next().await? {
                 deltas.push(Delta::Tasks(list, chunk));
             }
@@ -489,7 +516,14 @@ impl LogContext {
         for delta in deltas {
             self.store.apply(delta, wall_clock());
         }
-        let all = self.ids.iter().flat_map(|id| self.store.tasks_of(id));
+        warnings.extend(
+            self.services
+                .update(&self.store)
+                .iter()
+                .map(|event| LogEvent::Warning(event.to_string())),
+        );
+        let ids = self.services.ids();
+        let all = ids.iter().flat_map(|id| self.store.tasks_of(id));
         let mut with_log = Vec::new();
         for task in all.filter(|task| task.container.is_some()) {
             let Some(reason) = self.store.reason_for_no_log(task) else {

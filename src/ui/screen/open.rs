@@ -205,6 +205,7 @@ impl Workspace<'_> {
         }
         let token = self.cluster.new_token();
         let mut log = LogPane::new(token, source, title);
+        log.record_names(self.cluster.model.store());
         log.json_keys.clone_from(&self.cluster.settings.log_keys);
         if let Some(file) = self.screens.logs.log.replace(log).and_then(|previous| previous.tee) {
             self.cluster.show_sticky_toast(format!(

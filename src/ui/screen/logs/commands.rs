@@ -211,6 +211,9 @@ impl Workspace<'_> {
             return Err(format!("no such stack: {stack}"));
         }
         self.follow_log(LogSource::Services(ids), format!("stack {stack}"));
+        if let Some(log) = &mut self.screens.logs.log {
+            log.names.stacks = vec![stack.to_owned()];
+        }
         self.screens.go(View::Logs, self.cluster);
         Ok(())
     }

@@ -55,7 +55,7 @@ impl Logs {
     pub(in crate::ui) fn update_requests(&mut self, cluster: &mut Cluster, is_typing: bool) {
         let Some(log) = &mut self.log else { return };
         log.run_pending_work();
-        if log.update_tasks(cluster.model.live()) {
+        if log.update_tasks(cluster.model.live(), cluster.manager_now()) {
             cluster.send_command(Command::Logs(log.token, log.tasks.clone()));
         }
         log.start_searches(cluster.model.live(), &mut self.last_search, is_typing);

@@ -13,7 +13,9 @@ use super::{
     search::{Excerpt, Matches},
 };
 use crate::{
-    cluster::{ContainerId, NodeId, ServiceId, Since, Store, Task, TaskId, Timestamp},
+    cluster::{
+        ContainerId, NamedServices, NodeId, ServiceId, Since, Store, Task, TaskId, Timestamp,
+    },
     logs::{
         Buffer, Criteria, Line, LineKind, LogLevel, RawLine, ansi, mask_credentials,
         passes_as_shown,
@@ -281,6 +283,8 @@ pub struct LogPane {
     /// Identifies this pane in requests to the session.
     pub token: Token,
     pub source: LogSource,
+    /// The names of the services in `source`.
+    pub names: NamedServices,
     /// The title shown in the pane's border.
     pub title: String,
     /// The lines of the followed streams.
@@ -337,6 +341,7 @@ impl LogPane {
         Self {
             token,
             source,
+            names: NamedServices::default(),
             title,
             followed: Buffer::default(),
             matches: None,
@@ -374,11 +379,38 @@ impl LogPane {
         }
     }
 
+    /// Remembers the names of the source's services, so that the log survives their removal.
+    pub fn record_names(&mut self, store: &Store) {
+        self.names = match &self.source {
+            LogSource::Services(ids) => NamedServices::new(ids, store),
+            LogSource::Slot(slot) => NamedServices::new(std::slice::from_ref(&slot.service), store),
+            _ => return,
+        };
+    }
+
+    /// Switches to the services that now have the recorded names, and marks each change in the log.
+    fn follow_names(&mut self, store: &Store, now: Timestamp) {
+        let events = self.names.update(store);
+        match &mut self.source {
+            _ if events.is_empty() => {}
+            LogSource::Services(ids) => *ids = self.names.ids(),
+            LogSource::Slot(slot) => {
+                slot.service = self.names.ids().pop().unwrap_or(slot.service.clone())
+            }
+            _ => {}
+        }
+        // Every line needs a source, and these lines belong to no task.
+        let no_task = LogSourceId::Task("".into());
+        for event in events {
+            self.push_ruler(&no_task, now.nanos(), LogLevel::Warning, &event.to_string());
+        }
+    }
+
     /// Updates the set of followed tasks from the store, and returns true if it changed.
     ///
     /// Live tasks take priority, followed by the newest finished tasks, whose last lines often
     /// explain why they exited.
-    pub fn update_tasks(&mut self, store: &Store) -> bool {
+    pub fn update_tasks(&mut self, store: &Store, now: Timestamp) -> bool {
         // Return early because this runs on every event, and most events are log lines.
         if self.store_revision.replace(store.revision()) == Some(store.revision()) {
             return false;
@@ -395,6 +427,7 @@ impl LogPane {
             }
             _ => {}
         }
+        self.follow_names(store, now);
         self.prune_writers();
         let mut candidates: Vec<&Task> = match &self.source {
             LogSource::Services(ids) => ids.iter().flat_map(|id| store.tasks_of(id)).collect(),

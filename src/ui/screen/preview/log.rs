@@ -29,6 +29,10 @@ impl PreviewLog {
             stack => LogSource::Services(store.users_of(stack).to_vec()),
         };
         let mut pane = LogPane::for_preview(token, source);
+        pane.record_names(store);
+        if let Subject::Stack(name) = subject {
+            pane.names.stacks.push(name.to_string());
+        }
         pane.json_keys.clone_from(&cluster.settings.log_keys);
         Self { pane, is_streaming: false, secrets: Vec::new() }
     }
@@ -36,7 +40,7 @@ impl PreviewLog {
     /// Has the session follow the current tasks, or none unless `should_stream` is true.
     pub fn update(&mut self, should_stream: bool, cluster: &mut Cluster) {
         let store = cluster.model.live();
-        let has_other_tasks = should_stream && self.pane.update_tasks(store);
+        let has_other_tasks = should_stream && self.pane.update_tasks(store, cluster.manager_now());
         if has_other_tasks {
             let ids = BTreeSet::from_iter(
                 self.pane.writers.values().filter_map(|writer| writer.service.as_ref()),
