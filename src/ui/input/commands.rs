@@ -177,7 +177,7 @@ impl Workspace<'_> {
         }
         let act = match verb {
             "tasks" => ActionKind::Enter,
-            "logs" => ActionKind::OpenLogs,
+
             "describe" => ActionKind::Describe,
             "yaml" => ActionKind::Yaml,
             _ => operation_named(

@@ -218,7 +218,27 @@ impl Workspace<'_> {
         Ok(())
     }
 
-    /// Runs `logs problems`, `stack NAME`, `errors NAME`, `goto TIME`, `since TIME`, `until TIME`,
+    /// Opens one log for the services and stacks in `names`, which are separated by spaces.
+    fn open_logs_named(&mut self, names: &str) -> Result<(), String> {
+        let (store, names) = (self.cluster.model.store(), Vec::from_iter(names.split_whitespace()));
+        if let Some(name) = names.iter().find(|name| store.services_named(name).is_empty()) {
+            return Err(format!("No such service or stack: {name}"));
+        }
+        let ids = BTreeSet::from_iter(names.iter().flat_map(|name| store.services_named(name)));
+        let stacks = names
+            .iter()
+            .filter(|name| store.resolve_service(name).is_none())
+            .map(ToString::to_string)
+            .collect();
+        self.follow_log(LogSource::Services(Vec::from_iter(ids)), names.join(", "));
+        if let Some(log) = &mut self.screens.logs.log {
+            log.names.stacks = stacks;
+        }
+        self.go_to(View::Logs);
+        Ok(())
+    }
+
+    /// Runs `logs NAME…`, `stack NAME`, `errors NAME`, `goto TIME`, `since TIME`, `until TIME`,
     /// `keys a,b`, `save FILE`, or `tee FILE`. Returns `None` for any other command.
     pub(in crate::ui) fn log_command(
         &mut self,
@@ -240,6 +260,7 @@ impl Workspace<'_> {
                 self.screens.go(View::Logs, self.cluster);
                 Ok(())
             }
+            ("logs", Some(names)) => self.open_logs_named(names),
             ("stack", Some(stack)) => self.open_stack_logs(stack),
             ("keys", keys) => {
                 let keys: Vec<String> = keys
