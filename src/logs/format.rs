@@ -104,12 +104,38 @@ pub fn expand(line: &str) -> Option<Vec<String>> {
         return None;
     }
     let text = serde_json::to_string_pretty(&value).ok()?;
-    Some(text.lines().map(str::to_owned).collect())
+    Some(text.lines().flat_map(split_at_escaped_newlines).collect())
+}
+
+/// Gives each line of a JSON string a row of its own. Loggers put a whole stack trace into one string.
+fn split_at_escaped_newlines(field: &str) -> Vec<String> {
+    let indent = " ".repeat(field.len() - field.trim_start().len() + 2);
+    let (mut rows, mut row, mut chars) = (Vec::new(), String::new(), field.chars());
+    while let Some(c) = chars.next() {
+        match (c == '\\').then(|| chars.next()).flatten() {
+            Some('n') => rows.push(std::mem::replace(&mut row, indent.clone())),
+            Some('r') if chars.as_str().starts_with("\\n") => {}
+            Some('t') if !rows.is_empty() => row.push_str("    "),
+            Some(escaped) => row.extend([c, escaped]),
+            None => row.push(c),
+        }
+    }
+    rows.push(row);
+    rows
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn expanding_splits_a_stack_trace_but_not_a_path() {
+        let rows = expand(r#"{"stack":"Boom\r\n\tat a","path":"C:\\new"}"#).unwrap();
+        assert_eq!(
+            rows[1..4],
+            [r#"  "stack": "Boom"#, r#"        at a","#, r#"  "path": "C:\\new""#]
+        );
+    }
 
     #[test]
     fn leading_timestamp_is_found_in_common_formats() {
