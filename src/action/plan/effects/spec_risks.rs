@@ -135,5 +135,11 @@ fn rollback_target(update: SpecUpdate<'_>, service: &Service, store: &Store) -> 
     } else if let Some(task) = store.failed_before_change(service) {
         risks.push(Risk::RollbackTargetWasFailing { error: error_of(task) });
     }
+    // After a bad release and then a scale, the rollback undoes only the scale.
+    if service.previous_template == Some(service.template)
+        && crate::cluster::current_spec_failure(service, store).is_some()
+    {
+        risks.push(Risk::RollbackKeepsFailingTasks { service: service.name.to_string() });
+    }
     risks
 }

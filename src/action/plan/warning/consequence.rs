@@ -100,6 +100,7 @@ impl Risk {
             | Self::CanaryHasOneTask { .. }
             | Self::CanaryPolicyStays
             | Self::RollbackTargetReplaced
+            | Self::RollbackKeepsFailingTasks { .. }
             | Self::JobRerun { .. }
             | Self::OneShotRerun { .. }
             | Self::ScheduledRunStartsEarly { .. }

@@ -312,6 +312,10 @@ impl Risk {
             Self::RollbackTargetWasFailing { error } => {
                 format!("The previous spec was failing when it was replaced: {error}")
             }
+            Self::RollbackKeepsFailingTasks { service } => format!(
+                "The previous spec failed too: it runs the same containers. To choose an earlier \
+                 spec, run skep and enter :rollback {service}."
+            ),
             Self::RollbackChangesScale { from, to } => {
                 format!("The rollback changes the replica count from {from} to {to}.")
             }

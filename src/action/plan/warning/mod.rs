@@ -369,6 +369,10 @@ pub enum Risk {
     RollbackTargetWasFailing {
         error: String,
     },
+    /// The previous spec has the same task template as the current one, whose tasks fail.
+    RollbackKeepsFailingTasks {
+        service: String,
+    },
     RollbackChangesScale {
         from: u64,
         to: u64,
@@ -536,6 +540,7 @@ impl Risk {
             | Self::RollbackTargetNeverRan { .. }
             | Self::RollbackUndoesRollback { .. }
             | Self::RollbackTargetWasFailing { .. }
+            | Self::RollbackKeepsFailingTasks { .. }
             | Self::RollbackChangesScale { .. }
             | Self::ServiceRemoved
             | Self::DeployRecreatesService { .. }

@@ -87,6 +87,7 @@ impl Risk {
             | Self::UpdatePaused { .. }
             | Self::FieldAdjusted(_)
             | Self::RollbackTargetReplaced
+            | Self::RollbackKeepsFailingTasks { .. }
             | Self::OldDigestDropped { .. }
             | Self::ImageNotPinned { .. }
             | Self::LoginStored { .. }
