@@ -84,7 +84,7 @@ fn screen(app: &App, frame: &mut Frame<'_>, area: Rect) {
         if !tabs.is_empty() {
             tabs::draw(view_state, frame, tabs);
         }
-        let mut view_area = body;
+
         match overlay {
             Some(screen) => screen.draw(cx, frame, body),
             None => {
@@ -92,14 +92,14 @@ fn screen(app: &App, frame: &mut Frame<'_>, area: Rect) {
                 let card_height = progress::height(view_state, body);
                 screens.draw(cx, frame, body, card_height);
                 progress::draw(view_state, frame, body);
-                view_area.height = body.height.saturating_sub(card_height);
+                let view_area = Rect { height: body.height.saturating_sub(card_height), ..body };
                 if popups.is_empty() {
                     demo_hint::draw(view_state, frame, last_row(view_area));
                 }
             }
         }
         if tabs.is_empty() && popups.is_empty() {
-            tabs::draw_in_border(view_state, frame, view_area);
+            tabs::draw_in_border(view_state, frame, body);
         }
         // The keys of the view don't work while a popup is open.
         if popups.is_empty() {

@@ -1,4 +1,4 @@
-//! The row of tabs above the body, which lists the views that have a key.
+//! The tabs of the everyday views. A short terminal has them in a border instead of a row.
 
 use ratatui::{
     Frame,
@@ -10,7 +10,7 @@ use crate::{
     config::Slot,
     ui::{
         chrome::pane::is_blank_border,
-        input::actions::{ACTIONS, Action, ActionKind},
+        input::actions::ActionKind,
         screen::{
             kinds::{MultiClusterView, View},
             screen_state::ScreenState,
@@ -21,8 +21,21 @@ use crate::{
 
 /// The smallest terminal that can spare a row. The Overview still has room for all of its panes.
 const MIN_TERMINAL_HEIGHT: u16 = 30;
-/// The order of the tabs, by default key. Other keys follow.
-const KEY_ORDER: &str = "1234567890";
+/// The tabs in their order. If they don't all fit, those with the highest number are left out first.
+/// All kinds leads to the other views.
+const TABS: [(ActionKind, u8); 11] = [
+    (ActionKind::GoTo(View::Overview), 4),
+    (ActionKind::GoTo(View::Services), 2),
+    (ActionKind::GoTo(View::Nodes), 5),
+    (ActionKind::GoTo(View::Tasks), 7),
+    (ActionKind::GoTo(View::Events), 8),
+    (ActionKind::GoTo(View::Logs), 10),
+    (ActionKind::GoTo(View::Problems), 3),
+    (ActionKind::Clusters, 6),
+    (ActionKind::GoTo(View::Stacks), 9),
+    (ActionKind::GoTo(View::Routes), 6),
+    (ActionKind::GoTo(View::All), 1),
+];
 
 /// A view's key and name, both padded for drawing.
 struct Tab {
@@ -30,6 +43,7 @@ struct Tab {
     key: String,
     name: String,
     is_current: bool,
+    drop_priority: u8,
 }
 
 impl Tab {
@@ -43,48 +57,41 @@ pub(in crate::ui) fn height(terminal: Rect) -> u16 {
     (terminal.height >= MIN_TERMINAL_HEIGHT).into()
 }
 
-/// Returns the tabs that fit in `width` columns.
+/// Returns the tabs that fit in `width` columns. The current view always has one.
 fn tabs(state: ScreenState<'_>, width: u16) -> Vec<Tab> {
+    let cluster = state.cluster;
     let current = state.multi_cluster.active.map(MultiClusterView::action);
     let current = current.unwrap_or(ActionKind::GoTo(state.screens.view));
-    let has_sites = !state.cluster.model.store().wiring().sites().is_empty();
-    let is_sites = |action| has_sites && action == ActionKind::GoTo(View::Routes);
-    let tab = |action: &Action| {
-        let name = match action.kind {
+    let has_several_endpoints =
+        cluster.others.open.len() > 1 || cluster.connection().managers.len() > 1;
+    let tab = |(action, drop_priority)| {
+        let is_current = action == current;
+        let name = match action {
+            ActionKind::GoTo(View::All) => "All",
             ActionKind::GoTo(view) => view.name(),
-            ActionKind::Clusters => MultiClusterView::Clusters.name(),
+            ActionKind::Clusters if is_current || has_several_endpoints => {
+                MultiClusterView::Clusters.name()
+            }
             _ => return None,
         };
-        let is_current = action.kind == current;
-        let key = match state.cluster.key_for(action.kind, state.context()) {
-            Some(key) => format!(" {key}"),
-            None if is_sites(action.kind) => {
-                return Some((
-                    KEY_ORDER.len() - 2,
-                    Tab {
-                        action: action.kind,
-                        key: " :".into(),
-                        name: "sites ".into(),
-                        is_current,
-                    },
-                ));
-            }
-            None if is_current => String::new(),
-            None => return None,
-        };
-        let position = action.keys.first().and_then(|key| KEY_ORDER.find(key));
-        let tab = Tab { action: action.kind, key, name: format!(" {name} "), is_current };
-        Some((position.unwrap_or(KEY_ORDER.len() + usize::from(action.keys.is_empty())), tab))
+        let key = cluster.key_for(action, state.context()).map(|key| format!(" {key}"));
+        Some(Tab {
+            action,
+            key: key.or(is_current.then(String::new))?,
+            name: format!(" {name} "),
+            is_current,
+            drop_priority,
+        })
     };
-    let mut tabs: Vec<_> = ACTIONS.iter().filter_map(tab).collect();
-    tabs.sort_by_key(|(position, _)| *position);
-    let mut tabs: Vec<Tab> = tabs.into_iter().map(|(_, tab)| tab).collect();
-    // All kinds leads to the views that are left out.
-    let is_optional = |tab: &Tab| {
-        !is_sites(tab.action) && !tab.is_current && tab.action != ActionKind::GoTo(View::All)
-    };
-    while tabs.iter().map(Tab::width).sum::<usize>() > width.into()
-        && let Some(index) = tabs.iter().rposition(is_optional)
+    let unlisted = TABS.iter().all(|(action, _)| *action != current).then_some((current, 0));
+    let mut tabs = Vec::from_iter(TABS.into_iter().chain(unlisted).filter_map(tab));
+    let overflows = |tabs: &[Tab]| tabs.iter().map(Tab::width).sum::<usize>() > width.into();
+    if overflows(&tabs) {
+        tabs.iter_mut().rev().skip(1).for_each(|tab| _ = tab.name.pop());
+    }
+    while overflows(&tabs)
+        && let Some(index) = (0..tabs.len())
+            .max_by_key(|index| (!tabs[*index].is_current, tabs[*index].drop_priority))
     {
         tabs.remove(index);
     }
@@ -102,21 +109,21 @@ pub(in crate::ui) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: R
     frame.render_widget(spans.collect::<Line<'_>>(), area);
 }
 
-/// Stands in for the tabs on a short terminal. Names the view and the key that lists all views, in
-/// a free part of the border of `area`.
+/// Draws the tabs in the bottom border of `area`, or in its top border if more of that is free.
 pub(in crate::ui) fn draw_in_border(state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
-    let cluster = state.cluster;
-    let name = state.multi_cluster.active.map_or(state.screens.view.name(), MultiClusterView::name);
-    let mut label = Line::from(Span::styled(format!(" {name} "), cluster.style(Slot::Title)));
-    if let Some(key) = cluster.key_for(ActionKind::GoTo(View::All), state.context()) {
-        label.push_span(Span::styled("· views: press ", cluster.style(Slot::Dim)));
-        label.push_span(Span::styled(format!("{key} "), cluster.style(Slot::Key)));
-    }
-    let width = label.width() as u16;
-    let x = area.right().saturating_sub(width + 2);
-    let places = [area.bottom().saturating_sub(1), area.y].map(|y| Rect::new(x, y, width, 1));
-    if let Some(place) = places.into_iter().find(|at| is_blank_border(frame.buffer_mut(), *at)) {
-        frame.render_widget(label, place);
+    let buffer = &*frame.buffer_mut();
+    let free_parts = [area.y, area.bottom().saturating_sub(1)].into_iter().flat_map(|y| {
+        let cells = Vec::from_iter(
+            Rect { y, height: 1, ..area }.columns().filter(|cell| is_blank_border(buffer, *cell)),
+        );
+        Vec::from_iter(
+            cells
+                .chunk_by(|left, right| left.right() == right.x)
+                .map(|run| Rect { width: run.len() as u16, ..run[0] }),
+        )
+    });
+    if let Some(widest) = free_parts.max_by_key(|part| part.width) {
+        draw(state, frame, widest);
     }
 }
 

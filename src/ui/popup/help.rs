@@ -33,17 +33,17 @@ use crate::{
 const SEARCH_WIDTH: u16 = 24;
 
 /// The number of keys in the first section.
-const MOST_USEFUL_COUNT: usize = 10;
+const MOST_USEFUL_COUNT: usize = 12;
 /// The candidates for the first section, most useful first. Each view offers only some of them.
 #[rustfmt::skip]
 const MOST_USEFUL: &[ActionKind] = {
     use ActionKind::*;
     &[
-        Enter, OpenLogs, Describe, Filter, Palette,
+        Enter, OpenLogs, Describe, Filter, Palette, GoTo(View::Problems), GoTo(View::Routes),
         Acknowledge, Mute, Silence, OnlySeverity, WidenRange, NextError, Highlight, Wrap, OnlyTask,
-        Scale, Update, Rollback, Shell, Edit, Drain, Activate, BlastRadius, Containers, Compare,
+        Scale, Update, Rollback, Shell, NextTab, Edit, Drain, Activate, BlastRadius, Containers, Compare,
         CheckNetwork, MeasureVolumes, Create, Prune, History, Reveal,
-        Back, GoTo(View::Problems), GoTo(View::All), NextPane, Yaml, Copy, Mark, Sort, Quit,
+        Back, GoTo(View::All), NextPane, Yaml, Copy, Mark, Sort, Quit,
         Down, Up, PageDown, PageUp, Top, Bottom,
     ]
 };
@@ -169,7 +169,6 @@ fn lines(
     let view = (context == KeyContext::Table).then_some(view_state.screens.view);
     let first: &[ActionKind] = match view {
         Some(View::Map) => &[ActionKind::NextPane],
-        Some(View::Overview) => &[ActionKind::GoTo(View::Map), ActionKind::GoTo(View::Usage)],
         _ => &[],
     };
     let candidates = first.iter().chain(MOST_USEFUL.iter().filter(|act| !first.contains(act)));

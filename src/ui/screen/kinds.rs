@@ -17,7 +17,7 @@ macro_rules! kinds {
             Problems: problems, "Problems", ["pb", "problem"], ["7"];
             Stacks: stacks, "Stacks", ["stk", "stack"], ["9"];
             Networks: networks, "Networks", ["net", "network"], [];
-            Routes: routes, "Sites", ["sites", "site", "route", "ing", "ingress"], [];
+            Routes: routes, "Sites", ["sites", "site", "route", "ing", "ingress"], ["@"];
             Errors: errors, "Errors", ["err", "error"], [];
             Secrets: secrets, "Secrets", ["sec", "secret"], [];
             Configs: configs, "Configs", ["cfg", "cm", "config"], [];

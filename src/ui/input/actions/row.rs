@@ -142,7 +142,7 @@ pub(in crate::ui) fn open_view(view: View) -> Action {
     let contexts = if view == View::Problems { SCREENS_AND_PAGES } else { SCREENS };
     Action {
         keys: kind.keys,
-        overridable: view == View::Map,
+        overridable: matches!(view, View::Map | View::Routes),
         ..row(ActionKind::GoTo(view), kind.id, &[], kind.name, contexts, Requirement::Nothing)
     }
 }
