@@ -25,6 +25,9 @@ use crate::{
     watcher::ConnectionState,
 };
 
+/// A longer table keeps its blank columns, because checking all rows would slow down each frame.
+const MAX_ROWS_TO_CHECK: usize = 200;
+
 /// Returns true if `area` contains only a horizontal border, which a label may cover.
 pub(super) fn is_blank_border(buffer: &Buffer, area: Rect) -> bool {
     area.positions().all(|at| buffer.cell(at).is_some_and(|cell| cell.symbol() == "─"))
@@ -113,6 +116,20 @@ pub(in crate::ui) fn draw_rows_with_staleness<'a, T: Row, R: 'a>(
     table.set_first_line(inner.y + 1);
     let (rows, objects): (Vec<&T>, Vec<&R>) =
         window.iter().filter_map(|row| Some((row, object(row)?))).unzip();
+    // All rows decide, so that no column appears or disappears while the table scrolls.
+    let hides_blank_columns =
+        table.layout().is_none() && (1..=MAX_ROWS_TO_CHECK).contains(&table.rows().len());
+    let is_blank = |column: &Column<R>| {
+        column.is_optional()
+            && table
+                .rows()
+                .iter()
+                .filter_map(&object)
+                .all(|row| (column.cell)(row, &cluster.model).is_blank())
+    };
+    let columns = &Vec::from_iter(columns.iter().map(|column| {
+        if hides_blank_columns && is_blank(column) { column.hidden() } else { Column { ..*column } }
+    }));
     let view = TableView {
         columns,
         rows: &objects,

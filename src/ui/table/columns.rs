@@ -40,6 +40,14 @@ impl<'a> Cell<'a> {
         Self { shorten: Some(Box::new(shorten)), ..self }
     }
 
+    /// Returns true if the cell is empty, or has a zero that is no cause for concern.
+    pub fn is_blank(&self) -> bool {
+        let text = self.text.trim();
+        text.is_empty()
+            || matches!(self.slot, Slot::Text | Slot::Dim)
+                && matches!(text.trim_start_matches(['▱', ' ']), "0" | "0%")
+    }
+
     /// Returns the text to display in a column of the given width.
     fn fit(&self, width: usize) -> Cow<'_, str> {
         match &self.shorten {
@@ -108,6 +116,11 @@ impl<R> Column<R> {
     /// The drop priority of a column that is drawn on a line of its own, below the other cells.
     pub const SECOND_LINE: u8 = u8::MAX - 1;
 
+    /// Returns true if the column is shown only where it fits.
+    pub fn is_optional(&self) -> bool {
+        (1..Self::SECOND_LINE).contains(&self.drop_priority)
+    }
+
     /// Returns a copy of the column that is shown only while the table is sorted by it.
     pub fn hidden(&self) -> Self {
         Self { drop_priority: Self::HIDDEN, ..*self }
@@ -143,6 +156,8 @@ const COLUMN_GAP: usize = 2;
 const SECOND_LINE_INDENT: u16 = 3;
 /// Columns with at least this maximum width hold long text that may be truncated.
 const LONG_TEXT_WIDTH: usize = 24;
+/// Columns with at least this maximum width hold a message, such as an error.
+const MESSAGE_WIDTH: usize = 90;
 /// The width at which truncated names are usually still distinguishable.
 const READABLE_NAME_WIDTH: usize = 20;
 
@@ -418,6 +433,15 @@ impl Grid<'_> {
             }
         }
         let mut widths = natural.clone();
+        // Next to a message, text that has a short form gives up its width first.
+        let is_message = |i: usize| visible[i] && self.columns[i].max >= MESSAGE_WIDTH;
+        let has_message = (0..visible.len()).any(is_message);
+        let yields_first = Vec::from_iter((0..visible.len()).map(|i| {
+            has_message
+                && !is_message(i)
+                && !has_names[i]
+                && cells.iter().any(|row| row[i].shorten.is_some())
+        }));
         // Shrink in stages that favor distinguishable names over other long text.
         for (name, divisor) in
             [(usize::MAX, 1), (READABLE_NAME_WIDTH, 1), (READABLE_NAME_WIDTH, 2), (4, 2)]
@@ -426,7 +450,7 @@ impl Grid<'_> {
             while total(&visible, &widths) > available {
                 let widest = (0..visible.len())
                     .filter(|i| visible[*i] && widths[*i] > mins[*i])
-                    .max_by_key(|i| widths[*i] - mins[*i]);
+                    .max_by_key(|i| (yields_first[*i], widths[*i] - mins[*i]));
                 match widest {
                     Some(i) => widths[i] -= 1,
                     None => break,
@@ -436,7 +460,7 @@ impl Grid<'_> {
         // Give any leftover space to truncated columns, starting with names.
         let mut remaining = available.saturating_sub(total(&visible, &widths));
         let mut in_order: Vec<usize> = (0..visible.len()).filter(|i| visible[*i]).collect();
-        in_order.sort_by_key(|i| !has_names[*i]);
+        in_order.sort_by_key(|i| (!has_names[*i], yields_first[*i]));
         for i in in_order {
             let extra = content[i].saturating_sub(widths[i]).min(remaining);
             (widths[i], remaining) = (widths[i] + extra, remaining - extra);
