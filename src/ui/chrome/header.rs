@@ -408,11 +408,10 @@ fn problem_line(cluster: &Cluster, available: usize) -> Line<'static> {
         since => format!(", for {since}"),
     };
     let glyph = format::glyph(worst.severity);
-    let prefix = format::new_prefix(worst, now);
+
     // Shorten the trailing details before shortening the problem's message.
     let available = |(since, more, key): &(&str, &str, &str)| {
-        let used: usize =
-            [since, more, key, &prefix].map(|message| text::width(message)).iter().sum();
+        let used: usize = [since, more, key].map(|message| text::width(message)).iter().sum();
         available.saturating_sub(used + 4)
     };
     let short_width = text::width(&text::clean(&format::short_message(worst, usize::MAX)));
@@ -429,7 +428,7 @@ fn problem_line(cluster: &Cluster, available: usize) -> Line<'static> {
     let message = cause_first.unwrap_or_else(|| format::fit_message(worst, available));
     let style = cluster.style(format::slot(worst.severity));
     Line::from(vec![
-        Span::styled(format!(" {glyph} {prefix}"), style),
+        Span::styled(format!(" {glyph} "), style),
         Span::styled(text::truncate(&message, available).into_owned(), style),
         Span::styled(since.to_owned(), cluster.style(Slot::Dim)),
         Span::styled(format!("{more}{key}"), cluster.style(Slot::Key)),

@@ -55,11 +55,6 @@ pub(in crate::ui) fn since(problem: &Problem, now: Timestamp) -> String {
     if problem.is_new(now) { format!("new {since}").trim_end().to_owned() } else { since }
 }
 
-/// Returns the message prefix that marks a new problem in layouts that have no SINCE column.
-pub(in crate::ui) fn new_prefix(problem: &Problem, now: Timestamp) -> &'static str {
-    if problem.is_new(now) { "new: " } else { "" }
-}
-
 /// The searchable fields, as listed when a filter matches nothing.
 pub(in crate::ui) const SEARCH_FIELDS: &str =
     "state, severity, rule, cause, object, message, evidence, recent change, actions";
@@ -130,6 +125,12 @@ pub(in crate::ui) fn fit_message(problem: &Problem, width: usize) -> String {
     if text::width(&message) <= width {
         message
     } else {
-        text::clean(&short_message(problem, width)).into_owned()
+        text::clean(&join_name_and_summary(
+            &problem.object,
+            &problem.brief,
+            &problem.message,
+            width,
+        ))
+        .into_owned()
     }
 }

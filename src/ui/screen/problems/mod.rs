@@ -470,9 +470,6 @@ impl Problems {
         let name =
             problem.map_or_else(|| self.title(cluster), |p| text::clean(&p.object).into_owned());
         let mut heading = Line::from(Span::styled(format!(" {name} "), cluster.style(Slot::Title)));
-        heading.extend(
-            problem.map(|p| Span::styled(format!("{} ", p.rule), cluster.style(Slot::Dim))),
-        );
         if let Some(key) = cluster.key_for(ActionKind::NextPane, KeyContext::Problems)
             && !detail.has_focus()
             && !(detail.answer.steps.is_empty() && detail.answer.differences().is_empty())

@@ -103,7 +103,7 @@ fn problem_lines(all: &[Assessment<'_>], width: usize, max_rows: usize) -> Vec<L
     problems.sort_by_key(|(c, p)| (Reverse(p.severity), !p.is_new(c.model.now), p.urgency()));
     items.extend(problems.into_iter().take(max_rows).map(|(cluster, problem)| {
         let now = cluster.model.now;
-        let prefix = format::new_prefix(problem, now).to_owned() + &prefix(cluster);
+        let prefix = prefix(cluster);
         let short = format::fit_message(problem, available.saturating_sub(text::width(&prefix)));
         let lead =
             format!("{} {:>4}", format::glyph(problem.severity), problem.since.format_age(now));
