@@ -425,6 +425,10 @@ impl App {
 
     /// Reports a failed file write and stops any log that was being saved to that file.
     pub(in crate::ui) fn handle_write_failure(&mut self, failed: &Failed) {
+        // The user didn't ask for this file, and another instance may have created it first.
+        if self.help_marker.as_ref() == Some(&failed.path) {
+            return;
+        }
         for layers in &mut self.layers {
             let log = layers.screens.logs.log.as_mut();
             if let Some(log) = log.filter(|log| log.tee.as_ref() == Some(&failed.path)) {
@@ -514,7 +518,9 @@ impl App {
                     }
                 }
                 Request::HelpUsed => {
-                    if let Some(path) = self.help_marker.take() {
+                    if let Some(path) =
+                        self.help_marker.clone().filter(|_| self.cluster().settings.show_help_hint)
+                    {
                         let (text, success_message) = (String::new(), String::new());
                         let write = Effect::Write { path, text, create_new: true, success_message };
                         self.clusters[self.current].effects.push(write);
