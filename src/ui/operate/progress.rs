@@ -38,6 +38,9 @@ const MAX_DETAIL_LINES: usize = 4;
 /// Up to this height of the body, a finished action takes one line.
 const MAX_SHORT_BODY_HEIGHT: u16 = 22;
 
+/// Below the log of a rollout, the panel has room for a title, the progress and one detail.
+const MAX_HEIGHT_BELOW_LOG: u16 = 5;
+
 /// Returns the height of the panel, or 0 if it is empty.
 pub(in crate::ui) fn height(below: ScreenState<'_>, body: Rect) -> u16 {
     let max_height = max_height(below, body);
@@ -52,6 +55,17 @@ fn yields_to_diagnosis(below: ScreenState<'_>, body: Rect) -> bool {
     below.screens.view == View::Problems && body.height <= MAX_SHORT_BODY_HEIGHT
 }
 
+/// Returns true if the panel follows only single services, below a log that shows the details.
+fn yields_to_log(below: ScreenState<'_>) -> bool {
+    let (screens, operations) = (below.screens, &below.cluster.operations);
+    let has_other_cards = !operations.stacks.is_empty()
+        || !operations.jobs.is_empty()
+        || operations.maintenance.is_some();
+    !has_other_cards
+        && (screens.view == View::Logs
+            || screens.previews_focus() && screens.preview.shows_rollout())
+}
+
 /// Shown after demoting the only manager that skep could use.
 const DEMOTED_WARNING: &str = "skep was connected to this node and can't reach another manager. The Swarm's current state is unknown.";
 
@@ -60,6 +74,7 @@ fn max_height(below: ScreenState<'_>, body: Rect) -> u16 {
     match yields_to_diagnosis(below, body) {
         true if below.cluster.operations.are_all_finished() => 1,
         true => height.min(body.height.saturating_sub(problems::MIN_SPLIT_HEIGHT)).max(3),
+        false if yields_to_log(below) => height.clamp(3, MAX_HEIGHT_BELOW_LOG),
         false => height.max(3),
     }
 }
@@ -234,7 +249,7 @@ pub(in crate::ui) fn draw(below: ScreenState<'_>, frame: &mut Frame<'_>, body: R
     }
     let inner = draw_border(cluster, frame, area, Line::from(hints), false);
     let rows = usize::from(inner.height);
-    if rows > 1 && lines.len() > rows {
+    if rows > 1 && lines.len() > rows && !yields_to_log(below) {
         let more = format!("  … {} more lines", lines.len() - rows + 1);
         lines[rows - 1] = Line::styled(more, cluster.style(Slot::Dim));
     }
