@@ -199,7 +199,7 @@ fn assert_help_matches_keys(read_only: bool) {
     assert!(mismatches.is_empty(), "{} mismatches:\n{}", mismatches.len(), mismatches.join("\n"));
 }
 
-/// No key in a log may open a plan, a prompt or an editor.
+/// A pager's keys, such as `f` and `u`, must not open a plan, a prompt or an editor.
 #[test]
 fn log_view_uses_pager_keys() {
     let log = "2/shop_web<enter>l6k";
@@ -216,9 +216,12 @@ fn log_view_uses_pager_keys() {
             assert_eq!(actual, expected, "{key} and {equivalent} after {position_keys:?}");
         }
     }
-    let keys: Vec<&str> =
-        ACTIONS.iter().filter(|a| a.writes).flat_map(|a| a.keys.iter().copied()).collect();
-    for key in keys.into_iter().chain(["D", "Delete", "+", "-", "Ctrl-r", "r", "s"]) {
+    let keys: Vec<&str> = ACTIONS
+        .iter()
+        .filter(|a| a.writes && !a.contexts.contains(&KeyContext::Log))
+        .flat_map(|a| a.keys.iter().copied())
+        .collect();
+    for key in keys.into_iter().chain(["D", "Delete", "+", "-"]) {
         let mut driver = driver_after(log, false);
         press(&mut driver, key);
         let requests_documents =
@@ -228,8 +231,8 @@ fn log_view_uses_pager_keys() {
         assert!(!["replicas:", "image:", "labels:"].iter().any(|p| screen.contains(p)), "{screen}");
     }
     let mut driver = driver_after(log, false);
-    driver.keys("s");
-    assert!(driver.screen(160, 50).contains("The key s does nothing here."));
+    driver.keys("m");
+    assert!(driver.screen(160, 50).contains("The key m does nothing here."));
 }
 
 /// `e` opens the editor on the selected service, `t` edits node labels, and Ctrl-l redraws any

@@ -81,8 +81,9 @@ fn repeated_evidence_is_collapsed_into_one_line() {
 }
 
 #[test]
-fn no_key_in_the_log_view_starts_a_write() {
-    let plain = (' '..='~').map(|c| (KeyCode::Char(c), KeyModifiers::NONE));
+fn only_rollback_and_scale_start_a_write_in_the_log_view() {
+    let plain =
+        (' '..='~').filter(|c| !"rs".contains(*c)).map(|c| (KeyCode::Char(c), KeyModifiers::NONE));
     let ctrl = ('a'..='z').map(|c| (KeyCode::Char(c), KeyModifiers::CONTROL));
     let named = [KeyCode::Enter, KeyCode::Delete, KeyCode::Backspace, KeyCode::Insert];
     let named = named.map(|code| (code, KeyModifiers::NONE));

@@ -5,6 +5,7 @@
 #[path = "../support/mod.rs"]
 mod support;
 
+mod acting;
 mod appearance;
 mod chrome;
 mod columns;
@@ -35,6 +36,7 @@ mod node_reach;
 mod objects;
 mod pages;
 mod plans;
+mod preview;
 mod problem_order;
 mod registries;
 mod rollouts;

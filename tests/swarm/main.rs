@@ -55,6 +55,7 @@ mod node_reach;
 mod nodes;
 mod notation;
 mod objects;
+mod panes;
 mod plans;
 mod production;
 mod proxy;

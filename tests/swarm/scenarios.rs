@@ -120,6 +120,10 @@ pub const REGULAR: &[Scenario] = &[
         plans::apply_only_to_confirmed_target,
     ),
     shared(
+        "preview: a bad release is seen and rolled back on one screen",
+        crate::panes::bad_release_is_seen_and_rolled_back,
+    ),
+    shared(
         "port-forward: follows its service and reaches no other",
         forward::forward_follows_its_service_and_no_other,
     ),

@@ -304,6 +304,34 @@ fn rollback_warns_if_the_previous_spec_was_failing_when_replaced() {
     assert!(!warns(&[40]) && !warns(&[900, 910]));
 }
 
+#[test]
+fn rollback_of_a_scale_notes_that_failing_tasks_stay() {
+    let notes = |crashes: bool, previous_template| {
+        let mut c = cluster().manager("m1").service("web", 1);
+        if crashes {
+            c.tasks.clear();
+            for age in [20, 12, 4] {
+                c = c.task(1, TaskState::Failed, "task: non-zero exit (7)", age);
+            }
+        }
+        let web = c.last();
+        (web.previous, web.previous_template) = (Some(spec("api:1.9")), Some(previous_template));
+        let scaled =
+            |replicas| serde_json::json!({ "Mode": { "Replicated": { "Replicas": replicas } } });
+        let document = Document {
+            target: web.id.clone().into(),
+            name: "web".into(),
+            version: 7,
+            spec: scaled(1),
+            previous: Some(scaled(2)),
+        };
+        let plan = Plan::new(ClusterNo(0), &[document], &Change::Rollback, &c.store());
+        warns!(plan, risk @ Risk::RollbackKeepsFailingTasks { .. } if risk.severity() == skep::action::plan::Severity::Note)
+    };
+    assert!(notes(true, 1));
+    assert!(!notes(false, 1) && !notes(true, 2));
+}
+
 /// Adds a task that runs the current spec of [`paused_twice`].
 fn with_current_task(c: Cluster, slot: u64, state: TaskState, err: &str) -> Cluster {
     let age = if state == TaskState::Running { 300 } else { 20 };
