@@ -222,3 +222,33 @@ pub fn hour() {
         &detail,
     );
 }
+
+/// Measures the time from moving the cursor to the preview's first line, on the Swarm of `./table`.
+pub fn preview_real() {
+    let Some(socket) = real_engine() else { return };
+    let mut skep = Skep::start(&socket, &["--view", "services"]);
+    skep.wait_for(skep.started_at, "the first log", |screen| screen.contains("GET /cart"));
+    let mut names = (2..).map(|number| format!("svc{number}"));
+    let mut same_names = names.clone();
+    let ours = super::median(9, || {
+        let (title, pressed_at) = (format!("{} [Logs]", names.next().unwrap()), Instant::now());
+        skep.keys("j");
+        skep.wait_for(pressed_at, "an empty preview", |screen| {
+            screen.contains(&title) && !screen.contains("GET /cart")
+        });
+        skep.wait_for(pressed_at, "the first line", |screen| screen.contains("GET /cart"));
+    });
+    let theirs = super::median(9, || {
+        let (host, name) = (format!("unix://{}", socket.display()), same_names.next().unwrap());
+        let output = Command::new("docker")
+            .args(["-H", &host, "service", "logs", "--tail=50", &name])
+            .output();
+        assert!(output.unwrap().status.success());
+    });
+    let limit = theirs + Duration::from_millis(300);
+    print_row(
+        "real: first line of the preview / (`docker service logs --tail 50` + 300 ms)",
+        super::ratio(ours, limit),
+        &format!("{ours:.0?} / {limit:.0?}"),
+    );
+}

@@ -417,6 +417,7 @@ fn main() {
     // These are slow or need a real Swarm, so they run only when named.
     for (name, benchmark) in [
         ("quiet-real", cost::quiet_real as fn()),
+        ("preview-real", cost::preview_real),
         ("changed-real", cost::changed_real),
         ("crashes", || crashes::simulated(Scenario::Quiet)),
         ("crashes-real", || crashes::real(Scenario::Quiet)),
