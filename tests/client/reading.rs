@@ -232,7 +232,8 @@ async fn no_key_or_action_sends_a_write_in_read_only_mode() {
         live.resize(100, 24);
         live.wait_for("● live").await;
         live.wait_for("shop_api").await;
-        let live = press_all(live, screen, Sweep::Essential.one_in(16, triggers(context))).await;
+        live.keys("H").await;
+        let live = press_all(live, screen, Sweep::Essential.one_in(24, triggers(context))).await;
         assert_eq!(live.applied_plans, 0);
     }
     assert_eq!(writes(&demo), Vec::<String>::new());

@@ -19,14 +19,14 @@ fn line(driver: &Driver, (width, height): (u16, u16), row: usize) -> String {
 }
 
 #[test]
-fn tabs_keep_the_current_view_and_need_a_spare_row() {
+fn tabs_keep_the_current_view_and_move_into_the_border_without_a_spare_row() {
     let mut driver = Driver::new(&shop(), false);
     for (keys, current) in [("9", "9 Stacks"), (":networks<enter>", "Networks")] {
         driver.keys(keys);
         let tabs = line(&driver, (60, 30), 2);
-        assert!(["1 Overview", "0 All kinds", current].iter().all(|t| tabs.contains(t)), "{tabs}");
+        assert!(["1 Overview", "0 All", current].iter().all(|t| tabs.contains(t)), "{tabs}");
     }
-    assert!(!driver.screen(120, 29).contains("1 Overview"));
+    assert!(line(&driver, (120, 29), 27).starts_with("╰ 1 Overview"));
 }
 
 #[test]
@@ -118,16 +118,21 @@ fn help_after(keys: &str) -> (Vec<String>, String) {
 }
 
 #[test]
-fn help_starts_with_ten_keys_of_the_view() {
+fn help_starts_with_twelve_keys_of_the_view() {
     for (keys, expected) in [("2", "s"), ("3", "D"), ("5", "V"), ("7", "m"), ("2l", "e")] {
         let (useful, screen) = help_after(keys);
-        assert!(useful.len() == 10 && useful.iter().any(|key| key == expected), "{screen}");
+        assert!(
+            useful.len() == 12
+                && [expected, "@"].iter().all(|key| useful.contains(&key.to_string())),
+            "{screen}"
+        );
     }
 }
 
 #[test]
 fn help_on_a_page_lists_the_keys_of_the_page_instead_of_the_row_behind_it() {
-    for (keys, can_scale) in [("2d", true), ("2:stats<enter>", false), ("4d", false)] {
+    for (keys, can_scale) in [("2d", true), ("2:stats<enter>", false), ("4d", true), ("3d", false)]
+    {
         let (_, screen) = help_after(keys);
         assert_eq!(screen.contains("scale the selected service"), can_scale, "{screen}");
     }

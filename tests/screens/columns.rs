@@ -28,10 +28,11 @@ fn services_table_shows_ports_at_80_columns() {
 }
 
 #[test]
-fn columns_do_not_depend_on_the_data() {
+fn columns_depend_only_on_which_of_them_are_blank() {
     let healthy = cluster().manager("m1").manager("m2").service("web", 2);
     let mut failing = shop();
     failing.services[0].ports.clear();
+    let usual = shop();
     failing = failing.task(9, TaskState::Failed, "a very long error that goes on and on and on", 3);
     for view in ["2", "3", "4"] {
         for (width, height) in [(80, 24), (120, 40), (200, 60)] {
@@ -40,7 +41,10 @@ fn columns_do_not_depend_on_the_data() {
                 driver.keys(view);
                 column_headers(&driver, width, height)
             };
-            assert_eq!(headers_for(&healthy), headers_for(&failing), "view {view} at {width}");
+            assert_eq!(headers_for(&usual), headers_for(&failing), "view {view} at {width}");
+            let has_trouble_columns =
+                |c| headers_for(c).iter().any(|title| title == "UPDATE" || title == "ERROR");
+            assert_eq!([&healthy, &failing].map(has_trouble_columns), [false, view != "3"]);
         }
     }
 }

@@ -127,8 +127,15 @@ impl<'p> StartState<'p> {
     fn responds_to(&self, key: &str) -> bool {
         let mut driver = self.driver();
         press(&mut driver, key);
-        let is_significant =
-            |e: &Effect| !matches!(e, Effect::Session(_, Command::Watch(_) | Command::UserActive));
+        let is_significant = |e: &Effect| {
+            !matches!(
+                e,
+                Effect::Session(
+                    _,
+                    Command::Watch(_) | Command::UserActive | Command::PreviewLogs(..)
+                )
+            )
+        };
         if driver.effects.iter().any(is_significant) {
             return true;
         }
@@ -274,7 +281,7 @@ fn help_in_the_clusters_view_lists_the_keys_of_that_view() {
 }
 
 #[test]
-fn esc_that_dismisses_a_message_does_not_also_go_back() {
+fn esc_that_dismisses_a_message_also_goes_back() {
     for (view, title) in [("2", "Services"), ("7", "Problems"), ("8", "Managers of")] {
         let mut driver = Driver::new(&shop(), true);
         driver.keys(view);
@@ -284,9 +291,7 @@ fn esc_that_dismisses_a_message_does_not_also_go_back() {
         driver.keys("<esc>");
         let screen = driver.screen(120, 40);
         assert_ne!(screen.lines().nth(38).unwrap(), message, "Esc should dismiss the message");
-        assert!(!screen.contains("Tasks of"), "view {view} ({title}) should stay open:\n{screen}");
-        driver.keys("<esc>");
-        assert!(driver.screen(120, 40).contains("Tasks of"), "a second Esc should go back");
+        assert!(screen.contains("Tasks of"), "view {view} ({title}) should close:\n{screen}");
     }
     // An Esc that arrives before the user could have read the message goes back as usual.
     let mut driver = Driver::new(&shop(), true);
@@ -299,7 +304,7 @@ fn ctrl_d_and_ctrl_u_move_half_a_page() {
     let swarm = (0..60).fold(cluster().manager("m1"), |c, n| c.service(&format!("s{n:02}"), 1));
     let row_after = |keys: &str| -> usize {
         let mut driver = Driver::new(&swarm, true);
-        driver.keys("2");
+        driver.keys("2H");
         driver.screen(80, 24);
         driver.keys(keys);
         let screen = driver.screen(80, 24);

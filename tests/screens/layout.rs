@@ -60,12 +60,13 @@ fn actions_card_does_not_cover_the_newest_event() {
 }
 
 #[test]
-fn overview_gives_unused_space_to_a_long_list() {
+fn overview_without_a_preview_gives_unused_space_to_a_long_list() {
     let mut c = cluster().manager("m1").manager("m2").manager("m3");
     for n in 0..40 {
         c = c.service(&format!("svc{n:02}"), 1);
     }
-    let driver = Driver::new(&c, true);
+    let mut driver = Driver::new(&c, true);
+    driver.keys("H");
     let screen = driver.screen(200, 60);
     let shown = (0..40).filter(|n| screen.contains(&format!("svc{n:02} "))).count();
     assert!(shown >= 34, "{shown} of 40\n{screen}");

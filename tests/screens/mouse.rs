@@ -44,7 +44,9 @@ const LARGE: (u16, u16) = (140, 44);
 #[test]
 fn click_on_a_tab_opens_its_view() {
     let mut driver = Driver::new(&shop(), false);
-    for (tab, title) in [("8 Clusters", "╭ Clusters"), ("9 Stacks", "╭ Stacks")] {
+    for (tab, title) in
+        [("Settings", "[Settings]"), ("@ Sites", "╭ Sites"), ("9 Stacks", "╭ Stacks")]
+    {
         for _ in 0..2 {
             driver.click(driver.find(tab, LARGE), LARGE);
             assert!(driver.screen(LARGE.0, LARGE.1).contains(title), "{tab}");

@@ -223,14 +223,14 @@ fn stack_drills_down_to_its_services_and_plans_cover_all_of_them() {
 
 #[test]
 fn zoom_and_history_keys_do_not_leave_views_that_lack_them() {
-    for keys in ["9", "0", ":networks<enter>", ":volumes<enter>"] {
+    for keys in ["9H", "0", ":networks<enter>", ":volumes<enter>"] {
         let mut driver = driver();
         driver.keys(keys);
         let before = driver.screen(120, 40).lines().nth(2).unwrap_or_default().to_owned();
         driver.keys("z");
         let after = driver.screen(120, 40);
         assert_eq!(after.lines().nth(2), Some(before.as_str()), "{keys}");
-        assert!(after.contains("Only Overview panes can be zoomed"), "{after}");
+        assert!(after.contains("Only the preview and Overview panes can be zoomed"), "{after}");
     }
     // `h` does not toggle task history from a view that shows no tasks.
     let mut driver = driver();

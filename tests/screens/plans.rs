@@ -212,16 +212,16 @@ fn prompt_and_plan_name_all_marked_services() {
 }
 
 #[test]
-fn esc_clears_marks_before_the_filter() {
+fn esc_clears_the_filter_before_the_marks() {
     let mut driver = Driver::new(&three_services(), false);
     driver.keys("2/web<enter><space><esc>");
     let screen = driver.screen(120, 40);
     assert!(
-        !screen.contains("marked") && !screen.contains(" db "),
-        "the filter should remain: {screen}"
+        screen.contains("marked") && screen.contains(" db "),
+        "the mark should remain: {screen}"
     );
     driver.keys("<esc>");
-    assert!(driver.screen(120, 40).contains(" db "));
+    assert!(!driver.screen(120, 40).contains("marked"));
 }
 
 const DIGEST: &str = "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";

@@ -137,7 +137,8 @@ fn every_view_is_named_next_to_the_key_for_all_views() {
         // A tip about the view's key covers the border for a few seconds.
         driver.advance_secs(10);
         let screen = driver.screen(80, 24);
-        assert!(screen.contains(&format!(" {} · views: press 0 ", view.name())), "{screen}");
+        let tabs = screen.lines().find(|line| line.contains(" 0 All ")).expect(&screen);
+        assert!(*view == View::All || tabs.contains(view.name()), "{screen}");
     }
 }
 

@@ -459,10 +459,7 @@ fn problem_strip_and_its_key_work_on_a_details_page() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("2d");
     let screen = driver.screen(80, 24);
-    assert!(
-        screen.lines().next().unwrap().contains("✗ new: shop_api's update is paused"),
-        "{screen}"
-    );
+    assert!(screen.lines().next().unwrap().contains("✗ shop_api's update is paused"), "{screen}");
     assert!(screen.contains("╭ service "), "{screen}");
     driver.keys("7");
     assert!(driver.screen(80, 24).contains("╭ Problems "));
@@ -501,7 +498,7 @@ fn tab_scrolls_the_detail_of_a_problem_and_z_enlarges_it() {
     for key in ["z", "z", "<tab>", "<s-tab>", "<tab>"] {
         driver.keys(key);
         assert!(
-            !driver.screen(80, 24).contains("Events"),
+            !driver.screen(80, 24).contains("(Tab)"),
             "{key} should not leave the Problems view"
         );
     }

@@ -103,7 +103,7 @@ fn tasks_are_sampled_at_the_normal_pace_only_while_usage_is_on_screen() {
 fn hidden_rows_are_sampled_only_when_sorted_by_usage() {
     let c = (0..100).fold(cluster().manager("m1"), |c, n| c.service(&format!("svc{n}"), 1));
     let mut driver = Driver::new(&with_containers(c), true);
-    driver.keys("2");
+    driver.keys("2H");
     driver.screen(80, 24);
     driver.advance_secs(1);
     assert!((10..24).contains(&targets(&driver).len()), "{}", targets(&driver).len());

@@ -630,7 +630,7 @@ fn incremental_filter_matches_a_fresh_filter() {
         named.map(str::to_owned).collect::<Vec<_>>()
     };
     let mut typed = Driver::new(&cluster, true);
-    typed.keys("4");
+    typed.keys("4H");
     let (mut max_rows, mut list) = (0, 100);
     for text in ["shop_w", "api:1.8", "node-4", "task0000", "weird", "!run", "!weird"] {
         typed.keys("/<c-u>");
@@ -648,7 +648,7 @@ fn incremental_filter_matches_a_fresh_filter() {
             typed.advance_secs(2);
             let mut fresh = Driver::new(&cluster, true);
             fresh.now = typed.now;
-            fresh.keys(&format!("4/{prefix}"));
+            fresh.keys(&format!("4H/{prefix}"));
             fresh.advance_secs(0);
             assert_eq!(rows(&typed), rows(&fresh), "{prefix}");
             max_rows = max_rows.max(rows(&typed).len());
@@ -683,7 +683,7 @@ fn runs_of_job_slot_zero_share_one_row() {
     before.node = c.nodes.iter().map(|n| n.id.clone()).find(|id| Some(id) != before.node.as_ref());
     c.tasks.push(before);
     let mut driver = Driver::new(&c, false);
-    driver.keys("4");
+    driver.keys("4H");
     let screen = driver.screen(120, 40);
     assert_eq!(screen.matches(" job.").count(), 1, "{screen}");
     assert!(screen.contains(" job.0 "), "{screen}");

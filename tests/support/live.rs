@@ -106,7 +106,14 @@ impl HeadlessUi {
         let (user, working_dir) = ("tester".into(), dir.path().to_owned());
         // Reading the demo's access logs would take most of each test's time, and add to its requests.
         let thresholds = Thresholds { site_requests: SiteRequests::Never, ..Thresholds::default() };
-        let opening = StartupOptions { user, working_dir, thresholds, ..StartupOptions::default() };
+        // So would the preview, which `H` shows.
+        let opening = StartupOptions {
+            user,
+            working_dir,
+            thresholds,
+            hides_preview: true,
+            ..StartupOptions::default()
+        };
         let app = App::new(opening, open_clusters, now());
         Self {
             app,

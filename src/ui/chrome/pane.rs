@@ -28,9 +28,13 @@ use crate::{
 /// A longer table keeps its blank columns, because checking all rows would slow down each frame.
 const MAX_ROWS_TO_CHECK: usize = 200;
 
-/// Returns true if `area` contains only a horizontal border, which a label may cover.
+/// Returns true if `area` contains only horizontal borders, which a label may cover.
 pub(super) fn is_blank_border(buffer: &Buffer, area: Rect) -> bool {
-    area.positions().all(|at| buffer.cell(at).is_some_and(|cell| cell.symbol() == "─"))
+    let row = String::from_iter(
+        area.positions().map(|at| buffer.cell(at).map_or(" ", |cell| cell.symbol())),
+    );
+    // The borders of two neighboring panes count as one.
+    row.replace("╯╰", "").replace("┘└", "").chars().all(|symbol| symbol == '─')
 }
 
 /// Draws a pane's border and returns the inner area.

@@ -112,16 +112,22 @@ pub(in crate::ui) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: R
 /// Draws the tabs in the bottom border of `area`, or in its top border if more of that is free.
 pub(in crate::ui) fn draw_in_border(state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
     let buffer = &*frame.buffer_mut();
-    let free_parts = [area.y, area.bottom().saturating_sub(1)].into_iter().flat_map(|y| {
-        let cells = Vec::from_iter(
-            Rect { y, height: 1, ..area }.columns().filter(|cell| is_blank_border(buffer, *cell)),
-        );
-        Vec::from_iter(
-            cells
-                .chunk_by(|left, right| left.right() == right.x)
-                .map(|run| Rect { width: run.len() as u16, ..run[0] }),
-        )
-    });
+    // On the Overview, the names of the panes are above the top border.
+    let free_parts =
+        [area.y + u16::from(state.screens.view == View::Overview), area.bottom().saturating_sub(1)]
+            .into_iter()
+            .flat_map(|y| {
+                let cells = Vec::from_iter(
+                    Rect { y, height: 1, ..area }
+                        .columns()
+                        .filter(|cell| is_blank_border(buffer, *cell)),
+                );
+                Vec::from_iter(
+                    cells
+                        .chunk_by(|left, right| left.right() == right.x)
+                        .map(|run| Rect { width: run.len() as u16, ..run[0] }),
+                )
+            });
     if let Some(widest) = free_parts.max_by_key(|part| part.width) {
         draw(state, frame, widest);
     }

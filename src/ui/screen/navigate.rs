@@ -25,6 +25,7 @@ pub(in crate::ui) struct Location {
     /// The focused pane of the Overview.
     pane: View,
     is_zoomed: bool,
+    is_preview_zoomed: bool,
     /// Whether Services listed only the services of one object.
     has_service_scope: bool,
 
@@ -166,6 +167,7 @@ impl Screens {
             scope: self.tasks.scope.clone(),
             pane: self.overview.pane(),
             is_zoomed: self.overview.zoomed,
+            is_preview_zoomed: self.preview.is_zoomed,
             has_service_scope: self.services.is_scoped(),
 
             pages: Vec::new(),
@@ -216,6 +218,7 @@ impl Screens {
             }
             self.focus_pane(location.pane);
             self.overview.zoomed = location.is_zoomed;
+            self.preview.is_zoomed = location.is_preview_zoomed;
             self.get_mut(location.view).on_open(true, cluster);
             self.reset_overview_scope();
             return location.pages;

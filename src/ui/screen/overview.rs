@@ -60,6 +60,8 @@ pub struct Overview {
     split: Split,
     /// Whether the last frame had usage charts.
     has_charts: Cell<bool>,
+    /// The height of the Actions panel in the last frame.
+    reserved_rows: Cell<u16>,
 }
 
 impl Default for Overview {
@@ -71,6 +73,7 @@ impl Default for Overview {
             shows_node_tasks: false,
             split: Split::default(),
             has_charts: Cell::default(),
+            reserved_rows: Cell::default(),
         }
     }
 }
@@ -136,7 +139,7 @@ impl Screens {
 
     /// Returns the visible panes and their areas.
     pub fn panes(&self, area: Rect) -> Vec<(View, Rect)> {
-        self.arrange(area, 0).panes
+        self.arrange(area, self.overview.reserved_rows.get()).panes
     }
 
     /// Arranges the current screen. The Actions panel covers the bottom `reserved_rows` rows, which a
@@ -157,7 +160,7 @@ impl Screens {
             return with_preview(area);
         }
         if !is_tabbed(area) {
-            return self.arrange_all_panes(area);
+            return self.arrange_all_panes(area, reserved_rows);
         }
         let body = Rect { y: area.y + 1, height: area.height - 1, ..area };
         let panes = match focus {
@@ -179,7 +182,7 @@ impl Screens {
     }
 
     /// Arranges the Overview in three rows. The middle row has the preview, or else the tasks.
-    fn arrange_all_panes(&self, area: Rect) -> Arrangement {
+    fn arrange_all_panes(&self, area: Rect, reserved_rows: u16) -> Arrangement {
         let (split, has_preview) = (self.overview.split, self.preview.has_subject());
         let rows = self.services.table.rows().len().max(self.nodes.table.rows().len()) as u16 + 3;
         let top = split
@@ -187,7 +190,10 @@ impl Screens {
             .map_or(rows.clamp(7, area.height * 2 / 5), |n| n.clamp(4, area.height - 12));
         let dragged_middle = split.middle_height.map(|n| n.clamp(4, area.height - top - 6));
         let (top, middle) = if has_preview {
-            (top, dragged_middle.unwrap_or((area.height - top) * 5 / 8))
+            // The Actions panel takes its rows from the tasks and events, unless the user is reading those.
+            let given_up =
+                if matches!(self.focus(), View::Tasks | View::Events) { reserved_rows } else { 0 };
+            (top, dragged_middle.unwrap_or((area.height - top) * 5 / 8).saturating_sub(given_up))
         } else {
             let task_rows = self.tasks.table.rows().len() as u16 + 3;
             let middle = dragged_middle.unwrap_or(task_rows.clamp(6, area.height * 3 / 10));
@@ -206,7 +212,11 @@ impl Screens {
             Layout::horizontal([Constraint::Length(left), Constraint::Min(30)]).areas(top);
         let (beside_sidebar, sidebar) = split_sidebar(if has_preview { middle } else { bottom });
         let [tasks, events] = match has_preview {
-            true => Layout::horizontal([Constraint::Fill(1); 2]).areas(bottom),
+            true => {
+                // The narrower pane truncates its text, so it must not be the focused one.
+                let width = if self.focus() == View::Events { area.width / 3 } else { left };
+                Layout::horizontal([Constraint::Length(width), Constraint::Fill(1)]).areas(bottom)
+            }
             false => [middle, beside_sidebar],
         };
         let panes = PANES.into_iter().zip([services, nodes, tasks, events]).collect();
@@ -300,6 +310,7 @@ impl Screens {
         if self.has_pane_tabs(area) {
             self.draw_tabs(shared_cx.cluster, frame, area);
         }
+        self.overview.reserved_rows.set(reserved_rows);
         let Arrangement { mut panes, preview, sidebar } = self.arrange(area, reserved_rows);
         panes.iter_mut().for_each(|(_, pane)| *pane = clip(*pane));
         // If the lower pane is too short to show a row, give its space to the pane above.

@@ -100,10 +100,10 @@ impl Preview {
         logs::draw::draw_body(cluster, log, self.is_zoomed, frame, area);
         let live = log.tasks.iter().filter(|task| task.alive).count();
         let coverage = match log.unfollowed.len() {
-            0 => "latest lines".to_owned(),
+            0 => "tail".to_owned(),
             others => format!("{live} of {} tasks", live + others),
         };
-        let status = format!(" {coverage} · {} all ", cluster.key_hint(ActionKind::OpenLogs));
+        let status = format!(" {coverage} · {} full log ", cluster.key_hint(ActionKind::OpenLogs));
         paused_badge(cluster, log.lines_since_pause())
             .unwrap_or(Span::styled(status, cluster.style(Slot::Dim)))
             .into()

@@ -181,7 +181,10 @@ impl Preview {
             rollout.stop(cluster);
         }
         // Keys must not act on another object that has slipped under the hidden cursor.
-        self.unzoom();
+        let is_same_list =
+            subject.as_ref().map(Subject::kind) == self.subject.as_ref().map(Subject::kind);
+        self.is_zoomed &= subject.is_some() && !is_same_list;
+        self.scroll = Scroll::default();
         self.errors.set_scope(Vec::from_iter(subject.as_ref().and_then(Subject::service).cloned()));
         (self.traffic, self.specs, self.specs_request) = (None, Vec::new(), None);
         self.settles_at = subject.is_some().then(|| cluster.now().saturating_add(SETTLE_TIME));

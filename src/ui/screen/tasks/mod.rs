@@ -370,6 +370,8 @@ impl Screen for Tasks {
         let scope = self.scope(cx);
         if scope == TaskScope::All {
             self.table.leave_scope();
+        } else if self.built_scope == TaskScope::All && cx.task_parent.is_some() {
+            self.table.enter_scope();
         }
         let (model, now) = (&cx.cluster.model, cx.cluster.now());
         let is_behind = self.rows.has_deferred_work() && !self.table.is_throttled(now);
