@@ -180,8 +180,9 @@ pub(super) fn log_stream(shared: &Shared, tasks: Vec<String>, query: &Query) -> 
             }
             frames.sort_by_key(|(at, _)| *at);
             tail = None;
-            for (_, frame) in frames {
-                if tx.send(frame.into()).await.is_err() {
+            for batch in frames.chunks(64) {
+                let batch = Vec::from_iter(batch.iter().map(|(_, frame)| &frame[..]));
+                if tx.send(batch.concat().into()).await.is_err() {
                     return;
                 }
             }
