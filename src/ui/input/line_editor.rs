@@ -14,17 +14,19 @@ pub struct LineEditor {
     cursor: usize,
     /// True if the next insertion replaces the whole text.
     replace_on_insert: bool,
+    /// The text that was cut last, which `Ctrl-y` inserts.
+    cut_text: String,
 }
 
 impl LineEditor {
     /// Creates an editor whose initial `text` is replaced as soon as the user types.
     pub fn prefilled(text: &str) -> Self {
-        Self { text: text.into(), cursor: text.len(), replace_on_insert: !text.is_empty() }
+        Self { replace_on_insert: !text.is_empty(), ..Self::with_text(text) }
     }
 
     /// Creates an editor that contains `text`, with the cursor at the end.
     pub fn with_text(text: &str) -> Self {
-        Self { replace_on_insert: false, ..Self::prefilled(text) }
+        Self { text: text.into(), cursor: text.len(), ..Self::default() }
     }
 
     pub fn text(&self) -> &str {
@@ -54,6 +56,8 @@ impl LineEditor {
             remaining = left.unwrap_or(0);
             left.is_some()
         };
+        // A line that was copied as a whole comes with its line break.
+        let text = text.trim_matches(['\r', '\n']);
         let text = text.chars().map(|c| if c.is_control() { ' ' } else { c });
         let text: String = text.take_while(fits).collect();
         self.text.insert_str(self.cursor, &text);
@@ -61,50 +65,67 @@ impl LineEditor {
         !text.is_empty()
     }
 
-    /// Handles an editing key. Returns false if the key was not consumed.
+    /// Handles an editing key as a shell does. Returns false if the key was not consumed.
     pub fn handle_key(&mut self, key: &KeyEvent) -> bool {
-        let ctrl = key.modifiers.contains(KeyModifiers::CONTROL);
-        match key.code {
-            KeyCode::Char('u') if ctrl => {
-                self.text.drain(..self.cursor);
-                self.cursor = 0;
+        use KeyCode::{Backspace, Char, Delete, End, Home, Left, Right};
+        const NONE: KeyModifiers = KeyModifiers::NONE;
+        const CTRL: KeyModifiers = KeyModifiers::CONTROL;
+        const ALT: KeyModifiers = KeyModifiers::ALT;
+        let (before, after) = self.split_at_cursor();
+        let previous = self.cursor - before.graphemes(true).next_back().map_or(0, str::len);
+        let next = self.cursor + after.graphemes(true).next().map_or(0, str::len);
+        let start_of = |is_part| self.cursor - word_len(before.graphemes(true).rev(), is_part);
+        let word_start = start_of(char::is_alphanumeric);
+        let segment_start = start_of(|c| !" /:".contains(c));
+        let word_end = self.cursor + word_len(after.graphemes(true), char::is_alphanumeric);
+        match (key.code, key.modifiers & (CTRL | ALT)) {
+            (Char(c), NONE) => return self.insert(c.encode_utf8(&mut [0; 4])),
+            (Char('y'), CTRL) if !self.cut_text.is_empty() => {
+                return self.insert(&self.cut_text.clone());
             }
-            KeyCode::Char('w') if ctrl => {
-                let before_cursor = self.text[..self.cursor].trim_end();
-                let start = before_cursor.rfind([' ', '/', ':']).map_or(0, |i| i + 1);
-                self.text.drain(start..self.cursor);
-                self.cursor = start;
-            }
-            KeyCode::Char('a') if ctrl => self.cursor = 0,
-            KeyCode::Char('e') if ctrl => self.cursor = self.text.len(),
-            KeyCode::Char(c) if !ctrl && !key.modifiers.contains(KeyModifiers::ALT) => {
-                return self.insert(c.encode_utf8(&mut [0; 4]));
-            }
-            KeyCode::Backspace => {
-                let before = self.text[..self.cursor].grapheme_indices(true).next_back();
-                if let Some((at, _)) = before {
-                    self.text.drain(at..self.cursor);
-                    self.cursor = at;
-                }
-            }
-            KeyCode::Delete => {
-                let end = self.text[self.cursor..].graphemes(true).next().map_or(0, str::len);
-                self.text.drain(self.cursor..self.cursor + end);
-            }
-            KeyCode::Left => {
-                let before = self.text[..self.cursor].grapheme_indices(true).next_back();
-                self.cursor = before.map_or(0, |(at, _)| at);
-            }
-            KeyCode::Right => {
-                self.cursor += self.text[self.cursor..].graphemes(true).next().map_or(0, str::len);
-            }
-            KeyCode::Home => self.cursor = 0,
-            KeyCode::End => self.cursor = self.text.len(),
+            (Left, NONE) | (Char('b'), CTRL) => self.cursor = previous,
+            (Right, NONE) | (Char('f'), CTRL) => self.cursor = next,
+            (Left, _) | (Char('b'), ALT) => self.cursor = word_start,
+            (Right, _) | (Char('f'), ALT) => self.cursor = word_end,
+            (Home, _) | (Char('a'), CTRL) => self.cursor = 0,
+            (End, _) | (Char('e'), CTRL) => self.cursor = self.text.len(),
+            // Some terminals send Ctrl-h for Backspace.
+            (Backspace, NONE) | (Char('h'), CTRL) => drop(self.remove_to(previous)),
+            (Delete, NONE) | (Char('d'), CTRL) => drop(self.remove_to(next)),
+            (Char('h'), modifiers) if modifiers == CTRL | ALT => self.cut_to(word_start),
+            (Backspace, _) => self.cut_to(word_start),
+            (Delete, _) | (Char('d'), ALT) => self.cut_to(word_end),
+            (Char('w'), CTRL) => self.cut_to(segment_start),
+            (Char('u'), CTRL) => self.cut_to(0),
+            (Char('k'), CTRL) => self.cut_to(self.text.len()),
             _ => return false,
         }
         self.replace_on_insert = false;
         true
     }
+
+    /// Removes and returns the text between the cursor and `offset`.
+    fn remove_to(&mut self, offset: usize) -> String {
+        let range = self.cursor.min(offset)..self.cursor.max(offset);
+        self.cursor = range.start;
+        self.text.drain(range).collect()
+    }
+
+    fn cut_to(&mut self, offset: usize) {
+        if offset != self.cursor {
+            self.cut_text = self.remove_to(offset);
+        }
+    }
+}
+
+/// Returns the number of bytes up to the end of the first word in `graphemes`.
+fn word_len<'a>(graphemes: impl Iterator<Item = &'a str>, is_part: fn(char) -> bool) -> usize {
+    let mut has_started = false;
+    let is_included = |grapheme: &&str| {
+        has_started |= grapheme.starts_with(is_part);
+        !has_started || grapheme.starts_with(is_part)
+    };
+    graphemes.take_while(is_included).map(str::len).sum()
 }
 
 #[cfg(test)]

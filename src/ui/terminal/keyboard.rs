@@ -152,6 +152,11 @@ impl KeyDecoder {
         match self.partial[..] {
             [ESC, b']', .., BELL] | [ESC, b'\\'] => return self.partial.clear(),
             [ESC] | [ESC, b']', ..] => return,
+            // The parser knows neither rxvt's Ctrl-arrows nor the keypad's Enter.
+            [ESC, b'O', arrow @ b'a'..=b'd'] => {
+                self.partial = [b"\x1b[1;5", &[arrow.to_ascii_uppercase()][..]].concat();
+            }
+            [ESC, b'O', b'M'] => self.partial = vec![b'\r'],
             _ => {}
         }
         let Some(parsed) = terminput::Event::parse_from(&self.partial).transpose() else { return };

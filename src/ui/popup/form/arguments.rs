@@ -117,7 +117,7 @@ impl PopupBehavior for ArgumentForm {
     fn paste(&mut self, text: &str) -> Reaction {
         let field = &mut self.fields[self.focus];
         if self.waiting.is_none() && field.kind != FieldKind::Choice {
-            field.input.insert(text.trim_end_matches(['\r', '\n']));
+            field.input.insert(text);
             self.mark_edited();
         }
         Reaction::Stay
