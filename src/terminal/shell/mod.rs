@@ -30,7 +30,9 @@ pub fn shell_io_options() -> ShellIo {
 
 /// Returns the size of the terminal, or 80x24 if it is unknown.
 pub fn terminal_size() -> TerminalSize {
-    let (columns, rows) = crossterm::terminal::size().unwrap_or((80, 24));
+    // Serial consoles and some container runtimes report 0x0.
+    let size = crossterm::terminal::size().ok().filter(|(columns, rows)| *columns > 0 && *rows > 0);
+    let (columns, rows) = size.unwrap_or((80, 24));
     TerminalSize { columns, rows }
 }
 

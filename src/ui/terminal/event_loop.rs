@@ -12,7 +12,6 @@ use std::{
 };
 
 use crossterm::event::{Event as TermEvent, KeyCode, KeyEventKind, KeyModifiers};
-use ratatui::layout::Rect;
 use tokio::task::JoinSet;
 
 use crate::{
@@ -33,7 +32,7 @@ use crate::{
             keyboard::Keyboard,
             performance::{Performance, resident_memory},
             ssh_backlog::SshBacklog,
-            tty::RawTerminal,
+            tty::{RawTerminal, area},
             user_files::UserFiles,
         },
     },
@@ -264,10 +263,7 @@ pub async fn run(
                             app.update(Msg::Key(key), clock.now())
                         }
                     }
-                    Some(TermEvent::Mouse(event)) => {
-                        let (width, height) = crossterm::terminal::size()?;
-                        app.update(Msg::Mouse(event, Rect::new(0, 0, width, height)), clock.now())
-                    }
+                    Some(TermEvent::Mouse(event)) => app.update(Msg::Mouse(event, area()), clock.now()),
                     Some(TermEvent::Paste(text)) => app.update(Msg::Paste(text), clock.now()),
                     // On a resize, the next draw adjusts the buffer.
                     Some(_) => {

@@ -21,7 +21,7 @@ use ratatui::{
 };
 
 use crate::{
-    terminal::signals::is_in_background,
+    terminal::{shell::terminal_size, signals::is_in_background},
     ui::terminal::{
         abort::before_abort,
         writer::{WriteMonitor, Writer, set_closed},
@@ -119,7 +119,7 @@ impl RawTerminal {
 
     /// Draws a frame.
     pub fn draw(&mut self, paint: impl FnOnce(&mut Frame)) -> io::Result<()> {
-        let area = area()?;
+        let area = area();
         if self.tty.get_frame().area() != area {
             self.tty.resize(area)?;
         }
@@ -166,14 +166,14 @@ impl Drop for RawTerminal {
 
 fn terminal() -> io::Result<(Tty, WriteMonitor)> {
     let (writer, monitor) = Writer::new(io::stdout());
-    let options = TerminalOptions { viewport: Viewport::Fixed(area()?) };
+    let options = TerminalOptions { viewport: Viewport::Fixed(area()) };
     Ok((Terminal::with_options(CrosstermBackend::new(writer), options)?, monitor))
 }
 
-/// Returns the drawable area, which is the terminal size capped at `LARGEST`.
-fn area() -> io::Result<Rect> {
-    let (columns, rows) = crossterm::terminal::size()?;
-    Ok(Rect::new(0, 0, columns.min(MAX_SIZE.0), rows.min(MAX_SIZE.1)))
+/// Returns the drawable area, which is the terminal size capped at [`MAX_SIZE`].
+pub(super) fn area() -> Rect {
+    let size = terminal_size();
+    Rect::new(0, 0, size.columns.min(MAX_SIZE.0), size.rows.min(MAX_SIZE.1))
 }
 
 fn enter(mouse: bool) -> io::Result<()> {
