@@ -1,15 +1,15 @@
 //! Detects the terminal's character set.
 
-/// Returns true unless the locale environment variables name a character set other than UTF-8.
+/// Returns true if the terminal can be assumed to display UTF-8.
 pub fn is_utf8(env: impl Fn(&str) -> Option<String>) -> bool {
-    let values = ["LC_ALL", "LC_CTYPE", "LANG"].iter().filter_map(|name| env(name));
-    // The first nonempty variable wins. ssh and containers default to "C" or its alias "POSIX",
-    // which says nothing about the terminal, so only an explicit character set disables UTF-8.
-    values.into_iter().find(|value| !value.is_empty()).is_none_or(|value| {
-        let charset = value.split_once('.').map_or("", |(_, charset)| charset).to_ascii_lowercase();
-        let charset = charset.split('@').next().unwrap_or_default().replace('-', "");
-        charset == "utf8" || charset.is_empty()
-    })
+    let env = |name: &str| env(name).filter(|value| !value.is_empty());
+    let locale = ["LC_ALL", "LC_CTYPE", "LANG"].into_iter().find_map(env).unwrap_or_default();
+    let charset = locale.split_once('.').map_or("", |(_, charset)| charset).to_ascii_lowercase();
+    let charset = charset.split('@').next().unwrap_or_default().replace('-', "");
+    // ssh and containers default to "C" or its alias "POSIX", which says nothing about the terminal.
+    // GNU screen, however, takes its own encoding from the locale.
+    let is_gnu_screen = env("STY").is_some();
+    charset == "utf8" || charset.is_empty() && !is_gnu_screen
 }
 
 #[cfg(test)]
