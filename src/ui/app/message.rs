@@ -36,6 +36,10 @@ pub enum Msg {
     Edited(ClusterNo, EditResult),
     /// The status of a file write that the user requested.
     File(FileEvent),
+    /// Text has been sent to the clipboard. The warning explains why it may not have arrived.
+    Copied {
+        warning: Option<&'static str>,
+    },
     /// The periodic timer fired.
     Tick,
 }

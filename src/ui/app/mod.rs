@@ -222,6 +222,8 @@ impl App {
                     format!("Still writing {}. The disk is not responding.", path.display());
                 self.clusters[self.current].show_toast(message);
             }
+            Msg::Copied { warning: None } => {}
+            Msg::Copied { warning: Some(text) } => self.clusters[self.current].show_toast(text),
             Msg::Tick => return self.tick(now),
         }
         self.derive(now)

@@ -27,6 +27,7 @@ use crate::{
         app::{App, Effect, Msg, message::PluginRun},
         draw,
         terminal::{
+            clipboard::copy_in_multiplexer,
             foreground::ForegroundProgram,
             handover::TerminalHandover,
             keyboard::Keyboard,
@@ -193,7 +194,7 @@ pub async fn run(
     let mut screen = RawTerminal::acquire(mouse)?;
     let mut keys = Keyboard::new()?;
     let mut files = UserFiles::new();
-    let mut plugins: JoinSet<Msg> = JoinSet::new();
+    let mut programs: JoinSet<Msg> = JoinSet::new();
     let mut tick = tokio::time::interval(TICK_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     let mut pacer = FramePacer::new(low_bandwidth);
@@ -284,7 +285,7 @@ pub async fn run(
                 iteration_start = Instant::now();
                 app.update(Msg::File(update), clock.now())
             }
-            Some(Ok(report)) = plugins.join_next() => {
+            Some(Ok(report)) = programs.join_next() => {
                 iteration_start = Instant::now();
                 app.update(report, clock.now())
             }
@@ -349,7 +350,11 @@ pub async fn run(
                         .await
                         .map_or_else(ExitReason::WriteFailed, |()| ExitReason::Quit));
                 }
-                Effect::Copy(text) => screen.copy(&text)?,
+                Effect::Copy(text) => {
+                    screen.copy(&text)?;
+                    programs
+                        .spawn(async { Msg::Copied { warning: copy_in_multiplexer(text).await } });
+                }
                 Effect::Bell => screen.ring_bell()?,
                 Effect::Redraw => {
                     screen.clear()?;
@@ -357,13 +362,13 @@ pub async fn run(
                 }
                 Effect::Plugin(approved, PluginRun::Background) => {
                     let process = sessions.plugin_process(&approved);
-                    plugins.spawn(async move {
+                    programs.spawn(async move {
                         Msg::Plugin(Box::new(process.run_in_background().await), None)
                     });
                 }
                 Effect::Plugin(approved, PluginRun::Pager { token, closed }) => {
                     let process = sessions.plugin_process(&approved);
-                    plugins.spawn(async move {
+                    programs.spawn(async move {
                         Msg::Plugin(Box::new(process.capture_output(closed).await), Some(token))
                     });
                 }

@@ -3,6 +3,7 @@
 
 mod abort;
 pub(in crate::ui) mod ascii;
+mod clipboard;
 pub(in crate::ui) mod event_loop;
 pub(in crate::ui) mod external_editor;
 mod foreground;

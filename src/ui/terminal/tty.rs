@@ -141,7 +141,7 @@ impl RawTerminal {
         Ok(())
     }
 
-    /// Copies `text` to the user's clipboard with OSC 52, which also works over SSH and in tmux.
+    /// Copies `text` to the user's clipboard with OSC 52, which also works over SSH.
     pub fn copy(&mut self, text: &str) -> io::Result<()> {
         execute!(self.tty.backend_mut(), CopyToClipboard::to_clipboard_from(text))
     }
