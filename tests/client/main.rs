@@ -55,6 +55,7 @@ mod stacks;
 mod swapped_swarm;
 mod swarm;
 mod tasks;
+mod terminals;
 mod usage;
 mod volumes;
 mod wall;

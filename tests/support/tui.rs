@@ -73,7 +73,7 @@ impl Tui {
                 None => command.env_remove(name),
             }
         }
-        command.env_remove("NO_COLOR");
+        ["NO_COLOR", "TMUX", "STY"].into_iter().for_each(|name| command.env_remove(name));
         for (name, value) in env {
             command.env(name, value);
         }

@@ -1,0 +1,69 @@
+//! The UI in multiplexers and unusual terminals, and the bytes that terminals send for editing keys.
+
+use std::{fs, os::unix::fs::PermissionsExt};
+
+use super::tui::{LONG_TIMEOUT, Tui};
+
+fn start(env: &[(&str, &str)]) -> Tui {
+    let env = Vec::from_iter(env.iter().map(|(name, value)| (name.to_string(), value.to_string())));
+    let tui = Tui::start_with_env(100, 30, &["--demo", "--view", "services"], &env);
+    tui.wait_for_text(LONG_TIMEOUT, "shop_web");
+    tui
+}
+
+#[test]
+fn prompt_is_edited_as_in_a_shell() {
+    let mut tui = start(&[]);
+    tui.keys("/");
+    for (keys, expected) in [
+        ("\x1b[200~whole\r\n\x1b[201~!", "whole!"),
+        ("abx\x08c", "abc"),
+        ("shop_web\x1bb1", "shop_1web"),
+        ("shop_web\x1b[1;5D2", "shop_2web"),
+        ("shop_web\x1bOd3", "shop_3web"),
+        ("shop_web\x01\x1bf\x0b4", "shop4"),
+        ("shop_web\x1b\x7f5", "shop_5"),
+        ("shop_web\x01\x1bd\x04\x05\x19", "webshop"),
+        ("a/b/\x17c\x02\x02\x066", "a/6c"),
+    ] {
+        tui.keys(&format!("\x05\x15{keys}"));
+        tui.wait_for_text(LONG_TIMEOUT, &format!(" /{expected} "));
+    }
+}
+
+#[test]
+fn gnu_screen_in_the_c_locale_gets_ascii_and_256_colors() {
+    let tui =
+        start(&[("STY", "1.lab"), ("TERM", "screen"), ("LC_ALL", "C"), ("COLORTERM", "truecolor")]);
+    let output = String::from_utf8_lossy(&tui.raw()).into_owned();
+    assert!(
+        output.is_ascii() && output.contains("38;5;") && !output.contains("[38;2;"),
+        "{output:?}"
+    );
+}
+
+#[test]
+fn terminal_without_a_size_gets_80_columns() {
+    let tui = start(&[]);
+    tui.report_size(0, 0);
+    tui.wait_until(LONG_TIMEOUT, "a border of 80 columns", |screen| {
+        screen.lines().any(|line| line.chars().position(|c| c == '╯') == Some(79))
+    });
+}
+
+#[test]
+fn copy_goes_to_tmux_or_names_the_setting_that_it_needs() {
+    let dir = tempfile::tempdir().unwrap();
+    let (tmux, buffer) = (dir.path().join("tmux"), dir.path().join("tmux.load-buffer"));
+    fs::write(&tmux, "#!/bin/sh\n/bin/cat >\"$0.$1\"\n").unwrap();
+    fs::set_permissions(&tmux, fs::Permissions::from_mode(0o755)).unwrap();
+    let mut tui = start(&[("TMUX", "test"), ("PATH", dir.path().to_str().unwrap())]);
+    tui.select_service("shop_web");
+    tui.keys("cn");
+    tui.wait_until(LONG_TIMEOUT, "the buffer", |_| {
+        fs::read(&buffer).is_ok_and(|text| text == b"shop_web")
+    });
+    fs::remove_file(tmux).unwrap();
+    tui.keys("cn");
+    tui.wait_for_text(LONG_TIMEOUT, "set-clipboard");
+}
