@@ -12,7 +12,11 @@ pub(crate) mod shared;
 mod stack;
 mod tui;
 
-use std::{path::Path, time::Duration};
+use std::{
+    io::{IsTerminal, stderr, stdin},
+    path::Path,
+    time::Duration,
+};
 
 use anyhow::{Context, Error, Result, anyhow};
 use clap::CommandFactory;
@@ -58,10 +62,11 @@ use crate::{
     config::{ConfigFile, EXAMPLE_CONFIG, NodeConfig, default_path, shadowed_path, state_dir},
     connect::{
         ClusterSelection, ClusterTarget, CredentialStore, DockerDir, Endpoint, choose,
-        unopened_clusters,
+        prompts::prompt_in_command, unopened_clusters,
     },
     demo, help,
     state::{self, History, Retention, SpecHistory},
+    terminal::signals::is_in_background,
     triage::SiteRequests,
 };
 
@@ -116,6 +121,9 @@ fn run_cluster_command(cli: Cli) -> Result<u8> {
         let (ignored, used) = (ignored.display(), used.display());
         print_notices(&[format!("Ignoring {ignored}, because {used} takes precedence.")]);
     }
+    if may_prompt(&cli) {
+        prompt_in_command();
+    }
     let _log = log_to_file(&cli.log_level);
     crate::recorder::clean_up_stale_recordings();
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -133,6 +141,16 @@ fn run_cluster_command(cli: Cli) -> Result<u8> {
         print_notices(&["the state directory's disk is still not responding. Pending audit and shell records may be lost, and skep may be unable to exit until the disk recovers.".into()]);
     }
     code
+}
+
+/// Returns true if ssh may prompt during the subcommand. The UI arranges its own prompts.
+fn may_prompt(cli: &Cli) -> bool {
+    match cli.command {
+        None | Some(CliCommand::Monitor(_)) => false,
+        Some(CliCommand::Nodes { login: true, .. }) => true,
+        // A prompt would stop a background job, such as a command under `timeout`.
+        Some(_) => stdin().is_terminal() && stderr().is_terminal() && !is_in_background(),
+    }
 }
 
 async fn dispatch(cli: Cli, mut file: ConfigFile) -> Result<u8> {

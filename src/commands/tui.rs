@@ -14,7 +14,6 @@ use crate::{
         containers::exec::terminate_shells,
         shared::{
             error::{FAILED, USAGE, WithExitCode},
-            log_in::{LOGIN_TIMEOUT, log_in},
             output::print_notices,
         },
     },
@@ -22,11 +21,13 @@ use crate::{
         ColorDepth, ConfigFile, KeyConfig, TerminalColors, Themes, badge_style, default_path,
         state_dir, themes_dir,
     },
-    connect::{ClusterSelection, ClusterTarget, Connector, Endpoint, UnopenedCluster},
+    connect::{
+        ClusterSelection, ClusterTarget, Connector, Endpoint, UnopenedCluster, prompts::prompt,
+    },
     demo,
     grant::ClusterNo,
     job::{self, JobEvent},
-    session::{Budget, SessionConfig, Sessions},
+    session::{Budget, LOGIN_TIMEOUT, SessionConfig, Sessions, try_logins},
     session::{Event, SessionEvent},
     terminal,
     ui::{
@@ -237,8 +238,10 @@ pub(super) async fn run(
         openable.push(entry);
     }
     print_notices(&notices);
+    let managers = Vec::from_iter(sessions.iter().flat_map(|session| session.managers.clone()));
+    let (logins, all_failed) = try_logins(&managers).await;
+    prompt(logins).await;
     // If every login failed, wait for the sessions to report why, so that skep exits with the error.
-    let all_failed = log_in(sessions.iter().flat_map(|s| &s.managers)).await;
     let startup_timeout = if all_failed { LOGIN_TIMEOUT } else { FIRST_RESPONSE_TIMEOUT };
     let mut sessions = Sessions::start(sessions, deferred);
     // Query the terminal's background color while waiting for the engines. The terminal is in raw

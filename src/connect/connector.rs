@@ -10,6 +10,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::FutureExt;
 use hyper_util::{
     client::legacy::connect::{Connected, Connection},
     rt::TokioIo,
@@ -19,13 +20,14 @@ use rustls::pki_types::ServerName;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::{TcpStream, UnixStream},
-    sync::{Mutex, Semaphore},
 };
 use tokio_rustls::TlsConnector;
 
 use super::{
-    Endpoint, NodeRoute, Transport,
-    ssh::{Channel, NodeLogin, ProcessChannel, Ssh, SshError, SshPrompts},
+    Endpoint, NodeRoute, Process, SessionUse, SshError, SshSessions, Transport,
+    prompts::PendingLogin,
+    ssh::{HEARTBEAT, Ssh},
+    ssh_login::Destination,
     tls::{ErrorRecordingStream, LastTlsError, TlsError},
 };
 
@@ -34,21 +36,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Idle time before the first TCP keepalive probe.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(2);
-
-/// The streams that port forwards may hold on an SSH connection that the rest of skep uses too.
-const SHARED_STREAMS: usize = 3;
-/// The streams on an SSH connection that only a port forward uses. The other sessions are left for
-/// requests, and for streams that sshd is still closing.
-const DEDICATED_STREAMS: usize = 6;
-
-/// The share of sshd's sessions (`MaxSessions`, 10 by default) that port forwards may use.
-#[derive(Debug)]
-pub struct SessionBudget {
-    /// Locked during requests, so that they reuse idle sessions instead of opening more.
-    pub requests: Mutex<()>,
-    /// One permit for each long-lived stream.
-    pub streams: Arc<Semaphore>,
-}
 
 /// Opens connections to one endpoint. Clones share the SSH login and the loaded TLS certificates.
 #[derive(Clone, Debug)]
@@ -60,13 +47,14 @@ struct Inner {
     tls: OnceLock<Result<Arc<rustls::ClientConfig>, TlsError>>,
     last_tls_error: LastTlsError,
     ssh: Option<Ssh>,
-    budget: SessionBudget,
 }
 
 impl Connector {
     /// Creates a connector for `endpoint` without connecting.
     pub fn new(endpoint: Endpoint) -> Self {
-        Self::with_node_login(endpoint, None, SHARED_STREAMS)
+        let destination = |target| Destination { target, jump: None, login_of: None };
+        let ssh = endpoint.ssh_target().map(|target| Ssh::new(destination(target), false));
+        Self::with_ssh(endpoint, ssh)
     }
 
     /// Creates a connector for a node's engine. If the route says so, SSH tunnels through the
@@ -74,40 +62,15 @@ impl Connector {
     ///
     /// The connector logs in only once, because the node's identity is verified after that login.
     pub fn to_node(route: &NodeRoute, manager: &Self) -> Self {
-        let login = NodeLogin {
-            manager: route.jump.then(|| manager.clone()),
-            login_of: route.login_of.clone(),
-        };
-        Self::with_node_login(route.endpoint.clone(), Some(login), SHARED_STREAMS)
+        let jump = manager.endpoint().ssh_target().filter(|_| route.jump);
+        let destination = |target| Destination { target, jump, login_of: route.login_of.clone() };
+        let ssh = route.endpoint.ssh_target().map(|target| Ssh::new(destination(target), true));
+        Self::with_ssh(route.endpoint.clone(), ssh)
     }
 
-    /// Creates a connector to the same endpoint that has its own SSH connection. Like that of
-    /// [`Self::to_node`], it logs in only once.
-    pub fn dedicated(&self) -> Self {
-        let login = self.ssh().map(Ssh::node_login);
-        Self::with_node_login(self.endpoint().clone(), login, DEDICATED_STREAMS)
-    }
-
-    /// Returns the budget if each connection to the engine takes one of sshd's sessions.
-    pub fn session_budget(&self) -> Option<&SessionBudget> {
-        (self.transport() == Transport::SshStdio).then_some(&self.0.budget)
-    }
-
-    fn with_node_login(endpoint: Endpoint, node: Option<NodeLogin>, streams: usize) -> Self {
-        let ssh = match &endpoint {
-            Endpoint::Ssh(target) => Some(Ssh::new(target.clone(), node)),
-            _ => None,
-        };
-        Self(Arc::new(Inner {
-            endpoint,
-            tls: OnceLock::new(),
-            last_tls_error: LastTlsError::default(),
-            ssh,
-            budget: SessionBudget {
-                requests: Mutex::default(),
-                streams: Semaphore::new(streams).into(),
-            },
-        }))
+    fn with_ssh(endpoint: Endpoint, ssh: Option<Ssh>) -> Self {
+        let (tls, last_tls_error) = Default::default();
+        Self(Arc::new(Inner { endpoint, tls, last_tls_error, ssh }))
     }
 
     pub fn endpoint(&self) -> &Endpoint {
@@ -131,23 +94,41 @@ impl Connector {
         self.0.last_tls_error.take()
     }
 
-    /// Logs in over SSH, prompting if `prompts` allows it. Does nothing for other transports.
+    /// Logs in over SSH without prompts. Does nothing for other transports. Returns the sessions
+    /// that requests must use if sshd doesn't forward the engine's socket.
     ///
     /// # Errors
     /// Fails if the SSH login fails or the engine doesn't respond.
-    pub async fn log_in(&self, prompts: SshPrompts) -> Result<(), SshError> {
+    pub async fn log_in(&self) -> Result<Option<SshSessions>, SshError> {
         match &self.0.ssh {
-            Some(ssh) => ssh.log_in(prompts).await,
-            None => Ok(()),
+            // Boxing keeps the future of every request small.
+            Some(ssh) => ssh.connect().boxed().await,
+            None => Ok(None),
         }
     }
 
     /// Returns true if the SSH connection is up, or if the endpoint doesn't use SSH.
-    pub async fn is_logged_in(&self) -> bool {
-        match &self.0.ssh {
-            Some(ssh) => ssh.is_logged_in().await,
-            None => true,
-        }
+    pub fn is_logged_in(&self) -> bool {
+        self.ssh().is_none_or(|ssh| ssh.last_master().is_some_and(|master| master.is_alive()))
+    }
+
+    /// Returns true if the SSH connection is up and can't be reopened without the user.
+    pub fn was_prompted(&self) -> bool {
+        let master = self.ssh().and_then(Ssh::last_master);
+        master.is_some_and(|master| master.was_prompted && master.is_alive())
+    }
+
+    /// Returns the login to offer to the user, if the last one failed for lack of a prompt.
+    pub fn pending_login(&self) -> Option<PendingLogin> {
+        let host = &self.ssh()?.host;
+        let name = host.destination.target.authority();
+        host.needs_prompt().then(|| PendingLogin { name, connector: self.clone() })
+    }
+
+    /// Returns how many more streams fit into the SSH connection, if their number is limited.
+    pub fn free_streams(&self) -> Option<usize> {
+        let ssh = self.ssh()?;
+        Some(SshSessions::of(&ssh.host, &ssh.last_master()?)?.free_streams())
     }
 
     /// Runs a command on the remote host over the existing SSH connection. Returns `None` if the
@@ -161,18 +142,17 @@ impl Connector {
         Some(self.0.ssh.as_ref()?.run(command).await)
     }
 
-    /// Returns a process that runs `command` with `sh`: over SSH, or on this machine if the endpoint
+    /// Starts `command` with `sh`: over SSH, or on this machine if the endpoint
     /// is a local socket. Returns `None` for TCP.
     ///
     /// # Errors
     /// Fails if the SSH login fails.
-    pub async fn shell(&self, command: &str) -> Option<Result<tokio::process::Command, SshError>> {
+    pub async fn shell(&self, command: &str) -> Option<Result<Process, SshError>> {
         if let Endpoint::Unix(_) = self.0.endpoint {
             let mut shell = tokio::process::Command::new("sh");
-            shell.args(["-c", command]);
-            return Some(Ok(shell));
+            return Some(Process::spawn(shell.args(["-c", command])));
         }
-        Some(self.0.ssh.as_ref()?.shell(command).await)
+        Some(self.0.ssh.as_ref()?.shell(command, SessionUse::Operation).await)
     }
 
     /// Lets the remote host detect a lost connection for as long as the result is kept.
@@ -181,7 +161,9 @@ impl Connector {
     /// notices only after two hours that its client is gone, and holds the upload open until then.
     /// Other transports need nothing, because the engine enables TCP keepalives.
     pub async fn start_heartbeat(&self) -> impl Send + use<> {
-        self.0.ssh.as_ref()?.start_heartbeat().await
+        // With `dial-stdio`, the upload's channel brings its own heartbeat.
+        let ssh = self.ssh().filter(|ssh| ssh.transport() == Transport::SshSocket)?;
+        ssh.shell(HEARTBEAT, SessionUse::Operation).await.ok()
     }
 
     /// Returns the SSH connection if the endpoint uses SSH.
@@ -192,10 +174,7 @@ impl Connector {
     async fn dial(self) -> io::Result<TokioIo<Stream>> {
         if let Some(ssh) = &self.0.ssh {
             // SSH applies its own timeouts.
-            return Ok(TokioIo::new(match ssh.dial().await? {
-                Channel::Socket(stream) => Stream::Unix(stream),
-                Channel::Process(pipes) => Stream::Process(pipes),
-            }));
+            return Ok(TokioIo::new(ssh.dial().await?));
         }
         match tokio::time::timeout(CONNECT_TIMEOUT, self.open()).await {
             Ok(stream) => stream.map(TokioIo::new),
@@ -269,7 +248,7 @@ pub enum Stream {
     /// TCP with TLS.
     Tls(Box<ErrorRecordingStream>),
     /// The stdin and stdout of an ssh process.
-    Process(Box<ProcessChannel>),
+    Process(Box<Process>),
 }
 
 impl Connection for Stream {

@@ -48,6 +48,8 @@ pub struct SshTarget {
     pub port: Option<u16>,
     /// The path of the engine's socket on the remote host, if it isn't the default.
     pub socket: Option<String>,
+    /// Whether the remote `docker` runs with `sudo -n`.
+    pub sudo: bool,
 }
 
 impl SshTarget {
@@ -164,6 +166,17 @@ impl Endpoint {
         Self::Unix(DEFAULT_SOCKET.into())
     }
 
+    pub(super) fn ssh_target(&self) -> Option<SshTarget> {
+        if let Self::Ssh(target) = self { Some(target.clone()) } else { None }
+    }
+
+    /// Applies the `sudo` setting, which affects only SSH.
+    #[must_use]
+    pub fn with_sudo(&self, sudo: Option<bool>) -> Self {
+        let with_sudo = |target| Self::Ssh(SshTarget { sudo: sudo == Some(true), ..target });
+        self.ssh_target().map_or_else(|| self.clone(), with_sudo)
+    }
+
     /// Returns true if the endpoint uses unencrypted TCP to another host.
     pub fn is_unencrypted_remote(&self) -> bool {
         matches!(self, Self::Tcp { host, .. } if !is_loopback(host))
@@ -173,7 +186,9 @@ impl Endpoint {
     pub fn on_host(&self, host: &str) -> Option<Self> {
         let host = Some(host).filter(|h| is_valid_host(h))?.to_owned();
         Some(match self {
-            Self::Unix(_) => Self::Ssh(SshTarget { user: None, host, port: None, socket: None }),
+            Self::Unix(_) => {
+                Self::Ssh(SshTarget { user: None, host, port: None, socket: None, sudo: false })
+            }
             Self::Tcp { port, .. } => Self::Tcp { host, port: *port },
             Self::Tls { port, files, .. } => Self::Tls { host, port: *port, files: files.clone() },
             Self::Ssh(target) => Self::Ssh(SshTarget { host, socket: None, ..target.clone() }),
@@ -233,7 +248,8 @@ fn ssh_target(rest: &str, text: &str) -> Result<SshTarget, EndpointError> {
     if !is_valid_host(&host) || user.is_some_and(|user| !is_valid_user(user)) {
         return Err(EndpointError::InvalidUserOrHost(text.into()));
     }
-    Ok(SshTarget { user: user.map(str::to_owned), host, port, socket: socket.map(str::to_owned) })
+    let (user, socket) = (user.map(str::to_owned), socket.map(str::to_owned));
+    Ok(SshTarget { user, host, port, socket, sudo: false })
 }
 
 /// Parses `host`, `host:port`, `[::1]` or `[::1]:port`. Rejects the ambiguous `::1:2375`.

@@ -14,6 +14,21 @@ const UNLISTED_HOST: &str = "unlisted.invalid";
 const KEY_SETTINGS: [&str; 4] =
     ["identityfile", "certificatefile", "identityagent", "identitiesonly"];
 
+/// The settings that a node inherits from the manager for one login.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct LoginOptions {
+    pub port: Option<u16>,
+    /// The ssh options that select the user and the keys.
+    identity: Vec<String>,
+}
+
+impl LoginOptions {
+    pub fn args(&self) -> Vec<String> {
+        let port = self.port.iter().flat_map(|port| ["-p".to_owned(), port.to_string()]);
+        port.chain(self.identity.clone()).collect()
+    }
+}
+
 /// The effective settings for one destination, as `ssh -G` prints them.
 #[derive(Debug)]
 pub(super) struct SshConfig(String);
@@ -37,14 +52,31 @@ impl SshConfig {
         self.values("stricthostkeychecking") == ["accept-new"]
     }
 
-    /// Returns the ssh options for logging in to `node` with the user and keys of `manager`. `self`
-    /// is the config of `node`.
-    pub async fn inherit_login(&self, node: &SshTarget, manager: &SshTarget) -> Vec<String> {
+    /// Returns the ways to log in to `node`, from the one that inherits most from `manager` to the
+    /// node's own. `self` is the config of `node`.
+    ///
+    /// The fallbacks are needed because a `Host` entry that repeats the defaults can't be detected.
+    pub async fn node_logins(&self, node: &SshTarget, manager: &SshTarget) -> Vec<LoginOptions> {
         let unlisted = SshTarget { host: UNLISTED_HOST.into(), ..node.clone() };
-        match tokio::join!(Self::read(manager), Self::read(&unlisted)) {
-            (Some(manager), Some(defaults)) => self.options_from(&manager, &defaults),
-            _ => Vec::new(),
-        }
+        let (Some(manager), Some(defaults)) =
+            tokio::join!(Self::read(manager), Self::read(&unlisted))
+        else {
+            return vec![LoginOptions::default()];
+        };
+        let identity = self.options_from(&manager, &defaults);
+        let inherits_port = self.port() == defaults.port() && self.port() != manager.port();
+        let port = manager.port().filter(|_| inherits_port);
+        let mut logins = vec![
+            LoginOptions { port, identity: identity.clone() },
+            LoginOptions { port: None, identity },
+            LoginOptions::default(),
+        ];
+        logins.dedup();
+        logins
+    }
+
+    fn port(&self) -> Option<u16> {
+        self.values("port").first()?.parse().ok()
     }
 
     /// Returns the settings of `manager` that differ, except where the node has its own entry.

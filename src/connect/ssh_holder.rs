@@ -6,13 +6,17 @@ use std::{
     io::{self, Write as _},
     os::{
         fd::AsFd,
-        unix::ffi::{OsStrExt, OsStringExt},
+        unix::{
+            ffi::{OsStrExt, OsStringExt},
+            process::ExitStatusExt,
+        },
     },
     path::{Path, PathBuf},
     process::Stdio,
     time::Duration,
 };
 
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, BufReader},
     net::unix::pipe,
@@ -20,15 +24,17 @@ use tokio::{
     signal::unix::{SignalKind, signal},
 };
 
-use super::socket_dir::create_private_dir;
+use super::{socket_dir::create_private_dir, ssh_foreground::Foreground};
 
 /// The hidden subcommand that starts the helper: `hold-ssh [--terminal] -- SSH_ARGS...`. The helper
-/// creates the directory for the control socket, and prints its path followed by a NUL byte.
+/// creates the directory for the control socket. After the login, it prints that path and a NUL byte.
 pub(super) const HOLDER_SUBCOMMAND: &str = "hold-ssh";
 /// The name of the master's control socket in that directory.
 pub(super) const CONTROL_SOCKET: &str = "ctl";
 /// The helper's exit code if it could not start ssh. Its stderr then has the reason.
 pub(super) const START_FAILED: u8 = 127;
+/// The helper's exit code after a signal from the keyboard.
+pub(super) const CANCELED: u8 = 130;
 
 /// How long ssh has to exit after SIGTERM before it is killed.
 const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_millis(500);
@@ -49,7 +55,7 @@ pub fn run_ssh_holder(args: impl Iterator<Item = OsString>) -> Option<u8> {
     }))
 }
 
-/// Reads the directory that the helper has created. Returns `None` if the helper exits first.
+/// Waits for the login, and returns the master's directory. Returns `None` if the helper exits first.
 pub(super) async fn read_socket_dir(stdout: ChildStdout) -> Option<PathBuf> {
     let mut path = Vec::new();
     BufReader::new(stdout).read_until(0, &mut path).await.ok()?;
@@ -59,22 +65,22 @@ pub(super) async fn read_socket_dir(stdout: ChildStdout) -> Option<PathBuf> {
 /// Creates the master's directory, runs the master and removes the directory.
 async fn run_in_private_dir(terminal: bool, args: &[OsString]) -> io::Result<u8> {
     // The terminal can hang up while the helper starts, so handle signals before creating anything.
-    let signaled = termination_signal()?;
+    let signaled = termination_signal(terminal)?;
     let dir = create_private_dir().map_err(|error| {
         io::Error::other(format!("cannot create a directory for its socket: {error}"))
     })?;
-    let code = match spawn_master(&dir, terminal, args) {
-        Ok(child) => Ok(supervise(child, signaled).await),
-        Err(error) => Err(error),
-    };
+    let code = run_master(&dir, terminal, args, signaled).await;
     let _ = std::fs::remove_dir_all(dir);
     code
 }
 
-/// Reports `dir` to skep, and starts `ssh` with its control socket there.
-fn spawn_master(dir: &Path, terminal: bool, args: &[OsString]) -> io::Result<Child> {
-    io::stdout().write_all(&[dir.as_os_str().as_bytes(), b"\0"].concat())?;
-    io::stdout().flush()?;
+/// Runs `ssh` with its control socket in `dir`, and reports `dir` to skep after the login.
+async fn run_master(
+    dir: &Path,
+    terminal: bool,
+    args: &[OsString],
+    signaled: impl Future<Output = u8>,
+) -> io::Result<u8> {
     let mut command = Command::new("ssh");
     command.arg("-S").arg(dir.join(CONTROL_SOCKET)).args(args);
     command.stdin(Stdio::null()).stdout(Stdio::null()).kill_on_drop(true);
@@ -83,19 +89,49 @@ fn spawn_master(dir: &Path, terminal: bool, args: &[OsString]) -> io::Result<Chi
         let _ = rustix::process::setsid();
         command.env("SSH_ASKPASS_REQUIRE", "never");
     }
-    command.spawn()
+    let foreground = terminal.then(Foreground::open).flatten();
+    if foreground.is_some() {
+        command.process_group(0);
+    }
+    let child = command.spawn()?;
+    if let Some((foreground, ssh)) = foreground.as_ref().zip(pid_of(&child)) {
+        foreground.give_to(ssh)?;
+    }
+    let report_login = async {
+        // The control socket appearing is the only sign that ssh has logged in.
+        while !dir.join(CONTROL_SOCKET).exists() {
+            tokio::time::sleep(Duration::from_millis(15)).await;
+        }
+        drop(foreground);
+        io::stdout().write_all(&[dir.as_os_str().as_bytes(), b"\0"].concat())?;
+        io::stdout().flush()?;
+        std::future::pending().await
+    };
+    tokio::select! {
+        code = supervise(child, signaled) => Ok(code),
+        error = report_login => error,
+    }
 }
 
-/// Installs handlers for SIGTERM, SIGHUP and SIGINT. The future completes when one of them arrives.
-fn termination_signal() -> io::Result<impl Future<Output = ()>> {
+fn pid_of(child: &Child) -> Option<Pid> {
+    Pid::from_raw(child.id()?.try_into().ok()?)
+}
+
+/// Installs handlers for the signals that stop the master. The future returns the exit code.
+fn termination_signal(terminal: bool) -> io::Result<impl Future<Output = u8>> {
     let mut term = signal(SignalKind::terminate())?;
     let mut hup = signal(SignalKind::hangup())?;
     let mut int = signal(SignalKind::interrupt())?;
+    let mut quit = signal(SignalKind::quit())?;
+    // No shell knows ssh's process group, so a suspended login could never be resumed.
+    let mut suspend = signal(SignalKind::from_raw(Signal::TSTP.as_raw()))?;
     Ok(async move {
         tokio::select! {
-            _ = term.recv() => (),
-            _ = hup.recv() => (),
-            _ = int.recv() => (),
+            _ = term.recv() => 0,
+            _ = hup.recv() => 0,
+            _ = int.recv() => CANCELED,
+            _ = quit.recv() => CANCELED,
+            _ = suspend.recv(), if terminal => CANCELED,
         }
     })
 }
@@ -106,26 +142,29 @@ fn parent_pipe() -> io::Result<pipe::Receiver> {
 }
 
 /// Waits until ssh exits, and stops it if skep exits or a signal arrives. Returns ssh's exit code.
-async fn supervise(mut child: Child, signaled: impl Future<Output = ()>) -> u8 {
+async fn supervise(mut child: Child, signaled: impl Future<Output = u8>) -> u8 {
     let parent_exited = async {
         let Ok(mut pipe) = parent_pipe() else { return };
         let mut buffer = [0; 16];
         while matches!(pipe.read(&mut buffer).await, Ok(n) if n > 0) {}
     };
-    tokio::select! {
-        status = child.wait() => {
-            return status.ok().and_then(|s| s.code()).and_then(|c| u8::try_from(c).ok()).unwrap_or(255);
+    let code = tokio::select! {
+        biased;
+        code = signaled => code,
+        status = child.wait() => return match status {
+            Ok(status) if status.signal() == Some(Signal::INT.as_raw()) => CANCELED,
+            status => status.ok().and_then(|s| s.code()?.try_into().ok()).unwrap_or(255),
+        },
+        () = parent_exited => 0,
+    };
+    if let Some(pid) = pid_of(&child) {
+        // If ssh has its own group, the ssh of a jump host may be the one that is prompting.
+        for signal in [Signal::TERM, Signal::CONT] {
+            let _ = kill_process_group(pid, signal).or_else(|_| kill_process(pid, signal));
         }
-        () = parent_exited => {}
-        () = signaled => {}
-    }
-    if let Some(pid) =
-        child.id().and_then(|id| i32::try_from(id).ok()).and_then(rustix::process::Pid::from_raw)
-    {
-        let _ = rustix::process::kill_process(pid, rustix::process::Signal::TERM);
     }
     if tokio::time::timeout(SHUTDOWN_GRACE_PERIOD, child.wait()).await.is_err() {
         let _ = child.kill().await;
     }
-    0
+    code
 }

@@ -6,11 +6,12 @@ use bytes::Bytes;
 use hyper::Method;
 
 use super::{
-    error::{EngineError, Result},
+    error::Result,
     gate::{EngineResponse, Gate, Limits, Traffic},
+    transport_error::ssh_error,
 };
 use crate::{
-    connect::{Connector, Endpoint, SshPrompts, Transport},
+    connect::{Connector, Endpoint, Transport},
     grant::{CleanupGrant, ShellGrant, WriteGrant},
 };
 
@@ -75,10 +76,11 @@ impl Engine {
 
     /// Logs in over SSH if the endpoint requires it, without prompting the user.
     pub(super) async fn log_in(&self) -> Result<()> {
-        self.gate.connector().log_in(SshPrompts::Never).await.map_err(|error| EngineError::Ssh {
-            endpoint: self.endpoint().to_string(),
-            message: error.to_string(),
-        })
+        self.connector()
+            .log_in()
+            .await
+            .map(drop)
+            .map_err(|error| ssh_error(self.connector(), &error))
     }
 
     /// Returns the transport used to reach the engine.

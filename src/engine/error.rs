@@ -30,6 +30,9 @@ pub enum EngineError {
     /// The SSH connection failed.
     #[error("{endpoint}: {message}")]
     Ssh { endpoint: String, message: String },
+    /// sshd has no session left for a stream. Other requests still work.
+    #[error("{message}")]
+    SessionLimit { message: String },
     /// The engine on a node is not accessible.
     #[error("{message}")]
     NodeInaccessible { message: String },
@@ -165,6 +168,7 @@ impl EngineError {
         !matches!(
             self,
             Self::OutOfSequence
+                | Self::SessionLimit { .. }
                 | Self::NotFound { .. }
                 | Self::Forbidden { .. }
                 | Self::ProxyResponse { .. }
@@ -206,6 +210,7 @@ impl EngineError {
             | Self::ConnectionRefused { .. }
             | Self::Unreachable { .. }
             | Self::Ssh { .. }
+            | Self::SessionLimit { .. }
             | Self::NodeInaccessible { .. }
             | Self::NotSwarm { .. }
             | Self::LeftSwarm { .. }

@@ -1,7 +1,9 @@
 //! Converts the failure of a request that got no response into an [`EngineError`].
 
 use super::error::EngineError;
-use crate::connect::{Connector, SshError, TlsError, describe_tls_error};
+use crate::connect::{
+    Connector, SshError, SshErrorKind, TlsError, describe_tls_error, prompts::ui_login_hint,
+};
 
 /// Describes why a connection was lost.
 pub(super) fn describe_disconnect(error: &std::io::Error) -> String {
@@ -12,10 +14,21 @@ pub(super) fn describe_disconnect(error: &std::io::Error) -> String {
     }
 }
 
+pub(super) fn ssh_error(connector: &Connector, error: &SshError) -> EngineError {
+    let message = match ui_login_hint() {
+        Some(hint) if error.needs_prompt() => format!("{hint}. {error}"),
+        _ => error.to_string(),
+    };
+    match error.kind {
+        SshErrorKind::SessionLimit => EngineError::SessionLimit { message },
+        _ => EngineError::Ssh { endpoint: connector.endpoint().to_string(), message },
+    }
+}
+
 /// Classifies an HTTP client error by inspecting its chain of causes.
 pub(super) fn transport_error(
     connector: &Connector,
-    error: &hyper_util::client::legacy::Error,
+    error: &(dyn std::error::Error + 'static),
 ) -> EngineError {
     let endpoint = connector.endpoint().to_string();
     let mut io = None;
@@ -32,7 +45,7 @@ pub(super) fn transport_error(
                 tls = Some(inner.to_string());
             }
             if let Some(inner) = inner.and_then(|e| e.downcast_ref::<SshError>()) {
-                ssh = Some(inner.to_string());
+                ssh = Some(ssh_error(connector, inner));
             }
         }
         if let Some(found) = e.downcast_ref::<hyper::Error>() {
@@ -56,15 +69,15 @@ pub(super) fn transport_error(
     if let Some(message) = tls.or(tls_rejection) {
         return EngineError::Tls { endpoint, message };
     }
-    if !error.is_connect() {
+    if !error.downcast_ref().is_some_and(hyper_util::client::legacy::Error::is_connect) {
         // hyper uses this message when the connection closed before the request was sent.
         return match root_cause.contains("connection was not ready") {
             true => EngineError::ClosedBeforeRequest { endpoint },
             false => EngineError::ConnectionLost { endpoint, reason: root_cause },
         };
     }
-    if let Some(message) = ssh {
-        return EngineError::Ssh { endpoint, message };
+    if let Some(error) = ssh {
+        return error;
     }
     match io.map(std::io::Error::kind) {
         Some(std::io::ErrorKind::NotFound) => EngineError::NoSocket { endpoint },

@@ -12,17 +12,14 @@ use std::{
 
 use tokio::{net::TcpStream, sync::Mutex};
 
-use super::{
-    Forward, ForwardError, ForwardEvent, relay,
-    sessions::{Session, Sessions, lock_requests},
-};
+use super::{Forward, ForwardError, ForwardEvent, relay};
 use crate::{
     action::{
         audit::{Audit, AuditRecord, ShellRecord},
         plan::{ForwardTarget, TaskContainer, TaskProbe},
     },
     cluster::{AuditResult, ListScope, ProbeOutput, Task, TaskId, TaskState},
-    connect::{Endpoint, Tunnel},
+    connect::{Endpoint, Tunnel, prompts::can_prompt},
     engine::{ContainerNetwork, Engine, EngineError, ForwardHelper},
 };
 
@@ -45,7 +42,6 @@ pub(super) struct Destination {
     /// True if connections should try the bridge address before using a helper container.
     is_direct: AtomicBool,
     helper: Mutex<Option<Arc<Helper>>>,
-    sessions: Sessions,
     _audit: AuditedSession,
 }
 
@@ -53,7 +49,6 @@ struct Helper {
     container: ForwardHelper,
     /// The address at which each port was last seen listening.
     addresses: Mutex<HashMap<u16, IpAddr>>,
-    _session: Session,
     _audit: AuditedSession,
 }
 
@@ -62,7 +57,6 @@ impl Helper {
     async fn address_of(&self, engine: &Engine, port: u16) -> IpAddr {
         let mut addresses = self.addresses.lock().await;
         if !addresses.contains_key(&port) {
-            let _lock = lock_requests(engine).await;
             let listeners = tokio::time::timeout(LISTENERS_TIMEOUT, self.listeners(engine)).await;
             let found = pick_address(&listeners.ok().flatten().unwrap_or_default(), port);
             addresses.extend(found.map(|address| (port, address)));
@@ -93,6 +87,21 @@ fn pick_address(listeners: &[SocketAddr], port: u16) -> Option<IpAddr> {
 }
 
 impl Destination {
+    /// Prompts for a login if no task of the forward's target is reachable without one.
+    pub async fn log_in(forward: &Forward) -> Option<()> {
+        let nodes = Some(&forward.starter.nodes).filter(|_| can_prompt())?;
+        let (manager, manager_node) = nodes.manager().await?;
+        let mut tasks = running_tasks(&manager, &forward.plan.target).await.ok()?;
+        tasks.sort_by_key(|task| (task.node.as_ref() != Some(&manager_node), task.slot));
+        let mut candidate = None;
+        for node in tasks.into_iter().filter_map(|task| task.node).take(MAX_NODES) {
+            let error = nodes.engine(&node).await.err()?;
+            candidate = candidate.or(error.needs_prompt().then_some(node));
+        }
+        nodes.log_in(&[candidate?]).await;
+        Some(())
+    }
+
     /// Finds a running task of the forward's target. Prefers `previous`, then the manager's node.
     pub async fn find(forward: &Forward, previous: Option<TaskId>) -> Result<Self, ForwardError> {
         let target = &forward.plan.target;
@@ -158,14 +167,13 @@ impl Destination {
             && engine.connector().shares_network_with(id, network.pid).await;
         let audit =
             AuditedSession::start(forward, audit_record("port-forward", forward, &container));
-        let (is_direct, (helper, sessions)) = (is_direct.into(), Default::default());
+        let (is_direct, helper) = (is_direct.into(), Default::default());
         let _audit = audit.await;
-        Ok(Some(Self { engine, network, is_direct, helper, sessions, _audit, container }))
+        Ok(Some(Self { engine, network, is_direct, helper, _audit, container }))
     }
 
     /// Returns true if the container still runs and holds the same address.
     pub async fn is_current(&self) -> bool {
-        let _lock = lock_requests(&self.engine).await;
         let network = self.engine.container_network(&self.container.id).await;
         network.is_ok_and(|network| network.as_ref() == Some(&self.network))
     }
@@ -212,16 +220,13 @@ impl Destination {
     ) -> Result<(), ForwardError> {
         let TaskContainer { name, host, .. } = &self.container;
         let helper = self.helper(forward, port).await?;
-        let session = self.sessions.acquire(forward, &self.engine, &self.container).await;
-        let engine = &session.engine;
+        let engine = &self.engine;
         let address = helper.address_of(engine, port).await;
-        let connection = {
-            let _lock = lock_requests(engine).await;
-            let command = vec!["nc".to_owned(), address.to_string(), port.to_string()];
-            engine.run_in_helper(&helper.container, command).await
-        };
+        let command = vec!["nc".to_owned(), address.to_string(), port.to_string()];
+        let connection = engine.run_in_helper(&helper.container, command).await;
         let (exec, stream) = match connection {
             Ok(connection) => connection,
+            Err(error @ EngineError::SessionLimit { .. }) => return Err(node_error(host, &error)),
             Err(error) => {
                 // The helper may have been removed, so the next connection starts another.
                 self.helper.lock().await.take_if(|current| Arc::ptr_eq(current, &helper));
@@ -231,10 +236,7 @@ impl Destination {
         if relay::through_command(client, stream, &forward.counters).await {
             return Ok(());
         }
-        let state = {
-            let _lock = lock_requests(engine).await;
-            engine.exec_state(exec.id()).await
-        };
+        let state = engine.exec_state(exec.id()).await;
         match state.map(|state| state.exit_code) {
             Ok(Some(1..)) => {
                 helper.addresses.lock().await.remove(&port);
@@ -259,21 +261,21 @@ impl Destination {
             Some(image) => format!("debug_image {image} is not on {host}. Pull it there"),
             None => format!("{host} has no BusyBox image. Pull busybox there, or set debug_image"),
         };
-        let session = self.sessions.acquire(forward, &self.engine, &self.container).await;
-        let engine = session.engine.clone();
-        let _lock = lock_requests(&engine).await;
-        let images = self.helper_images(&engine, configured).await;
+        let engine = &self.engine;
+        let images = self.helper_images(engine, configured).await;
         for image in images.map_err(|error| node_error(host, &error))? {
             match engine.start_forward_helper(&image, id).await {
                 Ok(container) => {
                     let record = audit_record("port-forward helper", forward, &self.container);
                     let audit = AuditedSession::start(forward, record.with("debug_image", image));
                     let (addresses, _audit) = (Mutex::default(), audit.await);
-                    let helper =
-                        Arc::new(Helper { container, addresses, _session: session, _audit });
+                    let helper = Arc::new(Helper { container, addresses, _audit });
                     return Ok(Arc::clone(current.insert(helper)));
                 }
                 Err(error) if error.is_connection_error() => return Err(node_error(host, &error)),
+                Err(error @ EngineError::SessionLimit { .. }) => {
+                    return Err(node_error(host, &error));
+                }
                 // The task's own image usually lacks BusyBox, so don't report this failure.
                 Err(_) if configured.is_none() && image == self.network.image => {}
                 Err(error) => reason = format!("BusyBox did not start on {host}: {error}"),

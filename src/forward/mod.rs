@@ -7,7 +7,6 @@
 
 mod destination;
 mod relay;
-mod sessions;
 
 use std::{
     io,
@@ -88,14 +87,6 @@ pub enum ForwardError {
         "can't reach {task} on port {port}. The port is closed, or it needs a helper container"
     )]
     HelperNotAllowed { task: String, port: u16 },
-    #[error(
-        "a client is waiting, because sshd on {host} has no free session. {}",
-        match login_error {
-            Some(error) => format!("Another login failed: {error}"),
-            None => "Allow TCP forwarding there to lift the limit".to_owned(),
-        }
-    )]
-    SessionLimit { host: String, login_error: Option<String> },
     #[error("{0} uses this machine's network, so port {1} would be forwarded to itself")]
     Loop(String, u16),
     #[error("{0} has no running task")]
@@ -174,6 +165,7 @@ impl Forward {
         for port in &mut self.plan.ports {
             listeners.push((listen(port).await?, port.remote));
         }
+        Destination::log_in(self).await;
         let needs_permission = self.destination().await?.missing_permission(self);
         self.report(ForwardEvent::Listening(self.plan.ports.clone())).await;
         if let Some(error) = needs_permission {

@@ -7,7 +7,6 @@ use super::context::{JobContext, JobEvent, OutputLine};
 use crate::{
     access::shell::{ShellError, ShellIo, ShellOutcome, ShellOutput, ShellStarter},
     action::plan::{ApprovedShell, ShellPlan},
-    connect::SshPrompts,
     engine::Output,
     job::JobOutcome,
 };
@@ -22,13 +21,10 @@ const UNREACHABLE: u8 = 125;
 const NOT_STARTED: u8 = 126;
 
 pub(super) async fn run(context: &JobContext, shells: &[ApprovedShell]) -> JobOutcome {
-    // Several logins at once can't share the terminal.
-    let starter =
-        ShellStarter { ssh_prompts: SshPrompts::Never, ..context.services.shells.clone() };
     let permits = Semaphore::new(MAX_CONCURRENT);
     let mut commands = FuturesUnordered::new();
     for shell in shells {
-        commands.push(run_in_task(context, &starter, &permits, shell));
+        commands.push(run_in_task(context, &context.services.shells, &permits, shell));
     }
     let finished = async {
         let mut highest = 0;

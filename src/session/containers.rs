@@ -85,7 +85,7 @@ async fn list(node: NodeId, engines: NodeEngines, budget: Budget, out: EventSend
         let (containers, wait) = match engines.engine(&node).await {
             Err(error) => {
                 let wait =
-                    if error.needs_prompt { PROMPT_RETRY_DELAY } else { backoff.next_delay() };
+                    if error.needs_prompt() { PROMPT_RETRY_DELAY } else { backoff.next_delay() };
                 (Err(error), wait)
             }
             Ok(engine) => {

@@ -231,7 +231,7 @@ impl Collector {
         let host =
             self.access.ssh_host(node).filter(|_| self.allows(query.login)).ok_or(NO_ACCESS)?;
         let deadline = self.deadline.min(Instant::now() + LOST_HOST_TIMEOUT);
-        Ok(HostReading::Lost(liveness(host, &node.id, deadline).await))
+        liveness(host, &node.id, deadline).await.map(HostReading::Lost)
     }
 
     fn allows(&self, login: Login) -> bool {
@@ -287,16 +287,20 @@ async fn identify(endpoint: Endpoint) -> Option<EngineOfNode> {
 }
 
 /// Tests what responds at the address of a node that is down.
-async fn liveness(host: Connector, node: &NodeId, deadline: Instant) -> Liveness {
-    // Preparing a shell logs in. Unlike `log_in`, it doesn't also wait for the engine.
+async fn liveness(host: Connector, node: &NodeId, deadline: Instant) -> Result<Liveness, String> {
+    // Starting a shell logs in. Unlike `log_in`, it doesn't also wait for the engine.
     match timeout_at(deadline, host.shell("true")).await {
         Ok(Some(Ok(_))) => {}
-        Ok(Some(Err(error))) if error.needs_prompt => return Liveness::HostResponds,
-        Ok(Some(Err(_)) | None) | Err(_) => return Liveness::NoResponse,
+        Ok(Some(Err(error))) if error.needs_prompt() => {
+            // A rejected login is rarely repeated, and an old one says nothing about the present.
+            let is_recent = error.at.elapsed() < LOST_HOST_TIMEOUT;
+            return if is_recent { Ok(Liveness::HostResponds) } else { Err(error.to_string()) };
+        }
+        Ok(Some(Err(_)) | None) | Err(_) => return Ok(Liveness::NoResponse),
     }
-    match timeout_at(deadline, Engine::new(host).node_info(wall_clock)).await {
+    Ok(match timeout_at(deadline, Engine::new(host).node_info(wall_clock)).await {
         Ok(Ok(info)) if info.node.as_ref() == Some(node) => Liveness::EngineResponds,
         Ok(Ok(_)) => Liveness::LeftSwarm,
         Ok(Err(_)) | Err(_) => Liveness::EngineStopped,
-    }
+    })
 }

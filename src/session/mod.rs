@@ -37,6 +37,7 @@ pub use crate::state::Record;
 pub use actor::SessionConfig;
 pub use connection::{
     leaderless::leaderless,
+    log_in::{LOGIN_TIMEOUT, try_logins},
     one_shot::{
         FullState, ManagerError, NoUsableManager, ProbeOnly, RespondsToLists, select_manager,
         select_managers,
@@ -83,7 +84,7 @@ pub use load::{connect_and_probe, load_once};
 /// Types that events carry, re-exported so that the UI doesn't need to import other modules.
 pub use crate::{
     action::execute::Outcome,
-    connect::Transport,
+    connect::{Transport, prompts::LoginRequest},
     engine::{DecodeErrors, DecodedList, JournalKind, LogFrame, Output, TerminalSize},
     recorder::DeployOptions,
     state::DeployedFiles,

@@ -254,6 +254,10 @@ pub enum Command {
     UserActive,
     /// Requests a report of the load that watching causes.
     Usage,
+    /// Like [`Self::Retry`], but also prompts for failed logins. Only the user may cause this.
+    Reconnect,
+    /// Connects to a node, with prompts if necessary. Only the user may cause this.
+    LogIn(NodeId),
     /// Reconnects immediately instead of waiting for the backoff.
     Retry,
 }

@@ -11,6 +11,7 @@ use crate::{
     access::shell::{OpenShells, ShellWarning},
     action::plan::ApprovedPlugin,
     background,
+    connect::prompts::{LoginRequest, prompt_in_ui},
     grant::ClusterNo,
     session::{
         actor::{Actor, SessionConfig},
@@ -100,10 +101,16 @@ impl Sessions {
         self.plugins.prepare(approved)
     }
 
-    /// Starts a deferred session.
+    /// Returns the logins for which the UI must release the terminal. Errors name `reconnect_key`.
+    pub fn login_requests(reconnect_key: &str) -> mpsc::UnboundedReceiver<LoginRequest> {
+        prompt_in_ui(reconnect_key)
+    }
+
+    /// Starts a deferred session for the user, with prompts if necessary.
     pub fn open(&mut self, cluster_no: ClusterNo) {
         if let Some(config) = self.deferred.remove(&cluster_no) {
             background::spawn(self.actor(cluster_no, config).run());
+            self.send(cluster_no, Command::Reconnect);
         }
     }
 

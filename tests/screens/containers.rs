@@ -212,7 +212,7 @@ fn unreachable_node_shows_the_reason_and_a_hint() {
     let unreachable = |reason: &str| NodeAccessError {
         reason: reason.into(),
         hint: "say how to log in".into(),
-        needs_prompt: true,
+        login: None,
         node_removed: false,
     };
     let send_error = |driver: &mut Driver, reason| {

@@ -102,6 +102,7 @@ const SESSION_PROTOCOL_TYPES: &[&str] = &[
     "SearchUpdate",
     "SearchedLog",
     "LogSourceId",
+    "LoginRequest",
     "ManagerStatus",
     "NodeAccessError",
     "NodeAccess",
@@ -352,6 +353,15 @@ fn only_the_gate_builds_an_http_client() {
         .map(|file| file.strip_prefix(&src).unwrap().display().to_string())
         .collect();
     assert_eq!(clients, ["engine/gate/mod.rs"]);
+    // An SSH session is an HTTP client too, and opening one takes a `SessionUse`.
+    for file in source_files(&src) {
+        let is_allowed =
+            ["connect", "engine/gate"].iter().any(|dir| file.starts_with(src.join(dir)));
+        assert!(
+            is_allowed || !fs::read_to_string(&file).unwrap().contains("SessionUse"),
+            "{file:?}"
+        );
+    }
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Connects to one node's engine: resolves the address, logs in, and verifies the node ID.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
-use tokio::sync::Semaphore;
+use tokio::{sync::Semaphore, time::sleep};
 
 use super::{NodeAccess, NodeAccessError, node_entry::NodeConnection};
 use crate::{
@@ -10,7 +10,8 @@ use crate::{
     cluster::{Node, NodeId},
     connect::{
         Connector, Endpoint, NodeAddress, NodeRoute, NodeSettings, RouteError, SshError,
-        SshPrompts, node_route,
+        SshErrorKind, node_route,
+        prompts::{PendingLogin, ui_login_hint},
     },
     engine::{Engine, NodeInfo},
     text::truncate_message,
@@ -21,13 +22,13 @@ static LOGIN_PERMITS: Semaphore = Semaphore::const_new(8);
 
 /// The maximum number of login attempts when sshd reports too many concurrent connections.
 const MAX_LOGIN_ATTEMPTS: u32 = 3;
+const THROTTLE_DELAY: Duration = Duration::from_millis(300);
 
 /// Connects to a node, using the address that the current manager reports for it.
 pub(super) async fn log_in(
     settings: Arc<NodeSettings>,
     manager: Option<EngineAndNode>,
     node: NodeId,
-    prompts: SshPrompts,
 ) -> Result<NodeConnection, NodeAccessError> {
     let Some((manager, manager_node)) = manager else {
         return Err(NodeAccessError::new(
@@ -57,28 +58,17 @@ pub(super) async fn log_in(
     }
     let route = route.map_err(|error| NodeAccessError::new(error.to_string(), hint(&settings)))?;
     let _turn = LOGIN_PERMITS.acquire().await;
-    let connector = connect(&route, manager.connector(), prompts).await;
-    let connector = connector.map_err(|error| login_error(&settings, &route, &details, &error))?;
+    let connector = Connector::to_node(&route, manager.connector());
+    if let Err(error) = connect(&connector).await {
+        let name = details.hostname.to_string();
+        let login = error.needs_prompt().then_some(PendingLogin { name, connector });
+        return Err(NodeAccessError { login, ..login_error(&settings, &route, &details, &error) });
+    }
     let mut engine = Engine::new(connector);
     let info = engine.node_info(wall_clock).await;
     let info = info.map_err(|e| NodeAccessError::new(e.to_string(), hint(&settings)))?;
     let access = NodeAccess::from_transport(engine.transport(), route.jump);
     verify_identity(engine, info, access, &node, &details.hostname)
-}
-
-/// Opens another SSH connection to `node`, whose engine is `current`. Never prompts.
-///
-/// # Errors
-/// Returns the reason if the login fails or leads to another node.
-pub async fn log_in_again(current: &Engine, node: &NodeId) -> Result<Engine, String> {
-    let _turn = LOGIN_PERMITS.acquire().await;
-    let connector = current.connector().dedicated();
-    connector.log_in(SshPrompts::Never).await.map_err(|error| error.to_string())?;
-    let mut engine = Engine::new(connector);
-    let info = engine.node_info(wall_clock).await.map_err(|error| error.to_string())?;
-    let access = NodeAccess::from_transport(engine.transport(), false);
-    let verified = verify_identity(engine, info, access, node, &fallback_name(node));
-    verified.map(|connection| connection.engine).map_err(|error| error.reason)
 }
 
 /// Returns the route to the engine of `node`.
@@ -96,21 +86,14 @@ fn fallback_name(node: &NodeId) -> String {
     node.short().to_owned()
 }
 
-async fn connect(
-    route: &NodeRoute,
-    manager: &Connector,
-    prompts: SshPrompts,
-) -> Result<Connector, SshError> {
-    let mut attempts = 0;
-    loop {
-        attempts += 1;
-        let connector = Connector::to_node(route, manager);
-        match connector.log_in(prompts).await {
-            Ok(()) => return Ok(connector),
-            Err(error) if error.is_throttled() && attempts < MAX_LOGIN_ATTEMPTS => {}
-            Err(error) => return Err(error),
+async fn connect(connector: &Connector) -> Result<(), SshError> {
+    for _ in 1..MAX_LOGIN_ATTEMPTS {
+        match connector.log_in().await {
+            Err(error) if error.kind == SshErrorKind::Throttled => sleep(THROTTLE_DELAY).await,
+            result => return result.map(drop),
         }
     }
+    connector.log_in().await.map(drop)
 }
 
 /// Verifies that the engine belongs to `node`. Addresses get reused, and a hostname may resolve to
@@ -146,19 +129,19 @@ fn login_error(
     let through = if route.jump { " through the manager" } else { "" };
     let reason = format!("{}{through}: {error}", route.endpoint);
     let hint = match &route.endpoint {
-        Endpoint::Ssh(_) if error.needs_prompt => {
-            "run 'skep nodes --login' to log in to all nodes interactively".to_owned()
-        }
+        Endpoint::Ssh(_) if error.needs_prompt() => ui_login_hint()
+            .unwrap_or(match error.kind {
+                SshErrorKind::UnknownHostKey => "run 'skep nodes --login' to verify the host keys",
+                _ => "set up an SSH key, or test a password with 'skep nodes --login'",
+            })
+            .to_owned(),
         _ if !node.is_up() => "the Swarm also reports this node as down".to_owned(),
         _ if route.jump => {
             format!("{}, with jump = false if the manager forbids TCP forwarding", hint(settings))
         }
         _ => hint(settings),
     };
-    NodeAccessError {
-        needs_prompt: error.needs_prompt,
-        ..NodeAccessError::new(truncate_message(&reason), hint)
-    }
+    NodeAccessError::new(truncate_message(&reason), hint)
 }
 
 fn hint(settings: &NodeSettings) -> String {

@@ -13,13 +13,17 @@ pub mod survey;
 
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use tokio::sync::{mpsc, oneshot};
 
 use self::pool::{NodePool, NodeRequest, PoolTimings};
 use crate::{
     background,
     cluster::{Machine, NodeId},
-    connect::{NodeSettings, SshPrompts, Transport},
+    connect::{
+        NodeSettings, Transport,
+        prompts::{PendingLogin, can_prompt, request_logins},
+    },
     engine::{Engine, TaskExit},
 };
 
@@ -30,8 +34,8 @@ pub struct NodeAccessError {
     pub reason: String,
     /// A one-line suggestion for fixing the error.
     pub hint: String,
-    /// Whether an interactive SSH prompt might resolve the error.
-    pub needs_prompt: bool,
+    /// The interactive login that might resolve the error.
+    pub login: Option<PendingLogin>,
     /// Whether the node has been removed from the Swarm.
     pub node_removed: bool,
 }
@@ -121,9 +125,7 @@ impl NodeEngines {
         let (requests, request_rx) = mpsc::unbounded_channel();
         let (update_tx, update_rx) = mpsc::unbounded_channel();
         let settings = Arc::new(settings);
-        let login = move |manager, node, prompts| {
-            login::log_in(Arc::clone(&settings), manager, node, prompts)
-        };
+        let login = move |manager, node| login::log_in(Arc::clone(&settings), manager, node);
         background::spawn(NodePool::new(login, update_tx, PoolTimings::default()).run(request_rx));
         (Self(requests), update_rx)
     }
@@ -152,22 +154,33 @@ impl NodeEngines {
     /// # Errors
     /// Returns an error if the node is unreachable or a different engine responds.
     pub async fn engine(&self, node: &NodeId) -> Result<Engine, NodeAccessError> {
-        self.engine_with_prompts(node, SshPrompts::Never).await
+        let (reply_tx, reply_rx) = oneshot::channel();
+        let _ = self.0.send(NodeRequest::Engine(node.clone(), reply_tx));
+        reply_rx.await.unwrap_or_else(|_| Err(NodeAccessError::shutting_down()))
     }
 
-    /// Like [`Self::engine`], but `prompts` can allow SSH to prompt on the terminal. Prompts must not
-    /// be allowed while the UI owns the terminal.
-    ///
-    /// # Errors
-    /// Returns an error if the node is unreachable or a different engine responds.
-    pub async fn engine_with_prompts(
-        &self,
-        node: &NodeId,
-        prompts: SshPrompts,
-    ) -> Result<Engine, NodeAccessError> {
+    /// Connects to `nodes`, and lets ssh prompt where that is necessary and possible. Call this only
+    /// for nodes that the user's current action needs. [`Self::engine`] reports any failure.
+    pub async fn log_in(&self, nodes: &[NodeId]) {
+        if !can_prompt() {
+            return;
+        }
+        let results = join_all(nodes.iter().map(|node| self.engine(node))).await;
+        let mut logins =
+            Vec::from_iter(results.into_iter().filter_map(|result| result.err()?.login));
+        logins.sort_by(|a, b| a.name.cmp(&b.name));
+        logins.dedup();
+        if !logins.is_empty() {
+            request_logins(logins).await;
+            self.retry();
+        }
+    }
+
+    /// Returns the logins of the nodes that have failed for lack of a prompt, as of this call.
+    pub fn pending_logins(&self) -> oneshot::Receiver<Vec<PendingLogin>> {
         let (reply_tx, reply_rx) = oneshot::channel();
-        let _ = self.0.send(NodeRequest::Engine(node.clone(), prompts, reply_tx));
-        reply_rx.await.unwrap_or_else(|_| Err(NodeAccessError::shutting_down()))
+        let _ = self.0.send(NodeRequest::PendingLogins(reply_tx));
+        reply_rx
     }
 
     /// Returns a node's engine if it is already connected. Never opens a new connection.
@@ -204,12 +217,16 @@ impl NodeEngines {
 }
 
 impl NodeAccessError {
+    pub fn needs_prompt(&self) -> bool {
+        self.login.is_some()
+    }
+
     fn shutting_down() -> Self {
         Self::new("skep is shutting down", "restart skep")
     }
 
     pub(crate) fn new(reason: impl Into<String>, hint: impl Into<String>) -> Self {
-        Self { reason: reason.into(), hint: hint.into(), needs_prompt: false, node_removed: false }
+        Self { reason: reason.into(), hint: hint.into(), login: None, node_removed: false }
     }
 }
 

@@ -8,6 +8,7 @@ use super::{NodeAccess, NodeAccessError, NodeAccessStatus};
 use crate::{
     access::{backoff::Backoff, exit_feed::ExitFeed},
     cluster::Machine,
+    connect::prompts::PendingLogin,
     engine::{Engine, NodeInfo},
 };
 
@@ -85,6 +86,22 @@ impl NodeEntry {
             ConnectionState::Failed(error) => error.clone().into(),
         };
         NodeAccessStatus { access, machine: self.machine.clone() }
+    }
+
+    pub fn pending_login(&self) -> Option<PendingLogin> {
+        let ConnectionState::Failed(error) = &self.state else { return None };
+        error.login.clone()
+    }
+
+    /// Returns true if the entry may be dropped for being idle.
+    pub fn may_expire(&self) -> bool {
+        match &self.state {
+            ConnectionState::Untried => true,
+            ConnectionState::Connecting => false,
+            ConnectionState::Connected(connection) => !connection.engine.connector().was_prompted(),
+            // A view may still offer the login.
+            ConnectionState::Failed(error) => !error.needs_prompt(),
+        }
     }
 
     /// Clears a failed state so that the next request tries to connect again.

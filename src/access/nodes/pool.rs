@@ -15,7 +15,7 @@ use super::{
 use crate::{
     access::{backoff::Backoff, exit_feed::ExitFeed, panics::catch_panic},
     cluster::{Machine, NodeId},
-    connect::SshPrompts,
+    connect::prompts::PendingLogin,
     engine::{Engine, EngineError, TaskExit},
 };
 
@@ -63,7 +63,7 @@ pub(super) type EngineAndNode = (Engine, NodeId);
 pub(super) enum NodeRequest {
     Manager(Engine, NodeId),
     CurrentManager(oneshot::Sender<Option<EngineAndNode>>),
-    Engine(NodeId, SshPrompts, oneshot::Sender<Result<Engine, NodeAccessError>>),
+    Engine(NodeId, oneshot::Sender<Result<Engine, NodeAccessError>>),
     Status(NodeId, oneshot::Sender<NodeAccessStatus>),
     /// Requests a node's engine only if it is already connected.
     ConnectedEngine(NodeId, oneshot::Sender<Option<Engine>>),
@@ -72,6 +72,7 @@ pub(super) enum NodeRequest {
     Poll(NodeId),
     /// Sets the channel for the task exits on connected nodes.
     ReportExits(mpsc::Sender<TaskExit>),
+    PendingLogins(oneshot::Sender<Vec<PendingLogin>>),
     /// Retries all failed connections.
     Retry,
 }
@@ -97,7 +98,7 @@ pub(super) struct NodePool<L> {
 
 impl<L, F> NodePool<L>
 where
-    L: Fn(Option<EngineAndNode>, NodeId, SshPrompts) -> F + Send + 'static,
+    L: Fn(Option<EngineAndNode>, NodeId) -> F + Send + 'static,
     F: Future<Output = Result<NodeConnection, NodeAccessError>> + Send + 'static,
 {
     pub fn new(
@@ -124,7 +125,7 @@ where
             let is_idle = self.nodes.is_empty();
             tokio::select! {
                 request = request_rx.recv() => match request {
-                    Some(request) => self.request(request).await,
+                    Some(request) => self.request(request),
                     None => return,
                 },
                 Some(Ok((node, generation, result))) = self.jobs.join_next() => {
@@ -135,7 +136,7 @@ where
         }
     }
 
-    async fn request(&mut self, request: NodeRequest) {
+    fn request(&mut self, request: NodeRequest) {
         match request {
             NodeRequest::Manager(engine, node) => {
                 let before = self
@@ -150,7 +151,7 @@ where
                     }
                 }
             }
-            NodeRequest::Engine(node, prompts, reply) => {
+            NodeRequest::Engine(node, reply) => {
                 // No verification is needed, because the manager reported its own node ID.
                 if let Some((engine, manager_node)) = &self.manager
                     && *manager_node == node
@@ -158,10 +159,10 @@ where
                     let _ = reply.send(Ok(engine.clone()));
                     return;
                 }
-                self.add_waiter(node, prompts, Waiter::Engine(reply)).await;
+                self.add_waiter(node, Waiter::Engine(reply));
             }
             NodeRequest::Status(node, reply) => {
-                self.add_waiter(node, SshPrompts::Never, Waiter::Status(reply)).await;
+                self.add_waiter(node, Waiter::Status(reply));
             }
             NodeRequest::Poll(node) => {
                 if let Some(entry) = self.nodes.get_mut(&node) {
@@ -169,15 +170,21 @@ where
                     entry.clear_failure();
                 }
                 let (unused_reply, _) = oneshot::channel();
-                self.add_waiter(node, SshPrompts::Never, Waiter::Status(unused_reply)).await;
+                self.add_waiter(node, Waiter::Status(unused_reply));
             }
             NodeRequest::ConnectedEngine(node, reply) => {
-                let _ = reply.send(self.connected_engine(&node).await);
+                let _ = reply.send(self.connected_engine(&node));
             }
             NodeRequest::CurrentManager(reply) => {
                 let _ = reply.send(self.manager.clone());
             }
             NodeRequest::ReportExits(exits) => self.exits = Some(exits),
+            NodeRequest::PendingLogins(reply) => {
+                let mut logins =
+                    Vec::from_iter(self.nodes.values().filter_map(NodeEntry::pending_login));
+                logins.sort_by(|a, b| a.name.cmp(&b.name));
+                let _ = reply.send(logins);
+            }
             NodeRequest::Retry => {
                 for entry in self.nodes.values_mut() {
                     entry.clear_failure();
@@ -200,7 +207,7 @@ where
         }
     }
 
-    async fn connected_engine(&self, node: &NodeId) -> Option<Engine> {
+    fn connected_engine(&self, node: &NodeId) -> Option<Engine> {
         if let Some((engine, manager_node)) = &self.manager
             && manager_node == node
         {
@@ -210,24 +217,23 @@ where
             return None;
         };
         let is_alive = match connection.access {
-            NodeAccess::Ssh { .. } => connection.engine.connector().is_logged_in().await,
+            NodeAccess::Ssh { .. } => connection.engine.connector().is_logged_in(),
             _ => true,
         };
         is_alive.then(|| connection.engine.clone())
     }
 
     /// Replies to `waiter` with the cached state if it is still valid, or after connecting.
-    async fn add_waiter(&mut self, node: NodeId, prompts: SshPrompts, waiter: Waiter) {
+    fn add_waiter(&mut self, node: NodeId, waiter: Waiter) {
         let entry = self.nodes.entry(node.clone()).or_insert_with(NodeEntry::new);
         entry.last_used = Instant::now();
         let is_state_valid = match &entry.state {
             ConnectionState::Connected(connection) => match connection.access {
-                NodeAccess::Ssh { .. } => connection.engine.connector().is_logged_in().await,
+                NodeAccess::Ssh { .. } => connection.engine.connector().is_logged_in(),
                 _ => entry.state_changed_at.elapsed() < self.timings.reverify_interval,
             },
             ConnectionState::Failed(_) => {
                 entry.state_changed_at.elapsed() < self.timings.failure_ttl
-                    && prompts == SshPrompts::Never
             }
             ConnectionState::Connecting => true,
             ConnectionState::Untried => false,
@@ -236,15 +242,15 @@ where
         if is_state_valid {
             self.notify_waiters(&node);
         } else {
-            self.log_in(&node, prompts);
+            self.log_in(&node);
         }
     }
 
-    fn log_in(&mut self, node: &NodeId, prompts: SshPrompts) {
+    fn log_in(&mut self, node: &NodeId) {
         let Some(entry) = self.nodes.get_mut(node) else { return };
         entry.set_state(ConnectionState::Connecting);
         let (generation, id) = (entry.generation, node.clone());
-        let login = (self.login)(self.manager.clone(), node.clone(), prompts);
+        let login = (self.login)(self.manager.clone(), node.clone());
         self.jobs.spawn(async move {
             let result = catch_panic(id.short(), login).await;
             let result = result.unwrap_or_else(|e| {
@@ -333,7 +339,7 @@ where
             }
             JobResult::Login(Err(error)) => {
                 // Rarely retry a failure that needs a prompt, because sshd counts failed attempts.
-                let wait = if error.needs_prompt {
+                let wait = if error.needs_prompt() {
                     self.timings.idle_timeout
                 } else {
                     entry.backoff.next_delay()
@@ -384,10 +390,8 @@ where
             let Some(entry) = self.nodes.get_mut(&node) else { continue };
             entry.last_used = now;
             match &entry.state {
-                ConnectionState::Untried => self.log_in(&node, SshPrompts::Never),
-                ConnectionState::Failed(_) if now >= entry.retry_at => {
-                    self.log_in(&node, SshPrompts::Never)
-                }
+                ConnectionState::Untried => self.log_in(&node),
+                ConnectionState::Failed(_) if now >= entry.retry_at => self.log_in(&node),
                 ConnectionState::Connected(_)
                     if !entry.is_checking
                         && is_due(entry.last_check, self.timings.check_interval) =>
@@ -401,7 +405,7 @@ where
         let is_unused = |entry: &NodeEntry| {
             entry.waiters.is_empty()
                 && now - entry.last_used >= self.timings.idle_timeout
-                && !matches!(entry.state, ConnectionState::Connecting)
+                && entry.may_expire()
         };
         let unused = self.nodes.extract_if(|_, entry| is_unused(entry));
         for (node, entry) in unused {
@@ -440,7 +444,7 @@ mod tests {
     ) -> (NodeEngines, mpsc::UnboundedReceiver<NodeAccessUpdate>, Arc<AtomicUsize>) {
         let count = Arc::new(AtomicUsize::new(0));
         let counter = Arc::clone(&count);
-        let login = move |_, _, _| {
+        let login = move |_, _| {
             let fails = fails(counter.fetch_add(1, Relaxed));
             async move {
                 tokio::task::yield_now().await;
@@ -547,7 +551,7 @@ mod tests {
         let socket = dir.path().join("d.sock");
         let listener = tokio::net::UnixListener::bind(&socket).unwrap();
         let node_engine = Engine::new(Connector::new(Endpoint::Unix(socket)));
-        let login = move |_, _, _| {
+        let login = move |_, _| {
             let connection = NodeConnection { engine: node_engine.clone(), ..connected_engine() };
             std::future::ready(Ok::<_, NodeAccessError>(connection))
         };

@@ -18,7 +18,6 @@ use crate::{
     },
     background,
     cluster::{AuditResult, NodeId},
-    connect::SshPrompts,
     engine::{Engine, EngineError, Exec, ExecSpec, Image, ShellStream, ShellWriter, TerminalSize},
     grant::ShellGrant,
     state::{LockedShell, ShellStore, StoredShell},
@@ -45,8 +44,6 @@ pub struct ShellStarter {
     pub nodes: NodeEngines,
     /// The configured image for debug containers.
     pub debug_image: Option<String>,
-    /// Whether SSH may prompt on the terminal. Must not be allowed while the UI owns the terminal.
-    pub ssh_prompts: SshPrompts,
 }
 
 impl ShellStarter {
@@ -183,13 +180,7 @@ impl ShellStarter {
         name: &str,
         host: &str,
     ) -> Result<Engine, ShellError> {
-        let mut result = self.nodes.engine(node).await;
-        if self.ssh_prompts == SshPrompts::Terminal
-            && result.as_ref().is_err_and(|error| error.needs_prompt)
-        {
-            result = self.nodes.engine_with_prompts(node, SshPrompts::Terminal).await;
-        }
-        result.map_err(|shell_error| {
+        self.nodes.engine(node).await.map_err(|shell_error| {
             ShellError::Unreachable(format!(
                 "{name} runs on {host}, which can't be reached: {}; {}",
                 shell_error.reason, shell_error.hint
@@ -245,6 +236,10 @@ impl ShellStarter {
             Err(error) if error.is_outcome_unknown() => {
                 let message = format!("{}: {error}; the command may have run", shell.host);
                 return Err((ShellError::Unreachable(message), Some(shell_record)));
+            }
+            Err(error @ EngineError::SessionLimit { .. }) => {
+                shell_record.remove();
+                return Err((from_engine_error(&error, shell), None));
             }
             // The command may be running despite the error.
             Err(error) => return Err((from_engine_error(&error, shell), Some(shell_record))),

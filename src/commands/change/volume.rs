@@ -197,6 +197,7 @@ pub async fn remove(
     let [id] = &select_nodes(&cluster.store, &[node.to_owned()])?[..] else {
         bail!("several nodes are named {node}. Use an ID");
     };
+    engines.log_in(std::slice::from_ref(id)).await;
     let engine = engines.engine(id).await.map_err(|e| anyhow!("{}; {}", e.reason, e.hint))?;
     let volumes = engine.stored_volumes(false).await?;
     let volume = volumes.iter().find(|volume| &*volume.name == name);

@@ -110,6 +110,7 @@ pub async fn run(
     let (open_shells, shell_warnings) = OpenShells::new();
     let shells =
         shell_starter(&cluster, engine.clone(), &probe, shell_grant, &history, open_shells.clone());
+    shells.nodes.log_in(&plan.operation.container_nodes()).await;
     let job = Job::new(JobServices { manager: engine, grant, shells, credentials }, approved);
     let (mut signals, mut signal_code) = (ExitSignals::new()?, None);
     let interrupted = async || signal_code = Some(signals.next().await);

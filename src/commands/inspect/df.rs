@@ -36,6 +36,9 @@ pub async fn run(choice: ClusterSelection, names: &[String], json: bool) -> Resu
     let nodes = select_nodes(store, names).exit_code(USAGE)?;
     let (engines, _) = NodeEngines::start(target.nodes.clone());
     engines.use_manager(cluster.engine.clone(), NodeId::from(&*store.info().manager_id));
+    if !names.is_empty() {
+        engines.log_in(&nodes).await;
+    }
     let reads = read_disk_usage(&engines, nodes.clone(), DiskScope::Full);
     let mut usage: NodeDiskUsage = reads.join_all().await.into_iter().collect();
     let engines = &engines;

@@ -49,6 +49,9 @@ impl Inventory {
         let nodes = select_nodes(store, names).exit_code(USAGE)?;
         let (engines, _) = NodeEngines::start(target.nodes.clone());
         engines.use_manager(cluster.engine.clone(), NodeId::from(&*store.info().manager_id));
+        if !names.is_empty() {
+            engines.log_in(&nodes).await;
+        }
         let reads = read_images(&engines, nodes.clone());
         let retained = load_retained_images(
             history.clone(),

@@ -37,8 +37,9 @@ pub async fn run(choice: ClusterSelection, args: &NodeLogsArgs) -> Result<u8> {
         nodes.into_iter().next().with_context(|| format!("No such node: {}", args.name))?
     };
     let kind = if args.kernel { JournalKind::Kernel } else { JournalKind::Engine };
-    let (access, source) =
-        (LogAccess::new(manager, manager_node, cluster.nodes), LogSourceId::Journal(node, kind));
+    let access = LogAccess::new(manager, manager_node, cluster.nodes);
+    access.nodes.log_in(std::slice::from_ref(&node)).await;
+    let source = LogSourceId::Journal(node, kind);
     let criteria = selection.resolve(now().add_nanos(probe.skew))?;
     let is_search = criteria.filters_content() || criteria.since.or(criteria.until).is_some();
     let mut request = LogRequest {

@@ -3,7 +3,6 @@
 pub(crate) mod cluster_snapshot;
 pub(crate) mod error;
 pub(crate) mod investigate;
-pub(crate) mod log_in;
 pub(crate) mod node_session;
 pub(crate) mod output;
 pub(crate) mod read_swarms;

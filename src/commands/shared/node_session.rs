@@ -14,7 +14,7 @@ use crate::{
     action::audit::Audit,
     cluster::NodeId,
     commands::{containers::exec::terminate_shells, shared::user::whoami},
-    connect::{ClusterTarget, SshPrompts},
+    connect::ClusterTarget,
     engine::Engine,
     grant::ShellGrant,
     session::{LogAccess, add_route_evidence, missing_lists},
@@ -75,7 +75,6 @@ impl NodeSession {
             swarm: if id.is_empty() { self.manager.endpoint().to_string() } else { id.to_string() },
             nodes: self.nodes.clone(),
             debug_image: cluster.nodes.config.debug_image.clone(),
-            ssh_prompts: SshPrompts::Never,
         };
         Shells { starter, warnings }
     }

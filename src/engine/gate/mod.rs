@@ -5,6 +5,7 @@
 //! through it too (see `typed.rs`).
 
 mod allow_list;
+mod session_use;
 mod values;
 
 use std::{
@@ -16,6 +17,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::{
     Method, Request, Response, StatusCode,
@@ -30,13 +32,16 @@ pub use self::allow_list::{
 };
 use self::allow_list::{Access, is_allowed};
 pub(super) use self::allow_list::{bare_path, strip_api_version};
+use self::session_use::session_use;
 pub(super) use self::values::too_many_values;
 use super::{
     error::{EngineError, Result, from_response},
-    transport_error::transport_error,
+    transport_error::{ssh_error, transport_error},
 };
 use crate::{
-    connect::{Connector, Endpoint, read_timeout},
+    connect::{
+        Connector, Endpoint, IDLE_TIMEOUT, MAX_IDLE_CONNECTIONS, prompts::prompt_time, read_timeout,
+    },
     grant::{CleanupGrant, ShellGrant, WriteGrant},
     text::truncate_message,
 };
@@ -101,6 +106,11 @@ fn clamp_to_remaining(
     let (idle_timeout, slow_after) =
         (limits.idle_timeout.min(idle_timeout), limits.slow_after.min(idle_timeout));
     (header_timeout.min(remaining), Limits { idle_timeout, slow_after, ..limits })
+}
+
+/// Returns the time on a clock that stands still while ssh prompts the user.
+fn clock_without_prompts() -> Instant {
+    Instant::now().checked_sub(prompt_time()).unwrap_or_else(Instant::now)
 }
 
 impl Limits {
@@ -183,9 +193,8 @@ impl Gate {
     /// Creates a read-only gate that uses API version `api`. Doesn't connect yet.
     pub fn new(connector: Connector, api: &str) -> Self {
         let http = Client::builder(TokioExecutor::new())
-            // Close idle connections before a proxy does. HAProxy's keep-alive is typically 10s.
-            .pool_idle_timeout(Duration::from_secs(8))
-            .pool_max_idle_per_host(4)
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .pool_max_idle_per_host(MAX_IDLE_CONNECTIONS)
             .build(connector.clone());
         let counters = Arc::default();
         Self {
@@ -236,7 +245,7 @@ impl Gate {
     /// Writes, shell requests and relayed requests always get their caller's full timeout. They may
     /// follow a prompt or wait for a registry, and cutting a write short leaves its outcome unknown.
     pub fn set_overall_timeout(&mut self, timeout: Duration) {
-        self.deadline_at = Instant::now().checked_add(timeout);
+        self.deadline_at = clock_without_prompts().checked_add(timeout);
     }
 
     /// Sets the API version after negotiation.
@@ -392,7 +401,7 @@ impl Gate {
         let Some(deadline_at) = self.deadline_at.filter(|_| self.access == Access::ReadOnly) else {
             return (header_timeout, limits);
         };
-        let remaining = deadline_at.saturating_duration_since(Instant::now());
+        let remaining = deadline_at.saturating_duration_since(clock_without_prompts());
         clamp_to_remaining(
             if limits.is_log { read_timeout(remaining) } else { remaining },
             header_timeout,
@@ -461,17 +470,22 @@ impl Gate {
     /// connection just as a request is sent on it. Writes are never retried.
     async fn send_with_retry(&self, request: Request<Full<Bytes>>) -> Result<Response<Incoming>> {
         let retry = (request.method() == Method::GET).then(|| request.clone());
-        let send = |request| async {
-            self.counters.requests.fetch_add(1, Ordering::Relaxed);
-            self.http
-                .request(request)
-                .await
-                .map_err(|error| transport_error(&self.connector, &error))
-        };
+        let send = |request| self.send_once(request).boxed();
         match (send(request).await, retry) {
             (Err(EngineError::ConnectionLost { .. }), Some(retry)) => send(retry).await,
             (result, _) => result,
         }
+    }
+
+    async fn send_once(&self, request: Request<Full<Bytes>>) -> Result<Response<Incoming>> {
+        self.counters.requests.fetch_add(1, Ordering::Relaxed);
+        let connector = &self.connector;
+        let not_sent = |error| ssh_error(connector, &error);
+        let Some(sessions) = connector.log_in().await.map_err(not_sent)? else {
+            return self.http.request(request).await.map_err(|e| transport_error(connector, &e));
+        };
+        let session = sessions.connect(session_use(&request)).await.map_err(not_sent)?;
+        session.send(request).await.map_err(|e| transport_error(connector, &e))
     }
 
     fn wrap_response(

@@ -1,16 +1,14 @@
 //! Streams the output of a shell script that runs on a node's host.
 
-use std::process::Stdio;
-
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    process::{Child, ChildStderr, ChildStdin, ChildStdout},
+    process::ChildStderr,
     task::JoinHandle,
 };
 
 use crate::{
     background,
-    connect::Connector,
+    connect::{Connector, Process},
     engine::{EngineError, Result},
 };
 
@@ -31,9 +29,7 @@ const MAX_STDERR_BYTES: u64 = 8 << 10;
 
 /// A running script. Dropping the value stops the script.
 pub(super) struct HostCommand {
-    child: Child,
-    _stdin: ChildStdin,
-    stdout: ChildStdout,
+    shell: Process,
     stderr: JoinHandle<String>,
     /// The start of a line whose end has not arrived yet.
     partial: Vec<u8>,
@@ -76,18 +72,14 @@ impl HostCommand {
         let shell = connector.shell(BOOTSTRAP).await;
         let shell = shell.ok_or_else(|| host_error("this needs SSH, but the node uses TCP"))?;
         let mut shell = shell.map_err(|error| host_error(error.to_string()))?;
-        shell.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let start_error = |error| host_error(format!("cannot start a shell: {error}"));
-        let mut child = shell.kill_on_drop(true).spawn().map_err(start_error)?;
-        let (Some(mut stdin), Some(stdout), Some(stderr)) =
-            (child.stdin.take(), child.stdout.take(), child.stderr.take())
-        else {
+        let (Some(stdin), Some(stderr)) = (&mut shell.stdin, shell.stderr.take()) else {
             return Err(host_error("cannot open pipes to the shell"));
         };
         let input = format!("{reads}{PRELUDE} {script} {WAIT}\n{values}");
         stdin.write_all(input.as_bytes()).await.map_err(start_error)?;
         let (stderr, _connector) = (background::spawn(read_stderr(stderr)), connector.clone());
-        Ok(Self { child, _stdin: stdin, stdout, stderr, partial: Vec::new(), _connector })
+        Ok(Self { shell, stderr, partial: Vec::new(), _connector })
     }
 
     /// Waits for more output or for the exit. This method is cancel safe, and must not be called
@@ -95,8 +87,8 @@ impl HostCommand {
     pub async fn next(&mut self) -> Result<HostOutput> {
         let io_error = |error| host_error(format!("cannot read from the shell: {error}"));
         self.partial.reserve(64 << 10);
-        if self.stdout.read_buf(&mut self.partial).await.map_err(io_error)? == 0 {
-            let code = self.child.wait().await.map_err(io_error)?.code();
+        if self.shell.stdout.read_buf(&mut self.partial).await.map_err(io_error)? == 0 {
+            let code = self.shell.wait().await.map_err(io_error)?.code();
             let stderr = (&mut self.stderr).await.unwrap_or_default();
             return Ok(HostOutput::Exited { code, stderr });
         }

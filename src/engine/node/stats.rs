@@ -6,7 +6,6 @@ use serde::Deserialize;
 
 use crate::{
     cluster::{LimitUsage, Metric, Sample, Timestamp},
-    connect::Transport,
     engine::{
         client::Engine, error::Result, gate::Limits, lists::percent_encode,
         probe::parse_api_version,
@@ -209,12 +208,9 @@ impl Engine {
 
     /// Returns how many stats requests to send to this engine at the same time.
     pub fn stats_concurrency(&self) -> usize {
-        match self.transport() {
-            _ if parse_api_version(self.api()) >= Some(IMMEDIATE_STATS_API) => 4,
-            // Each connection takes one of the ten sessions that sshd allows by default.
-            Transport::SshStdio => 6,
-            _ => 16,
-        }
+        let desired =
+            if parse_api_version(self.api()) >= Some(IMMEDIATE_STATS_API) { 4 } else { 16 };
+        self.connector().free_streams().map_or(desired, |free| free.clamp(1, desired))
     }
 }
 

@@ -1,5 +1,7 @@
 //! Handles commands from the UI, both while connected and, as far as possible, while disconnected.
 
+use std::slice::from_ref;
+
 use super::{Actor, registry::unresolved};
 use crate::{
     access::shell::{ShellError, ShellStarter},
@@ -138,15 +140,28 @@ impl Actor {
                 let out = self.out.clone();
                 background::spawn(async move {
                     let started = match &starter {
-                        Some(starter) => starter.start(&approved, means).await,
+                        Some(starter) => {
+                            starter.nodes.log_in(from_ref(&approved.plan().node)).await;
+                            starter.start(&approved, means).await
+                        }
                         None => Err(ShellError::NotStarted("this cluster is read-only".into())),
                     };
                     let _ = out.send(Event::Shell(token, Box::new(started))).await;
                 });
             }
+            Command::LogIn(node) => self.log_in_to_node(node),
+            Command::Reconnect => {
+                self.log_in_again();
+                self.handle_command(Command::Retry, engine, watch, (writes, starter));
+            }
             Command::Retry => {
                 watch.retry_failed_lists();
                 self.retry_nodes();
+                // The log of a node or a container may be waiting for a login.
+                if self.logs.1.iter().any(|log| log.source.task().is_none()) {
+                    self.tails.pause();
+                    self.tails.set(&self.log_reader(engine), &self.out, self.logs.0, &self.logs.1);
+                }
             }
         }
     }
@@ -196,97 +211,100 @@ impl Actor {
         tokio::pin!(future);
         loop {
             tokio::select! {
-                            output = &mut future => return Ok(output),
-                            Some(join) = self.joins.recv() => self.add_managers(join).await,
-                            command = self.inbox.recv() => match command.ok_or(UiClosed)? {
-                                Command::Watch(services) => self.watched = services,
-                                Command::Background(is_background) => self.is_background = is_background,
-                                Command::Logs(view, tasks) => self.logs = (view, tasks),
-            Command::PreviewLogs(view, tasks) => self.preview_logs = (view, tasks),
-                                Command::SearchLogs(searches) => self.search_logs(searches),
-                                Command::ReadErrors(token, queries) => self.read_errors(token, queries),
-                                Command::StopReadingErrors(token) => self.stop_reading_errors(token),
-                                Command::Collect(requests, time_limit) => self.collect(requests, time_limit),
-                                Command::Store(record) => self.persist(record),
-                                Command::WatchNodes(nodes) => self.nodes.watch(nodes),
-                                Command::PollNode(node) => self.nodes.poll(node),
-                                Command::Sample(targets) => self.sampler.set_targets(targets),
-                                Command::Containers(node) => self.list_containers(node),
-                                Command::ContainerDocument(token, node, id) => {
-                                    containers::inspect_container(&self.nodes, &self.out, token, (node, id));
-                                }
-                                Command::Usage | Command::UserActive => {}
-                                Command::RecordStack(token, _) => {
-                                    self.out.send(Event::StackRecorded(token, Err(reason.to_owned()))).await?;
-                                }
-                                Command::StopRecording => self.recorder.stop(),
-                                Command::DeployedFiles => self.read_deployed_files(),
-                                Command::ListDirectory(token, folder) => list_dir(&self.out, token, folder),
-                                Command::OlderLogs(view, tasks) => {
-                                    for (task, _, _) in tasks {
-                                        self.out.send(Event::OlderLines(view, task, Vec::new())).await?;
-                                    }
-                                }
-                                Command::Documents(token, _) => {
-                                    self.out.send(Event::Documents(token, Err(reason.to_owned()))).await?;
-                                }
-                                Command::ResolveImage(token, image) => self.out.send(unresolved(token, image, reason)).await?,
-                                Command::CheckTags(token, _) => {
-                                    self.out.send(Event::TagsChecked(token, Err(reason.to_owned()))).await?;
-                                }
-                                Command::ReadSwarm => self.out.send(Event::Swarm(Err(reason.to_owned()))).await?,
-                                Command::ChangeSwarm(approved) => self.change_swarm(*approved, None),
-                                Command::Versions(token, _) => {
-                                    self.out.send(Event::Versions(token, Err(reason.to_owned()))).await?;
-                                }
-                                Command::PastDeploys(token, services) => {
-                                    operations::past_deploys(&self.out, token, services, self.spec_history());
-                                }
-                                Command::RecordOutcome(outcome) => self.record_outcome(*outcome),
-                                Command::ReadBack(token, targets) => {
-                                    let unreadable = |target| (target, ReadBack::Unreadable(reason.to_owned()));
-                                    let found = targets.into_iter().map(unreadable).collect();
-                                    self.out.send(Event::ReadBack(token, found)).await?;
-                                }
-                                Command::ReadStacks(token, _) => {
-                                    self.out.send(Event::Stacks(token, Err(reason.to_owned()))).await?;
-                                }
-                                Command::Raw(token, _, _) => {
-                                    self.out.send(Event::Raw(token, Err(reason.to_owned()))).await?;
-                                }
-                                Command::Storage(token, request) => self.handle_storage_request(token, request, None),
-                                Command::CheckNetwork(token, ..) => {
-                                    self.out.send(Event::NetworkChecked(token, Err(reason.to_owned()))).await?;
-                                }
-                                Command::Reach(token, _) => self.out.send(Event::Reached(token, Err(reason.to_owned()))).await?,
-                                Command::ReadSockets { token, queries, waits } => self.read_sockets(token, queries, waits),
-                                Command::Forward(token, _) => {
-                                    let error = ForwardError::Manager(reason.to_owned());
-                                    self.out.send(Event::Forward(token, ForwardEvent::Ended(error))).await?;
-                                }
-                                Command::StopForward(token) => self.stop_forward(token),
-                                Command::ExposedPorts(token, node, id) => self.read_exposed_ports(token, node, id),
-                                Command::Job(token, ..) => {
-                                    let outcome = JobOutcome::NotStarted(format!("nothing was started: {reason}"));
-                                    self.out.send(Event::Job(token, JobEvent::Finished(outcome))).await?;
-                                }
-                                Command::Shell(token, ..) => {
-                                    let error = ShellError::Unreachable(reason.to_owned());
-                                    self.out.send(Event::Shell(token, Box::new(Err(error)))).await?;
-                                }
-                                Command::Apply(approved) => {
-                                    operations::reject_steps(&self.out, &approved.plan().steps, reason).await?;
-                                }
-                                Command::Deploy(approved) => {
-                                    operations::reject_steps(&self.out, &approved.steps(), reason).await?;
-                                }
-                                // Abandon the current connection attempt so that the next one starts immediately.
-                                Command::Retry => {
-                                    self.retry_nodes();
-                                    return Ok(T::default());
-                                }
-                            },
+                output = &mut future => return Ok(output),
+                Some(join) = self.joins.recv() => self.add_managers(join).await,
+                command = self.inbox.recv() => match command.ok_or(UiClosed)? {
+                    Command::Watch(services) => self.watched = services,
+                    Command::Background(is_background) => self.is_background = is_background,
+                    Command::Logs(view, tasks) => self.logs = (view, tasks),
+                    Command::PreviewLogs(view, tasks) => self.preview_logs = (view, tasks),
+                    Command::SearchLogs(searches) => self.search_logs(searches),
+                    Command::ReadErrors(token, queries) => self.read_errors(token, queries),
+                    Command::StopReadingErrors(token) => self.stop_reading_errors(token),
+                    Command::Collect(requests, time_limit) => self.collect(requests, time_limit),
+                    Command::Store(record) => self.persist(record),
+                    Command::WatchNodes(nodes) => self.nodes.watch(nodes),
+                    Command::PollNode(node) => self.nodes.poll(node),
+                    Command::Sample(targets) => self.sampler.set_targets(targets),
+                    Command::Containers(node) => self.list_containers(node),
+                    Command::ContainerDocument(token, node, id) => {
+                        containers::inspect_container(&self.nodes, &self.out, token, (node, id));
+                    }
+                    Command::Usage | Command::UserActive | Command::LogIn(_) => {}
+                    Command::RecordStack(token, _) => {
+                        self.out.send(Event::StackRecorded(token, Err(reason.to_owned()))).await?;
+                    }
+                    Command::StopRecording => self.recorder.stop(),
+                    Command::DeployedFiles => self.read_deployed_files(),
+                    Command::ListDirectory(token, folder) => list_dir(&self.out, token, folder),
+                    Command::OlderLogs(view, tasks) => {
+                        for (task, _, _) in tasks {
+                            self.out.send(Event::OlderLines(view, task, Vec::new())).await?;
                         }
+                    }
+                    Command::Documents(token, _) => {
+                        self.out.send(Event::Documents(token, Err(reason.to_owned()))).await?;
+                    }
+                    Command::ResolveImage(token, image) => self.out.send(unresolved(token, image, reason)).await?,
+                    Command::CheckTags(token, _) => {
+                        self.out.send(Event::TagsChecked(token, Err(reason.to_owned()))).await?;
+                    }
+                    Command::ReadSwarm => self.out.send(Event::Swarm(Err(reason.to_owned()))).await?,
+                    Command::ChangeSwarm(approved) => self.change_swarm(*approved, None),
+                    Command::Versions(token, _) => {
+                        self.out.send(Event::Versions(token, Err(reason.to_owned()))).await?;
+                    }
+                    Command::PastDeploys(token, services) => {
+                        operations::past_deploys(&self.out, token, services, self.spec_history());
+                    }
+                    Command::RecordOutcome(outcome) => self.record_outcome(*outcome),
+                    Command::ReadBack(token, targets) => {
+                        let unreadable = |target| (target, ReadBack::Unreadable(reason.to_owned()));
+                        let found = targets.into_iter().map(unreadable).collect();
+                        self.out.send(Event::ReadBack(token, found)).await?;
+                    }
+                    Command::ReadStacks(token, _) => {
+                        self.out.send(Event::Stacks(token, Err(reason.to_owned()))).await?;
+                    }
+                    Command::Raw(token, _, _) => {
+                        self.out.send(Event::Raw(token, Err(reason.to_owned()))).await?;
+                    }
+                    Command::Storage(token, request) => self.handle_storage_request(token, request, None),
+                    Command::CheckNetwork(token, ..) => {
+                        self.out.send(Event::NetworkChecked(token, Err(reason.to_owned()))).await?;
+                    }
+                    Command::Reach(token, _) => self.out.send(Event::Reached(token, Err(reason.to_owned()))).await?,
+                    Command::ReadSockets { token, queries, waits } => self.read_sockets(token, queries, waits),
+                    Command::Forward(token, _) => {
+                        let error = ForwardError::Manager(reason.to_owned());
+                        self.out.send(Event::Forward(token, ForwardEvent::Ended(error))).await?;
+                    }
+                    Command::StopForward(token) => self.stop_forward(token),
+                    Command::ExposedPorts(token, node, id) => self.read_exposed_ports(token, node, id),
+                    Command::Job(token, ..) => {
+                        let outcome = JobOutcome::NotStarted(format!("nothing was started: {reason}"));
+                        self.out.send(Event::Job(token, JobEvent::Finished(outcome))).await?;
+                    }
+                    Command::Shell(token, ..) => {
+                        let error = ShellError::Unreachable(reason.to_owned());
+                        self.out.send(Event::Shell(token, Box::new(Err(error)))).await?;
+                    }
+                    Command::Apply(approved) => {
+                        operations::reject_steps(&self.out, &approved.plan().steps, reason).await?;
+                    }
+                    Command::Deploy(approved) => {
+                        operations::reject_steps(&self.out, &approved.steps(), reason).await?;
+                    }
+                    // Abandon the current connection attempt so that the next one starts immediately.
+                    command @ (Command::Retry | Command::Reconnect) => {
+                        if matches!(command, Command::Reconnect) {
+                            self.log_in_again();
+                        }
+                        self.retry_nodes();
+                        return Ok(T::default());
+                    }
+                },
+            }
         }
     }
 }

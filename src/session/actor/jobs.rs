@@ -27,12 +27,13 @@ impl Actor {
             let credentials = self.config.credentials.clone();
             Job::new(JobServices { manager: manager.clone(), grant, shells, credentials }, approved)
         });
-        let out = self.out.clone();
+        let (out, nodes) = (self.out.clone(), self.nodes.clone());
         background::spawn(async move {
             let Some(job) = job else {
                 let outcome = JobOutcome::NotStarted("this cluster is read-only".into());
                 return out.send(Event::Job(token, JobEvent::Finished(outcome))).await;
             };
+            nodes.log_in(&job.plan().operation.container_nodes()).await;
             let Some(canceled) = canceled else {
                 return out.send(Event::JobReady(Box::new(job))).await;
             };

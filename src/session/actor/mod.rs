@@ -6,6 +6,7 @@ mod connection;
 mod forward;
 mod history;
 mod jobs;
+mod logins;
 mod logs;
 mod managers;
 mod network;
@@ -35,7 +36,7 @@ use crate::{
     action::{audit::Audit, execute::Executor},
     background,
     cluster::{Leaderless, NodeId, ServiceId},
-    connect::{Connector, CredentialStore, NodeSettings, SshPrompts},
+    connect::{Connector, CredentialStore, NodeSettings},
     engine::{Engine, EngineError, Probe, TaskExit},
     grant::{ClusterNo, ShellGrant, WriteGrant},
     session::{
@@ -256,6 +257,7 @@ impl Actor {
             return;
         }
         loop {
+            self.restore_login_of_command().await;
             self.generation.0 += 1;
             let first = self.managers.endpoint(0);
             self.report_connection_status(ConnectionStatus::Connecting { endpoint: first }).await;
@@ -360,7 +362,6 @@ impl Actor {
             swarm: if id.is_empty() { engine.endpoint().to_string() } else { id.to_string() },
             nodes: self.nodes.clone(),
             debug_image: self.debug_image.clone(),
-            ssh_prompts: SshPrompts::Never,
         })
     }
 

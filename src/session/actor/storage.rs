@@ -36,10 +36,14 @@ impl Actor {
         match request {
             StorageRequest::Images { nodes, services, disk } => {
                 let engines = self.nodes.clone();
-                let mut reads = read_images(&self.nodes, nodes);
                 let (history, swarm) = self.spec_history();
                 let load = load_retained_images(history, swarm, services, self.debug_image.clone());
                 background::spawn(async move {
+                    // Only a prune measures the disk, and it can't skip its only node.
+                    if disk.is_some() && nodes.len() == 1 {
+                        engines.log_in(&nodes).await;
+                    }
+                    let mut reads = read_images(&engines, nodes);
                     send(&out, token, StorageEvent::Retained(load.await)).await?;
                     let mut responsive = Vec::new();
                     while let Some(read) = reads.join_next().await {

@@ -2,6 +2,7 @@
 
 pub(in crate::session) mod failover;
 pub(in crate::session) mod leaderless;
+pub(super) mod log_in;
 pub(in crate::session) mod managers;
 pub(in crate::session) mod one_shot;
 pub(in crate::session) mod race;

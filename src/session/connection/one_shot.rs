@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::selector::{Loader, Manager, Rating, Selected, SwarmScope, select};
 use crate::{
     cluster::{Store, Timestamp},
-    connect::{Connector, Endpoint},
+    connect::{Connector, Endpoint, prompts::prompt_for_manager},
     engine::{Engine, EngineError},
     session::load::load,
 };
@@ -87,8 +87,14 @@ pub async fn select_managers<L: Loader>(
     scope: &SwarmScope,
 ) -> (Vec<Selected<L::Data>>, Vec<ManagerError>) {
     let endpoints: Vec<Endpoint> = connectors.iter().map(|c| c.endpoint().clone()).collect();
-    let candidates = connectors.into_iter().map(Engine::new).enumerate().collect();
-    let mut selection = select(candidates, loader, scope, Some(TIMEOUT)).await;
+    let mut selection = loop {
+        let candidates = connectors.iter().cloned().map(Engine::new).enumerate().collect();
+        let selection = select(candidates, loader, scope, Some(TIMEOUT)).await;
+        let is_complete = !selection.winners.is_empty() && *scope != SwarmScope::All;
+        if is_complete || !prompt_for_manager(&connectors).await {
+            break selection;
+        }
+    };
     // The selection must not use up the time of the command's own requests.
     for winner in &mut selection.winners {
         winner.manager.engine.restart_overall_timeout();

@@ -24,7 +24,7 @@ use crate::{
         Delta, ListId, ListScope, NamedServices, ServiceId, Since, StatePart, Store, TaskId,
         Timestamp,
     },
-    connect::{Connector, NodeSettings},
+    connect::{Connector, NodeSettings, prompts::prompt_for_manager},
     engine::{Engine, EngineError, LogRequest, ServiceReader},
     logs::{Criteria, SelectedLine, Selector, entry_count},
     session::{
@@ -193,7 +193,7 @@ pub async fn read_logs(
                 match result {
                     Err(error) if is_first_list => return Err(error.into()),
                     // The list is requested again on the next tick.
-                    Err(_) => {}
+                    Err(_) => _ = prompt_for_manager(&[context.engine.connector().clone()]).await,
                     Ok(deltas) => {
                         let tasks = context.tasks(deltas, query.follow, &mut unreadable, &mut pending);
                         if is_first_list {

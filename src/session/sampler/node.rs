@@ -89,7 +89,7 @@ impl NodeSampler {
 }
 
 fn login_error(error: NodeAccessError) -> RoundError {
-    let retry_in = if error.needs_prompt { PROMPT_RETRY_DELAY } else { LOGIN_RETRY_DELAY };
+    let retry_in = if error.needs_prompt() { PROMPT_RETRY_DELAY } else { LOGIN_RETRY_DELAY };
     RoundError { error: SampleError { reason: error.reason, hint: error.hint }, retry_in }
 }
 

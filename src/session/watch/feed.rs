@@ -59,6 +59,10 @@ impl Feed {
         let (state, forbidden_reason) = match engine.events(since).await {
             Ok(stream) => (FeedState::Open(stream, Instant::now()), None),
             Err(error) if error.is_forbidden() => (FeedState::Forbidden, Some(error.brief())),
+            // Polling finds every change without the stream.
+            Err(error @ EngineError::SessionLimit { .. }) => {
+                (FeedState::Forbidden, Some(error.brief()))
+            }
             Err(error) => return Err(error),
         };
         let (recent, backoff) = (VecDeque::new(), Backoff::default());

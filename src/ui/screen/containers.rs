@@ -20,7 +20,6 @@ use crate::{
     ui::{
         app::{cluster::Cluster, containers::NodeContainers, model::Model},
         chrome::{draw_border, draw_empty, draw_rows_with_staleness, title},
-        input::actions::{ActionKind, KeyContext},
         screen::{Count, Cx, Screen, list::column},
         table::{
             Row, Sorting, Table,
@@ -342,12 +341,8 @@ impl Containers {
         let listing = model.containers_of(node);
         if let Some(error) = listing.and_then(|listing| listing.error.as_ref()) {
             let host = model.store().hostname(node);
-            let retry_hint = match cluster.key_for(ActionKind::Reconnect, KeyContext::Table) {
-                Some(key) if error.needs_prompt => format!("; then press {key} to retry"),
-                _ => String::new(),
-            };
             let NodeAccessError { reason: why, hint, .. } = error;
-            return format!("cannot list containers on {host}: {why}\n{hint}{retry_hint}");
+            return format!("cannot list containers on {host}: {why}\n{hint}");
         }
         match model.node_status(node).map(|seen| &seen.access) {
             _ if listing.is_some_and(|listing| listing.list.is_some()) => "no containers",

@@ -8,7 +8,7 @@ use skep::{
     },
     cluster::{AuditResult, Store, TaskState, Timestamp},
     commands::{find_task, shell_grant},
-    connect::{NodeSettings, SshPrompts},
+    connect::NodeSettings,
     grant::{ClusterNo, ShellGrant},
     state::{History, ShellStore, SpecHistory},
 };
@@ -161,7 +161,6 @@ async fn shell_approved_for_one_cluster_is_not_started_in_another() {
         swarm: "other".into(),
         nodes: NodeEngines::start(NodeSettings::default()).0,
         debug_image: None,
-        ssh_prompts: SshPrompts::Never,
     };
     let error = starter.start(&approved, ShellIo { size: None, stdin: false }).await.err();
     assert_eq!(error, Some(ShellError::NotStarted(ApprovalError::WrongCluster.to_string())));

@@ -25,6 +25,18 @@ pub enum TaskOperation {
     Transfer(Box<TransferPlan>),
 }
 
+impl TaskOperation {
+    /// Returns the nodes of the containers that the operation works in.
+    pub fn container_nodes(&self) -> Vec<NodeId> {
+        match self {
+            Self::Restart(TaskRestart { container, .. })
+            | Self::Copy(FileCopy { container, .. }) => vec![container.node.clone()],
+            Self::ExecAll(shells) => shells.iter().map(|shell| shell.node.clone()).collect(),
+            Self::Run(_) | Self::Transfer(_) => Vec::new(),
+        }
+    }
+}
+
 /// The restart of one task.
 #[derive(Clone, Debug)]
 pub struct TaskRestart {

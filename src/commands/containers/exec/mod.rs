@@ -32,7 +32,7 @@ use crate::{
         shell_grant,
     },
     config::FailOn,
-    connect::{ClusterSelection, ClusterTarget, SshPrompts},
+    connect::{ClusterSelection, ClusterTarget},
     engine::{Engine, Probe},
     grant::{ClusterNo, ShellGrant},
     state::History,
@@ -93,7 +93,6 @@ pub fn shell_starter(
     let swarm = if id.is_empty() { engine.endpoint().to_string() } else { id.to_string() };
     let (nodes, _) = NodeEngines::start(cluster.nodes.clone());
     nodes.use_manager(engine, NodeId::from(&*probe.info.manager_id));
-    let is_terminal = std::io::stdin().is_terminal();
     ShellStarter {
         audit: Audit::new(history.audit.clone(), whoami()),
         records: history.shells(),
@@ -101,7 +100,6 @@ pub fn shell_starter(
         swarm,
         nodes,
         debug_image: cluster.nodes.config.debug_image.clone(),
-        ssh_prompts: if is_terminal { SshPrompts::Terminal } else { SshPrompts::Never },
         grant,
     }
 }
@@ -144,6 +142,7 @@ async fn exec_in_container(
     options: &ExecOptions<'_>,
     events: &mut mpsc::UnboundedReceiver<ShellWarning>,
 ) -> Result<u8> {
+    starter.nodes.log_in(std::slice::from_ref(&plan.node)).await;
     let terminal = shell_io_options();
     if options.debug {
         let images = starter.debug_image_candidates(&plan).await.or_else(start_error)?;

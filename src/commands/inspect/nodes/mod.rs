@@ -13,14 +13,13 @@ use crate::{
     cluster::{Node, NodeId},
     commands::shared::{
         error::{UNKNOWN, WithExitCode},
-        log_in::log_in,
         output::{print, print_notices},
         read_swarms::swarm_scope,
         table::json_text,
     },
-    connect::{ClusterSelection, ClusterTarget, Connector, SshPrompts},
+    connect::{ClusterSelection, ClusterTarget, Connector, prompts::request_logins},
     engine::{Engine, Probe},
-    session::{ProbeOnly, Selected, select_managers},
+    session::{ProbeOnly, Selected, select_managers, try_logins},
 };
 
 /// The data for one row of the node table.
@@ -70,7 +69,7 @@ type SwarmNodes = (String, Vec<NodeRow>);
 async fn read_cluster_nodes(cluster: ClusterTarget, login: bool) -> Vec<Result<SwarmNodes>> {
     let managers: Vec<_> = cluster.endpoints.iter().cloned().map(Connector::new).collect();
     if login {
-        log_in(managers.iter()).await;
+        request_logins(try_logins(&managers).await.0).await;
     }
     let (selected, errors) = select_managers(managers, &ProbeOnly, &swarm_scope(&cluster)).await;
     let mut swarms = Vec::new();
@@ -94,7 +93,7 @@ async fn read_swarm_nodes(
     let (engines, _) = NodeEngines::start(cluster.nodes.clone());
     engines.use_manager(engine, NodeId::from(&*probe.info.manager_id));
     if login {
-        log_in_to_nodes(&engines, &listed).await;
+        engines.log_in(&Vec::from_iter(listed.iter().map(|node| node.id.clone()))).await;
     }
     let inspect = |node: Node| {
         let engines = engines.clone();
@@ -105,20 +104,6 @@ async fn read_swarm_nodes(
     };
     let rows = futures_util::future::join_all(listed.items.into_iter().map(inspect)).await;
     Ok((probe.info.id.to_string(), rows))
-}
-
-/// Logs in to all nodes. Non-interactive logins are tried concurrently first. Nodes that need a
-/// prompt are then handled one at a time.
-async fn log_in_to_nodes(engines: &NodeEngines, nodes: &[Node]) {
-    let attempts = nodes.iter().map(|node| async move {
-        let result = engines.engine(&node.id).await;
-        result.is_err_and(|error| error.needs_prompt).then_some(node)
-    });
-    for node in futures_util::future::join_all(attempts).await.into_iter().flatten() {
-        print_notices(&[format!("{}: logging in", node.hostname)]);
-        // The table shows the reason if this fails.
-        let _ = engines.engine_with_prompts(&node.id, SshPrompts::Terminal).await;
-    }
 }
 
 /// Returns a node as JSON, with null for unknown values. Fields may be added but never renamed.

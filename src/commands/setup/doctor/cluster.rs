@@ -10,7 +10,7 @@ use crate::{
     cluster::{Node, NodeId, describe_clock_skew},
     commands::shared::read_swarms::{LoadedCluster, load_cluster},
     config::ConfigFile,
-    connect::{ClusterTarget, Connector, Endpoint},
+    connect::{ClusterTarget, Connector, Endpoint, prompts::prompt_for_manager},
     engine::{Engine, EngineError},
     session::{LogAccess, add_route_evidence, connect_and_probe},
     text::{format_elapsed, name_list, pluralize},
@@ -74,7 +74,11 @@ async fn check_cluster(cluster: &ClusterTarget, file: &ConfigFile) -> Vec<Check>
 async fn check_endpoint(number: usize, endpoint: &Endpoint) -> (bool, Vec<Check>) {
     const ID: &str = "endpoint";
     let connector = Connector::new(endpoint.clone());
-    let result = tokio::time::timeout(TIMEOUT, connect_and_probe(connector.clone())).await;
+    let probe = || tokio::time::timeout(TIMEOUT, connect_and_probe(connector.clone()));
+    let mut result = probe().await;
+    if prompt_for_manager(std::slice::from_ref(&connector)).await {
+        result = probe().await;
+    }
     let transport = connector.transport();
     let label = format!("#{number} ({transport})");
     let mut checks = Vec::new();
@@ -238,7 +242,7 @@ async fn node_access(
     let reached = results.iter().filter(|result| matches!(result, Ok(Ok(_)))).count();
     let message =
         format!("reached {reached} of {} tried", pluralize(results.len(), "node", "nodes"));
-    let needs_prompt = results.iter().any(|r| matches!(r, Ok(Err(error)) if error.needs_prompt));
+    let needs_prompt = results.iter().any(|r| matches!(r, Ok(Err(error)) if error.needs_prompt()));
     let fix = if reached == results.len() {
         return Check::ok(ID, message);
     } else if needs_prompt {

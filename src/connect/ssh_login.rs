@@ -1,0 +1,188 @@
+//! Logs in to hosts. All connectors to a host share its connection and its failures.
+
+use std::{
+    collections::{HashMap, HashSet},
+    sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError, Weak},
+    time::{Duration, Instant},
+};
+
+use super::{
+    SshError, SshErrorKind, SshTarget,
+    ssh_attempts::Attempts,
+    ssh_config::{LoginOptions, SshConfig},
+    ssh_master::{Master, SshPrompts},
+};
+use crate::text::shell_quote;
+
+static HOSTS: LazyLock<Mutex<HashMap<Destination, Arc<Host>>>> = LazyLock::new(Mutex::default);
+
+/// A host and the way to log in to it.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Destination {
+    pub target: SshTarget,
+    /// The manager to use as a jump host, or `None` to connect directly.
+    pub jump: Option<SshTarget>,
+    /// The host whose user, keys and port apply, unless the SSH config has others for `target`.
+    pub login_of: Option<SshTarget>,
+}
+
+#[derive(Debug)]
+pub(super) struct Host {
+    pub destination: Destination,
+    /// Held during a login, so that concurrent callers share its result.
+    turn: tokio::sync::Mutex<()>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    master: Weak<Master>,
+    /// Keeps a connection open that can't be reopened without the user.
+    prompted_master: Option<Arc<Master>>,
+    attempts: Attempts,
+    /// The options of the last successful login, which are tried first.
+    accepted: Option<LoginOptions>,
+}
+
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Allows an immediate attempt on every host that was unreachable.
+pub fn reset_login_backoff() {
+    lock(&HOSTS).values().for_each(|host| lock(&host.state).attempts.delay = Duration::ZERO);
+}
+
+impl Host {
+    pub fn get(destination: Destination) -> Arc<Self> {
+        let (key, turn, state) = (destination.clone(), Default::default(), Mutex::default());
+        Arc::clone(lock(&HOSTS).entry(key).or_insert(Arc::new(Self { destination, turn, state })))
+    }
+
+    /// Returns the shared connection if it is up.
+    pub fn master(&self) -> Option<Arc<Master>> {
+        lock(&self.state).master.upgrade().filter(|master| master.is_alive())
+    }
+
+    /// Returns true if the last login failed, and an interactive login might succeed.
+    pub fn needs_prompt(&self) -> bool {
+        lock(&self.state).attempts.failure.as_ref().is_some_and(SshError::needs_prompt)
+    }
+
+    /// Returns the shared connection, after logging in through `jump` if necessary.
+    pub async fn connect(
+        &self,
+        jump: Option<Arc<Master>>,
+        prompts: SshPrompts,
+    ) -> Result<Arc<Master>, SshError> {
+        let check_backoff = || match prompts {
+            SshPrompts::Terminal => Ok(()),
+            SshPrompts::Never => lock(&self.state).attempts.check(Instant::now()),
+        };
+        // The first check avoids waiting for a prompt. The second one sees the previous turn's result.
+        check_backoff()?;
+        let _turn = self.turn.lock().await;
+        if let Some(master) = self.master() {
+            return Ok(master);
+        }
+        check_backoff()?;
+        let result = self.log_in(jump, prompts).await.map(Arc::new);
+        let mut state = lock(&self.state);
+        if !result.as_ref().is_err_and(|error| error.kind == SshErrorKind::Canceled) {
+            state.attempts.finish(result.as_ref().err());
+        }
+        let master = result?;
+        state.master = Arc::downgrade(&master);
+        state.prompted_master = master.was_prompted.then(|| Arc::clone(&master));
+        Ok(master)
+    }
+
+    /// Opens a new connection, with the first of the host's login options that works.
+    pub async fn log_in(
+        &self,
+        jump: Option<Arc<Master>>,
+        prompts: SshPrompts,
+    ) -> Result<Master, SshError> {
+        let Destination { target, login_of, .. } = &self.destination;
+        let config = SshConfig::read(target).await;
+        let host_key_checking = match prompts {
+            _ if config.as_ref().is_some_and(SshConfig::accepts_new_host_keys) => "accept-new",
+            SshPrompts::Terminal => "ask",
+            SshPrompts::Never => "yes",
+        };
+        let mut candidates = match config.zip(login_of.as_ref()) {
+            Some((config, manager)) => config.node_logins(target, manager).await,
+            None => vec![LoginOptions::default()],
+        };
+        let accepted = lock(&self.state).accepted.clone();
+        candidates.sort_by_key(|options| Some(options) != accepted.as_ref());
+        let is_first_attempt = accepted.is_none() && lock(&self.state).attempts.failure.is_none();
+        let is_unasked = prompts == SshPrompts::Never;
+        let (mut errors, mut failed_ports) = (Vec::new(), HashSet::new());
+        for options in candidates {
+            let is_limited = is_unasked && !lock(&self.state).attempts.may_connect(Instant::now());
+            if is_limited || failed_ports.contains(&options.port) {
+                continue;
+            }
+            // A firewall may drop the inherited port, which must not hold up the node's own port.
+            let timeout = if options.port.is_some() && is_first_attempt { 2 } else { 10 };
+            let mut args = options.args();
+            let command = self.destination.login_command(&args);
+            args.extend(["-o".into(), format!("ConnectTimeout={timeout}")]);
+            args.extend(["-o".into(), format!("StrictHostKeyChecking={host_key_checking}")]);
+            let error = match Master::start(target, jump.clone(), prompts, &args, &command).await {
+                Ok(master) => {
+                    lock(&self.state).accepted = Some(options);
+                    return Ok(master);
+                }
+                Err(error) if error.kind == SshErrorKind::Canceled => return Err(error),
+                Err(error) => error,
+            };
+            if is_unasked && error.needs_prompt() {
+                lock(&self.state).attempts.record_rejection(error.at);
+            }
+            // Another user or key helps only if sshd has rejected this one.
+            if error.kind != SshErrorKind::Denied {
+                failed_ports.insert(options.port);
+            }
+            errors.push(error);
+        }
+        let rejection = errors.iter().find(|error| error.needs_prompt()).cloned();
+        Err(rejection.or(errors.pop()).unwrap_or_else(|| {
+            SshError::new(SshErrorKind::Denied, "logins are paused after repeated rejections")
+        }))
+    }
+}
+
+impl Destination {
+    /// Returns a command with which the user can try the login that has the `inherited` options.
+    fn login_command(&self, inherited: &[String]) -> String {
+        let mut words = vec!["ssh".to_owned()];
+        if let Some(manager) = &self.jump {
+            words.extend(["-J".into(), manager.authority()]);
+        }
+        words.extend_from_slice(inherited);
+        if let Some(port) = self.target.port {
+            words.extend(["-p".into(), port.to_string()]);
+        }
+        let user = self.target.user.as_ref().map(|user| format!("{user}@")).unwrap_or_default();
+        words.push(user + &self.target.host);
+        Vec::from_iter(words.iter().map(|word| shell_quote(word))).join(" ")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::connect::Endpoint;
+
+    #[test]
+    fn login_command_reaches_a_node_through_the_manager() {
+        let Ok(Endpoint::Ssh(target)) = "ssh://10.0.0.2".parse() else { panic!() };
+        let Ok(Endpoint::Ssh(manager)) = "ssh://prod:2222".parse() else { panic!() };
+        let behind = Destination { target, jump: Some(manager), login_of: None };
+        let inherited = ["-l", "ops"].map(str::to_owned);
+        assert_eq!(behind.login_command(&inherited), "ssh -J prod:2222 -l ops 10.0.0.2");
+        assert_eq!(Destination { jump: None, ..behind }.login_command(&[]), "ssh 10.0.0.2");
+    }
+}
