@@ -11,7 +11,7 @@ use crate::{
     action::plan::{ApprovedPlugin, ApprovedShell},
     grant::ClusterNo,
     job::Job,
-    session::{Command, PluginReport, SessionEvent, Token},
+    session::{Command, LoginRequest, PluginReport, SessionEvent, Token},
     ui::terminal::{
         external_editor::{EditRequest, EditResult},
         user_files::FileEvent,
@@ -40,6 +40,8 @@ pub enum Msg {
     Copied {
         warning: Option<&'static str>,
     },
+    /// ssh has returned the terminal, whether or not it has logged in.
+    LoginFinished,
     /// The periodic timer fired.
     Tick,
 }
@@ -84,6 +86,8 @@ pub enum Effect {
     Edit(ClusterNo, EditRequest),
     /// Hands the terminal over to a command or a copy until it ends.
     RunTask(ClusterNo, Box<Job>),
+    /// Hands the terminal over to ssh until it has logged in.
+    LogIn(LoginRequest),
     /// Copies text to the terminal's clipboard.
     Copy(String),
     /// Rings the terminal bell.

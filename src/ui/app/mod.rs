@@ -224,6 +224,12 @@ impl App {
             }
             Msg::Copied { warning: None } => {}
             Msg::Copied { warning: Some(text) } => self.clusters[self.current].show_toast(text),
+            Msg::LoginFinished => {
+                for cluster in &mut self.clusters {
+                    cluster.model.storage.expire();
+                    cluster.send_command(Command::Retry);
+                }
+            }
             Msg::Tick => return self.tick(now),
         }
         self.derive(now)

@@ -433,7 +433,7 @@ impl Workspace<'_> {
             ActionKind::Report => self.cluster.report(),
             ActionKind::Reconnect => {
                 self.cluster.model.storage.expire();
-                self.cluster.send_command(Command::Retry);
+                self.cluster.send_command(Command::Reconnect);
             }
             ActionKind::Wall => self.multi_cluster.toggle(MultiClusterView::Wall, self.cluster),
             ActionKind::Versions => self.open_versions(),
@@ -546,6 +546,7 @@ impl Workspace<'_> {
         node: NodeId,
         container: Option<ContainerId>,
     ) {
+        self.cluster.send_command(Command::LogIn(node.clone()));
         self.screens.containers.open(node, container);
         self.go_to(View::Containers);
     }

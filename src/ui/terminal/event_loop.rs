@@ -26,6 +26,7 @@ use crate::{
     ui::{
         app::{App, Effect, Msg, message::PluginRun},
         draw,
+        input::actions::ActionKind,
         terminal::{
             clipboard::copy_in_multiplexer,
             foreground::ForegroundProgram,
@@ -182,6 +183,7 @@ pub async fn run(
 ) -> io::Result<ExitReason> {
     let clock = Clock::new();
     let mut app = create_app(clock.now());
+    let mut logins = Sessions::login_requests(&app.cluster().key_hint(ActionKind::Reconnect));
     for event in std::mem::take(&mut sessions.backlog) {
         app.handle_session_event(event, clock.now());
     }
@@ -281,6 +283,7 @@ pub async fn run(
                 iteration_start = Instant::now();
                 continue;
             }
+            Some(request) = logins.recv() => vec![Effect::LogIn(request)],
             Some(update) = files.next() => {
                 iteration_start = Instant::now();
                 app.update(Msg::File(update), clock.now())
@@ -385,6 +388,8 @@ pub async fn run(
                     let Some(result) = handover.run(program, background).await? else {
                         return Ok(ExitReason::Signal);
                     };
+                    // The user no longer expects the logins that had to wait for the terminal.
+                    while logins.try_recv().is_ok() {}
                     effects.extend(app.update(result, clock.now()));
                     (dirty, urgent) = (true, true);
                     iteration_start = Instant::now();

@@ -9,7 +9,7 @@ use crate::{
     job::Job,
     job::JobEvent,
     session::Token,
-    session::{Event, PluginProcess, SessionEvent, Sessions},
+    session::{Event, LoginRequest, PluginProcess, SessionEvent, Sessions},
     terminal::signals::{ExitSignals, JobControl, JobSignal, can_be_resumed},
     ui::{
         app::{Effect, Msg, message::PluginRun},
@@ -27,6 +27,7 @@ pub(super) enum ForegroundProgram {
     Task(ClusterNo, Box<Job>),
     Editor(ClusterNo, EditRequest),
     Plugin(Box<PluginProcess>),
+    Login(LoginRequest),
 }
 
 impl ForegroundProgram {
@@ -39,6 +40,7 @@ impl ForegroundProgram {
             Effect::Plugin(approved, PluginRun::Foreground) => {
                 Self::Plugin(Box::new(sessions.plugin_process(&approved)))
             }
+            Effect::LogIn(request) => Self::Login(request),
             _ => return None,
         })
     }
@@ -70,6 +72,15 @@ impl TerminalHandover<'_> {
             ForegroundProgram::Editor(cluster, request) => {
                 let result = self.run_editor(&request, background).await?;
                 result.map(|result| Msg::Edited(cluster, result))
+            }
+            ForegroundProgram::Login(request) => {
+                let Self { screen, keys, exit_signals, job_control } = self;
+                keys.release();
+                screen.restore()?;
+                let login = wait_for_program(request.run(), background, exit_signals, job_control);
+                let Some(()) = login.await? else { return Ok(None) };
+                screen.reacquire()?;
+                Some(Msg::LoginFinished)
             }
             ForegroundProgram::Plugin(process) => {
                 let report = self.run_plugin(*process, background).await?;

@@ -137,6 +137,7 @@ impl Workspace<'_> {
 
     pub(in crate::ui) fn open_node_logs(&mut self, node: NodeId, kind: JournalKind) {
         let title = self.cluster.model.store().hostname(&node).to_owned();
+        self.cluster.send_command(crate::session::Command::LogIn(node.clone()));
         self.follow_log(LogSource::Journal(node, kind), title);
         self.go_to(View::Logs);
     }
