@@ -26,7 +26,7 @@ pub struct NodesConfig {
 #[serde(
     default,
     deny_unknown_fields,
-    expecting = "one of the settings ssh, jump, socket or debug_image, or a table of per-node settings"
+    expecting = "one of the settings ssh, jump, sudo, socket or debug_image, or a table of per-node settings"
 )]
 pub struct NodeConfig {
     /// The SSH destination, `[user@]host[:port]`. May contain [`NODE_PLACEHOLDERS`] placeholders.
@@ -34,6 +34,8 @@ pub struct NodeConfig {
     pub ssh: Option<String>,
     /// Whether to tunnel through the manager's existing SSH connection.
     pub jump: Option<bool>,
+    /// Whether to run the remote `docker` with `sudo -n`. The default also applies to the managers.
+    pub sudo: Option<bool>,
     /// The path of the engine's socket on the node.
     #[serde(deserialize_with = "socket")]
     pub socket: Option<String>,
@@ -47,6 +49,7 @@ impl NodeConfig {
         Self {
             ssh: self.ssh.or_else(|| other.ssh.clone()),
             jump: self.jump.or(other.jump),
+            sudo: self.sudo.or(other.sudo),
             socket: self.socket.or_else(|| other.socket.clone()),
             endpoint: self.endpoint.or_else(|| other.endpoint.clone()),
         }
@@ -87,7 +90,9 @@ impl NodesConfig {
 
     /// Returns true if any node access setting is configured.
     pub fn is_set(&self) -> bool {
-        self.defaults != NodeConfig::default() || !self.overrides.is_empty()
+        // `sudo` may be meant for the managers alone.
+        let unset = NodeConfig { sudo: self.defaults.sudo, ..NodeConfig::default() };
+        self.defaults != unset || !self.overrides.is_empty()
     }
 }
 
@@ -108,6 +113,7 @@ impl<'de> Deserialize<'de> for NodesConfig {
                         "ssh" => nodes.defaults.ssh = map.next_value::<Template>()?.0,
                         "socket" => nodes.defaults.socket = map.next_value::<Socket>()?.0,
                         "jump" => nodes.defaults.jump = Some(map.next_value()?),
+                        "sudo" => nodes.defaults.sudo = Some(map.next_value()?),
                         "debug_image" => nodes.debug_image = Some(map.next_value()?),
                         _ => drop(nodes.overrides.insert(key, map.next_value()?)),
                     }

@@ -70,7 +70,7 @@ pub fn node_route(
 ) -> Result<NodeRoute, RouteError> {
     let config = settings.config.for_node(&node.hostname, &node.id);
     if let Some(text) = &config.endpoint {
-        let endpoint = Endpoint::parse(text, settings.tls.as_ref())?;
+        let endpoint = Endpoint::parse(text, settings.tls.as_ref())?.with_sudo(config.sudo);
         let jump = config.jump.unwrap_or(false) && is_ssh(&endpoint) && is_ssh(manager);
         return Ok(NodeRoute { endpoint, jump, login_of: None });
     }
@@ -85,7 +85,7 @@ pub fn node_route(
     if let Some(socket) = config.socket.as_deref().filter(|_| !text.contains('/')) {
         text += &expand_template(socket, node)?;
     }
-    let endpoint = format!("ssh://{text}").parse::<Endpoint>()?;
+    let endpoint = format!("ssh://{text}").parse::<Endpoint>()?.with_sudo(config.sudo);
     let jump = config.jump.unwrap_or(login_of.is_some()) && is_ssh(manager);
     Ok(NodeRoute { endpoint, jump, login_of })
 }

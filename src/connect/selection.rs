@@ -34,6 +34,9 @@ impl ClusterTarget {
     fn inherit_node_settings(&mut self, global: &ConfigFile) {
         self.nodes.config = std::mem::take(&mut self.nodes.config).or(&global.nodes);
         self.nodes.prometheus = self.nodes.prometheus.take().or_else(|| global.prometheus.clone());
+        for endpoint in &mut self.endpoints {
+            *endpoint = endpoint.with_sudo(self.nodes.config.defaults.sudo);
+        }
     }
 }
 
@@ -169,7 +172,8 @@ pub fn unopened_clusters(
         }
         // Compare endpoints, because the cluster may be open under another name.
         let is_open = |endpoint: &Endpoint| {
-            selection.clusters.iter().any(|open| open.endpoints.contains(endpoint))
+            let mut open = selection.clusters.iter().flat_map(|open| &open.endpoints);
+            open.any(|open| open.with_sudo(None) == endpoint.with_sudo(None))
         };
         if target.as_ref().is_ok_and(|target| target.endpoints.iter().any(is_open)) {
             return;

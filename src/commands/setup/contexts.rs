@@ -92,11 +92,12 @@ fn available_contexts(
     let current = current.unwrap_or_else(|| "default".into());
     let mut found: Vec<ContextEntry> =
         vec![("default".into(), "docker", Ok(Endpoint::default_socket()))];
+    let with_sudo = |endpoint: Endpoint| endpoint.with_sudo(file.nodes.defaults.sudo);
     found.extend(
         docker
             .contexts()
             .into_iter()
-            .map(|c| (c.name, "docker", c.endpoint.map_err(|e| e.to_string()))),
+            .map(|c| (c.name, "docker", c.endpoint.map(with_sudo).map_err(|e| e.to_string()))),
     );
     let is_listed = source == "docker" && found.iter().any(|(name, ..)| *name == current);
     match choose(&[], &[], file, docker, &env) {
