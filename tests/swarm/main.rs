@@ -47,6 +47,7 @@ mod hosts;
 mod inventory;
 mod lab;
 mod log_search;
+mod logins;
 mod logs;
 mod maintenance;
 mod monitor;

@@ -2,10 +2,10 @@
 
 use super::{
     basics, calm, causes, chains, cleanup, compose, containers, crashes, differential,
-    drain_restarts, drift_override, form, forward, hostile, hosts, lab::Lab, log_search, logs,
-    maintenance, monitor, networks, node_reach, nodes, notation, objects, plans, production, proxy,
-    quorum, reach, registry, releases, rollouts, rotation, sent, service_commands, shell, stacks,
-    swarm_page, tasks, triage, usage, versions, virtual_machine, volumes, wiring, writes,
+    drain_restarts, drift_override, form, forward, hostile, hosts, lab::Lab, log_search, logins,
+    logs, maintenance, monitor, networks, node_reach, nodes, notation, objects, plans, production,
+    proxy, quorum, reach, registry, releases, rollouts, rotation, sent, service_commands, shell,
+    stacks, swarm_page, tasks, triage, usage, versions, virtual_machine, volumes, wiring, writes,
 };
 
 pub struct Scenario {
@@ -193,6 +193,10 @@ pub const REGULAR: &[Scenario] = &[
     shared(
         "ssh: connects by key, jump host, forwarding or dial-stdio, and cleans up",
         reach::connects_over_ssh,
+    ),
+    shared(
+        "ssh: the daily loop works with every kind of login",
+        logins::daily_loop_works_with_every_login,
     ),
     shared("stacks: stop and start skip a finished one-shot", rotation::stops_and_starts_stack),
     shared(

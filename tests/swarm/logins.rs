@@ -1,0 +1,236 @@
+//! The daily loop over each kind of SSH login, against a second sshd with ordinary users.
+
+use std::{fs, os::unix::fs::PermissionsExt};
+
+use super::{
+    lab::Lab,
+    logs::create_logging_service,
+    reach::{Ssh, keygen},
+    tui::{LONG_TIMEOUT, Tui},
+};
+
+const SECRET: &str = "sesame";
+/// The output of `openssl passwd -6 -salt lab sesame`.
+const SECRET_HASH: &str =
+    "$6$lab$qVQQme0hX9zb4KuSr6yQUgFdJRllnIbyt2e2NXqLKz.J79iItuJxaJ9BTL7JWEpsANAQvEJHHgf1b6XNY45FT.";
+/// More logs than `MaxSessions 4` allows on one connection.
+const REPLICAS: u32 = 5;
+const FEW_SESSIONS: &str = "AllowTcpForwarding no\nMaxSessions 4";
+const PASSWORD_LOGIN: &str = "User ops\nPubkeyAuthentication no";
+
+/// An sshd on port 2222 of a node. `ops` may use Docker, and `admin` may do so only through sudo.
+struct Sshd<'a> {
+    lab: &'a Lab,
+    node: u32,
+    dir: tempfile::TempDir,
+}
+
+impl<'a> Sshd<'a> {
+    fn start(lab: &'a Lab, node: u32, settings: &str) -> Self {
+        let sshd = Self { lab, node, dir: tempfile::tempdir().unwrap() };
+        let dir = sshd.dir.path();
+        fs::set_permissions(dir, fs::Permissions::from_mode(0o755)).unwrap();
+        let (home, lab_dir) = (dir.display(), lab.path("").display().to_string());
+        let config = format!(
+            "{settings}\nPort 2222\nHostKey {lab_dir}hostkey\nAuthorizedKeysFile {home}/keys\n\
+             PidFile {home}/pid\nStrictModes no\nUsePAM no\nKexAlgorithms curve25519-sha256\n"
+        );
+        fs::write(dir.join("config"), config).unwrap();
+        // The accounts and the default socket exist only in this sshd's mount namespace.
+        let script = format!(
+            "socket={lab_dir}n{node}/docker.sock
+             cp {lab_dir}key.pub keys; cp /etc/passwd passwd
+             echo 'ops:{SECRET_HASH}':4001:$(stat -c %g $socket)::{home}:/bin/bash >>passwd
+             echo 'admin:{SECRET_HASH}':4002:4002::{home}:/bin/bash >>passwd
+             echo \"admin ALL=NOPASSWD: $(command -v docker)\" >sudoers
+             echo '127.0.0.1 localhost node{node}' >hosts
+             for file in passwd sudoers hosts; do mount --bind $file /etc/$file; done
+             mount -t tmpfs -o mode=755 none /run; mkdir /run/sshd
+             touch /run/docker.sock; mount --bind $socket /run/docker.sock
+             /usr/sbin/sshd -f {home}/config -E {home}/log
+             timeout 30 sh -c 'until [ -s pid ]; do sleep .05; done'"
+        );
+        fs::write(dir.join("start"), script).unwrap();
+        assert!(sshd.run("nsenter -t 1 -n -u unshare -m --propagation private sh -e start"));
+        sshd
+    }
+
+    fn run(&self, script: &str) -> bool {
+        self.lab
+            .run_on_node(self.node, &format!("cd {} || exit; {script}", self.dir.path().display()))
+    }
+
+    fn drop_connections(&self) {
+        self.run("for p in $(pgrep -P $(cat pid)); do kill $(pgrep -P $p) $p; done 2>/dev/null");
+    }
+}
+
+impl Drop for Sshd<'_> {
+    fn drop(&mut self) {
+        self.drop_connections();
+        self.run("kill $(cat pid) && timeout 30 sh -c 'while [ -e pid ]; do sleep .05; done'");
+    }
+}
+
+/// Returns a client whose alias `prod` leads to the second sshd of node 1, with `settings`.
+fn client(lab: &Lab, settings: &str) -> Ssh {
+    let ssh = Ssh::new(&[lab]);
+    let (manager, known) = (lab.address(1), ssh.path("known"));
+    let config = format!(
+        "Host prod\nHostName {manager}\nPort 2222\n{settings}\n\
+         Host bastion\nHostName {}\nUser root\nIdentityFile {}\n\
+         Host *\nIdentityAgent none\nUserKnownHostsFile {}\n",
+        lab.address(2),
+        lab.path("key").display(),
+        known.display()
+    );
+    fs::write(ssh.path("config"), config).unwrap();
+    fs::write(known, format!("* {}", fs::read_to_string(lab.path("hostkey.pub")).unwrap()))
+        .unwrap();
+    ssh
+}
+
+/// Waits until skep has named `host` and ssh waits for input.
+fn wait_for_prompt(tui: &Tui, host: &str) {
+    tui.wait_until(LONG_TIMEOUT, &format!("a prompt for {host}"), |screen| {
+        let last_login = screen.rsplit_once("logging in to ").unwrap_or_default().1;
+        last_login.starts_with(host) && last_login.trim_end().ends_with(':')
+    });
+}
+
+fn answer_prompt(tui: &mut Tui, host: &str) {
+    wait_for_prompt(tui, host);
+    tui.keys(&format!("{SECRET}\r"));
+}
+
+/// Returns the slot and the time of each log line on `screen`.
+fn log_lines(screen: &str) -> impl Iterator<Item = (u32, i64)> {
+    screen.split_whitespace().filter_map(|word| {
+        let (slot, time) = word.strip_prefix("slot-")?.split_once('@')?;
+        Some((slot.parse().ok()?, time.parse().ok()?))
+    })
+}
+
+fn wait_for_new_lines(tui: &Tui) {
+    let now = jiff::Timestamp::now().as_second();
+    tui.wait_until(LONG_TIMEOUT, "a new line from every replica", |screen| {
+        (1..=REPLICAS)
+            .all(|expected| log_lines(screen).any(|(slot, at)| slot == expected && at > now))
+    });
+}
+
+/// Adds a replica to `idle` while the log stays open.
+fn scale(lab: &Lab, tui: &mut Tui) {
+    let replicas =
+        || lab.inspect("idle", "{{.Spec.Mode.Replicated.Replicas}}").parse::<u32>().unwrap();
+    let desired = replicas() + 1;
+    tui.keys(&format!(":scale idle {desired}\r"));
+    tui.confirm_plan();
+    tui.wait_until(LONG_TIMEOUT, "the new replica count", |_| replicas() == desired);
+}
+
+/// Connects, follows a log, scales, loses the connection and continues.
+fn daily_loop(sshd: &Sshd, ssh: &Ssh, options: &[&str], needs_prompt: bool) -> Tui {
+    let mut tui = ssh.open(&[&["-H", "ssh://prod"], options].concat());
+    if needs_prompt {
+        answer_prompt(&mut tui, "prod");
+    }
+    tui.wait_for_text(LONG_TIMEOUT, "● live");
+    tui.select_service("chatty");
+    tui.keys("l");
+    wait_for_new_lines(&tui);
+    scale(sshd.lab, &mut tui);
+    assert!(!String::from_utf8_lossy(&tui.raw()).contains("lost,"), "{}", tui.screen());
+    sshd.drop_connections();
+    if needs_prompt {
+        tui.wait_for_line(LONG_TIMEOUT, &["press C to log in", "Permission denied"]);
+        tui.keys("C");
+        answer_prompt(&mut tui, "prod");
+    }
+    wait_for_new_lines(&tui);
+    tui.wait_for_text(LONG_TIMEOUT, "● live");
+    tui
+}
+
+fn password(lab: &Lab) {
+    let (sshd, _worker) = (Sshd::start(lab, 1, ""), Sshd::start(lab, 4, ""));
+    let ssh = client(lab, PASSWORD_LOGIN);
+    let mut tui = daily_loop(&sshd, &ssh, &[], true);
+    // Ctrl-c cancels only the worker's login, which then still has the manager as its jump host.
+    tui.keys(":containers node4\r");
+    wait_for_prompt(&tui, "node4");
+    tui.keys("\x03");
+    tui.wait_for_text(LONG_TIMEOUT, "cannot list containers on node4");
+    tui.keys(":containers node4\r");
+    answer_prompt(&mut tui, "node4");
+    tui.wait_for_line(LONG_TIMEOUT, &["chatty.1", "Up "]);
+    tui.quit();
+
+    let mut command =
+        ssh.open(&["-H", "ssh://prod", "exec", "chatty.1", "--", "sh", "-c", "exit 7"]);
+    answer_prompt(&mut command, "prod");
+    answer_prompt(&mut command, "node4");
+    assert_eq!(command.wait_for_exit(LONG_TIMEOUT), 7, "{}", command.screen());
+    ssh.assert_no_leftovers();
+}
+
+fn passphrase(lab: &Lab) {
+    let sshd = Sshd::start(lab, 1, "");
+    let key = sshd.dir.path().join("locked").display().to_string();
+    fs::copy(lab.path("key"), &key).unwrap();
+    keygen(&["-p", "-N", SECRET, "-f", &key]);
+    daily_loop(&sshd, &client(lab, &format!("User ops\nIdentityFile {key}")), &[], true).quit();
+}
+
+fn key_login(lab: &Lab, user: &str) -> String {
+    format!("User {user}\nIdentityFile {}", lab.path("key").display())
+}
+
+fn jump_host(lab: &Lab) {
+    let sshd = Sshd::start(lab, 1, &format!("AllowUsers ops@{}", lab.address(2)));
+    let ssh = client(lab, &format!("{}\nProxyJump bastion", key_login(lab, "ops")));
+    daily_loop(&sshd, &ssh, &[], false).quit();
+}
+
+fn few_sessions(lab: &Lab) {
+    let sshd = Sshd::start(lab, 1, FEW_SESSIONS);
+    let ssh = client(lab, &key_login(lab, "ops"));
+    daily_loop(&sshd, &ssh, &[], false).quit();
+    ssh.assert_no_leftovers();
+
+    // A password rules out further connections. Some logs are missing then, but writes still work.
+    let with_password = client(lab, PASSWORD_LOGIN);
+    let mut tui = with_password.open(&["-H", "ssh://prod"]);
+    answer_prompt(&mut tui, "prod");
+    tui.wait_for_text(LONG_TIMEOUT, "● live");
+    tui.select_service("chatty");
+    tui.keys("l");
+    tui.wait_for_text(LONG_TIMEOUT, "no SSH session is free");
+    scale(lab, &mut tui);
+    assert!(!String::from_utf8_lossy(&tui.raw()).contains("open failed"), "ssh wrote over the UI");
+    tui.quit();
+
+    assert!(sshd.run("echo 'echo Welcome' >.bashrc"));
+    let (code, text) = ssh.skep(&["-H", "ssh://prod", "check"]);
+    assert!(code == 3 && text.contains("login script") && text.contains("Welcome"), "{text}");
+}
+
+fn sudo(lab: &Lab) {
+    let (sshd, ssh) = (Sshd::start(lab, 1, ""), client(lab, &key_login(lab, "admin")));
+    let (code, text) = ssh.skep(&["-H", "ssh://prod", "check"]);
+    assert!(code == 3 && text.contains("sudo = true"), "{text}");
+    let config = ssh.path("skep.toml").display().to_string();
+    fs::write(&config, "[nodes]\nsudo = true\n").unwrap();
+    daily_loop(&sshd, &ssh, &["--config", &config], false).quit();
+}
+
+pub fn daily_loop_works_with_every_login(lab: &Lab) {
+    let script = "while :; do echo slot-$SLOT@$(date +%s); sleep 1; done";
+    let options = ["--env=SLOT={{.Task.Slot}}", "--constraint=node.hostname==node4"];
+    create_logging_service(lab, "chatty", REPLICAS, script, &options);
+    create_logging_service(lab, "idle", 0, "sleep 999", &[]);
+    lab.wait_for_replicas("chatty", &REPLICAS.to_string());
+    for login in [password, passphrase, jump_host, few_sessions, sudo] {
+        login(lab);
+    }
+}
