@@ -4,7 +4,8 @@ use std::{process::Stdio, time::Duration};
 
 use tokio::process::Command;
 
-use super::SshTarget;
+use super::{Endpoint, SshTarget};
+use crate::text::shell_quote;
 
 /// Evaluating the config can run `Match exec` commands and DNS lookups, which may hang.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -73,6 +74,16 @@ impl SshConfig {
         ];
         logins.dedup();
         logins
+    }
+
+    /// Returns the option that replaces a `ProxyJump` to a single host with one that never prompts.
+    ///
+    /// A jump doesn't inherit `BatchMode`. Without a terminal, it would try three empty passwords.
+    pub fn jump_without_prompts(&self) -> Option<String> {
+        let jump: Endpoint = format!("ssh://{}", self.values("proxyjump").first()?).parse().ok()?;
+        let args = jump.ssh_target()?.ssh_args();
+        let args = Vec::from_iter(args.iter().map(|arg| shell_quote(arg))).join(" ");
+        Some(format!("ProxyCommand=ssh -o BatchMode=yes -W '[%h]:%p' {args}"))
     }
 
     fn port(&self) -> Option<u16> {

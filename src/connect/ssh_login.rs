@@ -110,6 +110,9 @@ impl Host {
             SshPrompts::Terminal => "ask",
             SshPrompts::Never => "yes",
         };
+        let is_unasked = prompts == SshPrompts::Never;
+        let proxy =
+            config.as_ref().filter(|_| is_unasked).and_then(SshConfig::jump_without_prompts);
         let mut candidates = match config.zip(login_of.as_ref()) {
             Some((config, manager)) => config.node_logins(target, manager).await,
             None => vec![LoginOptions::default()],
@@ -117,7 +120,6 @@ impl Host {
         let accepted = lock(&self.state).accepted.clone();
         candidates.sort_by_key(|options| Some(options) != accepted.as_ref());
         let is_first_attempt = accepted.is_none() && lock(&self.state).attempts.failure.is_none();
-        let is_unasked = prompts == SshPrompts::Never;
         let (mut errors, mut failed_ports) = (Vec::new(), HashSet::new());
         for options in candidates {
             let is_limited = is_unasked && !lock(&self.state).attempts.may_connect(Instant::now());
@@ -130,6 +132,7 @@ impl Host {
             let command = self.destination.login_command(&args);
             args.extend(["-o".into(), format!("ConnectTimeout={timeout}")]);
             args.extend(["-o".into(), format!("StrictHostKeyChecking={host_key_checking}")]);
+            args.extend(proxy.iter().flat_map(|proxy| ["-o".into(), proxy.clone()]));
             let error = match Master::start(target, jump.clone(), prompts, &args, &command).await {
                 Ok(master) => {
                     lock(&self.state).accepted = Some(options);

@@ -190,6 +190,13 @@ fn jump_host(lab: &Lab) {
     let sshd = Sshd::start(lab, 1, &format!("AllowUsers ops@{}", lab.address(2)));
     let ssh = client(lab, &format!("{}\nProxyJump bastion", key_login(lab, "ops")));
     daily_loop(&sshd, &ssh, &[], false).quit();
+
+    // Without a terminal, a jump host that needs a password must not be sent an empty one.
+    let bastion = Sshd::start(lab, 2, "");
+    let ssh = client(lab, &format!("ProxyJump ops@{}:2222", lab.address(2)));
+    let (code, text) = ssh.skep(&["-H", "ssh://prod", "check"]);
+    assert!(code == 3 && text.contains("Permission denied"), "{text}");
+    assert!(bastion.run("! grep Failed log"));
 }
 
 fn few_sessions(lab: &Lab) {
