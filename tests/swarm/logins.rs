@@ -92,9 +92,11 @@ fn client(lab: &Lab, settings: &str) -> Ssh {
 
 /// Waits until skep has named `host` and ssh waits for input.
 fn wait_for_prompt(tui: &Tui, host: &str) {
-    tui.wait_until(LONG_TIMEOUT, &format!("a prompt for {host}"), |screen| {
-        let last_login = screen.rsplit_once("logging in to ").unwrap_or_default().1;
-        last_login.starts_with(host) && last_login.trim_end().ends_with(':')
+    tui.wait_until(LONG_TIMEOUT, &format!("a prompt for {host}"), |_| {
+        // The screen still shows earlier prompts, but in the output, a frame follows each of them.
+        let output = String::from_utf8_lossy(&tui.raw()).into_owned();
+        let last_login = output.rsplit_once("logging in to ").unwrap_or_default().1;
+        last_login.starts_with(host) && last_login.ends_with(": ") && !last_login.contains('\x1b')
     });
 }
 
