@@ -222,13 +222,13 @@ impl SshSessions {
 
     fn limit_error(&self, login_error: Option<&SshError>) -> SshError {
         let obstacle = match login_error {
-            Some(error) if error.needs_prompt() => ", and another login needs a prompt".into(),
-            Some(error) => format!(", and another login failed ({error})"),
+            Some(error) if error.needs_prompt() => ". Another login would need a prompt".into(),
+            Some(error) => format!(". Another login failed: {error}"),
             None => String::new(),
         };
         let host = &self.master.target.host;
         let message = format!(
-            "no SSH session is free{obstacle}. Raise MaxSessions on {host}, or close other logs"
+            "no SSH session is free. Raise MaxSessions on {host}, or close other logs{obstacle}"
         );
         SshError::new(SshErrorKind::SessionLimit, message)
     }
