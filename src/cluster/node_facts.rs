@@ -15,6 +15,8 @@ use crate::text::name_list;
 /// The lookups that a plan needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeQuery {
+    /// The nodes without which the operation can't run.
+    pub required: Vec<NodeId>,
     /// The nodes whose images and containers are read.
     pub nodes: BTreeSet<NodeId>,
     /// The images that some of those nodes must have or be able to pull.
@@ -44,6 +46,8 @@ pub struct ImageNeed {
 /// The results of a [`NodeQuery`]. A lookup that failed or timed out has no entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeFacts {
+    /// The required nodes that can't be reached, each with the reason and a hint.
+    pub unreachable: BTreeMap<NodeId, String>,
     pub nodes: BTreeMap<NodeId, NodeContents>,
     /// The registry's response for each image that some node lacks.
     pub pulls: BTreeMap<Arc<str>, Pull>,
@@ -91,7 +95,10 @@ pub enum Pull {
 
 impl NodeQuery {
     pub fn is_empty(&self) -> bool {
-        self.nodes.is_empty() && self.survey.is_none() && self.sockets.is_empty()
+        self.required.is_empty()
+            && self.nodes.is_empty()
+            && self.survey.is_none()
+            && self.sockets.is_empty()
     }
 
     /// Requests whether `path` exists on `node`.

@@ -124,3 +124,30 @@ fn log_continues_after_its_stack_is_created_again() {
     assert_eq!(followed(&driver).1.len(), 3);
     insta::assert_snapshot!(driver.screen(80, 24));
 }
+
+#[test]
+fn restart_on_an_unreachable_node_offers_a_force_update_instead() {
+    let c = calm();
+    for is_reachable in [true, false] {
+        let mut driver = Driver::new(&c, false);
+        if !is_reachable {
+            driver
+                .node_facts
+                .unreachable
+                .insert(c.tasks[0].node.clone().unwrap(), "connection refused".into());
+        }
+        driver.keys("4<c-k>");
+        if !is_reachable {
+            insta::assert_snapshot!(driver.screen(80, 24));
+        }
+        driver.keys("y<c-g>");
+        let has_started = driver
+            .effects
+            .iter()
+            .any(|effect| matches!(effect, Effect::Session(_, Command::Job(..))));
+        assert_eq!(
+            (has_started, driver.documents_request().is_some()),
+            (is_reachable, !is_reachable)
+        );
+    }
+}

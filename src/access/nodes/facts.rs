@@ -27,6 +27,7 @@ const MAX_NODES: usize = 32;
 /// Runs `query`. Each image is looked up in its registry at most once, and only if a node lacks it,
 /// because a lookup counts against Docker Hub's pull limit.
 pub async fn read_node_facts(engines: NodeEngines, query: NodeQuery) -> NodeFacts {
+    let unreachable = find_unreachable(&engines, query.required).await;
     // A plan can do without the other facts, but must not guess where data is.
     let survey = query.survey.unwrap_or_default();
     engines.log_in(&survey.nodes).await;
@@ -58,6 +59,7 @@ pub async fn read_node_facts(engines: NodeEngines, query: NodeQuery) -> NodeFact
     let nodes: Vec<_> = reads.buffer_unordered(MAX_CONCURRENT_NODES).collect().await;
     let mut facts = NodeFacts {
         nodes: nodes.into_iter().flatten().collect(),
+        unreachable,
         surveys,
         sockets,
         ..NodeFacts::default()
@@ -74,6 +76,21 @@ pub async fn read_node_facts(engines: NodeEngines, query: NodeQuery) -> NodeFact
     }
     facts.pulls = stream::iter(lookups).buffer_unordered(MAX_CONCURRENT_NODES).collect().await;
     facts
+}
+
+/// Logs in to `nodes`, and returns the reason for each failure.
+async fn find_unreachable(engines: &NodeEngines, nodes: Vec<NodeId>) -> BTreeMap<NodeId, String> {
+    engines.log_in(&nodes).await;
+    let check = |node: NodeId| async move {
+        let error = engines.engine(&node).await.err()?;
+        Some((node, format!("{}; {}", error.reason, error.hint)))
+    };
+    stream::iter(nodes)
+        .map(check)
+        .buffer_unordered(MAX_CONCURRENT_NODES)
+        .filter_map(std::future::ready)
+        .collect()
+        .await
 }
 
 /// Returns the memory usage of each of `containers` that can be read before `deadline`.

@@ -324,7 +324,12 @@ impl Operator<'_> {
         if query.is_empty() {
             return self.show_review(review, notice);
         }
-        let description = "the images and volumes on the nodes".to_owned();
+        let description = if query.required.is_empty() {
+            "the images and volumes on the nodes"
+        } else {
+            "the access to the nodes"
+        }
+        .to_owned();
         let next = PendingOperation::Review(review, notice);
         let token = self.wait("Checking", description, next);
         self.cluster.send_command(Command::Storage(token, StorageRequest::Facts(query)));

@@ -90,7 +90,7 @@ pub(super) fn actions() -> Vec<Action> {
             ActionKind::FollowSuggestion,
             "follow-suggestion",
             &["Ctrl-g"],
-            "start the move or the image copy that a plan suggests",
+            "start the operation that a plan suggests",
             &[Plan],
             Nothing,
         ))),

@@ -1,14 +1,16 @@
 //! The reviews of plans that edit no spec.
 
+use std::collections::BTreeSet;
+
 use super::{ConfirmResult, Response, Review, required};
 use crate::{
     action::plan::{
-        ApprovedForward, Confirmation, ForwardPlan, PluginPlan, PluginRefusal, Preview, ProbePlan,
-        Severity, ShellPlan, TokenRotation, Verdict,
+        ApprovedForward, Change, Confirmation, ForwardPlan, PluginPlan, PluginRefusal, Preview,
+        ProbePlan, Severity, ShellPlan, TokenRotation, Verdict,
         cleanup::CleanupPlan,
-        task::{TaskPlan, TaskRequest},
+        task::{TaskOperation, TaskPlan, TaskRequest},
     },
-    cluster::NodeQuery,
+    cluster::{NodeQuery, Subject},
     config::PluginMode,
     ui::{
         app::cluster::Cluster,
@@ -85,6 +87,8 @@ impl Review for ApprovedForward {
 pub(in crate::ui) struct TaskReview {
     request: TaskRequest,
     plan: TaskPlan,
+    /// One sentence for each of the plan's nodes that can't be reached.
+    unreachable: Vec<String>,
 }
 
 impl TaskReview {
@@ -95,13 +99,47 @@ impl TaskReview {
     pub fn new(cluster: &Cluster, request: TaskRequest) -> Result<Self, String> {
         cluster.settings.grant.as_ref().ok_or("Read-only: changes are disabled.")?;
         let planned = TaskPlan::new(cluster.no, &request, cluster.model.live(), cluster.now());
-        Ok(Self { request, plan: planned.map_err(|refusal| refusal.to_string())? })
+        Ok(Self {
+            request,
+            plan: planned.map_err(|refusal| refusal.to_string())?,
+            unreachable: Vec::new(),
+        })
+    }
+
+    /// Returns the service to force-update, if its task can't be restarted. The managers can do that alone.
+    fn fallback(&self) -> Option<Subject> {
+        let TaskOperation::Restart(restart) = &self.plan.operation else { return None };
+        (!self.unreachable.is_empty()).then(|| Subject::Service(restart.container.service.clone()))
     }
 }
 
 impl Review for TaskReview {
     fn preview(&self, cluster: &Cluster) -> Preview {
-        self.plan.preview(cluster.model.live())
+        let mut preview = self.plan.preview(cluster.model.live());
+        let nodes = BTreeSet::from_iter(self.plan.operation.container_nodes());
+        if !nodes.is_empty() && self.unreachable.len() == nodes.len() {
+            return Preview {
+                blockers: self.unreachable.clone(),
+                confirm: None,
+                ..Preview::new(&self.plan.title, "This needs access to the task's node.")
+            };
+        }
+        preview
+            .warnings
+            .extend(self.unreachable.iter().map(|reason| (Severity::Caution, reason.clone())));
+        preview
+    }
+
+    fn keys(&self, _: &Cluster) -> Vec<(ActionKind, String)> {
+        Vec::from_iter(
+            self.fallback()
+                .map(|_| (ActionKind::FollowSuggestion, "replace all tasks instead".into())),
+        )
+    }
+
+    fn act(&mut self, action: ActionKind, _: &Cluster) -> Option<Response> {
+        let service = self.fallback().filter(|_| action == ActionKind::FollowSuggestion)?;
+        close_and(|host| host.operator().plan(&[service], Change::Force)).ok()
     }
 
     fn confirm(&mut self, confirmation: &Confirmation, cluster: &Cluster) -> ConfirmResult {
@@ -111,7 +149,10 @@ impl Review for TaskReview {
     }
 
     fn query(&self, cluster: &Cluster) -> NodeQuery {
-        self.plan.query(cluster.model.live())
+        NodeQuery {
+            required: self.plan.operation.container_nodes(),
+            ..self.plan.query(cluster.model.live())
+        }
     }
 
     fn replan(&mut self, cluster: &Cluster) {
@@ -119,6 +160,9 @@ impl Review for TaskReview {
         if let Ok(current) = Self::new(cluster, self.request.clone()) {
             *self = current;
         }
+        let store = cluster.model.live();
+        let describe = |(node, reason)| format!("Can't reach {}: {reason}", store.hostname(node));
+        self.unreachable = store.node_facts().unreachable.iter().map(describe).collect();
     }
 }
 
