@@ -92,6 +92,7 @@ async fn engine_errors_are_sanitized() {
     tokio::task::block_in_place(|| {
         std::thread::scope(|scope| {
             for (fault, (_, _, host)) in &engines {
+                let commands = crate::support::Sweep::Essential.one_in(5, commands);
                 scope.spawn(move || {
                     for command in commands {
                         let args = [&["-H", host], command].concat();

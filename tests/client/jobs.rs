@@ -187,7 +187,13 @@ async fn fail_each_write(line: &str, check: impl AsyncFn(&Swarm, usize)) {
     };
     let writes = run(usize::MAX).await;
     assert!(writes > 1, "{line}");
-    join_all((0..writes).map(|index| with_bounded_load(run(index)))).await;
+    join_all(
+        Sweep::Essential
+            .one_in(6, 0..writes)
+            .into_iter()
+            .map(|index| with_bounded_load(run(index))),
+    )
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -227,13 +227,13 @@ fn writes(demo: &Demo) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_key_or_action_sends_a_write_in_read_only_mode() {
     let (demo, _dir) = serve("incidents", &[]);
+    let mut live = HeadlessUi::start(&demo, true);
+    live.resize(100, 24);
+    live.wait_for("● live").await;
+    live.wait_for("shop_api").await;
+    live.keys("H").await;
     for (screen, context) in SCREENS {
-        let mut live = HeadlessUi::start(&demo, true);
-        live.resize(100, 24);
-        live.wait_for("● live").await;
-        live.wait_for("shop_api").await;
-        live.keys("H").await;
-        let live = press_all(live, screen, Sweep::Essential.one_in(24, triggers(context))).await;
+        live = press_all(live, screen, Sweep::Essential.one_in(24, triggers(context))).await;
         assert_eq!(live.applied_plans, 0);
     }
     assert_eq!(writes(&demo), Vec::<String>::new());

@@ -235,15 +235,18 @@ async fn malformed_objects_are_reported_as_unknown() {
 #[tokio::test(flavor = "multi_thread")]
 async fn proxy_denial_is_recognized_in_any_format() {
     let page = "<html><body>Administratively prohibited</body></html>";
-    for (status, body) in [
-        ("401 Unauthorized", page),
-        ("401 Unauthorized", ""),
-        ("403 Forbidden", "denied by policy\n"),
-        ("403 Forbidden", r#"{"message":"authorization denied by plugin x"}"#),
-        ("404 Not Found", page),
-        ("405 Method Not Allowed", page),
-        ("407 Proxy Authentication Required", "log in"),
-    ] {
+    for (status, body) in Sweep::Ordinary.one_in(
+        4,
+        [
+            ("401 Unauthorized", page),
+            ("401 Unauthorized", ""),
+            ("403 Forbidden", "denied by policy\n"),
+            ("403 Forbidden", r#"{"message":"authorization denied by plugin x"}"#),
+            ("404 Not Found", page),
+            ("405 Method Not Allowed", page),
+            ("407 Proxy Authentication Required", "log in"),
+        ],
+    ) {
         let (code, out) =
             check(&FaultyProxy::new(&["/nodes"], Body::ProxyResponse(status, body))).await;
         assert_eq!(code, 3, "{status}: {out}");

@@ -381,11 +381,13 @@ fn view_handles_100_000_containers() {
     let c = swarm();
     let mut driver = Driver::new(&c, true);
     driver.keys("3ji");
-    let many: Vec<Value> =
-        (0..100_000).map(|n| json!({ "Id": format!("e{n}"), "Status": "Up 1 second" })).collect();
+    let count = if crate::support::Sweep::Ordinary.is_whole() { 100_000 } else { 10_000 };
+    let many: Vec<Value> = (100_000 - count..100_000)
+        .map(|n| json!({ "Id": format!("e{n}"), "Status": "Up 1 second" }))
+        .collect();
     send_containers(&mut driver, &c.nodes[1].id, &many);
     driver.keys("G/e99999<enter>");
-    assert!(driver.screen(80, 24).contains("(1/100000)"), "{}", driver.screen(80, 24));
+    assert!(driver.screen(80, 24).contains(&format!("(1/{count})")), "{}", driver.screen(80, 24));
 }
 
 /// Returns the most recent request to follow logs.

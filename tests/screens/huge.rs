@@ -32,7 +32,9 @@ fn huge(text: &str) -> Cluster {
 
 #[test]
 fn huge_fields_do_not_slow_down_any_view() {
-    for text in ["x".repeat(FIELD_LEN), "a word ".repeat(FIELD_LEN / 7)] {
+    for text in crate::support::Sweep::Ordinary
+        .one_in(2, ["x".repeat(FIELD_LEN), "a word ".repeat(FIELD_LEN / 7)])
+    {
         let mut driver = Driver::new(&huge(&text), false);
         for keys in [
             "1", "2", "3", "4", "5", "6", "7", "<tab>", "<esc>7jj", "3jb", "<esc>W", "<esc>2d",

@@ -161,7 +161,7 @@ fn help_lists_exactly_the_keys_that_work_in_read_only_mode() {
 fn assert_help_matches_keys(read_only: bool) {
     let mut mismatches = Vec::new();
     let keymap = Keymap::default();
-    for (name, context, state_keys) in UI_STATES {
+    for (name, context, state_keys) in Sweep::Ordinary.one_in(3, UI_STATES) {
         let starts = ["", "g", "G"]
             .map(|position_keys| StartState::new(state_keys, position_keys, read_only));
         let mut driver = driver_after(state_keys, read_only);

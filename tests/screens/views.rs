@@ -632,7 +632,9 @@ fn incremental_filter_matches_a_fresh_filter() {
     let mut typed = Driver::new(&cluster, true);
     typed.keys("4H");
     let (mut max_rows, mut list) = (0, 100);
-    for text in ["shop_w", "api:1.8", "node-4", "task0000", "weird", "!run", "!weird"] {
+    for text in crate::support::Sweep::Ordinary
+        .one_in(3, ["shop_w", "api:1.8", "node-4", "task0000", "weird", "!run", "!weird"])
+    {
         typed.keys("/<c-u>");
         // Change tasks between keystrokes and after the last one, so that they start or stop
         // matching.
