@@ -121,6 +121,7 @@ impl NodeQuery {
 
     /// Adds the lookups of `other`.
     pub fn merge(&mut self, other: Self) {
+        self.required.extend(other.required);
         self.nodes.extend(other.nodes);
         self.sockets.extend(other.sockets);
         self.data_paths.extend(other.data_paths);

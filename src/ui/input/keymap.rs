@@ -437,7 +437,7 @@ mod tests {
             ("u", ActionKind::Update, Some(ActionKind::HalfUp)),
             ("t", ActionKind::Labels, Some(ActionKind::CycleTimestamps)),
             ("e", ActionKind::Edit, Some(ActionKind::NextError)),
-            ("s", ActionKind::Scale, None),
+            ("D", ActionKind::Drain, None),
             ("G", ActionKind::Bottom, Some(ActionKind::Bottom)),
         ] {
             assert_eq!(press(&map, KeyContext::Table, key), Some(in_table), "{key}");
@@ -554,7 +554,7 @@ mod tests {
             (("scael", "u"), "unknown action 'scael' (run 'skep help keys'"),
             (("scale", "Hyper-x"), "invalid key 'Hyper-x'"),
             (("lgo.scale", "u"), "unknown context 'lgo' (available: global, table, "),
-            (("log.scale", "F2"), "scale is not available in a log (valid contexts: table, "),
+            (("log.force", "F2"), "force is not available in a log (valid contexts: table, "),
             (("wall.drain", "F2"), "drain is not available on the wall"),
             (("plan.carry-out", "F2"), "carry-out cannot be rebound in a plan"),
             (("editor.show-plan", "s"), "s is used for typing in the editor"),

@@ -585,7 +585,7 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
         )),
         overridable(row(
             ActionKind::TogglePreview,
-            "preview",
+            "toggle-preview",
             &["H"],
             "hide or show the preview",
             &[Table, Events],

@@ -30,13 +30,16 @@ fn keys_are_unique_within_each_context() {
     assert_eq!(ids.len(), ACTIONS.len());
 }
 
-/// Logs use pager keys, so no key there may trigger a write. The same applies to the wall.
+/// Logs use pager keys, so only the actions for an incident may write there. None may on the wall.
 #[test]
-fn log_wall_and_clusters_have_no_write_actions() {
+fn log_has_few_write_actions_and_the_wall_has_none() {
     for action in ACTIONS.iter().filter(|a| a.writes) {
         for context in [KeyContext::Log, KeyContext::Wall, KeyContext::Clusters] {
-            assert!(
-                !action.contexts.contains(&context),
+            let is_for_incidents =
+                ["rollback", "failed-rollback", "scale", "shell"].contains(&action.id);
+            assert_eq!(
+                action.contexts.contains(&context),
+                is_for_incidents && context == KeyContext::Log,
                 "{} {}",
                 action.id,
                 context.location_phrase()

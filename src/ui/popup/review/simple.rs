@@ -121,7 +121,7 @@ impl Review for TaskReview {
             return Preview {
                 blockers: self.unreachable.clone(),
                 confirm: None,
-                ..Preview::new(&self.plan.title, "This needs access to the task's node.")
+                ..Preview::new(&self.plan.title, "")
             };
         }
         preview
