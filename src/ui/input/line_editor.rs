@@ -72,30 +72,30 @@ impl LineEditor {
         const CTRL: KeyModifiers = KeyModifiers::CONTROL;
         const ALT: KeyModifiers = KeyModifiers::ALT;
         let (before, after) = self.split_at_cursor();
-        let previous = self.cursor - before.graphemes(true).next_back().map_or(0, str::len);
-        let next = self.cursor + after.graphemes(true).next().map_or(0, str::len);
+        let previous = || self.cursor - before.graphemes(true).next_back().map_or(0, str::len);
+        let next = || self.cursor + after.graphemes(true).next().map_or(0, str::len);
         let start_of = |is_part| self.cursor - word_len(before.graphemes(true).rev(), is_part);
-        let word_start = start_of(char::is_alphanumeric);
-        let segment_start = start_of(|c| !" /:".contains(c));
-        let word_end = self.cursor + word_len(after.graphemes(true), char::is_alphanumeric);
+        let word_start = || start_of(char::is_alphanumeric);
+        let segment_start = || start_of(|c| !" /:".contains(c));
+        let word_end = || self.cursor + word_len(after.graphemes(true), char::is_alphanumeric);
         match (key.code, key.modifiers & (CTRL | ALT)) {
             (Char(c), NONE) => return self.insert(c.encode_utf8(&mut [0; 4])),
             (Char('y'), CTRL) if !self.cut_text.is_empty() => {
                 return self.insert(&self.cut_text.clone());
             }
-            (Left, NONE) | (Char('b'), CTRL) => self.cursor = previous,
-            (Right, NONE) | (Char('f'), CTRL) => self.cursor = next,
-            (Left, _) | (Char('b'), ALT) => self.cursor = word_start,
-            (Right, _) | (Char('f'), ALT) => self.cursor = word_end,
+            (Left, NONE) | (Char('b'), CTRL) => self.cursor = previous(),
+            (Right, NONE) | (Char('f'), CTRL) => self.cursor = next(),
+            (Left, _) | (Char('b'), ALT) => self.cursor = word_start(),
+            (Right, _) | (Char('f'), ALT) => self.cursor = word_end(),
             (Home, _) | (Char('a'), CTRL) => self.cursor = 0,
             (End, _) | (Char('e'), CTRL) => self.cursor = self.text.len(),
             // Some terminals send Ctrl-h for Backspace.
-            (Backspace, NONE) | (Char('h'), CTRL) => drop(self.remove_to(previous)),
-            (Delete, NONE) | (Char('d'), CTRL) => drop(self.remove_to(next)),
-            (Char('h'), modifiers) if modifiers == CTRL | ALT => self.cut_to(word_start),
-            (Backspace, _) => self.cut_to(word_start),
-            (Delete, _) | (Char('d'), ALT) => self.cut_to(word_end),
-            (Char('w'), CTRL) => self.cut_to(segment_start),
+            (Backspace, NONE) | (Char('h'), CTRL) => drop(self.remove_to(previous())),
+            (Delete, NONE) | (Char('d'), CTRL) => drop(self.remove_to(next())),
+            (Char('h'), modifiers) if modifiers == CTRL | ALT => self.cut_to(word_start()),
+            (Backspace, _) => self.cut_to(word_start()),
+            (Delete, _) | (Char('d'), ALT) => self.cut_to(word_end()),
+            (Char('w'), CTRL) => self.cut_to(segment_start()),
             (Char('u'), CTRL) => self.cut_to(0),
             (Char('k'), CTRL) => self.cut_to(self.text.len()),
             _ => return false,
