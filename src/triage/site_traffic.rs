@@ -40,6 +40,8 @@ pub struct SiteRow {
 pub struct SiteTraffic {
     /// The service or the standalone proxy whose log was read.
     pub source: ServiceId,
+    /// The route that has determined `source`.
+    route: Route,
     pub read_at: Timestamp,
     pub figures: Figures,
     /// Equal spans of the chart's period. A span that was not read has no figures.
@@ -267,9 +269,10 @@ impl SiteTraffic {
         Self::new(store, &Vec::from_iter(std::iter::once(main).chain(others)), periods, cells)
     }
 
-    /// Returns true unless the access log has been read again since the figures were counted.
+    /// Returns true unless the access log has been read again, or another log has taken its place.
     pub fn is_latest(&self, store: &Store) -> bool {
-        store.access_log(&self.source).is_some_and(|log| log.summary.read_at == self.read_at)
+        store.traffic_source(&self.route).is_some_and(|source| source.id == self.source)
+            && store.access_log(&self.source).is_some_and(|log| log.summary.read_at == self.read_at)
     }
 
     /// Returns the age of the figures, unless they are fresh.
@@ -394,6 +397,7 @@ impl SiteTraffic {
         }
         Some(Self {
             source: source.clone(),
+            route: routes[0].clone(),
             read_at: end,
             figures: current.figures(&requests),
             chart: spans

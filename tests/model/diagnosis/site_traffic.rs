@@ -31,7 +31,11 @@ fn proxied(path: &str, status: u16, millis: u32, (from, to): (i64, i64)) -> Log 
 
 /// Reads the proxy's log at `now`, as a watcher would.
 fn read(store: &mut Store, log: &Log, now: Timestamp) {
-    let reading = AccessLogQuery::next(store.service_by_name(PROXY).unwrap(), store, now);
+    read_log_of(PROXY, store, log, now);
+}
+
+fn read_log_of(service: &str, store: &mut Store, log: &Log, now: Timestamp) {
+    let reading = AccessLogQuery::next(store.service_by_name(service).unwrap(), store, now);
     let (since, limit) = (reading.query.logs[0].since, reading.limits[0]);
     let mut lines = Vec::from_iter(
         log.iter().filter(|(age, _)| Some(ago(*age)) >= since && ago(*age) <= now).cloned(),
@@ -92,6 +96,16 @@ fn figures_are_the_same_however_often_the_log_is_read() {
             ["shop_web.1", "GET /item/…", "GET /"]
         );
     }
+}
+
+#[test]
+fn figures_from_the_own_log_are_outdated_once_the_proxy_logs_requests() {
+    let mut store = after_readings(&Log::new(), [30]);
+    read_log_of("shop_web", &mut store, &vec![(40, "GET /cart 200 4ms".into())], ago(30));
+    let traffic = row(&store).traffic.unwrap();
+    assert!(traffic.is_latest(&store));
+    read(&mut store, &proxied("/", 200, 10, (20, 0)), NOW);
+    assert!(!traffic.is_latest(&store));
 }
 
 #[test]
