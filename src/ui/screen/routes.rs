@@ -42,6 +42,8 @@ pub(in crate::ui) struct Routes {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::ui) struct RequestLines {
     pub log: Subject,
+    /// The service behind the site.
+    pub backend: ServiceId,
     /// A filter for the log, which may be empty.
     pub filter: String,
     pub has_failures: bool,
@@ -259,6 +261,7 @@ impl Routes {
             part.map_or(&traffic.figures, |part| &part.figures).failed_share > Some(0.0);
         Some(RequestLines {
             log,
+            backend: self.sites.table.current()?.status.route.service.clone(),
             filter: if pattern.is_empty() { pattern } else { format!("/{pattern}/") },
             has_failures,
         })

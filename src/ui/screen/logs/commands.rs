@@ -33,6 +33,7 @@ impl Workspace<'_> {
         log.update_filter(|filter| {
             filter.text = Filter::new(&lines.filter);
             filter.is_preset = true;
+            filter.backend = Some(lines.backend);
             filter.severity = if lines.has_failures { LogLevel::Error } else { LogLevel::None };
         });
         if lines.has_failures {

@@ -159,6 +159,8 @@ pub struct LogFilter {
     pub span: Option<Duration>,
     /// True if another view has set the filter. Esc then returns to that view at once.
     pub is_preset: bool,
+    /// The service whose requests the filter selects, which may be behind the log's own service.
+    pub backend: Option<ServiceId>,
 }
 
 impl LogFilter {

@@ -31,6 +31,11 @@ impl LogPane {
             }
             _ => return Vec::new(),
         };
+        // A site's requests in a proxy's log are about two services, whichever line is selected.
+        if let Some(backend) = self.filter.backend.as_ref().filter(|backend| !all.contains(backend))
+        {
+            return all.into_iter().chain([backend]).cloned().collect();
+        }
         match self.selected_source().and_then(|source| self.writers.get(source)?.service.clone()) {
             Some(selected) => vec![selected],
             None => all.into_iter().filter(|id| store.service(id).is_some()).cloned().collect(),
