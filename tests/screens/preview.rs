@@ -11,7 +11,7 @@ use skep::{
 };
 
 use crate::{
-    cluster_fixture::{Cluster, cluster},
+    cluster_fixture::{Cluster, ago, cluster},
     driver::Driver,
     errors_fixture::{answer, is_new_task, repeated, startup},
 };
@@ -193,4 +193,14 @@ fn rollout_that_was_started_elsewhere_compares_its_versions() {
     driver.send(Event::Errors(token, errors.into()));
     driver.advance_secs(1);
     insta::assert_snapshot!(driver.screen(80, 24));
+}
+
+#[test]
+fn skipped_lines_are_mentioned_after_their_marker_has_scrolled_away() {
+    let mut driver = open(&calm(), "2");
+    log(&mut driver, 0, &["busy"; 50]);
+    assert!(!driver.screen(80, 24).contains("skipped"));
+    let (token, logs) = streams(&driver);
+    driver.send(Event::LogGap(token, logs[1].source.clone(), ago(60), ago(50)));
+    assert!(driver.screen(80, 24).contains("lines skipped"));
 }

@@ -222,10 +222,11 @@ impl Workspace<'_> {
         self.refresh_page();
         self.refresh_plans();
         self.refresh_evidence(is_shown);
-        self.refresh_logs();
         self.cluster.update_releases(is_shown);
         let previewed = self.screens.preview_subject(self.cluster).filter(|_| is_shown);
         self.screens.preview.update(previewed, self.cluster);
+        // The preview stops its streams first, because the full log may need their SSH sessions.
+        self.refresh_logs();
         let shows_errors = is_shown && self.screens.view == View::Errors;
         self.screens.errors.update_requests(self.cluster, shows_errors);
         if is_shown {

@@ -6,7 +6,7 @@ use ratatui::{
     text::{Line, Span},
 };
 
-use super::{Preview, Tab, charts};
+use super::{Preview, Tab, charts, log::PreviewLog};
 use crate::{
     cluster::Subject,
     config::Slot,
@@ -23,6 +23,8 @@ use crate::{
 
 /// The width of the borders and of all tabs in the title.
 const TABS_WIDTH: usize = 46;
+/// How long the status mentions that lines were skipped.
+const SKIP_NOTICE_TIME: std::time::Duration = std::time::Duration::from_secs(30);
 
 impl Preview {
     pub(in crate::ui) fn draw(&self, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
@@ -36,7 +38,7 @@ impl Preview {
             .as_ref()
             .filter(|_| !self.is_paused && matches!(self.tab(), Tab::Logs | Tab::Errors))
         {
-            let lines = rollout.lines(cluster);
+            let lines = rollout.lines(cluster, inner.inner(margin).width.into());
             let versions = Rect { height: inner.height.min(lines.len() as u16), ..inner };
             frame.buffer_mut().set_style(versions, cluster.style(Slot::Header));
             draw_lines(frame, versions.inner(margin), lines);
@@ -96,10 +98,15 @@ impl Preview {
 
     /// Draws the log, and returns a status that says what it leaves out.
     fn draw_log(&self, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) -> Line<'static> {
-        let Some(log) = self.log.as_ref().map(|log| &log.pane) else { return Line::default() };
+        let Some(PreviewLog { pane: log, skipped_at, .. }) = &self.log else {
+            return Line::default();
+        };
         logs::draw::draw_body(cluster, log, self.is_zoomed, frame, area);
         let live = log.tasks.iter().filter(|task| task.alive).count();
+        let has_skipped = skipped_at.is_some_and(|at| at.age(cluster.model.now) < SKIP_NOTICE_TIME);
         let coverage = match log.unfollowed.len() {
+            0 if has_skipped => "lines skipped".to_owned(),
+            others if has_skipped => format!("{live} of {} tasks, lines skipped", live + others),
             0 => "tail".to_owned(),
             others => format!("{live} of {} tasks", live + others),
         };

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::{
-    cluster::{SECRET_PLACEHOLDER, SpecSecrets, Subject},
+    cluster::{SECRET_PLACEHOLDER, SpecSecrets, Subject, Timestamp},
     logs::{ansi, mask_credentials},
     session::{Command, LogFrame, LogSourceId},
     ui::{
@@ -14,6 +14,8 @@ use crate::{
 
 pub(super) struct PreviewLog {
     pub pane: LogPane,
+    /// When a stream last skipped lines. Its marker soon scrolls off the screen.
+    pub skipped_at: Option<Timestamp>,
     /// Whether the session follows the pane's tasks.
     is_streaming: bool,
     /// The secret values in the environments of the followed services, longest first.
@@ -34,7 +36,7 @@ impl PreviewLog {
             pane.names.stacks.push(name.to_string());
         }
         pane.json_keys.clone_from(&cluster.settings.log_keys);
-        Self { pane, is_streaming: false, secrets: Vec::new() }
+        Self { pane, skipped_at: None, is_streaming: false, secrets: Vec::new() }
     }
 
     /// Has the session follow the current tasks, or none unless `should_stream` is true.

@@ -232,7 +232,9 @@ impl Preview {
                 self.log.as_mut()?.push(&task, frames)
             }
             Event::LogGap(token, task, from, to) if is_for_log(token) => {
-                self.log.as_mut()?.pane.push_gap(&task, from, to);
+                let log = self.log.as_mut()?;
+                log.pane.push_gap(&task, from, to);
+                log.skipped_at = Some(now);
             }
             Event::LogError(token, task, reason) if is_for_log(token) => {
                 self.log.as_mut()?.pane.followed.set_error(task, reason)

@@ -7,7 +7,7 @@ use ratatui::text::{Line, Span};
 use crate::{
     cluster::{Period, Service, ServiceId, Since, Store, Task, TaskSpec, Timestamp, UpdateStatus},
     config::Slot,
-    logs::{LineKind, ParsedLine, RequestLog, ansi},
+    logs::{LineKind, ParsedLine, Quote, RequestLog, ansi},
     session::{Command, LogSourceId, Token},
     text::pluralize,
     triage::{
@@ -26,6 +26,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_millis(900);
 const MAX_VERSIONS: usize = 3;
 const MAX_NAME_WIDTH: usize = 12;
 const MAX_BAR_CELLS: usize = 6;
+const MIN_QUOTE_WIDTH: usize = 20;
 
 /// Returns true during a rollout and for a while after it, because errors take time to show.
 pub(super) fn is_active(service: &Service, cluster: &Cluster) -> bool {
@@ -47,10 +48,10 @@ struct Version {
     name: String,
     running: usize,
     starting: usize,
-    /// The tasks that have failed since the rollout started.
-    failed: usize,
+    /// Whether a task has failed since the rollout started. Swarm keeps too few tasks to count them.
+    has_failed: bool,
     figures: Option<Figures>,
-    new_errors: usize,
+    new_errors: Vec<Quote>,
 }
 
 pub(super) struct Rollout {
@@ -112,7 +113,10 @@ impl Rollout {
                 version.figures = proxied.or_else(logged).filter(|_| version.running > 0);
                 version.new_errors = report
                     .filter(|_| template == service.template)
-                    .map_or(0, |report| report.new_errors().count());
+                    .into_iter()
+                    .flat_map(|report| report.new_errors())
+                    .map(|error| error.pattern.clone())
+                    .collect();
             }
         }
         for writer in log.into_iter().flat_map(|log| log.writers.values_mut()) {
@@ -132,22 +136,27 @@ impl Rollout {
         }
     }
 
-    /// Returns one line for each version. A figure that no version has takes no room.
-    pub fn lines(&self, cluster: &Cluster) -> Vec<Line<'static>> {
+    /// Returns one line for each version. Its trouble gets the width that its figures leave.
+    pub fn lines(&self, cluster: &Cluster, width: usize) -> Vec<Line<'static>> {
         let rows = Vec::from_iter(self.versions.iter().map(Version::cells));
-        let line = |row: &Vec<(String, Slot)>| {
-            let cells = row.iter().enumerate().filter_map(|(column, (cell, slot))| {
+        let style =
+            |slot| cluster.style(if cluster.watcher().is_stale() { Slot::Dim } else { slot });
+        let line = |(version, row): (&Version, &Vec<(String, Slot)>)| {
+            let mut line = Line::from_iter(row.iter().enumerate().map(|(column, (cell, slot))| {
                 let width = rows
                     .iter()
-                    .map(|row| text::width(&row[column].0))
+                    .filter_map(|row| Some(text::width(&row.get(column)?.0)))
                     .max()
-                    .filter(|width| *width > 0)?;
-                let slot = if cluster.watcher().is_stale() { Slot::Dim } else { *slot };
-                Some(Span::styled(format!("{cell:width$}  "), cluster.style(slot)))
-            });
-            Line::from_iter(cells)
+                    .unwrap_or(0);
+                Span::styled(format!("{cell:width$}  "), style(*slot))
+            }));
+            line.push_span(Span::styled(
+                version.trouble(width.saturating_sub(line.width())),
+                style(Slot::Critical),
+            ));
+            line
         };
-        rows.iter().map(line).collect()
+        self.versions.iter().zip(&rows).map(line).collect()
     }
 }
 
@@ -158,40 +167,46 @@ impl Version {
         let fails = figures.is_some_and(Figures::is_failing);
         let bar =
             std::iter::repeat_n('▰', self.running).chain(std::iter::repeat_n('▱', self.starting));
-        let trouble = [
-            (self.new_errors, "new error", "new errors"),
-            (self.failed, "failed task", "failed tasks"),
-        ];
-        let trouble = trouble
-            .into_iter()
-            .filter(|(count, ..)| *count > 0)
-            .map(|(count, one, many)| pluralize(count, one, many));
-        let trouble = Vec::from_iter(trouble).join(", ");
-        let if_known = |is_known: bool, cell: String| if is_known { cell } else { String::new() };
-        vec![
+        let has_trouble = fails || self.has_failed || !self.new_errors.is_empty();
+        let mut cells = vec![
             (self.name.clone(), Slot::Title),
             (
                 bar.take(MAX_BAR_CELLS).collect(),
-                if fails || !trouble.is_empty() { Slot::Critical } else { Slot::Ok },
+                if has_trouble { Slot::Critical } else { Slot::Ok },
             ),
             (
                 pluralize(self.running, "task", "tasks"),
                 if self.running == 0 { Slot::Dim } else { Slot::Text },
             ),
-            (if_known(figures.is_some(), format!("{rate:>3} req/s")), Slot::Text),
-            (
-                if_known(figures.is_some(), format!("{failed:>4} failed")),
+        ];
+        if let Some(figures) = figures {
+            cells.push((format!("{rate:>3} req/s"), Slot::Text));
+            cells.push((
+                format!("{failed:>4} failed"),
                 if fails { Slot::Critical } else { Slot::Text },
-            ),
-            (
-                if_known(
-                    figures.is_some_and(|figures| figures.p95.is_some()),
-                    format!("p95 {p95:>4}"),
-                ),
-                Slot::Text,
-            ),
-            (trouble, Slot::Critical),
-        ]
+            ));
+            cells.extend(figures.p95.map(|_| (format!("p95 {p95:>4}"), Slot::Text)));
+        }
+        cells
+    }
+
+    /// Describes the failed tasks and the new errors. The first error is quoted if there is room, because
+    /// the lines of healthy tasks soon push it out of the log.
+    fn trouble(&self, width: usize) -> String {
+        let errors = self
+            .new_errors
+            .first()
+            .map(|_| pluralize(self.new_errors.len(), "new error", "new errors"));
+        let mut summary = Vec::from_iter(
+            self.has_failed.then(|| "task failed".to_owned()).into_iter().chain(errors),
+        )
+        .join(", ");
+        if let Some(error) =
+            self.new_errors.first().filter(|_| summary.len() + MIN_QUOTE_WIDTH <= width)
+        {
+            summary = format!("{summary}: {}", text::clean(error));
+        }
+        text::truncate(&summary, width).into_owned()
     }
 }
 
@@ -229,9 +244,9 @@ fn versions_of(service: &Service, store: &Store) -> Vec<Version> {
             name: if tags_differ { tag.clone() } else { age.to_owned() },
             running: count(&|task| store.is_running(task)),
             starting: count(&Task::is_starting),
-            failed: count(&|task| task.failed() && task.since >= started_at),
+            has_failed: tasks.iter().any(|task| task.failed() && task.since >= started_at),
             figures: None,
-            new_errors: 0,
+            new_errors: Vec::new(),
         }
     };
     groups.iter().zip(&tags).rev().map(version).collect()

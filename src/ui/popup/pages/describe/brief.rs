@@ -29,7 +29,7 @@ pub(in crate::ui) fn settings(
     page.field("image", service.image_tag());
     page.field("ports", services::ports(service));
     page.field("limits", resources(&service.limits));
-    page.field("reserved", resources(&service.reserved));
+
     page.environment(container);
     let command = [&container["Command"], &container["Args"]].map(join_strings).join(" ");
     page.field("command", &*mask_credentials(&page.mask_command(command.trim())));
