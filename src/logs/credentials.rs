@@ -51,6 +51,8 @@ static FORMS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
             "((?:mysql|mariadb)[a-z]* (?:.* )?-p|redis-cli (?:.* )?-a |curl (?:.* )?-u ){VALUE}()"
         ),
         "((?i-u:bearer|authorization: basic) )[A-Za-z0-9._~+/=-]{6,}()".to_owned(),
+        r#"((?i-u:cookie)["']?: ?\[?["']?[^ =;"']+=)[^ ;"']+(?:; ?[^ =;"']+=[^ ;"']*)*()"#
+            .to_owned(),
         // Traefik quotes an entry of a user list that it can't parse.
         r#"(parsing (?:Basic|Digest)User: )[^"]+()"#.to_owned(),
         "()(?:eyJ|[sr]k_live_|gh[po]_|glpat-|xox[bp]-|AKIA)[A-Za-z0-9._-]{8,}()".to_owned(),

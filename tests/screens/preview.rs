@@ -147,7 +147,15 @@ fn every_tab_masks_credentials() {
     ]);
     c.last().previous = Some(spec(vec![]));
     let mut driver = open(&c, "2");
-    log(&mut driver, 0, &["using Hunter2Hunter2", "login \x1b[1mpassword\x1b[0m=Hunter4 done"]);
+    log(
+        &mut driver,
+        0,
+        &[
+            "using Hunter2Hunter2",
+            "Cookie: id=Hunter5; csrf=Hunter6",
+            "login \x1b[1mpassword\x1b[0m=Hunter4 done",
+        ],
+    );
     for expected in ["using <hidden>", "[Errors]", "[Charts]", "MODE=fast", "MODE"] {
         let screen = driver.screen(160, 45);
         assert!(screen.contains(expected) && !screen.contains("Hunter"), "{screen}");
