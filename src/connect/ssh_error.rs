@@ -23,7 +23,7 @@ pub enum SshErrorKind {
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct SshError {
-    message: String,
+    pub(super) message: String,
     pub kind: SshErrorKind,
     /// When the failure happened. The same error is returned until another attempt is due.
     pub at: Instant,

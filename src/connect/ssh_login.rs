@@ -90,6 +90,9 @@ impl Host {
         let mut state = lock(&self.state);
         if !result.as_ref().is_err_and(|error| error.kind == SshErrorKind::Canceled) {
             state.attempts.finish(result.as_ref().err());
+        } else if let (Some(failure), Err(canceled)) = (&mut state.attempts.failure, &result) {
+            // The host still needs a prompt, but advice about keys would now be misleading.
+            failure.message.clone_from(&canceled.message);
         }
         let master = result?;
         state.master = Arc::downgrade(&master);
