@@ -28,6 +28,8 @@ const MAX_EXTRA_LOGINS: usize = 8;
 const EXTRA_LOGIN_RETRY_DELAY: Duration = Duration::from_secs(30);
 /// How long a stream waits for another stream to end.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(4);
+/// A followed log waits only briefly, because it looks complete meanwhile and is retried anyway.
+const LOG_WAIT_TIMEOUT: Duration = Duration::from_millis(700);
 /// The number of sessions that an optional stream leaves for other streams.
 const OPTIONAL_HEADROOM: usize = 3;
 /// The number of sessions that are counted at once. sshd's default limit refuses none of them.
@@ -198,7 +200,8 @@ impl SshSessions {
             let (connection, permit) = (connection.clone(), Arc::clone(permits).acquire_owned());
             waits.push(Box::pin(async move { (connection, permit.await.ok()) }));
         }
-        Ok(timeout(WAIT_TIMEOUT, select_all(waits)).await.map_err(|_| error)?.0)
+        let limit = if usage == SessionUse::Log { LOG_WAIT_TIMEOUT } else { WAIT_TIMEOUT };
+        Ok(timeout(limit, select_all(waits)).await.map_err(|_| error)?.0)
     }
 
     /// Opens another connection without prompts, and checks that it leads to the same machine.

@@ -11,6 +11,9 @@ use crate::text::truncate_middle;
 /// The reason that a source can't be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SourceError {
+    /// Other streams take all the sessions that sshd allows.
+    #[error("{0}")]
+    SessionLimit(String),
     /// The engine does not know the task or the container.
     #[error("{0}")]
     NotFound(String),

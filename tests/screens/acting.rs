@@ -22,7 +22,7 @@ fn rolled_back_by(driver: &mut Driver, keys: &str) -> Option<String> {
     })
 }
 
-fn followed(driver: &Driver) -> (Token, Vec<FollowedLog>) {
+pub fn followed(driver: &Driver) -> (Token, Vec<FollowedLog>) {
     let mut requests = driver.effects.iter().filter_map(|effect| match effect {
         Effect::Session(_, Command::Logs(token, logs)) => Some((*token, logs.clone())),
         _ => None,

@@ -212,3 +212,18 @@ fn skipped_lines_are_mentioned_after_their_marker_has_scrolled_away() {
     driver.send(Event::LogGap(token, logs[1].source.clone(), ago(60), ago(50)));
     assert!(driver.screen(80, 24).contains("lines skipped"));
 }
+
+#[test]
+fn hidden_log_gives_its_ssh_sessions_to_the_preview() {
+    use skep::logs::SourceError;
+    for (error, remaining) in
+        [(SourceError::Other("gone".into()), 2), (SourceError::SessionLimit("full".into()), 0)]
+    {
+        let mut driver = open(&calm(), "2l<esc>j");
+        let (token, logs) = streams(&driver);
+        driver.send(Event::LogError(token, logs[0].source.clone(), Some(error)));
+        assert_eq!(crate::acting::followed(&driver).1.len(), remaining);
+        driver.keys("6");
+        assert_eq!(crate::acting::followed(&driver).1.len(), 2);
+    }
+}

@@ -284,6 +284,11 @@ impl Workspace<'_> {
     }
 
     fn refresh_logs(&mut self) {
+        let is_needed = self.screens.view == View::Logs
+            || self.screens.logs.log.as_ref().is_some_and(|log| log.tee.is_some());
+        if is_needed || self.screens.preview.lacks_sessions() {
+            self.screens.logs.set_suspended(!is_needed, self.cluster);
+        }
         let is_typing = self.screens.focus() == View::Logs
             && matches!(self.popups.last(), Some(Popup::Line(prompt)) if prompt.is_filter());
         self.screens.logs.update_requests(self.cluster, is_typing);

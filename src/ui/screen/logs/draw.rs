@@ -144,7 +144,7 @@ pub(in crate::ui) fn draw_body(
         } else {
             String::new()
         };
-        let message = format!(" cannot read {task}: {}{more}", text::clean(reason));
+        let message = format!(" cannot read {task}{more}: {}", text::clean(reason));
         let rect = Rect { y, height: 1, ..inner };
         let message = text::truncate(&message, inner.width as usize).into_owned();
         frame.render_widget(Row::styled(message, cluster.style(Slot::Warn)), rect);

@@ -34,6 +34,8 @@ pub struct Logs {
     last_search: Token,
     /// The searches that the session was last asked to run.
     requested_searches: Vec<Token>,
+    /// Whether the log is off screen and has closed its streams. It later resumes after its last line.
+    is_suspended: bool,
 }
 
 fn show_no_log_hint(cluster: &mut Cluster) {
@@ -55,7 +57,7 @@ impl Logs {
     pub(in crate::ui) fn update_requests(&mut self, cluster: &mut Cluster, is_typing: bool) {
         let Some(log) = &mut self.log else { return };
         log.run_pending_work();
-        if log.update_tasks(cluster.model.live(), cluster.manager_now()) {
+        if !self.is_suspended && log.update_tasks(cluster.model.live(), cluster.manager_now()) {
             cluster.send_command(Command::Logs(log.token, log.tasks.clone()));
         }
         log.start_searches(cluster.model.live(), &mut self.last_search, is_typing);
@@ -64,6 +66,17 @@ impl Logs {
             self.requested_searches = tokens;
             let searches = log.running_searches().map(|(token, search)| (token, search.clone()));
             cluster.send_command(Command::SearchLogs(searches.collect()));
+        }
+    }
+
+    /// Closes or reopens the streams of the log.
+    pub(in crate::ui) fn set_suspended(&mut self, suspend: bool, cluster: &mut Cluster) {
+        let Some(log) = &self.log else { return };
+        if std::mem::replace(&mut self.is_suspended, suspend) != suspend {
+            cluster.send_command(Command::Logs(
+                log.token,
+                if suspend { Vec::new() } else { log.tasks.clone() },
+            ));
         }
     }
 

@@ -16,6 +16,7 @@ use ratatui::layout::Rect;
 use self::{log::PreviewLog, rollout::Rollout};
 use crate::{
     cluster::{Service, SpecVersion, Subject, Timestamp},
+    logs::SourceError,
     session::{Command, Event, Token},
     triage::site_traffic::SiteTraffic,
     ui::{
@@ -116,6 +117,14 @@ impl Preview {
     pub fn unzoom(&mut self) {
         (self.is_zoomed, self.scroll) = (false, Scroll::default());
         self.log.iter_mut().for_each(|log| log.pane.follow());
+    }
+
+    /// Returns true if a log can't be followed, because other streams take all SSH sessions.
+    pub fn lacks_sessions(&self) -> bool {
+        self.log
+            .iter()
+            .flat_map(|log| log.pane.followed.errors())
+            .any(|(_, error)| matches!(error, SourceError::SessionLimit(_)))
     }
 
     /// Returns true while the preview compares the versions of a rollout.
