@@ -85,8 +85,9 @@ pub async fn request_logins(logins: Vec<PendingLogin>) {
     match FRONT_END.get().filter(|_| !logins.is_empty()) {
         None => {}
         Some(FrontEnd::Command) => {
+            let canceled = !prompt(logins).await;
             // Only ssh has received the Ctrl-c, but the command should end as well.
-            if !prompt(logins).await && kill_current_process_group(Signal::INT).is_ok() {
+            if canceled && kill_current_process_group(Signal::INT).is_ok() {
                 // Let the signal's handler run before the caller reports the failed login.
                 tokio::time::sleep(Duration::from_millis(200)).await;
             }

@@ -13,7 +13,8 @@ const GRACE_PERIOD: Duration = Duration::from_millis(300);
 /// every login has failed.
 pub async fn try_logins(managers: &[Connector]) -> (Vec<PendingLogin>, bool) {
     let mut attempts = tokio::task::JoinSet::new();
-    for connector in managers.iter().cloned() {
+    for connector in managers {
+        let connector = connector.clone();
         attempts.spawn(async move { connector.log_in().await });
     }
     let (started_at, mut timeout, mut failures) = (Instant::now(), LOGIN_TIMEOUT, 0);
