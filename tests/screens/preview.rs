@@ -126,7 +126,7 @@ fn preview_pauses_without_a_key_except_during_a_rollout() {
 }
 
 #[test]
-fn sample_of_a_large_service_has_both_versions_and_says_that_it_is_one() {
+fn sample_of_a_large_service_has_both_versions_and_is_labeled_as_a_sample() {
     let c = rollout(30);
     let driver = open(&c, "2");
     let logs = streams(&driver).1;

@@ -120,7 +120,7 @@ pub(in crate::ui) fn draw_rows_with_staleness<'a, T: Row, R: 'a>(
     table.set_first_line(inner.y + 1);
     let (rows, objects): (Vec<&T>, Vec<&R>) =
         window.iter().filter_map(|row| Some((row, object(row)?))).unzip();
-    // All rows decide, so that no column appears or disappears while the table scrolls.
+    // Check all rows, so that no column appears or disappears while the table scrolls.
     let hides_blank_columns =
         table.layout().is_none() && (1..=MAX_ROWS_TO_CHECK).contains(&table.rows().len());
     let is_blank = |column: &Column<R>| {

@@ -532,7 +532,7 @@ impl Screen for Services {
         let store = cluster.model.store();
         let columns = Vec::from_iter(COLUMNS.iter().map(|column| match column.title {
             RATE | FAILED if cluster.model.traffic.is_empty() => column.hidden(),
-            // Requests matter more than memory, and than the registry in the name of an image.
+            // Request figures take priority over memory and over the image's registry.
             MEMORY if !cluster.model.traffic.is_empty() => Column { drop_priority: 4, ..*column },
             "IMAGE" if !cluster.model.traffic.is_empty() => Column { min: 12, ..*column },
             _ => Column { ..*column },

@@ -104,7 +104,7 @@ fn usage_series(store: &Store, subject: &Subject, now: Timestamp) -> Vec<Series>
         .collect()
 }
 
-/// Says how to get the request figures that are missing.
+/// Returns a hint on how to get the missing request figures.
 fn traffic_hint(
     traffic: Option<&SiteTraffic>,
     service: &Service,
