@@ -29,7 +29,7 @@ mod routine;
 mod rule;
 mod rules;
 mod silences;
-pub mod site_traffic;
+pub mod sites;
 mod stored_onsets;
 mod thresholds;
 mod trace;

@@ -23,7 +23,7 @@ use crate::{
     triage::{
         SiteRequests, Thresholds,
         evidence::{Depth, RECENT_PERIOD},
-        site_traffic::{FIGURES_PERIOD, Figures, PartKind, SiteRow},
+        sites::{FIGURES_PERIOD, Figures, PartKind, SiteRow},
     },
 };
 

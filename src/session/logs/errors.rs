@@ -25,7 +25,10 @@ use crate::{
         protocol::{Event, SessionEvent, Token},
     },
     state::SentRequest,
-    triage::errors::{AccessLogQuery, ErrorQuery, ErrorTally, LogScan, ServiceErrors, TaskLog},
+    triage::{
+        errors::{ErrorQuery, ErrorTally, LogScan, ServiceErrors, TaskLog},
+        sites::AccessLogQuery,
+    },
 };
 
 const MAX_CONCURRENT_LOGS: usize = 32;

@@ -5,10 +5,11 @@ use std::{
     fmt,
 };
 
-use super::{LogScan, TaskLog, Traffic};
+use super::{LogScan, TaskLog};
 use crate::{
     cluster::Timestamp,
     logs::{MAX_GROUPS, MIN_WORDS_WITH_VARIABLE, NameId, VARIABLE_WORD},
+    triage::sites::Traffic,
 };
 
 /// The number of different words at one position that show the position to be a variable.

@@ -4,24 +4,19 @@
 //! An [`ErrorQuery`] names the logs to read. The session reads them into an [`ErrorTally`], which
 //! produces the [`ServiceErrors`]. Nothing here performs I/O.
 
-mod access_log;
 mod baseline;
 mod coverage;
-mod forwarded;
 mod line_changes;
 mod query;
 mod report;
-mod request_changes;
 mod request_watch;
 mod rows;
 mod site_comparison;
 mod tally;
-mod traffic;
 mod trigger;
 mod verification;
 mod watch;
 
-pub use access_log::AccessLogQuery;
 pub use baseline::{Baseline, BaselineGap, Novelty};
 pub use coverage::Coverage;
 pub use query::{ErrorQuery, LogScan, TaskLog, health_paths};
@@ -30,7 +25,6 @@ pub use request_watch::{RequestFault, RequestFaultKind, RequestWatch};
 pub use rows::{MAX_LISTED_PATHS, MIN_MESSAGE_COLUMNS, ranked};
 pub use site_comparison::SiteVerdict;
 pub use tally::ErrorTally;
-pub use traffic::{RequestCounts, Traffic};
 pub use trigger::Trigger;
 pub use verification::{ReleaseCheck, ReleaseFault, has_outside_cause};
 pub use watch::ReleaseWatch;

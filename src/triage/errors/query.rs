@@ -43,10 +43,10 @@ pub struct TaskLog {
     pub(super) template: u64,
     pub(super) is_running: bool,
     pub(super) started_at: Timestamp,
-    pub(super) created_at: Timestamp,
-    pub(super) ended_at: Option<Timestamp>,
+    pub(in crate::triage) created_at: Timestamp,
+    pub(in crate::triage) ended_at: Option<Timestamp>,
     /// How far the node's clock is known to be ahead of the leader's, in nanoseconds.
-    pub(super) clock_lead: i64,
+    pub(in crate::triage) clock_lead: i64,
     /// What a baseline needs from this log, or `None` if it can do without the log.
     pub(super) requirement: Option<Requirement>,
 }
@@ -88,7 +88,7 @@ pub struct ErrorQuery {
     pub(super) name: Arc<str>,
     pub(super) secrets: SpecSecrets,
     /// The paths that the health checks of Swarm and of Traefik request.
-    pub(super) health_paths: Vec<String>,
+    pub(in crate::triage) health_paths: Vec<String>,
     pub(super) template: u64,
     pub(super) release: String,
     pub(super) released_at: Option<Timestamp>,

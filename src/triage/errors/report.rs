@@ -2,14 +2,13 @@
 
 use std::{cmp::Reverse, collections::BTreeSet, ops::RangeInclusive, sync::Arc};
 
-use super::{
-    Baseline, BaselineGap, Novelty, Traffic, Trigger, line_changes::LogReach, traffic::RATE_LIMITED,
-};
+use super::{Baseline, BaselineGap, Novelty, Trigger, line_changes::LogReach};
 use crate::{
     cluster::{RecentErrors, RunningError, ServiceId, TaskId, Timestamp},
     logs::{
         GroupKind, ProxyError, Quote, Recurrence, StatedError, TREND_CELLS, host_in, package_in,
     },
+    triage::sites::{Traffic, traffic::RATE_LIMITED},
 };
 
 /// The number of occurrences from which an error can count as recurring.

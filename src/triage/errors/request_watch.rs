@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::{
-    Baseline, ErrorQuery, LoggedError, RequestCounts, ServiceErrors, SiteVerdict, Traffic, Trigger,
+    Baseline, ErrorQuery, LoggedError, ServiceErrors, SiteVerdict, Trigger,
     site_comparison::{SiteComparison, TIMED_REQUESTS},
 };
 use crate::{
@@ -21,6 +21,7 @@ use crate::{
     triage::{
         SiteRequests,
         evidence::{BACKGROUND_TIME_LIMIT, EvidenceRequest, RECENT_PERIOD, SiteQuery},
+        sites::{RequestCounts, Traffic},
         trace::suspects::suspects_of,
         upstream::{neighbors, services_at},
     },

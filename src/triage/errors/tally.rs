@@ -3,12 +3,13 @@
 use std::collections::{BTreeSet, HashMap};
 
 use super::{
-    Baseline, ErrorQuery, LogScan, LoggedError, Novelty, ServiceErrors, TaskLog, Traffic, Trigger,
-    UnreadLog, line_changes::LogReach, request_changes::Replica, trigger::OwnSeries,
+    Baseline, ErrorQuery, LogScan, LoggedError, Novelty, ServiceErrors, TaskLog, Trigger,
+    UnreadLog, line_changes::LogReach,
 };
 use crate::{
     cluster::{ServiceId, TaskId, Timestamp},
     logs::{ErrorGroup, Group, GroupKind, GroupTable, RequestLog, mask_credentials},
+    triage::sites::{Traffic, request_changes::Replica, traffic::OwnSeries},
 };
 
 /// An error is attributed to a node if the odds that it spared the others by chance are lower.

@@ -1,10 +1,9 @@
 //! Recognizes the errors that skep, a scanner or a bot causes. They don't show that users are harmed.
 
-use super::Traffic;
-use crate::logs::{ErrorGroup, LoggedRequest};
-
-/// The start and the end of each request that skep has sent to one service, in nanoseconds.
-pub(super) type OwnSeries = Vec<[i64; 2]>;
+use crate::{
+    logs::{ErrorGroup, LoggedRequest},
+    triage::sites::{Traffic, traffic::OwnSeries},
+};
 
 /// The longest time between an error and the start or end of skep's request, in nanoseconds.
 const OWN_REQUEST_TOLERANCE: u64 = 400_000_000;

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use super::{EvidenceKey, EvidenceRequest, Situation, investigation::Plan};
 use crate::{
     cluster::{Probe, Service, Store, Timestamp},
-    triage::errors::AccessLogQuery,
+    triage::sites::AccessLogQuery,
 };
 
 /// The pauses between two readings: usually, during an incident, and of a log without requests.

@@ -4,7 +4,7 @@ use std::{collections::HashMap, time::Duration};
 
 use crate::{
     cluster::{DataKind, ServiceId, Store, Timestamp},
-    triage::site_traffic::{FIGURES_PERIOD, SiteTraffic},
+    triage::sites::{FIGURES_PERIOD, SiteTraffic},
 };
 
 /// Older figures are not shown, because a list has no room for their age.

@@ -13,7 +13,7 @@ use crate::{
     config::Slot,
     triage::{
         evidence::RECENT_PERIOD,
-        site_traffic::{FIGURES_PERIOD, Figures, PartKind, SiteRow, TrafficPart},
+        sites::{FIGURES_PERIOD, Figures, PartKind, SiteRow, TrafficPart},
     },
     ui::{
         app::{cluster::Cluster, model::Model},

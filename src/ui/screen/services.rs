@@ -11,7 +11,7 @@ use crate::{
     },
     config::Slot,
     text::bar,
-    triage::{Severity, site_traffic::Figures},
+    triage::{Severity, sites::Figures},
     ui::{
         app::{cluster::Cluster, model::Model},
         chrome::{draw_border, draw_empty, title, unavailable_message},

@@ -6,10 +6,10 @@ use skep::{
     cluster::{Delta, Reading, Store, Timestamp},
     triage::{
         RuleId, Severity, Thresholds, Triage,
-        errors::{AccessLogQuery, LogScan},
+        errors::LogScan,
         evidence::RECENT_PERIOD,
         problems,
-        site_traffic::{FIGURES_PERIOD, SiteRow},
+        sites::{AccessLogQuery, FIGURES_PERIOD, SiteRow},
     },
 };
 

@@ -15,7 +15,7 @@ use crate::{
         USAGE_HISTORY_STEP,
     },
     config::Slot,
-    triage::site_traffic::{Figures, SiteTraffic},
+    triage::sites::{Figures, SiteTraffic},
     ui::{
         app::cluster::Cluster,
         chrome::draw_notes,

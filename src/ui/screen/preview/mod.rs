@@ -18,7 +18,7 @@ use crate::{
     cluster::{Service, SpecVersion, Subject, Timestamp},
     logs::SourceError,
     session::{Command, Event, Token},
-    triage::site_traffic::SiteTraffic,
+    triage::sites::SiteTraffic,
     ui::{
         app::cluster::Cluster, popup::scroll::Scroll, screen::errors::Errors,
         table::rows::Navigable,

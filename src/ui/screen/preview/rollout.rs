@@ -12,7 +12,7 @@ use crate::{
     text::pluralize,
     triage::{
         errors::{ReleaseWatch, health_paths},
-        site_traffic::{Figures, SiteTraffic},
+        sites::{Figures, SiteTraffic},
     },
     ui::{
         app::cluster::Cluster, operate::releases::WATCH_AFTER_END, screen::logs::LogPane,

@@ -2,11 +2,14 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use super::{ErrorQuery, LogScan, TaskLog, Traffic};
+use super::Traffic;
 use crate::{
     cluster::{AccessLog, LogPosition, Period, Service, Since, Store, Timestamp},
     logs::{LoggedRequest, MAX_REQUESTS, RequestLog},
-    triage::evidence::RECENT_PERIOD,
+    triage::{
+        errors::{ErrorQuery, LogScan, TaskLog},
+        evidence::RECENT_PERIOD,
+    },
 };
 
 /// The maximum number of lines in a watcher's reading of one service.

@@ -6,40 +6,43 @@ use std::{
     ops::RangeInclusive,
 };
 
-use super::{request_changes::Replica, trigger::OwnSeries};
+use super::request_changes::Replica;
 use crate::{
     cluster::{FailingRequests, RecentErrors, ServiceId, Timestamp},
     logs::{LoggedRequest, NameId, Names, Recurrence, RequestLog, streamed_paths},
 };
 
-pub(super) const MIN_FAILURES: usize = 5;
-pub(super) const MIN_FAILED_SHARE: f64 = 0.1;
+pub(in crate::triage) const MIN_FAILURES: usize = 5;
+pub(in crate::triage) const MIN_FAILED_SHARE: f64 = 0.1;
 
 /// A 4xx status is often the right response, so it only counts if nearly every request gets one.
 const MIN_REJECTED_SHARE: f64 = 0.8;
 /// A run of successes ends an episode of failures if its probability is below this value.
-pub(super) const MAX_COINCIDENCE: f64 = 0.01;
+pub(in crate::triage) const MAX_COINCIDENCE: f64 = 0.01;
 /// The longest pause between two bursts of failures in one episode, in nanoseconds.
 const MAX_PAUSE: i64 = 10_000_000_000;
 /// How long a rate limiter may let a new client's requests pass, in nanoseconds.
 const MAX_BURST: i64 = 10_000_000_000;
 /// The status with which nginx and HAProxy limit a client's rate.
-pub(super) const RATE_LIMITED: u16 = 503;
+pub(in crate::triage) const RATE_LIMITED: u16 = 503;
+
+/// The start and the end of each request that skep has sent to one service, in nanoseconds.
+pub(in crate::triage) type OwnSeries = Vec<[i64; 2]>;
 
 /// The requests of a service's users, in their order.
 #[derive(Clone, Debug, Default)]
 pub struct Traffic {
-    pub(super) requests: Vec<LoggedRequest>,
+    pub(in crate::triage) requests: Vec<LoggedRequest>,
     /// The paths that have succeeded, and the sections with slugs. Scanners and bots ask for the others.
-    pub(super) usual_paths: HashSet<NameId>,
+    pub(in crate::triage) usual_paths: HashSet<NameId>,
     /// skep's own requests, according to the access log and to skep's records.
-    pub(super) own_requests: Vec<OwnSeries>,
+    pub(in crate::triage) own_requests: Vec<OwnSeries>,
     is_truncated: bool,
-    pub(super) names: Names,
+    pub(in crate::triage) names: Names,
     /// The task behind each value of [`LoggedRequest::log`].
-    pub(super) replicas: Vec<Replica>,
+    pub(in crate::triage) replicas: Vec<Replica>,
     /// See [`RequestLog::failed_upstreams`].
-    pub(super) failed_upstreams: HashMap<NameId, (NameId, usize)>,
+    pub(in crate::triage) failed_upstreams: HashMap<NameId, (NameId, usize)>,
 }
 
 /// The number of requests, and of those that got a 5xx status.
@@ -56,17 +59,17 @@ impl fmt::Display for RequestCounts {
 }
 
 /// Returns the value that occurs most often. The greatest value wins a tie.
-pub(super) fn most_frequent<T: Ord>(values: impl Iterator<Item = T>) -> Option<T> {
+pub(in crate::triage) fn most_frequent<T: Ord>(values: impl Iterator<Item = T>) -> Option<T> {
     let mut counts = std::collections::BTreeMap::new();
     values.for_each(|value| *counts.entry(value).or_insert(0) += 1);
     counts.into_iter().max_by_key(|(_, count)| *count).map(|(value, _)| value)
 }
 
-pub(super) fn has_succeeded(request: &LoggedRequest) -> bool {
+pub(in crate::triage) fn has_succeeded(request: &LoggedRequest) -> bool {
     request.status < 400
 }
 
-pub(super) fn has_failed(request: &LoggedRequest) -> bool {
+pub(in crate::triage) fn has_failed(request: &LoggedRequest) -> bool {
     request.status >= 500
 }
 
@@ -76,7 +79,7 @@ fn was_rejected(request: &LoggedRequest) -> bool {
 }
 
 impl Traffic {
-    pub(super) fn new(log: RequestLog) -> Self {
+    pub(in crate::triage) fn new(log: RequestLog) -> Self {
         Self {
             own_requests: vec![log.own.into_iter().map(|at| [at; 2]).collect()],
             is_truncated: log.is_truncated,
@@ -86,7 +89,7 @@ impl Traffic {
         }
     }
 
-    pub(super) fn of_requests(requests: Vec<LoggedRequest>) -> Self {
+    pub(in crate::triage) fn of_requests(requests: Vec<LoggedRequest>) -> Self {
         Self {
             usual_paths: usual_paths(&requests)
                 .into_iter()
@@ -98,7 +101,7 @@ impl Traffic {
     }
 
     /// Returns what the requests alone show about `service`.
-    pub(super) fn to_evidence(
+    pub(in crate::triage) fn to_evidence(
         &self,
         service: ServiceId,
         period: &RangeInclusive<Timestamp>,
@@ -130,14 +133,14 @@ impl Traffic {
         ))
     }
 
-    pub(super) fn is_usual(&self, request: &LoggedRequest) -> bool {
+    pub(in crate::triage) fn is_usual(&self, request: &LoggedRequest) -> bool {
         // Scanners and bots ask for unknown slugs too, but they are turned away.
         let is_turned_away = matches!(request.status, 400..500 | RATE_LIMITED);
         self.usual_paths.contains(&request.path)
             || !is_turned_away && request.section.is_some_and(|id| self.usual_paths.contains(&id))
     }
 
-    pub(super) fn since(&self, at: i64) -> &[LoggedRequest] {
+    pub(in crate::triage) fn since(&self, at: i64) -> &[LoggedRequest] {
         &self.requests[self.requests.partition_point(|request| request.at < at)..]
     }
 
@@ -166,13 +169,13 @@ impl Traffic {
     }
 
     /// Counts the requests for the paths that have succeeded in `other`.
-    pub(super) fn counts(&self, other: &Self) -> RequestCounts {
+    pub(in crate::triage) fn counts(&self, other: &Self) -> RequestCounts {
         let failed = self.usual_requests(other).filter(|request| has_failed(request)).count();
         RequestCounts { failed, total: self.usual_requests(other).count() }
     }
 
     /// Counts the failures that [`Self::counts`] leaves out.
-    pub(super) fn unusual_failures(&self, other: &Self) -> usize {
+    pub(in crate::triage) fn unusual_failures(&self, other: &Self) -> usize {
         self.requests
             .iter()
             .filter(|request| has_failed(request) && !other.is_usual(request))
@@ -180,7 +183,7 @@ impl Traffic {
     }
 
     /// Returns the counts of `earlier` and of this log, if clearly more requests fail from `start` on.
-    pub(super) fn rise_over(
+    pub(in crate::triage) fn rise_over(
         &self,
         earlier: &Self,
         start: Timestamp,
@@ -239,7 +242,7 @@ impl Traffic {
 
     /// Returns true if the usual paths have been served since `at`, or shortly before if no client has
     /// requested them since.
-    pub(super) fn works_since(&self, at: i64) -> bool {
+    pub(in crate::triage) fn works_since(&self, at: i64) -> bool {
         let last = self.requests.iter().rfind(|request| self.is_usual(request));
         let is_last_recent =
             last.is_some_and(|last| has_succeeded(last) && at - last.at < 6 * MAX_BURST);
@@ -371,7 +374,7 @@ fn last_episode(
 
 /// Returns the odds that `length` requests in a row don't fail, if requests fail as often as those
 /// at the positions `failures`.
-pub(super) fn odds_of_series(length: usize, failures: &[usize]) -> f64 {
+pub(in crate::triage) fn odds_of_series(length: usize, failures: &[usize]) -> f64 {
     let span = failures.last().zip(failures.first()).map_or(0, |(last, first)| last - first + 1);
     // Adding 2 keeps the estimated failure rate below 100%, even if every request failed.
     let share = failures.len() as f64 / (span + 2) as f64;

@@ -27,7 +27,7 @@ const REPLICA_PERIOD: i64 = 300_000_000_000;
 
 /// The task that has written a log.
 #[derive(Clone, Debug)]
-pub(super) struct Replica {
+pub(in crate::triage) struct Replica {
     pub task: TaskId,
     pub node: String,
     pub is_current: bool,
@@ -50,7 +50,7 @@ impl Episode<'_> {
 
 impl Traffic {
     /// Returns the differences in these requests, which are a part or all of those in `log`.
-    pub(super) fn changes(&self, log: &Self, now: Timestamp) -> Vec<Observation> {
+    pub(in crate::triage) fn changes(&self, log: &Self, now: Timestamp) -> Vec<Observation> {
         let usual =
             Vec::from_iter(self.requests.iter().filter(|request| self.is_usual(request)).copied());
         let mut found = Vec::from_iter(log.odd_replica(&usual, now));

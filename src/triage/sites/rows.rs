@@ -1,0 +1,134 @@
+//! The rows of the Sites table: each route with its state and the figures of its requests.
+
+use std::time::Duration;
+
+use super::{CHART_CELLS, Figures, SiteTraffic, figures::format_latency};
+use crate::{
+    cluster::{RouteState, RouteStatus, Store, Timestamp},
+    text::{format_age, sparkline},
+    triage::rules::sites::slow_requests,
+};
+
+#[derive(Clone, Debug)]
+pub struct SiteRow {
+    pub status: RouteStatus,
+    pub is_slow: bool,
+    /// `None` if no log shows the requests.
+    pub traffic: Option<SiteTraffic>,
+    /// What is known instead of the traffic, such as `200 in 31ms, no log`.
+    pub note: String,
+}
+
+impl SiteRow {
+    /// Returns a row for each address and service, worst first. The figures cover `period`, and the
+    /// chart covers `chart_period`.
+    pub fn all(store: &Store, [period, chart_period]: [Duration; 2], now: Timestamp) -> Vec<Self> {
+        let mut statuses = store.route_statuses();
+        statuses.iter_mut().for_each(|status| store.add_site_results(status, now));
+        // A site often has a plain router that only redirects to its TLS router.
+        let only_redirects = |status: &RouteStatus| {
+            status
+                .route
+                .router()
+                .is_some_and(|router| router.only_redirects || router.redirects_to_https)
+        };
+        statuses.sort_by_cached_key(|s| {
+            (
+                s.route.router().is_none(),
+                s.address.clone(),
+                s.service_name.clone(),
+                s.faults.is_empty(),
+                only_redirects(s),
+                s.state,
+            )
+        });
+        let rows = statuses
+            .chunk_by(|a, b| (&a.address, &a.route.service) == (&b.address, &b.route.service))
+            .map(|same| {
+                let (status, routes) =
+                    (same[0].clone(), Vec::from_iter(same.iter().map(|status| &status.route)));
+                let traffic = SiteTraffic::new(store, &routes, [period, chart_period], CHART_CELLS);
+                let slowdown = slow_requests(store, &status.route.service).zip(traffic.as_ref());
+                let is_slow = slowdown.is_some_and(|((slowdown, ..), traffic)| {
+                    traffic.figures.p95 >= Some(slowdown.after / 2)
+                });
+                Self { note: note_of(store, &status), status, is_slow, traffic }
+            });
+        let mut rows = Vec::from_iter(rows);
+        rows.sort_by_key(Self::rank);
+        rows
+    }
+
+    pub fn state(&self) -> RouteState {
+        if self.is_slow { self.status.state.min(RouteState::Degraded) } else { self.status.state }
+    }
+
+    /// Returns a key that sorts trouble first, then the sites that work, and then the rest.
+    fn rank(&self) -> (RouteState, bool) {
+        (self.state().min(RouteState::Off), self.state() != RouteState::Ok)
+    }
+
+    pub fn glyph(&self) -> &'static str {
+        match self.state() {
+            RouteState::Broken | RouteState::Failing => "✗",
+            RouteState::Degraded => "!",
+            RouteState::Starting => "◐",
+            RouteState::Off => "○",
+            RouteState::Unchecked | RouteState::Untested => "?",
+            RouteState::Ok => "·",
+        }
+    }
+
+    pub fn figures(&self) -> Option<&Figures> {
+        self.traffic.as_ref().map(|traffic| &traffic.figures)
+    }
+
+    /// Returns the chart of the rate, or else the note. `▲` marks a release, and a blank was not read.
+    pub fn chart(&self, now: Timestamp) -> String {
+        let Some(traffic) = &self.traffic else { return self.note.clone() };
+        let mut rates = Vec::from_iter(
+            traffic
+                .chart
+                .iter()
+                .map(|span| span.map_or(0, |span| (span.per_second * 1e3).ceil() as u64)),
+        );
+        // A hidden higher value keeps the charts of neighboring rows from touching.
+        rates.push(rates.iter().max().map_or(0, |max| max * 3 / 2));
+        let bars = sparkline(&rates, rates.len());
+        let cells =
+            bars.chars().zip(&traffic.chart).enumerate().map(|(index, (bar, span))| match span {
+                _ if traffic.releases.contains(&index) => '▲',
+                Some(_) => bar,
+                None => ' ',
+            });
+        let age = traffic.stale_age(now);
+        String::from_iter(cells)
+            + &age.map(|age| format!(" {} ago", format_age(age))).unwrap_or_default()
+    }
+}
+
+fn note_of(store: &Store, status: &RouteStatus) -> String {
+    let site = store.wiring().sites_of(&status.route).next();
+    let log =
+        match store.traffic_source(&status.route).and_then(|source| store.access_log(&source.id)) {
+            Some(log) if log.summary.unread.is_empty() => "no log",
+            Some(_) => "log unreadable",
+            None => "log not read",
+        };
+    match (status.faults.first(), site.and_then(|site| Some((site, store.site_check(site)?)))) {
+        (Some(fault), _) => fault.cause.clone(),
+        (None, None) if site.is_none() && status.route.router().is_none() => {
+            "published port".to_owned()
+        }
+        (None, None) => status.state.id().to_owned(),
+        (None, Some((site, check))) => match (status.state, &check.result) {
+            (RouteState::Ok, Ok(response)) => {
+                format!("{} in {}, {log}", response.status, format_latency(response.duration))
+            }
+            (RouteState::Untested, _) => {
+                format!("untested: {} {check}", site.path.split('?').next().unwrap_or_default())
+            }
+            _ => check.to_string(),
+        },
+    }
+}
