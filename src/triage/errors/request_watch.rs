@@ -16,7 +16,7 @@ use crate::{
         RequestError, RouteSource, Service, ServiceId, Since, Site, SiteCheck, SiteState, Store,
         Timestamp,
     },
-    logs::is_about_dropped_connection,
+    logs::{Quote, is_about_dropped_connection},
     text::pluralize,
     triage::{
         SiteRequests,
@@ -76,6 +76,8 @@ pub enum RequestFaultKind {
         name: Arc<str>,
         before: RequestCounts,
         after: RequestCounts,
+        /// The method and the path of the most failures.
+        path: Option<Quote>,
     },
 }
 
@@ -101,8 +103,9 @@ impl fmt::Display for RequestFault {
                 error.count,
                 error.stated().line
             ),
-            RequestFaultKind::MoreFailures { name, before, after } => {
-                write!(f, "{name} failed {after} requests, against {before} before")
+            RequestFaultKind::MoreFailures { name, before, after, path } => {
+                write!(f, "{name} failed {after} requests, against {before} before")?;
+                path.iter().try_for_each(|path| write!(f, ", most often {path}"))
             }
         }
     }
@@ -351,12 +354,13 @@ impl RequestWatch {
         });
         let logs =
             self.logs.iter().filter(|(id, _)| !self.was_failing(id)).filter_map(|(id, log)| {
-                let (before, after) =
-                    log.after.as_ref()?.0.rise_over(log.before.as_ref()?, decisive_from)?;
+                let (earlier, (later, _)) = log.before.as_ref().zip(log.after.as_ref())?;
+                let (before, after) = later.rise_over(earlier, decisive_from)?;
                 let kind = RequestFaultKind::MoreFailures {
                     name: store.service(id)?.name.clone(),
                     before,
                     after,
+                    path: later.most_failing_path(earlier),
                 };
                 Some(RequestFault { service: id.clone(), kind, is_guess: false })
             });

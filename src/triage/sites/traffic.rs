@@ -9,7 +9,10 @@ use std::{
 use super::request_changes::Replica;
 use crate::{
     cluster::{FailingRequests, RecentErrors, ServiceId, Timestamp},
-    logs::{LoggedRequest, NameId, Names, Recurrence, RequestLog, streamed_paths},
+    logs::{
+        LoggedRequest, NameId, Names, Quote, Recurrence, RequestLog, mask_credentials,
+        streamed_paths,
+    },
 };
 
 pub(in crate::triage) const MIN_FAILURES: usize = 5;
@@ -172,6 +175,12 @@ impl Traffic {
     pub(in crate::triage) fn counts(&self, other: &Self) -> RequestCounts {
         let failed = self.usual_requests(other).filter(|request| has_failed(request)).count();
         RequestCounts { failed, total: self.usual_requests(other).count() }
+    }
+
+    /// Returns the path with the most failures, among the paths that have succeeded in `other`.
+    pub(in crate::triage) fn most_failing_path(&self, other: &Self) -> Option<Quote> {
+        let failures = self.usual_requests(other).filter(|request| has_failed(request));
+        self.names.get(most_frequent(failures.map(|request| request.path))?).map(mask_credentials)
     }
 
     /// Counts the failures that [`Self::counts`] leaves out.
