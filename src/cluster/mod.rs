@@ -35,6 +35,7 @@ mod scheduling;
 mod secret_detection;
 mod silence;
 mod site_checks;
+mod site_status;
 pub mod spec;
 mod stays;
 mod storage;
@@ -123,9 +124,8 @@ pub use secret_detection::{SECRET_PLACEHOLDER, SpecSecrets, looks_secret};
 pub use silence::{
     MAX_SILENCE_DURATION, MAX_SILENCE_FIELD_BYTES, SILENCE_LABEL, Silence, SilenceScope,
 };
-pub use site_checks::{
-    RequestError, RequestResult, Response, SiteCheck, SiteState, SiteTally, is_failure,
-};
+pub use site_checks::{RequestError, RequestResult, Response, SiteCheck, is_failure};
+pub use site_status::{SITE_ENTRY, SiteEvent, SiteOutage, SiteState, SiteStatus, SiteTally};
 pub use spec::{
     AUTO_ROLLBACK_ACTION, CurrentSpec, FieldDiff, ROLLBACK_ACTION, SpecStart, SpecVersion,
     TemplateParts, align_notation, changes, detect_identical_deploy, differences,
@@ -143,7 +143,7 @@ pub use store::{
 pub use stray::{Repin, Stray, idle_copies, listed_lineage, older_idle_copy};
 pub use swarm::{InvalidUnlockKey, JoinRole, JoinTokens, SwarmSettings, UnlockKey};
 pub use time::{Since, Timestamp, describe_clock_skew};
-pub use traffic::{AccessLog, LogPosition, RequestGroup, SITE_ENTRY};
+pub use traffic::{AccessLog, LogPosition, RequestGroup};
 pub use transfer::{
     EngineSetup, ImageBuild, NodeSurvey, StaleCopy, Staleness, SurveyQuery, VolumeCopy, VolumeUser,
 };

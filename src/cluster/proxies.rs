@@ -41,6 +41,8 @@ pub struct ProxyFileQuery {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ForwardedRequests {
     pub group: super::RequestGroup,
+    /// The number of requests that were read.
+    pub count: usize,
     /// When a request has last succeeded.
     pub served_at: Option<super::Timestamp>,
     pub host: Option<String>,
@@ -108,15 +110,31 @@ impl Store {
 
     /// Returns the failures of `service` in its own access log, or else in that of a proxy.
     pub fn failing_requests(&self, service: &ServiceId) -> Option<FailingRequests> {
-        let routes = || self.wiring().routes_involving(service);
-        // The failures that a proxy's log assigns to a site are not the proxy's own.
-        let has_failing_site = || {
-            routes().any(|route| {
-                proxy_id(route) == Some(service) && self.route_failures(route).is_some()
-            })
-        };
-        let own = self.logged_requests(service).and_then(|recent| recent.failing_requests);
-        own.filter(|_| !has_failing_site()).or_else(|| Some(self.most_failing_route(service)?.1))
+        self.own_failures(service).or_else(|| Some(self.most_failing_route(service)?.1))
+    }
+
+    /// Returns the failures in the log of `service`. The requests that it passes on along a route
+    /// count for that route, and not for `service`.
+    pub fn own_failures(&self, service: &ServiceId) -> Option<FailingRequests> {
+        let log = self.logged_requests(service)?;
+        let failures = log.failing_requests?;
+        let routes = self
+            .wiring()
+            .routes_involving(service)
+            .filter(|route| proxy_id(route) == Some(service));
+        let passed_on =
+            Vec::from_iter(routes.flat_map(|route| self.requests_of_route(route, Some(log))));
+        // A proxy that has lost its routes rejects requests without naming a router.
+        let rejects_by_itself = failures.status < crate::logs::ABANDONED
+            && passed_on.iter().all(|requests| requests.failing.is_none());
+        if passed_on.is_empty() || rejects_by_itself {
+            return Some(failures);
+        }
+        let mut others = log
+            .forwarded
+            .iter()
+            .filter(|other| passed_on.iter().all(|known| known.group != other.group));
+        others.find_map(|requests| requests.failing)
     }
 
     /// Returns the route to `service` that has the most failures in its proxy's log.

@@ -1,12 +1,11 @@
-//! The responses to skep's requests, and whether they show that a site works.
+//! The responses to skep's requests to sites.
 
 use std::{fmt, time::Duration};
 
 use super::{
-    DataKind, EVIDENCE_VALIDITY, Node, NodeState, Port, PublishMode, Service, ServiceId, Site,
-    Store, Task, Timestamp,
+    DataKind, Node, NodeState, Port, PublishMode, Service, ServiceId, Site, Store, Task, Timestamp,
 };
-use crate::{logs::Quote, text::pluralize};
+use crate::logs::Quote;
 
 /// How long a proxy may keep sending requests to a task that has been replaced. Traefik reads the
 /// tasks every 15 seconds.
@@ -54,7 +53,7 @@ fn is_declined(result: &RequestResult) -> bool {
 }
 
 /// The latest result for one site. A failure has been confirmed by a second request.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SiteCheck {
     pub result: RequestResult,
     pub at: Timestamp,
@@ -131,105 +130,10 @@ impl fmt::Display for SiteCheck {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SiteState {
-    Works,
-    Fails,
-    Untested,
-}
-
-impl SiteState {
-    /// Returns the value in JSON output.
-    pub fn id(self) -> &'static str {
-        match self {
-            Self::Works => "works",
-            Self::Fails => "fails",
-            Self::Untested => "untested",
-        }
-    }
-}
-
-/// The number of sites in each state.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct SiteTally {
-    pub working: usize,
-    pub failing: usize,
-    pub untested: usize,
-}
-
-impl SiteTally {
-    pub fn of(states: impl Iterator<Item = SiteState>) -> Self {
-        let mut tally = Self::default();
-        for state in states {
-            *match state {
-                SiteState::Works => &mut tally.working,
-                SiteState::Fails => &mut tally.failing,
-                SiteState::Untested => &mut tally.untested,
-            } += 1;
-        }
-        tally
-    }
-
-    /// Returns the working and the tested sites, and then any untested ones, as in `2/3 +1?`.
-    pub fn ratio(self) -> Option<String> {
-        Some(match (self.working + self.failing, self.untested) {
-            (0, 0) => return None,
-            (0, _) => "?".to_owned(),
-            (tested, 0) => format!("{}/{tested}", self.working),
-            (tested, untested) => format!("{}/{tested} +{untested}?", self.working),
-        })
-    }
-
-    /// Returns a clause such as `2 sites work, 1 is untested`, or `None` if there are no sites.
-    pub fn describe(self) -> Option<String> {
-        let counts = [
-            (self.working, "works", "work"),
-            (self.failing, "fails", "fail"),
-            (self.untested, "is untested", "are untested"),
-        ];
-        let present = counts.into_iter().filter(|(count, ..)| *count > 0).enumerate();
-        let parts = present.map(|(index, (count, one, many))| match index {
-            0 => pluralize(count, &format!("site {one}"), &format!("sites {many}")),
-            _ => pluralize(count, one, many),
-        });
-        Some(Vec::from_iter(parts).join(", ")).filter(|text| !text.is_empty())
-    }
-}
-
 impl Store {
     /// Returns the latest result for `site`, however old it is.
     pub fn site_check(&self, site: &Site) -> Option<&SiteCheck> {
         self.site_checks.get(&site.address)
-    }
-
-    pub fn site_state(&self, site: &Site, now: Timestamp) -> SiteState {
-        let check = self.site_check(site).filter(|check| check.at.age(now) < EVIDENCE_VALIDITY);
-        match check.map(|check| (check, &check.result)) {
-            None => SiteState::Untested,
-            // Browsers reject the certificate, but a CDN in front of the site may accept it.
-            Some((check, Ok(Response { status: ..400, .. })))
-                if check.has_expired_certificate() =>
-            {
-                SiteState::Untested
-            }
-            Some(_) if self.mostly_fails_in_log(site) => SiteState::Fails,
-            Some((_, Ok(Response { status: ..400, .. }))) if site.may_be_default_page => {
-                SiteState::Untested
-            }
-            // A page that hangs and an idle event stream look the same.
-            Some((_, Ok(Response { status: 200..300, is_body_late: true, .. }))) => {
-                SiteState::Untested
-            }
-            Some((_, Ok(Response { status: 200..300, .. }))) => SiteState::Works,
-            // Only the application can have sent this redirect.
-            Some((_, Ok(Response { status: 300..400, .. }))) if !site.has_middlewares => {
-                SiteState::Works
-            }
-            Some(_) if self.site_failure(site).is_some() || self.has_evident_fault(site) => {
-                SiteState::Fails
-            }
-            Some(_) => SiteState::Untested,
-        }
     }
 
     /// Returns the text that follows the address of an untested site.
@@ -254,27 +158,6 @@ impl Store {
             Ok(Response { status: 400..500, .. }) if site.path == "/" => format!("{check} for /"),
             _ => check.to_string(),
         }
-    }
-
-    fn mostly_fails_in_log(&self, site: &Site) -> bool {
-        let failures = self.wiring().route_of(site).and_then(|route| self.route_failures(route));
-        failures.is_some_and(|failures| failures.is_majority() && failures.status >= 500)
-    }
-
-    pub fn site_tally(&self, now: Timestamp) -> SiteTally {
-        SiteTally::of(self.wiring().sites().iter().map(|site| self.observed_site_state(site, now)))
-    }
-
-    /// Returns true if the specs, the tasks or the sockets show that `site` can't work. A 404 or a
-    /// failed connection then counts as a failure. Other rules report the fault itself.
-    fn has_evident_fault(&self, site: &Site) -> bool {
-        let front = site.entry.as_ref().and_then(|e| Some((self.service(&e.front)?, &e.port)));
-        site.is_down
-            || self.tally(&site.service).running == 0
-            || front.is_some_and(|(front, port)| {
-                self.tally(&front.id).running == 0
-                    || self.sockets(front).is_some_and(|(s, _)| s.fault_on(port.target).is_some())
-            })
     }
 
     /// Returns the node on which `front` accepts connections to `port`, preferably the manager.
@@ -342,7 +225,7 @@ impl Store {
 
     /// Returns true if the site's service or its proxy has changed so recently that the proxy may
     /// not know yet.
-    pub(super) fn is_settling(&self, site: &Site, now: Timestamp) -> bool {
+    pub fn is_settling(&self, site: &Site, now: Timestamp) -> bool {
         let is_recent = |at: Option<Timestamp>| at.is_some_and(|at| at.age(now) < SETTLE_TIME);
         let is_changing = |task: &Task| match self.is_running(task) {
             true => is_recent(task.since) || !task.is_wanted(),

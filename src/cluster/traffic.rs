@@ -1,15 +1,13 @@
-//! The recent requests in the access logs that skep keeps reading, and the outages that they show.
+//! The recent requests in the access logs that skep keeps reading.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use super::{
-    DataKind, Entry, EntryCategory, EntryLevel, FailingRequests, Period, RecentErrors, Route,
-    Service, ServiceId, Site, SiteState, Store, Subject, TaskId, Timestamp, journal::NewEntry,
+    DataKind, FailingRequests, Period, RecentErrors, Route, Service, ServiceId, Store, TaskId,
+    Timestamp,
 };
 use crate::logs::{LoggedRequest, NameId, Names};
 
-/// The kind of the timeline's entries about sites.
-pub const SITE_ENTRY: &str = "site";
 /// How long the failures that an investigation has found take precedence. It reads further back.
 const INVESTIGATION_LEAD: Duration = Duration::from_secs(30);
 /// How long failures must last before a regular reading reports them. A deploy causes shorter gaps.
@@ -85,46 +83,6 @@ impl Store {
             .or(self.service(&route.service))
     }
 
-    /// Returns the failures of `site` in its proxy's log, or else in the log of its service.
-    pub fn logged_failures(&self, site: &Site) -> Option<FailingRequests> {
-        let route = self.wiring().route_of(site)?;
-        let source = &self.traffic_source(route)?.id;
-        let own =
-            || self.logged_requests(source)?.failing_requests.filter(|_| *source == site.service);
-        // If skep's own request succeeds, the 4xx responses are meant for particular clients.
-        let affects_everyone = |failures: &FailingRequests| {
-            failures.status >= crate::logs::ABANDONED
-                || self.site_check(site).is_none_or(|check| check.worked_at <= Some(failures.first))
-        };
-        self.route_failures(route)
-            .or_else(own)
-            .filter(|failures| self.are_confirmed(source, failures) && affects_everyone(failures))
-    }
-
-    /// Like [`Self::site_state`], but also counts what the users' requests show.
-    pub fn observed_site_state(&self, site: &Site, now: Timestamp) -> SiteState {
-        let has_served = || {
-            let route = self.wiring().route_of(site)?;
-            let log = &self.access_log(&self.traffic_source(route)?.id)?.summary;
-            let own =
-                log.served_at.filter(|_| log.service == site.service && !site.may_be_default_page);
-            Some(
-                own.or(self
-                    .forwarded_requests(route)
-                    .filter_map(|requests| requests.served_at)
-                    .max())?
-                    .age(now)
-                    .as_secs()
-                    < 180,
-            )
-        };
-        match self.site_state(site, now) {
-            _ if self.logged_failures(site).is_some() => SiteState::Fails,
-            SiteState::Untested if has_served() == Some(true) => SiteState::Works,
-            state => state,
-        }
-    }
-
     pub(super) fn record_access_log(&mut self, log: Arc<AccessLog>) {
         let id = log.summary.service.clone();
         self.dirty.swarm |= log.summary.has_request_trouble()
@@ -141,86 +99,5 @@ impl Store {
         });
         all.insert(id, log);
         self.proxies.access_logs = all;
-    }
-
-    /// Adds the start and the end of each site's outage to the timeline. `is_reading` is true for a
-    /// service whose log is being read.
-    pub fn record_site_outages(&mut self, now: Timestamp, is_reading: impl Fn(&ServiceId) -> bool) {
-        let entries = self.journal().iter().filter(|entry| &*entry.kind == SITE_ENTRY);
-        let last: BTreeMap<&str, &Entry> = entries.map(|entry| (&*entry.name, entry)).collect();
-        let change = |site: &Site| {
-            let last = last.get(&*site.address);
-            let started_at =
-                last.filter(|entry| entry.gravity == EntryLevel::Bad).map(|entry| entry.at);
-            let source = &self.traffic_source(self.wiring().route_of(site)?)?.id;
-            let is_known = self.access_log(source).is_some() || !is_reading(source);
-            let (at, text, level) =
-                match (self.observed_site_state(site, now), started_at, self.logged_failures(site))
-                {
-                    (SiteState::Fails, None, Some(failures)) => {
-                        let start = if last.is_some_and(|entry| entry.at >= failures.first) {
-                            now
-                        } else {
-                            failures.first
-                        };
-                        // Without counts, the text is the same in every skep that shares this timeline.
-                        (start, "outage started: requests fail".to_owned(), EntryLevel::Bad)
-                    }
-                    (SiteState::Fails, None, None) => (
-                        now,
-                        format!(
-                            "outage started: {}",
-                            self.site_check(site).filter(|check| !check.is_settling)?
-                        ),
-                        EntryLevel::Bad,
-                    ),
-                    (SiteState::Works, Some(_), _) if is_known => {
-                        (now, "outage ended".to_owned(), EntryLevel::Good)
-                    }
-                    _ => return None,
-                };
-            Some((site.address.clone(), at, text, level))
-        };
-        for (name, at, text, level) in
-            Vec::from_iter(self.wiring().sites().iter().filter_map(change))
-        {
-            let (subject, category) = (Subject::Other, EntryCategory::Other);
-            self.record_entry(
-                at,
-                NewEntry {
-                    kind: SITE_ENTRY,
-                    name: &name,
-                    text,
-                    subject,
-                    level,
-                    category,
-                    state: None,
-                    user: None,
-                },
-            );
-            self.journal.sort_if_needed();
-        }
-    }
-
-    /// Returns the outages in the timeline. An outage without a recorded end continues only if its site still fails.
-    pub fn site_outages(&self, now: Timestamp) -> Vec<Period> {
-        let (mut open, mut outages) = (BTreeMap::new(), Vec::new());
-        for entry in self.journal().iter().filter(|entry| &*entry.kind == SITE_ENTRY) {
-            match entry.gravity {
-                EntryLevel::Bad => _ = open.entry(&entry.name).or_insert(entry.at),
-                _ => outages
-                    .extend(open.remove(&entry.name).map(|from| Period { from, to: entry.at })),
-            }
-        }
-        let fails = |name: &str| {
-            self.wiring()
-                .site(name)
-                .is_some_and(|site| self.observed_site_state(site, now) == SiteState::Fails)
-        };
-        outages.extend(
-            open.into_iter()
-                .map(|(name, from)| Period { from, to: if fails(name) { now } else { from } }),
-        );
-        outages
     }
 }

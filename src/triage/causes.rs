@@ -234,6 +234,7 @@ pub(super) fn add_effects(root: &mut Problem, mut effects: Vec<Arc<Problem>>) {
             root.severity = root.severity.max(effect.severity);
         }
         root.impact = root.impact.max(effect.impact);
+        root.traffic = root.traffic.max(effect.traffic);
     }
     // The steps that restore quorum come before those for a single node.
     let quorum = effects.iter().filter(|effect| effect.family() == Family::Quorum);

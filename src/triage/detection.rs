@@ -18,17 +18,19 @@ impl Problem {
     }
 }
 
-/// Sorts like [`rank`], but within each severity, puts failing sites first, and then the newest problems.
+/// Sorts like [`rank`], but within each severity, puts failing sites first by their traffic, and then
+/// the newest problems.
 pub(super) fn rank_new_first(problems: &mut [Arc<Problem>], now: Timestamp) {
     rank(problems);
     problems.sort_by_key(|problem| {
         let new = problem.detected_at.filter(|_| problem.is_new(now));
         // Without quorum, no site can be fixed.
         let reaches_users = |p: &Problem| p.is_about_requests() || p.rule == RuleId::QuorumLost;
+        let traffic = if problem.rule == RuleId::QuorumLost { usize::MAX } else { problem.traffic };
         Reverse(
-            problem
-                .needs_attention()
-                .then(|| (problem.severity, problem.with_related().any(reaches_users), new)),
+            problem.needs_attention().then(|| {
+                (problem.severity, problem.with_related().any(reaches_users), traffic, new)
+            }),
         )
     });
 }

@@ -14,7 +14,7 @@ use super::{
     preceding_change::{annotate_with_changes, attribution, describe_disruption, running_again_at},
     rule::Finding,
     rules::{RULES, nodes::has_other_active_node, transfer::is_planned_stop},
-    trace::trace_symptoms,
+    trace::{KnownCauses, trace_symptoms},
     wording::{Statement, predicate},
 };
 use crate::cluster::{
@@ -99,7 +99,7 @@ impl SubjectProblems {
 
 /// Orders problems by descending impact, then by object name.
 pub(super) fn compare_by_impact(a: &Arc<Problem>, b: &Arc<Problem>) -> Ordering {
-    b.impact.cmp(&a.impact).then_with(|| a.object.cmp(&b.object))
+    b.user_impact().cmp(&a.user_impact()).then_with(|| a.object.cmp(&b.object))
 }
 
 /// Adds a problem for each service whose stop preceded the failures of others, and gives those an
@@ -207,6 +207,7 @@ pub(super) fn group_findings<'m>(
     store: &Store,
     now: Timestamp,
     cached: impl Iterator<Item = &'m SubjectProblems>,
+    known_causes: &mut KnownCauses,
 ) -> Vec<Arc<Problem>> {
     let mut heads = Vec::new();
     let mut advice: BTreeMap<usize, Vec<Arc<Problem>>> = BTreeMap::new();
@@ -217,7 +218,7 @@ pub(super) fn group_findings<'m>(
         }
     }
     let groups = group_by_cause(store, add_stopped_services(store, heads, now));
-    let mut all = trace_symptoms(store, now, groups);
+    let mut all = trace_symptoms(store, now, groups, known_causes);
     all.extend(advice.into_iter().map(|(at, problems)| merge_advice(at, problems)));
     all
 }
@@ -267,6 +268,7 @@ pub(super) fn problem(store: &Store, subject: &Subject, at: usize, finding: &Fin
         needs_older_spec: false,
         related: Vec::new(),
         impact: impact(at, finding),
+        traffic: finding.traffic,
         resolved_at: None,
         record: None,
         occurrences: 1,

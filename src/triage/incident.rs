@@ -17,6 +17,7 @@ use crate::{
         StatePart, Store, Subject, Timestamp, describe_clock_skew,
     },
     text::{clean, format_duration, pluralize, truncate_message},
+    triage::sites::site_tally,
 };
 
 /// The input for an incident report.
@@ -216,7 +217,7 @@ impl Incident<'_> {
         } else if let Some(running) = store.running() {
             row("tasks", format!("{running} running{count_note}{stale_note}"));
         }
-        if let Some(tally) = store.site_tally(self.now).describe() {
+        if let Some(tally) = site_tally(store, self.now).describe() {
             row("sites", tally);
         }
         for (part, reason) in

@@ -189,6 +189,8 @@ pub struct Problem {
     pub related: Vec<Arc<Problem>>,
     /// User impact from 0 to 100, including that of the grouped problems.
     pub impact: u8,
+    /// The number of logged requests of the busiest site that fails, or 0 if that is unknown.
+    pub traffic: usize,
     /// When the problem was resolved, or `None` while it is open.
     pub resolved_at: Option<Timestamp>,
     /// The chain of a resolved problem, which the current state could no longer produce.
@@ -271,6 +273,18 @@ impl Problem {
             (rule, _) => rule.as_str(),
         };
         Self::key_of(kind, &self.subject)
+    }
+
+    /// Returns the key under which the problem's history is tracked. Unlike [`Self::key`], which alerts and
+    /// mutes store, it is the same for all rules that report an outage, and differs for a slowdown.
+    pub fn incident_key(&self) -> String {
+        let symptom = self.trace.as_ref().map_or(self, |trace| &trace.symptom);
+        match symptom.rule {
+            RuleId::SiteFailing | RuleId::RequestsFailing => {
+                Self::key_of(RuleId::SiteFailing.as_str(), &symptom.subject)
+            }
+            _ => symptom.key(),
+        }
     }
 
     /// Returns the key of a problem with `subject`. For most standalone rules, `kind` is their ID.

@@ -134,6 +134,8 @@ pub struct Finding {
     pub caused_by: Option<CauseEdge>,
     /// Overrides the rule's impact with a lower value.
     pub impact: Option<u8>,
+    /// See [`super::Problem::traffic`].
+    pub traffic: usize,
     /// True if the finding has no ongoing effect. Such a finding ranks below current symptoms.
     pub is_resolved: bool,
     /// True for a symptom whose message already has its cause, so that none is appended.
@@ -170,6 +172,7 @@ impl Finding {
             about: None,
             caused_by: None,
             impact: None,
+            traffic: 0,
             is_resolved: false,
             names_cause: false,
             is_recovering: false,

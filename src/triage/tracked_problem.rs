@@ -364,8 +364,8 @@ impl TrackedProblem {
 
     /// Returns the start time recorded earlier for the same rule or the same failure mode.
     fn recorded_onset(&self, store: &Store, latest: &Problem) -> Onset {
-        let by_rule =
-            if self.problem.rule == latest.rule { self.problem.since } else { Onset::Unknown };
+        let is_same = self.problem.rule == latest.rule || latest.is_about_requests();
+        let by_rule = if is_same { self.problem.since } else { Onset::Unknown };
         let both = self.failure_mode.zip(FailureMode::from_problem(latest, store));
         let same = both.filter(|(previous, now)| previous.continues_as(*now));
         same.map_or(by_rule, |(previous, _)| by_rule.or_earlier(previous.since))

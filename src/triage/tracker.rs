@@ -16,7 +16,9 @@ use super::{
     rule::Check,
     rules::RULES,
     silences::ActiveSilences,
+    sites::advance_sites,
     stored_onsets::{OnsetWriter, stored_onset},
+    trace::KnownCauses,
     tracked_problem::TrackedProblem,
 };
 use crate::cluster::{DirtySet, EVIDENCE_VALIDITY, ProblemOnset, Store, Subject, Timestamp};
@@ -93,6 +95,9 @@ pub struct Triage {
     /// When the problem list was last built.
     rebuilt_at: Option<Timestamp>,
     onsets: OnsetWriter,
+    known_causes: KnownCauses,
+    /// The second and the evidence revision at which the sites were last advanced.
+    sites_advanced_at: Option<(i64, u64)>,
 }
 
 impl Triage {
@@ -117,6 +122,8 @@ impl Triage {
             expired_at: None,
             rebuilt_at: None,
             onsets: OnsetWriter::default(),
+            known_causes: KnownCauses::default(),
+            sites_advanced_at: None,
         }
     }
 
@@ -166,6 +173,10 @@ impl Triage {
         if self.queue.is_empty() {
             if !self.may_start_pass(store, now) {
                 return false;
+            }
+            let moment = (now.nanos() / 1_000_000_000, store.evidence_revision());
+            if self.sites_advanced_at.replace(moment) != Some(moment) {
+                advance_sites(store, &self.problems, now);
             }
             let dirty = store.take_dirty();
             self.enqueue_changed(store, dirty, now);
@@ -399,7 +410,7 @@ impl Triage {
 
     /// Returns when `problem` started and when its previous occurrence was resolved, if known.
     fn known_onset(&self, store: &Store, problem: &Problem) -> (Onset, Option<Timestamp>) {
-        match self.tracked.get(&problem.key()) {
+        match self.tracked.get(&problem.incident_key()) {
             Some(entry) => entry.known_onset(store, problem),
             None if self.is_initialized => (problem.since, None),
             None => (problem.since.or_earlier(stored_onset(store, problem)), None),
@@ -420,8 +431,12 @@ impl Triage {
     /// Rebuilds the problem list from the findings. Returns true if the list may have changed.
     fn rebuild_problems(&mut self, store: &Store, now: Timestamp) -> bool {
         let open = if self.stale || !self.is_initialized {
-            let open =
-                group_findings(store, now, self.findings.values().map(|(_, problems)| problems));
+            let open = group_findings(
+                store,
+                now,
+                self.findings.values().map(|(_, problems)| problems),
+                &mut self.known_causes,
+            );
             self.track_problems(store, open, now);
             true
         } else {
@@ -437,11 +452,14 @@ impl Triage {
             entry.resolved_since.is_none_or(is_retained)
         });
         self.suppressed.retain(|_, q| !matches!(q.quiet, Quiet::Muted(until) if until <= now));
-        for (key, entry) in self.tracked.iter_mut().filter(|(_, entry)| !entry.is_grouped) {
+        for entry in self.tracked.values_mut().filter(|entry| !entry.is_grouped) {
             if entry.resolved_since.is_none_or(|at| at.age(now) < RESOLVED_RETENTION) {
                 let silence = self.silences.covering(store, &entry.problem);
                 let silence = silence.filter(|_| entry.resolved_since.is_none());
-                let suppression = self.suppressed.get(key).map(|q| q.quiet);
+                let suppression = (!self.suppressed.is_empty())
+                    .then(|| self.suppressed.get(&entry.problem.key()))
+                    .flatten()
+                    .map(|q| q.quiet);
                 entry.explain_outage(store);
                 self.problems.push(entry.annotated(suppression, silence));
             }
@@ -461,7 +479,7 @@ impl Triage {
             let is_repetition = |p: &Arc<Problem>| {
                 (&p.subject, p.cause) == (&record.subject, record.cause)
                     && p.preceding_change == record.preceding_change
-                    && p.key() == record.key()
+                    && p.incident_key() == record.incident_key()
             };
             if !self.problems.iter().any(is_repetition) {
                 self.problems.push(Arc::clone(record));
@@ -484,21 +502,31 @@ impl Triage {
         let (cx, mut heads) = (Context::new(store, now, &self.thresholds), HashSet::new());
         let records_chains = open.len() <= UNTHROTTLED_PROBLEMS;
         for problem in open {
-            let key = problem.key();
+            // A proxy takes a while to notice a fix, so an outage can outlast the problem that has reported it.
+            let continues_other_problem = problem.is_about_requests()
+                && self.problems.iter().any(|last| {
+                    last.resolved_at.is_none()
+                        && last.subject == problem.subject
+                        && (last.rule == RuleId::RouteBroken || last.is_service_down())
+                });
+            let key = problem.incident_key();
             heads.insert(key.clone());
-            if let Some(suppressed) = self.suppressed.get(&key)
+            if let Some(suppressed) = self.suppressed.get(&problem.key())
                 && suppressed.quiet == Quiet::Acknowledged
                 && suppressed.like != fingerprint(&problem)
             {
-                self.suppressed.remove(&key);
+                self.suppressed.remove(&problem.key());
             }
             let entry = self
                 .tracked
                 .entry(key)
                 .or_insert_with(|| TrackedProblem::new(&problem, now, is_initial));
             self.earlier_records.extend(entry.final_record(now));
-            entry.grouped_at =
-                if std::mem::take(&mut entry.is_grouped) { Some(now) } else { entry.grouped_at };
+            entry.grouped_at = if std::mem::take(&mut entry.is_grouped) || continues_other_problem {
+                Some(now)
+            } else {
+                entry.grouped_at
+            };
             entry.update(problem, store, now);
             if records_chains {
                 entry.record_chain(&cx);
@@ -507,7 +535,7 @@ impl Triage {
         // Keep tracking grouped problems so that they retain their age when the parent is resolved.
         let mut grouped_keys = HashSet::new();
         for problem in grouped {
-            let key = problem.key();
+            let key = problem.incident_key();
             if heads.contains(&key) || !grouped_keys.insert(key.clone()) {
                 continue;
             }
@@ -555,6 +583,7 @@ impl Triage {
             }
             if entry.resolved_since.is_none() {
                 entry.resolved_since = Some(now);
+                let key = &entry.problem.key();
                 if self.suppressed.get(key).is_some_and(|q| q.quiet == Quiet::Acknowledged) {
                     self.suppressed.remove(key);
                 }

@@ -2,14 +2,14 @@
 
 use std::{cmp::Reverse, sync::Arc};
 
-use super::{Problem, Severity, preceding_change::may_be_caused_by_dependency};
+use super::{Problem, RuleId, Severity, preceding_change::may_be_caused_by_dependency};
 
 /// A sort key that puts the most urgent problem first. It does not depend on observed history, so
 /// a new session sorts problems the same way as a long-running one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Urgency {
     severity: Reverse<Severity>,
-    impact: Reverse<u8>,
+    impact: Reverse<(u8, usize)>,
     consequences: Reverse<usize>,
     /// True if another service may be the real cause. A process can exit because a dependency is
     /// down, whereas a missing image or node is a root cause.
@@ -20,7 +20,7 @@ impl Urgency {
     /// Sorts before every problem.
     pub const HIGHEST: Self = Self {
         severity: Reverse(Severity::Critical),
-        impact: Reverse(u8::MAX),
+        impact: Reverse((u8::MAX, usize::MAX)),
         consequences: Reverse(usize::MAX),
         may_be_secondary: false,
     };
@@ -31,11 +31,18 @@ impl Problem {
     pub fn urgency(&self) -> (Urgency, &str, &'static str) {
         let urgency = Urgency {
             severity: Reverse(self.severity),
-            impact: Reverse(self.impact),
+            impact: Reverse(self.user_impact()),
             consequences: Reverse(self.affected_count()),
             may_be_secondary: may_be_caused_by_dependency(self),
         };
         (urgency, &self.object, self.rule.as_str())
+    }
+
+    /// Returns the impact and then the traffic. Failing sites have the same impact, whichever rule
+    /// reports them, so that the busiest comes first.
+    pub(super) fn user_impact(&self) -> (u8, usize) {
+        let of_site = if self.traffic > 0 { RuleId::SiteFailing.rule().impact } else { 0 };
+        (self.impact.max(of_site), self.traffic)
     }
 
     /// Returns the number of grouped problems that affect other objects.

@@ -56,12 +56,6 @@ impl Watcher {
         if let Some(delta) = delta {
             self.store.apply(delta, self.manager_now());
         }
-        if matches!(key, EvidenceKey::Site(_) | EvidenceKey::AccessLog(_)) {
-            let (investigation, now) = (&self.investigation, self.manager_now());
-            self.store.record_site_outages(now, |id| {
-                investigation.is_pending(&EvidenceKey::AccessLog(id.clone()), now)
-            });
-        }
         // The cluster-wide rules are throttled, but a round must not end without their verdict.
         if self.investigation_progress().is_some_and(|(finished, all)| finished == all) {
             self.triage.expedite_swarm_check();

@@ -412,6 +412,7 @@ impl Journal {
         }
         fresh.extend(std::mem::take(&mut self.entries));
         fresh.sort_by_key(Entry::key);
+        super::site_status::drop_repeated_site_events(&mut fresh);
         fresh.drain(..fresh.len().saturating_sub(Self::MAX_ENTRIES));
         self.entries = fresh.into();
         true

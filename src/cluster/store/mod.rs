@@ -85,6 +85,7 @@ pub struct Store {
     pub(super) hosts: std::collections::BTreeMap<NodeId, super::Host>,
     /// The latest response of each site, by its address.
     pub(super) site_checks: HashMap<String, super::SiteCheck>,
+    pub(super) site_statuses: std::collections::BTreeMap<String, super::SiteStatus>,
     pub(super) earlier_responses: Vec<super::EarlierResponse>,
     pub(super) proxies: super::proxies::ProxyEvidence,
     usage: UsageSamples,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{Effect, Entrance, Route, SocketCheck};
 use crate::{
-    cluster::{PublishMode, Service, SiteState, Store, Timestamp},
+    cluster::{PublishMode, Service, Store},
     text::name_list,
 };
 
@@ -65,8 +65,6 @@ pub struct RouteStatus {
     pub faults: Vec<RouteFault>,
     /// The reason that part of the route could not be checked.
     pub not_checked: Option<String>,
-    /// Describes the worst response to skep's requests. See [`Store::add_site_results`].
-    pub response: Option<String>,
 }
 
 impl RouteStatus {
@@ -89,34 +87,6 @@ impl Store {
             Some(self.route_status(route, service, self.sockets(service).map(|(check, _)| check)))
         };
         self.wiring().routes().iter().filter_map(status).collect()
-    }
-
-    /// Adds the responses to skep's requests. The route stays OK only if its sites work.
-    pub fn add_site_results(&self, status: &mut RouteStatus, now: Timestamp) {
-        if matches!(status.state, RouteState::Broken | RouteState::Off) {
-            return;
-        }
-        let results = self.wiring().sites_of(&status.route).map(|site| {
-            let state = match self.observed_site_state(site, now) {
-                SiteState::Works | SiteState::Untested
-                    if self
-                        .site_check(site)
-                        .is_some_and(|check| check.has_expired_certificate()) =>
-                {
-                    RouteState::Degraded
-                }
-                SiteState::Works => RouteState::Ok,
-                SiteState::Fails => RouteState::Failing,
-                SiteState::Untested if self.is_settling(site, now) => RouteState::Starting,
-                SiteState::Untested => RouteState::Untested,
-            };
-            (state, self.site_check(site).map(|check| format!("{} {check}", site.address)))
-        });
-        let (state, response) = results.min().unwrap_or((RouteState::Untested, None));
-        // A response proves more than the sockets that could not be read.
-        status.state =
-            if status.state == RouteState::Unchecked { state } else { status.state.min(state) };
-        status.response = response;
     }
 
     /// Returns the state of a route to `service`, whose sockets are in `check` if they were read.
@@ -145,7 +115,6 @@ impl Store {
             state: RouteState::Off,
             faults: Vec::new(),
             not_checked: None,
-            response: None,
         };
         if !service.wants_tasks() || service.mode.is_job() || route.is_disabled() {
             return status;

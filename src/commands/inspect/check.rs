@@ -19,7 +19,12 @@ use crate::{
     session::NoUsableManager,
     state::History,
     text::{clean, pluralize},
-    triage::{Problem, Severity, SiteRequests, Thresholds, evidence::Depth, rule},
+    triage::{
+        Problem, Severity, SiteRequests, Thresholds,
+        evidence::Depth,
+        rule,
+        sites::{site_state, site_tally},
+    },
 };
 
 /// Checks every Swarm, prints the verdict and returns it as the exit code.
@@ -194,7 +199,7 @@ fn summary(snapshot: &CheckInput, has_multiple: bool) -> String {
         problems => format!("{} problems, worst: {}", problems.len(), describe(problems[0])),
     };
     let status = Some(status).filter(|status| !status.is_empty());
-    let sites = store.site_tally(snapshot.at).describe().map(|tally| {
+    let sites = site_tally(store, snapshot.at).describe().map(|tally| {
         match snapshot.thresholds.site_requests {
             SiteRequests::Always => tally,
             SiteRequests::Interactive | SiteRequests::Never => "sites not tested".to_owned(),
@@ -249,12 +254,13 @@ fn check_json(snapshots: &[CheckInput], verdict: Verdict) -> serde_json::Value {
 
 /// Returns a site and its latest response as JSON. Fields may be added but never renamed.
 pub(super) fn site_json(site: &Site, store: &Store, now: Timestamp) -> serde_json::Value {
-    let check = store.site_check(site);
+    let (check, state) = (store.site_check(site), site_state(store, site, now));
     let response = check.and_then(|check| check.result.as_ref().ok());
     json!({
         "site": site.address,
         "service": store.service(&site.service).map(|service| &*service.name),
-        "state": store.site_state(site, now).id(),
+        "state": state.coarse_id(),
+        "site_state": state.id(),
         "message": check.map(ToString::to_string),
         "status": response.map(|response| response.status),
         "seconds": response.map(|response| response.duration.as_secs_f64()),

@@ -13,7 +13,7 @@ use crate::{
     config::MonitorConfig,
     notify::{is_muted, stack_of},
     session::Reachability,
-    triage::{RuleId, Severity, SuppressedProblem},
+    triage::{RuleId, Severity, SuppressedProblem, sites::site_state},
     watcher::Watcher,
 };
 
@@ -118,11 +118,11 @@ impl ClusterMetrics {
 
     fn write_sites(&self, out: &mut Exposition, store: &Store, now: Timestamp) {
         for site in store.wiring().sites() {
-            let state = store.site_state(site, now);
+            let state = site_state(store, site, now);
             let service = store.service(&site.service).filter(|_| state != SiteState::Untested);
             let Some(service) = service else { continue };
             let names = labels(&[("site", &site.address), ("service", &service.name)]);
-            out.add(Family::SiteUp, &[&self.cluster, &names], u8::from(state == SiteState::Works));
+            out.add(Family::SiteUp, &[&self.cluster, &names], u8::from(state.is_up()));
         }
     }
 

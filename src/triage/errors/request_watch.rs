@@ -13,15 +13,14 @@ use super::{
 };
 use crate::{
     cluster::{
-        RequestError, RouteSource, Service, ServiceId, Since, Site, SiteCheck, SiteState, Store,
-        Timestamp,
+        RequestError, RouteSource, Service, ServiceId, Since, Site, SiteCheck, Store, Timestamp,
     },
     logs::{Quote, is_about_dropped_connection},
     text::pluralize,
     triage::{
         SiteRequests,
         evidence::{BACKGROUND_TIME_LIMIT, EvidenceRequest, RECENT_PERIOD, SiteQuery},
-        sites::{RequestCounts, Traffic},
+        sites::{RequestCounts, Traffic, site_state},
         trace::suspects::suspects_of,
         upstream::{neighbors, services_at},
     },
@@ -198,9 +197,13 @@ impl RequestWatch {
             "too many sites depend on this release"
         } else {
             let mut comparison = SiteComparison::new(site, is_guess);
-            let has_worked =
-                self.converged_at.is_none() && store.site_state(site, now) == SiteState::Works;
-            comparison.before.extend(store.site_check(site).filter(|_| has_worked).cloned());
+            let has_worked = self.converged_at.is_none() && site_state(store, site, now).is_up();
+            comparison.before.extend(
+                store
+                    .site_check(site)
+                    .filter(|check| has_worked && check.worked_at == Some(check.at))
+                    .cloned(),
+            );
             return self.sites.push(comparison);
         };
         self.skipped.insert(site.address.clone(), reason);

@@ -1,10 +1,13 @@
 //! Decides which access logs to read, and how often.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use super::{EvidenceKey, EvidenceRequest, Situation, investigation::Plan};
 use crate::{
-    cluster::{Probe, Service, Store, Timestamp},
+    cluster::{Probe, Service, Site, Store, Timestamp},
     triage::sites::AccessLogQuery,
 };
 
@@ -48,10 +51,23 @@ pub(super) fn read_traffic(plan: &mut Plan<'_>, is_shown: bool) {
     let tasks: u64 = sources.iter().map(|service| store.tally(&service.id).running).sum();
     let rotation = usual * tasks.max(TASKS_PER_PAUSE) / TASKS_PER_PAUSE;
     let pending = sources.extract_if(.., |service| plan.is_pending(&key(service))).count();
+    let has_outage = |site: &&Site| {
+        store.watched_site(&site.address).is_some_and(|status| status.state.is_outage())
+    };
+    let failing_routes = store
+        .wiring()
+        .sites()
+        .iter()
+        .filter(has_outage)
+        .filter_map(|site| store.wiring().route_of(site));
+    let with_outage = BTreeSet::from_iter(
+        failing_routes.filter_map(|route| Some(&store.traffic_source(route)?.id)),
+    );
     sources.retain(|service| {
         store.access_log(&service.id).is_none_or(|log| {
             let pause = match log.requests.is_empty() {
                 _ if log.summary.has_request_trouble() => in_incident,
+                false if with_outage.contains(&service.id) => in_incident,
                 // A service that has just been deployed may not have had a visitor yet.
                 true if store
                     .spec_changed_at(service)

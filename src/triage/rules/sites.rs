@@ -1,6 +1,7 @@
 //! Rules for the requests that fail, whatever the tasks show.
 
 use std::{
+    cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::Duration,
@@ -9,30 +10,50 @@ use std::{
 use crate::{
     cluster::{
         EVIDENCE_VALIDITY, FailingRequests, LostRoute, PROBE_LABEL, Probe, Service, ServiceId,
-        Site, SiteCheck, Slowdown, Store, Subject, Timestamp,
+        Site, SiteCheck, SiteOutage, SiteState, Store, Subject,
     },
-    logs::{ABANDONED, StatedError},
+    logs::StatedError,
     text::name_list,
-    triage::{Context, Onset, Remedy, ServiceContext, Severity, rule::Finding, wording::predicate},
+    triage::{
+        Context, Onset, Remedy, ServiceContext, Severity,
+        rule::Finding,
+        sites::{
+            signals::{affect_everyone, slow_requests},
+            site_state, site_status,
+            state::MAX_EXACT_ONSET,
+        },
+        wording::predicate,
+    },
 };
-
-/// The longest time between the last success and the first failure for which the onset is exact.
-const MAX_EXACT_ONSET: Duration = Duration::from_secs(60);
 
 /// How long before its expiry a certificate is reported.
 const CERTIFICATE_NOTICE: Duration = Duration::from_secs(7 * 86_400);
 
-/// Returns the latest result for `site` if it is a recent, confirmed failure.
-pub(in crate::triage) fn site_failure<'s>(cx: &Context<'s>, site: &Site) -> Option<&'s SiteCheck> {
-    let check = cx.store.site_failure(site)?;
-    cx.is_recent(check.at, EVIDENCE_VALIDITY).then_some(check)
+/// Returns the sites that have an outage, busiest first.
+pub(in crate::triage) fn outages<'s>(cx: &Context<'s>) -> Vec<(&'s Site, SiteOutage)> {
+    let outage_of =
+        |site: &'s Site| Some((site, site_status(cx.store, site, cx.now).outage()?.clone()));
+    let mut outages = Vec::from_iter(cx.store.wiring().sites().iter().filter_map(outage_of));
+    outages.sort_by_key(|(_, outage)| Reverse(outage.traffic));
+    outages
 }
 
-/// Reports the services with a site that responds with a server error, or not at all.
+/// Returns the start of the first of `outages`.
+fn onset_of<'o>(outages: impl Iterator<Item = &'o SiteOutage>) -> Onset {
+    let onsets = outages.map(|outage| match outage.logged_failures {
+        _ if outage.is_start_exact => Onset::At(outage.started_at),
+        Some(_) => Onset::By(outage.started_at),
+        None => Onset::Unknown,
+    });
+    onsets.fold(Onset::Unknown, Onset::or_earlier)
+}
+
+/// Reports the services with a site that has failed skep's own request during its current outage.
 pub fn site_failing(cx: &Context<'_>) -> Vec<Finding> {
+    let outages = outages(cx);
     let mut by_service: BTreeMap<&ServiceId, Vec<(&Site, &SiteCheck)>> = BTreeMap::new();
-    for site in cx.store.wiring().sites() {
-        if let Some(check) = site_failure(cx, site) {
+    for (site, outage) in &outages {
+        if let Some(check) = &outage.failed_request {
             let subject = match cx.store.lost_route(site) {
                 Some(LostRoute::ProxyChanged(proxy)) => &proxy.id,
                 _ => site.stopped_proxy().unwrap_or(&site.service),
@@ -42,22 +63,31 @@ pub fn site_failing(cx: &Context<'_>) -> Vec<Finding> {
     }
     let finding = |(id, failures): (&ServiceId, Vec<(&Site, &SiteCheck)>)| {
         let (name, (site, check)) = (&cx.store.service(id)?.name, *failures.first()?);
+        let own = || outages.iter().filter(|(other, _)| other.service == site.service);
+        let onset = onset_of(own().map(|(_, outage)| outage));
+        let (_, outage) = own().find(|(other, _)| other.address == site.address)?;
         let sites = name_list(failures.iter().map(|(site, _)| &*site.address));
         if site.stopped_proxy().is_some() {
             let statement = predicate(format!("is scaled to 0, so {sites} can't be reached"));
-            let finding = Finding::critical(statement, Onset::Unknown)
+            let finding = Finding::critical(statement, onset)
                 .explanation(
                     "The services behind this proxy still run, but nothing serves its port.",
                 )
                 .remedy(Remedy::Scale, format!("scale {name} up again"));
             return Some(finding.about(Subject::Service(id.clone())));
         }
-        let message = match failures.len() {
-            1 => format!("{sites} {check}"),
+        // If only some requests fail, the response to skep's own is a matter of chance.
+        let message = match (failures.len(), outage.logged_failures) {
+            (1, Some(FailingRequests { failed, total, status, .. }))
+                if site_state(cx.store, site, cx.now) == SiteState::Failing =>
+            {
+                format!("{sites} has failed {failed} of {total} requests, most often with {status}")
+            }
+            (1, _) => format!("{sites} {check}"),
             _ => format!("{sites} fail: {} {check}", site.address),
         };
-        let mut finding = Finding::critical(message, Onset::Unknown)
-            .about(Subject::Service(id.clone()))
+        let mut finding = Finding::critical(message, onset)
+.about(Subject::Service(id.clone()))
             .explanation(format!(
                 "Two requests in a row have failed. The cause may lie in {name}, in a service that it uses, or on the way to it."
             ))
@@ -66,6 +96,7 @@ pub fn site_failing(cx: &Context<'_>) -> Vec<Finding> {
             finding = finding.fact(None, format!("{} {check}", site.address));
         }
         finding.logged_error = failure_quote(cx.store, site);
+        finding.traffic = outage.traffic;
         match cx.store.lost_route(site) {
             Some(LostRoute::ProxyChanged(proxy)) => {
                 finding.wording.statement =
@@ -139,27 +170,23 @@ let (host, date) = (name_list(hosts), expiry.format_date_time());
 /// Reports the services and the standalone proxies whose access logs show that requests fail.
 pub fn requests_failing(cx: &Context<'_>) -> Vec<Finding> {
     let store = cx.store;
-    let services = store.services().filter(|service| store.tally(&service.id).running > 0);
-    let services = services.map(|service| (service, Subject::Service(service.id.clone())));
+    let outages = outages(cx);
+    let services = store.services().map(|service| (service, Subject::Service(service.id.clone())));
     let proxies = store.standalone_proxies().filter(|proxy| proxy.is_running());
     let proxies = proxies.map(|proxy| (&proxy.service, Subject::Node(proxy.node.clone())));
     let finding = |(service, subject): (&Service, Subject)| {
-        let failures = failing_requests(cx, &service.id)?;
-        // A proxy's log repeats the failures of the sites behind it.
-        let mut routed = store.wiring().sites().iter().filter(|site| {
-            site.service != service.id && site.entry.as_ref().is_some_and(|e| e.front == service.id)
-        });
-        let route =
-            store.most_failing_route(&service.id).filter(|(_, of_route)| *of_route == failures);
-        if route.is_none()
-            && routed.any(|s| {
-                site_failure(cx, s).is_some() || failing_requests(cx, &s.service).is_some()
-            })
-        {
-            return None;
-        }
+        let own = || outages.iter().filter(|(site, _)| site.service == service.id);
+        let logged =
+            own().find_map(|(site, outage)| Some((*site, outage, outage.logged_failures?)));
+        let (failures, onset) = match logged {
+            Some((.., failures)) => (failures, onset_of(own().map(|(_, outage)| outage))),
+            None => failures_without_site(cx, service)?,
+        };
         let FailingRequests { failed, total, status, first, last_success } = failures;
-        let site = route.map(|(route, _)| format!(" for {}", route.address())).unwrap_or_default();
+        let routed =
+            logged.filter(|(site, ..)| site.host.is_some()).map(|(site, ..)| site.address.clone());
+        let address = routed.or_else(|| Some(store.most_failing_route(&service.id)?.0.address()));
+        let site = address.map(|address| format!(" for {address}")).unwrap_or_default();
         let text =
             format!("has failed {failed} of {total} requests{site}, most often with {status}");
         let statement = match &subject {
@@ -168,12 +195,11 @@ pub fn requests_failing(cx: &Context<'_>) -> Vec<Finding> {
             }
             _ => predicate(text),
         };
-        let is_exact = last_success.is_some_and(|at| at.age(first) <= MAX_EXACT_ONSET);
-        let onset = if is_exact { Onset::At(first) } else { Onset::By(first) };
         let severity = if failures.is_majority() { Severity::Critical } else { Severity::Warning };
         let mut finding = Finding::new(severity, statement, onset)
             .explanation("An access log shows these failures. Their cause may lie in a service that it uses.")
             .fact(first, "the first of these requests failed");
+        finding.traffic = logged.map_or(0, |(_, outage, _)| outage.traffic);
         if let Some(at) = last_success {
             finding = finding.fact(at, "the last request before that succeeded");
         }
@@ -183,6 +209,32 @@ pub fn requests_failing(cx: &Context<'_>) -> Vec<Finding> {
     services.chain(proxies).filter_map(finding).collect()
 }
 
+/// Returns the failures that belong to no site's outage, such as those of an internal API, and their onset.
+fn failures_without_site(cx: &Context<'_>, service: &Service) -> Option<(FailingRequests, Onset)> {
+    let (store, id) = (cx.store, &service.id);
+    let failures = failing_requests(cx, id)?;
+    let has_no_task = store.service(id).is_some() && store.tally(id).running == 0;
+    // A site's failures are in the logs of both its service and its proxy, which are read at different times.
+    let is_involved = |site: &&Site| {
+        site.service == *id || site.entry.as_ref().is_some_and(|entry| entry.front == *id)
+    };
+    let belong_to_site = store.wiring().sites().iter().filter(is_involved).any(|site| {
+        let status = site_status(store, site, cx.now);
+        let has_recovered_since = status
+            .last_outage
+            .as_ref()
+            .is_some_and(|outage| outage.ended_at > Some(failures.first));
+        let is_passed_on = site.service != *id
+            && (status.state.is_outage() || store.failing_requests(&site.service).is_some());
+        is_passed_on || has_recovered_since && status.state == SiteState::Recovering
+    });
+    let is_exact =
+        failures.last_success.is_some_and(|at| at.age(failures.first) <= MAX_EXACT_ONSET);
+    let onset = if is_exact { Onset::At(failures.first) } else { Onset::By(failures.first) };
+    (!has_no_task && !belong_to_site).then_some((failures, onset))
+}
+
+/// Returns the recent, confirmed failures of a service's requests.
 pub(in crate::triage) fn failing_requests(
     cx: &Context<'_>,
     service: &ServiceId,
@@ -199,12 +251,9 @@ pub(in crate::triage) fn failing_requests(
         cx.is_recent(log.read_at, EVIDENCE_VALIDITY)
             && cx.store.are_confirmed(&log.service, &failures)
     })?;
-    // If skep's own request succeeds, the 4xx responses are meant for particular clients.
+
     let mut sites = cx.store.wiring().sites().iter().filter(|site| site.service == *service);
-    let has_worked_since = |site| {
-        cx.store.site_check(site).is_some_and(|check| check.worked_at > Some(failures.first))
-    };
-    (failures.status >= ABANDONED || !sites.any(has_worked_since)).then_some(failures)
+    sites.all(|site| affect_everyone(cx.store, site, &failures)).then_some(failures)
 }
 
 /// Reports the services whose requests have become much slower.
@@ -219,30 +268,6 @@ pub fn site_slow(cx: &Context<'_>) -> Vec<Finding> {
         })
     };
     cx.store.services().filter_map(finding).collect()
-}
-
-/// Returns the slowdown of a service's requests, when it began, and when its log was read.
-pub(in crate::triage) fn slow_requests(
-    store: &Store,
-    service: &ServiceId,
-) -> Option<(Slowdown, Timestamp, Timestamp)> {
-    // New tasks are often slow for a moment.
-    const MIN_TIME: Duration = Duration::from_secs(15);
-    let is_proxy =
-        || store.wiring().routes_involving(service).any(|route| route.service != *service);
-    let own =
-        store.logged_requests(service).filter(|_| !is_proxy()).map(|log| (log, &log.observations));
-    let forwarded = store.wiring().routes_to(service).flat_map(|route| {
-        let log = store.proxy_of(route).and_then(|proxy| store.logged_requests(&proxy.id));
-        store
-            .requests_of_route(route, log)
-            .filter_map(move |requests| Some((log?, &requests.observations)))
-    });
-    own.into_iter().chain(forwarded).find_map(|(log, observations)| {
-        let (slowdown, since) =
-            observations.iter().find_map(|observation| observation.slowdown())?;
-        (since.age(log.read_at) >= MIN_TIME).then_some((slowdown, since, log.read_at))
-    })
 }
 
 /// Returns the proxy's error about a lost route, or else the title of the error page.

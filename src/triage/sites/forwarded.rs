@@ -70,6 +70,7 @@ impl Traffic {
         let name = |id: Option<NameId>| Some(self.names.get(id?)?.to_owned());
         ForwardedRequests {
             group: key,
+            count: group.requests.len(),
             served_at: group
                 .requests
                 .iter()

@@ -1,18 +1,22 @@
 //! The rows of the Sites table: each route with its state and the figures of its requests.
 
-use std::time::Duration;
+use std::{cmp::Reverse, time::Duration};
 
-use super::{CHART_CELLS, Figures, SiteTraffic, figures::format_latency};
+use super::{CHART_CELLS, Figures, SiteTraffic, figures::format_latency, site_state, site_status};
 use crate::{
-    cluster::{RouteState, RouteStatus, Store, Timestamp},
+    cluster::{RouteState, RouteStatus, Site, SiteState, Store, Timestamp},
     text::{format_age, sparkline},
-    triage::rules::sites::slow_requests,
 };
 
 #[derive(Clone, Debug)]
 pub struct SiteRow {
     pub status: RouteStatus,
-    pub is_slow: bool,
+    /// The state of the worst site on the route, or `None` if the route has no site.
+    pub site_state: Option<SiteState>,
+    /// Describes that site's response to skep's request.
+    pub response: Option<String>,
+    /// See [`crate::cluster::SiteOutage::traffic`].
+    failing_traffic: usize,
     /// `None` if no log shows the requests.
     pub traffic: Option<SiteTraffic>,
     /// What is known instead of the traffic, such as `200 in 31ms, no log`.
@@ -24,7 +28,7 @@ impl SiteRow {
     /// chart covers `chart_period`.
     pub fn all(store: &Store, [period, chart_period]: [Duration; 2], now: Timestamp) -> Vec<Self> {
         let mut statuses = store.route_statuses();
-        statuses.iter_mut().for_each(|status| store.add_site_results(status, now));
+        statuses.iter_mut().for_each(|status| status.state = state_with_sites(store, status, now));
         // A site often has a plain router that only redirects to its TLS router.
         let only_redirects = |status: &RouteStatus| {
             status
@@ -48,11 +52,20 @@ impl SiteRow {
                 let (status, routes) =
                     (same[0].clone(), Vec::from_iter(same.iter().map(|status| &status.route)));
                 let traffic = SiteTraffic::new(store, &routes, [period, chart_period], CHART_CELLS);
-                let slowdown = slow_requests(store, &status.route.service).zip(traffic.as_ref());
-                let is_slow = slowdown.is_some_and(|((slowdown, ..), traffic)| {
-                    traffic.figures.p95 >= Some(slowdown.after / 2)
-                });
-                Self { note: note_of(store, &status), status, is_slow, traffic }
+                let site = worst_site(store, &status, now);
+                let of_site = site.map(|site| site_status(store, site, now));
+                Self {
+                    note: note_of(store, &status),
+                    site_state: of_site.as_ref().map(|status| status.state),
+                    response: site.and_then(|site| {
+                        Some(format!("{} {}", site.address, store.site_check(site)?))
+                    }),
+                    failing_traffic: of_site
+                        .and_then(|status| Some(status.outage()?.traffic))
+                        .unwrap_or(0),
+                    status,
+                    traffic,
+                }
             });
         let mut rows = Vec::from_iter(rows);
         rows.sort_by_key(Self::rank);
@@ -60,12 +73,33 @@ impl SiteRow {
     }
 
     pub fn state(&self) -> RouteState {
-        if self.is_slow { self.status.state.min(RouteState::Degraded) } else { self.status.state }
+        self.status.state
     }
 
-    /// Returns a key that sorts trouble first, then the sites that work, and then the rest.
-    fn rank(&self) -> (RouteState, bool) {
-        (self.state().min(RouteState::Off), self.state() != RouteState::Ok)
+    pub fn is_slow(&self) -> bool {
+        self.site_state == Some(SiteState::Slow)
+    }
+
+    /// Returns the state of the site, unless the state of its route is more specific.
+    pub fn label(&self) -> &'static str {
+        match (self.state(), self.site_state) {
+            (RouteState::Ok, Some(site))
+            | (_, Some(site @ (SiteState::Down | SiteState::Failing | SiteState::Slow))) => {
+                site.id()
+            }
+            (route, _) => route.id(),
+        }
+    }
+
+    /// Returns a key that sorts outages first by their traffic, then other trouble, and bare ports last.
+    fn rank(&self) -> impl Ord + use<> {
+        let is_bare_port = self.site_state.is_none() && self.status.route.router().is_none();
+        (
+            Reverse(self.failing_traffic),
+            self.state().min(RouteState::Off),
+            is_bare_port,
+            self.state() != RouteState::Ok,
+        )
     }
 
     pub fn glyph(&self) -> &'static str {
@@ -75,6 +109,7 @@ impl SiteRow {
             RouteState::Starting => "◐",
             RouteState::Off => "○",
             RouteState::Unchecked | RouteState::Untested => "?",
+            RouteState::Ok if self.site_state == Some(SiteState::Recovering) => "◐",
             RouteState::Ok => "·",
         }
     }
@@ -104,6 +139,32 @@ impl SiteRow {
         let age = traffic.stale_age(now);
         String::from_iter(cells)
             + &age.map(|age| format!(" {} ago", format_age(age))).unwrap_or_default()
+    }
+}
+
+fn worst_site<'s>(store: &'s Store, status: &'s RouteStatus, now: Timestamp) -> Option<&'s Site> {
+    store.wiring().sites_of(&status.route).min_by_key(|site| site_state(store, site, now))
+}
+
+/// Returns the state of a route together with its sites. It stays OK only if all of them are up.
+fn state_with_sites(store: &Store, status: &RouteStatus, now: Timestamp) -> RouteState {
+    let states =
+        store.wiring().sites_of(&status.route).map(|site| match site_state(store, site, now) {
+            SiteState::Down | SiteState::Failing => RouteState::Failing,
+            SiteState::Slow => RouteState::Degraded,
+            _ if store.site_check(site).is_some_and(|check| check.has_expired_certificate()) => {
+                RouteState::Degraded
+            }
+            SiteState::Untested if store.is_settling(site, now) => RouteState::Starting,
+            SiteState::Untested => RouteState::Untested,
+            SiteState::Recovering | SiteState::Responds | SiteState::Ok => RouteState::Ok,
+        });
+    let of_sites = states.min().unwrap_or(RouteState::Untested);
+    match status.state {
+        RouteState::Off => RouteState::Off,
+        // A response proves more than the sockets that could not be read.
+        RouteState::Unchecked => of_sites,
+        state => state.min(of_sites),
     }
 }
 

@@ -18,7 +18,7 @@ use crate::{
         Problem, RuleId,
         differences::observe::{failing_replica, loaded_at},
         evidence::{RECENT_PERIOD, RECOVERY_TIME},
-        rules::sites::slow_requests,
+        sites::signals::slow_requests,
     },
 };
 

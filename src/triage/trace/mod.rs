@@ -8,6 +8,7 @@ mod case;
 mod describe;
 mod errors;
 mod judge;
+mod known_causes;
 pub(super) mod onset;
 mod outside;
 mod release;
@@ -16,13 +17,15 @@ pub(super) mod symptom;
 
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
+pub(super) use self::known_causes::KnownCauses;
 use self::{
     case::{Case, Sign},
     judge::{Verdict, judge},
+    known_causes::KnownCause,
     symptom::Symptom,
 };
 use super::{
-    Family, Problem, Remedy, RuleId,
+    Family, Onset, Problem, Remedy, RuleId,
     causes::{add_effects, root_of},
     grouping::{compare_by_impact, problem},
 };
@@ -225,7 +228,14 @@ impl Traced<'_> {
         let (case, cause, sign) = (&self.case, self.cause(), self.verdict.cause.as_ref());
         let trace = self.trace(symptom);
         let mut finding = case.finding(&self.verdict);
-        finding.since = symptom.own_findings().fold(finding.since, |at, p| at.or_earlier(p.since));
+        // A slowdown that came before an outage doesn't date it.
+        let findings = symptom
+            .own_findings()
+            .filter(|own| own.rule != RuleId::SiteSlow || own.rule == symptom.rule);
+        finding.since = match symptom.since {
+            Onset::At(_) if symptom.is_about_requests() => symptom.since,
+            _ => findings.fold(finding.since, |at, own| at.or_earlier(own.since)),
+        };
         finding.logged_error = trace.hops.iter().rev().find_map(|hop| hop.logged_error.clone());
         match sign {
             Some(_) => {
@@ -276,12 +286,14 @@ pub(super) fn trace_symptoms(
     store: &Store,
     now: Timestamp,
     mut problems: Vec<Arc<Problem>>,
+    known_causes: &mut KnownCauses,
 ) -> Vec<Arc<Problem>> {
     if !store.has_searched_logs() {
+        known_causes.0.clear();
         return problems;
     }
     problems.sort_by(compare_by_impact);
-    let traces = follow_symptoms(store, now, &problems);
+    let traces = follow_symptoms(store, now, &problems, known_causes);
     let parents = find_parents(&traces, &problems);
 
     let mut effects: BTreeMap<usize, Vec<Arc<Problem>>> = BTreeMap::new();
@@ -322,20 +334,34 @@ fn follow_symptoms<'a>(
     store: &'a Store,
     now: Timestamp,
     problems: &'a [Arc<Problem>],
+    known_causes: &mut KnownCauses,
 ) -> Vec<Traced<'a>> {
+    let mut earlier = std::mem::take(&mut known_causes.0);
     let symptoms = problems.iter().enumerate();
     let symptoms =
         symptoms.filter_map(|(group, problem)| Some((group, Symptom::of(store, problem)?)));
     let mut traces = Vec::from_iter(symptoms.take(MAX_TRACES).filter_map(|(group, symptom)| {
         let case = Case::open(store, symptom, problems, now)?;
-        Some(Traced { group, verdict: judge(&case.facts), case })
+        let mut verdict = judge(&case.facts);
+        if problems[group].is_about_requests() {
+            let key = problems[group].incident_key();
+            let mut known = earlier.remove(&key);
+            match known.as_ref().and_then(|known| known.overrule(&verdict, &case)) {
+                Some(kept) => verdict = kept,
+                None => known = KnownCause::of(&verdict, &case),
+            }
+            known_causes.0.extend(known.map(|known| (key, known)));
+        }
+        Some(Traced { group, verdict, case })
     }));
     traces.sort_by_key(|traced| {
         let is_about_requests =
             problems[traced.group].with_related().any(Problem::is_about_requests);
         Reverse((
             is_about_requests,
+            problems[traced.group].rule != RuleId::SiteSlow,
             traced.verdict.cause.as_ref().map(Sign::is_independent_of_client),
+            problems[traced.group].traffic,
             traced.verdict.path.len(),
         ))
     });

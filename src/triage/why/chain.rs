@@ -4,9 +4,7 @@ use std::sync::Arc;
 
 use super::{Target, format_moment, target::serves_host};
 use crate::{
-    cluster::{
-        Availability, EntryCategory, FailingRequests, Node, Route, ServiceId, SiteState, Subject,
-    },
+    cluster::{Availability, EntryCategory, FailingRequests, Node, Route, ServiceId, Subject},
     logs::StatedError,
     text::pluralize,
     triage::{
@@ -15,7 +13,8 @@ use crate::{
         differences::observe::is_sampled,
         next_steps,
         preceding_change::attribution,
-        rules::sites::{failing_requests, failure_quote, site_failure},
+        rules::sites::{failing_requests, failure_quote, outages},
+        sites::site_state,
         wording::optional,
     },
 };
@@ -241,7 +240,7 @@ fn site_link(cx: &Context<'_>, root: &Problem, problem: &Problem, target: &Targe
     let (site, proxy) =
         (router.address(), if router.source.is_traefik() { "Traefik" } else { "the proxy" });
     // After a crash loop, the site works again before the new task counts as stable.
-    if store.wiring().site(&site).is_some_and(|s| store.site_state(s, cx.now) == SiteState::Works) {
+    if store.wiring().site(&site).is_some_and(|s| site_state(store, s, cx.now).is_up()) {
         return None;
     }
     let text = format!("{proxy} has no stable task of {} to send requests to", problem.object);
@@ -250,8 +249,8 @@ fn site_link(cx: &Context<'_>, root: &Problem, problem: &Problem, target: &Targe
 
 /// Returns a site of `service` that has failed skep's requests, preferably the one in question.
 fn failing_site_link(cx: &Context<'_>, service: &ServiceId, target: &Target) -> Option<Link> {
-    let sites = cx.store.wiring().sites().iter().filter(|site| site.service == *service);
-    let failures = sites.filter_map(|site| Some((site, site_failure(cx, site)?)));
+    let own = outages(cx).into_iter().filter(|(site, _)| site.service == *service);
+    let failures = own.filter_map(|(site, outage)| Some((site, outage.failed_request?)));
     let (site, check) = failures.min_by_key(|(site, _)| {
         !matches!(target, Target::Site { host, .. } if site.host.as_ref() == Some(host))
     })?;

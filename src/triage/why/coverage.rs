@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    cluster::{EVIDENCE_VALIDITY, HostReading, Node, NodeId, Service, SiteState, Store, Timestamp},
+    cluster::{EVIDENCE_VALIDITY, HostReading, Node, NodeId, Service, Store, Timestamp},
     text::name_list,
     triage::{
         Context,
         evidence::{Scope, has_tcp_route, running_services},
+        sites::site_state,
     },
 };
 
@@ -169,7 +170,7 @@ fn is_working_proxy(cx: &Context<'_>, scope: &Scope, proxy: &Service) -> bool {
         .peekable();
     scope.services.is_some()
         && sites.peek().is_some()
-        && sites.all(|site| cx.store.site_state(site, cx.now) == SiteState::Works)
+        && sites.all(|site| site_state(cx.store, site, cx.now).is_up())
 }
 
 /// Returns the reason that nothing on `node` can be read.

@@ -29,10 +29,9 @@ use super::{
     wiring_fixes::lost_route_fix,
 };
 use crate::{
-    cluster::{
-        RunningError, Service, Since, Site, SiteState, SiteTally, Store, Subject, Timestamp,
-    },
+    cluster::{RunningError, Service, Since, Site, SiteTally, Store, Subject, Timestamp},
     logs::Quote,
+    triage::sites::site_state,
 };
 
 const MAX_LEADS: usize = 3;
@@ -46,6 +45,8 @@ pub struct Explanation {
     /// The sites of the target.
     pub sites: Vec<Site>,
     pub site_tally: SiteTally,
+    /// A note on the sites that only respond, with a step that would show their traffic.
+    pub unlogged_traffic: Option<String>,
     pub untested: Vec<UntestedSite>,
     /// True if one of the sites fails although no rule reports a problem with its service. The rules
     /// give starting tasks time, but users already see the failure.
@@ -115,8 +116,7 @@ impl Explanation {
             let mut all = open.iter().flat_map(|root| root.with_related());
             all.any(|p| p.severity > Severity::Advice && p.subject.service() == Some(&site.service))
         };
-        let mut failing =
-            sites.iter().filter(|site| store.site_state(site, cx.now) == SiteState::Fails);
+        let mut failing = sites.iter().filter(|site| site_state(store, site, cx.now).is_outage());
         let has_unexplained_site_failure = failing.any(|site| !is_reported(site))
             && !cx.thresholds.ignore.contains(RuleId::SiteFailing.as_str());
         let is_asked = |site: &UntestedSite| match target {
@@ -129,7 +129,8 @@ impl Explanation {
                 .chain(UntestedSite::find(cx, &sites))
                 .collect(),
             has_unexplained_site_failure,
-            site_tally: SiteTally::of(sites.iter().map(|site| store.site_state(site, cx.now))),
+            unlogged_traffic: untested::unlogged_traffic(cx, &sites),
+            site_tally: SiteTally::of(sites.iter().map(|site| site_state(store, site, cx.now))),
             sites,
             target: target.name(store),
             chains: Vec::new(),

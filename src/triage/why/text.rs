@@ -8,7 +8,7 @@ use crate::{
     logs::shorten,
     text::{clean, name_list, pluralize, truncate_end, wrap_options},
     triage::{
-        NextStep, RuleId, Severity,
+        NextStep, Severity,
         differences::{Differences, Moment},
         reach::{ReachReport, Verdict},
     },
@@ -387,16 +387,12 @@ impl Explanation {
         );
         page.add(LineStyle::Footnote, "", &text);
         self.add_comparison_gaps(page);
-        // Omit the site counts if there is no problem, because the headline has them. Also omit
-        // them if an access log shows failures, because a partly failing site counts as working.
-        let has_failing_requests =
-            self.chains.iter().any(|chain| chain.root.rule == RuleId::RequestsFailing);
-        if let Some(tally) = self
-            .site_tally
-            .describe()
-            .filter(|_| self.severity().is_some() && !has_failing_requests)
-        {
+        // Without a problem, the headline has the site counts.
+        if let Some(tally) = self.site_tally.describe().filter(|_| self.severity().is_some()) {
             page.add(LineStyle::Footnote, "", &format!("{tally}."));
+        }
+        if let Some(note) = self.unlogged_traffic.as_ref().filter(|_| self.severity().is_none()) {
+            page.add(LineStyle::Footnote, "", note);
         }
         for site in self.untested.iter().take(MAX_NOTES) {
             page.add(

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use crate::{
     cluster::{ProxyFiles, Response, Route, Router, Site, SiteState, Store},
-    triage::{Context, SiteRequests},
+    text::name_list,
+    triage::{Context, SiteRequests, sites::site_state},
 };
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,7 +21,7 @@ impl UntestedSite {
     pub(super) fn find(cx: &Context<'_>, sites: &[Site]) -> Vec<Self> {
         let is_untested = |site: &&Site| {
             cx.thresholds.site_requests != SiteRequests::Never
-                && cx.store.site_state(site, cx.now) == SiteState::Untested
+                && site_state(cx.store, site, cx.now) == SiteState::Untested
         };
         let describe = |site: &Site| Self {
             address: site.address.clone(),
@@ -48,17 +49,13 @@ impl UntestedSite {
 
 fn step(store: &Store, site: &Site) -> Option<String> {
     let (name, check) = (&store.service(&site.service)?.name, store.site_check(site)?);
-    let proxy = store.wiring().route_of(site).and_then(|route| store.proxy_of(route));
-    let settings = proxy.and_then(|proxy| {
-        store.proxy_files(&proxy.id).map(|files| &files.proxy).or(proxy.wiring.proxy.as_ref())
-    });
     match check.result {
         _ if check.is_transient => None,
         Ok(_) if site.may_be_default_page => {
             Some(format!("label each service behind {name} with skep.probe=http://HOST/PATH"))
         }
         Ok(Response { status: 300..400 | 401 | 403, .. })
-            if site.has_middlewares && settings.is_some_and(|proxy| proxy.lacks_access_log()) =>
+            if site.has_middlewares && traefik_lacks_access_log(store, site) =>
         {
             Some("turn on Traefik's access log, which shows the requests of users".into())
         }
@@ -67,4 +64,30 @@ fn step(store: &Store, site: &Site) -> Option<String> {
         }
         _ => None,
     }
+}
+
+fn traefik_lacks_access_log(store: &Store, site: &Site) -> bool {
+    let proxy = store.wiring().route_of(site).and_then(|route| store.proxy_of(route));
+    let settings = proxy.and_then(|proxy| {
+        store.proxy_files(&proxy.id).map(|files| &files.proxy).or(proxy.wiring.proxy.as_ref())
+    });
+    settings.is_some_and(|proxy| proxy.lacks_access_log())
+}
+
+/// Describes how little was tested of the `sites` that only respond, and how to change that.
+pub(super) fn unlogged_traffic(cx: &Context<'_>, sites: &[Site]) -> Option<String> {
+    let responding = Vec::from_iter(
+        sites.iter().filter(|site| site_state(cx.store, site, cx.now) == SiteState::Responds),
+    );
+    responding.first()?;
+    // Another path may contain a token.
+    let tested = if responding.iter().all(|site| site.path == "/") { "/" } else { "one path" };
+    let names = name_list(responding.iter().map(|site| &*site.address));
+    let step = match responding.iter().any(|site| traefik_lacks_access_log(cx.store, site)) {
+        true => {
+            "To see the users' requests, start Traefik with --accesslog, or add accessLog to its static file."
+        }
+        false => "No access log shows requests from users. If the proxy's log is off, turn it on.",
+    };
+    Some(format!("Only {tested} was tested on {names}. {step}"))
 }

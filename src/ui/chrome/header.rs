@@ -13,6 +13,7 @@ use crate::{
     config::Slot,
     session::{Reachability, Transport},
     text::pluralize,
+    triage::sites::site_tally,
     ui::{
         app::cluster::Cluster,
         input::actions::ActionKind,
@@ -175,7 +176,7 @@ fn metric_groups(cluster: &Cluster) -> Vec<Vec<Span<'static>>> {
         let (first, last) =
             if has_unreachable_manager { (managers, None) } else { (None, managers) };
         groups.extend(first);
-        let sites = store.site_tally(cluster.manager_now());
+        let sites = site_tally(store, cluster.manager_now());
         let slot = if sites.failing > 0 { Slot::Critical } else { Slot::Text };
         groups.extend(sites.ratio().map(|ratio| pair("  sites ", ratio, slot)));
         let services = (health.converged, store.services().len());

@@ -155,9 +155,9 @@ impl ListKind for SiteKind {
         column("SERVICE", (10, 40), 0, false, |r, _| Cell::name(&*r.status.service_name, Slot::Text), |r, _| Key::text(&*r.status.service_name)),
         column("REQ/S", (5, 7), 1, true, |r, _| rate_cell(r.figures()), |r, _| descending(r.figures().map(|f| f.per_second))),
         column("FAILED", (6, 7), 0, true, |r, _| failed_cell(r.figures()), |r, _| descending(r.figures().and_then(|f| f.failed_share))),
-        column("P95", (5, 7), 2, true, |r, _| latency_cell(r.figures(), r.is_slow), |r, _| descending(r.figures().and_then(|f| Some(f.p95?.as_secs_f64())))),
-        column("LAST 15 MINUTES", (23, 40), 3, false, chart_cell, |_, _| Key::Position),
-        column("STATE", (9, 9), 4, false, |r, _| Cell::new(r.state().id(), state_slot(r.state())), |r, _| Key::Number(r.state() as i64)),
+        column("P95", (5, 7), 2, true, |r, _| latency_cell(r.figures(), r.is_slow()), |r, _| descending(r.figures().and_then(|f| Some(f.p95?.as_secs_f64())))),
+        column("LAST 15 MINUTES", (15, 40), 3, false, chart_cell, |_, _| Key::Position),
+        column("STATE", (10, 10), 0, false, |r, _| Cell::new(r.label(), state_slot(r.state())), |r, _| Key::Number(r.state() as i64)),
         column("TASKS", (5, 9), 5, true, |r, _| Cell::text(r.status.tasks()), |r, _| Key::Number(r.status.running as i64)),
         column("VIA", (12, 24), 6, false, |r, _| Cell::dim(&*r.status.via), |r, _| Key::text(&*r.status.via)),
         column("CAUSE", (30, 90), 7, false, |r, _| Cell::dim(r.status.faults.first().map_or("", |f| &f.cause)), |r, _| Key::Number(r.state() as i64)),
@@ -185,6 +185,7 @@ impl ListKind for SiteKind {
             status.target().into(),
             (&*status.via).into(),
             row.state().id().into(),
+            row.label().into(),
             rule.into(),
         ]
     }
@@ -196,7 +197,7 @@ fn notes(row: &SiteRow, width: usize) -> Vec<(String, Slot)> {
     let mut notes =
         Vec::from_iter(status.faults.iter().map(|f| (format!("{}. {}", f.cause, f.fix), slot)));
     notes.extend(
-        status.response.as_ref().map(|text| (format!("skep's own request: {text}"), Slot::Dim)),
+        row.response.as_ref().map(|text| (format!("skep's own request: {text}"), Slot::Dim)),
     );
     notes.extend(
         row.traffic.iter().flat_map(|traffic| &traffic.gaps).map(|gap| (gap.clone(), Slot::Warn)),

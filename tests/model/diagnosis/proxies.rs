@@ -8,6 +8,7 @@ use skep::{
     triage::{
         RuleId,
         errors::{ErrorQuery, ServiceErrors},
+        sites::site_state,
         why::Target,
     },
 };
@@ -148,14 +149,14 @@ fn default_page_of_a_proxy_is_untested_but_its_error_is_a_failure() {
         let mut store = swarm(specs).store();
         store.apply(reading("edge_nginx:80", status(code)), NOW);
         (
-            store.site_state(&store.wiring().sites()[0], NOW),
+            site_state(&store, &store.wiring().sites()[0], NOW),
             why(&store, &Target::Cluster).untested.len(),
         )
     };
     let both = [nginx(), spec("git_app", &["proxy"])];
     assert_eq!(
         [state(&both, 200), state(&both, 502), state(&both[..1], 200)],
-        [(SiteState::Untested, 1), (SiteState::Fails, 0), (SiteState::Works, 0)]
+        [(SiteState::Untested, 1), (SiteState::Down, 0), (SiteState::Responds, 0)]
     );
 }
 

@@ -50,13 +50,22 @@ fn read_log_of(service: &str, store: &mut Store, log: &Log, now: Timestamp) {
         )),
         now,
     );
-    store.record_site_outages(now, |_| false);
 }
 
 fn after_readings(log: &Log, ages: impl IntoIterator<Item = i64>) -> Store {
     let mut store = healthy().cluster.store();
     ages.into_iter().for_each(|age| read(&mut store, log, ago(age)));
     store
+}
+
+/// Like [`after_readings`], but also updates the problems after each reading.
+fn watched(log: &Log, ages: impl IntoIterator<Item = i64>) -> (Store, Triage) {
+    let (mut store, mut triage) = (healthy().cluster.store(), Triage::new(Thresholds::default()));
+    for age in ages {
+        read(&mut store, log, ago(age));
+        triage.update(&mut store, ago(age));
+    }
+    (store, triage)
 }
 
 fn row(store: &Store) -> SiteRow {
@@ -158,11 +167,7 @@ fn outage_leaves_one_record_and_one_period_in_the_timeline() {
         proxied("/", 200, 10, (100, 0)),
     ]
     .concat();
-    let (mut store, mut triage) = (healthy().cluster.store(), Triage::new(Thresholds::default()));
-    for age in [240, 180, 120, 60, 0] {
-        read(&mut store, &log, ago(age));
-        triage.update(&mut store, ago(age));
-    }
+    let (store, triage) = watched(&log, [240, 180, 120, 60, 0]);
     assert_eq!(
         Vec::from_iter(store.site_outages(NOW).iter().map(|outage| (outage.from, outage.to))),
         [(ago(199), ago(60))]
@@ -207,7 +212,7 @@ fn bursts_of_errors_and_timeouts_are_one_outage_and_all_count_as_failed() {
                 .concat(),
         );
     }
-    let store = after_readings(&log, (0..=20).rev().map(|step| 4 * step));
+    let (store, _) = watched(&log, (0..=20).rev().map(|step| 4 * step));
     assert_eq!((store.site_outages(NOW).len(), rules(&store)), (1, vec![RuleId::RequestsFailing]));
     assert!((row(&store).figures().unwrap().failed_share.unwrap() - 0.5).abs() < 0.01);
 

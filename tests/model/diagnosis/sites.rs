@@ -13,6 +13,7 @@ use skep::{
         Context, Remedy, RuleId, Severity, Thresholds,
         evidence::{Depth, EvidenceRequest, Investigation, Scope, Situation, Watchlist},
         problems,
+        sites::{FIGURES_PERIOD, SiteRow, site_state},
         why::{Explanation, LineStyle, Target},
     },
 };
@@ -78,7 +79,7 @@ fn after(cluster: &Cluster, result: RequestResult) -> Store {
 }
 
 fn state(store: &Store) -> SiteState {
-    store.site_state(&store.wiring().sites()[0], NOW)
+    site_state(store, &store.wiring().sites()[0], NOW)
 }
 
 pub fn rules(store: &Store) -> Vec<RuleId> {
@@ -144,23 +145,23 @@ fn published_port_is_a_site_only_if_it_is_known_to_serve_http() {
 
 #[test]
 fn only_a_server_error_or_a_timeout_is_a_problem() {
-    use SiteState::{Fails, Untested, Works};
+    use SiteState::{Down, Responds, Untested};
     for (result, expected) in [
-        (status(200), Works),
-        (status(302), Works),
+        (status(200), Responds),
+        (status(302), Responds),
         (status(401), Untested),
         (status(404), Untested),
         (Err(RequestError::Refused), Untested),
         (Err(RequestError::Protocol("certificate required".into())), Untested),
-        (status(500), Fails),
-        (status(503), Fails),
-        (Err(RequestError::TimedOut), Fails),
+        (status(500), Down),
+        (status(503), Down),
+        (Err(RequestError::TimedOut), Down),
     ] {
         let store = after(&shop(), result.clone());
         assert_eq!(state(&store), expected, "{result:?}");
         assert_eq!(
             rules(&store),
-            Vec::from_iter((expected == Fails).then_some(RuleId::SiteFailing))
+            Vec::from_iter((expected == Down).then_some(RuleId::SiteFailing))
         );
     }
 }
@@ -174,8 +175,8 @@ fn response_that_a_proxy_may_have_sent_itself_is_untested() {
     let labeled = swarm(&[probed(balancer.clone(), "/")]);
     let assumed = swarm(&[balancer]);
     assert_eq!(state(&after(&assumed, status(503))), SiteState::Untested);
-    assert_eq!(state(&after(&assumed, status(502))), SiteState::Fails);
-    assert_eq!(state(&after(&labeled, status(503))), SiteState::Fails);
+    assert_eq!(state(&after(&assumed, status(502))), SiteState::Down);
+    assert_eq!(state(&after(&labeled, status(503))), SiteState::Down);
 }
 
 #[test]
@@ -203,7 +204,7 @@ fn proxy_that_is_scaled_to_zero_is_a_problem_unless_something_else_serves_its_po
     let specs = [proxy, web()];
     assert_eq!(requests(&specs).len(), 1);
     let refused = after(&swarm(&specs), Err(RequestError::Refused));
-    assert_eq!((rules(&refused), state(&refused)), (vec![RuleId::SiteFailing], SiteState::Fails));
+    assert_eq!((rules(&refused), state(&refused)), (vec![RuleId::SiteFailing], SiteState::Down));
     assert_eq!(why(&refused, &Target::Cluster).chains[0].cause(), "edge_traefik");
     assert_eq!(rules(&after(&swarm(&specs), status(200))), []);
     assert_eq!(rules(&swarm(&specs).store()), [], "no request was sent");
@@ -220,7 +221,7 @@ fn failing_site_joins_the_problem_that_explains_it() {
     }
     for code in [404, 502] {
         let store = after(&crashing, status(code));
-        assert_eq!((rules(&store), state(&store)), (vec![RuleId::ServiceDown], SiteState::Fails));
+        assert_eq!((rules(&store), state(&store)), (vec![RuleId::ServiceDown], SiteState::Down));
     }
 }
 
@@ -356,18 +357,18 @@ fn certificate_is_advice_in_its_last_week_and_then_a_warning() {
             state(&store),
         )
     };
-    assert_eq!(judge(8), (None, SiteState::Works));
-    assert_eq!(judge(6), (Some(Severity::Advice), SiteState::Works));
+    assert_eq!(judge(8), (None, SiteState::Responds));
+    assert_eq!(judge(6), (Some(Severity::Advice), SiteState::Responds));
     assert_eq!(judge(-1), (Some(Severity::Warning), SiteState::Untested));
 }
 
 #[test]
 fn route_in_the_ui_is_ok_only_if_its_site_works() {
     let shown = |store: Store| {
-        let mut route = store.route_statuses().remove(0);
+        let route = store.route_statuses().remove(0);
         assert_eq!(route.state, RouteState::Unchecked, "the command ignores responses");
-        store.add_site_results(&mut route, NOW);
-        route.state
+        let rows = SiteRow::all(&store, [FIGURES_PERIOD; 2], NOW);
+        rows.iter().find(|row| row.status.address == route.address).unwrap().state()
     };
     let states = [200, 404, 500].map(|code| shown(after(&shop(), status(code))));
     assert_eq!(states, [RouteState::Ok, RouteState::Untested, RouteState::Failing]);

@@ -167,9 +167,9 @@ impl Problems {
             })
             // The record of an earlier incident shares its key with the latest one.
             .scan(std::collections::HashSet::new(), |keys, (i, p)| {
-                Some(match keys.insert(p.key()) {
-                    true => ProblemRow(i, p.key()),
-                    false => ProblemRow(i, format!("{} {:?}", p.key(), p.resolved_at)),
+                Some(match keys.insert(p.incident_key()) {
+                    true => ProblemRow(i, p.incident_key()),
+                    false => ProblemRow(i, format!("{} {:?}", p.incident_key(), p.resolved_at)),
                 })
             })
             .collect();
@@ -253,7 +253,7 @@ impl Problems {
     /// attention. Otherwise, the cursor would follow the resolved problem to the end of the list.
     fn deselect_if_resolved(&mut self, cluster: &Cluster) {
         let Some(problem) = self.problem(cluster) else { return };
-        let key = problem.key();
+        let key = problem.incident_key();
         if problem.resolved_at.is_none() {
             self.last_unresolved = Some(key);
         } else if self.last_unresolved == Some(key) && cluster.active_problems().next().is_some()

@@ -17,6 +17,7 @@ use super::{
 };
 use crate::{
     config::{Slot, WallPage},
+    triage::sites::site_tally,
     ui::{
         app::cluster::Cluster,
         chrome::{draw_tiny, nodes_ready, tasks_running},
@@ -178,8 +179,7 @@ fn draw_heading(
         return;
     }
     let when = if watcher.is_stale() { format!("{age} ago: ") } else { String::new() };
-    let sites = store
-        .site_tally(cluster.manager_now())
+    let sites = site_tally(store, cluster.manager_now())
         .ratio()
         .map(|ratio| format!("sites {ratio}  "))
         .unwrap_or_default();
