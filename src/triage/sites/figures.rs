@@ -143,6 +143,20 @@ impl SiteTraffic {
         Self::new(store, &Vec::from_iter(std::iter::once(main).chain(others)), periods, cells)
     }
 
+    /// Returns the requests of all routes that have the address and the service of `route`.
+    pub fn of_route(
+        store: &Store,
+        route: &Route,
+        periods: [Duration; 2],
+        cells: usize,
+    ) -> Option<Self> {
+        let alike = store
+            .wiring()
+            .routes_to(&route.service)
+            .filter(|other| other.address() == route.address());
+        Self::new(store, &Vec::from_iter(std::iter::once(route).chain(alike)), periods, cells)
+    }
+
     /// Returns true unless the access log has been read again, or another log has taken its place.
     pub fn is_latest(&self, store: &Store) -> bool {
         store.traffic_source(&self.route).is_some_and(|source| source.id == self.source)

@@ -364,6 +364,10 @@ impl App {
         let watchlist = Watchlist { connected_nodes: true, routes: shows_routes, sites, traffic };
         self.clusters[index].model.watcher.watch(watchlist);
         self.clusters[index].derive(now);
+        if is_on_wall {
+            let model = &mut self.clusters[index].model;
+            model.site_traffic.refresh(model.watcher.store());
+        }
         if is_shown {
             self.clusters[index].follow_up();
             let screens = &mut self.layers[index].screens;

@@ -11,7 +11,7 @@ use crate::{
     text::format_age,
     triage::{Problem, Severity},
     ui::{
-        app::{containers::NodeContainers, storage::Storage, traffic::ServiceTraffic},
+        app::{containers::NodeContainers, storage::Storage, traffic::TrafficCache},
         screen::usage::columns::SparklineScales,
         table::order::NameOrder,
     },
@@ -42,7 +42,8 @@ pub struct Model {
     /// Services and nodes sorted by name.
     pub(in crate::ui) order: NameOrder,
     pub(in crate::ui) sparkline_scales: SparklineScales,
-    pub(in crate::ui) traffic: ServiceTraffic,
+    pub(in crate::ui) traffic: TrafficCache<ServiceId>,
+    pub(in crate::ui) site_traffic: TrafficCache<String>,
 }
 
 /// The snapshot that is displayed during a pause.
@@ -68,7 +69,8 @@ impl Model {
             consequences_key: None,
             order: NameOrder::default(),
             sparkline_scales: SparklineScales::default(),
-            traffic: ServiceTraffic::default(),
+            traffic: TrafficCache::default(),
+            site_traffic: TrafficCache::default(),
         }
     }
 

@@ -14,9 +14,12 @@ use super::{
     tiles::{Grid, Group, Tile},
 };
 use crate::{
-    cluster::{EntryCategory, Metric, Node, Period, Service, StatePart, Subject, failures},
+    cluster::{
+        EntryCategory, Metric, Node, Period, Service, Site, SiteState, StatePart, Subject, failures,
+    },
     config::Slot,
     text::pluralize,
+    triage::sites::Figures,
     ui::{
         app::cluster::Cluster,
         chrome::unavailable_message,
@@ -56,8 +59,27 @@ pub(super) fn draw(assessment: &Assessment<'_>, area: Rect, buf: &mut Buffer) {
     };
     let node_rows = store.nodes().len().div_ceil((area.width / 20).max(1).into());
     let node_height = node_rows.min((area.height / 5).into()).max(node_height) as u16;
-    let heights = [Constraint::Fill(1), node_height.into(), Constraint::Length(chart_height)];
-    let [services, nodes, chart] = Layout::vertical(heights).areas(area);
+    let site_height = match area.height {
+        _ if assessment.sites.is_empty() => 0,
+        ..5 => 0,
+        5..12 => 1,
+        12..20 => 3,
+        20..36 => 4,
+        _ => 6,
+    };
+    let heights = [
+        site_height.into(),
+        Constraint::Fill(1),
+        node_height.into(),
+        Constraint::Length(chart_height),
+    ];
+    let [sites, services, nodes, chart] = Layout::vertical(heights).areas(area);
+    if !sites.is_empty() {
+        let tiles =
+            assessment.sites.iter().map(|(site, state)| site_tile(assessment, site, *state));
+        grid(sites).draw_folded("sites", tiles.collect(), buf);
+    }
+
     let unavailable = |part| unavailable_message(cluster, part);
     if store.services().len() > 0 {
         draw_services(assessment, &grid(services), buf);
@@ -70,7 +92,13 @@ pub(super) fn draw(assessment: &Assessment<'_>, area: Rect, buf: &mut Buffer) {
     } else {
         let mut all: Vec<&Node> = store.nodes().collect();
         all.sort_by(|a, b| natural_cmp(&a.hostname, &b.hostname));
-        let tiles = all.into_iter().map(|node| node_tile(assessment, node)).collect();
+        let mut shares = Vec::from_iter(all.iter().map(|node| shares_of(cluster, node)));
+        drop_idle_meters(&mut shares);
+        let tiles = all
+            .into_iter()
+            .zip(shares)
+            .map(|(node, shares)| node_tile(assessment, node, shares))
+            .collect();
         grid(nodes).draw_folded("nodes", tiles, buf);
     }
     draw_last_hour(cluster, label_width as u16, chart, buf);
@@ -127,6 +155,27 @@ fn draw_services(assessment: &Assessment<'_>, grid: &Grid<'_>, buf: &mut Buffer)
     }
 }
 
+fn site_tile(assessment: &Assessment<'_>, site: &Site, state: SiteState) -> Tile {
+    let cluster = assessment.cluster;
+    let figures = cluster
+        .model
+        .site_traffic
+        .get(&site.address, cluster.manager_now())
+        .map(|traffic| &traffic.figures);
+    let [rate, failed, _] = Figures::cells(figures);
+    let details = match figures.map(|figures| figures.failed_share) {
+        None => Vec::new(),
+        Some(None) => vec![format!("{rate}/s")],
+        Some(Some(_)) => {
+            let shortest = if state.is_outage() { failed.clone() } else { format!("{rate}/s") };
+            vec![format!("{rate}/s {failed} failed"), format!("{rate}/s {failed}"), shortest]
+        }
+    };
+    let label =
+        if state <= SiteState::Slow { state.id().to_uppercase() } else { state.id().to_owned() };
+    Tile { state: label, ..Tile::new(&site.address, assessment.site(site, state), details) }
+}
+
 fn service_tile(assessment: &Assessment<'_>, service: &Service) -> Tile {
     let (cluster, status) = (assessment.cluster, assessment.service(service));
     let progress = cluster.model.live().service_progress(service);
@@ -138,10 +187,14 @@ fn service_tile(assessment: &Assessment<'_>, service: &Service) -> Tile {
         _ => vec![format!("{current}/{total}")],
     };
     Tile::new(&service.name, status, details)
+        .marked(assessment.causes.contains(&Subject::Service(service.id.clone())))
 }
 
-fn node_tile(assessment: &Assessment<'_>, node: &Node) -> Tile {
-    let (store, now) = (assessment.cluster.model.live(), assessment.cluster.manager_now());
+/// The name and the used share of a node's CPU, memory and disk.
+type Shares = [(&'static str, Option<f64>); 3];
+
+fn shares_of(cluster: &Cluster, node: &Node) -> Shares {
+    let (store, now) = (cluster.model.live(), cluster.manager_now());
     let of_tasks = |metric: Metric| {
         let usage = store.usage_of(&Subject::Node(node.id.clone()), metric, now);
         Some(usage.measurement.current()? / metric.amount(node.nano_cpus, node.memory)?)
@@ -149,8 +202,21 @@ fn node_tile(assessment: &Assessment<'_>, node: &Node) -> Tile {
     let host = store.usage().host(&node.id).filter(|host| host.is_current(now));
     let disk = host.and_then(|host| host.machine.fullest_disk()).filter(|disk| disk.total > 0);
     let disk = disk.map(|disk| 1.0 - disk.free as f64 / disk.total as f64);
-    let shares =
-        [("cpu", of_tasks(Metric::Cpu)), ("mem", of_tasks(Metric::Memory)), ("disk", disk)];
+    [("cpu", of_tasks(Metric::Cpu)), ("mem", of_tasks(Metric::Memory)), ("disk", disk)]
+}
+
+/// Removes the meters that would show 0% on every node.
+fn drop_idle_meters(nodes: &mut [Shares]) {
+    const MIN_VISIBLE_SHARE: f64 = 0.005;
+    for meter in 0..3 {
+        if nodes.iter().all(|shares| shares[meter].1 < Some(MIN_VISIBLE_SHARE)) {
+            nodes.iter_mut().for_each(|shares| shares[meter].1 = None);
+        }
+    }
+}
+
+fn node_tile(assessment: &Assessment<'_>, node: &Node, shares: Shares) -> Tile {
+    let store = assessment.cluster.model.live();
     let meters = |cells: usize| {
         let meter = |(name, share): &(&str, Option<f64>)| match cells {
             0 => Some(format!("{name} {:.0}%", (*share)? * 100.0)),
@@ -167,7 +233,7 @@ fn node_tile(assessment: &Assessment<'_>, node: &Node) -> Tile {
     let tile = Tile::new(&node.hostname, assessment.node(node), details);
     match condition(node).filter(|_| tile.status == Status::Inactive) {
         Some(availability) => Tile { state: text::clean(availability).to_uppercase(), ..tile },
-        None => tile,
+        None => tile.marked(assessment.causes.contains(&Subject::Node(node.id.clone()))),
     }
 }
 

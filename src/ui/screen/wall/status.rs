@@ -1,13 +1,16 @@
 //! Reduces the problems of a cluster to one typed status for each service, each node and the whole.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use ratatui::style::{Color, Modifier, Style};
 
 use crate::{
-    cluster::{Availability, Node, NodeState, Service, Subject},
+    cluster::{Availability, Node, NodeState, Service, Site, SiteState, Subject},
     config::{Slot, Theme},
-    triage::{Problem, RuleId, Severity},
+    triage::{
+        Certainty, Problem, RuleId, Severity,
+        sites::{responsible_services, site_state},
+    },
     ui::app::cluster::Cluster,
 };
 
@@ -162,19 +165,32 @@ pub(super) struct Assessment<'a> {
     pub status: Status,
     /// The worst status of each object that has an open problem.
     subjects: HashMap<Subject, Status>,
+    /// Each site with its state, sorted by address.
+    pub sites: Vec<(&'a Site, SiteState)>,
+    /// The objects that are known to cause the outage of a site.
+    pub causes: HashSet<&'a Subject>,
 }
 
 impl<'a> Assessment<'a> {
     pub fn new(cluster: &'a Cluster) -> Self {
-        let mut this = Self { cluster, status: Status::Ok, subjects: HashMap::new() };
+        let (watcher, store) = (cluster.watcher(), cluster.model.live());
+        let sites = store
+            .wiring()
+            .sites()
+            .iter()
+            .map(|site| (site, site_state(store, site, cluster.manager_now())));
+        let (subjects, causes) = Default::default();
+        let mut this =
+            Self { cluster, status: Status::Ok, subjects, sites: sites.collect(), causes };
         for problem in cluster.problems().iter().filter(|p| p.resolved_at.is_none()) {
             this.add(problem, problem.is_suppressed());
         }
-        let (watcher, store) = (cluster.watcher(), cluster.model.live());
+        this.causes = this.find_causes();
         let has_gaps = store.unavailable().essential_names().is_some();
         let found = (this.subjects.values().copied())
             .chain(store.services().map(|service| this.service(service)))
             .chain(store.nodes().map(|node| this.node(node)).filter(|s| *s != Status::Inactive))
+            .chain(this.outages().map(|(site, state)| this.site(site, state)))
             .chain((!store.is_loaded()).then_some(Status::Loading))
             .chain(has_gaps.then_some(Status::Unknown));
         let worst = found.max_by_key(|status| status.rank()).unwrap_or(Status::Ok);
@@ -194,13 +210,65 @@ impl<'a> Assessment<'a> {
         if problem.severity == Severity::Advice {
             return;
         }
-        let status =
-            if is_muted { Status::Muted } else { Status::Problem(problem.severity, problem.rule) };
+        let status = if is_muted {
+            Status::Muted
+        } else {
+            Status::Problem(problem.severity, self.rule_to_show(problem))
+        };
         let service = problem.subject.service().cloned().map(Subject::Service);
         let subject = service.unwrap_or_else(|| problem.subject.clone());
         let worst = self.subjects.entry(subject).or_insert(status);
         *worst = worst.combine(status);
         problem.related.iter().for_each(|related| self.add(related, is_muted));
+    }
+
+    fn outages(&self) -> impl Iterator<Item = (&'a Site, SiteState)> {
+        self.sites.iter().copied().filter(|(_, state)| state.is_outage())
+    }
+
+    /// Either of two rules can report an outage, so the state of the site chooses between their labels.
+    fn rule_to_show(&self, problem: &Problem) -> RuleId {
+        if !matches!(problem.rule, RuleId::SiteFailing | RuleId::RequestsFailing) {
+            return problem.rule;
+        }
+        let own =
+            self.outages().filter(|(site, _)| problem.subject.service() == Some(&site.service));
+        own.map(|(_, state)| state).min().and_then(rule_of).unwrap_or(problem.rule)
+    }
+
+    fn find_causes(&self) -> HashSet<&'a Subject> {
+        let store = self.cluster.model.live();
+        let affected = HashSet::<_>::from_iter(
+            self.outages().flat_map(|(site, _)| responsible_services(store, site)),
+        );
+        let is_outage = |problem: &Problem| {
+            problem.subject.service().is_some_and(|id| affected.contains(id))
+                && (problem.is_about_requests()
+                    || problem.is_service_down()
+                    || problem.rule == RuleId::RouteBroken)
+        };
+        let explained =
+            self.cluster.active_problems().filter(|root| root.certainty() == Certainty::Cause);
+        explained
+            .filter(|root| root.with_related().any(is_outage))
+            .map(|root| &root.subject)
+            .collect()
+    }
+
+    /// Returns the status of a site. Its trouble has the severity of the problem that reports it.
+    pub fn site(&self, site: &Site, state: SiteState) -> Status {
+        let Some(rule) = rule_of(state) else {
+            return if state.is_up() { Status::Ok } else { Status::Unknown };
+        };
+        let mut services = responsible_services(self.cluster.model.live(), site);
+        match services.find_map(|id| self.subjects.get(&Subject::Service(id.clone()))) {
+            Some(Status::Problem(..)) if state == SiteState::Slow => {
+                Status::Problem(Severity::Warning, rule)
+            }
+            Some(Status::Problem(severity, _)) => Status::Problem(*severity, rule),
+            // The problem is muted, or its rule is turned off.
+            _ => Status::Muted,
+        }
     }
 
     /// Returns the status of a service. Problems come first, because task counts fluctuate.
@@ -253,5 +321,15 @@ impl<'a> Assessment<'a> {
             _ => Vec::new(),
         };
         headlines.into_iter().chain([self.status.label().to_owned()]).collect()
+    }
+}
+
+/// Returns the rule whose label describes `state`, if that state is trouble.
+fn rule_of(state: SiteState) -> Option<RuleId> {
+    match state {
+        SiteState::Down => Some(RuleId::SiteFailing),
+        SiteState::Failing => Some(RuleId::RequestsFailing),
+        SiteState::Slow => Some(RuleId::SiteSlow),
+        SiteState::Untested | SiteState::Recovering | SiteState::Responds | SiteState::Ok => None,
     }
 }
