@@ -9,11 +9,11 @@ use ratatui::{
 };
 
 use crate::{
-    cluster::{DataKind, RouteState, ServiceId, StatePart, Store, Subject},
+    cluster::{DataKind, RouteState, ServiceId, StatePart, Store, Subject, USAGE_HISTORY_LEN},
     config::Slot,
     triage::{
         evidence::RECENT_PERIOD,
-        sites::{FIGURES_PERIOD, Figures, PartKind, SiteRow, TrafficPart},
+        sites::{FIGURES_PERIOD, Figures, PartKind, SiteRow, SiteTraffic, TrafficPart},
     },
     ui::{
         app::{cluster::Cluster, model::Model},
@@ -22,6 +22,7 @@ use crate::{
         screen::{
             Count, Cx, FollowUp, Handled, Screen,
             list::{List, ListKind, column},
+            preview::charts,
         },
         table::{
             Row, Sorting, Table,
@@ -32,10 +33,15 @@ use crate::{
     },
 };
 
+/// The number of spare rows from which the charts are drawn, including their border and their axis.
+const MIN_CHARTS_HEIGHT: u16 = 7;
+
 pub(in crate::ui) struct Routes {
     sites: List<SiteKind>,
     parts: Table<TrafficPart>,
     are_parts_focused: bool,
+    /// The selected site, and its requests in the finer steps of the charts.
+    charted: Option<(<SiteRow as Row>::Id, SiteTraffic)>,
 }
 
 /// The lines of an access log that belong to the selection.
@@ -223,6 +229,7 @@ impl Default for Routes {
             sites: List::default(),
             parts: Table::with_sorting(Sorting::Fixed("the worst come first")),
             are_parts_focused: false,
+            charted: None,
         }
     }
 }
@@ -230,6 +237,49 @@ impl Default for Routes {
 impl Routes {
     fn part(&self) -> Option<&TrafficPart> {
         self.parts.current().filter(|_| self.are_parts_focused)
+    }
+
+    fn refresh_charts(&mut self, store: &Store) {
+        let Some(row) = self.sites.table.current() else { return };
+        if self
+            .charted
+            .as_ref()
+            .is_none_or(|(id, traffic)| *id != row.id() || !traffic.is_latest(store))
+        {
+            let traffic = SiteTraffic::of_route(
+                store,
+                &row.status.route,
+                [FIGURES_PERIOD, charts::PERIOD],
+                USAGE_HISTORY_LEN,
+            );
+            self.charted = traffic.map(|traffic| (row.id(), traffic));
+        }
+    }
+
+    /// Draws the charts of `row` in the rows of `area` that the tables don't need. Returns the tables' area.
+    fn draw_charts(
+        &self,
+        cluster: &Cluster,
+        row: &SiteRow,
+        frame: &mut Frame<'_>,
+        area: Rect,
+    ) -> Rect {
+        let table_height = |rows: usize| if rows > 0 { rows + 3 } else { 0 };
+        // A site can have dozens of paths, of which the worst come first.
+        let parts = self.parts.total.min(usize::from(area.height / 4).max(6));
+        let needed = table_height(self.sites.table.rows().len()) + table_height(parts);
+        let spare = usize::from(area.height).saturating_sub(needed) as u16;
+        let service = cluster.model.store().service(&row.status.route.service);
+        let Some(service) = service.filter(|_| spare >= MIN_CHARTS_HEIGHT) else { return area };
+        let [tables, pane] =
+            Layout::vertical([Constraint::Fill(1), Constraint::Length(spare)]).areas(area);
+        let title = Line::styled(" Charts ", cluster.style(Slot::Title));
+        let inner = draw_border(cluster, frame, pane, title, false);
+        let traffic = self.charted.as_ref().map(|(_, traffic)| traffic);
+        let legend = charts::draw(cluster, service, traffic, frame, inner);
+        let width = (legend.width() as u16).min(inner.width);
+        frame.render_widget(legend, Rect::new(inner.right() - width, pane.bottom() - 1, width, 1));
+        tables
     }
 
     fn request_lines(&self, cluster: &Cluster) -> Option<RequestLines> {
@@ -272,6 +322,7 @@ impl Routes {
 impl Screen for Routes {
     fn refresh(&mut self, cx: Cx<'_>) {
         self.sites.refresh(cx);
+        self.refresh_charts(cx.cluster.model.store());
         let traffic = self.sites.table.current().and_then(|row| row.traffic.as_ref());
         let mut parts = traffic.map(|traffic| traffic.parts.clone()).unwrap_or_default();
         self.are_parts_focused &= !parts.is_empty();
@@ -290,11 +341,14 @@ impl Screen for Routes {
         };
         let area =
             draw_notes(cluster, frame, area, &notes(row, area.width.saturating_sub(2).into()));
+        let area = self.draw_charts(cluster, row, frame, area);
         let Some(figures) = row.figures().filter(|_| self.parts.total > 0) else {
             return self.sites.draw(cx, frame, area);
         };
-        let height =
-            (self.sites.table.rows().len() + 3).min(usize::from(area.height) * 3 / 5) as u16;
+        let height = (self.sites.table.rows().len() + 3).min(
+            (usize::from(area.height) * 3 / 5)
+                .max(usize::from(area.height).saturating_sub(self.parts.total + 3)),
+        ) as u16;
         let [top, bottom] =
             Layout::vertical([Constraint::Length(height), Constraint::Fill(1)]).areas(area);
         self.sites.draw(Cx { focused: cx.focused && !self.are_parts_focused, ..cx }, frame, top);
@@ -337,6 +391,10 @@ impl Screen for Routes {
             _ => None,
         };
         follow_up.map_or(Handled::No, Handled::FollowUp)
+    }
+
+    fn sampled_subjects(&self, cx: Cx<'_>) -> Vec<Subject> {
+        Vec::from_iter(self.sites.subject(cx.cluster))
     }
 
     fn on_open(&mut self, is_returning: bool, _: &Cluster) {

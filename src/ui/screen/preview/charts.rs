@@ -24,6 +24,9 @@ use crate::{
     },
 };
 
+/// The time that the charts can cover.
+pub(in crate::ui) const PERIOD: Duration =
+    USAGE_HISTORY_STEP.saturating_mul(USAGE_HISTORY_LEN as u32);
 /// The width of a chart's name and its current value.
 const LABEL_WIDTH: u16 = 17;
 
@@ -46,7 +49,7 @@ pub(super) fn refresh_traffic(
     store: &Store,
 ) {
     if traffic.as_ref().is_none_or(|traffic| !traffic.is_latest(store)) {
-        let periods = [FIGURES_PERIOD, USAGE_HISTORY_STEP * USAGE_HISTORY_LEN as u32];
+        let periods = [FIGURES_PERIOD, PERIOD];
         *traffic = SiteTraffic::of_service(store, service, periods, USAGE_HISTORY_LEN);
     }
 }
@@ -123,7 +126,7 @@ fn traffic_hint(
 }
 
 /// Draws the charts that have data. Returns the legend of the time axis.
-pub(super) fn draw(
+pub(in crate::ui) fn draw(
     cluster: &Cluster,
     service: &Service,
     traffic: Option<&SiteTraffic>,
