@@ -14,7 +14,10 @@ pub use self::{
 };
 pub use crate::cluster::{RequestError, Response};
 use crate::{
-    cluster::{Fault, FaultStage, ListenFault, Service, SocketCheck, StandaloneProxy, Store},
+    cluster::{
+        FailingRequests, Fault, FaultStage, ListenFault, Service, SocketCheck, StandaloneProxy,
+        Store,
+    },
     text::pluralize,
 };
 
@@ -198,9 +201,24 @@ pub struct ReachReport {
     pub verdict: Verdict,
     /// The steps in the order in which a request passes them.
     pub steps: Vec<Step>,
+    /// The address of the site that was requested, if it is a known one.
+    pub site: Option<String>,
 }
 
 impl ReachReport {
+    /// Adds the failures in the site's access log. One successful request doesn't disprove them.
+    pub fn add_logged_failures(&mut self, store: &Store) {
+        let status = self.site.as_ref().and_then(|address| store.watched_site(address));
+        let failures = status.and_then(|status| status.outage()?.logged_failures);
+        if let Some(FailingRequests { failed, total, status, .. }) = failures {
+            let text = format!(
+                "{failed} of {total} requests from users have failed, most often with {status}"
+            );
+            self.steps.push(Step::failed(StepKind::Request, text, "See Problems for the cause."));
+            self.verdict = Verdict::No;
+        }
+    }
+
     /// Returns the step that the verdict rests on.
     pub fn decisive_step(&self) -> Option<&Step> {
         let last = |state| self.steps.iter().rfind(|step| step.state == state);

@@ -221,7 +221,7 @@ impl<'s> ServiceTrace<'s> {
             Some(StepState::Ok) => Verdict::Yes,
             _ => Verdict::NotFullyTested,
         };
-        ReachReport { verdict, steps: self.steps }
+        ReachReport { verdict, steps: self.steps, site: None }
     }
 
     /// Attributes a failure to the server's crash loop. A task that is listed as running can exit

@@ -101,7 +101,10 @@ impl Workspace<'_> {
             Event::NetworkChecked(token, report) => {
                 self.operator().handle_network_report(token, report);
             }
-            Event::Reached(token, report) => {
+            Event::Reached(token, mut report) => {
+                if let Ok(report) = &mut report {
+                    report.add_logged_failures(self.cluster.model.live());
+                }
                 if let Some(Popup::Page(page)) =
                     self.popups.iter_mut().rfind(|p| matches!(p, Popup::Page(_)))
                     && let PageKind::Reach { token: pending, result } = &mut page.kind

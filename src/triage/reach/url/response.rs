@@ -129,7 +129,10 @@ impl<'s> UrlTrace<'s> {
         self.warn_about_certificate();
         let verdict = self.add_request();
         self.add_lead();
-        ReachReport { verdict, steps: self.steps }
+        let mut sites =
+            self.route.into_iter().flat_map(|route| self.store.wiring().sites_of(route));
+        let site = sites.find(|site| site.host.as_ref().is_none_or(|host| *host == self.url.host));
+        ReachReport { verdict, site: site.map(|site| site.address.clone()), steps: self.steps }
     }
 
     /// Adds the names that may lead the backend to the wrong server, unless they have been traced.
