@@ -39,4 +39,5 @@ pub mod wall;
 pub mod why;
 pub mod wiring;
 
+mod site_stories;
 mod site_traffic;

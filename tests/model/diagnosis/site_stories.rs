@@ -1,0 +1,320 @@
+//! Plays seeded outages to the whole UI, with readings that arrive late and in any order, and checks
+//! at every second that its screens tell one story.
+
+use std::{ops::Range, time::Duration};
+
+use fastrand::Rng;
+use skep::{
+    cluster::{Delta, Reading, Response, SITE_ENTRY, SiteState, Store, Timestamp},
+    logs::{ErrorGrouper, LineKind, RawLine},
+    session::{Command, Event},
+    triage::{
+        Problem, RuleId,
+        errors::{ErrorQuery, ErrorTally, LogScan, TaskLog},
+        evidence::EvidenceRequest,
+        sites::{FIGURES_PERIOD, SiteRow, site_state},
+    },
+    ui::Effect,
+};
+
+use super::wiring::{site, swarm, traefik_3, with_labels};
+use crate::support::{Sweep, cluster_fixture::ago, driver::Driver};
+
+const SHOP: &str = "shop.example";
+const ADMIN: &str = "admin.example";
+const MAX_DELAY: i64 = 6;
+/// A watcher reads every minute, and failures in a log must last for 15 seconds.
+const MAX_DETECTION_TIME: i64 = 60 + 15 + 2 * MAX_DELAY;
+const MAX_RECOVERY_TIME: i64 = 50;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Trouble {
+    /// Both sites fail every request.
+    Outage,
+    /// The shop fails a third of its requests.
+    PartialFailure,
+    Slowdown,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Screen {
+    Overview,
+    Sites,
+    Wall,
+}
+
+/// Each trouble with its seconds since the start.
+#[derive(Debug)]
+struct Story(Vec<(Trouble, Range<i64>)>);
+
+fn time(second: i64) -> Timestamp {
+    ago(-second)
+}
+
+impl Story {
+    fn new(rng: &mut Rng) -> Self {
+        let (mut troubles, mut start) =
+            ([Trouble::Outage, Trouble::PartialFailure, Trouble::Slowdown], rng.i64(10..70));
+        rng.shuffle(&mut troubles);
+        Self(Vec::from(troubles.map(|trouble| {
+            let period = start..start + rng.i64(100..130);
+            // A slowdown often turns into an outage.
+            start = period.end + if trouble == Trouble::Slowdown { 0 } else { rng.i64(90..120) };
+            (trouble, period)
+        })))
+    }
+
+    fn outages_of(&self, address: &str) -> impl Iterator<Item = &(Trouble, Range<i64>)> {
+        self.0.iter().filter(move |(trouble, _)| {
+            *trouble == Trouble::Outage || *trouble == Trouble::PartialFailure && address == SHOP
+        })
+    }
+
+    /// Returns the status and the milliseconds of a request.
+    fn response(&self, address: &str, second: i64) -> (u16, u64) {
+        match self.0.iter().find(|(_, period)| period.contains(&second)) {
+            Some((Trouble::Outage, _)) => (500, 5),
+            Some((Trouble::PartialFailure, _)) if address == SHOP && second % 3 == 0 => (500, 5),
+            Some((Trouble::Slowdown, _)) if address == SHOP => (200, 2_700),
+            _ => (200, 20),
+        }
+    }
+
+    /// Reads a task's log until `now`. Only the proxy logs anything.
+    fn scan(
+        &self,
+        store: &Store,
+        (query, log): (&ErrorQuery, &TaskLog),
+        now: i64,
+    ) -> (LogScan, usize) {
+        let is_proxy = store.service(&query.service).unwrap().wiring.proxy.is_some();
+        let seconds = Vec::from_iter(
+            (-120..=now).filter(|second| is_proxy && Some(time(*second)) >= log.since),
+        );
+        let mut grouper = ErrorGrouper::new(query.period.start().nanos()..=time(now).nanos());
+        for &second in &seconds {
+            for (address, router) in
+                [(SHOP, "web")].into_iter().chain((second % 3 == 0).then_some((ADMIN, "admin")))
+            {
+                let (status, millis) = self.response(address, second);
+                let text = format!(
+                    r#"10.0.0.2 - - [date] "GET / HTTP/1.1" {status} 2 "-" "-" 1 "{router}@swarm" "http://10.0.1.0:80" {millis}ms"#
+                );
+                grouper.push(&RawLine {
+                    at: time(second).nanos(),
+                    kind: LineKind::Stdout,
+                    text: text.as_str().into(),
+                });
+            }
+        }
+        let [oldest, newest] =
+            [seconds.first(), seconds.last()].map(|second| second.copied().map(time));
+        (LogScan { groups: grouper.finish(), oldest, newest, ..LogScan::default() }, seconds.len())
+    }
+
+    fn answer(&self, store: &Store, request: &EvidenceRequest, now: i64) -> Option<Reading> {
+        Some(match request {
+            EvidenceRequest::Site(query) => {
+                let (status, millis) = self.response(&query.site.address, now);
+                let response = Response {
+                    status,
+                    duration: Duration::from_millis(millis),
+                    ..Response::default()
+                };
+                Reading::Site(query.site.address.clone(), Ok(response))
+            }
+            EvidenceRequest::AccessLog(reading) => {
+                let scans = reading
+                    .query
+                    .logs
+                    .iter()
+                    .map(|log| self.scan(store, (&reading.query, log), now));
+                Reading::AccessLog(reading.finish(scans.collect(), &[], Duration::ZERO).into())
+            }
+            EvidenceRequest::RecentErrors(query) => {
+                let mut tally = ErrorTally::new(query);
+                query
+                    .logs
+                    .iter()
+                    .for_each(|log| tally.add(log, self.scan(store, (query, log), now).0));
+                Reading::RecentErrors(tally.finish().to_evidence())
+            }
+            _ => return None,
+        })
+    }
+}
+
+fn is_outage_of(problem: &Problem, service: &str) -> bool {
+    matches!(problem.rule, RuleId::SiteFailing | RuleId::RequestsFailing)
+        && problem.object == service
+}
+
+/// Asserts that the screen, the rows of Sites and the problems agree with the states. Returns the states.
+fn assert_agreement(driver: &Driver, screen: Screen) -> [SiteState; 2] {
+    let (cluster, text) = (driver.app.cluster(), driver.screen(110, 18));
+    let store = cluster.model.store();
+    let open =
+        Vec::from_iter(cluster.problems().iter().filter(|problem| problem.needs_attention()));
+    let rows = SiteRow::all(store, [FIGURES_PERIOD; 2], driver.now);
+    let states = [(SHOP, "shop_web"), (ADMIN, "admin_web")].map(|(address, service)| {
+        let state = site_state(store, store.wiring().site(address).unwrap(), driver.now);
+        let own = Vec::from_iter(open.iter().filter(|problem| problem.object == service));
+        assert_eq!(own.len(), usize::from(state <= SiteState::Slow), "{state:?}\n{text}");
+        assert_eq!(
+            own.iter().any(|problem| is_outage_of(problem, service)),
+            state.is_outage(),
+            "{state:?}\n{text}"
+        );
+        assert_eq!(
+            rows.iter().find(|row| row.status.address == address).unwrap().label(),
+            state.id()
+        );
+        state
+    });
+    assert!(open.iter().all(|problem| problem.object != "edge_traefik"), "{text}");
+    let up = states.iter().filter(|state| state.is_up()).count();
+    assert!(
+        text.trim_start().lines().next().unwrap().contains(&format!("sites {up}/2")),
+        "{states:?}\n{text}"
+    );
+    let banner =
+        String::from_iter(text.trim_start().lines().skip(1).take(if screen == Screen::Wall {
+            3
+        } else {
+            1
+        }));
+    match (screen, states[0].min(states[1])) {
+        (Screen::Wall, SiteState::Down) => assert!(banner.contains("SITE DOWN"), "{text}"),
+        (Screen::Wall, SiteState::Failing) => assert!(banner.contains("ERRORS"), "{text}"),
+        (Screen::Wall, SiteState::Slow) => assert!(banner.contains("SLOW"), "{text}"),
+        (Screen::Wall, _) => assert!(banner.contains("ALL OK"), "{text}"),
+        // The busier site gets the headline.
+        _ if states == [SiteState::Down; 2] => assert!(banner.contains(SHOP), "{text}"),
+        (_, worst) => assert_eq!(banner.contains(".example"), worst.is_outage(), "{text}"),
+    }
+    states
+}
+
+/// Asserts that the state of a site is late by no more than its readings, and never wrong.
+fn assert_truth(story: &Story, address: &str, state: SiteState, second: i64) {
+    let is_within = |start: i64, end: i64| {
+        story
+            .outages_of(address)
+            .any(|(_, period)| (period.start + start..period.end + end).contains(&second))
+    };
+    match state.is_outage() {
+        true => assert!(is_within(0, MAX_RECOVERY_TIME), "{address} is {state:?} at {second}"),
+        false => assert!(!is_within(MAX_DETECTION_TIME, 0), "{address} is {state:?} at {second}"),
+    }
+}
+
+/// Asserts that each outage has left one resolved problem and one pair of entries, with its real start.
+fn assert_records(story: &Story, driver: &Driver, records: &[Problem]) {
+    for (address, service) in [(SHOP, "shop_web"), (ADMIN, "admin_web")] {
+        let first_failure = |period: &Range<i64>| {
+            period.clone().find(|second| {
+                story.response(address, *second).0 == 500 && (address == SHOP || second % 3 == 0)
+            })
+        };
+        let starts = Vec::from_iter(
+            story.outages_of(address).filter_map(|(_, period)| first_failure(period).map(time)),
+        );
+        let journal = driver.app.cluster().model.store().journal().iter();
+        let entries = Vec::from_iter(
+            journal
+                .filter(|entry| (&*entry.kind, &*entry.name) == (SITE_ENTRY, address))
+                .map(|entry| entry.at),
+        );
+        assert_eq!(entries.len(), 2 * starts.len(), "{address}");
+        let recorded = Vec::from_iter(entries.into_iter().step_by(2));
+        let own = records.iter().filter(|record| is_outage_of(record, service));
+        assert_eq!(
+            Vec::from_iter(own.filter_map(|record| record.since.exact())),
+            recorded,
+            "{address}"
+        );
+        // skep's own request can fail just before that of the first user.
+        assert!(
+            recorded
+                .iter()
+                .zip(&starts)
+                .all(|(at, start)| at <= start && at.age(*start).as_secs() < 3),
+            "{address}: {recorded:?}, {starts:?}"
+        );
+    }
+}
+
+#[allow(clippy::print_stdout, reason = "a failure has to name its story")]
+fn play(seed: u64, screen: Screen) {
+    let rng = &mut Rng::with_seed(seed);
+    let story = Story::new(rng);
+    println!("seed {seed}: {story:?}");
+    let admin = with_labels(
+        site("admin_web", &["proxy"], "admin"),
+        &[("http.routers.admin.rule", "Host(`admin.example`)")],
+    );
+    let mut driver =
+        Driver::new(&swarm(&[traefik_3(), admin, site("shop_web", &["proxy"], "web")]), true);
+
+    driver.keys(match screen {
+        Screen::Overview => "",
+        Screen::Sites => "@",
+        Screen::Wall => ":wall<enter>",
+    });
+    let (mut in_transit, mut records) = (Vec::new(), Vec::new());
+    for second in 1..story.0[2].1.end + 90 {
+        for effect in std::mem::take(&mut driver.effects) {
+            let Effect::Session(_, Command::Collect(requests, _)) = effect else { continue };
+            for request in requests {
+                let reading =
+                    story.answer(driver.app.cluster().model.store(), &request, second - 1);
+                in_transit.push((
+                    second + rng.i64(0..MAX_DELAY),
+                    (request.key(), reading.map(Delta::Evidence)),
+                ));
+            }
+        }
+        driver.now = time(second);
+        driver.send_deltas(Vec::new());
+        rng.shuffle(&mut in_transit);
+        for (_, response) in in_transit.extract_if(.., |(due, _)| *due <= second) {
+            driver.send(Event::Evidence(response.into()));
+        }
+        driver.advance_secs(0);
+        if second > MAX_DELAY + 2 {
+            let states = assert_agreement(&driver, screen);
+            [SHOP, ADMIN]
+                .into_iter()
+                .zip(states)
+                .for_each(|(address, state)| assert_truth(&story, address, state, second));
+        }
+        // A problem that stays resolved for this long can no longer be reopened.
+        let resolved = driver
+            .app
+            .cluster()
+            .problems()
+            .iter()
+            .filter(|problem| problem.resolved_at == Some(time(second - 31)));
+        records.extend(resolved.map(|problem| Problem::clone(problem)));
+    }
+    assert_records(&story, &driver, &records);
+}
+
+fn play_all(seeds: Range<u64>, screen: Screen) {
+    Sweep::Ordinary.one_in(12, seeds).into_iter().for_each(|seed| play(seed, screen));
+}
+
+#[test]
+fn overview_tells_one_story_about_each_outage() {
+    play_all(0..12, Screen::Overview);
+}
+
+#[test]
+fn sites_view_tells_one_story_about_each_outage() {
+    play_all(12..24, Screen::Sites);
+}
+
+#[test]
+fn wall_tells_one_story_about_each_outage() {
+    play_all(24..36, Screen::Wall);
+}
