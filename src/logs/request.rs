@@ -6,11 +6,24 @@ use memchr::memmem;
 
 use super::{
     LogLevel,
-    fields::{fields_containing, value_of},
+    fields::{Field, field, fields_containing, value_of},
     severity::stated_level,
 };
 
 const METHODS: [&str; 7] = ["GET", "POST", "PUT", "PATCH", "DELETE", "HEAD", "OPTIONS"];
+/// The methods of WebDAV and its extensions. Outside a field, they could be ordinary words.
+const WEBDAV_METHODS: [&str; 10] = [
+    "PROPFIND",
+    "PROPPATCH",
+    "MKCOL",
+    "MKCALENDAR",
+    "COPY",
+    "MOVE",
+    "LOCK",
+    "UNLOCK",
+    "REPORT",
+    "SEARCH",
+];
 /// The keys of the status that the client received. Traefik's `OriginStatus` is another one.
 const STATUS_KEYS: [&str; 6] =
     ["status", "statusCode", "status_code", "DownstreamStatus", "http_status", "http.status_code"];
@@ -19,7 +32,7 @@ pub(super) const METHOD_KEYS: [&str; 4] =
 pub(super) const PATH_KEYS: [&str; 5] = ["path", "RequestPath", "uri", "request_uri", "url"];
 const CLIENT_KEYS: [&str; 5] =
     ["ClientHost", "remoteAddress", "remote_ip", "remote_addr", "client_ip"];
-const HOST_KEYS: [&str; 4] = ["RequestHost", "authority", "http_host", "host"];
+const HOST_KEYS: [&str; 5] = ["RequestHost", "authority", "http_host", "vhost", "host"];
 const UPSTREAM_KEYS: [&str; 4] = ["ServiceAddr", "ServiceURL", "upstream_host", "upstream_addr"];
 const USER_AGENT_KEYS: [&str; 6] = [
     "request_User-Agent",
@@ -92,7 +105,9 @@ impl<'l> Request<'l> {
     /// Returns the path without its query, or an empty string if the line has none.
     pub fn path(&self) -> &'l str {
         let target = match self.format {
-            Format::Fields(_) => value_of(self.line, &PATH_KEYS).unwrap_or_default(),
+            Format::Fields(_) => value_of(self.line, &PATH_KEYS)
+                .or_else(|| value_of(self.line, &["request"])?.split(' ').nth(1))
+                .unwrap_or_default(),
             _ => self.target,
         };
         // For HTTP/2, HAProxy logs the whole URL.
@@ -125,7 +140,7 @@ impl<'l> Request<'l> {
                 details.host =
                     details.host.or_else(|| host_before_request(&self.line[..self.start]));
             }
-            Format::Fields(_) => details = details_in_fields(self.line),
+            Format::Fields(status_key) => details = details_in_fields(self.line, status_key),
             Format::Haproxy => {
                 let mut words = before.split_whitespace().rev();
                 let total = words.next().and_then(|timers| timers.rsplit('/').next());
@@ -273,8 +288,12 @@ impl<'l> Request<'l> {
         let field = fields_containing(line, "tatus").find(|f| STATUS_KEYS.contains(&f.key));
         let field = field.or_else(|| fields_containing(line, "response_code").next())?;
         let status = parse_status(field.value)?;
-        let method = fields_containing(line, "ethod")
-            .find(|f| METHOD_KEYS.contains(&f.key) && METHODS.contains(&f.value))?;
+        let methods = fields_containing(line, "ethod").filter(|f| METHOD_KEYS.contains(&f.key));
+        let is_method =
+            |f: &Field<'_>| METHODS.contains(&f.value) || WEBDAV_METHODS.contains(&f.value);
+        let method = methods
+            .chain(std::iter::once(line).filter_map(method_of_request_field))
+            .find(is_method)?;
         // Caddy repeats the request next to its error. Its access log has another line for it.
         if memmem::find(line.as_bytes(), b"http.log.error").is_some_and(|at| at < method.span.start)
         {
@@ -292,6 +311,12 @@ impl<'l> Request<'l> {
     }
 }
 
+/// Returns the method in nginx's `"request": "GET /cart HTTP/1.1"`.
+fn method_of_request_field(line: &str) -> Option<Field<'_>> {
+    let request = field(line, &["request"]).filter(|request| request.value.contains(" HTTP/"))?;
+    Some(Field { value: request.value.split(' ').next()?, ..request })
+}
+
 /// Returns the requested host in an error of nginx or Caddy.
 pub(super) fn host_in_error(line: &str) -> Option<&str> {
     match line.split_once(", host: \"") {
@@ -305,13 +330,17 @@ fn host_before_request(head: &str) -> Option<&str> {
     if let Some(quoted) = head.strip_suffix("\" ") {
         return quoted.rsplit('"').next();
     }
-    let mut words = head.split(' ');
-    let first =
-        words.next().filter(|word| word.starts_with(char::is_alphabetic) && word.contains('.'))?;
+    // nginx-proxy starts each line with the name of a process, as in `nginx.1 | `.
+    let mut words = head.rsplit('|').next()?.split_ascii_whitespace();
+    // Unlike an address or a time, a host name has a letter after its last dot.
+    let is_name = |word: &&str| {
+        word.rsplit_once('.').is_some_and(|(_, end)| end.starts_with(char::is_alphabetic))
+    };
+    let first = words.next().filter(is_name)?;
     words.next()?.parse::<std::net::IpAddr>().is_ok().then_some(first)
 }
 
-/// Reads what the combined format, Traefik and Envoy append to the common format.
+/// Reads what nginx, Traefik and Envoy append to the common format.
 fn details_after_status(text: &str) -> RequestDetails<'_> {
     let (mut buffer, mut count, mut start) = ([""; 12], 0, 0);
     for end in memchr::memchr_iter(b'"', text.as_bytes()).chain([text.len()]).take(buffer.len()) {
@@ -336,21 +365,59 @@ fn details_after_status(text: &str) -> RequestDetails<'_> {
             upstream: quoted(3),
             ..details
         },
-        _ => details,
+        _ => RequestDetails { duration: nginx_duration(parts), ..details },
     }
 }
 
-fn details_in_fields(line: &str) -> RequestDetails<'_> {
-    // `duration` is in seconds in Caddy's log, and in milliseconds in those of Envoy and Rails.
-    let usual_unit = if line.contains("http.log.access") { "s" } else { "ms" };
-    let keys = [
-        ("Duration", "ns"),
-        ("request_time", "s"),
-        ("responseTime", "ms"),
-        ("duration", usual_unit),
-    ];
+/// Finds `$request_time` in the `parts` between the quotes of a line. It is either named, or the
+/// first number with three decimals. Other numbers have no known unit.
+fn nginx_duration(parts: &[&str]) -> Option<Duration> {
+    // The client controls the text inside the quotes.
+    let mut words = parts
+        .iter()
+        .enumerate()
+        .step_by(2)
+        .flat_map(|(index, part)| part.split_ascii_whitespace().map(move |word| (index, word)));
+    let named = words.clone().find_map(|(index, word)| match word.split_once('=')? {
+        ("rt" | "request_time", "") => parts.get(index + 1).copied(),
+        ("rt" | "request_time", value) => Some(value),
+        _ => None,
+    });
+    match named {
+        Some(value) => nginx_seconds(value),
+        None => words.find_map(|(_, word)| nginx_seconds(word)),
+    }
+}
+
+/// Parses seconds as nginx writes them, such as `0.300`. A longer number is a timestamp.
+fn nginx_seconds(text: &str) -> Option<Duration> {
+    text.split_once('.').filter(|(whole, decimals)| whole.len() <= 5 && decimals.len() == 3)?;
+    duration(text, "s")
+}
+
+/// Returns the duration in a JSON or logfmt line, if its value, its key or its program implies a unit.
+fn duration_in_fields(line: &str, status_key: &str) -> Option<Duration> {
+    let keys = ["Duration", "request_time", "duration_ms", "responseTime", "duration"];
+    let Field { key, value, .. } = field(line, &keys)?;
+    let unit = match (key, status_key) {
+        // Traefik
+        ("Duration", "DownstreamStatus") => "ns",
+        // nginx
+        ("request_time", _) if value.contains('.') => "s",
+        // Pino and Envoy
+        ("responseTime", "statusCode") | ("duration", "response_code") | ("duration_ms", _) => "ms",
+        // Caddy
+        ("duration", _) if line.contains("http.log.access") => "s",
+        // Rails
+        ("duration", _) if field(line, &["controller"]).is_some() => "ms",
+        _ => "",
+    };
+    duration(value, unit)
+}
+
+fn details_in_fields<'l>(line: &'l str, status_key: &str) -> RequestDetails<'l> {
     RequestDetails {
-        duration: keys.into_iter().find_map(|(key, unit)| duration(value_of(line, &[key])?, unit)),
+        duration: duration_in_fields(line, status_key),
         host: value_of(line, &HOST_KEYS),
         upstream: value_of(line, &UPSTREAM_KEYS),
         user_agent: value_of(line, &USER_AGENT_KEYS),

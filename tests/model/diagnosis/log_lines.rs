@@ -68,7 +68,22 @@ fn request_is_read_from_each_access_log_format() {
             details(12_000, ["shop.test", "", "curl/8"]),
         ),
         ("GET /cart 502 12.5 ms - 11", details(12_500, plain)),
-        ("method=GET path=/cart status=502 duration=12.5", details(12_500, plain)),
+        ("method=GET path=/cart controller=Carts status=502 duration=12.5", details(12_500, plain)),
+        ("method=GET path=/cart status=502 duration=0.300", details(0, plain)),
+        ("method=GET path=/cart status=502 duration=3ms", details(3_000, plain)),
+        (
+            r#"{"request":"GET /cart HTTP/1.1","status":"502","request_time":"0.300"}"#,
+            details(300_000, plain),
+        ),
+        (
+            &format!(r#"{common} "-" "-" rt=0.300 uct="0.001" uht="0.299" urt="0.299""#),
+            details(300_000, plain),
+        ),
+        (&format!(r#"{common} "-" "-" request_time="0.300""#), details(300_000, plain)),
+        (&format!(r#"{common} "-" "-" "-" 0.300 0.299 ."#), details(300_000, plain)),
+        (&format!(r#"{common} "a rt=9.000" "-" 300 1767607200.123"#), details(0, plain)),
+        (&format!("nginx.1     | 3d.test {common}"), details(0, ["3d.test", "", ""])),
+        (&format!("10.0.0.7 {common}"), details(0, plain)),
     ] {
         let parsed = ParsedLine::parse(line);
         let request = parsed.request.expect(line);
@@ -79,6 +94,13 @@ fn request_is_read_from_each_access_log_format() {
         );
         assert_eq!((parsed.level, request.details()), (LogLevel::Error, expected), "{line}");
     }
+}
+
+#[test]
+fn webdav_request_is_read_from_json() {
+    let line = r#"{"DownstreamStatus":207,"RequestMethod":"PROPFIND","RequestPath":"/dav"}"#;
+    let request = ParsedLine::parse(line).request.unwrap();
+    assert_eq!((request.method, request.status), ("PROPFIND", 207));
 }
 
 #[test]
