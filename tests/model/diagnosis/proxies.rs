@@ -84,6 +84,14 @@ fn files_in_yaml_and_toml_define_sites_and_bad_files_become_gaps() {
 }
 
 #[test]
+fn nested_merges_capitalized_sections_and_further_documents_are_accepted() {
+    let merged = CRM.replace("service: crm", "<<: [{<<: {service: crm, rule: overridden}}]");
+    for file in [merged, CRM.replace("routers", "Routers"), format!("{CRM}\n---\n")] {
+        assert_eq!(sites(&with_files(&[("a.yml", &file)])), [("crm.test", "crm_app")], "{file}");
+    }
+}
+
+#[test]
 fn no_credential_of_a_file_is_stored() {
     let file = "http: {routers: {a: {rule: 'Host(`a.test`) && Header(`X-Key`, `hunter2`)'}}, middlewares: {b: {basicAuth: {users: ['u:hunter2']}}, c: {forwardAuth: {address: 'http://u:hunter2@sso/?k=hunter2'}}}}";
     let store = with_files(&[("a.yml", file), ("b.yml", "hunter2: [")]);

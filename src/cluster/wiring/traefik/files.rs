@@ -3,8 +3,9 @@
 //! These files can hold password hashes, API tokens and keys. Only the options that describe routes
 //! are stored, and no error quotes a file's content.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use serde::Deserialize;
 use serde_norway::Value;
 
 use super::{
@@ -91,7 +92,7 @@ impl ProxyFiles {
             ("services", Kind::Service),
             ("middlewares", Kind::Middleware),
         ] {
-            for (name, definition) in entries(&document["http"][section]) {
+            for (name, definition) in entries(child(child(&document, "http"), section)) {
                 if self.objects.len() == MAX_OBJECTS {
                     return self
                         .gaps
@@ -109,8 +110,10 @@ impl ProxyFiles {
         let document = match path.ends_with(".toml") {
             _ if content.len() > MAX_PROXY_FILE_BYTES => Err("is larger than 256 KiB"),
             true => toml::from_str::<Value>(content).map_err(|_| "is not valid TOML"),
-            false => serde_norway::from_str::<Value>(content)
-                .and_then(|mut document| document.apply_merge().map(|()| document))
+            // Traefik reads only the first document.
+            false => serde_norway::Deserializer::from_str(content)
+                .next()
+                .map_or(Ok(Value::Null), Value::deserialize)
                 .map_err(|_| "is not valid YAML"),
         };
         document.inspect_err(|reason| self.gaps.push(format!("{path} {reason}"))).ok()
@@ -164,8 +167,24 @@ fn scalar(value: &Value) -> String {
     }
 }
 
-fn entries(value: &Value) -> impl Iterator<Item = (String, &Value)> {
-    value.as_mapping().into_iter().flatten().map(|(key, value)| (scalar(key), value))
+/// Returns the entries of a mapping, followed by those that it inherits through YAML's `<<`.
+fn entries(value: &Value) -> std::vec::IntoIter<(String, &Value)> {
+    let own = value.as_mapping().into_iter().flatten().map(|(key, value)| (scalar(key), value));
+    let parents = match value.get("<<") {
+        Some(Value::Sequence(parents)) => Vec::from_iter(parents),
+        parent => Vec::from_iter(parent),
+    };
+    let mut all = Vec::from_iter(own.chain(parents.into_iter().flat_map(entries)));
+    let mut seen = BTreeSet::new();
+    all.retain(|(key, _)| key != "<<" && seen.insert(key.clone()));
+    all.into_iter()
+}
+
+/// Looks up an option. Traefik ignores the case of its name.
+fn child<'v>(value: &'v Value, name: &str) -> &'v Value {
+    entries(value)
+        .find(|(key, _)| key.eq_ignore_ascii_case(name))
+        .map_or(&Value::Null, |(_, child)| child)
 }
 
 /// Returns the values by their dotted keys. As in labels, commas separate the items of a list.
