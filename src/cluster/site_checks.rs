@@ -28,6 +28,8 @@ pub struct Response {
     pub title: Option<Quote>,
     /// When the server's certificate expires, if the certificate is for the requested host.
     pub certificate_expires_at: Option<Timestamp>,
+    /// The length of that certificate's whole period of validity.
+    pub certificate_lifetime: Option<Duration>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -31,7 +31,7 @@ use tokio_rustls::TlsConnector;
 use super::Tracer;
 use crate::{
     action::plan::host_connection_command,
-    cluster::{ConnectResult, Node, ProbeOutput, RequestResult, Timestamp},
+    cluster::{ConnectResult, Node, Period, ProbeOutput, RequestResult, Timestamp},
     connect::{Connector, Endpoint, TlsFiles, Transport, Tunnel},
     logs::{Quote, mask_credentials},
     text::truncate_end,
@@ -135,7 +135,8 @@ struct Connection {
     stream: Box<dyn Stream>,
     /// Keeps the tunnel open.
     _lifeline: Option<tokio::net::UnixStream>,
-    certificate_expires_at: Option<Timestamp>,
+    /// The period in which the server's certificate is valid.
+    validity: Option<Period>,
 }
 
 /// Connects to `address`. The inner error is that of the TLS handshake.
@@ -158,33 +159,33 @@ async fn connect(
         let name = ServerName::try_from(url.host.clone()).map_err(io::Error::other)?;
         let stream = TlsConnector::from(config).connect(name.clone(), stream).await?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-        let expires_at = certificate.and_then(|certificate| expiry_for(&name, certificate));
-        Ok((Box::new(stream), expires_at))
+        let validity = certificate.and_then(|certificate| validity_for(&name, certificate));
+        Ok((Box::new(stream), validity))
     };
     // The kernel accepts connections for a server that hangs, so the handshake is what times out.
     let result = timeout(RESPONSE_TIMEOUT, handshake).await.map_err(|_| RequestError::TimedOut)?;
-    Ok(result.map(|(stream, certificate_expires_at)| Connection {
-        stream,
-        _lifeline: lifeline,
-        certificate_expires_at,
-    }))
+    Ok(result.map(|(stream, validity)| Connection { stream, _lifeline: lifeline, validity }))
 }
 
-/// Returns the time at which `certificate` expires, unless it is for another host.
-fn expiry_for(host: &ServerName<'_>, certificate: &CertificateDer<'_>) -> Option<Timestamp> {
+/// Returns the period in which `certificate` is valid, unless it is for another host.
+fn validity_for(host: &ServerName<'_>, certificate: &CertificateDer<'_>) -> Option<Period> {
     let parsed = ParsedCertificate::try_from(certificate).ok()?;
     verify_server_name(&parsed, host).ok()?;
-    // rustls reveals the date only in the error for an expired certificate.
-    let (roots, end_of_time) = (RootCertStore::empty(), UnixTime::since_unix_epoch(Duration::MAX));
-    match verify_server_cert_signed_by_trust_anchor(&parsed, &roots, &[], end_of_time, &[]) {
-        Err(rustls::Error::InvalidCertificate(CertificateError::ExpiredContext {
-            not_after,
-            ..
-        })) => Some(Timestamp::from_nanos(
-            i64::try_from(not_after.as_secs()).ok()?.saturating_mul(1_000_000_000),
-        )),
-        _ => None,
-    }
+    // rustls reveals each date only in the error for a time beyond that date.
+    let date_nearest_to = |time| {
+        let (roots, time) = (RootCertStore::empty(), UnixTime::since_unix_epoch(time));
+        match verify_server_cert_signed_by_trust_anchor(&parsed, &roots, &[], time, &[]) {
+            Err(rustls::Error::InvalidCertificate(
+                CertificateError::ExpiredContext { not_after: date, .. }
+                | CertificateError::NotValidYetContext { not_before: date, .. },
+            )) => Some(Timestamp::from_nanos(
+                i64::try_from(date.as_secs()).ok()?.saturating_mul(1_000_000_000),
+            )),
+            _ => None,
+        }
+    };
+    let from = date_nearest_to(Duration::ZERO).unwrap_or(Timestamp::from_nanos(0));
+    Some(Period { from, to: date_nearest_to(Duration::MAX)? })
 }
 
 /// Sends the request, and reads the head of the response and the start of its body.
@@ -192,7 +193,7 @@ async fn exchange(connection: io::Result<Connection>, url: &TargetUrl) -> Reques
     fn invalid(error: impl ToString) -> RequestError {
         RequestError::Protocol(error.to_string())
     }
-    let Connection { stream, _lifeline, certificate_expires_at } = connection.map_err(invalid)?;
+    let Connection { stream, _lifeline, validity } = connection.map_err(invalid)?;
     let request = Request::get(&url.target)
         .header(HOST, url.authority())
         .header(USER_AGENT, concat!("skep/", env!("CARGO_PKG_VERSION")))
@@ -215,7 +216,8 @@ async fn exchange(connection: io::Result<Connection>, url: &TargetUrl) -> Reques
         status: head.status.as_u16(),
         location: header(LOCATION).filter(|_| head.status.is_redirection()).map(Into::into),
         content_length: stated_length.or(started_at.map(|_| body.len() as u64)),
-        certificate_expires_at,
+        certificate_expires_at: validity.map(|period| period.to),
+        certificate_lifetime: validity.map(|period| period.duration()),
         duration,
         is_body_late: started_at.is_none(),
         title: head.status.is_server_error().then(|| title_of(&body)).flatten(),
@@ -322,11 +324,15 @@ mod tests {
     #[test]
     fn expiry_is_read_only_from_a_certificate_for_the_host() {
         let mut params = rcgen::CertificateParams::new(["*.shop.test".to_owned()]).unwrap();
+        params.not_before = rcgen::date_time_ymd(2020, 1, 1);
         params.not_after = rcgen::date_time_ymd(2020, 1, 2);
         let certificate = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
-        let expiry = |host: &'static str| expiry_for(&host.try_into().unwrap(), certificate.der());
-        assert_eq!(expiry("www.shop.test"), Timestamp::parse("2020-01-02T00:00:00Z"));
-        assert_eq!(expiry("blog.test"), None);
+        let validity =
+            |host: &'static str| validity_for(&host.try_into().unwrap(), certificate.der());
+        let period = validity("www.shop.test").unwrap();
+        assert_eq!(Some(period.to), Timestamp::parse("2020-01-02T00:00:00Z"));
+        assert_eq!(period.duration().as_secs(), 86_400);
+        assert!(validity("blog.test").is_none());
     }
 
     #[test]

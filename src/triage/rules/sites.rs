@@ -140,8 +140,10 @@ pub(in crate::triage) fn may_fail_only_for_skep(store: &Store, service: &Service
 pub fn site_certificate(cx: &Context<'_>) -> Vec<Finding> {
     let mut expiring = Vec::from_iter(cx.store.wiring().sites().iter().filter_map(|site| {
         let check = cx.store.site_check(site)?;
-        let expiry =
-            check.certificate_expires_at().filter(|at| check.at.age(*at) < CERTIFICATE_NOTICE)?;
+        // A short-lived certificate is renewed well before the last tenth of its lifetime.
+        let lifetime = check.result.as_ref().ok()?.certificate_lifetime.unwrap_or(Duration::MAX);
+        let notice = CERTIFICATE_NOTICE.min(lifetime / 10);
+        let expiry = check.certificate_expires_at().filter(|at| check.at.age(*at) <= notice)?;
         cx.is_recent(check.at, EVIDENCE_VALIDITY).then_some((
             site,
             expiry,
