@@ -73,6 +73,15 @@ impl Store {
         })
     }
 
+    /// Returns a clause for each file of a proxy that was skipped. The text is untrusted.
+    pub fn skipped_route_files(&self) -> Vec<String> {
+        let clauses = self.proxies_with_files().flat_map(|proxy| {
+            let gaps = self.proxy_files(&proxy.id).into_iter().flat_map(|files| &files.gaps);
+            gaps.map(|gap| format!("{} may have more routes, because {gap}", proxy.name))
+        });
+        clauses.collect()
+    }
+
     /// Returns the services and the standalone proxies that publish a port for HTTP or HTTPS.
     pub fn web_fronts(&self) -> impl Iterator<Item = &Service> {
         let containers = self

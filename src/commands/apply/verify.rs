@@ -366,7 +366,8 @@ impl Verifier {
                 print_notices(&[format!("{name}: not checked: {gap}")]);
             }
         }
-        for gap in self.requests.gaps(end).into_iter().take(MAX_PRINTED) {
+        let gaps = self.requests.gaps(end).into_iter().chain(store.skipped_route_files());
+        for gap in gaps.take(MAX_PRINTED) {
             print_notices(&[format!("not compared: {gap}")]);
         }
         let mut compared = self.requests.comparisons(end);

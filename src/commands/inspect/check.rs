@@ -142,7 +142,15 @@ pub fn check(snapshots: &[CheckInput], as_json: bool) -> (Verdict, String) {
             out += &format!("{name}{} {}\n", p.severity.as_str(), describe(p));
         }
     }
+    for gap in site_gaps(snapshots) {
+        out += &format!("{}\n", clean(&gap).replace('|', "¦"));
+    }
     (verdict, out)
+}
+
+/// Returns the reasons that sites may be missing. They don't change the verdict.
+fn site_gaps(snapshots: &[CheckInput]) -> Vec<String> {
+    snapshots.iter().flatten().flat_map(|snapshot| snapshot.store.skipped_route_files()).collect()
 }
 
 /// Describes a problem without any `|`, after which monitoring systems expect metrics.
@@ -242,6 +250,10 @@ fn check_json(snapshots: &[CheckInput], verdict: Verdict) -> serde_json::Value {
     let sites = Vec::from_iter(sites);
     if !sites.is_empty() {
         out["sites"] = sites.into();
+    }
+    let gaps = site_gaps(snapshots);
+    if !gaps.is_empty() {
+        out["site_gaps"] = gaps.into();
     }
     if !unknown.is_empty() {
         out["unknown"] = unknown.into();

@@ -58,6 +58,7 @@ pub(super) async fn trace(
     if let ReachQuery::Url(url) = query {
         let depth = Depth::of_request(&session.loaded.store, url.port());
         session = session.with_evidence(depth).await;
+        print_notices(&session.loaded.store.skipped_route_files());
     }
     let grant = shell_grant(ClusterNo(0), cluster.read_only, cluster.production);
     let shells = grant.map(|grant| session.shells(grant, cluster, history));

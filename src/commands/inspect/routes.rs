@@ -27,13 +27,7 @@ pub async fn run(choice: ClusterSelection, as_json: bool) -> Result<u8> {
     let cluster = single_cluster(choice.clusters, "routes")?;
     let session = NodeSession::open(&cluster).await?.with_evidence(Depth::Routes).await;
     let routes = session.loaded.store.route_statuses();
-    for proxy in session.loaded.store.proxies_with_files() {
-        let gaps =
-            session.loaded.store.proxy_files(&proxy.id).into_iter().flat_map(|files| &files.gaps);
-        print_notices(&Vec::from_iter(
-            gaps.map(|gap| format!("{} may have more routes, because {gap}", proxy.name)),
-        ));
-    }
+    print_notices(&session.loaded.store.skipped_route_files());
     if as_json {
         print(&json_text(&json!({ "routes": routes.iter().map(to_json).collect::<Vec<_>>() })))
     } else if routes.is_empty() {

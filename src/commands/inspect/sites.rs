@@ -66,12 +66,16 @@ pub async fn run(
     }
     let rows = SiteRow::all(&snapshot.store, periods, snapshot.at);
     let [period, chart_period] = periods.map(format_duration);
+    let gaps = snapshot.store.skipped_route_files();
+    print_notices(&gaps);
     if as_json {
-        print(&json_text(&json!({ "seconds": periods[0].as_secs(), "sites": Vec::from_iter(rows.iter().map(to_json)) })))
+        let sites = Vec::from_iter(rows.iter().map(to_json));
+        print(&json_text(&json!({ "seconds": periods[0].as_secs(), "sites": sites, "gaps": gaps })))
     } else if rows.is_empty() {
         print("No service publishes a port or has a Traefik router.\n")
     } else {
-        print(&table(&rows, &chart_period, snapshot.at)).and_then(|()| print_wrapped(&footnotes(&rows, &period)))
+        print(&table(&rows, &chart_period, snapshot.at))
+            .and_then(|()| print_wrapped(&footnotes(&rows, &period)))
     }
     .exit_code(UNKNOWN)?;
     Ok(if rows.iter().any(|row| row.state() <= RouteState::Failing) { FAILING } else { 0 })

@@ -80,7 +80,7 @@ fn files_in_yaml_and_toml_define_sites_and_bad_files_become_gaps() {
         ("e.yml", &large),
     ]);
     assert_eq!(sites(&store), [("b.test", "crm_app"), ("crm.test", "crm_app")]);
-    assert_eq!(store.proxy_files(&"id-of-edge_traefik".into()).unwrap().gaps.len(), 3);
+    assert_eq!(store.skipped_route_files().len(), 3);
 }
 
 #[test]
