@@ -151,9 +151,20 @@ impl Store {
         &'s self,
         service: &'s ServiceId,
     ) -> Option<(&'s Route, FailingRequests)> {
+        // A site's route has all its requests, even those that another member has failed.
+        let is_due_to_other_member = |route: &Route| {
+            self.wiring().routes().iter().any(|other| {
+                let routers = other.router().zip(route.router());
+                routers
+                    .is_some_and(|(theirs, own)| theirs.is_minor_share && theirs.name == own.name)
+                    && other.service != route.service
+                    && self.route_failures(other) == self.route_failures(route)
+            })
+        };
         let routes = self.wiring().routes_to(service);
         routes
             .filter_map(|route| Some((route, self.route_failures(route)?)))
+            .filter(|(route, _)| !is_due_to_other_member(route))
             .max_by_key(|(_, failures)| failures.failed)
     }
 
@@ -176,7 +187,12 @@ impl Store {
         recent: Option<&'s RecentErrors>,
     ) -> impl Iterator<Item = &'s ForwardedRequests> {
         recent.into_iter().flat_map(|recent| &recent.forwarded).filter(move |requests| {
+            let has_failed_here = |router| {
+                requests.failing.is_some()
+                    && self.upstream_of(router, requests) == Some(&route.service)
+            };
             route.router().is_some_and(|router| match (&requests.router, &requests.host) {
+                _ if router.is_minor_share && !has_failed_here(router) => false,
                 (Some(name), _) if router.source.is_traefik() => router.is_logged_as(name),
                 (_, Some(host)) => router.has_host(host) && router.path().is_none(),
                 (_, None) => {

@@ -181,6 +181,9 @@ fn note_of(store: &Store, status: &RouteStatus) -> String {
         (None, None) if site.is_none() && status.route.router().is_none() => {
             "published port".to_owned()
         }
+        (None, None) if status.route.router().is_some_and(|router| router.is_minor_share) => {
+            "shares the site".to_owned()
+        }
         (None, None) => status.state.id().to_owned(),
         (None, Some((site, check))) => match (status.state, &check.result) {
             (RouteState::Ok, Ok(response)) => {

@@ -17,8 +17,9 @@ pub const MAX_PROXY_FILES: usize = 500;
 pub const MAX_PROXY_FILE_BYTES: usize = 256 << 10;
 const MAX_OBJECTS: usize = 5_000;
 pub(super) const AUTH_ADDRESS: &str = "forwardauth.address";
-/// The names of the services to which a weighted service passes its requests.
-pub(super) const WEIGHTED_SERVICES: &str = "weighted.services.name";
+/// Not an option of Traefik: the services that share the requests of a service, largest share first.
+pub(super) const MEMBERS: &str = "members";
+pub(super) const FALLBACK: &str = "failover.fallback";
 /// The options whose values are stored. Of any other option, only the first part of the key is.
 const STORED_OPTIONS: [&str; 8] = [
     "rule",
@@ -28,7 +29,7 @@ const STORED_OPTIONS: [&str; 8] = [
     "middlewares",
     "chain.middlewares",
     "redirectscheme.scheme",
-    WEIGHTED_SERVICES,
+    FALLBACK,
 ];
 
 /// What the files of one proxy define.
@@ -100,7 +101,10 @@ impl ProxyFiles {
                 }
                 let options =
                     flatten(definition).into_iter().map(|(key, value)| stored_option(&key, &value));
-                let options = options.map(|(key, value)| (key, value.into())).collect();
+                let members =
+                    (kind == Kind::Service).then(|| (MEMBERS.to_owned(), members(definition)));
+                let options =
+                    options.chain(members).map(|(key, value)| (key, value.into())).collect();
                 self.objects.push(Object { protocol: Protocol::Http, kind, name, options });
             }
         }
@@ -124,6 +128,19 @@ impl ProxyFiles {
         let name = name.trim_end_matches("@file");
         self.objects.iter().find(|object| object.kind == kind && object.name == name)
     }
+}
+
+/// Returns the value of [`MEMBERS`]. Mirrors don't count, because their responses are discarded.
+fn members(service: &Value) -> String {
+    let lists =
+        ["weighted", "highestRandomWeight"].map(|kind| child(child(service, kind), "services"));
+    let weight = |member: &Value| scalar(child(member, "weight")).parse::<i64>().unwrap_or(1);
+    let mut weighted = Vec::from_iter(lists.into_iter().filter_map(Value::as_sequence).flatten());
+    weighted.retain(|member| weight(member) > 0);
+    weighted.sort_by_key(|member| -weight(member));
+    let main = ["failover", "mirroring"].map(|kind| child(child(service, kind), "service"));
+    let names = weighted.into_iter().map(|member| child(member, "name")).chain(main);
+    Vec::from_iter(names.map(scalar).filter(|name| !name.is_empty())).join(",")
 }
 
 /// Converts an option to the form that it has in a label, without any credentials.

@@ -76,8 +76,10 @@ pub(super) fn routes(topology: &Topology<'_>, services: &[&Service]) -> Vec<Rout
     for (_, route) in &mut routes {
         route.faults.sort_by_key(|fault| Reverse(fault.effect));
     }
-    let mut routes = Vec::from_iter(routes.into_iter().map(|(_, route)| route));
     let names = std::cell::LazyCell::new(|| Names::new(topology, services));
+    let mut routes = Vec::from_iter(routes.into_iter().flat_map(|(_, route)| {
+        configuration.member_routes(&route, || &names).unwrap_or_else(|| vec![route])
+    }));
     for proxy in services.iter().chain(&topology.standalone_proxies).chain(&topology.stopped_proxy)
     {
         if let Some(files) = topology.proxy_files.get(&proxy.id) {

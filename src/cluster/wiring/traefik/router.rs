@@ -67,6 +67,8 @@ pub struct Router {
     /// True if Traefik has added the router with its built-in default rule. Such a router is often
     /// just the side effect of a dummy port.
     pub may_be_unused: bool,
+    /// True if another service gets a larger share of the router's requests, and so has its site.
+    pub is_minor_share: bool,
     pub(super) expression: Expression,
 }
 
@@ -110,6 +112,7 @@ impl Router {
             only_redirects: false,
             redirects_to_https: false,
             may_be_unused: false,
+            is_minor_share: false,
             expression,
         }
     }
