@@ -8,6 +8,7 @@ mod expression;
 mod file_routes;
 mod files;
 mod labels;
+mod logging;
 mod options;
 mod proxy;
 mod router;
@@ -86,6 +87,7 @@ pub(super) fn routes(topology: &Topology<'_>, services: &[&Service]) -> Vec<Rout
             routes.extend(configuration.file_routes(proxy, files, &names));
         }
     }
+    logging::apply_entry_points(topology, &mut routes);
     routes
 }
 

@@ -69,6 +69,8 @@ pub struct Router {
     pub may_be_unused: bool,
     /// True if another service gets a larger share of the router's requests, and so has its site.
     pub is_minor_share: bool,
+    /// The names of the copies that Traefik may make for entry points, such as `websecure-shop`.
+    pub copies: Vec<String>,
     pub(super) expression: Expression,
 }
 
@@ -113,6 +115,7 @@ impl Router {
             redirects_to_https: false,
             may_be_unused: false,
             is_minor_share: false,
+            copies: Vec::new(),
             expression,
         }
     }
@@ -134,11 +137,13 @@ impl Router {
     /// Returns true if `name`, such as `shop@file`, stands for this router in Traefik's log.
     pub fn is_logged_as(&self, name: &str) -> bool {
         let Some((name, provider)) = name.split_once('@') else { return false };
-        // Traefik copies a router for each entry point that adds TLS or middlewares.
-        let is_copy =
-            || self.entry_points.iter().any(|entry| name == format!("{entry}-{}", self.name));
         (provider == "file") == (self.source == RouteSource::File)
-            && (name == self.name || is_copy())
+            && self.names().any(|own| own == name)
+    }
+
+    /// Returns the names of the router and of its copies, without the provider.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        std::iter::once(&self.name).chain(&self.copies).map(String::as_str)
     }
 
     pub fn has_host(&self, host: &str) -> bool {
