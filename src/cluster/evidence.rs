@@ -245,9 +245,23 @@ impl Store {
             Reading::EarlierResponses(responses) => {
                 (self.earlier_responses, self.dirty.swarm) = (responses, true)
             }
-            Reading::ProxyFiles(proxy, files) => self.record_proxy_files(proxy, *files),
-            Reading::AccessLog(log) => self.record_access_log(log),
-            Reading::RecentErrors(errors) => self.record_recent_errors(errors),
+            Reading::ProxyFiles(proxy, files) => {
+                self.record_proxy_files(proxy.clone(), *files);
+                // The log may have been read before the file that shows its filter.
+                if self.logging_of(&proxy) == Some(super::Logging::Filtered) {
+                    let regular = self.access_log(&proxy).cloned().map(Reading::AccessLog);
+                    let investigated =
+                        self.recent_errors(&proxy).cloned().map(Reading::RecentErrors);
+                    regular
+                        .into_iter()
+                        .chain(investigated)
+                        .for_each(|log| self.record_reading(log, at));
+                }
+            }
+            Reading::AccessLog(log) => self.record_access_log(self.without_filtered_requests(log)),
+            Reading::RecentErrors(errors) => {
+                self.record_recent_errors(self.without_filtered_shares(errors))
+            }
         }
     }
 

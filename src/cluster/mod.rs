@@ -18,6 +18,7 @@ mod ids;
 mod journal;
 mod leaderless;
 mod lineage;
+mod log_coverage;
 mod log_retention;
 mod lost_route;
 mod machine;
@@ -86,6 +87,7 @@ pub use leaderless::{
     Leaderless, MAX_ELECTION_TIME, MAX_LEADER_FAILOVER_TIME, ManagerReport, needed,
 };
 pub use lineage::{Lineage, Source};
+pub use log_coverage::LogGap;
 pub use lost_route::{EarlierResponse, LostRoute};
 pub use machine::{Disk, Inodes, Machine, Pressures};
 pub use named_services::{NameEvent, NamedServices};
@@ -162,7 +164,7 @@ pub use vitals::{
 };
 pub use wiring::{
     Affected, ContainerWiring, Dependency, Effect, Entrance, EntryPoint, Fault, FaultKind,
-    FaultStage, HostReference, LabelError, ListenFault, LoggedHost, MAX_PROXY_FILE_BYTES,
+    FaultStage, HostReference, LabelError, ListenFault, LoggedHost, Logging, MAX_PROXY_FILE_BYTES,
     MAX_PROXY_FILES, MiddlewareError, NetworkFacts, Origin, PROBE_LABEL, Probe, Protocol, Proxy,
     ProxyFiles, Request, Resolution, Route, RouteFault, RouteSource, RouteState, RouteStatus,
     Router, RuleError, Site, SiteEntry, SocketCheck, SocketQuery, StandaloneProxy, Topology,

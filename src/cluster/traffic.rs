@@ -37,6 +37,8 @@ pub struct LogPosition {
     /// The time of the last line, by the node's clock.
     pub last_line: Option<Timestamp>,
     pub lines_per_second: f64,
+    /// True if the task has logged any request, even one of skep.
+    pub has_requests: bool,
     /// The periods whose lines were skipped or could not be read.
     pub gaps: Vec<Period>,
 }
@@ -75,11 +77,12 @@ impl Store {
                 .is_some_and(|log| failures.first.age(log.summary.read_at) >= MIN_FAILURE_TIME)
     }
 
-    /// Returns the service whose log has the requests of `route`. A proxy's log covers all its sites.
+    /// Returns the service whose log has the requests of `route`. A proxy's log takes precedence.
     pub fn traffic_source(&self, route: &Route) -> Option<&Service> {
         let proxy = self.proxy_of(route).filter(|proxy| proxy.probe() != Some(super::Probe::Off));
         proxy
             .filter(|proxy| self.access_log(&proxy.id).is_none_or(|log| log.names_sites()))
+            .filter(|_| self.gap_in_settings(route).is_none())
             .or(self.service(&route.service))
     }
 

@@ -31,8 +31,8 @@ pub use self::{
     standalone::StandaloneProxy,
     status::{RouteFault, RouteState, RouteStatus},
     traefik::{
-        EntryPoint, LabelError, MAX_PROXY_FILE_BYTES, MAX_PROXY_FILES, Protocol, Proxy, ProxyFiles,
-        Request, RouteSource, Router, RuleError, traefik_name,
+        EntryPoint, LabelError, Logging, MAX_PROXY_FILE_BYTES, MAX_PROXY_FILES, Protocol, Proxy,
+        ProxyFiles, Request, RouteSource, Router, RuleError, traefik_name,
     },
 };
 use super::{Mode, Network, NetworkId, Node, Port, PublishMode, Service, ServiceId, Store};

@@ -137,11 +137,13 @@ pub(super) fn of_watchlist(plan: &mut Plan<'_>, watchlist: Watchlist) {
             search_logs(plan, log, &Scope::default(), LogNeed::default());
         }
     }
+    if watchlist.sites {
+        read_proxy_files(plan, Login::IfExpected);
+    }
     if watchlist.sites || watchlist.routes {
         read_traffic(plan, watchlist.routes || watchlist.traffic);
     }
     if watchlist.sites {
-        read_proxy_files(plan, Login::IfExpected);
         request_sites(plan, |_| false, |site| may_repeat(site, store));
     }
 }

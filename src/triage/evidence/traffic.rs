@@ -63,6 +63,12 @@ pub(super) fn read_traffic(plan: &mut Plan<'_>, is_shown: bool) {
     let with_outage = BTreeSet::from_iter(
         failing_routes.filter_map(|route| Some(&store.traffic_source(route)?.id)),
     );
+    // A static file may show that the log is filtered, which must be known before any alarm.
+    sources.retain(|service| {
+        store.logging_of(&service.id).is_some()
+            || store.access_log(&service.id).is_some()
+            || !plan.is_pending(&EvidenceKey::ProxyFiles(service.id.clone()))
+    });
     sources.retain(|service| {
         store.access_log(&service.id).is_none_or(|log| {
             let pause = match log.requests.is_empty() {

@@ -31,6 +31,8 @@ pub struct AccessLogQuery {
     previous: Option<Arc<AccessLog>>,
     /// The start of the requests to keep.
     since: Timestamp,
+    /// See [`Store::fully_logged_since`].
+    complete_since: Option<Timestamp>,
 }
 
 impl AccessLogQuery {
@@ -38,7 +40,13 @@ impl AccessLogQuery {
     pub fn once(service: &Service, store: &Store, since: Timestamp, now: Timestamp) -> Self {
         let query = ErrorQuery::recent(service, store, since, now);
         let limits = vec![MAX_REQUESTS / query.logs.len().max(1); query.logs.len()];
-        Self { query, limits, previous: None, since }
+        Self {
+            query,
+            limits,
+            previous: None,
+            since,
+            complete_since: store.fully_logged_since(service),
+        }
     }
 
     /// Asks for the lines that follow the last reading.
@@ -72,7 +80,13 @@ impl AccessLogQuery {
             }
             _ => usual_start,
         };
-        Self { query, limits, previous: previous.cloned(), since }
+        Self {
+            query,
+            limits,
+            previous: previous.cloned(),
+            since,
+            complete_since: store.fully_logged_since(service),
+        }
     }
 
     /// Adds the scan of each log, with its number of lines, to the requests that were known.
@@ -91,6 +105,7 @@ impl AccessLogQuery {
                 task: log.task.clone(),
                 last_line: None,
                 lines_per_second: 0.0,
+                has_requests: false,
                 gaps: Vec::new(),
             });
             let (from, end) = (start.max(log.created_at), log.ended_at.unwrap_or(now));
@@ -109,11 +124,17 @@ impl AccessLogQuery {
             position.lines_per_second = lines as f64
                 / sampled_from.or(scan.oldest).unwrap_or(from).age(now).as_secs_f64().max(1.0);
             position.last_line = scan.newest.max(position.last_line);
+            position.has_requests |= scan.groups.requests > 0;
             requests.merge(scan.groups.request_log, index, log.clock_lead);
         }
-        if let Some(first) = requests.requests.front().filter(|_| requests.is_truncated) {
-            let dropped = Period { from: self.since, to: Timestamp::from_nanos(first.at) };
+        let first_kept = requests.requests.front().filter(|_| requests.is_truncated);
+        let complete_since =
+            first_kept.map(|first| Timestamp::from_nanos(first.at)).max(self.complete_since);
+        if let Some(to) = complete_since.filter(|at| *at > self.since) {
+            requests.requests.retain(|request| request.at >= to.nanos());
+            let dropped = Period { from: self.since, to };
             for position in tasks.values_mut() {
+                position.gaps.retain(|gap| gap.to > dropped.to);
                 position.gaps.iter_mut().for_each(|gap| gap.from = gap.from.max(dropped.to));
                 position.gaps.push(dropped);
             }

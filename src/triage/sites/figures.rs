@@ -180,8 +180,11 @@ impl SiteTraffic {
             .access_log(&store.traffic_source(routes[0])?.id)
             .filter(|log| !log.requests.is_empty())?;
         let (source, end) = (&log.summary.service, log.summary.read_at);
-        let is_by_proxy =
-            store.proxy_of(routes[0]).is_some_and(|proxy| proxy.id == *source) && log.names_sites();
+        let is_proxy_log = store.proxy_of(routes[0]).is_some_and(|proxy| proxy.id == *source);
+        if is_proxy_log && routes.iter().all(|route| store.log_gap(route).is_some()) {
+            return None;
+        }
+        let is_by_proxy = is_proxy_log && log.names_sites();
         let mut groups: Vec<RequestGroup> = match is_by_proxy {
             true => routes
                 .iter()
@@ -231,6 +234,10 @@ impl SiteTraffic {
             to: end,
         })?;
         let requests = requests_in(current.period);
+        // An update may have turned off the service's own log.
+        if requests.is_empty() && !is_proxy_log && store.has_stopped_logging(log) {
+            return None;
+        }
         let name = |id: NameId| log.names.get(id).unwrap_or("(other)").to_owned();
         let server_of =
             |r: &LoggedRequest| if is_by_proxy { (r.upstream, None) } else { (None, Some(r.log)) };

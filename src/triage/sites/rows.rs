@@ -4,7 +4,7 @@ use std::{cmp::Reverse, time::Duration};
 
 use super::{CHART_CELLS, Figures, SiteTraffic, figures::format_latency, site_state, site_status};
 use crate::{
-    cluster::{RouteState, RouteStatus, Site, SiteState, Store, Timestamp},
+    cluster::{LogGap, RouteState, RouteStatus, Site, SiteState, Store, Timestamp},
     text::{format_age, sparkline},
 };
 
@@ -170,12 +170,17 @@ fn state_with_sites(store: &Store, status: &RouteStatus, now: Timestamp) -> Rout
 
 fn note_of(store: &Store, status: &RouteStatus) -> String {
     let site = store.wiring().sites_of(&status.route).next();
-    let log =
-        match store.traffic_source(&status.route).and_then(|source| store.access_log(&source.id)) {
-            Some(log) if log.summary.unread.is_empty() => "no log",
-            Some(_) => "log unreadable",
-            None => "log not read",
-        };
+    let log = store.traffic_source(&status.route).and_then(|source| store.access_log(&source.id));
+    let log = match (log, store.log_gap(&status.route)) {
+        (_, Some(LogGap::Filtered)) => "log filtered",
+        (_, Some(LogGap::Unmatched)) => "log matches no site",
+        (Some(log), _) if !log.summary.unread.is_empty() => "log unreadable",
+        (Some(log), _) if log.summary.sampled_since.is_some() && !log.requests.is_empty() => {
+            "log incomplete"
+        }
+        (Some(_), _) => "no log",
+        (None, _) => "log not read",
+    };
     match (status.faults.first(), site.and_then(|site| Some((site, store.site_check(site)?)))) {
         (Some(fault), _) => fault.cause.clone(),
         (None, None) if site.is_none() && status.route.router().is_none() => {

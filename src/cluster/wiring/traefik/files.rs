@@ -11,6 +11,7 @@ use serde_norway::Value;
 use super::{
     Protocol, Proxy,
     labels::{Kind, Object, URL},
+    logging::ACCESS_LOGS,
 };
 
 pub const MAX_PROXY_FILES: usize = 500;
@@ -21,7 +22,7 @@ pub(super) const AUTH_ADDRESS: &str = "forwardauth.address";
 pub(super) const MEMBERS: &str = "members";
 pub(super) const FALLBACK: &str = "failover.fallback";
 /// The options whose values are stored. Of any other option, only the first part of the key is.
-const STORED_OPTIONS: [&str; 8] = [
+const STORED_OPTIONS: [&str; 9] = [
     "rule",
     "priority",
     "entrypoints",
@@ -30,6 +31,7 @@ const STORED_OPTIONS: [&str; 8] = [
     "chain.middlewares",
     "redirectscheme.scheme",
     FALLBACK,
+    ACCESS_LOGS,
 ];
 
 /// What the files of one proxy define.
@@ -72,10 +74,11 @@ impl ProxyFiles {
         let Some(document) = self.parse(path, content) else { return };
         let settings = flatten(&document).into_iter().map(|(key, value)| {
             let lowercase = key.to_ascii_lowercase();
-            let is_needed = ["entrypoints.", "providers.file."]
-                .iter()
-                .any(|section| lowercase.starts_with(section));
-            match is_needed {
+            let is_needed =
+                ["entrypoints.", "providers.file.", "accesslog.filters.", "accesslog.filepath"]
+                    .iter()
+                    .any(|section| lowercase.starts_with(section));
+            match is_needed || lowercase == "accesslog" {
                 true => (key, value),
                 false => (Vec::from_iter(key.split('.').take(2)).join("."), String::new()),
             }

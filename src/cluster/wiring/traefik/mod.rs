@@ -29,6 +29,7 @@ use self::{
 pub use self::{
     files::{MAX_PROXY_FILE_BYTES, MAX_PROXY_FILES, ProxyFiles},
     labels::{Protocol, traefik_name},
+    logging::Logging,
     options::LabelError,
     proxy::{EntryPoint, Proxy},
     router::{Request, RouteSource, Router},

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, path::Path};
 use super::{
     expression::{Expression, matches_regex},
     labels::{is_inside, parse_bool},
+    logging::ACCESS_LOGS,
     rule::Syntax,
 };
 use crate::cluster::{
@@ -52,6 +53,8 @@ pub struct EntryPoint {
     pub has_middlewares: bool,
     /// True if routers that name no entry point use this one.
     pub is_default: bool,
+    /// False if the entry point turns off the access log for its routers.
+    pub is_logged: bool,
 }
 
 impl Proxy {
@@ -283,6 +286,7 @@ impl Proxy {
                 redirect("to").filter(|_| is_total).map(str::to_owned)
             },
             has_middlewares: option(name, "http.middlewares").is_some(),
+            is_logged: option(name, ACCESS_LOGS).and_then(parse_bool) != Some(false),
             is_default: name != "traefik" && (!has_marked || is_marked(name)),
         };
         let mut all: Vec<_> = names.iter().map(|n| entry_point(n, option(n, "address"))).collect();

@@ -3,7 +3,8 @@
 use super::{
     EntryPoint, Protocol,
     expression::{Expression, matches_regex},
-    labels::{Kind, Object},
+    labels::{Kind, Object, parse_bool},
+    logging::ACCESS_LOGS,
 };
 use crate::cluster::{HostReference, ServiceId};
 
@@ -71,6 +72,10 @@ pub struct Router {
     pub is_minor_share: bool,
     /// The names of the copies that Traefik may make for entry points, such as `websecure-shop`.
     pub copies: Vec<String>,
+    /// Whether the router or its entry point allows the access log, if that is known.
+    pub is_logged: Option<bool>,
+    /// True if Traefik serves the requests itself, as for its dashboard.
+    pub is_internal: bool,
     pub(super) expression: Expression,
 }
 
@@ -116,6 +121,8 @@ impl Router {
             may_be_unused: false,
             is_minor_share: false,
             copies: Vec::new(),
+            is_logged: object.option(ACCESS_LOGS).and_then(parse_bool),
+            is_internal: object.option("service").is_some_and(|name| name.ends_with("@internal")),
             expression,
         }
     }
