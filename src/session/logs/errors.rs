@@ -133,8 +133,8 @@ impl ErrorReader {
                     self.group(query, &[(log, Extent::Last(limit))], Duration::MAX).await;
                 if let Some(oldest) = scan.oldest {
                     scan.is_sample = is_cut(lines, limit)
-                        || lines > SAMPLE_LINES / 5
-                            && self.was_rotated(log, oldest, Duration::MAX).await;
+                        || log.may_be_rotated(oldest, lines, *query.period.end())
+                            && self.starts_at(log, oldest, Duration::MAX).await;
                 }
                 (scan, lines)
             });
@@ -174,8 +174,9 @@ impl ErrorReader {
         }
         let Some(oldest) = scan.oldest else { return scan };
         if !is_cut(lines, limit) {
-            scan.is_sample =
-                lines > SAMPLE_LINES / 5 && self.was_rotated(log, oldest, time_limit).await;
+            scan.is_sample = lines > SAMPLE_LINES / 5
+                && log.may_be_rotated(oldest, lines, *query.period.end())
+                && self.starts_at(log, oldest, time_limit).await;
             return scan;
         }
         if let Some(moment) = query.moment {
@@ -197,17 +198,13 @@ impl ErrorReader {
         LogScan { is_sample: true, ..scan }
     }
 
-    /// Returns true if a log starts at `oldest`, long after the start of its task and of the period.
-    async fn was_rotated(&self, log: &TaskLog, oldest: Timestamp, time_limit: Duration) -> bool {
+    /// Returns true if the whole log has no line before `oldest`.
+    async fn starts_at(&self, log: &TaskLog, oldest: Timestamp, time_limit: Duration) -> bool {
         let (mut whole, mut first) = (log.clone(), None);
         whole.since = None;
-        if log.is_after_startup(oldest)
-            && log.since.is_some_and(|since| since.age(oldest) > SEEK_TIMEOUT)
-        {
-            let _ = self
-                .read(&whole, Extent::First(1), time_limit, |line| _ = first.get_or_insert(line.at))
-                .await;
-        }
+        let _ = self
+            .read(&whole, Extent::First(1), time_limit, |line| _ = first.get_or_insert(line.at))
+            .await;
         first == Some(oldest.nanos())
     }
 

@@ -38,6 +38,8 @@ pub struct TaskLog {
     pub unreadable_driver: Option<Arc<str>>,
     pub since: Option<Timestamp>,
     pub until: Option<Timestamp>,
+    /// A log whose first line is later than this may have been rotated.
+    pub first_line_by: Timestamp,
     pub(super) name: String,
     pub(super) host: String,
     pub(super) template: u64,
@@ -126,6 +128,7 @@ impl ErrorQuery {
             unreadable_driver: None,
             since: Some(*period.start()),
             until: None,
+            first_line_by: *period.start(),
             name: proxy.service.name.to_string(),
             host: store.node_label(&proxy.node),
             template: proxy.service.template,
@@ -243,6 +246,7 @@ impl TaskLog {
             true => running_since(task, LAST_HOUR),
             false => task.created.map(|at| at.saturating_add(START_DELAY)),
         };
+        let started_at = started_at.unwrap_or(Timestamp::from_nanos(0));
         // The node stamps a change of state before the leader records it.
         let clock_lead =
             task.updated.zip(task.since).map_or(0, |(leader, node)| leader.nanos_until(node));
@@ -254,11 +258,15 @@ impl TaskLog {
             unreadable_driver: task.unreadable_log_driver(store.service(&task.service)).cloned(),
             since: None,
             until: None,
+            first_line_by: store
+                .first_line_expected_by(task)
+                .filter(|_| is_running)
+                .unwrap_or(started_at.saturating_add(MAX_INITIAL_SILENCE)),
             name: store.task_name(task),
             host: task.node.as_ref().map_or_else(String::new, |node| store.node_label(node)),
             template: task.spec.template,
             is_running,
-            started_at: started_at.unwrap_or(Timestamp::from_nanos(0)),
+            started_at,
             clock_lead: clock_lead.max(0),
             created_at: task.created.unwrap_or(Timestamp::from_nanos(0)),
             ended_at: task.since.filter(|_| task.state.is_terminal()),
@@ -272,6 +280,15 @@ impl TaskLog {
         let [first, last] = [group.first, group.last].map(Timestamp::from_nanos);
         self.started_at.age(last) <= STARTUP / 2
             || self.ended_at.is_some_and(|end| first.age(end) <= SHUTDOWN)
+    }
+
+    /// Returns true if a rotation could explain that the `lines` until `now` start only at `oldest`.
+    /// At their rate, the silence before them would have had many more.
+    pub fn may_be_rotated(&self, oldest: Timestamp, lines: usize, now: Timestamp) -> bool {
+        const MIN_MISSING_LINES: f64 = 10.0;
+        let per_second = lines as f64 / oldest.age(now).as_secs_f64().max(1.0);
+        let silence = self.since.map_or(0.0, |since| since.age(oldest).as_secs_f64());
+        oldest > self.first_line_by && silence >= 1.0 && per_second * silence >= MIN_MISSING_LINES
     }
 
     /// Returns true if a line with the time `at` was logged after the task's startup.

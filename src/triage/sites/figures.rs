@@ -22,6 +22,8 @@ pub const FIGURES_PERIOD: Duration = Duration::from_secs(60);
 const MAX_PARTS: usize = 50;
 /// Figures that are older than this show their age.
 const MAX_FRESH_AGE: Duration = Duration::from_secs(20);
+/// A part of a log needs this many seconds or requests to stand for a longer period.
+const MIN_SAMPLE: (f64, u32) = (5.0, 50);
 const UNKNOWN: &str = "–";
 
 #[derive(Clone, Debug)]
@@ -197,11 +199,7 @@ impl SiteTraffic {
         groups.dedup();
         let requests_in = |period: Period| {
             let lists = groups.iter().filter_map(|group| log.requests.get(group));
-            Vec::from_iter(lists.flat_map(|list| {
-                let [from, to] = [period.from, period.to]
-                    .map(|at| list.partition_point(|request| request.at <= at.nanos()));
-                &list[from..to]
-            }))
+            Vec::from_iter(lists.flat_map(|list| within(list, period)))
         };
         let mut all = requests_in(Period { from: log.summary.since, to: end });
         all.sort_by_key(|request| request.at);
@@ -318,6 +316,12 @@ impl SiteTraffic {
     }
 }
 
+fn within(requests: &[LoggedRequest], period: Period) -> &[LoggedRequest] {
+    let [from, to] = [period.from, period.to]
+        .map(|at| requests.partition_point(|request| request.at <= at.nanos()));
+    &requests[from..to]
+}
+
 /// Counts the requests of one period, and extrapolates to the lines that were skipped.
 struct Counter<'a> {
     period: Period,
@@ -328,7 +332,7 @@ struct Counter<'a> {
 }
 
 impl<'a> Counter<'a> {
-    /// Returns `None` if nothing was read in `period`.
+    /// Returns `None` if too little was read in `period`.
     fn new(log: &AccessLog, period: Period, streams: &'a HashSet<NameId>) -> Option<Self> {
         let seconds_read = BTreeMap::from_iter(log.tasks.iter().filter_map(|(index, position)| {
             let skipped: Duration = position
@@ -339,11 +343,14 @@ impl<'a> Counter<'a> {
             (!skipped.is_zero())
                 .then(|| (*index, period.duration().saturating_sub(skipped).as_secs_f64()))
         }));
-        let has_requests = log.requests.values().any(|list| {
-            list.get(list.partition_point(|r| r.at <= period.from.nanos()))
-                .is_some_and(|r| r.at <= period.to.nanos())
-        });
-        (has_requests || seconds_read.is_empty()).then_some(Self { period, seconds_read, streams })
+        let requests = || log.requests.values().flat_map(|list| within(list, period));
+        let is_too_short = |(index, seconds): (&u32, &f64)| {
+            let count = || requests().filter(|r| r.log == *index).map(|r| r.weight).sum::<u32>();
+            *seconds < MIN_SAMPLE.0 && (1..MIN_SAMPLE.1).contains(&count())
+        };
+        let is_known = seconds_read.is_empty()
+            || requests().next().is_some() && !seconds_read.iter().any(is_too_short);
+        is_known.then_some(Self { period, seconds_read, streams })
     }
 
     fn figures(&self, requests: &[&LoggedRequest]) -> Figures {
