@@ -103,8 +103,9 @@ impl SiteCheck {
     /// Returns true if the result shows that the site fails for its users.
     pub fn shows_failure(&self, site: &Site) -> bool {
         // A proxy such as HAProxy responds with 503 to a request for a host that it doesn't know.
+        let is_unproven = site.is_assumed || site.may_be_foreign && self.worked_at.is_none();
         let may_be_unknown_host =
-            site.is_assumed && matches!(self.result, Ok(Response { status: 503, .. }));
+            is_unproven && matches!(self.result, Ok(Response { status: 503, .. }));
         // A refusal may come from a firewall, but not if the proxy has been stopped.
         let has_no_proxy =
             site.stopped_proxy().is_some() && self.result == Err(RequestError::Refused);

@@ -38,6 +38,8 @@ pub struct Site {
     pub is_down: bool,
     /// True if only the number of the port suggests that the site exists.
     pub is_assumed: bool,
+    /// True if only visitors have named the host, and no backend is known for it.
+    pub may_be_foreign: bool,
     /// True for a port of a proxy. Without a host, a request may only reach the proxy's default page.
     pub may_be_default_page: bool,
     /// The port on which to repeat the request if it is redirected to HTTPS. It is set only if the
@@ -255,6 +257,7 @@ fn port_site(service: &Service, port: &Port) -> Option<Site> {
         may_use_plugin: false,
         is_down: false,
         is_assumed: service.probe().is_none(),
+        may_be_foreign: false,
         may_be_default_page: false,
         https_port: None,
         route: 0,
@@ -293,6 +296,8 @@ fn router_sites(
             may_use_plugin: router.may_use_plugin,
             is_down: route.is_down(),
             is_assumed: false,
+            may_be_foreign: router.source == RouteSource::Log
+                && router.proxy.as_ref() == Some(&service.id),
             may_be_default_page: false,
             https_port: None,
             route: 0,

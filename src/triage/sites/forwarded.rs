@@ -1,13 +1,16 @@
 //! Divides the requests in a proxy's log among its hosts and routers.
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, HashSet},
+};
 
 use super::{
     Traffic,
     traffic::{RATE_LIMITED, has_failed, has_succeeded, most_frequent},
 };
 use crate::{
-    cluster::{ForwardedRequests, RequestGroup, Timestamp},
+    cluster::{FailingRequests, ForwardedRequests, RequestGroup, Timestamp},
     logs::{LoggedRequest, NameId},
 };
 
@@ -25,6 +28,27 @@ impl Traffic {
             groups.entry([request.host, request.router, upstream]).or_default().push(*request);
         }
         groups
+    }
+
+    /// Returns the failures in the whole log, except those for hosts that the proxy doesn't serve.
+    pub(super) fn failures_of_served_hosts(&self, now: Timestamp) -> Option<FailingRequests> {
+        let failures = self.failures(now)?;
+        let groups = self.groups();
+        let is_rejected = |requests: &[LoggedRequest]| {
+            !is_served(requests) && requests.iter().any(|r| r.status == RATE_LIMITED)
+        };
+        let rejected: HashSet<NameId> = groups
+            .iter()
+            .filter(|(_, requests)| is_rejected(requests))
+            .filter_map(|([host, ..], _)| *host)
+            .collect();
+        // If no host is served, the rejections may be an outage of all sites.
+        if rejected.is_empty() || !groups.values().any(|requests| is_served(requests)) {
+            return Some(failures);
+        }
+        let others =
+            self.requests.iter().filter(|r| r.host.is_none_or(|host| !rejected.contains(&host)));
+        Self::of_requests(others.copied().collect()).failures(now)
     }
 
     /// Returns the requests for each host and router, busiest first.
@@ -80,9 +104,21 @@ impl Traffic {
             router: name(router),
             observations: group.changes(self, now),
             upstream: name(upstream.filter(|_| lines >= MIN_FORWARDED)),
-            is_sustained: accepted.len() >= SUSTAINED.0
+            is_sustained: is_served(&group.requests)
+                && accepted.len() >= SUSTAINED.0
                 && accepted[accepted.len() - 1].at - accepted[0].at >= SUSTAINED.1,
             failing,
         }
     }
+}
+
+/// Returns true if a host's `requests` show that the proxy serves it. Any host can get a redirect,
+/// a 500 or a 503, or a default page on one port between the rejections on another.
+fn is_served(requests: &[LoggedRequest]) -> bool {
+    let was_forwarded =
+        |r: &LoggedRequest| r.router.or(r.upstream).is_some() || matches!(r.status, 502 | 504);
+    let pages =
+        |run: &[LoggedRequest]| run.iter().filter(|r| matches!(r.status, ..300 | 304)).count();
+    requests.iter().any(was_forwarded)
+        || requests.split(has_failed).any(|run| pages(run) >= MIN_FORWARDED)
 }

@@ -115,7 +115,7 @@ impl Traffic {
             since: *period.start(),
             read_at: now,
             observations: self.changes(self, now),
-            failing_requests: self.failures(now),
+            failing_requests: self.failures_of_served_hosts(now),
             forwarded: self.forwarded(now),
             served_at: self.served_at(),
             home_served_at: self.home_served_at(),
