@@ -145,7 +145,7 @@ pub use store::{
 pub use stray::{Repin, Stray, idle_copies, listed_lineage, older_idle_copy};
 pub use swarm::{InvalidUnlockKey, JoinRole, JoinTokens, SwarmSettings, UnlockKey};
 pub use time::{Since, Timestamp, describe_clock_skew};
-pub use traffic::{AccessLog, LogPosition, RequestGroup};
+pub use traffic::{AccessLog, LogPosition, OwnRequest, RequestGroup};
 pub use transfer::{
     EngineSetup, ImageBuild, NodeSurvey, StaleCopy, Staleness, SurveyQuery, VolumeCopy, VolumeUser,
 };

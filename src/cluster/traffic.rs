@@ -6,7 +6,7 @@ use super::{
     DataKind, FailingRequests, Period, RecentErrors, Route, Service, ServiceId, Store, TaskId,
     Timestamp,
 };
-use crate::logs::{LoggedRequest, NameId, Names};
+use crate::logs::{Fingerprint, LoggedRequest, NameId, Names, RequestLog};
 
 /// How long the failures that an investigation has found take precedence. It reads further back.
 const INVESTIGATION_LEAD: Duration = Duration::from_secs(30);
@@ -26,8 +26,25 @@ pub struct AccessLog {
     pub names: Names,
     /// The task behind each value of [`LoggedRequest::log`].
     pub tasks: BTreeMap<u32, LogPosition>,
+    /// The groups from which skep's own requests were removed, by the time at which each finished.
+    pub own_requests: BTreeMap<Timestamp, RequestGroup>,
     /// How long the last reading took.
     pub cost: Duration,
+}
+
+/// A request that skep has sent to a site of `service`.
+#[derive(Clone, Debug)]
+pub struct OwnRequest {
+    pub service: ServiceId,
+    pub finished_at: Timestamp,
+    pub fingerprint: Fingerprint,
+}
+
+impl OwnRequest {
+    /// Removes the request from `log`, which `writer` has written.
+    pub fn remove_from(&self, log: &mut RequestLog, writer: &ServiceId) -> Option<LoggedRequest> {
+        log.remove_own(&self.fingerprint, self.finished_at.nanos(), self.service == *writer)
+    }
 }
 
 /// How much of one task's log has been read.

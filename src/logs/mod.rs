@@ -44,7 +44,7 @@ pub use recurrence::{Recurrence, Run};
 
 pub use request::{Request, RequestDetails};
 pub use request_log::{
-    ABANDONED, LoggedRequest, MAX_REQUESTS, NameId, Names, RequestLog, streamed_paths,
+    ABANDONED, Fingerprint, LoggedRequest, MAX_REQUESTS, NameId, Names, RequestLog, streamed_paths,
 };
 pub use select::{Criteria, MAX_CONTEXT_LINES, SelectedLine, Selector};
 pub use severity::LogLevel;

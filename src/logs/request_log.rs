@@ -7,6 +7,8 @@ use std::{
     time::Duration,
 };
 
+use serde::{Deserialize, Serialize};
+
 use super::{Request, host_in, line::prefix_of, request::host_in_error};
 
 /// The maximum number of requests that are kept for a log, and for a service. The oldest go first.
@@ -20,7 +22,7 @@ const HEALTH_PATHS: [&str; 9] =
     ["health", "healthz", "healthcheck", "livez", "readyz", "ready", "ping", "up", "metrics"];
 
 /// Stands for a path, a host, a router or an upstream. The same text has the same ID in every log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct NameId(NonZeroU64);
 
 /// The untrusted text behind each [`NameId`].
@@ -107,12 +109,31 @@ pub struct LoggedRequest {
     pub is_local: bool,
     /// True for `GET /`.
     pub is_home: bool,
+    /// True if the line has no user agent, so that skep may have sent the request.
+    pub is_anonymous: bool,
 }
 
 impl LoggedRequest {
     /// Returns true if the client gave up waiting. A search is canceled sooner, while the user keeps typing.
     pub fn was_abandoned(&self) -> bool {
         self.status == ABANDONED && self.duration.is_none_or(|time| time.as_secs() >= 1)
+    }
+}
+
+/// How one of skep's requests appears in a log without user agents.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fingerprint {
+    path: NameId,
+    status: u16,
+    /// The site's host and the names of its router.
+    site: Vec<NameId>,
+}
+
+impl Fingerprint {
+    pub fn new(target: &str, status: u16, site: &[String]) -> Self {
+        let mut names = Names::default();
+        let path = names.add_path("GET", target.split('?').next().unwrap_or(target));
+        Self { path, status, site: site.iter().map(|name| names.add(name)).collect() }
     }
 }
 
@@ -167,6 +188,7 @@ impl RequestLog {
             log: 0,
             weight: 1,
             is_local: request.is_from_loopback(),
+            is_anonymous: details.user_agent.is_none(),
             is_home: path == "/" && request.method == "GET",
         });
         self.drop_oldest();
@@ -213,6 +235,32 @@ impl RequestLog {
         {
             self.requests.retain(|request| !request.is_local);
         }
+    }
+
+    /// Removes the line of a request that skep finished at the time `at`. In the log of the site's
+    /// own service, the line need not name the site.
+    pub fn remove_own(
+        &mut self,
+        own: &Fingerprint,
+        at: i64,
+        is_log_of_site: bool,
+    ) -> Option<LoggedRequest> {
+        /// Allows for the way back to skep and for the clocks, in nanoseconds.
+        const TOLERANCE: i64 = 1_000_000_000;
+        let is_alike = |r: &LoggedRequest| {
+            let is_for_site = match r.host.or(r.router) {
+                Some(name) if !own.site.is_empty() => own.site.contains(&name),
+                _ => is_log_of_site,
+            };
+            is_for_site
+                && r.is_anonymous
+                && (r.path, r.status, r.weight) == (own.path, own.status, 1)
+        };
+        let [from, to] = [-TOLERANCE, TOLERANCE]
+            .map(|offset| self.requests.partition_point(|r| r.at < at.saturating_add(offset)));
+        let alike = (from..to).filter(|index| is_alike(&self.requests[*index]));
+        let nearest = alike.min_by_key(|index| self.requests[*index].at.abs_diff(at))?;
+        self.requests.remove(nearest)
     }
 
     fn drop_oldest(&mut self) {

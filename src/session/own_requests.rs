@@ -32,16 +32,19 @@ impl OwnRequests {
         wall_clock().add_nanos(self.skew)
     }
 
-    /// Records a request that has just finished. Don't record a request that shows a site to fail,
-    /// because its errors may explain the failure.
-    pub(super) async fn record(
-        &self,
-        service: &ServiceId,
-        sent_at: Timestamp,
-        response: Option<(u64, u16)>,
-    ) {
-        let request =
-            SentRequest { service: service.clone(), sent_at, finished_at: self.now(), response };
+    /// Describes a request that has just finished, without its response.
+    pub(super) fn finished(&self, service: &ServiceId, sent_at: Timestamp) -> SentRequest {
+        SentRequest {
+            service: service.clone(),
+            sent_at,
+            finished_at: self.now(),
+            response: None,
+            fingerprint: None,
+            has_failed: false,
+        }
+    }
+
+    pub(super) async fn record(&self, request: SentRequest) {
         self.recent.send_modify(|recent| {
             recent.push(request.clone());
             recent.drain(..recent.len().saturating_sub(MAX_RECENT));

@@ -16,6 +16,8 @@ use super::{
 use crate::{
     cluster::{ContainerId, RequestError, RequestResult, Response, SiteCheck, is_failure},
     engine::{Engine, LogRequest},
+    logs::{ABANDONED, Fingerprint},
+    state::SentRequest,
     triage::{evidence::SiteQuery, reach::TargetUrl},
 };
 
@@ -38,7 +40,7 @@ pub(super) async fn test_site(access: &LogAccess, query: &SiteQuery) -> RequestR
 
 async fn request(access: &LogAccess, query: &SiteQuery) -> RequestResult {
     let LogAccess { manager, own_requests, .. } = access;
-    let SiteQuery { site, node, port, is_https, is_manager } = query;
+    let SiteQuery { site, node, port, is_https, is_manager, logged_names } = query;
     if node.is_embedded() {
         return simulated_response(manager, query).await;
     }
@@ -63,11 +65,15 @@ async fn request(access: &LogAccess, query: &SiteQuery) -> RequestResult {
             get_unverified(manager.connector(), SocketAddr::new(address.ip(), port), &url).await;
     }
     let check = SiteCheck::new(result, sent_at);
-    if !check.shows_failure(site) {
-        let response =
-            check.result.as_ref().ok().map(|response| (site.request_key(), response.status));
-        own_requests.record(&site.service, sent_at, response).await;
-    }
+    let has_failed = check.shows_failure(site);
+    let status = check.result.as_ref().ok().map(|response| response.status);
+    let sent = SentRequest {
+        response: status.filter(|_| !has_failed).map(|status| (site.request_key(), status)),
+        fingerprint: Some(Fingerprint::new(&site.path, status.unwrap_or(ABANDONED), logged_names)),
+        has_failed,
+        ..own_requests.finished(&site.service, sent_at)
+    };
+    own_requests.record(sent).await;
     check.result
 }
 

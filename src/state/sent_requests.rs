@@ -9,11 +9,14 @@ use super::{
     own_file::{read_last_lines, replace},
     timeline::History,
 };
-use crate::cluster::{ServiceId, Timestamp};
+use crate::{
+    cluster::{OwnRequest, ServiceId, Timestamp},
+    logs::Fingerprint,
+};
 
 /// The size of the part that is read, which holds about 2,000 requests. The file is cut back to
 /// this size whenever it has doubled.
-const RETAINED_BYTES: u64 = 256 << 10;
+const RETAINED_BYTES: u64 = 512 << 10;
 
 /// A request to a site of `service`. The times are on the manager's clock.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,6 +26,18 @@ pub struct SentRequest {
     pub finished_at: Timestamp,
     /// The key of the site's request and the status of its response, if there was one.
     pub response: Option<(u64, u16)>,
+    pub fingerprint: Option<Fingerprint>,
+    /// True if the request showed its site to fail. The errors that it caused may explain the failure.
+    #[serde(default)]
+    pub has_failed: bool,
+}
+
+impl SentRequest {
+    /// Returns what is needed to find the request in an access log.
+    pub fn into_own(self) -> Option<OwnRequest> {
+        let Self { service, finished_at, fingerprint, .. } = self;
+        Some(OwnRequest { service, finished_at, fingerprint: fingerprint? })
+    }
 }
 
 impl History {

@@ -114,12 +114,23 @@ impl ErrorReader {
                 tally.add_to_baseline(log, scan);
             }
         }
-        let own = &self.access.own_requests;
-        let stored = self.stored_requests.get_or_init(|| own.stored()).await;
-        for request in stored.iter().chain(&own.recent()) {
-            tally.add_own_request(&request.service, [request.sent_at, request.finished_at]);
+        for request in self.sent_requests().await {
+            if !request.has_failed {
+                tally.add_own_request(&request.service, [request.sent_at, request.finished_at]);
+            }
+            request.into_own().iter().for_each(|own| tally.remove_own_request(own));
         }
         tally.finish()
+    }
+
+    /// Returns each request of this process and of those that share its state directory once.
+    async fn sent_requests(&self) -> Vec<SentRequest> {
+        let own = &self.access.own_requests;
+        let mut all = self.stored_requests.get_or_init(|| own.stored()).await.clone();
+        all.extend(own.recent());
+        all.sort_by_key(|request| (request.finished_at, request.sent_at));
+        all.dedup();
+        all
     }
 
     pub async fn read_access_log(&self, reading: &AccessLogQuery) -> AccessLog {
@@ -139,7 +150,9 @@ impl ErrorReader {
                 (scan, lines)
             });
         }
-        reading.finish(futures_util::future::join_all(scans).await, started_at.elapsed())
+        let (scans, cost) = (futures_util::future::join_all(scans).await, started_at.elapsed());
+        let own = self.sent_requests().await.into_iter().filter_map(SentRequest::into_own);
+        reading.finish(scans, &Vec::from_iter(own), cost)
     }
 
     async fn scan<'q>(

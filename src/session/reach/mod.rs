@@ -89,7 +89,8 @@ impl<'a> Tracer<'a> {
             if let Some((service, exchange)) = trace.backend().zip(exchange.as_ref())
                 && !is_failure(&exchange.result)
             {
-                self.logs.own_requests.record(&service.id, sent_at, None).await;
+                let own = &self.logs.own_requests;
+                own.record(own.finished(&service.id, sent_at)).await;
             }
             // Only a plain HTTP request is ever redirected, so this repeats at most once.
             let location =

@@ -7,7 +7,7 @@ use super::{
     UnreadLog, line_changes::LogReach,
 };
 use crate::{
-    cluster::{ServiceId, TaskId, Timestamp},
+    cluster::{OwnRequest, ServiceId, TaskId, Timestamp},
     logs::{ErrorGroup, Group, GroupKind, GroupTable, RequestLog, mask_credentials},
     triage::sites::{Traffic, request_changes::Replica, traffic::OwnSeries},
 };
@@ -155,6 +155,11 @@ impl<'q> ErrorTally<'q> {
         if self.query.fronts.contains(service) {
             self.own_requests.entry(service.clone()).or_default().push(times.map(Timestamp::nanos));
         }
+    }
+
+    /// Keeps a request of skep from counting as traffic. Call this after adding the logs.
+    pub fn remove_own_request(&mut self, own: &OwnRequest) {
+        own.remove_from(&mut self.request_log, &self.query.service);
     }
 
     pub fn finish(mut self) -> ServiceErrors {

@@ -17,6 +17,8 @@ pub struct SiteQuery {
     pub is_https: bool,
     /// True if `node` is the manager that skep is connected to.
     pub is_manager: bool,
+    /// The host and the routers by which an access log may name the site.
+    pub logged_names: Vec<String>,
 }
 
 impl SiteQuery {
@@ -27,7 +29,10 @@ impl SiteQuery {
         if entry.port.mode != PublishMode::Host && store.lacks_ipvs(&node.id) {
             return None;
         }
+        let router = store.wiring().route_of(site).and_then(|route| route.router());
+        let routers = router.into_iter().flat_map(|router| router.logged_names());
         Some(Self {
+            logged_names: routers.chain(site.host.clone()).collect(),
             site: site.clone(),
             node: node.clone(),
             port: entry.port.published.try_into().ok()?,

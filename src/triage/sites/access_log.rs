@@ -1,10 +1,16 @@
 //! Reads only the new lines of an access log, and keeps its recent requests in bounded memory.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    sync::Arc,
+    time::Duration,
+};
 
-use super::Traffic;
+use super::{Traffic, forwarded::group_of};
 use crate::{
-    cluster::{AccessLog, LogPosition, Period, Service, Since, Store, Timestamp},
+    cluster::{
+        AccessLog, LogPosition, OwnRequest, Period, RequestGroup, Service, Since, Store, Timestamp,
+    },
     logs::{LoggedRequest, MAX_REQUESTS, RequestLog},
     triage::{
         errors::{ErrorQuery, LogScan, TaskLog},
@@ -90,7 +96,12 @@ impl AccessLogQuery {
     }
 
     /// Adds the scan of each log, with its number of lines, to the requests that were known.
-    pub fn finish(&self, scans: Vec<(LogScan, usize)>, cost: Duration) -> AccessLog {
+    pub fn finish(
+        &self,
+        scans: Vec<(LogScan, usize)>,
+        own: &[OwnRequest],
+        cost: Duration,
+    ) -> AccessLog {
         let (mut requests, mut tasks) = self.known_requests();
         let (start, now) = self.query.period.clone().into_inner();
         let mut unread = Vec::new();
@@ -140,12 +151,36 @@ impl AccessLogQuery {
             }
         }
         requests.drop_health_checks(&self.query.health_paths);
+        let own_requests = self.remove_own(&mut requests, own);
         let traffic = Traffic::new(requests);
         let mut summary = traffic.to_evidence(self.query.service.clone(), &(self.since..=now));
         summary.sampled_since =
             tasks.values().flat_map(|position| &position.gaps).map(|gap| gap.to).max();
         summary.unread = unread;
-        AccessLog { summary, requests: traffic.groups(), names: traffic.names, tasks, cost }
+        let mut requests = traffic.groups();
+        // If a log has only skep's requests, its site is known to have no visitors.
+        for group in own_requests.values() {
+            requests.entry(*group).or_default();
+        }
+        AccessLog { summary, requests, names: traffic.names, tasks, own_requests, cost }
+    }
+
+    /// Removes each of skep's requests, unless an earlier reading has done so.
+    fn remove_own(
+        &self,
+        log: &mut RequestLog,
+        own: &[OwnRequest],
+    ) -> BTreeMap<Timestamp, RequestGroup> {
+        let mut removed =
+            self.previous.as_ref().map(|log| log.own_requests.clone()).unwrap_or_default();
+        for request in own {
+            if let Entry::Vacant(entry) = removed.entry(request.finished_at)
+                && let Some(line) = request.remove_from(log, &self.query.service)
+            {
+                entry.insert(group_of(&line));
+            }
+        }
+        removed.split_off(&self.since)
     }
 
     /// Returns the requests and the positions of the last reading that are still needed.

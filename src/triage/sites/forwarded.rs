@@ -20,12 +20,16 @@ const SUSTAINED: (usize, i64) = (10, 20_000_000_000);
 /// The number of lines from which a host with an upstream counts. A catch-all forwards any host.
 const MIN_FORWARDED: usize = 3;
 
+pub(super) fn group_of(request: &LoggedRequest) -> RequestGroup {
+    let upstream = request.upstream.filter(|_| request.host.or(request.router).is_none());
+    [request.host, request.router, upstream]
+}
+
 impl Traffic {
     pub(super) fn groups(&self) -> BTreeMap<RequestGroup, Vec<LoggedRequest>> {
         let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for request in &self.requests {
-            let upstream = request.upstream.filter(|_| request.host.or(request.router).is_none());
-            groups.entry([request.host, request.router, upstream]).or_default().push(*request);
+            groups.entry(group_of(request)).or_default().push(*request);
         }
         groups
     }

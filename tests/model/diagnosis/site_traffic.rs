@@ -46,7 +46,7 @@ fn read_log_of(service: &str, store: &mut Store, log: &Log, now: Timestamp) {
     let scan = LogScan { newest, is_sample: count == limit, ..scan(lines, [None; 2]) };
     store.apply(
         Delta::Evidence(Reading::AccessLog(
-            reading.finish(vec![(scan, count)], Duration::ZERO).into(),
+            reading.finish(vec![(scan, count)], &[], Duration::ZERO).into(),
         )),
         now,
     );

@@ -148,6 +148,18 @@ impl Router {
             && self.names().any(|own| own == name)
     }
 
+    /// Returns the names that the router may have in Traefik's log.
+    pub fn logged_names(&self) -> impl Iterator<Item = String> {
+        let providers: &[&str] = match self.source {
+            RouteSource::Labels => &["swarm", "docker"],
+            RouteSource::File => &["file"],
+            RouteSource::Declared | RouteSource::Log => &[],
+        };
+        self.names().flat_map(move |name| {
+            providers.iter().map(move |provider| format!("{name}@{provider}"))
+        })
+    }
+
     /// Returns the names of the router and of its copies, without the provider.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         std::iter::once(&self.name).chain(&self.copies).map(String::as_str)
