@@ -180,6 +180,12 @@ pub fn requests_failing(cx: &Context<'_>) -> Vec<Finding> {
         let own = || outages.iter().filter(|(site, _)| site.service == service.id);
         let logged =
             own().find_map(|(site, outage)| Some((*site, outage, outage.logged_failures?)));
+        // A weighted site has several services, and the log may show that another of them fails.
+        let is_due_to_other = |site: &Site| {
+            store.wiring().route_of(site).is_some_and(|route| store.route_failures(route).is_some())
+                && store.most_failing_route(&service.id).is_none()
+        };
+        let logged = logged.filter(|(site, ..)| !is_due_to_other(site));
         let (failures, onset) = match logged {
             Some((.., failures)) => (failures, onset_of(own().map(|(_, outage)| outage))),
             None => failures_without_site(cx, service)?,

@@ -50,5 +50,11 @@ pub fn responsible_services<'s>(
     site: &'s Site,
 ) -> impl Iterator<Item = &'s ServiceId> {
     let front = site.entry.as_ref().map(|entry| &entry.front);
-    [Some(&site.service), signals::faulty_service(store, site), front].into_iter().flatten()
+    let alike = store.wiring().routes().iter().filter(|route| route.address() == site.address);
+    let members = alike.map(|route| &route.service);
+    [&site.service]
+        .into_iter()
+        .chain(signals::faulty_service(store, site))
+        .chain(members)
+        .chain(front)
 }

@@ -234,13 +234,7 @@ impl Target {
                 "No request was sent. To send one, ask about a URL such as https://{host}/"
             ));
         }
-        for proxy in store.proxies_with_files() {
-            let gaps = store.proxy_files(&proxy.id).into_iter().flat_map(|files| &files.gaps);
-            notes.extend(
-                gaps.take(2)
-                    .map(|gap| format!("{} may have more sites, because {gap}", proxy.name)),
-            );
-        }
+        notes.extend(store.skipped_route_files());
         // Merged advice lists its objects as related problems.
         let advice = problems.iter().filter(|problem| problem.severity == Severity::Advice);
         let advice = advice.flat_map(|p| p.with_related()).filter(|p| p.subject != Subject::Other);

@@ -39,5 +39,6 @@ pub mod wall;
 pub mod why;
 pub mod wiring;
 
+mod site_figures;
 mod site_stories;
 mod site_traffic;
