@@ -162,8 +162,8 @@ impl ListKind for SiteKind {
         column("REQ/S", (5, 7), 1, true, |r, _| rate_cell(r.figures()), |r, _| descending(r.figures().map(|f| f.per_second))),
         column("FAILED", (6, 7), 0, true, |r, _| failed_cell(r.figures()), |r, _| descending(r.figures().and_then(|f| f.failed_share))),
         column("P95", (5, 7), 2, true, |r, _| latency_cell(r.figures(), r.is_slow()), |r, _| descending(r.figures().and_then(|f| Some(f.p95?.as_secs_f64())))),
-        column("LAST 15 MINUTES", (15, 40), 3, false, chart_cell, |_, _| Key::Position),
-        column("STATE", (10, 10), 0, false, |r, _| Cell::new(r.label(), state_slot(r.state())), |r, _| Key::Number(r.state() as i64)),
+        column("LAST 15 MINUTES", (23, 40), 3, false, chart_cell, |_, _| Key::Position),
+        column("STATE", (10, 10), 4, false, |r, _| Cell::new(r.label(), state_slot(r.state())), |r, _| Key::Number(r.state() as i64)),
         column("TASKS", (5, 9), 5, true, |r, _| Cell::text(r.status.tasks()), |r, _| Key::Number(r.status.running as i64)),
         column("VIA", (12, 24), 6, false, |r, _| Cell::dim(&*r.status.via), |r, _| Key::text(&*r.status.via)),
         column("CAUSE", (30, 90), 7, false, |r, _| Cell::dim(r.status.faults.first().map_or("", |f| &f.cause)), |r, _| Key::Number(r.state() as i64)),
@@ -354,7 +354,11 @@ impl Screen for Routes {
         self.sites.draw(Cx { focused: cx.focused && !self.are_parts_focused, ..cx }, frame, top);
         let sample = if figures.is_sample { " (~ from a sample)" } else { "" };
         let title = Line::styled(
-            format!(" {}, last minute{sample} ", text::clean(&row.status.address)),
+            format!(
+                " {} ({}), last minute{sample} ",
+                text::clean(&row.status.address),
+                row.label()
+            ),
             cluster.style(Slot::Title),
         );
         let is_focused = cx.focused && self.are_parts_focused;

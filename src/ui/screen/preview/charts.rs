@@ -153,8 +153,10 @@ pub(in crate::ui) fn draw(
     };
 
     let width = area.width.saturating_sub(LABEL_WIDTH + 1);
-    let mut plot = Rect { x: area.x + LABEL_WIDTH, width, height: rows / all.len() as u16, ..area };
-    for series in &all {
+    let mut plot = Rect { x: area.x + LABEL_WIDTH, width, ..area };
+    let count = all.len() as u16;
+    for (index, series) in (0..).zip(&all) {
+        plot.height = rows / count + u16::from(index < rows % count);
         series.draw(cluster, steps, frame, plot);
         plot.y += plot.height;
     }
