@@ -96,6 +96,8 @@ pub struct Triage {
     rebuilt_at: Option<Timestamp>,
     onsets: OnsetWriter,
     known_causes: KnownCauses,
+    /// True if logs and measurements may only explain the trouble of sites.
+    is_unattended: bool,
     /// The second and the evidence revision at which the sites were last advanced.
     sites_advanced_at: Option<(i64, u64)>,
 }
@@ -124,11 +126,21 @@ impl Triage {
             onsets: OnsetWriter::default(),
             known_causes: KnownCauses::default(),
             sites_advanced_at: None,
+            is_unattended: false,
         }
     }
 
     pub fn ignore_rule(&mut self, rule: RuleId) {
         self.thresholds.ignore.insert(rule.to_string());
+    }
+
+    /// Turns the rules off or on whose findings need a person's judgment, such as a new error in a log.
+    pub fn set_unattended(&mut self, is_unattended: bool, store: &Store) {
+        if std::mem::replace(&mut self.is_unattended, is_unattended) != is_unattended
+            && store.has_searched_logs()
+        {
+            self.enqueue_all(store);
+        }
     }
 
     /// Returns the problems by severity, with new ones first within each severity. Acknowledged or
@@ -337,9 +349,11 @@ impl Triage {
     /// Runs all enabled rules on `subject`.
     fn evaluate(&mut self, store: &Store, now: Timestamp, subject: Subject) {
         let context = Context::new(store, now, &self.thresholds);
-        let ignored = |id: &str| self.thresholds.ignore.contains(id);
-        let enabled_rules =
-            || RULES.iter().enumerate().filter(|(_, rule)| !ignored(rule.id.as_str()));
+        let is_ignored = |rule: RuleId| {
+            self.thresholds.ignore.contains(rule.as_str())
+                || self.is_unattended && needs_judgment(rule)
+        };
+        let enabled_rules = || RULES.iter().enumerate().filter(|(_, rule)| !is_ignored(rule.id));
         let mut findings: RuleFindings = Vec::new();
         match &subject {
             Subject::Service(id) => {
@@ -639,4 +653,9 @@ impl Triage {
 fn fingerprint(problem: &Problem) -> String {
     let cause = problem.cause.map_or("", RuleId::as_str);
     format!("{} {} {cause}", problem.rule, problem.severity.as_str())
+}
+
+fn needs_judgment(rule: RuleId) -> bool {
+    use RuleId::{DependencyFailing, ErrorsNew, ErrorsOnOneNode, LimitReached};
+    matches!(rule, ErrorsNew | ErrorsOnOneNode | DependencyFailing | LimitReached)
 }

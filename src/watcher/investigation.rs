@@ -5,7 +5,7 @@ use crate::{
     cluster::{NodeId, TaskId},
     session::{Collected, Command},
     triage::{
-        SiteRequests,
+        Problem, SiteRequests,
         evidence::{Batch, Depth, EvidenceKey, EvidenceRequest, Scope, Situation, Watchlist},
     },
 };
@@ -24,6 +24,20 @@ impl Watcher {
     pub fn ignore_rule(&mut self, rule: crate::triage::RuleId) {
         self.thresholds.ignore.insert(rule.to_string());
         self.triage.ignore_rule(rule);
+    }
+
+    /// Sets whether nobody is there to judge the errors of running tasks. Those errors then only explain
+    /// the trouble of sites, and are forgotten once it is over.
+    pub fn set_unattended(&mut self, is_unattended: bool) {
+        self.triage.set_unattended(is_unattended, &self.store);
+        if is_unattended && !self.has_site_problem() {
+            self.store.forget_recent_errors();
+        }
+    }
+
+    /// Returns true if failing or slow requests need attention.
+    pub fn has_site_problem(&self) -> bool {
+        self.active_problems().flat_map(Problem::with_related).any(Problem::is_about_requests)
     }
 
     /// Changes the evidence that is read regularly.

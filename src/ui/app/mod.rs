@@ -354,10 +354,7 @@ impl App {
         // Rows are refreshed only for the visible cluster.
         let is_shown = self.visible_cluster() == Some(index);
         let is_on_wall = self.multi_cluster.active == Some(MultiClusterView::Wall);
-        if is_on_wall {
-            // The errors of running tasks need a person's judgment, so they never reach the wall.
-            self.clusters[index].model.live_mut().forget_recent_errors();
-        }
+        self.clusters[index].model.watcher.set_unattended(is_on_wall);
         let shows_routes = is_shown && self.layers[index].screens.view == View::Routes;
         let sites = self.clusters[index].settings.thresholds.site_requests != SiteRequests::Never;
         let traffic = self.layers[index].screens.preview.needs_fresh_traffic();
@@ -367,6 +364,9 @@ impl App {
         if is_on_wall {
             let model = &mut self.clusters[index].model;
             model.site_traffic.refresh(model.watcher.store());
+            if model.watcher.has_site_problem() {
+                self.clusters[index].follow_up();
+            }
         }
         if is_shown {
             self.clusters[index].follow_up();

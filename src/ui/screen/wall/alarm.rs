@@ -80,7 +80,9 @@ impl Alarms {
                 self.findings.insert(key, disconnect);
             }
             for problem in cluster.active_problems().filter(|p| p.severity == Severity::Critical) {
-                let key = (no, problem.rule.as_str(), problem.object.clone());
+                // Finding the cause of an outage must not raise its alarm again.
+                let symptom = problem.trace.as_ref().map_or(problem, |trace| &trace.symptom);
+                let key = (no, symptom.rule.as_str(), symptom.object.clone());
                 let mut finding = finding(cluster, problem, now);
                 match previous.remove(&key) {
                     Some(existing) => finding.carry_over(&existing),

@@ -231,8 +231,9 @@ impl<'a> Assessment<'a> {
         if !matches!(problem.rule, RuleId::SiteFailing | RuleId::RequestsFailing) {
             return problem.rule;
         }
+        let symptom = problem.trace.as_ref().map_or(problem, |trace| &trace.symptom);
         let own =
-            self.outages().filter(|(site, _)| problem.subject.service() == Some(&site.service));
+            self.outages().filter(|(site, _)| symptom.subject.service() == Some(&site.service));
         own.map(|(_, state)| state).min().and_then(rule_of).unwrap_or(problem.rule)
     }
 

@@ -61,14 +61,9 @@ impl Tile {
         }
     }
 
-    /// Marks the tile as the cause of an outage, if `is_cause` is true. Its state becomes a detail.
+    /// Marks the tile as the cause of an outage, if `is_cause` is true.
     pub fn marked(self, is_cause: bool) -> Self {
-        if !is_cause {
-            return self;
-        }
-        let details = self.details.iter().map(|detail| format!("({} {detail})", self.state));
-        let details = details.chain([format!("({})", self.state)]).collect();
-        Self { state: "CAUSE".into(), details, ..self }
+        if is_cause { Self { state: "CAUSE".into(), ..self } } else { self }
     }
 
     pub fn is_unhealthy(&self) -> bool {
