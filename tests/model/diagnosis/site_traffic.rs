@@ -3,17 +3,21 @@
 use std::time::Duration;
 
 use skep::{
-    cluster::{Delta, Reading, Store, Timestamp},
+    cluster::{Delta, Reading, RequestError, Response, SITE_ENTRY, SiteState, Store, Timestamp},
     triage::{
         RuleId, Severity, Thresholds, Triage,
         errors::LogScan,
         evidence::RECENT_PERIOD,
         problems,
+        reach::{ReachReport, Verdict},
         sites::{AccessLogQuery, FIGURES_PERIOD, SiteRow},
     },
 };
 
-use super::traces::{APP, Shop, WEB, healthy};
+use super::{
+    sites::{reading, status},
+    traces::{APP, Shop, WEB, healthy},
+};
 use crate::support::{
     cluster_fixture::{NOW, ago},
     errors_fixture::{Log, scan},
@@ -219,4 +223,77 @@ fn bursts_of_errors_and_timeouts_are_one_outage_and_all_count_as_failed() {
     let with_stream =
         [proxied("/", 200, 10, (400, 0)), proxied("/events", 499, 9_000, (400, 0))].concat();
     assert_eq!(row(&after_readings(&with_stream, [0])).figures().unwrap().failed_share, Some(0.0));
+}
+
+/// Returns the log of a site that has failed during the `outage`, and has worked before and after it.
+fn with_outage(outage @ (start, end): (i64, i64)) -> Log {
+    [
+        proxied("/", 200, 10, (400, start)),
+        proxied("/", 500, 1, outage),
+        proxied("/", 200, 10, (end, 0)),
+    ]
+    .concat()
+}
+
+#[test]
+fn site_is_recovering_while_its_figures_include_the_outage() {
+    let state = |end| row(&after_readings(&with_outage((200, end)), [0])).site_state.unwrap();
+    assert_eq!([0, 25, 90].map(state), [SiteState::Down, SiteState::Recovering, SiteState::Ok]);
+}
+
+#[test]
+fn proxy_is_blamed_only_for_requests_that_belong_to_no_site() {
+    let through = |router: &str, log: Log| {
+        Log::from_iter(log.into_iter().map(|(age, line)| (age, line.replace("web@", router))))
+    };
+    // The successes of another router make the recovery less certain in the log as a whole.
+    let recovered =
+        [with_outage((200, 4)), through("other@", proxied("/", 200, 10, (400, 0)))].concat();
+    assert_eq!(rules(&after_readings(&recovered, [0])), []);
+    let unknown_fails =
+        [proxied("/", 200, 10, (400, 0)), through("other@", with_outage((200, 0)))].concat();
+    assert_eq!(rules(&after_readings(&unknown_fails, [0])), [RuleId::RequestsFailing]);
+}
+
+#[test]
+fn outage_ends_only_when_the_application_answers_again() {
+    let ends_with = |first, last| {
+        let (mut store, mut triage) = watched(&Log::new(), []);
+        for (result, age) in [(first, 60), (status(502), 30), (last, 0)] {
+            store.apply(reading("shop.example", result), ago(age));
+            triage.update(&mut store, ago(age));
+        }
+        !triage.problems().iter().any(|problem| problem.needs_attention())
+    };
+    let not_found =
+        || Ok(Response { status: 404, content_length: Some(19), ..Response::default() });
+    assert!(ends_with(status(200), status(200)));
+    assert!(ends_with(not_found(), not_found()), "an API has no home page");
+    assert!(!ends_with(status(200), not_found()));
+    assert!(!ends_with(status(200), Err(RequestError::Refused)));
+}
+
+#[test]
+fn outage_that_two_instances_have_recorded_is_listed_once() {
+    let log = with_outage((200, 100));
+    let mut store = healthy().cluster.store();
+    for ages in [[180, 90, 0], [150, 45, 0]] {
+        store.load_history(watched(&log, ages).0.journal().iter().cloned().collect());
+    }
+    let entries = store.journal().iter().filter(|entry| &*entry.kind == SITE_ENTRY);
+    assert_eq!(Vec::from_iter(entries.map(|entry| entry.at)), [ago(199), ago(90)]);
+}
+
+#[test]
+fn successful_request_is_no_yes_while_the_users_requests_fail() {
+    let verdict = |end| {
+        let mut report = ReachReport {
+            verdict: Verdict::Yes,
+            steps: Vec::new(),
+            site: Some("shop.example".into()),
+        };
+        report.add_logged_failures(&watched(&with_outage((200, end)), [150, 0]).0);
+        report.verdict
+    };
+    assert_eq!([0, 100].map(verdict), [Verdict::No, Verdict::Yes]);
 }

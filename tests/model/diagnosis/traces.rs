@@ -548,6 +548,21 @@ fn incident_is_resolved_once_and_keeps_its_cause() {
 }
 
 #[test]
+fn cause_outlives_its_reading_until_new_readings_no_longer_show_it() {
+    let (mut store, _) = hanging().measured(APP, to_database(30, 5, Some(5))).investigate();
+    let mut triage = Triage::new(Thresholds::default());
+    let mut cause_at = |store: &mut Store, now| {
+        triage.update(store, now);
+        triage.problems()[0].object.clone()
+    };
+    assert_eq!([NOW, ago(-120)].map(|now| cause_at(&mut store, now)), [DB, DB]);
+    let mut log = store.recent_errors(&store.service_by_name(DB).unwrap().id).unwrap().clone();
+    log.read_at = ago(-121);
+    store.apply(Delta::Evidence(Reading::RecentErrors(log)), ago(-121));
+    assert_eq!(cause_at(&mut store, ago(-121)), WEB);
+}
+
+#[test]
 fn release_that_has_served_requests_is_not_blamed_for_a_server_that_hangs() {
     let cause = |age| {
         failing(500, 60)
