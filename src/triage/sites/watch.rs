@@ -76,7 +76,11 @@ fn next_event(
             let last_end = last.map(|(_, at)| at);
             let is_due = match outage.ended_at {
                 None => !outage.is_start_provisional,
-                Some(end) => Some(end) > last_end && end.age(now) < RELAPSE_WINDOW,
+                // The upper limit keeps an outage from being recorded again after its entries were pruned.
+                Some(end) => {
+                    Some(end) > last_end
+                        && (RELAPSE_WINDOW..4 * RELAPSE_WINDOW).contains(&end.age(now))
+                }
             };
             let start =
                 last_end.map_or(outage.started_at, |end| outage.started_at.max(end.add_nanos(1)));
