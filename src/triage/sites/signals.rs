@@ -21,6 +21,8 @@ pub(super) struct Signals<'s> {
     pub request: Option<(RequestOutcome, &'s SiteCheck)>,
     /// `None` if no log shows the requests of the site's users.
     pub log: Option<LogSignal>,
+    /// True until the first reading of the log that may have those requests.
+    pub is_log_unread: bool,
     /// The service whose spec, tasks or sockets explain why skep's request has not succeeded.
     pub faulty_service: Option<&'s ServiceId>,
 }
@@ -63,6 +65,9 @@ impl<'s> Signals<'s> {
         Self {
             request,
             log: route.and_then(|route| LogSignal::read(store, site, route, now)),
+            is_log_unread: route
+                .and_then(|route| store.traffic_source(route))
+                .is_some_and(|source| store.access_log(&source.id).is_none()),
             faulty_service: is_unsuccessful.then(|| faulty_service(store, site)).flatten(),
         }
     }

@@ -91,7 +91,7 @@ fn add_signals(mut outage: SiteOutage, signals: &Signals<'_>, now: Timestamp) ->
         add_log(&mut outage, log);
     }
     // A reading right after the start may have too few failures to date the outage.
-    outage.is_start_provisional &= signals.log.is_some()
+    outage.is_start_provisional &= (signals.log.is_some() || signals.is_log_unread)
         && outage.logged_failures.is_none()
         && outage.started_at.age(now) < MAX_LOG_WAIT;
     outage

@@ -297,3 +297,13 @@ fn successful_request_is_no_yes_while_the_users_requests_fail() {
     };
     assert_eq!([0, 100].map(verdict), [Verdict::No, Verdict::Yes]);
 }
+
+#[test]
+fn outage_is_dated_by_the_log_even_if_the_response_arrives_first() {
+    let (mut store, mut triage) = watched(&Log::new(), []);
+    store.apply(reading("shop.example", status(500)), ago(1));
+    triage.update(&mut store, ago(1));
+    read(&mut store, &with_outage((200, 0)), NOW);
+    triage.update(&mut store, NOW);
+    assert_eq!(store.site_outages(NOW)[0].from, ago(199));
+}
