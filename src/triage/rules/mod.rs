@@ -90,7 +90,7 @@ rules! {
     DiskFull = "disk-full", Node, Warning, Standalone, 61, Node(nodes::disk_full), "tasks are failing because their node is out of disk space";
     NodeStalled = "node-stalled", Log, Warning, Standalone, 61, Node(stuck::node_stalled), "a node is ready, but the new tasks of several services are stuck on it";
     SiteSlow = "site-slow", Log, Warning, Standalone, 60, Shared(sites::site_slow), "an access log shows that most requests take over a second, and five times as long as before; never in `check` or an alert";
-    SiteCertificate = "site-certificate", Request, Warning, Standalone, 60, Shared(sites::site_certificate), "the certificate for a site's host has expired; only advice during its last seven days";
+    SiteCertificate = "site-certificate", Request, Warning, Standalone, 60, Shared(sites::site_certificate), "the certificate for a site's host has expired; advice shortly before";
     NameAmbiguous = "name-ambiguous", Wiring, Warning, Standalone, 60, Shared(wiring::name_ambiguous), "a host name that a service uses resolves to several services, or to another stack's instead of its own";
     RouteDegraded = "route-degraded", Wiring, Warning, Standalone, 60, Shared(wiring::route_degraded), "some requests to a site fail or reach another service, or its certificate resolver does not exist";
     ServiceBelow = "service-below", Shortage, Warning, Symptom, 60, Service(service::below), "a service has fewer running tasks than desired";
