@@ -22,7 +22,7 @@ const ALLOWED_IMPORTS: &[(&str, &[&str])] = &[
     ("config", &["triage", "text"]),
     ("connect", &["config", "text"]),
     ("triage", &["cluster", "logs", "text"]),
-    ("state", &["cluster", "triage", "text"]),
+    ("state", &["cluster", "triage", "logs", "text"]),
     ("help", &["text"]),
     ("action/spec", &["cluster", "text"]),
     // A conversion produces parts of a recording, and a stack plan reports what it can't convert.
