@@ -335,7 +335,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { cases: 48, failure_persistence: None, ..ProptestConfig::default() })]
+        #![proptest_config(ProptestConfig { cases: if std::env::var_os("SKEP_SWEEPS").is_some() { 48 } else { 6 }, failure_persistence: None, ..ProptestConfig::default() })]
 
         /// The result must not depend on the element sizes or the chunk boundaries.
         #[test]

@@ -148,7 +148,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { cases: 24, failure_persistence: None, ..ProptestConfig::default() })]
+        #![proptest_config(ProptestConfig { cases: if std::env::var_os("SKEP_SWEEPS").is_some() { 24 } else { 4 }, failure_persistence: None, ..ProptestConfig::default() })]
 
         /// Covers task environments from 1 byte to 4 MiB and chunks from 1 byte to 256 KiB.
         #[test]

@@ -300,21 +300,10 @@ fn play(seed: u64, screen: Screen) {
     assert_records(&story, &driver, &records);
 }
 
-fn play_all(seeds: Range<u64>, screen: Screen) {
-    Sweep::Ordinary.one_in(12, seeds).into_iter().for_each(|seed| play(seed, screen));
-}
-
 #[test]
-fn overview_tells_one_story_about_each_outage() {
-    play_all(0..12, Screen::Overview);
-}
-
-#[test]
-fn sites_view_tells_one_story_about_each_outage() {
-    play_all(12..24, Screen::Sites);
-}
-
-#[test]
-fn wall_tells_one_story_about_each_outage() {
-    play_all(24..36, Screen::Wall);
+fn every_screen_tells_one_story_about_each_outage() {
+    let screens = [(0..12, Screen::Overview), (12..24, Screen::Sites), (24..36, Screen::Wall)];
+    for (seeds, screen) in Sweep::Essential.one_in(3, screens) {
+        Sweep::Ordinary.one_in(12, seeds).into_iter().for_each(|seed| play(seed, screen));
+    }
 }
