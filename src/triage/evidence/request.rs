@@ -219,12 +219,16 @@ fn host_pause(id: &NodeId, login: Login, cx: &Situation<'_>) -> Duration {
 fn site_pause(address: &str, cx: &Situation<'_>) -> Duration {
     let check = cx.store.wiring().site(address).and_then(|site| cx.store.site_check(site));
     let has_outage = cx.store.watched_site(address).is_some_and(|status| status.state.is_outage());
+    let route = cx.store.wiring().site(address).and_then(|site| cx.store.wiring().route_of(site));
+    let has_logged_failures = route
+        .and_then(|route| cx.store.route_failures(route))
+        .is_some_and(|failures| failures.status >= crate::logs::ABANDONED);
     let is_settling =
         || cx.store.wiring().site(address).is_some_and(|site| cx.store.is_settling(site, cx.now));
     Duration::from_secs(match check {
         // A user is probably waiting to see whether a change has ended the outage.
         _ if has_outage && is_settling() => 5,
-        Some(check) if has_outage || is_failure(&check.result) => 15,
+        Some(check) if has_outage || has_logged_failures || is_failure(&check.result) => 15,
         // Such a request proves little, and may add an error to the application's log.
         Some(check) if check.is_always_declined => 300,
         _ => 60,

@@ -268,7 +268,10 @@ pub(in crate::triage) fn failing_requests(
 pub fn site_slow(cx: &Context<'_>) -> Vec<Finding> {
     let finding = |service: &Service| {
         let (slowdown, since, read_at) = slow_requests(cx.store, &service.id)?;
-        cx.is_recent(read_at, EVIDENCE_VALIDITY).then(|| {
+        let sites = cx.store.wiring().sites().iter().filter(|site| site.service == service.id);
+        let is_recovering = sites.map(|site| site_state(cx.store, site, cx.now)).min()
+            == Some(SiteState::Recovering);
+        (!is_recovering && cx.is_recent(read_at, EVIDENCE_VALIDITY)).then(|| {
             Finding::warning(predicate(format!("answers in {slowdown}")), Onset::At(since))
                 .about(Subject::Service(service.id.clone()))
                 .explanation("These are the median durations in an access log.")

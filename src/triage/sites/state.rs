@@ -128,7 +128,17 @@ fn continues(outage: &SiteOutage, signals: &Signals<'_>, now: Timestamp) -> bool
     let awaits_log = outage.failed_request.is_some()
         && signals.log.is_some_and(|log| log.read_at < outage.last_seen)
         && outage.last_seen.age(now) < MAX_LOG_WAIT;
-    request_fails || log_shows_failures || awaits_log || signals.faulty_service.is_some()
+    // On a quiet site, a pause between two visitors looks like the end of the failures.
+    let awaits_visitor = signals
+        .log
+        .zip(outage.logged_failures)
+        .is_some_and(|(log, failures)| log.served_at < Some(failures.first))
+        && outage.last_seen.age(now) < MAX_LOG_WAIT;
+    request_fails
+        || log_shows_failures
+        || awaits_log
+        || awaits_visitor
+        || signals.faulty_service.is_some()
 }
 
 fn state_in_outage(last: SiteState, outage: &SiteOutage, signals: &Signals<'_>) -> SiteState {
@@ -165,11 +175,12 @@ fn state_without_outage(
     let has_just_ended = last
         .and_then(|outage| outage.ended_at)
         .is_some_and(|at| at.age(log.read_at) < FIGURES_PERIOD);
-    if log.is_slow {
+    // The requests that timed out during an outage look like a slowdown.
+    if log.is_slow && !has_just_ended {
         SiteState::Slow
     } else if !responds && !serves_users {
         SiteState::Untested
-    } else if has_just_ended || log.has_recent_episode {
+    } else if has_just_ended || log.has_recent_episode && log.failures.is_none() {
         SiteState::Recovering
     } else {
         SiteState::Ok

@@ -307,3 +307,26 @@ fn outage_is_dated_by_the_log_even_if_the_response_arrives_first() {
     triage.update(&mut store, NOW);
     assert_eq!(store.site_outages(NOW)[0].from, ago(199));
 }
+
+#[test]
+fn change_from_timeouts_to_errors_is_no_recovery() {
+    let failures = [proxied("/", 499, 9_000, (12, 6)), proxied("/", 500, 1, (6, 0))].concat();
+    let log = [proxied("/", 200, 10, (400, 12)), vec![failures; 5].concat()].concat();
+    assert_ne!(row(&after_readings(&log, [0])).site_state, Some(SiteState::Recovering));
+}
+
+#[test]
+fn slowdown_after_an_outage_is_reported_only_if_it_outlasts_the_recovery() {
+    let log = [
+        proxied("/", 200, 10, (600, 200)),
+        proxied("/", 504, 5_000, (200, 100)),
+        proxied("/", 200, 5_000, (100, 0)),
+    ]
+    .concat();
+    let open = |ages: &[i64]| {
+        let (_, triage) = watched(&log, ages.iter().copied());
+        Vec::from_iter(triage.problems().iter().filter(|p| p.needs_attention()).map(|p| p.rule))
+    };
+    assert_eq!(open(&[150, 80]), []);
+    assert_eq!(open(&[150, 80, 0]), [RuleId::SiteSlow]);
+}
