@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::FIGURES_PERIOD;
 use crate::{
     cluster::{
-        EVIDENCE_VALIDITY, Fact, FailingRequests, Observation, RecentErrors, RequestError,
+        EVIDENCE_VALIDITY, Fact, FailingRequests, Logging, Observation, RecentErrors, RequestError,
         Response, Route, ServiceId, Site, SiteCheck, Slowdown, Store, Timestamp,
     },
     logs::ABANDONED,
@@ -133,9 +133,13 @@ impl LogSignal {
         let groups = || store.requests_of_route(route, Some(log));
         let (failures, served_at) =
             (store.route_failures(route), groups().filter_map(|group| group.served_at).max());
-        let logs_this_site =
-            store.traffic_source(route).is_some_and(|source| source.id == proxy.id)
-                && groups().any(|group| group.count > 0);
+        // After the log has been turned off, the proxy's old tasks still have their lines.
+        let is_turned_off = store.logging_of(&proxy.id) == Some(Logging::Off)
+            && served_at.is_some()
+            && served_at < store.representative_task(proxy).and_then(|task| task.since);
+        let logs_this_site = !is_turned_off
+            && store.traffic_source(route).is_some_and(|source| source.id == proxy.id)
+            && groups().any(|group| group.count > 0);
         (logs_this_site || failures.is_some()).then(|| Self {
             requests: groups().map(|group| group.count).sum(),
             served_at,
