@@ -494,6 +494,8 @@ impl Triage {
                 (&p.subject, p.cause) == (&record.subject, record.cause)
                     && p.preceding_change == record.preceding_change
                     && p.incident_key() == record.incident_key()
+// Each outage of a site keeps a record of its own.
+&& (!record.is_about_requests() || p.since == record.since)
             };
             if !self.problems.iter().any(is_repetition) {
                 self.problems.push(Arc::clone(record));

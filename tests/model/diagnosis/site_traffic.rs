@@ -330,3 +330,18 @@ fn slowdown_after_an_outage_is_reported_only_if_it_outlasts_the_recovery() {
     assert_eq!(open(&[150, 80]), []);
     assert_eq!(open(&[150, 80, 0]), [RuleId::SiteSlow]);
 }
+
+#[test]
+fn second_outage_of_the_same_kind_keeps_the_record_of_the_first() {
+    let periods = [
+        (200, (800, 600)),
+        (500, (600, 550)),
+        (200, (550, 200)),
+        (500, (200, 150)),
+        (200, (150, 0)),
+    ];
+    let log = periods.map(|(status, period)| proxied("/", status, 10, period)).concat();
+    let (_, triage) = watched(&log, [560, 500, 160, 100]);
+    let records = triage.problems().iter().filter(|problem| problem.is_about_requests());
+    assert_eq!(Vec::from_iter(records.filter_map(|p| p.resolved_at)), [ago(100), ago(500)]);
+}
