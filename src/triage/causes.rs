@@ -77,6 +77,8 @@ impl CauseEdge {
                 )
             }
             Self::NoAddress(_) => false,
+            // Between two crashes, the server is not reported as down.
+            Self::Server(_, ServerFault::Down) if problem.rule == R::CrashLoop => true,
             Self::Server(..) | Self::Stop { .. } => problem.is_service_down(),
             Self::Proxy(_) => {
                 problem.is_service_down()

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     cluster::{
-        ListenFault, NetworkId, NodeId, ReachedLimit, Service, ServiceId, Slowdown, Store,
+        ListenFault, NetworkId, NodeId, ReachedLimit, Service, ServiceId, Slowdown, Store, Task,
         Timestamp,
     },
     logs::{ErrorKind, is_about_exhausted_pool},
@@ -39,6 +39,8 @@ pub(super) enum Sign {
     Starting,
     /// The service had no tasks at the onset, and has only just been scaled up.
     Returned,
+    /// The service was crashing, and a change has only just replaced its tasks.
+    Repaired,
     NotListening(ListenFault),
     Limit(ReachedLimit),
     Changed(SpecChange),
@@ -354,7 +356,19 @@ impl<'a> Case<'a> {
             .filter(|task| task.is_wanted())
             .filter_map(|task| task.created)
             .max();
+        // The clients keep failing for a moment after a fix, which must not move the blame to them.
+        let has_crashed = |task: &Task| {
+            task.failed()
+                && task.since < changed_at
+                && self
+                    .symptom
+                    .onset
+                    .is_some_and(|onset| task.since >= Some(onset.earliest_cause()))
+        };
+        let is_repaired =
+            changed_at.is_some_and(is_after_onset) && store.tasks_of(&service.id).any(has_crashed);
         match store.tally(&service.id).running {
+            1.. if is_repaired => Some((Sign::Repaired, true)),
             0 => Some((Sign::Starting, is_timely(Some(newest?), false))),
             _ => Some((Sign::NotListening(self.closed_port(index)?), is_timely(newest, false))),
         }

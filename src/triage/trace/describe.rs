@@ -42,6 +42,7 @@ impl Case<'_> {
         let mut text = match (sign, error) {
             (Some(Sign::Stopped), _) => "has 0 replicas".to_owned(),
             (Some(Sign::Starting), _) => "has no running task yet".to_owned(),
+            (Some(Sign::Repaired), _) => "has just started to run again".to_owned(),
             (Some(Sign::Returned), _) => "has just been scaled up again".to_owned(),
             (Some(Sign::Limit(limit)), _) => limit.to_string(),
             (Some(Sign::Slow(slowdown)), _) => format!("answers in {slowdown}"),
@@ -138,6 +139,7 @@ impl Case<'_> {
         match sign {
             Sign::Stopped if suspect.service.is_stopped() => "is stopped".into(),
             Sign::Stopped => "is scaled to 0".into(),
+            Sign::Repaired => "was crashing".into(),
             Sign::Returned => "was scaled to 0".into(),
             Sign::Broken(_) => "is failing".into(),
             Sign::Starting => "is restarting".into(),

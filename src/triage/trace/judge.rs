@@ -143,6 +143,7 @@ impl<'a> Judge<'a> {
                 | Sign::Broken(_)
                 | Sign::Starting
                 | Sign::Returned
+                | Sign::Repaired
                 | Sign::Removed { .. },
             ) => true,
             // A deploy often covers a whole stack. A 5xx status puts the fault on the server's side.

@@ -7,6 +7,7 @@ use std::{collections::HashMap, time::Duration};
 use super::{
     case::{Case, Sign},
     judge::Verdict,
+    onset::SpecChange,
 };
 use crate::cluster::{ServiceId, Timestamp};
 
@@ -37,6 +38,7 @@ impl KnownCause {
                     | Sign::Broken(_)
                     | Sign::Starting
                     | Sign::Returned
+                    | Sign::Repaired
                     | Sign::Removed { .. }
             )
         })?;
@@ -51,15 +53,21 @@ impl KnownCause {
         let has_equal_rival = latest.cause.as_ref().map(Sign::is_independent_of_client)
             >= Some(self.sign.is_independent_of_client());
         // A change may have been the fix, which must not be offered again.
-        let was_changed = case.store.spec_changed_at(cause) != self.changed_at;
+        let sign = match &self.sign {
+            sign if case.store.spec_changed_at(cause) == self.changed_at => sign.clone(),
+            Sign::Changed(_) => {
+                Sign::Changed(SpecChange::undone_release(cause, case.store, case.now)?)
+            }
+            _ => return None,
+        };
         let read_at = case.store.recent_errors(&cause.id)?.read_at;
         let was_reexamined = self.confirmed_at.age(read_at) > REEXAMINATION_TIME;
-        if has_equal_rival || was_changed || was_reexamined {
+        if has_equal_rival || was_reexamined {
             return None;
         }
         let index_of =
             |id: &ServiceId| case.suspects.iter().position(|suspect| suspect.service.id == *id);
         let path = self.path.iter().map(index_of).collect::<Option<_>>()?;
-        Some(Verdict { path, cause: Some(self.sign.clone()), leads: Vec::new() })
+        Some(Verdict { path, cause: Some(sign), leads: Vec::new() })
     }
 }

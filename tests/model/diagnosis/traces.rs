@@ -563,6 +563,21 @@ fn cause_outlives_its_reading_until_new_readings_no_longer_show_it() {
 }
 
 #[test]
+fn server_whose_crashes_were_just_fixed_stays_the_cause_for_a_minute() {
+    let cause = |fixed_age| {
+        let mut shop =
+            failing(500, 200).logs_since(WEB, "ERROR no response", 200).released(APP, fixed_age);
+        let mut crashed = shop.cluster.tasks[1].clone();
+        (crashed.id, crashed.state, crashed.desired) =
+            ("crashed".into(), TaskState::Failed, TaskState::Shutdown);
+        crashed.since = Some(ago(190));
+        shop.cluster.tasks.push(crashed);
+        shop.cause()
+    };
+    assert_eq!([20, 100].map(cause), [Some(APP), Some(WEB)]);
+}
+
+#[test]
 fn release_that_has_served_requests_is_not_blamed_for_a_server_that_hangs() {
     let cause = |age| {
         failing(500, 60)
