@@ -1,6 +1,9 @@
 //! Reduces the problems of a cluster to one typed status for each service, each node and the whole.
 
-use std::collections::{HashMap, HashSet};
+use std::{
+    cmp::Reverse,
+    collections::{HashMap, HashSet},
+};
 
 use ratatui::style::{Color, Modifier, Style};
 
@@ -165,7 +168,7 @@ pub(super) struct Assessment<'a> {
     pub status: Status,
     /// The worst status of each object that has an open problem.
     subjects: HashMap<Subject, Status>,
-    /// Each site with its state, sorted by address.
+    /// Each site with its state, sorted by address, except that the busiest outages come first.
     pub sites: Vec<(&'a Site, SiteState)>,
     /// The objects that are known to cause the outage of a site.
     pub causes: HashSet<&'a Subject>,
@@ -174,11 +177,14 @@ pub(super) struct Assessment<'a> {
 impl<'a> Assessment<'a> {
     pub fn new(cluster: &'a Cluster) -> Self {
         let (watcher, store) = (cluster.watcher(), cluster.model.live());
-        let sites = store
-            .wiring()
-            .sites()
-            .iter()
-            .map(|site| (site, site_state(store, site, cluster.manager_now())));
+        let mut sites = Vec::from_iter(store.wiring().sites());
+        sites.sort_by_key(|site| {
+            Reverse(
+                store.watched_site(&site.address).and_then(|status| Some(status.outage()?.traffic)),
+            )
+        });
+        let sites =
+            sites.into_iter().map(|site| (site, site_state(store, site, cluster.manager_now())));
         let (subjects, causes) = Default::default();
         let mut this =
             Self { cluster, status: Status::Ok, subjects, sites: sites.collect(), causes };
@@ -248,8 +254,10 @@ impl<'a> Assessment<'a> {
                     || problem.is_service_down()
                     || problem.rule == RuleId::RouteBroken)
         };
-        let explained =
-            self.cluster.active_problems().filter(|root| root.certainty() == Certainty::Cause);
+        let explained = self
+            .cluster
+            .active_problems()
+            .filter(|root| root.certainty() == Certainty::Cause && !is_only_own_error(root));
         explained
             .filter(|root| root.with_related().any(is_outage))
             .map(|root| &root.subject)
@@ -333,4 +341,12 @@ fn rule_of(state: SiteState) -> Option<RuleId> {
         SiteState::Slow => Some(RuleId::SiteSlow),
         SiteState::Untested | SiteState::Recovering | SiteState::Responds | SiteState::Ok => None,
     }
+}
+
+/// Returns true if a trace has ended in the site's own service, without a change or a fix. The real
+/// cause may then be a server that logs nothing.
+fn is_only_own_error(root: &Problem) -> bool {
+    root.trace.as_ref().is_some_and(|trace| trace.symptom.subject == root.subject)
+        && root.preceding_change.is_none()
+        && root.fixes.is_empty()
 }
