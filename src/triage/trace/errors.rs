@@ -116,7 +116,8 @@ impl Case<'_> {
         if logged.is_request || logged.is_provoked || !(logged.keeps_occurring || follows_probe) {
             return None;
         }
-        let read_from = store.recent_errors(&suspect.service.id)?.read_from();
+        let log = store.recent_errors(&suspect.service.id)?;
+        let read_from = log.read_from();
         let is_symptom = symptom.error == Some(logged);
         let (began_at, count) = match symptom
             .onset
@@ -136,8 +137,8 @@ impl Case<'_> {
             index > 0 && !names_server && is_about_dropped_connection(&logged.error.line);
 
         let requests = store.failing_requests(&symptom.service.id);
-        let accompanies_failures =
-            occurs_with(logged, failures).or(requests.map(|r| 2 * count >= r.failed as u64));
+        let accompanies_failures = occurs_with(logged, failures, log.read_at)
+            .or(requests.map(|r| 2 * count >= r.failed as u64));
         // Many programs fail to reach some host in the background, without harm to their requests.
         let is_background = matches!(peer, Peer::Host(_)) && accompanies_failures == Some(false);
         let is_rare = peer == Peer::None
@@ -225,10 +226,11 @@ impl Case<'_> {
 }
 
 /// Returns whether `error` occurs at most of the latest `failures`, unless too few can be compared.
-fn occurs_with(error: &RunningError, failures: &Recurrence) -> Option<bool> {
+/// A log can show nothing about the failures after `read_at`, the time at which it was read.
+fn occurs_with(error: &RunningError, failures: &Recurrence, read_at: Timestamp) -> Option<bool> {
     let times = error.recurrence.times();
-    let oldest = times.first()? - SAME_MOMENT;
-    let comparable = Vec::from_iter(failures.times().iter().filter(|at| **at >= oldest));
+    let covered = times.first()? - SAME_MOMENT..=read_at.nanos().max(*times.last()?) + SAME_MOMENT;
+    let comparable = Vec::from_iter(failures.times().iter().filter(|at| covered.contains(*at)));
     let matched =
         comparable.iter().filter(|at| times.iter().any(|own| (own - **at).abs() <= SAME_MOMENT));
     (comparable.len() > 1).then(|| matched.count() * 2 > comparable.len())
