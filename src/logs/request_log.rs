@@ -245,7 +245,7 @@ impl RequestLog {
         at: i64,
         is_log_of_site: bool,
     ) -> Option<LoggedRequest> {
-        /// Allows for the way back to skep and for the clocks, in nanoseconds.
+        /// The tolerance for network latency and clock skew, in nanoseconds.
         const TOLERANCE: i64 = 1_000_000_000;
         let is_alike = |r: &LoggedRequest| {
             let is_for_site = match r.host.or(r.router) {

@@ -134,7 +134,7 @@ impl Triage {
         self.thresholds.ignore.insert(rule.to_string());
     }
 
-    /// Turns the rules off or on whose findings need a person's judgment, such as a new error in a log.
+    /// Sets unattended mode, which skips the rules that need a person's judgment, such as `errors-new`.
     pub fn set_unattended(&mut self, is_unattended: bool, store: &Store) {
         if std::mem::replace(&mut self.is_unattended, is_unattended) != is_unattended
             && store.has_searched_logs()

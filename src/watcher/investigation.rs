@@ -26,8 +26,8 @@ impl Watcher {
         self.triage.ignore_rule(rule);
     }
 
-    /// Sets whether nobody is there to judge the errors of running tasks. Those errors then only explain
-    /// the trouble of sites, and are forgotten once it is over.
+    /// Turns unattended mode, which the wall uses, on or off. In that mode, logged errors only explain
+    /// the problems of sites, and are discarded once those problems are resolved.
     pub fn set_unattended(&mut self, is_unattended: bool) {
         self.triage.set_unattended(is_unattended, &self.store);
         if is_unattended && !self.has_site_problem() {

@@ -13,7 +13,7 @@ use crate::{
 
 /// How long requests must be slow to count. New tasks are often slow for a moment.
 const MIN_SLOW_TIME: Duration = Duration::from_secs(15);
-/// How long failures may take to stand out in a proxy's log after they have begun.
+/// The time after the first failure by which a proxy's log has enough failures to detect.
 const DETECTION_TIME: Duration = Duration::from_secs(15);
 
 /// The input from which [`super::state::advance`] decides the state of a site.

@@ -152,7 +152,7 @@ fn state_in_outage(last: SiteState, outage: &SiteOutage, signals: &Signals<'_>) 
         .log
         .is_some_and(|log| log.served_at.is_none_or(|at| at.age(log.read_at) > MAX_SERVING_PAUSE));
     let is_down = match signals.request {
-        // A recovery is under way, and the remaining readings will end the outage.
+        // The log shows a recovery, and the remaining readings will end the outage.
         _ if was_down && signals.log.is_none_or(|log| log.failures.is_none()) => true,
         Some((RequestOutcome::Failed, _)) => most_fail || has_stopped_serving,
         _ if was_down => most_fail || has_stopped_serving,

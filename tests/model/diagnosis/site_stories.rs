@@ -1,5 +1,5 @@
 //! Plays seeded outages to the whole UI, with readings that arrive late and in any order, and checks
-//! at every second that its screens tell one story.
+//! at every second that its screens agree.
 
 use std::{ops::Range, time::Duration};
 
@@ -301,7 +301,7 @@ fn play(seed: u64, screen: Screen) {
 }
 
 #[test]
-fn every_screen_tells_one_story_about_each_outage() {
+fn all_screens_agree_throughout_each_outage() {
     let screens = [(0..12, Screen::Overview), (12..24, Screen::Sites), (24..36, Screen::Wall)];
     for (seeds, screen) in Sweep::Essential.one_in(3, screens) {
         Sweep::Ordinary.one_in(12, seeds).into_iter().for_each(|seed| play(seed, screen));
