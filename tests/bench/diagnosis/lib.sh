@@ -65,6 +65,7 @@ pass() { right=$((right + 1)); record "$@"; }
 expect() { site=$1 objects=$2 may_change=$2; facts=("${@:3}"); }
 also() { site2=$1 objects2=$2; facts2=("${@:3}"); }
 investigate() { # NAME. Saves the answer as text and as JSON, and sets "code" and "took".
+  [ -z "${RECORD:-}" ] || "$BENCH/record" "$RECORD" "$1" "$LAB"/n{1,2,3}/docker.sock
   local t=$EPOCHREALTIME; s why >"$OUT/$1" 2>&1; code=$?; took="why $(awk "BEGIN {printf \"%.1f\", $EPOCHREALTIME - $t}")s at load $(cut -d' ' -f1 /proc/loadavg)"
   s why --json >"$OUT/$1.json" 2>/dev/null
 }
