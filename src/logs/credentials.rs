@@ -37,6 +37,9 @@ impl fmt::Display for Quote {
 /// The forms of a credential. The two groups match the text to keep before and after it.
 static FORMS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
     const NAME: &str = "(?i-u:pass(?:word|wd|phrase)?|pwd|secret|token|(?:api|access|account|private|secret)[_-]?key)";
+    const PARAMETER: &str = "(?i-u:key|sig|signature|auth|credential|jwt|session(?:_?id)?|appid)";
+    const AUTHORIZATION: &str = r#"(?i-u:authorization)\\?["']? ?(?::|=>?) ?\[?\\?["']?"#;
+    const TOKEN: &str = "[A-Za-z0-9._~+/=-]";
     const VALUE: &str = r#"(?:\\?"[^"]*"|'[^']*'|[^ &;,"']+)"#;
     [
         // A password in a URL or in a Go data source name can contain any character.
@@ -50,7 +53,15 @@ static FORMS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
         format!(
             "((?:mysql|mariadb)[a-z]* (?:.* )?-p|redis-cli (?:.* )?-a |curl (?:.* )?-u ){VALUE}()"
         ),
-        "((?i-u:bearer|authorization: basic) )[A-Za-z0-9._~+/=-]{6,}()".to_owned(),
+        "((?i-u:bearer) )[A-Za-z0-9._~+/=-]{6,}()".to_owned(),
+        format!("({AUTHORIZATION}(?i-u:basic|token|api-?key|key|bot|negotiate) ){TOKEN}{{6,}}()"),
+        // With an unknown scheme or none, only the length tells a token from a sentence.
+        format!("({AUTHORIZATION}(?:[A-Za-z0-9-]{{1,16}} )?){TOKEN}{{17,}}()"),
+        format!(r#"([?&](?:[A-Za-z_-]*{PARAMETER}|code|sid)=)[^ &"'\\)]+()"#),
+        r"((?i-u:password|identified (?:with [a-z0-9_]+ )?(?:by|as))(?: E?| ?\())'(?:[^']|'')*'()"
+            .to_owned(),
+        r#"((?i-u:identified by) )"[^"]*"()"#.to_owned(),
+        "(://)[A-Za-z0-9_-]{16,}(@)".to_owned(),
         r#"((?i-u:cookie)["']?: ?\[?["']?[^ =;"']+=)[^ ;"']+(?:; ?[^ =;"']+=[^ ;"']*)*()"#
             .to_owned(),
         // Traefik quotes an entry of a user list that it can't parse.
@@ -62,8 +73,12 @@ static FORMS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
     .collect()
 });
 
-/// Replaces the passwords, tokens and keys in `line` with `<hidden>`. A credential that has neither
-/// a name nor a known prefix can't be recognized.
+/// Matches the start of a URL or of a request, and then its path and query.
+static TARGETS: LazyLock<Option<Regex>> =
+    LazyLock::new(|| Regex::new(r#"(://[^ /?"']+|url: |GET |POST |PUT )([/?][^ "']{20,})"#).ok());
+
+/// Replaces the passwords, tokens and keys in `line` with `<hidden>`. Outside a URL, a credential
+/// that has neither a name nor a known prefix can't be recognized.
 pub fn mask_credentials(line: &str) -> Quote {
     let mut line = line.to_owned();
     for form in FORMS.iter() {
@@ -71,7 +86,35 @@ pub fn mask_credentials(line: &str) -> Quote {
             line = form.replace_all(&line, hide_value).into_owned();
         }
     }
+    if let Some(targets) = TARGETS.as_ref().filter(|targets| targets.is_match(&line)) {
+        let hide = |found: &Captures<'_>| found[1].to_owned() + &hide_random_words(&found[2]);
+        line = targets.replace_all(&line, hide).into_owned();
+    }
     Quote(line)
+}
+
+/// Hides the parts of a URL that look random. The path of a webhook is its credential.
+fn hide_random_words(target: &str) -> String {
+    const MIN_TOKEN_BYTES: usize = 20;
+    replace_words(target, "<hidden>", |word| {
+        let has_mixed_case = word.contains(char::is_uppercase) && word.contains(char::is_lowercase);
+        let has_digit = word.contains(|c: char| c.is_ascii_digit());
+        // The slug of a page has hyphens or underscores, but rarely capitals and digits as well.
+        let looks_random = match word.contains(['-', '_']) {
+            true => has_mixed_case && has_digit,
+            false => has_mixed_case || has_digit,
+        };
+        word.len() >= MIN_TOKEN_BYTES && looks_random
+    })
+}
+
+fn replace_words(text: &str, replacement: &str, is_replaced: impl Fn(&str) -> bool) -> String {
+    let is_separator = |c: char| !c.is_ascii_alphanumeric() && !"_-+".contains(c);
+    let parts = text.split_inclusive(is_separator).flat_map(|part| {
+        let (word, separator) = part.split_at(part.trim_end_matches(is_separator).len());
+        [if is_replaced(word) { replacement } else { word }, separator]
+    });
+    parts.collect()
 }
 
 /// Hides quoted values, query strings, email addresses and long words with digits. Ordinary lines have
@@ -84,13 +127,9 @@ pub(super) fn hide_values(text: &str) -> String {
         .ok()
     });
     let text = VALUES.as_ref().map(|values| values.replace_all(text, "$1$2…")).unwrap_or_default();
-    let is_separator = |c: char| !c.is_ascii_alphanumeric() && !"_-+".contains(c);
-    let parts = text.split_inclusive(is_separator).flat_map(|part| {
-        let (word, separator) = part.split_at(part.trim_end_matches(is_separator).len());
-        let may_be_token = word.len() >= 12 && word.contains(|c: char| c.is_ascii_digit());
-        [if may_be_token { "…" } else { word }, separator]
-    });
-    parts.collect()
+    replace_words(&text, "…", |word| {
+        word.len() >= 12 && word.contains(|c: char| c.is_ascii_digit())
+    })
 }
 
 /// Replaces the text between the two groups. Its quotation marks stay, so that JSON stays valid.
@@ -122,6 +161,15 @@ mod tests {
             "Command '['dump', '--password', 'hunter2']' returned 1",
             "Authorization: Bearer hunter2",
             "rejected ghp_hunter2hunter2",
+            "slow https://maps.test/find?q=x&key=hunter2",
+            "PUT /a?X-Amz-Signature=hunter2 failed",
+            "retrying https://chat.test/bot1234567:AAhunter2-Value5For6This/send",
+            "Max retries exceeded with url: /services/T0/B0/hunter2hunter2hunter2",
+            "can't reach https://hunter2hunter2hunter2@errors.test/4",
+            "rejected Authorization: Token hunter2",
+            r#"{"headers":{"Authorization":["SSWS hunter2hunter2hunter2"]}}"#,
+            "STATEMENT: ALTER ROLE shop WITH PASSWORD 'it''s hunter2'",
+            "CREATE USER shop IDENTIFIED WITH ed25519 BY 'hunter2'",
         ] {
             let masked = mask_credentials(line);
             assert!(!masked.contains("hunter2") && masked.contains("<hidden>"), "{masked}");
@@ -138,6 +186,9 @@ mod tests {
             "DB_PASSWORD: must be set",
             "Access denied for user 'app'@'10.0.1.4' (using password: YES)",
             "GET http://api:8080/users failed",
+            "GET https://blog.test/the-ten-best-posts-of-2026?page=2 failed",
+            "authorization: permission denied",
+            "can't open '/var/lib/app/0123456789abcdef0123456789/index'",
         ] {
             assert_eq!(&*mask_credentials(line), line);
         }
