@@ -40,12 +40,25 @@ pub(super) fn message_of(line: &str, label_end: Option<usize>) -> String {
         None if label_end.is_none() => logfmt_message(line),
         None => None,
     };
-    let message = message.unwrap_or_else(|| text_message(line, label_end));
+    let message = without_frames(message.unwrap_or_else(|| text_message(line, label_end)));
     let message = if message.contains(char::is_alphabetic) { &message } else { line };
     match PACKAGE.as_ref() {
         Some(package) => package.replace_all(message.trim(), "$1$2$3$4$5").into_owned(),
         None => message.to_owned(),
     }
+}
+
+/// Removes the frames of a stack trace whose line breaks a server has escaped or replaced.
+fn without_frames(mut message: String) -> String {
+    if let Some(start) = message.find("Stack trace:").filter(|start| *start > 0) {
+        message.truncate(start);
+    }
+    if !message.contains(r"\n") {
+        return message;
+    }
+    let is_frame =
+        |part: &str| part.is_empty() || part.starts_with("  ") || part.starts_with(r"\t");
+    Vec::from_iter(message.split(r"\n").filter(|part| !is_frame(part))).join(r"\n")
 }
 
 pub(super) fn has_error_field(line: &str) -> bool {

@@ -28,6 +28,11 @@ fn rows(answer: &Explanation) -> Vec<(&str, &str)> {
     answer.differences.rows.iter().map(|row| (&*row.name, row.observation.fact.id())).collect()
 }
 
+fn quotes(answer: &Explanation) -> Vec<&str> {
+    let lines = answer.differences.rows.iter().filter_map(|row| row.observation.line.as_ref());
+    lines.map(|line| &*line.text).collect()
+}
+
 #[test]
 fn new_error_is_shown_with_a_single_ordinary_line_and_a_line_that_stopped() {
     let shop = healthy()
@@ -144,4 +149,18 @@ fn line_at_the_asked_time_comes_before_a_change_minutes_away() {
         .log(APP, once(200, "ERROR broken pipe"))
         .released(WEB, 470);
     assert_eq!(rows(&shop.why_at(Some(ago(400))))[0], (DB, "new-line"));
+}
+
+#[test]
+fn quote_keeps_the_reason_and_not_the_frames_of_a_trace_on_one_line() {
+    for trace in [
+        r"\nStack trace:".to_owned() + &r"\n#1 /srv/Loader.php(41): called from here".repeat(9),
+        r"\n\tat shop.Loader.load(Loader.java:41): called from here".repeat(9),
+    ] {
+        let line = format!("ERROR Unable to open the theme{trace}");
+        assert_eq!(
+            quotes(&healthy().logs_since(APP, &line, 60).why()),
+            ["Unable to open the theme"]
+        );
+    }
 }
