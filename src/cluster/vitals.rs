@@ -17,6 +17,8 @@ pub const VITALS_VALIDITY: Duration = Duration::from_secs(90);
 const MIN_THROTTLED_PERCENT: u8 = 50;
 const MIN_PROCESSES_PERCENT: u64 = 90;
 const MIN_OPEN_FILES_PERCENT: u64 = 95;
+/// The usage from which a limit on processes or files counts as reached.
+const REACHED_PERCENT: u64 = 98;
 
 /// The vitals of one task, or the reason that they could not be read.
 #[derive(Clone, Debug)]
@@ -82,7 +84,7 @@ pub struct Connections {
     pub waits: Option<Vec<Duration>>,
 }
 
-/// A limit that a task has reached.
+/// A limit that a task has reached or is close to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReachedLimit {
     Space {
@@ -142,6 +144,11 @@ impl MountSpace {
 }
 
 impl ReachedLimit {
+    /// Returns true if some room is left. A pool of a fixed size can stay that close for good.
+    pub fn is_only_near(&self) -> bool {
+        matches!(self, Self::Processes(usage) | Self::OpenFiles(usage) if usage.percent() < REACHED_PERCENT)
+    }
+
     /// Returns a phrase without numbers to put after the service's name, such as `is out of
     /// inodes`.
     pub fn condition(&self) -> &'static str {
@@ -149,6 +156,8 @@ impl ReachedLimit {
             Self::Space { .. } => "is out of disk space",
             Self::Inodes { .. } => "is out of inodes",
             Self::Memory { .. } => "runs out of memory",
+            Self::Processes(_) if self.is_only_near() => "is close to its process limit",
+            Self::OpenFiles(_) if self.is_only_near() => "is close to its limit of open files",
             Self::Processes(_) => "has reached its process limit",
             Self::OpenFiles(_) => "has reached its limit of open files",
             Self::Cpu { .. } => "is throttled by its CPU limit",

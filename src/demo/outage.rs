@@ -71,6 +71,7 @@ pub(super) fn log_lines(image: &str) -> Option<&'static [&'static str]> {
         "shop/web" => Some(&[
             "GET / 500 4ms",
             "GET /cart 500 5ms",
+            "level=error msg=\"http://api:8080/cart: unexpected status 500\"",
             "POST /checkout 500 7ms",
             "GET /healthz 200 0ms",
         ]),

@@ -170,6 +170,11 @@ impl ErrorKind {
         matches!(self, Self::LoginRejected | Self::TooManyConnections)
     }
 
+    /// Returns true if the program has no usable storage or memory left.
+    pub fn is_exhaustion(self) -> bool {
+        matches!(self, Self::DiskFull | Self::ReadOnly | Self::OutOfMemory)
+    }
+
     /// Returns true if a server takes part in the error.
     pub fn involves_server(self) -> bool {
         self.is_connection_failure()

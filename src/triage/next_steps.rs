@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{
-    CauseEdge, Caution, Family, Fix, Lead, Problem, Remedy, RuleId, Setting,
+    CauseEdge, Caution, Certainty, Family, Fix, Lead, Problem, Remedy, RuleId, Setting,
     differences::observe::failing_replica, fix::command_name, rules::sites::may_fail_only_for_skep,
 };
 use crate::cluster::{
@@ -59,7 +59,7 @@ impl NextStep {
     }
 
     /// Returns the step for a service of which one replica fails while the others work.
-    pub(super) fn restart_replica(store: &Store, service: &ServiceId) -> Option<Self> {
+    fn restart_replica(store: &Store, service: &ServiceId) -> Option<Self> {
         let task = failing_replica(store, store.service(service)?)?;
         Some(Self {
             remedy: Remedy::RestartTask,
@@ -98,17 +98,11 @@ pub fn next_steps(store: &Store, problem: &Problem) -> Vec<NextStep> {
     for (remedy, text) in problem.remedies.iter().filter(|(r, _)| can_help(store, problem, *r)) {
         ranked.push((rank(problem, *remedy), remedy_step(store, problem, *remedy, text)));
     }
-    let service = problem.subject.service().filter(|_| {
-        problem.is_about_requests() && problem.leads.is_empty() && problem.outside_cause.is_none()
-    });
-    ranked.extend(
-        problem.leads.iter().filter_map(|lead| Some((Rank::Estimate, look_at(store, lead)?))),
-    );
-    ranked.extend(
-        service
-            .and_then(|id| NextStep::restart_replica(store, id))
-            .map(|step| (Rank::Estimate, step)),
-    );
+    let failing = problem.subject.service().filter(|_| problem.is_about_requests());
+    let restart = failing.and_then(|id| NextStep::restart_replica(store, id));
+    let for_leads = problem.leads.iter().filter_map(|lead| look_at(store, lead));
+    ranked.extend(for_leads.chain(restart).map(|step| (Rank::Estimate, step)));
+    ranked.retain(|(_, step)| is_justified(problem, step.remedy));
     ranked.extend(probe_step(store, problem).map(|step| (Rank::Last, step)));
     ranked.sort_by_key(|(rank, _)| *rank);
 
@@ -125,6 +119,17 @@ pub fn next_steps(store: &Store, problem: &Problem) -> Vec<NextStep> {
         }
     }
     steps
+}
+
+/// Returns false for a step that would change something that is not known to be the cause.
+fn is_justified(problem: &Problem, remedy: Remedy) -> bool {
+    use Remedy::{CheckNetwork, Describe, Events, Logs, Node, NodeLogs, Tasks};
+    match remedy {
+        Logs | Describe | Tasks | Node | Events | NodeLogs | CheckNetwork => true,
+        // An unfinished update has to be ended, whatever has made it fail.
+        Remedy::Rollback if problem.family() == Family::Update => true,
+        _ => problem.certainty() == Certainty::Cause && problem.outside_cause.is_none(),
+    }
 }
 
 /// Returns the step for a lead, which changes nothing.

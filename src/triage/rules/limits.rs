@@ -18,7 +18,7 @@ pub fn limit_reached(s: &ServiceContext<'_>) -> Option<Finding> {
         ReachedLimit::Workers(_) => {
             s.cx.store.is_running(task) && s.cx.has_elapsed(task.since, s.cx.thresholds.grace)
         }
-        _ => true,
+        _ => !limit.is_only_near(),
     })?;
     // Schedule another evaluation, so that the finding disappears when the vitals expire.
     s.cx.has_elapsed(s.cx.now, VITALS_VALIDITY / 10);

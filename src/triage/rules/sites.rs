@@ -68,12 +68,13 @@ pub fn site_failing(cx: &Context<'_>) -> Vec<Finding> {
         let (_, outage) = own().find(|(other, _)| other.address == site.address)?;
         let sites = name_list(failures.iter().map(|(site, _)| &*site.address));
         if site.stopped_proxy().is_some() {
-            let statement = predicate(format!("is scaled to 0, so {sites} can't be reached"));
-            let finding = Finding::critical(statement, onset)
+            let statement = predicate(format!("has 0 replicas and can't serve {sites}"));
+            let mut finding = Finding::critical(statement, onset)
                 .explanation(
                     "The services behind this proxy still run, but nothing serves its port.",
                 )
                 .remedy(Remedy::Scale, format!("scale {name} up again"));
+            finding.wording.reason = Some("it was scaled down");
             return Some(finding.about(Subject::Service(id.clone())));
         }
         // If only some requests fail, the response to skep's own is a matter of chance.

@@ -10,8 +10,8 @@ use super::{
 };
 use crate::{
     cluster::{
-        ListenFault, NetworkId, NodeId, ReachedLimit, Service, ServiceId, Slowdown, Store, Task,
-        Timestamp,
+        ListenFault, NetworkId, NodeId, Origin, ReachedLimit, Service, ServiceId, Slowdown, Store,
+        Task, Timestamp,
     },
     logs::{ErrorKind, is_about_exhausted_pool},
     triage::{
@@ -27,6 +27,8 @@ use crate::{
 const RECENT_STOP: Duration = Duration::from_secs(3_600);
 /// Job queues renew their blocking reads every five seconds at most.
 const MIN_WAIT: Duration = Duration::from_secs(6);
+/// A single waiting connection may be a blocking read, or may have last sent a message that needs no reply.
+pub(super) const MIN_WAITING: usize = 2;
 
 /// A fact that can be a cause or a lead.
 #[derive(Clone, Debug)]
@@ -82,13 +84,39 @@ impl Sign {
     /// Returns false if a faulty client is enough to produce this sign, for example with a bad query.
     pub fn is_independent_of_client(&self) -> bool {
         match self {
-            Self::Logged(_)
-            | Self::Named(_)
+            Self::Logged(_) => self.is_exhaustion(),
+            Self::Named(_)
             | Self::NotListening(_)
             | Self::UnknownName
             | Self::WrongNetwork { .. } => false,
             Self::OutsideHost { is_down, .. } => *is_down,
             _ => true,
+        }
+    }
+
+    /// Returns true if the service had no task that could answer.
+    pub fn is_absence(&self) -> bool {
+        use Sign::{Broken, Removed, Repaired, Returned, Starting, Stopped};
+        matches!(self, Stopped | Broken(_) | Starting | Returned | Repaired | Removed { .. })
+    }
+
+    /// Returns true if the service has run out of storage, memory, processes or files.
+    pub fn is_exhaustion(&self) -> bool {
+        match self {
+            Self::Limit(ReachedLimit::Cpu { .. } | ReachedLimit::Workers(_)) => false,
+            Self::Limit(limit) => !limit.is_only_near(),
+            Self::Logged(error) => error.stated.kind.is_some_and(ErrorKind::is_exhaustion),
+            _ => false,
+        }
+    }
+
+    /// Returns true if the service is down, hung or out of resources.
+    pub fn is_impairment(&self) -> bool {
+        match self {
+            Self::Unresponsive(count) => *count >= MIN_WAITING,
+            Self::Limit(limit) => !limit.is_only_near(),
+            Self::Slow(_) | Self::OddReplica(_) | Self::Named(Some(ErrorKind::Timeout)) => true,
+            _ => self.is_absence() || self.is_exhaustion(),
         }
     }
 
@@ -146,6 +174,8 @@ pub(super) struct Connection {
     pub may_wait: bool,
     /// True if the packets don't reach the server, which is therefore innocent.
     pub is_cut_off: bool,
+    /// True if the proxy asks the server before it forwards any request to the client.
+    pub authorizes_requests: bool,
 }
 
 /// The suspects of one symptom, and the facts about each of them.
@@ -267,12 +297,20 @@ impl<'a> Case<'a> {
         let unread =
             socket_tables(self.store, server, self.now).map(|table| table.unattended.min(open));
         let unattended = unread.fold(self.queued_at(server), u64::max) as usize;
+        let is_cut_off = outside.iter().any(|sign| match sign {
+            Sign::LostPackets { peer, .. } | Sign::WrongNetwork { peer, .. } => *peer == server.id,
+            _ => false,
+        });
+        let mut dependencies = self.store.wiring().dependencies_of(&client.id);
         Connection {
             server: index,
             is_guess,
             waiting: if is_stalled && !is_guess { unanswered.max(unattended) } else { 0 },
             may_wait: all.iter().any(|to| to.open > 0 && to.waits.is_none()),
-            is_cut_off: outside.iter().any(|sign| matches!(sign, Sign::LostPackets { peer, .. } | Sign::WrongNetwork { peer, .. } if *peer == server.id)),
+            is_cut_off,
+            authorizes_requests: dependencies.any(|d| {
+                d.reference.origin == Origin::ForwardAuth && d.servers.contains(&server.id)
+            }),
         }
     }
 
@@ -284,11 +322,7 @@ impl<'a> Case<'a> {
                 ReachedLimit::Workers(_) => continue,
                 // Throttling slows requests down, but doesn't fail them.
                 ReachedLimit::Cpu { .. } if !is_stalled => continue,
-                ReachedLimit::Processes(usage) | ReachedLimit::OpenFiles(usage)
-                    if usage.percent() < 98 =>
-                {
-                    &mut near
-                }
+                _ if limit.is_only_near() => &mut near,
                 _ => &mut reached,
             };
             slot.get_or_insert(Sign::Limit(limit));

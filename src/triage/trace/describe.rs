@@ -8,7 +8,7 @@ use super::{
     suspects::{connections_of, socket_tables},
 };
 use crate::{
-    cluster::{ReachedLimit, Service, ServiceId, Subject},
+    cluster::{ReachedLimit, Service, ServiceId, Subject, Timestamp},
     logs::ErrorKind,
     text::{name_list, pluralize},
     triage::{
@@ -66,13 +66,19 @@ impl Case<'_> {
         {
             text += &format!("; {} holds {count} of the {total} connections found", client.name);
         }
-        self.hop(index, text, error)
+        Hop { is_impaired: sign.is_some_and(Sign::is_impairment), ..self.hop(index, text, error) }
     }
 
     fn hop(&self, index: usize, text: String, error: Option<&OnsetError>) -> Hop {
         let (service, logged_error) =
             (self.suspects[index].service, error.map(|error| error.stated.clone()));
-        Hop { service: service.id.clone(), name: service.name.clone(), text, logged_error }
+        Hop {
+            service: service.id.clone(),
+            name: service.name.clone(),
+            text,
+            logged_error,
+            is_impaired: false,
+        }
     }
 
     fn describe_error(&self, error: &OnsetError) -> String {
@@ -220,24 +226,13 @@ impl Case<'_> {
     pub fn leads(&self, verdict: &Verdict) -> Vec<Lead> {
         let lead = |(index, sign): &(usize, Sign)| {
             let service = self.suspects[*index].service;
-            let (details, logged_error) = match sign {
-                Sign::Changed(change) => (
-                    format!(
-                        " at {} ({})",
-                        format_moment(change.at, self.now),
-                        change.describe(service, self.store).text
-                    ),
-                    None,
-                ),
-                Sign::Logged(error) => (String::new(), Some(error.stated.clone())),
-                _ => (String::new(), None),
-            };
-            Lead {
-                service: service.id.clone(),
-                name: service.name.clone(),
-                text: self.condition(*index, sign) + &details,
-                logged_error,
+            let mut text = self.condition(*index, sign);
+            if let Sign::Changed(change) = sign {
+                let details = change.describe(service, self.store).text;
+                text += &format!(" at {} ({details})", format_moment(change.at, self.now));
             }
+            let error = if let Sign::Logged(error) = sign { Some(error) } else { None };
+            Lead { is_impaired: sign.is_impairment(), ..self.hop(*index, text, error) }
         };
         verdict.leads.iter().map(lead).collect()
     }
@@ -261,7 +256,7 @@ impl Case<'_> {
         }
     }
 
-    /// Returns the finding for the end of the trace. Without a cause, it lists what was ruled out.
+    /// Returns the finding for the end of the trace. Without a cause, it lists what was not read.
     pub fn finding(&self, verdict: &Verdict) -> Finding {
         let (index, sign) = (verdict.end(), verdict.cause.as_ref());
         let service = self.suspects[index].service;
@@ -273,11 +268,9 @@ impl Case<'_> {
                 "A firewall may drop UDP port 4789, or the network's MTU may be too large.".into()
             }
             None if verdict.leads.is_empty() => {
-                Vec::from_iter(self.what_was_ruled_out().chain(self.other_changes(service)))
-                    .join(" ")
+                self.attempted_fix().unwrap_or_else(|| self.describe_unknown_cause())
             }
-            None => String::new(),
-            Some(_) => self.other_changes(service).unwrap_or_default(),
+            _ => self.attempted_fix().unwrap_or_default(),
         };
         let last = self.facts[index].errors.first().and_then(|error| error.last.as_ref());
         let task = last
@@ -318,7 +311,7 @@ impl Case<'_> {
         }
     }
 
-    fn what_was_ruled_out(&self) -> impl Iterator<Item = String> {
+    fn describe_unknown_cause(&self) -> String {
         let names = |is_listed: &dyn Fn(&Service) -> bool| {
             let services = self.suspects.iter().map(|suspect| suspect.service);
             let running = services.filter(|s| self.store.tally(&s.id).running > 0);
@@ -330,42 +323,22 @@ impl Case<'_> {
             Some("The cause is unknown.".to_owned()),
             names(&|s| !self.has_read_log(s))
                 .map(|names| format!("The logs of {names} were not read.")),
-            names(&|s| self.has_read_log(s))
-                .map(|names| format!("No error in {names} explains it.")),
-            names(&has_vitals).map(|names| format!("No limit of {names} explains it.")),
             names(&|s| !has_vitals(s))
                 .map(|names| format!("The connections and limits of {names} were not read.")),
         ];
-        sentences.into_iter().flatten()
+        Vec::from_iter(sentences.into_iter().flatten()).join(" ")
     }
 
-    /// Names a change that may be a fix, or the other suspects that changed at the onset, or else the
-    /// time of the last change.
-    fn other_changes(&self, cause: &Service) -> Option<String> {
-        let services =
-            || self.suspects.iter().filter(|s| !s.is_guess).map(|suspect| suspect.service);
-        let is_attempted_fix = |service: &&Service| {
-            let times = self.store.spec_changed_at(service).zip(self.symptom.onset);
-            times.is_some_and(|(at, onset)| {
-                at > onset.latest && !onset.includes(at) && at.age(self.now) < RECOVERY_TIME
-            })
+    /// Names a suspect that was changed after the onset, too recently to show any effect.
+    fn attempted_fix(&self) -> Option<String> {
+        let onset = self.symptom.onset?;
+        let is_recent = |at: Timestamp| {
+            at > onset.latest && !onset.includes(at) && at.age(self.now) < RECOVERY_TIME
         };
-        if let Some(service) = services().find(is_attempted_fix) {
-            return Some(format!(
-                "{} has just been changed. If that was the fix, the problem should clear within a minute.",
-                service.name
-            ));
-        }
-        let changed = services().filter(|s| s.id != cause.id && self.change_at_onset(s).is_some());
-        let names = name_list(changed.map(|service| &*service.name));
-        if !names.is_empty() {
-            return Some(format!("{names} also changed at about the same time."));
-        }
-        let last = services().chain([cause]).filter_map(|s| self.store.spec_changed_at(s)).max()?;
-        let last = format_moment(last, self.now);
-        self.change_at_onset(cause).is_none().then(|| match self.suspects.len() {
-            1 => format!("{} has not changed since {last}.", cause.name),
-            _ => format!("None of these services has changed since {last}."),
-        })
+        let mut services = self.suspects.iter().filter(|s| !s.is_guess).map(|s| s.service);
+        let name = &services.find(|s| self.store.spec_changed_at(s).is_some_and(is_recent))?.name;
+        Some(format!(
+            "{name} has just been changed. If that was the fix, the problem should clear within a minute."
+        ))
     }
 }

@@ -3,12 +3,10 @@
 
 use std::mem::discriminant;
 
-use super::case::{Connection, OnsetError, Peer, Sign, SuspectFacts};
+use super::case::{Connection, MIN_WAITING, OnsetError, Peer, Sign, SuspectFacts};
 use crate::{cluster::ReachedLimit, logs::ErrorKind};
 
 const MAX_LEADS: usize = 3;
-/// A single waiting connection may be a blocking read, or may have last sent a message that needs no reply.
-const MIN_WAITING: usize = 2;
 
 /// A cause, up to three leads, or nothing. Numbers are the indexes of suspects.
 #[derive(Clone, Debug)]
@@ -23,12 +21,14 @@ pub(super) struct Verdict {
 enum Link<'a> {
     NoTask(&'a Sign),
     Waiting(usize),
-    /// The server's error names the client, or it matches the client's failures in text or in time.
+    /// The server's error names the client, or the client's error repeats it.
     ServerError(&'a OnsetError),
     /// The client's error names the server.
     ClientError(&'a OnsetError),
     /// The server's requests began to fail or to slow down together with those of the client.
     FailingRequests,
+    /// The server was released at the onset, and the failing requests depend on its new tasks.
+    Release,
 }
 
 /// Judges the symptom of the first of the `suspects`.
@@ -101,60 +101,57 @@ impl<'a> Judge<'a> {
         verdicts
     }
 
+    /// Returns the strongest evidence that `failing` fails because of the server behind `to`.
     fn link(&self, client: usize, failing: usize, to: &Connection) -> Option<Link<'a>> {
         let (errors, server) = (&self.suspects[failing].errors, &self.suspects[to.server]);
-        let naming = errors.iter().find(|error| error.peer == Peer::Suspect(to.server));
+        let naming_error = errors.iter().find(|error| error.peer == Peer::Suspect(to.server));
+        let is_named = naming_error.is_some();
         // If an error names one host, events in the other servers count as coincidences.
-        let names_another = errors.iter().any(|error| error.is_about_server(&self.callers));
-        let is_candidate = naming.is_some() || !to.is_guess && !names_another;
+        let names_a_server = errors.iter().any(|error| error.is_about_server(&self.callers));
+        let is_candidate = is_named || !(to.is_guess || names_a_server);
 
-        let may_need_it = client == failing || errors.iter().all(OnsetError::involves_server);
-        let is_missed = naming.is_some() || is_candidate && server.is_newly_absent && may_need_it;
-        if let Some(absence) = server.absence.as_ref().filter(|_| is_missed) {
+        // Behind a silent service, an absence can't explain an error that involves no server.
+        let absence_fits = client == failing || errors.iter().all(OnsetError::involves_server);
+        let has_just_left = is_candidate && server.is_newly_absent && absence_fits;
+        if let Some(absence) = server.absence.as_ref().filter(|_| is_named || has_just_left) {
             return Some(Link::NoTask(absence));
         }
-        if to.waiting >= MIN_WAITING {
+        if is_candidate && to.waiting >= MIN_WAITING {
             return Some(Link::Waiting(to.waiting));
         }
-        let matches_client = |error: &&OnsetError| {
-            let has_same_text = errors.iter().any(|own| own.has_same_text(error));
-            // Two clients of one server log the same text too, so a mere neighbor has to name the client.
-            error.peer == Peer::Suspect(client)
-                && (!to.is_guess || error.is_simultaneous && !error.stated.is_connection_failure())
-                || !to.is_guess && has_same_text
-                || is_candidate && error.is_simultaneous
-        };
-        let by_requests = (is_candidate && (server.fails_requests || server.slowdown.is_some()))
-            .then_some(Link::FailingRequests);
-        server
-            .errors
-            .iter()
-            .find(matches_client)
-            .map(Link::ServerError)
-            .or(naming.map(Link::ClientError))
-            .or(by_requests)
+        if let Some(error) = server.errors.iter().find(|e| concerns_client(e, client, errors, to)) {
+            return Some(Link::ServerError(error));
+        }
+        if let Some(error) = naming_error {
+            return Some(Link::ClientError(error));
+        }
+        if is_candidate && (server.fails_requests || server.slowdown.is_some()) {
+            return Some(Link::FailingRequests);
+        }
+        let is_client_silent = errors.iter().all(|error| error.is_warning);
+        let is_released = matches!(server.change, Some(Sign::Changed(_)));
+        let fails_with_client = server.errors.iter().any(|e| e.is_simultaneous && !e.is_warning);
+        let is_bad_release = is_released && (to.authorizes_requests || fails_with_client);
+        (is_candidate && is_client_silent && is_bad_release).then_some(Link::Release)
     }
 
     /// Decides between the `change` of state in a failing service and what lies behind its links.
     fn weigh_change(&self, index: usize, change: &Sign, onward: Vec<Verdict>) -> Verdict {
-        let overrules = |verdict: &&Verdict| match verdict.cause {
-            Some(
-                Sign::Stopped
-                | Sign::Broken(_)
-                | Sign::Starting
-                | Sign::Returned
-                | Sign::Repaired
-                | Sign::Removed { .. },
-            ) => true,
+        let overrules = |verdict: &&Verdict| match &verdict.cause {
             // A deploy often covers a whole stack. A 5xx status puts the fault on the server's side.
             Some(Sign::Changed(_)) => self.suspects[verdict.end()].fails_requests,
-            _ => false,
+            cause => cause.as_ref().is_some_and(Sign::is_absence),
         };
         if let Some(verdict) = onward.iter().find(overrules) {
             return verdict.clone();
         }
         let mut rivals = Vec::from_iter(onward.into_iter().flat_map(Verdict::candidates));
         rivals.retain(|(_, sign)| sign.is_independent_of_client());
+        // A server that is out of resources may be the cause even if no link leads to it.
+        if rivals.is_empty() && matches!(change, Sign::Changed(_)) {
+            rivals = self.coincidences(index);
+            rivals.retain(|(_, sign)| sign.is_exhaustion());
+        }
         match rivals.is_empty() {
             true => Verdict::cause(index, change.clone()),
             false => Verdict::leads(index, [(index, change.clone())].into_iter().chain(rivals)),
@@ -170,8 +167,8 @@ impl<'a> Judge<'a> {
         if let Some(release) = facts.leaking_release.clone().filter(|_| !may_be_waiting) {
             return Verdict::cause(index, Sign::Changed(release));
         }
-        let own_error =
-            facts.errors.iter().find(|error| !error.is_warning).cloned().map(Sign::Logged);
+        // A service's own error shows how it fails, but not why.
+        let has_own_error = facts.errors.iter().any(|error| !error.is_warning);
         let sign = match link {
             _ if facts.odd_replica.is_some() => facts.odd_replica.clone(),
             Some(Link::Waiting(count)) => Some(Sign::Unresponsive(count)),
@@ -191,10 +188,11 @@ impl<'a> Judge<'a> {
                 }
                 kind => Some(Sign::Named(kind)),
             },
-            Some(Link::FailingRequests) if own_error.is_none() && facts.slowdown.is_some() => {
+            _ if has_own_error => None,
+            Some(Link::FailingRequests) if facts.slowdown.is_some() => {
                 facts.slowdown.map(Sign::Slow)
             }
-            _ => own_error.or(backlog.clone().filter(|_| !may_be_waiting)),
+            _ => backlog.clone().filter(|_| !may_be_waiting),
         };
         let leads = self.coincidences(index);
         // An error may come from a server that it doesn't name, so a change there leaves the question open.
@@ -215,14 +213,11 @@ impl<'a> Judge<'a> {
         while let Some(&at) = queue.get(position) {
             let facts = &self.suspects[at];
             let absence = facts.absence.clone().filter(|_| facts.is_newly_absent);
-            let error = facts.errors.first().filter(|_| at != index).cloned().map(Sign::Logged);
-            leads.extend(
-                absence
-                    .or(facts.change.clone())
-                    .or(facts.hint.clone())
-                    .or(error)
-                    .map(|sign| (at, sign)),
-            );
+            let mut errors = facts.errors.iter().filter(|_| at != index).cloned().map(Sign::Logged);
+            let exhaustion = errors.clone().find(Sign::is_exhaustion);
+            let signs =
+                [absence, facts.change.clone(), exhaustion, facts.hint.clone(), errors.next()];
+            leads.extend(signs.into_iter().flatten().next().map(|sign| (at, sign)));
             for to in facts.servers.iter().filter(|to| !self.callers.contains(&to.server)) {
                 leads.extend(
                     (to.waiting > 0).then_some((to.server, Sign::Unresponsive(to.waiting))),
@@ -234,6 +229,21 @@ impl<'a> Judge<'a> {
         leads.sort_by_key(|(_, sign)| matches!(sign, Sign::Logged(_)));
         leads
     }
+}
+
+/// Returns true if a server's `error` is about the suspect `client`, which has the `client_errors`.
+fn concerns_client(
+    error: &OnsetError,
+    client: usize,
+    client_errors: &[OnsetError],
+    to: &Connection,
+) -> bool {
+    let names_client = error.peer == Peer::Suspect(client);
+    if to.is_guess {
+        // A neighbor may really be a client, or may log the same text about a shared server.
+        return names_client && error.is_simultaneous && !error.stated.is_connection_failure();
+    }
+    names_client || client_errors.iter().any(|own| own.has_same_text(error))
 }
 
 /// Keeps one verdict for each cause. Errors and open ends are dropped if they may be effects of the others.

@@ -31,17 +31,7 @@ pub(super) struct KnownCause {
 impl KnownCause {
     /// Returns the cause of `verdict`, if it rests on readings. The state of tasks is always current.
     pub fn of(verdict: &Verdict, case: &Case<'_>) -> Option<Self> {
-        let sign = verdict.cause.clone().filter(|sign| {
-            !matches!(
-                sign,
-                Sign::Stopped
-                    | Sign::Broken(_)
-                    | Sign::Starting
-                    | Sign::Returned
-                    | Sign::Repaired
-                    | Sign::Removed { .. }
-            )
-        })?;
+        let sign = verdict.cause.clone().filter(|sign| !sign.is_absence())?;
         let path = verdict.path.iter().map(|index| case.suspects[*index].service.id.clone());
         let changed_at = case.store.spec_changed_at(case.suspects[verdict.end()].service);
         Some(Self { path: path.collect(), sign, confirmed_at: case.now, changed_at })

@@ -64,6 +64,8 @@ pub struct Hop {
     /// The text after the service's name, such as `connects to shop_api:8080`.
     pub text: String,
     pub logged_error: Option<Arc<StatedError>>,
+    /// True if the service is down, hung or out of resources.
+    pub is_impaired: bool,
 }
 
 /// Something that happened in a service at the onset, but that no evidence links to the symptom.
@@ -95,7 +97,11 @@ impl Problem {
     pub fn certainty(&self) -> Certainty {
         let has_cause = match &self.trace {
             Some(trace) => trace.end != TraceEnd::Unknown,
-            None => !self.is_about_requests() || self.wording.reason.is_some(),
+            None if self.is_about_requests() => self.wording.reason.is_some(),
+            None if self.rule == RuleId::ErrorsNew => {
+                self.preceding_change.is_some() || self.outside_cause.is_some()
+            }
+            None => true,
         };
         match (self.leads.is_empty(), has_cause) {
             (false, _) => Certainty::Lead,
@@ -144,6 +150,13 @@ impl Traced<'_> {
         self.verdict.path.iter().any(|index| self.case.suspects[*index].service.id == *service)
     }
 
+    fn has_lead(&self, service: &ServiceId) -> bool {
+        self.verdict
+            .leads
+            .iter()
+            .any(|(index, _)| self.case.suspects[*index].service.id == *service)
+    }
+
     /// Returns true if `other` is part of the same incident.
     fn explains(&self, other: &Self) -> bool {
         let (own, cause) = (self.cause(), other.cause());
@@ -153,12 +166,17 @@ impl Traced<'_> {
             && is_release(other)
             && own.stack == cause.stack
             && own.last_changes() == cause.last_changes();
-        // `other` blames a service only for its new errors. If this trace saw those errors and
+        // `other` has found nothing but the new errors of a service. If this trace saw those errors and
         // still chose its own cause, they are an effect of that cause.
         let is_overruled = self.verdict.cause.is_some()
-            && matches!(other.verdict.cause, Some(Sign::Logged(_)))
+            && matches!(other.verdict.cause, None | Some(Sign::Logged(_)))
             && (self.case.suspects.iter().zip(&self.case.facts))
                 .any(|(suspect, facts)| suspect.service.id == cause.id && !facts.errors.is_empty());
+        // A lead already shows the errors that `other` starts from.
+        let is_lead = !other.case.facts[0].fails_requests
+            && other.verdict.cause.is_none()
+            && other.case.symptom.crash_reason.is_none()
+            && self.has_lead(&cause.id);
         let is_same_outside = self
             .verdict
             .cause
@@ -172,6 +190,7 @@ impl Traced<'_> {
             || is_undated_part
             || is_same_release
             || is_overruled
+            || is_lead
             || is_same_outside
     }
 
@@ -206,11 +225,7 @@ impl Traced<'_> {
                 Subject::Service(id),
                 Some(_),
             ) => self.passes_through(id),
-            (RuleId::CpuThrottled, Subject::Service(id), None) => self
-                .verdict
-                .leads
-                .iter()
-                .any(|(index, _)| self.case.suspects[*index].service.id == *id),
+            (RuleId::CpuThrottled, Subject::Service(id), None) => self.has_lead(id),
             (
                 RuleId::NodeDiskLow,
                 Subject::Node(node),
@@ -263,11 +278,6 @@ impl Traced<'_> {
     fn annotate(&self, symptom: &mut Problem) {
         let (case, verdict) = (&self.case, &self.verdict);
         (symptom.leads, symptom.outside_cause) = (case.leads(verdict), case.outside_cause(verdict));
-        if !symptom.leads.is_empty() || symptom.outside_cause.is_some() {
-            // An unfinished update has to be ended, whatever has made it fail.
-            let is_unfinished = symptom.family() == Family::Update;
-            symptom.remedies.retain(|(remedy, _)| *remedy != Remedy::Rollback || is_unfinished);
-        }
         if symptom.family() == Family::Log && verdict.end() == 0 {
             let finding = case.finding(verdict);
             symptom.preceding_change =

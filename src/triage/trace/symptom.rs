@@ -47,6 +47,7 @@ impl<'a> Symptom<'a> {
         let crash_reason = problem.logged_error.as_ref().filter(|error| {
             problem.cause == Some(RuleId::ExitCode)
                 && problem.caused_by.is_none()
+                && problem.fixes.is_empty()
                 && error.kind.is_some_and(ErrorKind::involves_server)
         });
         let is_open_question = match problem.rule {

@@ -184,15 +184,6 @@ impl Explanation {
             focus.moment = Moment::Unknown(self.coverage.since);
         }
         self.differences = Differences::new(cx.store, focus, scope, chain, cx.now);
-        if self.chains.is_empty() {
-            let mut services = self
-                .differences
-                .rows
-                .iter()
-                .filter_map(|row| row.subject.service())
-                .filter(|id| scope.includes(id));
-            self.next_steps.extend(services.find_map(|id| NextStep::restart_replica(cx.store, id)));
-        }
     }
 
     /// Adds the last changes and the errors of the target's services. A change such as a typo in a

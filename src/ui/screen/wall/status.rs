@@ -254,10 +254,8 @@ impl<'a> Assessment<'a> {
                     || problem.is_service_down()
                     || problem.rule == RuleId::RouteBroken)
         };
-        let explained = self
-            .cluster
-            .active_problems()
-            .filter(|root| root.certainty() == Certainty::Cause && !is_only_own_error(root));
+        let explained =
+            self.cluster.active_problems().filter(|root| root.certainty() == Certainty::Cause);
         explained
             .filter(|root| root.with_related().any(is_outage))
             .map(|root| &root.subject)
@@ -341,12 +339,4 @@ fn rule_of(state: SiteState) -> Option<RuleId> {
         SiteState::Slow => Some(RuleId::SiteSlow),
         SiteState::Untested | SiteState::Recovering | SiteState::Responds | SiteState::Ok => None,
     }
-}
-
-/// Returns true if a trace has ended in the site's own service, without a change or a fix. The real
-/// cause may then be a server that logs nothing.
-fn is_only_own_error(root: &Problem) -> bool {
-    root.trace.as_ref().is_some_and(|trace| trace.symptom.subject == root.subject)
-        && root.preceding_change.is_none()
-        && root.fixes.is_empty()
 }
