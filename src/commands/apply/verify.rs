@@ -156,7 +156,7 @@ impl Verifier {
             blame::investigate(cluster, &self.thresholds, &self.failing, &self.changed()).await;
         blame.lines.iter().for_each(|line| self.log.print_line(line));
         match blame.is_release_innocent && outcome == ApplyOutcome::Failed {
-            true => unverified("the cause lies outside it, so it stays in place. See skep why."),
+            true => unverified("the cause may lie outside it, so it stays in place. See skep why."),
             false => outcome,
         }
     }

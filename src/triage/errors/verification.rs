@@ -17,7 +17,7 @@ use crate::{
         exited_prematurely,
     },
     text::pluralize,
-    triage::{CauseEdge, Family, Problem, ServerFault, TraceEnd},
+    triage::{CauseEdge, Family, Problem, ServerFault},
 };
 
 /// The interval between reads of the sockets, until every port is open.
@@ -293,9 +293,13 @@ pub fn has_outside_cause(
     };
     let is_outside = |root: &Problem| {
         let is_unchanged = root.subject.service().is_none_or(|id| !changed.contains(id));
+        let mut suspects = root.trace.iter().flat_map(|trace| &trace.hops).chain(&root.leads);
+        let has_impaired_server =
+            suspects.any(|hop| hop.is_impaired && !changed.contains(&hop.service));
         match (&root.trace, &root.caused_by) {
-            _ if root.outside_cause.is_some() => true,
-            (Some(trace), _) => trace.end == TraceEnd::Cause && is_unchanged,
+            _ if root.outside_cause.is_some() || has_impaired_server => true,
+            // A server's error clears nothing, because the release may have sent a bad query.
+            (Some(_), _) => is_unchanged && root.preceding_change.is_some(),
             (None, Some(CauseEdge::Server(_, ServerFault::NotListening(_)))) => false,
             (None, Some(CauseEdge::Server(server, _))) => !changed.contains(server),
             // Either side can have broken a route or a connection.
