@@ -37,7 +37,7 @@ pub struct WhyArgs {
     /// Search the logs since this time (15m, 14:00, yesterday, 2026-11-21T14:00)
     #[arg(long, value_name = "TIME", default_value = "15m", allow_hyphen_values = true)]
     pub since: String,
-    /// Show what was different around this time (03:00, 2h, 2026-11-21T14:00)
+    /// Show what happened around this time (03:00, 2h, 2026-11-21T14:00)
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     pub at: Option<String>,
     /// Print JSON

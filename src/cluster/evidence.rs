@@ -114,8 +114,6 @@ pub struct RunningError {
     pub is_warning: bool,
     /// True for a line of an access log, which shows that a request has failed, but not why.
     pub is_request: bool,
-    /// True if only requests for paths that have never succeeded cause the error.
-    pub is_provoked: bool,
 }
 
 impl RunningError {
@@ -159,7 +157,8 @@ pub struct RecentErrors {
     pub comparable_since: Option<Timestamp>,
     /// The lines and statuses that have appeared in the logs or disappeared from them.
     pub observations: Vec<Observation>,
-    pub last_line: Option<QuotedLine>,
+    /// The most notable line that only the tasks of the current spec have logged.
+    pub release_line: Option<QuotedLine>,
     /// The failures in the whole log. [`Store::failing_requests`] also knows those in a proxy's log.
     pub failing_requests: Option<FailingRequests>,
     /// The requests for each host or router, busiest first.
@@ -191,6 +190,12 @@ impl RecentErrors {
     /// Returns the time before which the logs were not read.
     pub fn read_from(&self) -> Timestamp {
         self.sampled_since.unwrap_or(self.since)
+    }
+
+    /// Returns the observation about `error`, unless the error is a usual one.
+    pub fn observation_of(&self, error: &RunningError) -> Option<&Observation> {
+        let is_its_quote = |line: &QuotedLine| line.text == error.error.line;
+        self.observations.iter().find(|o| o.line.as_ref().is_some_and(is_its_quote))
     }
 
     /// Returns true if any requests fail or are slow.

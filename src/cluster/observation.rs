@@ -1,4 +1,4 @@
-//! Typed facts about what is different in a service, a task or a node. A difference is not a fault.
+//! Typed facts about what has happened in a service, a task or a node. An observation is not a fault.
 
 use std::{sync::Arc, time::Duration};
 
@@ -33,6 +33,11 @@ pub enum Fact {
         peer: Option<String>,
         has_returned: bool,
     },
+    /// An error or a warning that keeps occurring, and that the log doesn't show to be new.
+    RecurringLine {
+        level: LogLevel,
+        count: u64,
+    },
     /// A steady kind of line is missing.
     StoppedLine {
         per_minute: u64,
@@ -54,6 +59,13 @@ pub enum Fact {
         count: usize,
         total: usize,
         confined_to: Option<Confinement>,
+    },
+    /// The requests per minute have multiplied. Most of them have this path or this user agent.
+    MoreRequests {
+        before: u64,
+        after: u64,
+        path: Option<Quote>,
+        user_agent: Option<Quote>,
     },
     /// One replica returns `status` for paths for which the others return `usual`.
     OddReplica {
@@ -168,10 +180,17 @@ impl Observation {
 }
 
 impl Fact {
+    /// Returns true for something that was done to the object, as opposed to its behavior.
+    pub fn is_change(&self) -> bool {
+        matches!(self, Self::Created | Self::Changed(_) | Self::FileWritten { .. })
+    }
+
     /// Returns the value in JSON output.
     pub fn id(&self) -> &'static str {
         match self {
             Self::NewLine { .. } => "new-line",
+            Self::RecurringLine { .. } => "recurring-line",
+            Self::MoreRequests { .. } => "more-requests",
             Self::StoppedLine { .. } => "stopped-line",
             Self::StoppedRequests { .. } => "stopped-requests",
             Self::Status { .. } => "status",

@@ -15,6 +15,18 @@ pub(super) fn error_pattern(message: &Quote) -> String {
     shorten(&mask(message), MAX_PATTERN_CHARS)
 }
 
+/// Returns a key that is the same for messages that differ only in paths, URLs and IDs.
+pub fn variant_key(message: &str) -> String {
+    // An ID without a digit has far more capitals than a word or the name of a class.
+    let is_id = |part: &str| {
+        let capitals = part.matches(char::is_uppercase).count();
+        part.len() >= 6 && 3 * capitals >= part.len() && part.contains(char::is_lowercase)
+    };
+    let varies =
+        |word: &str| word.contains(['/', PLACEHOLDER]) || word.split(is_separator).any(is_id);
+    Vec::from_iter(mask(message).split(' ').filter(|word| !varies(word))).join(" ")
+}
+
 /// Returns a hash of the words without digits. It is much faster to compute than a pattern.
 pub(super) fn shape_of(line: &str) -> u64 {
     let mut hasher = DefaultHasher::new();

@@ -21,7 +21,7 @@ const MAX_NAME_BYTES: usize = 256;
 const HEALTH_PATHS: [&str; 9] =
     ["health", "healthz", "healthcheck", "livez", "readyz", "ready", "ping", "up", "metrics"];
 
-/// Stands for a path, a host, a router or an upstream. The same text has the same ID in every log.
+/// Stands for a path, a host, a router, an upstream or a user agent. The same text has the same ID in every log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct NameId(NonZeroU64);
 
@@ -39,7 +39,7 @@ impl Names {
     pub fn used_by(&self, requests: &[LoggedRequest]) -> Self {
         let ids: hashbrown::HashSet<NameId> = requests
             .iter()
-            .flat_map(|r| [Some(r.path), r.host, r.router, r.upstream])
+            .flat_map(|r| [Some(r.path), r.host, r.router, r.upstream, r.user_agent])
             .flatten()
             .collect();
         Self(ids.into_iter().filter_map(|id| Some((id, self.0.get(&id)?.clone()))).collect())
@@ -109,8 +109,8 @@ pub struct LoggedRequest {
     pub is_local: bool,
     /// True for `GET /`.
     pub is_home: bool,
-    /// True if the line has no user agent, so that skep may have sent the request.
-    pub is_anonymous: bool,
+    /// Without a user agent in the line, skep may have sent the request.
+    pub user_agent: Option<NameId>,
 }
 
 impl LoggedRequest {
@@ -188,7 +188,7 @@ impl RequestLog {
             log: 0,
             weight: 1,
             is_local: request.is_from_loopback(),
-            is_anonymous: details.user_agent.is_none(),
+            user_agent: details.user_agent.map(|agent| self.names.add(agent)),
             is_home: path == "/" && request.method == "GET",
         });
         self.drop_oldest();
@@ -253,7 +253,7 @@ impl RequestLog {
                 _ => is_log_of_site,
             };
             is_for_site
-                && r.is_anonymous
+                && r.user_agent.is_none()
                 && (r.path, r.status, r.weight) == (own.path, own.status, 1)
         };
         let [from, to] = [-TOLERANCE, TOLERANCE]

@@ -179,10 +179,10 @@ impl Collector {
                 let errors = self.errors.read_service(&query).await;
                 // A log that was cut off by the deadline lacks its newest lines.
                 (Instant::now() < self.deadline)
-                    .then(|| Reading::RecentErrors(errors.to_evidence()))
+                    .then(|| Reading::RecentErrors(errors.into_evidence()))
             }
             EvidenceRequest::RecentErrors(query) => {
-                Some(Reading::RecentErrors(self.errors.read_service(&query).await.to_evidence()))
+                Some(Reading::RecentErrors(self.errors.read_service(&query).await.into_evidence()))
             }
         }
     }

@@ -9,7 +9,7 @@ use std::{
 use super::{
     Context, Family, Onset, Problem, Remedy, Severity, Thresholds, describe_inexact_onset,
     evidence::evidence_task,
-    why::{Chain, Explanation, Target},
+    why::{Chain, Explanation, Target, format_moment},
 };
 use crate::{
     cluster::{
@@ -353,7 +353,7 @@ impl Incident<'_> {
         out.push('\n');
     }
 
-    /// Writes what `skep why` shows to be different.
+    /// Writes what `skep why` lists for the period.
     fn differences(&self, out: &mut String) {
         let cx = Context::new(self.store, self.now, self.thresholds);
         let found =
@@ -365,13 +365,14 @@ impl Incident<'_> {
         if !out.ends_with("\n\n") {
             out.push('\n');
         }
-        let _ = writeln!(out, "## What is different\n");
+        let _ = writeln!(out, "## What happened\n");
         for row in &found.rows {
-            let quote =
-                row.observation.line.as_ref().map(|line| format!(": {}", inline_code(&line.text)));
+            let quote = row.quote().map(|line| format!(": {}", inline_code(line)));
+            let time =
+                row.observation.began_at.map_or("now".into(), |at| format_moment(at, self.now));
             let _ = writeln!(
                 out,
-                "- **{}**: {}{}",
+                "- {time} **{}**: {}{}",
                 escape_markdown(&row.name),
                 escape_markdown(&row.text),
                 quote.unwrap_or_default()

@@ -35,7 +35,7 @@ fn run_for(driver: &mut Driver, c: &Cluster, secs: i64) -> usize {
             };
             let log =
                 |is_new| if is_new { repeated("ERROR no table carts", 9, 0) } else { startup() };
-            let errors = answer(query, |task| Some(log(is_new_task(c, task)))).to_evidence();
+            let errors = answer(query, |task| Some(log(is_new_task(c, task)))).into_evidence();
             driver.send(Event::Evidence(
                 (request.key(), Some(Delta::Evidence(Reading::RecentErrors(errors)))).into(),
             ));
@@ -173,7 +173,7 @@ fn enter_on_a_difference_opens_the_log_at_its_line() {
                 continue;
             };
             let errors = answer(query, |_| Some(repeated("switched to the standby", 1, 125)));
-            let delta = Delta::Evidence(Reading::RecentErrors(errors.to_evidence()));
+            let delta = Delta::Evidence(Reading::RecentErrors(errors.into_evidence()));
             driver.send(Event::Evidence((request.key(), Some(delta)).into()));
         }
     }

@@ -68,9 +68,7 @@ pub fn answer(query: &ErrorQuery, logs: impl Fn(&TaskLog) -> Option<Log>) -> Ser
     };
     let mut tally = ErrorTally::new(query);
     query.logs.iter().for_each(|log| tally.add(log, read(log)));
-    if tally.needs_baseline() {
-        query.baseline_logs.iter().for_each(|log| tally.add_to_baseline(log, read(log)));
-    }
+    tally.baseline_logs().iter().for_each(|log| tally.add_to_baseline(log, read(log)));
     tally.finish()
 }
 

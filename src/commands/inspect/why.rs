@@ -148,6 +148,8 @@ fn to_json(explanation: &Explanation, cx: &Context<'_>) -> Value {
             "command": copy.command,
         })
     });
+    let mut rows = Vec::from_iter(&explanation.differences.rows);
+    rows.sort_by_key(|row| row.rank);
     let (verdict, coverage) = (verdict(explanation), &explanation.coverage);
     json!({
         "status": verdict.label(),
@@ -161,7 +163,7 @@ fn to_json(explanation: &Explanation, cx: &Context<'_>) -> Value {
         "idle_copies": Vec::from_iter(idle_copies),
         "errors": Vec::from_iter(errors),
         "changes": Vec::from_iter(changes),
-        "differences": Vec::from_iter(explanation.differences.rows.iter().map(difference_json)),
+        "differences": Vec::from_iter(rows.into_iter().map(difference_json)),
         "moment": explanation.differences.moment.at().map(|at| at.to_string()),
         "coverage": {
             "complete": explanation.is_complete(),

@@ -106,13 +106,11 @@ impl ErrorReader {
         while let Some((log, scan)) = scans.next().await {
             tally.add(log, scan);
         }
-        if tally.needs_baseline() {
-            for log in &query.baseline_logs {
-                scans.push(self.scan(query, log, read_timeout(BASELINE_TIMEOUT)));
-            }
-            while let Some((log, scan)) = scans.next().await {
-                tally.add_to_baseline(log, scan);
-            }
+        for log in tally.baseline_logs() {
+            scans.push(self.scan(query, log, read_timeout(BASELINE_TIMEOUT)));
+        }
+        while let Some((log, scan)) = scans.next().await {
+            tally.add_to_baseline(log, scan);
         }
         for request in self.sent_requests().await {
             if !request.has_failed {

@@ -1,29 +1,24 @@
-//! Formats an observation as the text that follows the name of its object.
+//! Formats an observation as the text that follows its time and the name of its object.
 
 use super::observe::task_of;
 use crate::{
-    cluster::{Confinement, Fact, Observation, Service, Store, Task, TaskId, Timestamp},
-    logs::LogLevel,
+    cluster::{Confinement, Fact, Observation, Service, Store, Task, TaskId},
+    logs::{LogLevel, shorten},
     text::{pluralize, truncate_end},
-    triage::{upstream::services_at, why::format_moment},
+    triage::{upstream::services_at, wording::optional},
 };
 
 const MAX_CHANGE_CHARS: usize = 120;
+const MAX_INLINE_QUOTE_CHARS: usize = 48;
 
 pub(super) fn describe(
     store: &Store,
     service: Option<&Service>,
     observation: &Observation,
-    now: Timestamp,
 ) -> String {
-    let when = match [observation.began_at, observation.ended_at]
-        .map(|at| at.map(|at| format_moment(at, now)))
-    {
-        [Some(start), Some(end)] if start == end => format!("at {start}"),
-        [Some(start), Some(end)] => format!("from {start} to {end}"),
-        [Some(start), None] => format!("since {start}"),
-        [None, _] => String::new(),
-    };
+    let [start, end] =
+        [observation.began_at, observation.ended_at].map(|at| at.map(|at| at.format_time()));
+    let until = optional(", until ", end.as_ref().filter(|_| end != start));
     let task =
         |id: &TaskId| store.task(id).map_or("a task".to_owned(), |task| task_label(store, task));
     let place = |confinement: &Confinement| match (
@@ -48,7 +43,7 @@ pub(super) fn describe(
         if *per_minute == 0 { "under 1".to_owned() } else { per_minute.to_string() }
     };
     let connections = |count: &u64| pluralize(*count, "connection", "connections");
-    match &observation.fact {
+    let text = match &observation.fact {
         Fact::NewLine { level, count, peer, has_returned } => {
             let noun = if *level < LogLevel::Warning { "line" } else { level.as_str() };
             let server = service
@@ -60,21 +55,33 @@ pub(super) fn describe(
             } else {
                 format!("new {noun}")
             };
-            format!("{kind}, {} {when}{about}", times(*count))
+            format!("{kind}, {}{about}", times(*count))
+        }
+        Fact::RecurringLine { level, count } => {
+            format!("recurring {}, {}", level.as_str(), times(*count))
         }
         Fact::StoppedLine { per_minute } => {
-            format!("did not log this {when} (was {} a minute)", rate(per_minute))
+            let line = observation.line.as_ref().map_or("", |line| &line.text);
+            let line = shorten(line, MAX_INLINE_QUOTE_CHARS);
+            format!("stopped logging \"{line}\" (was {} a minute)", rate(per_minute))
         }
         Fact::StoppedRequests { per_minute } => {
-            format!("logged no request {when} (was {} a minute)", rate(per_minute))
+            format!("stopped logging requests (was {} a minute)", rate(per_minute))
         }
-        Fact::Status { status, count, total, confined_to } => format!(
-            "answered {count} of {total} requests with {status} {when}{}",
-            only(confined_to)
-        ),
+        Fact::Status { status, count, total, confined_to } => {
+            format!("{status} for {count} of {total} requests{}", only(confined_to))
+        }
+        Fact::MoreRequests { before, after, path, user_agent } => {
+            let path = optional(", mostly ", path.as_deref().map(str::to_owned).as_ref());
+            let agent = optional(
+                ", mostly from ",
+                user_agent.as_ref().map(|agent| truncate_end(agent, MAX_CHANGE_CHARS)).as_ref(),
+            );
+            format!("{after} requests a minute (was {before}){path}{agent}")
+        }
         Fact::Slower { before, after, count, total, confined_to } => {
             format!(
-                "took {after:.1?} instead of {before:.0?} for {count} of {total} requests {when}{}",
+                "took {after:.1?} instead of {before:.0?} for {count} of {total} requests{}",
                 only(confined_to)
             )
         }
@@ -94,15 +101,16 @@ pub(super) fn describe(
             let node = node.as_ref().map(|node| format!(" on {node}")).unwrap_or_default();
             format!("keeps resending overlay packets to {server}{node} ({})", connections(count))
         }
-        Fact::Created => format!("was created {when}"),
-        Fact::Changed(text) => format!("{when}: {}", truncate_end(text, MAX_CHANGE_CHARS)),
+        Fact::Created => "created".to_owned(),
+        Fact::Changed(text) => truncate_end(text, MAX_CHANGE_CHARS),
         Fact::Crashed { count, exit_code } => {
             let exit = exit_code.map(|code| format!(" (exit {code})")).unwrap_or_default();
-            format!("crashed {} {when}{exit}", times(*count as u64))
+            format!("crashed {}{exit}", times(*count as u64))
         }
-        Fact::Restarted(id) => format!("{} was started {when}", task(id)),
-        Fact::FileWritten { path, node } => format!("{path} on {node} was written {when}"),
-    }
+        Fact::Restarted(id) => format!("{} was started", task(id)),
+        Fact::FileWritten { path, node } => format!("{path} on {node} was written"),
+    };
+    text + &until
 }
 
 fn task_label(store: &Store, task: &Task) -> String {

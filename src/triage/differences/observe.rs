@@ -2,13 +2,16 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use super::{Difference, describe::describe};
+use super::Difference;
 use crate::{
     cluster::{
         Confinement, EntryCategory, Fact, NodeId, Observation, QuotedLine, Service, ServiceId,
         Store, Subject, Task, Timestamp,
     },
-    triage::{trace::suspects::connections_of, why::last_change},
+    triage::{
+        trace::{onset::SpecChange, suspects::connections_of},
+        why::last_change,
+    },
 };
 
 const MAX_TASKS: usize = 500;
@@ -46,7 +49,13 @@ pub(super) fn in_logs<'s>(
     let own = store.recent_errors(&service.id).into_iter().flat_map(|log| &log.observations);
     let is_about_backend = move |o: &Observation| {
         is_proxy
-            && matches!(o.fact, Fact::Status { .. } | Fact::Slower { .. } | Fact::OddReplica { .. })
+            && matches!(
+                o.fact,
+                Fact::Status { .. }
+                    | Fact::Slower { .. }
+                    | Fact::OddReplica { .. }
+                    | Fact::MoreRequests { .. }
+            )
     };
     let forwarded =
         store.wiring().routes_to(&service.id).flat_map(|route| store.forwarded_requests(route));
@@ -110,7 +119,9 @@ pub(super) fn in_vitals(store: &Store, service: &Service, now: Timestamp) -> Vec
     let mut all = Vec::new();
     for (task, vitals) in store.vitals(&service.id, now) {
         let node = task.node.as_ref().map(|node| store.node_label(node)).unwrap_or_default();
-        all.extend(vitals.files.iter().map(|(path, at)| {
+        // The service has never run with another version of an older file.
+        let files = vitals.files.iter().filter(|(_, at)| Some(*at) > service.created);
+        all.extend(files.map(|(path, at)| {
             Observation::event(Fact::FileWritten { path: path.clone(), node: node.clone() }, *at)
         }));
         let task = task.id.clone();
@@ -149,14 +160,23 @@ pub(in crate::triage) fn loaded_at(
 }
 
 fn spec_changes(store: &Store, service: &Service) -> Vec<Observation> {
-    // A new service has no earlier lines to compare with, so its last line shows what it does.
-    let line = store.recent_errors(&service.id).and_then(|log| log.last_line.clone());
-    let mut all = Vec::from_iter(
-        service.created.map(|at| Observation { line, ..Observation::event(Fact::Created, at) }),
-    );
+    let mut all = Vec::from_iter(service.created.map(|at| Observation::event(Fact::Created, at)));
     let last = last_change(store, service)
         .filter(|_| service.previous.is_some() || service.update.is_some());
     all.extend(last.map(|change| Observation::event(Fact::Changed(change.description), change.at)));
+    // Scaling a service overwrites the record of its release.
+    all.extend(SpecChange::hidden_release(service, store).map(|release| {
+        Observation::event(Fact::Changed(release.describe(service, store).text), release.at)
+    }));
+    let line = store.recent_errors(&service.id).and_then(|log| log.release_line.clone());
+    let current = tasks_of(store, service).filter(|task| task.spec.template == service.template);
+    let released_at = current.filter_map(|task| task.created).min();
+    let is_release = |o: &&mut Observation| {
+        o.began_at.zip(released_at).is_some_and(|(a, b)| super::distance(a, b) <= SETTLE_TIME)
+    };
+    if let Some(release) = all.iter_mut().rfind(is_release) {
+        release.line = line;
+    }
     // The manager keeps only one earlier spec, but the timeline may know of more changes.
     for entry in store.journal().iter().rev().take(MAX_EVENTS) {
         let is_change = matches!(&entry.subject, Subject::Service(id) if *id == service.id)
@@ -227,7 +247,6 @@ fn restarts(store: &Store, service: &Service) -> Vec<Observation> {
 pub(super) fn outside_services<'s>(
     store: &'s Store,
     nodes: &'s BTreeSet<&NodeId>,
-    now: Timestamp,
 ) -> impl Iterator<Item = Difference> {
     let entries =
         store.journal().iter().rev().take(MAX_EVENTS).filter(move |entry| match &entry.subject {
@@ -236,14 +255,13 @@ pub(super) fn outside_services<'s>(
             Subject::Service(id) => store.service(id).is_none(),
             _ => false,
         });
-    entries.map(move |entry| {
-        let observation = Observation::event(Fact::Changed(entry.text.to_string()), entry.at);
-        let text = describe(store, None, &observation, now);
+    entries.map(|entry| {
         // The first event of a node has only its ID.
         let name = match &entry.subject {
             Subject::Node(id) => store.node_label(id).into(),
             _ => entry.name.clone(),
         };
-        Difference { subject: entry.subject.clone(), name, observation, text, is_sample: false }
+        let observation = Observation::event(Fact::Changed(entry.text.to_string()), entry.at);
+        Difference::new(store, (entry.subject.clone(), name), observation)
     })
 }

@@ -8,7 +8,7 @@ use std::{
 use super::{LogScan, TaskLog};
 use crate::{
     cluster::Timestamp,
-    logs::{MAX_GROUPS, MIN_WORDS_WITH_VARIABLE, NameId, VARIABLE_WORD},
+    logs::{MAX_GROUPS, MIN_WORDS_WITH_VARIABLE, NameId, Recurrence, VARIABLE_WORD},
     triage::sites::Traffic,
 };
 
@@ -68,6 +68,8 @@ pub(super) struct Requirement {
 #[derive(Clone, Debug, Default)]
 pub struct Baseline {
     patterns: HashSet<String>,
+    /// The warnings and the ordinary lines, by their patterns.
+    pub(super) other_lines: HashMap<String, Recurrence>,
     /// The paths that the old tasks have served.
     pub(super) usual_paths: HashSet<NameId>,
     gap: Option<BaselineGap>,
@@ -91,6 +93,13 @@ impl Baseline {
         let mut gap = log.requirement.and_then(|requirement| requirement.gap(log, &scan));
         self.usual_paths.extend(Traffic::new(scan.groups.request_log).usual_paths);
         self.patterns.extend(scan.groups.errors.by_pattern.into_keys());
+        for (pattern, group) in
+            scan.groups.infos.by_pattern.into_iter().chain(scan.groups.warnings.by_pattern)
+        {
+            if self.other_lines.len() < 2 * MAX_GROUPS {
+                self.other_lines.entry(pattern).or_default().merge(&group.recurrence);
+            }
+        }
         if scan.groups.errors.ungrouped > 0 || self.patterns.len() > MAX_GROUPS {
             self.patterns = self.patterns.drain().take(MAX_GROUPS).collect();
             gap = Some(BaselineGap::TooManyErrors);

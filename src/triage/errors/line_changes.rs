@@ -1,11 +1,12 @@
 //! Finds the kinds of line that have appeared or stopped within the period that was read.
 
-use std::{cmp::Reverse, time::Duration};
+use std::{cmp::Reverse, collections::HashMap, time::Duration};
 
 use super::{Baseline, LogScan, LoggedError, Novelty, ServiceErrors, TaskLog, Trigger};
 use crate::{
     cluster::{Fact, Observation, QuotedLine, Timestamp},
-    logs::{GroupKind, LogLevel, Recurrence, Run, host_in},
+    logs::{GroupKind, LogLevel, ProxyError, Recurrence, Run, host_in, variant_key},
+    triage::trace::symptom::QUIET_PERIOD,
 };
 
 const MAX_NEW_LINES: usize = 60;
@@ -53,8 +54,30 @@ impl ServiceErrors {
         all.filter(|line| !line.kind.is_request() && line.trigger == Trigger::Unknown)
     }
 
-    pub(super) fn last_line(&self) -> Option<QuotedLine> {
-        self.lines().max_by_key(|line| line.last).map(LoggedError::quoted)
+    pub(super) fn release_line(&self) -> Option<QuotedLine> {
+        let own =
+            self.lines().filter(|line| line.is_only_in_release && line.novelty != Novelty::Old);
+        own.max_by_key(|line| (line.level(), line.last)).map(LoggedError::quoted)
+    }
+
+    /// Joins the `lines` that differ only in a path, a URL or an ID.
+    pub(super) fn merge_variants(&self, lines: &[LoggedError]) -> Vec<LoggedError> {
+        let (mut merged, mut positions) = (Vec::<LoggedError>::new(), HashMap::new());
+        for line in lines {
+            // The rules need to know which path, router or server has failed.
+            let is_distinct = line.kind.is_request() || ProxyError::parse(&line.example).is_some();
+            let key =
+                if is_distinct { line.pattern.to_string() } else { variant_key(&line.pattern) };
+            // A usual error must not hide a variant that has begun to recur.
+            let is_new_series = line.count >= 3 && self.new_run(line).is_some();
+            let key = (key, line.stated().host, is_new_series, line.is_harmless());
+            let position = *positions.entry(key).or_insert(merged.len());
+            match merged.get_mut(position) {
+                Some(known) => known.add_variant(line),
+                None => merged.push(line.clone()),
+            }
+        }
+        merged
     }
 
     pub(super) fn line_changes(&self) -> Vec<Observation> {
@@ -75,10 +98,24 @@ impl ServiceErrors {
             .map(|line| line.pattern.to_string());
         let usual = Baseline::of_patterns(usual.collect());
         new.retain(|(line, _)| !usual.contains(&line.pattern));
-        new.into_iter()
-            .map(|(line, run)| self.describe_new(line, run))
-            .chain(self.stopped_lines())
-            .collect()
+        let others =
+            self.lines().filter(|line| new.iter().all(|(known, _)| !std::ptr::eq(*known, *line)));
+        let recurring = others.filter_map(|line| self.describe_recurring(line)).take(MAX_NEW_LINES);
+        let new = new.iter().map(|(line, run)| self.describe_new(line, *run));
+        new.chain(recurring).chain(self.stopped_lines()).collect()
+    }
+
+    /// Describes an error that isn't new, unless it may be one that the service always logs.
+    fn describe_recurring(&self, line: &LoggedError) -> Option<Observation> {
+        let is_current = line.count > 1 && !line.recurrence.has_ceased(self.period.end().nanos());
+        let resumed_at = Timestamp::from_nanos(line.recurrence.resumed_at()?);
+        let read_from = self.reach.sampled_since.unwrap_or(*self.period.start());
+        let stands_out =
+            || read_from.age(resumed_at) >= QUIET_PERIOD || line.stated().kind.is_some();
+        (line.kind != GroupKind::Info && is_current && stands_out()).then(|| Observation {
+            line: Some(line.quoted()),
+            ..Observation::state(Fact::RecurringLine { level: line.level(), count: line.count })
+        })
     }
 
     fn continues(&self, line: &LoggedError, run: Run) -> bool {
@@ -172,6 +209,17 @@ impl ServiceErrors {
 }
 
 impl LoggedError {
+    fn add_variant(&mut self, other: &Self) {
+        self.count += other.count;
+        (self.first, self.last) = (self.first.min(other.first), self.last.max(other.last));
+        self.recurrence.merge(&other.recurrence);
+        self.is_part_of_restart &= other.is_part_of_restart;
+        self.only_on.take_if(|node| other.only_on.as_ref() != Some(node));
+        if other.novelty == Novelty::Old {
+            self.novelty = Novelty::Old;
+        }
+    }
+
     fn level(&self) -> LogLevel {
         match self.kind {
             GroupKind::Info => LogLevel::Info,

@@ -78,7 +78,7 @@ pub struct ErrorQuery {
     pub moment: Option<Timestamp>,
     /// The logs whose errors are reported.
     pub logs: Vec<TaskLog>,
-    /// The logs that complete the baseline. See [`super::ErrorTally::needs_baseline`].
+    /// The logs that complete the baseline. See [`super::ErrorTally::baseline_logs`].
     pub baseline_logs: Vec<TaskLog>,
     pub(super) baseline: Baseline,
     /// True if the baseline is the purpose of the query.
@@ -145,6 +145,11 @@ impl ErrorQuery {
     /// Returns true if `log` is one of [`Self::baseline_logs`].
     pub fn is_old(&self, log: &TaskLog) -> bool {
         self.baseline_logs.iter().any(|old| std::ptr::eq(old, log))
+    }
+
+    /// Returns true if the query belongs to a [`super::ReleaseWatch`].
+    pub fn is_about_release(&self) -> bool {
+        self.is_for_baseline || self.is_for_release
     }
 
     /// Creates a query without logs.

@@ -41,6 +41,8 @@ pub struct LoggedError {
     pub trigger: Trigger,
     /// True if tasks log the line only while they start or stop.
     pub is_part_of_restart: bool,
+    /// True if no task of an earlier spec is known to have logged the line.
+    pub(super) is_only_in_release: bool,
     /// The only node that logs the error, although replicas on other nodes were read.
     pub only_on: Option<String>,
 }
@@ -112,7 +114,7 @@ pub struct ServiceErrors {
     pub errors: Vec<LoggedError>,
     /// The warnings, most important first. They never count as errors.
     pub warnings: Vec<LoggedError>,
-    /// The kinds of line below the warning level. Only an investigation groups them.
+    /// The kinds of line below the warning level. Only investigations and releases group them.
     pub(super) infos: Vec<LoggedError>,
     pub(super) reach: LogReach,
     /// The failed requests for each status. `errors` has those for each path.
@@ -132,7 +134,9 @@ pub struct ServiceErrors {
 
 impl ServiceErrors {
     /// Returns the most important errors, in the form in which the rules use them.
-    pub fn to_evidence(&self) -> RecentErrors {
+    pub fn into_evidence(mut self) -> RecentErrors {
+        (self.errors, self.warnings) =
+            (self.merge_variants(&self.errors), self.merge_variants(&self.warnings));
         let (start, end) = (*self.period.start(), *self.period.end());
         let period = self.released_at.map_or(start, |at| at.max(start))..=end;
         let keeps_occurring = |error: &LoggedError| {
@@ -163,7 +167,7 @@ impl ServiceErrors {
             recurrence: error.recurrence.clone(),
             is_warning: error.kind == GroupKind::Warning,
             is_request: error.kind.is_request(),
-            is_provoked: error.trigger != Trigger::Unknown,
+
             proxy_object: proxy_object(error),
             error: error.stated().into(),
             task: error.example_task.clone(),
@@ -184,7 +188,7 @@ impl ServiceErrors {
             moment: self.reach.moment,
             comparable_since: self.reach.comparable_since(),
             observations: [self.line_changes(), requests.observations].concat(),
-            last_line: self.last_line(),
+            release_line: self.release_line(),
 
             may_have_failed_earlier: has_undated_error || self.traffic.may_have_failed_earlier(end),
 

@@ -137,12 +137,20 @@ impl<'q> ErrorTally<'q> {
         }
     }
 
-    /// Returns true if the baseline's logs are worth reading, once the others have been added.
-    pub fn needs_baseline(&self) -> bool {
+    /// Returns the baseline's logs that are worth reading, once the others have been added.
+    pub fn baseline_logs(&self) -> &'q [TaskLog] {
+        let query = self.query;
         let may_be_new = |(pattern, error): (&String, &Tallied<'_>)| {
             self.is_only_in_current_spec(error) && !self.baseline.contains(pattern)
         };
-        self.query.is_for_baseline || self.errors.by_pattern.iter().any(may_be_new)
+        if query.is_for_baseline || self.errors.by_pattern.iter().any(may_be_new) {
+            return &query.baseline_logs;
+        }
+        // The startup of one old task shows which of the new tasks' first lines are routine.
+        let needs_startup = query.released_at >= Some(*query.period.start())
+            && !query.is_about_release()
+            && !self.infos.by_pattern.is_empty();
+        query.baseline_logs.get(..needs_startup.into()).unwrap_or_default()
     }
 
     /// Adds the result for one of [`ErrorQuery::baseline_logs`].
@@ -227,6 +235,8 @@ impl<'q> ErrorTally<'q> {
             hosts: error.logs.iter().map(|log| log.host.clone()).collect::<BTreeSet<_>>(),
             novelty: self.novelty(pattern, error),
             is_part_of_restart: error.is_part_of_restart,
+            is_only_in_release: self.is_only_in_current_spec(error)
+                && !self.baseline.other_lines.contains_key(pattern),
             trigger: Trigger::of(&error.group, traffic),
             only_on: self.only_on(error).map(str::to_owned),
         });
@@ -247,7 +257,7 @@ impl<'q> ErrorTally<'q> {
             GroupKind::Error | GroupKind::FailedPath(_) => {
                 self.baseline.novelty(pattern, error.outlasts_startup)
             }
-            // The baseline records neither warnings nor the totals for each status.
+            // The baseline is complete only for errors.
             GroupKind::Info | GroupKind::Warning | GroupKind::FailedRequests(_) => Novelty::Unknown,
         }
     }

@@ -9,7 +9,7 @@ use crate::{
     cluster::{Host, Period, Service, ServiceId, Since, Task, Timestamp},
     triage::{
         Problem, Severity,
-        differences::{Focus, Moment},
+        differences::Focus,
         trace::{
             MAX_TRACES,
             suspects::{competing_clients, suspects_of},
@@ -79,7 +79,7 @@ impl<'s> Suspects<'s> {
         found
     }
 
-    /// Adds the services whose differences the answer will show.
+    /// Adds the services around the moment that the answer is about.
     fn add_compared(&mut self, cx: &Situation<'s>, scope: &Scope) {
         let is_in_scope = |p: &Problem| {
             p.severity > Severity::Advice
@@ -89,11 +89,9 @@ impl<'s> Suspects<'s> {
             .problems
             .iter()
             .find(|root| root.resolved_at.is_none() && root.with_related().any(is_in_scope));
-        let Focus { moment, services } =
+        let Focus { moment, services, .. } =
             Focus::new(cx.store, scope, problem.map(|root| &**root), cx.now);
-        if moment == Moment::None {
-            return;
-        }
+
         // A rule that names a cause, such as a missing image, needs no measurements of connections.
         let needs_connections =
             !moment.is_over() && problem.is_none_or(|root| root.cause.is_none());

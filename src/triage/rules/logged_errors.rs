@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::stated_errors::with_stated_error;
 use crate::{
-    cluster::{EVIDENCE_VALIDITY, RunningError},
+    cluster::{EVIDENCE_VALIDITY, Observation, RunningError},
     logs::ErrorKind,
     triage::{
         Evidence, Onset, Remedy, ServiceContext, Severity,
@@ -66,15 +66,11 @@ pub fn errors_new(s: &ServiceContext<'_>) -> Option<Finding> {
 
 fn is_only_symptom(s: &ServiceContext<'_>, logged: &RunningError) -> bool {
     let store = s.cx.store;
-    let mut observations =
-        store.recent_errors(&s.service.id).into_iter().flat_map(|log| &log.observations);
+    let observation = store.recent_errors(&s.service.id).and_then(|log| log.observation_of(logged));
     let sites = store.wiring().sites().iter().filter(|site| store.is_unobserved(site));
     let fronts = sites.filter_map(|site| store.service(&site.service)).take(MAX_TRACES);
     logged.recurring_since().age(logged.last) >= MIN_SYMPTOM_TIME
-        && observations.any(|o| {
-            o.is_recurring_error()
-                && o.line.as_ref().is_some_and(|line| line.text == logged.error.line)
-        })
+        && observation.is_some_and(Observation::is_recurring_error)
         && fronts
             .flat_map(|front| suspects_of(store, front, None, s.cx.now))
             .any(|behind| !behind.is_guess && behind.service.id == s.service.id)

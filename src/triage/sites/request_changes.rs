@@ -1,4 +1,4 @@
-//! Finds the statuses and the durations that differ from before, or between replicas.
+//! Finds the statuses, durations and rates that differ from before, or between replicas.
 
 use std::{
     collections::{BTreeSet, HashSet},
@@ -54,6 +54,7 @@ impl Traffic {
         let usual =
             Vec::from_iter(self.requests.iter().filter(|request| self.is_usual(request)).copied());
         let mut found = Vec::from_iter(log.odd_replica(&usual, now));
+        found.extend(log.surge(&self.requests, now));
         let unusual_classes =
             usual.iter().map(status_class).filter(|class| *class >= 300 && *class != 304);
         for class in BTreeSet::from_iter(unusual_classes) {
@@ -87,6 +88,49 @@ impl Traffic {
             found.push(episode.observe(Fact::Slower { before, after, count, total, confined_to }));
         }
         found
+    }
+
+    /// Finds the first time at which the rate of `requests` multiplied for more than a moment.
+    fn surge(&self, requests: &[LoggedRequest], now: Timestamp) -> Option<Observation> {
+        const SPAN: i64 = 5_000_000_000;
+        const SPANS_PER_MINUTE: u64 = 12;
+        const MIN_SPANS: usize = 4;
+        const MIN_PER_MINUTE: u64 = 120;
+        let spans = Vec::from_iter(requests.chunk_by(|a, b| a.at / SPAN == b.at / SPAN));
+        let rate = |span: &[LoggedRequest]| {
+            SPANS_PER_MINUTE * span.iter().map(|r| u64::from(r.weight)).sum::<u64>()
+        };
+        let is_busy = |span: &[LoggedRequest], usual: u64| {
+            rate(span) >= MIN_PER_MINUTE.max(u64::from(MIN_FACTOR) * usual)
+        };
+        let mut earlier = 0;
+        let (start, before) =
+            spans.windows(MIN_SPANS).enumerate().find_map(|(index, window)| {
+                // Spans without a request are not counted, because they may lie between two samples.
+                let usual = earlier / index.max(1) as u64;
+                earlier += rate(window[0]);
+                let is_unbroken =
+                    window[MIN_SPANS - 1][0].at - window[0][0].at < MIN_SPANS as i64 * SPAN;
+                let is_surge = is_unbroken && window.iter().all(|span| is_busy(span, usual));
+                (index >= MIN_SPANS && is_surge).then_some((index, usual))
+            })?;
+        let busy =
+            Vec::from_iter(spans[start..].iter().copied().filter(|span| is_busy(span, before)));
+        let after = busy.iter().map(|span| rate(span)).sum::<u64>() / busy.len() as u64;
+        let affected = Vec::from_iter(busy.into_iter().flatten());
+        let dominant = |name_of: fn(&LoggedRequest) -> Option<NameId>| {
+            let name = most_frequent(affected.iter().filter_map(|request| name_of(request)))?;
+            let count = affected.iter().filter(|request| name_of(request) == Some(name)).count();
+            self.names.get(name).filter(|_| 2 * count > affected.len()).map(mask_credentials)
+        };
+        let (path, user_agent) = (dominant(|r| Some(r.path)), dominant(|r| r.user_agent));
+        let has_ended = now.nanos() - affected.last()?.at > 3 * SPAN;
+        Some(Episode { all: requests, affected, has_ended }.observe(Fact::MoreRequests {
+            before,
+            after,
+            path,
+            user_agent,
+        }))
     }
 
     fn replica(&self, request: &LoggedRequest) -> Option<&Replica> {

@@ -122,7 +122,7 @@ impl Traffic {
             sampled_since: None,
             moment: None,
             comparable_since: None,
-            last_line: None,
+            release_line: None,
             may_have_failed_earlier: false,
             errors: Vec::new(),
             warnings: Vec::new(),

@@ -1,4 +1,4 @@
-//! Selects the errors that belong to a symptom, and finds out what each of them is about.
+//! Matches the observed errors with a symptom, and finds out what each of them is about.
 
 use std::{cmp::Reverse, net::IpAddr, sync::Arc, time::Duration};
 
@@ -113,23 +113,21 @@ impl Case<'_> {
         // On a site without visitors, only skep's two requests cause the error.
         let last_run = Timestamp::from_nanos(logged.recurrence.runs().last()?.first);
         let follows_probe = symptom.probed_at.is_some_and(|at| last_run.age(at) <= PROBE_TIME);
-        if logged.is_request || logged.is_provoked || !(logged.keeps_occurring || follows_probe) {
+        let log = store.recent_errors(&suspect.service.id)?;
+        let is_symptom = symptom.error == Some(logged) && !logged.is_request;
+        let is_observed = is_symptom || log.observation_of(logged).is_some();
+        if !(is_observed && (logged.keeps_occurring || follows_probe)) {
             return None;
         }
-        let log = store.recent_errors(&suspect.service.id)?;
-        let read_from = log.read_from();
-        let is_symptom = symptom.error == Some(logged);
         let (began_at, count) = match symptom
             .onset
-            .filter(|onset| !is_symptom && read_from.age(onset.earliest) >= QUIET_PERIOD)
+            .filter(|onset| !is_symptom && log.read_from().age(onset.earliest) >= QUIET_PERIOD)
         {
             Some(onset) => onset.started(logged).map(|(at, count)| (Some(at), count))?,
             None => {
                 (onset_of_error(store, suspect.service, logged).map(|own| own.latest), logged.count)
             }
         };
-        // An error with no known start time or kind may be one that the service always logs.
-        let stands_out = is_symptom || began_at.is_some() || logged.error.kind.is_some();
         let peer =
             self.peer_of(index, &logged.error, logged.peer.as_deref(), logged.package.as_deref());
         let names_server = suspect.servers.iter().any(|(server, _)| peer == Peer::Suspect(*server));
@@ -146,7 +144,7 @@ impl Case<'_> {
             && requests.is_some_and(|r| 3 * count < r.failed as u64);
         let began_together =
             symptom.onset.zip(began_at).is_some_and(|(onset, at)| onset.includes(at));
-        (stands_out && count > 1 && !is_effect_of_client && !is_background).then(|| OnsetError {
+        (count > 1 && !is_effect_of_client && !is_background).then(|| OnsetError {
             stated: logged.error.clone(),
             peer,
             is_warning: logged.is_warning,

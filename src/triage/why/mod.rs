@@ -4,6 +4,7 @@
 mod chain;
 mod coverage;
 mod idle_copies;
+mod page;
 mod target;
 mod text;
 mod untested;
@@ -14,14 +15,14 @@ pub use self::{
     chain::{Chain, ChainText, Link},
     coverage::Coverage,
     idle_copies::IdleCopy,
+    page::{LineStyle, Page},
     target::{Target, TargetError},
-    text::LineStyle,
     untested::UntestedSite,
 };
 use super::{
     Context, Fix, NextStep, Problem, RuleId, Severity, TraceEnd,
-    differences::{Differences, Focus, Moment},
-    evidence::{Scope, evidence_task},
+    differences::Differences,
+    evidence::Scope,
     preceding_change::attribution,
     rank,
     reach::{PROXY_ERROR, ReachReport, StepKind, Verdict},
@@ -30,7 +31,6 @@ use super::{
 };
 use crate::{
     cluster::{RunningError, Service, Since, Site, SiteTally, Store, Subject, Timestamp},
-    logs::Quote,
     triage::sites::site_state,
 };
 
@@ -63,8 +63,6 @@ pub struct Explanation {
     pub errors: Vec<(Arc<str>, RunningError)>,
     /// Without a cause, the last changes, newest first.
     pub changes: Vec<LastChange>,
-    /// Without a cause, the end of the log of the deepest service that fails, with its name.
-    pub last_lines: Vec<(String, Quote)>,
     pub coverage: Coverage,
     now: Timestamp,
 }
@@ -123,6 +121,7 @@ impl Explanation {
             Target::Site { host, .. } => *host == site.address,
             _ => scope.services.is_none(),
         };
+        let chains = [&own[..], &nearby].concat();
         let mut explanation = Self {
             untested: UntestedSite::without_service(store)
                 .filter(is_asked)
@@ -133,18 +132,15 @@ impl Explanation {
             site_tally: SiteTally::of(sites.iter().map(|site| site_state(store, site, cx.now))),
             sites,
             target: target.name(store),
-            chains: Vec::new(),
+            differences: Differences::new(store, &scope, &chains, cx.now),
+            chains,
             next_steps: Vec::new(),
             request,
             notes: target.notes(store, &open),
             idle_copies: IdleCopy::find(store, target, &own),
             errors: Vec::new(),
-            differences: Differences::default(),
+
             changes: Vec::new(),
-            last_lines: own
-                .iter()
-                .find_map(|chain| last_lines(store, &chain.root))
-                .unwrap_or_default(),
             coverage: Coverage::new(cx, &scope),
             now: cx.now,
         };
@@ -169,21 +165,8 @@ impl Explanation {
                 .errors
                 .extend(failing.flat_map(|service| proxy_errors(store, service)).take(MAX_LEADS));
         }
-        explanation.chains = [own, nearby].concat();
-        explanation.find_differences(cx, &scope);
-        explanation
-    }
 
-    fn find_differences(&mut self, cx: &Context<'_>, scope: &Scope) {
-        let chain = self.chains.first().filter(|_| scope.at.is_none());
-        let mut focus = Focus::new(cx.store, scope, chain.map(|chain| &*chain.root), cx.now);
-        let has_proxy_error = self.errors.iter().any(|(_, error)| error.proxy_object.is_some());
-        if focus.moment == Moment::None
-            && (self.severity().is_some() || self.has_unexplained_site_failure || has_proxy_error)
-        {
-            focus.moment = Moment::Unknown(self.coverage.since);
-        }
-        self.differences = Differences::new(cx.store, focus, scope, chain, cx.now);
+        explanation
     }
 
     /// Adds the last changes and the errors of the target's services. A change such as a typo in a
@@ -267,13 +250,6 @@ fn proxy_errors(store: &Store, service: &Service) -> Vec<(Arc<str>, RunningError
             Some((store.proxy_of(route)?.name.clone(), store.proxy_error(route)?.clone()))
         })
         .collect()
-}
-
-fn last_lines(store: &Store, root: &Problem) -> Option<Vec<(String, Quote)>> {
-    root.trace.as_ref().filter(|trace| trace.end == TraceEnd::Unknown)?;
-    let lines = &store.task_output(evidence_task(store, root)?)?.tail.as_ref().ok()?.lines;
-    let last = &lines[lines.len().saturating_sub(MAX_LEADS)..];
-    Some(last.iter().map(|(_, line)| (root.object.clone(), line.clone())).collect())
 }
 
 pub(super) fn last_change(store: &Store, service: &Service) -> Option<LastChange> {

@@ -125,7 +125,7 @@ fn replica_that_answers_differently_is_named_and_restarted_only_for_server_error
         let errors = answer(&query, |log| {
             Some(if log.task == c.tasks[1].id { odd_log.clone() } else { pages(200, (200, 0)) })
         });
-        store.apply(Delta::Evidence(Reading::RecentErrors(errors.to_evidence())), NOW);
+        store.apply(Delta::Evidence(Reading::RecentErrors(errors.into_evidence())), NOW);
         let answer = why(&store, &Target::Cluster);
         let mut steps =
             answer.chains.iter().flat_map(|chain| &chain.next_steps).chain(&answer.next_steps);

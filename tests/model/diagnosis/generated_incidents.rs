@@ -324,7 +324,7 @@ impl Incident {
             answer(&ErrorQuery::recent(&c.services[index], store, ago(900), NOW), |_| {
                 Some(log.clone())
             })
-            .to_evidence()
+            .into_evidence()
         };
         let mut errors = PARSED.with_borrow_mut(|parsed| {
             parsed.entry(self.log(index)).or_insert_with_key(parse).clone()

@@ -47,7 +47,7 @@ fn sites(store: &Store) -> Vec<(&str, &str)> {
 fn add_log(store: &mut Store, service: &str, log: &[Log]) -> ServiceErrors {
     let query = ErrorQuery::recent(store.service_by_name(service).unwrap(), store, ago(900), NOW);
     let errors = answer(&query, |_| Some(log.concat()));
-    store.apply(Delta::Evidence(Reading::RecentErrors(errors.to_evidence())), NOW);
+    store.apply(Delta::Evidence(Reading::RecentErrors(errors.into_evidence())), NOW);
     errors
 }
 
@@ -278,7 +278,7 @@ fn rails_exception_is_quoted_and_counts_unless_scanners_cause_it() {
             10,
         ),
     ];
-    let errors = add_log(&mut shop().store(), "shop_web", &log).to_evidence().errors;
+    let errors = add_log(&mut shop().store(), "shop_web", &log).into_evidence().errors;
     let found =
         errors.iter().filter(|e| !e.is_request).map(|e| (&*e.error.line, e.keeps_occurring));
     assert_eq!(

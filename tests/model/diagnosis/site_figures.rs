@@ -61,7 +61,7 @@ fn read_with(
 fn read(store: &mut Store, name: &str, log: &Log) {
     read_with(store, name, &[], |_| scan(log.clone(), [None; 2]));
     let query = ErrorQuery::recent(store.service_by_name(name).unwrap(), store, ago(900), NOW);
-    add(store, Reading::RecentErrors(answer(&query, |_| Some(log.clone())).to_evidence()));
+    add(store, Reading::RecentErrors(answer(&query, |_| Some(log.clone())).into_evidence()));
 }
 
 fn add_files(store: &mut Store, fill: impl FnOnce(&mut ProxyFiles)) {

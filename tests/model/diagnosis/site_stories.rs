@@ -137,7 +137,7 @@ impl Story {
                     .logs
                     .iter()
                     .for_each(|log| tally.add(log, self.scan(store, (query, log), now).0));
-                Reading::RecentErrors(tally.finish().to_evidence())
+                Reading::RecentErrors(tally.finish().into_evidence())
             }
             _ => return None,
         })

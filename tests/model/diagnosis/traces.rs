@@ -142,7 +142,7 @@ impl Shop {
                 EvidenceRequest::RecentErrors(query) | EvidenceRequest::EarlierErrors(query) => {
                     let log = self.logs.get(name(&query.service)).cloned().unwrap_or_default();
                     Reading::RecentErrors(
-                        answer(query, |_| Some([startup(), log.clone()].concat())).to_evidence(),
+                        answer(query, |_| Some([startup(), log.clone()].concat())).into_evidence(),
                     )
                 }
                 EvidenceRequest::Site(query) => {

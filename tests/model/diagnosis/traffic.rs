@@ -43,7 +43,7 @@ fn investigated(c: &Cluster, log: &[Log]) -> (Store, Vec<(Delta, Timestamp)>) {
         let errors = answer(query, |task| {
             Some(if was_released && !is_new_task(c, task) { startup() } else { log.concat() })
         });
-        let delta = Delta::Evidence(Reading::RecentErrors(errors.to_evidence()));
+        let delta = Delta::Evidence(Reading::RecentErrors(errors.into_evidence()));
         evidence.push((delta.clone(), NOW));
         Some(delta)
     });

@@ -73,7 +73,7 @@ impl World {
                             .concat(),
                     )
                 });
-                let mut errors = errors.to_evidence();
+                let mut errors = errors.into_evidence();
                 // A real error names the request, and so the task.
                 errors.unread.iter_mut().for_each(|(task, reason)| reason.push_str(task.as_str()));
                 Delta::Evidence(Reading::RecentErrors(errors))

@@ -10,7 +10,7 @@ use crate::{
         differences::Difference,
         evidence::Scope,
         reach::ReachReport,
-        why::{Chain, Explanation, LineStyle, Target},
+        why::{Chain, Explanation, Target},
     },
     ui::app::cluster::Cluster,
 };
@@ -48,7 +48,7 @@ pub(in crate::ui) struct Answer {
     /// The rest of the answer: the traced request, the differences, and what was read.
     explanation: Option<Explanation>,
     /// The work that the answer is still waiting for.
-    progress: Option<String>,
+    pub progress: Option<String>,
 }
 
 impl Answer {
@@ -109,7 +109,7 @@ impl Answer {
     }
 
     pub fn differences(&self) -> &[Difference] {
-        self.explanation.as_ref().map_or(&[], |explanation| &explanation.differences.rows)
+        self.explanation().map_or(&[], |explanation| &explanation.differences.rows)
     }
 
     pub fn subject(&self, item: Item) -> Option<&Subject> {
@@ -120,17 +120,11 @@ impl Answer {
         })
     }
 
-    /// Returns the lines that follow the problem's own.
-    pub fn context_lines(&self, width: usize) -> Vec<(LineStyle, String)> {
-        let Some(explanation) = &self.explanation else { return Vec::new() };
-        let mut lines = explanation.context_lines(width);
-        // Known problems are shown at once, but an all-clear has to wait for the evidence.
-        if let Some(progress) = &self.progress {
-            lines.retain(|(style, _)| {
-                *style != LineStyle::Footnote && explanation.severity().is_some()
-            });
-            lines.push((LineStyle::Footnote, progress.clone()));
-        }
-        lines
+    /// Returns the explanation. Known problems are shown at once, but an all-clear has to wait for
+    /// the evidence.
+    pub fn explanation(&self) -> Option<&Explanation> {
+        self.explanation
+            .as_ref()
+            .filter(|found| self.progress.is_none() || found.severity().is_some())
     }
 }

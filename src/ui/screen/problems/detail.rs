@@ -7,9 +7,10 @@ use crate::{
     config::Slot,
     text::truncate_middle,
     triage::{
-        Evidence, Family, Onset, Problem, Quiet, Remedy, Severity, describe_inexact_onset,
+        Evidence, Family, NextStep, Onset, Problem, Quiet, Remedy, Severity,
+        describe_inexact_onset,
         evidence::evidence_task,
-        why::{Chain, LineStyle},
+        why::{Chain, LineStyle, Page},
     },
     ui::{
         app::cluster::Cluster,
@@ -195,69 +196,109 @@ impl DetailBuilder<'_> {
         }
     }
 
-    /// Cuts the lines from `start` on down to `count`.
-    fn limit(&mut self, start: usize, count: usize) {
-        if self.lines.len() - start > count {
-            self.lines.truncate(start + count);
-            self.lines[start + count - 1].push_span("…");
-        }
-    }
-
     fn ago(&self, at: Timestamp) -> String {
         format!("{} ago", text::format_age(at.age(self.cluster.model.now)))
     }
 }
 
-/// The rows that the first step and the hint about hidden lines need below the chain.
-const STEP_ROWS: usize = 3;
+/// The lines that the heading and the first rows of the list need.
+const LIST_LINES: usize = 4;
+/// The height from which the pane has blank lines between its paragraphs.
+const SPACIOUS_HEIGHT: usize = 18;
 
 /// Builds the content of a pane with `height` rows.
 pub(super) fn content(cluster: &Cluster, detail: &Detail, width: usize, height: usize) -> Content {
     let (answer, cursor) = (&detail.answer, detail.selected());
     let mut builder = DetailBuilder { cluster, width, lines: Vec::new(), cursor, selected: None };
-    if let Some(chain) = &answer.chain {
-        // Shorten the chain until the cause and the first step fit. With the focus, the pane scrolls.
-        let cause = chain.links.len() - 1;
-        for (first_link, max_rows) in [(0, usize::MAX), (0, 2), (0, 1), (cause, 1)] {
-            builder.lines.clear();
-            push_chain(&mut builder, chain, first_link, max_rows);
-            if detail.has_focus() || builder.lines.len() + STEP_ROWS <= height {
-                break;
-            }
-        }
-    }
-    push_steps(&mut builder, answer);
-    // The differences can be selected, so they come before the text that only scrolls.
-    let context = answer.context_lines(width.saturating_sub(2));
-    let last_difference =
-        context.iter().rposition(|(style, _)| matches!(style, LineStyle::Difference(_)));
-    let (differences, context) = context.split_at(last_difference.map_or(0, |index| index + 1));
-    push_context(&mut builder, differences);
-    if !differences.is_empty() && answer.chain.is_some() {
-        builder.lines.push(Line::default());
-    }
+    answer.chain.iter().for_each(|chain| push_end(&mut builder, &chain.root));
+    let mut page = Page::new(width.saturating_sub(2), cluster.manager_now());
+    page.prompt = cluster.key_for(ActionKind::Palette, KeyContext::Problems).unwrap_or_default();
+    let keys = step_keys(cluster, answer, cursor);
+    // The last row counts the hidden lines.
+    let room = height.saturating_sub(builder.lines.len() + 1);
+    lay_out_answer(&mut page, answer, &keys, room, detail.has_focus());
+    push_page(&mut builder, &mut page, answer, &keys);
     let steps_end = builder.lines.len();
-    if let Some(chain) = &answer.chain {
-        push_details(&mut builder, chain);
+
+    answer.chain.iter().for_each(|chain| push_details(&mut builder, chain));
+    answer.explanation().iter().for_each(|explanation| explanation.add_notes(&mut page));
+    if let Some(progress) = &answer.progress {
+        page.lines.retain(|(style, _)| *style != LineStyle::Footnote);
+        page.lines.push((LineStyle::Footnote, progress.clone()));
     }
-    if !builder.lines.is_empty() && context.first().is_some_and(|(_, text)| !text.is_empty()) {
-        builder.lines.push(Line::default());
-    }
-    push_context(&mut builder, context);
+    push_page(&mut builder, &mut page, answer, &keys);
     Content { lines: builder.lines, selected: builder.selected, steps_end }
 }
 
-fn push_context(builder: &mut DetailBuilder<'_>, context: &[(LineStyle, String)]) {
-    for lines in context.chunk_by(|a, b| a.0 == b.0) {
+/// Adds the problem, its steps and the list. Unless the pane `scrolls`, they are fitted into `room` lines.
+fn lay_out_answer(page: &mut Page, answer: &Answer, keys: &[String], room: usize, scrolls: bool) {
+    let steps = Vec::from_iter(answer.steps.iter().zip(keys).map(|(step, key)| NextStep {
+        description: format!("{key}{}", step.description),
+        command: None,
+        ..step.clone()
+    }));
+    let list_lines = if answer.differences().is_empty() { 0 } else { LIST_LINES };
+    for quote_lines in Page::QUOTE_LINES {
+        (page.lines, page.quote_lines) = (Vec::new(), quote_lines);
+        answer.explanation().iter().for_each(|explanation| explanation.add_result(page));
+        answer.chain.iter().for_each(|chain| page.add_chain(chain));
+        answer.chain.iter().filter(|_| quote_lines > 1).for_each(|chain| page.add_remarks(chain));
+        page.add_steps(&steps);
+        page.lines.retain(|(_, text)| !text.is_empty() || room >= SPACIOUS_HEIGHT);
+        if scrolls || page.lines.len() + list_lines <= room {
+            break;
+        }
+    }
+    // In a small pane, the cause and the first step matter more than the links before them.
+    let cause = answer.chain.as_ref().map_or(0, |chain| chain.links.len() - 1);
+    let first_step = page.lines.iter().position(|(style, _)| *style == LineStyle::Step(0));
+    if !scrolls && first_step >= Some(room) {
+        page.lines.retain(|(style, _)| !matches!(style, LineStyle::Link(index) if *index < cause));
+    }
+    answer.explanation().iter().for_each(|found| found.add_list(page, (!scrolls).then_some(room)));
+    if let Some(chain) = answer.chain.as_ref().filter(|_| page.quote_lines == 1) {
+        page.add_remarks(chain);
+    }
+}
+
+/// Moves the lines of `page` into the pane.
+fn push_page(builder: &mut DetailBuilder<'_>, page: &mut Page, answer: &Answer, keys: &[String]) {
+    const STEP_LABEL_WIDTH: usize = " Next: ".len();
+    let (cluster, chain) = (builder.cluster, answer.chain.as_ref());
+    for lines in std::mem::take(&mut page.lines).chunk_by(|a, b| a.0 == b.0) {
         let (style, start) = (lines[0].0, builder.lines.len());
-        let color = builder.cluster.style(match style {
-            LineStyle::Headline(severity) => severity.map_or(Slot::Ok, format::slot),
-            LineStyle::Text | LineStyle::Difference(_) => Slot::Text,
-            LineStyle::Footnote => Slot::Dim,
+        let root = chain
+            .map(|chain| &chain.root)
+            .filter(|root| style == LineStyle::Headline(Some(root.severity)));
+        let color = cluster.style(match (style, root) {
+            (_, Some(root)) => accent(root),
+            (LineStyle::Headline(severity), _) => severity.map_or(Slot::Ok, format::slot),
+            (LineStyle::Footnote, _) => Slot::Dim,
+            _ => Slot::Text,
         });
         builder.lines.extend(lines.iter().map(|(_, text)| Line::styled(format!(" {text}"), color)));
-        if let LineStyle::Difference(index) = style {
-            builder.end_item(Item::Difference(index), start);
+        let has_single_link = chain.is_some_and(|chain| chain.links.len() == 1);
+        match style {
+            // The headline names the object of a single link.
+            LineStyle::Headline(_) if has_single_link && builder.selected.is_none() => {
+                builder.end_item(Item::Link(0), start)
+            }
+            LineStyle::Link(index) if !has_single_link => {
+                builder.end_item(Item::Link(index), start)
+            }
+            LineStyle::Difference(index) => builder.end_item(Item::Difference(index), start),
+            LineStyle::Step(index) => {
+                let (text, key) = (builder.lines[start].to_string(), &keys[index]);
+                if let Some((label, rest)) = text.split_at_checked(STEP_LABEL_WIDTH)
+                    && let Some(description) = rest.strip_prefix(key)
+                {
+                    let key = Span::styled(key.clone(), cluster.style(Slot::Key));
+                    builder.lines[start].spans =
+                        vec![label.to_owned().into(), key, description.to_owned().into()];
+                }
+                builder.end_item(Item::Step(index), start);
+            }
+            _ => {}
         }
     }
 }
@@ -266,51 +307,18 @@ fn accent(problem: &Problem) -> Slot {
     if problem.needs_attention() { format::slot(problem.severity) } else { Slot::Text }
 }
 
-/// Adds the headline and the links from `first_link` on, each with at most `max_rows` rows.
-fn push_chain(builder: &mut DetailBuilder<'_>, chain: &Chain, first_link: usize, max_rows: usize) {
-    let problem = &chain.root;
-    if let Some(at) = problem.resolved_at {
-        let lasted = |since: Timestamp| text::format_age(since.age(at));
-        let duration =
-            match (problem.since.exact(), problem.since.at_latest().or(problem.detected_at)) {
-                (Some(since), _) => format!(", after {}", lasted(since)),
-                (None, Some(seen)) => format!(", after at least {}", lasted(seen)),
-                (None, None) => String::new(),
-            };
-        let text = format!("resolved at {} ({}){duration}", at.format_time(), builder.ago(at));
-        builder.push_field("ended", &text, Slot::Ok);
-    }
-    let push = |builder: &mut DetailBuilder<'_>, label: &str, text: &str, slot| {
-        let start = builder.lines.len();
-        builder.push_field(label, text, slot);
-        builder.limit(start, max_rows);
+/// Adds when a resolved problem has ended.
+fn push_end(builder: &mut DetailBuilder<'_>, problem: &Problem) {
+    let Some(at) = problem.resolved_at else { return };
+    let lasted = |since: Timestamp| text::format_age(since.age(at));
+    let duration = match (problem.since.exact(), problem.since.at_latest().or(problem.detected_at))
+    {
+        (Some(since), _) => format!(", after {}", lasted(since)),
+        (None, Some(seen)) => format!(", after at least {}", lasted(seen)),
+        (None, None) => String::new(),
     };
-    let top = builder.lines.len();
-    push(builder, "problem", &chain.headline, accent(problem));
-    for (index, (link, text)) in chain.rows().enumerate().skip(first_link) {
-        // The headline names the object of a single link.
-        let (start, text) = match chain.links.len() {
-            1 => (top, text.to_owned()),
-            _ => (builder.lines.len(), format!("{}  {text}", link.object)),
-        };
-        if !text.is_empty() {
-            push(builder, if start == top { "" } else { "→" }, &text, Slot::Text);
-        }
-        if let Some(error) = &link.logged_error {
-            push(builder, "log", &error.line, accent(problem));
-        }
-        builder.end_item(Item::Link(index), start);
-    }
-    for lead in &problem.leads {
-        push(builder, "may be", &format!("{} {}", lead.name, lead.text), Slot::Info);
-        if let Some(error) = &lead.logged_error {
-            push(builder, "log", &error.line, Slot::Text);
-        }
-    }
-    if let Some(change) = problem.preceding_change.as_ref().filter(|_| first_link == 0) {
-        let text = format!("{}: {}", builder.ago(change.at), change.text);
-        push(builder, "changed", &text, Slot::Info);
-    }
+    let text = format!(" Resolved at {} ({}){duration}.", at.format_time(), builder.ago(at));
+    builder.lines.push(Line::styled(text, builder.cluster.style(Slot::Ok)));
 }
 
 fn push_details(builder: &mut DetailBuilder<'_>, chain: &Chain) {
@@ -329,9 +337,8 @@ fn push_details(builder: &mut DetailBuilder<'_>, chain: &Chain) {
     if problem.logged_error.is_none() {
         push_log_lines(builder, tail, accent(problem));
     }
-    if let Some(explanation) = chain.explanation() {
-        let cause = problem.cause.map_or(String::new(), |c| format!(" (rule {c})"));
-        builder.push_field("cause", &format!("{explanation}{cause}"), Slot::Text);
+    if let Some(rule) = problem.cause {
+        builder.push_field("rule", rule.as_str(), Slot::Text);
     }
     let since = match (problem.since, problem.occurrences) {
         _ if problem.resolved_at.is_some() || problem.severity == Severity::Advice => String::new(),
@@ -410,42 +417,23 @@ fn group_evidence(evidence: &[Evidence]) -> Vec<&[Evidence]> {
     evidence.chunk_by(|a, b| a.text == b.text && a.at.is_some() && b.at.is_some()).collect()
 }
 
-fn push_steps(builder: &mut DetailBuilder<'_>, answer: &Answer) {
-    let cluster = builder.cluster;
-    let key = |act| cluster.settings.keymap.first_key(act, KeyContext::Problems);
-    for (index, step) in answer.steps.iter().enumerate() {
-        let (start, earlier) = (builder.lines.len(), &answer.steps[..index]);
-        let act = action_for(step.remedy);
-        let is_disabled = cluster.is_read_only() && act.is_some_and(|act| action(act).writes);
-        let key = match act {
-            Some(_) if builder.cursor == Some(Item::Step(index)) => key(ActionKind::Enter),
-            // Show a key only next to the first step that it starts. Show none while the pane has
-            // the focus, because keys then act on the selection.
-            _ if builder.cursor.is_some() || earlier.iter().any(|s| s.remedy == step.remedy) => {
-                None
-            }
-            act => act.and_then(key),
+/// Returns the key that starts each step, followed by a space, or else an empty string.
+fn step_keys(cluster: &Cluster, answer: &Answer, cursor: Option<Item>) -> Vec<String> {
+    let key_of = |index: usize| {
+        let (step, earlier) = (&answer.steps[index], &answer.steps[..index]);
+        let act = action_for(step.remedy)
+            .filter(|act| !(cluster.is_read_only() && action(*act).writes))?;
+        let act = match cursor {
+            Some(item) if item == Item::Step(index) => ActionKind::Enter,
+            // While the pane has the focus, keys act on the selection.
+            Some(_) => return None,
+            // A key starts only the first step of its kind.
+            None if earlier.iter().any(|other| other.remedy == step.remedy) => return None,
+            None => act,
         };
-        let label = match (index, &step.fix) {
-            (0, Some(_)) => "fix",
-            (0, None) => "next",
-            _ => "or",
-        };
-        let key = key.filter(|_| !is_disabled).map(|key| key + " ").unwrap_or_default();
-        builder.push_field(label, &format!("{key}{}", step.description), Slot::Text);
-        if let Some(line) = builder.lines.get_mut(start)
-            && let Some(rest) = line.spans[1].content.strip_prefix(&key)
-        {
-            line.spans[1].content = rest.to_owned().into();
-            line.spans.insert(1, Span::styled(key, cluster.style(Slot::Key)));
-        }
-        for caution in &step.cautions {
-            if earlier.iter().all(|other| !other.cautions.contains(caution)) {
-                builder.push_field("", &caution.to_string(), Slot::Dim);
-            }
-        }
-        builder.end_item(Item::Step(index), start);
-    }
+        Some(cluster.settings.keymap.first_key(act, KeyContext::Problems)? + " ")
+    };
+    (0..answer.steps.len()).map(|index| key_of(index).unwrap_or_default()).collect()
 }
 
 /// Returns the action that applies a remedy from the Problems screen.
