@@ -34,8 +34,9 @@ pub(super) async fn investigate(
         Target::Services { name: String::new(), services: failing.iter().cloned().collect() };
     let since = Scope::default().since;
     // A rollback may be waiting, so the rest of the cluster is left out.
-    let depth =
-        |store: &Store| Depth::Full(Scope { is_cluster_wide: false, ..target.scope(store, since) });
+    let depth = |store: &Store, _| {
+        Depth::Full(Scope { is_cluster_wide: false, ..target.scope(store, since) })
+    };
     let read = read_swarms(vec![cluster.clone()], thresholds, history, &depth).await;
     let Ok(snapshot) = read.into_single("--verify") else { return Blame::default() };
 

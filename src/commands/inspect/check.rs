@@ -46,7 +46,7 @@ pub async fn run(
         SiteRequests::Always => Depth::Sites(crate::triage::evidence::Scope::default().since),
         SiteRequests::Interactive | SiteRequests::Never => Depth::Light,
     };
-    let result = read_swarms(choice.clusters, &thresholds, history, &|_| depth.clone()).await;
+    let result = read_swarms(choice.clusters, &thresholds, history, &|_, _| depth.clone()).await;
     print_notices(&result.notices);
     let mut snapshots = result.results;
     for snapshot in snapshots.iter_mut().flatten().filter(|_| !only.is_empty()) {

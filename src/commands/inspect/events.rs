@@ -45,7 +45,8 @@ pub async fn run(
     }
     print_notices(&choice.notices);
     let cluster = single_cluster(choice.clusters, "events")?;
-    let read = read_swarms(vec![cluster.clone()], &thresholds, &history, &|_| Depth::Light).await;
+    let read =
+        read_swarms(vec![cluster.clone()], &thresholds, &history, &|_, _| Depth::Light).await;
     print_notices(&read.notices);
     let snapshot = read.into_single("events")?;
     let (store, incomplete) = (&snapshot.store, snapshot.incomplete_reason());

@@ -30,7 +30,7 @@ pub async fn run(
     let mut text = String::new();
     let mut missing = choice.notices;
     let depth = Depth::Full(Scope { since, ..Scope::default() });
-    let result = read_swarms(choice.clusters, thresholds, &history, &|_| depth.clone()).await;
+    let result = read_swarms(choice.clusters, thresholds, &history, &|_, _| depth.clone()).await;
     print_notices(&result.notices);
     for entry in result.results {
         match entry {

@@ -54,11 +54,13 @@ pub async fn run(
     } else {
         Depth::Sites(since)
     };
-    let read =
-        read_swarms(vec![single_cluster(choice.clusters, "sites")?], thresholds, history, &|_| {
-            depth.clone()
-        })
-        .await;
+    let read = read_swarms(
+        vec![single_cluster(choice.clusters, "sites")?],
+        thresholds,
+        history,
+        &|_, _| depth.clone(),
+    )
+    .await;
     print_notices(&read.notices);
     let snapshot = read.into_single("sites")?;
     if let Some(missing) = missing_lists(&snapshot.store) {

@@ -2,7 +2,7 @@
 
 use std::io::IsTerminal;
 
-use anyhow::{Result, anyhow};
+use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
 use super::{
@@ -12,14 +12,14 @@ use super::{
 };
 use crate::{
     cli::WhyArgs,
-    cluster::Store,
+    cluster::{Store, Timestamp},
     commands::{
         monitor::command_target,
         parse_time,
         shared::{
             error::{UNKNOWN, USAGE, WithExitCode},
             output::{print, print_notices},
-            read_swarms::{now, read_swarms, single_cluster},
+            read_swarms::{read_swarms, single_cluster},
             table::json_text,
         },
     },
@@ -42,24 +42,19 @@ pub async fn run(
     args: &WhyArgs,
 ) -> Result<u8> {
     let since = parse_time("--since", &args.since)?;
-    if since.resolve(now()) > now() {
-        return Err(anyhow!("--since is in the future")).exit_code(USAGE);
-    }
-    let at = args
-        .at
-        .as_ref()
-        .map(|text| parse_time("--at", text))
-        .transpose()?
-        .map(|at| at.resolve(now()));
-    if at > Some(now()) {
-        return Err(anyhow!("--at is in the future")).exit_code(USAGE);
-    }
+    let at = args.at.as_ref().map(|text| parse_time("--at", text)).transpose()?;
+    let scope_of = |target: &Target, store: &Store, now: Timestamp| {
+        let at = at.map(|at| at.resolve(now));
+        for (option, time) in [("--since", Some(since.resolve(now))), ("--at", at)] {
+            ensure!(time <= Some(now), "{option} is in the future");
+        }
+        Ok(target.scope(store, since).around(at, now))
+    };
     print_notices(&choice.notices);
     let (cluster, thresholds) = (single_cluster(choice.clusters, "why")?, file.triage.thresholds());
-    let depth = |store: &Store| {
-        find_target(store, args).map_or(Depth::Light, |target| {
-            Depth::Full(target.scope(store, since).around(at, now()))
-        })
+    let depth = |store: &Store, now| {
+        let scope = find_target(store, args).ok().and_then(|t| scope_of(&t, store, now).ok());
+        scope.map_or(Depth::Light, Depth::Full)
     };
     let read = read_swarms(vec![cluster.clone()], &thresholds, history, &depth).await;
     print_notices(&read.notices);
@@ -68,12 +63,13 @@ pub async fn run(
     let target =
         find_target(store, args).exit_code(if store.services_known() { USAGE } else { UNKNOWN })?;
 
+    let scope = scope_of(&target, store, snapshot.at).exit_code(USAGE)?;
     let request = match target.request().filter(|_| missing_lists(store).is_none()) {
         Some(query) => Some(reach::trace(&cluster, history, &query).await?),
         None => None,
     };
     let cx = Context::new(store, snapshot.at, &thresholds);
-    let scope = target.scope(store, since).around(at, cx.now);
+
     let mut explanation = Explanation::in_scope(&cx, &snapshot.problems, &target, scope, request);
     // A pasted command must reach the same cluster. The demo's socket is gone by then.
     if !store.nodes().any(|node| node.is_embedded()) {

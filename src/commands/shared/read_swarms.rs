@@ -116,12 +116,13 @@ pub async fn load_cluster<T>(
 }
 
 /// Takes a snapshot of every cluster. Each snapshot includes the stored
-/// history of its Swarm. `depth` chooses how much evidence to collect for a loaded Swarm.
+/// history of its Swarm. `depth` chooses how much evidence to collect for a loaded Swarm,
+/// at the time on its manager's clock.
 pub async fn read_swarms(
     clusters: Vec<ClusterTarget>,
     thresholds: &Thresholds,
     history: &History,
-    depth: &dyn Fn(&Store) -> Depth,
+    depth: &dyn Fn(&Store, Timestamp) -> Depth,
 ) -> Snapshots {
     let reads = clusters.iter().map(|cluster| read_cluster(cluster, thresholds, history, depth));
     let mut combined = Snapshots::default();
@@ -180,7 +181,7 @@ async fn read_cluster(
     cluster: &ClusterTarget,
     thresholds: &Thresholds,
     history: &History,
-    depth: &dyn Fn(&Store) -> Depth,
+    depth: &dyn Fn(&Store, Timestamp) -> Depth,
 ) -> Snapshots {
     let started_at = Instant::now();
     let name = cluster.name.as_deref();
@@ -216,7 +217,7 @@ async fn read_cluster(
             Watcher::with_store(store, endpoint.to_string(), thresholds.clone(), at, skew);
         snapshots.notices.extend(add_history(&mut watcher, &manager.engine, history.clone()).await);
         let age = started_at.elapsed();
-        let depth = depth(watcher.store());
+        let depth = depth(watcher.store(), watcher.manager_now());
         let own_requests = OwnRequests::new(history, skew);
         let problems =
             investigate(&mut watcher, &manager.engine, cluster, own_requests, depth).await;

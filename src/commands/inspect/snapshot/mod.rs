@@ -35,7 +35,7 @@ pub(in crate::commands) async fn run(
 ) -> Result<u8> {
     let mut snapshots = Vec::new();
     let mut missing = choice.notices;
-    let result = read_swarms(choice.clusters, thresholds, history, &|_| Depth::Light).await;
+    let result = read_swarms(choice.clusters, thresholds, history, &|_, _| Depth::Light).await;
     print_notices(&result.notices);
     for snapshot in result.results {
         match snapshot {
