@@ -242,15 +242,18 @@ impl Store {
 }
 
 impl Store {
+    /// Returns true if a log that was searched has the requests of the site's users.
+    pub fn has_logged_traffic(&self, site: &Site) -> bool {
+        self.recent_errors(&site.service).is_some_and(|log| log.served_at.is_some())
+            || self.wiring().route_of(site).is_some_and(|route| {
+                self.forwarded_requests(route).any(|requests| requests.is_sustained)
+            })
+    }
+
     /// Returns true if neither skep's request nor an access log shows whether `site` works. Many APIs
     /// return 404 at `/` and log no requests.
     pub fn is_unobserved(&self, site: &Site) -> bool {
-        let is_logged =
-            self.recent_errors(&site.service).is_some_and(|log| log.served_at.is_some())
-                || self.wiring().route_of(site).is_some_and(|route| {
-                    self.forwarded_requests(route).any(|requests| requests.is_sustained)
-                });
-        !is_logged
+        !self.has_logged_traffic(site)
             && self
                 .site_check(site)
                 .is_some_and(|check| matches!(check.result, Ok(Response { status: 400..500, .. })))

@@ -6,7 +6,7 @@ use super::{
     EvidenceKey, EvidenceRequest, Scope, Situation, investigation::Plan, needs::open_problems,
 };
 use crate::{
-    cluster::{Host, Period, Service, ServiceId, Since, Task, Timestamp},
+    cluster::{Host, Period, Service, ServiceId, Since, Site, Task, Timestamp},
     triage::{
         Problem, Severity,
         differences::Focus,
@@ -70,13 +70,24 @@ impl<'s> Suspects<'s> {
             store.site_check(site).is_some_and(is_slow)
                 || scope.includes(&site.service) && store.is_unobserved(site)
         });
-        for service in slow.filter_map(|site| store.service(&site.service)).take(MAX_TRACES) {
-            found.measured.extend(suspects_of(store, service, None, now).iter().map(|s| s.service));
-        }
+        found.add_behind(cx, slow);
         if scope.is_cluster_wide {
             found.add_compared(cx, scope);
+            // A site can respond at `/` while the pages that use its database hang.
+            let unlogged = store.wiring().sites().iter().filter(|site| {
+                let is_read = store.recent_errors(&site.service).is_some();
+                scope.includes(&site.service) && is_read && !store.has_logged_traffic(site)
+            });
+            found.add_behind(cx, unlogged);
         }
         found
+    }
+
+    fn add_behind(&mut self, cx: &Situation<'s>, sites: impl Iterator<Item = &'s Site>) {
+        for service in sites.filter_map(|site| cx.store.service(&site.service)).take(MAX_TRACES) {
+            self.measured
+                .extend(suspects_of(cx.store, service, None, cx.now).iter().map(|s| s.service));
+        }
     }
 
     /// Adds the services around the moment that the answer is about.
