@@ -43,6 +43,12 @@ pub enum Reading {
     AccessLog(Arc<super::AccessLog>),
     /// The response of the site with this address.
     Site(String, RequestResult),
+    /// A site has responded, but has failed the request for a path that the user has asked about.
+    FailedPath {
+        site: String,
+        path: String,
+        result: RequestResult,
+    },
     EarlierResponses(Vec<EarlierResponse>),
     ProxyFiles(ServiceId, Box<ProxyFiles>),
     /// The connections and the limits of a running task.
@@ -246,7 +252,10 @@ impl Store {
             Reading::Host(node, reading) => self.record_host(node, *reading, at),
             Reading::OldestEvent(at) => self.observations.oldest_event = Some(at),
             Reading::Sockets(check) => self.record_sockets(*check, at),
-            Reading::Site(address, result) => self.record_site(address, result, at),
+            Reading::Site(address, result) => self.record_site(address, result, None, at),
+            Reading::FailedPath { site, path, result } => {
+                self.record_site(site, result, Some(path), at)
+            }
             Reading::EarlierResponses(responses) => {
                 (self.earlier_responses, self.dirty.swarm) = (responses, true)
             }

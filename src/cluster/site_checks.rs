@@ -69,6 +69,9 @@ pub struct SiteCheck {
     pub failing_since: Option<Timestamp>,
     /// True if every request so far got a 4xx status or no valid response.
     pub is_always_declined: bool,
+    /// The path of a URL that the user has asked about, if only that request has failed. It may
+    /// contain a token, so it is never shown.
+    pub failed_path: Option<String>,
 }
 
 impl SiteCheck {
@@ -83,6 +86,7 @@ impl SiteCheck {
             worked_at: None,
             failing_since: None,
             is_always_declined,
+            failed_path: None,
         }
     }
 
@@ -126,6 +130,9 @@ impl fmt::Display for SiteCheck {
             Err(RequestError::Protocol(reason)) => write!(f, "sends no valid response ({reason})"),
             Err(RequestError::NotSent(reason)) => write!(f, "was not requested ({reason})"),
         }?;
+        if self.failed_path.is_some() {
+            f.write_str(" for the URL in question")?;
+        }
         if self.has_expired_certificate() {
             f.write_str(" with an expired certificate")?;
         }
@@ -183,6 +190,7 @@ impl Store {
         &mut self,
         address: String,
         mut result: RequestResult,
+        failed_path: Option<String>,
         at: Timestamp,
     ) {
         let Some(site) = self.wiring().site(&address).cloned() else { return };
@@ -209,6 +217,7 @@ impl Store {
             worked_at,
             failing_since,
             is_always_declined,
+            failed_path,
         };
         let has_certificate =
             last.into_iter().chain([&check]).any(|check| check.certificate_expires_at().is_some());

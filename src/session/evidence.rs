@@ -15,7 +15,7 @@ use super::{
     LogAccess, connect_and_probe,
     logs::{ends::read_log_tail, errors::ErrorReader, follow::NODE_NOT_RESPONDING},
     node_permits::NodePermits,
-    sites::test_site,
+    sites::read_site,
 };
 use crate::{
     access::{clock::wall_clock, nodes::sockets::read_sockets, panics::catch_panic},
@@ -159,10 +159,9 @@ impl Collector {
             EvidenceRequest::Site(query) => {
                 let test = async {
                     let _permit = self.site_permits.acquire().await;
-                    test_site(&self.access, &query).await
+                    read_site(&self.access, *query).await
                 };
-                let result = timeout_at(self.deadline, test).await.ok()?;
-                Some(Reading::Site(query.site.address, result))
+                timeout_at(self.deadline, test).await.ok()
             }
             EvidenceRequest::EarlierResponses => {
                 Some(Reading::EarlierResponses(self.access.own_requests.earlier_responses().await))

@@ -14,7 +14,7 @@ use super::{
     reach::request::{address_of, get_unverified},
 };
 use crate::{
-    cluster::{ContainerId, RequestError, RequestResult, Response, SiteCheck, is_failure},
+    cluster::{ContainerId, Reading, RequestError, RequestResult, Response, SiteCheck, is_failure},
     engine::{Engine, LogRequest},
     logs::{ABANDONED, Fingerprint},
     state::SentRequest,
@@ -26,8 +26,23 @@ const CONFIRMATION_DELAY: Duration = Duration::from_millis(500);
 /// The time after which a second request overlaps a first one that hangs.
 const OVERLAP_DELAY: Duration = Duration::from_secs(2);
 
+/// Tests the site's own path and then, unless that fails, the one that the user has asked about.
+pub(super) async fn read_site(access: &LogAccess, mut query: SiteQuery) -> Reading {
+    let own = test_site(access, &query).await;
+    if let Some(path) =
+        query.asked_path.take().filter(|path| *path != query.site.path && !is_failure(&own))
+    {
+        query.site.path.clone_from(&path);
+        let result = test_site(access, &query).await;
+        if is_failure(&result) {
+            return Reading::FailedPath { site: query.site.address, path, result };
+        }
+    }
+    Reading::Site(query.site.address, own)
+}
+
 /// Returns the site's response. It is a failure only if two requests have failed.
-pub(super) async fn test_site(access: &LogAccess, query: &SiteQuery) -> RequestResult {
+async fn test_site(access: &LogAccess, query: &SiteQuery) -> RequestResult {
     let mut first = request(access, query).boxed();
     let (result, other) = match timeout(OVERLAP_DELAY, &mut first).await {
         Ok(result) => (result, sleep(CONFIRMATION_DELAY).then(|()| request(access, query)).boxed()),
@@ -40,7 +55,7 @@ pub(super) async fn test_site(access: &LogAccess, query: &SiteQuery) -> RequestR
 
 async fn request(access: &LogAccess, query: &SiteQuery) -> RequestResult {
     let LogAccess { manager, own_requests, .. } = access;
-    let SiteQuery { site, node, port, is_https, is_manager, logged_names } = query;
+    let SiteQuery { site, node, port, is_https, is_manager, logged_names, .. } = query;
     if node.is_embedded() {
         return simulated_response(manager, query).await;
     }

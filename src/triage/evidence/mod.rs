@@ -64,6 +64,8 @@ pub struct Scope {
     /// of a server often shows only in the log of a client.
     pub is_cluster_wide: bool,
     pub requests_sites: bool,
+    /// The site and the path of the URL that the user has asked about.
+    pub url: Option<(String, String)>,
 }
 
 impl Default for Scope {
@@ -74,6 +76,7 @@ impl Default for Scope {
             since: Since::Ago(RECENT_PERIOD),
             is_cluster_wide: true,
             requests_sites: true,
+            url: None,
         }
     }
 }

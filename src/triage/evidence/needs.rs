@@ -8,7 +8,7 @@ use super::{
     investigation::Plan,
     request::MAX_OUTAGE_AGE,
     running_services,
-    sites::{may_repeat, request_sites},
+    sites::{SiteQuery, may_repeat, request_sites},
     suspects::{LogNeed, Suspects},
     traffic::{read_traffic, read_traffic_since},
 };
@@ -152,6 +152,14 @@ pub(super) fn of_watchlist(plan: &mut Plan<'_>, watchlist: Watchlist) {
 /// only the sites that the services in scope may affect.
 fn request_sites_of(plan: &mut Plan<'_>, scope: &Scope) {
     let store = plan.cx.store;
+    if let Some((address, path)) = &scope.url {
+        plan.add(EvidenceKey::Site(address.clone()), || {
+            let query = SiteQuery::new(store.wiring().site(address)?, store)?;
+            Some(EvidenceRequest::Site(
+                SiteQuery { asked_path: Some(path.clone()), ..query }.into(),
+            ))
+        });
+    }
     let stack_of = |id: &ServiceId| store.service(id)?.stack.as_ref();
     let stacks: HashSet<_> = scope.services.iter().flatten().filter_map(stack_of).collect();
     let is_affected = |site: &Site| {

@@ -19,6 +19,8 @@ pub struct SiteQuery {
     pub is_manager: bool,
     /// The host and the routers by which an access log may name the site.
     pub logged_names: Vec<String>,
+    /// Another path to request, because the user has asked about it.
+    pub asked_path: Option<String>,
 }
 
 impl SiteQuery {
@@ -31,7 +33,15 @@ impl SiteQuery {
         }
         let router = store.wiring().route_of(site).and_then(|route| route.router());
         let routers = router.into_iter().flat_map(|router| router.logged_names());
+        // A watcher repeats a failed path for a few minutes, so that it notices a fix.
+        let is_recent = |check: &&SiteCheck| {
+            check.failing_since.is_some_and(|at| at.age(check.at) < 5 * super::RECOVERY_TIME)
+        };
         Some(Self {
+            asked_path: store
+                .site_check(site)
+                .filter(is_recent)
+                .and_then(|check| check.failed_path.clone()),
             logged_names: routers.chain(site.host.clone()).collect(),
             site: site.clone(),
             node: node.clone(),

@@ -126,8 +126,11 @@ pub fn site_failing(cx: &Context<'_>) -> Vec<Finding> {
 /// fail a plain GET while its clients work.
 pub(in crate::triage) fn may_fail_only_for_skep(store: &Store, service: &Service) -> bool {
     let mut sites = store.wiring().sites().iter().filter(|site| site.service == service.id);
-    let has_worked =
-        sites.any(|site| store.site_worked_at(site).is_some() || store.lost_route(site).is_some());
+    let has_worked = sites.any(|site| {
+        store.site_worked_at(site).is_some()
+            || store.lost_route(site).is_some()
+            || store.site_check(site).is_some_and(|check| check.failed_path.is_some())
+    });
     let has_log_evidence = store.failing_requests(&service.id).is_some()
         || store.recent_errors(&service.id).is_some_and(|recent| recent.home_served_at.is_some());
     service.wiring.proxy.is_none()

@@ -143,7 +143,9 @@ fn continues(outage: &SiteOutage, signals: &Signals<'_>, now: Timestamp) -> bool
 
 fn state_in_outage(last: SiteState, outage: &SiteOutage, signals: &Signals<'_>) -> SiteState {
     let Some(failures) = outage.logged_failures.filter(|_| signals.faulty_service.is_none()) else {
-        return SiteState::Down;
+        let is_one_path =
+            outage.failed_request.as_ref().is_some_and(|check| check.failed_path.is_some());
+        return if is_one_path { SiteState::Failing } else { SiteState::Down };
     };
     let was_down = last == SiteState::Down;
     let share = failures.failed as f64 / failures.total as f64;

@@ -130,7 +130,7 @@ fn onset_of_requests(store: &Store, service: &Service) -> Option<OnsetWindow> {
         return Some(OnsetWindow { earliest: requests.last_success?, latest: requests.first });
     }
     // Requests that hang, or that never arrive, leave no line in the access log.
-    let (site, check) = failing_site(store, service)?;
+    let (site, check) = failing_site(store, service).filter(|(_, c)| c.failed_path.is_none())?;
     let logged = recent.and_then(|recent| recent.home_served_at).filter(|_| site.path == "/");
     let latest = check.failing_since.unwrap_or(check.at);
     // A success of long ago would make every change since then coincide with the onset.

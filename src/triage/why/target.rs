@@ -123,7 +123,13 @@ impl Target {
             }
             _ => self.services().map(|services| with_dependencies(store, services)),
         };
-        Scope { services, since, ..Scope::default() }
+        let url = match self {
+            Self::Site { url: Some(url), .. } => {
+                UrlTrace::new(store, url).finish(None).site.zip(Some(url.target.clone()))
+            }
+            _ => None,
+        };
+        Scope { services, since, url, ..Scope::default() }
     }
 
     /// Returns true if the group of `root` involves the target, or something that it relies on.
