@@ -303,6 +303,16 @@ impl Verifier {
                     "it stays in place, because that path was not seen to work before",
                 ));
             }
+            if let Some(error) = check.error_before_silence(end) {
+                self.log.print_line(&format!(
+                    "✗ {}: {}",
+                    check.name,
+                    ReleaseFault::NewError(error.clone().into())
+                ));
+                return Some(unverified(
+                    "the errors may not be over, because the usual log lines have not resumed",
+                ));
+            }
             if let Some((error, gap)) = check.unjudged_error(period) {
                 let (name, line) = (&check.name, error.stated().line);
                 self.log.print_line(&format!("✗ {name}: error, {} times: {line}", error.count));

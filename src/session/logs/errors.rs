@@ -228,7 +228,7 @@ impl ErrorReader {
     ) -> (LogScan, usize) {
         let mut grouper =
             ErrorGrouper::new(query.period.start().nanos()..=query.period.end().nanos());
-        if self.deadline.is_some() {
+        if self.deadline.is_some() || query.is_about_release() {
             grouper = grouper.with_all_levels();
         }
         let (mut scan, mut lines, mut newest) = (LogScan::default(), 0, None);

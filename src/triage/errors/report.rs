@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// The number of occurrences from which an error can count as recurring.
-const MIN_RECURRENCES: u64 = 3;
+pub(super) const MIN_RECURRENCES: u64 = 3;
 const MAX_ERRORS_AS_EVIDENCE: usize = 20;
 
 /// One distinct error. All of its text is untrusted.

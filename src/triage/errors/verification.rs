@@ -10,12 +10,14 @@ use std::{
 
 use super::{
     BaselineGap, LoggedError, Novelty, ReleaseWatch, ServiceErrors, Trigger, query::has_log,
+    report::MIN_RECURRENCES,
 };
 use crate::{
     cluster::{
         ListenFault, Service, ServiceId, SocketCheck, SocketQuery, Store, Task, TaskId, Timestamp,
         exited_prematurely,
     },
+    logs::Recurrence,
     text::pluralize,
     triage::{CauseEdge, Family, Problem, ServerFault},
 };
@@ -212,6 +214,28 @@ impl ReleaseCheck {
             total.is_new() && total.trigger == Trigger::UnusualPaths && !total.is_harmless()
         });
         report.new_errors().chain(totals).find(|error| error.keeps_occurring(period))
+    }
+
+    /// Returns a new error that has stopped, but may only have run out of work. None of the lines
+    /// that the old tasks logged steadily has followed it.
+    pub fn error_before_silence(&self, end: Timestamp) -> Option<&LoggedError> {
+        const MIN_MISSED_LINES: i64 = 3;
+        let report = self.final_report(end)?;
+        let repeated = report.new_errors().filter(|error| error.count >= MIN_RECURRENCES);
+        let error = repeated.max_by_key(|error| error.last)?;
+        let (usual, silence) = (&report.baseline.other_lines, error.last.nanos_until(end));
+        let is_overdue = |line: &Recurrence| {
+            let was_steady =
+                line.times().len() >= 5 && !line.has_ceased(report.period.start().nanos());
+            was_steady && silence >= MIN_MISSED_LINES * line.usual_interval()
+        };
+        // The lines about the last failed job can follow its error.
+        let after = error.last.saturating_add(Duration::from_secs(1));
+        let mut later =
+            report.infos.iter().chain(&report.warnings).filter(|line| line.last > after);
+        let has_resumed = later.any(|line| usual.get(&*line.pattern).is_some_and(is_overdue))
+            || !report.traffic.since(after.nanos()).is_empty();
+        (usual.values().any(is_overdue) && !has_resumed).then_some(error)
     }
 
     fn was_served(&self, address: &str, port: u32) -> bool {
