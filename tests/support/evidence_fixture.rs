@@ -1,7 +1,7 @@
 //! Answers requests for evidence, as the collector would.
 
 use skep::{
-    cluster::{Delta, HostReading, LogTail, Reading, Store, Task, TaskOutput},
+    cluster::{Delta, HostReading, LogTail, Reading, Store, Task, TaskOutput, Timestamp},
     session::{Command, Event},
     triage::{
         Thresholds,
@@ -28,17 +28,26 @@ pub fn requests_in(command: &Command) -> Vec<EvidenceRequest> {
 pub fn investigate(
     store: &mut Store,
     depth: &Depth,
+    respond: impl FnMut(&Store, &EvidenceRequest) -> Option<Delta>,
+) -> Vec<EvidenceRequest> {
+    investigate_at(store, depth, NOW, respond)
+}
+
+pub fn investigate_at(
+    store: &mut Store,
+    depth: &Depth,
+    now: Timestamp,
     mut respond: impl FnMut(&Store, &EvidenceRequest) -> Option<Delta>,
 ) -> Vec<EvidenceRequest> {
     let (mut investigation, mut requests) = (Investigation::default(), Vec::new());
-    investigation.start(depth.clone(), depth.time_limit(), NOW);
-    while investigation.progress(NOW).is_some() {
-        let problems = &problems(store, NOW, &Thresholds::default());
-        let situation = Situation { store, problems, now: NOW, is_accessible: &|_| false };
+    investigation.start(depth.clone(), depth.time_limit(), now);
+    while investigation.progress(now).is_some() {
+        let problems = &problems(store, now, &Thresholds::default());
+        let situation = Situation { store, problems, now, is_accessible: &|_| false };
         for request in investigation.next_requests(&situation).into_iter().flat_map(|b| b.requests)
         {
             investigation.record(&request.key());
-            respond(store, &request).into_iter().for_each(|delta| store.apply(delta, NOW));
+            respond(store, &request).into_iter().for_each(|delta| store.apply(delta, now));
             requests.push(request);
         }
     }
