@@ -158,8 +158,12 @@ pub fn faults_are_traced_through_a_virtual_ip(lab: &Lab, node: u32) {
     let site = Site::start(lab, node, "vip", [VISITED_WEB, COMPUTING_STORE]);
     site.recover();
     site.update_store("--replicas=0");
-    let problem = site.traced_problem();
-    assert!(problem["next_steps"].to_string().contains("scale chain_store=1"), "{problem:#}");
+    // No spec, log or open socket names the store now, so only the timing points to it.
+    wait(TIMEOUT, "the stopped store is a lead", || {
+        let problem = site.why()["problems"][0].take();
+        println!("        {} {}", problem["message"], problem["leads"]);
+        problem["certainty"] == "lead" && problem["leads"][0]["object"] == "chain_store"
+    });
     site.update_store("--replicas=2");
     site.recover();
     site.signal_store("STOP");
@@ -169,4 +173,12 @@ pub fn faults_are_traced_through_a_virtual_ip(lab: &Lab, node: u32) {
     site.update_store("--limit-cpu=0.02");
     let problem = site.traced_problem();
     assert!(problem["next_steps"].to_string().contains("--limit-cpu"), "{problem:#}");
+
+    site.update_store("--limit-cpu=0");
+    let variable = "--env-add=STORE_URL=http://chain_store";
+    lab.docker(1, &["service", "update", "-q", "--no-resolve-image", variable, "chain_web"]);
+    site.recover();
+    site.update_store("--replicas=0");
+    let problem = site.traced_problem();
+    assert!(problem["next_steps"].to_string().contains("scale chain_store=2"), "{problem:#}");
 }
