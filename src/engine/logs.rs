@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use futures_util::FutureExt;
+use tokio::{sync::mpsc, time::timeout};
 
 use super::{
     client::Engine,
@@ -13,6 +14,7 @@ use super::{
     node::{journal::JournalStream, log_file::FileSearch},
 };
 use crate::{
+    background,
     cluster::{ContainerId, TaskId, Timestamp},
     text::truncate_message,
 };
@@ -31,6 +33,8 @@ const MAX_FRAME_LEN: usize = 4 << 20;
 
 /// Maximum number of bytes to read in one batch.
 const MAX_BATCH_BYTES: usize = 256 << 10;
+/// How long the lines of a log's history are collected before they are passed on.
+const BATCH_TIME: Duration = Duration::from_millis(20);
 
 /// The stream that a log line came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +71,8 @@ pub struct LogStream(Source);
 
 enum Source {
     Api(Box<ApiStream>),
+    /// The batches of [`ApiStream::send_batches`].
+    History(mpsc::Receiver<Result<Vec<LogFrame>>>),
     Files(Box<FileSearch>),
     Journal(Box<JournalStream>),
 }
@@ -140,7 +146,17 @@ impl Engine {
         let response =
             self.get(&path, crate::connect::read_timeout(OPEN_TIMEOUT), Limits::LOG).await?;
         let stream = ApiStream { response, reader: LogReader::default(), pending_error: None };
-        Ok(LogStream(Source::Api(Box::new(stream))))
+        if request.follow {
+            return Ok(LogStream(Source::Api(Box::new(stream))));
+        }
+        let (sender, batches) = mpsc::channel(1);
+        background::spawn(async move {
+            tokio::select! {
+                () = sender.closed() => {}
+                () = stream.send_batches(&sender) => {}
+            }
+        });
+        Ok(LogStream(Source::History(batches)))
     }
 }
 
@@ -151,6 +167,7 @@ impl LogStream {
     pub async fn next(&mut self) -> Result<Option<Vec<LogFrame>>> {
         match &mut self.0 {
             Source::Api(stream) => stream.next().await,
+            Source::History(batches) => batches.recv().await.transpose(),
             Source::Files(search) => search.next().await,
             Source::Journal(journal) => journal.next().await,
         }
@@ -158,6 +175,35 @@ impl LogStream {
 }
 
 impl ApiStream {
+    /// Reads the log to its end. The engine sends each line as an HTTP chunk, and hyper hands over one
+    /// chunk at a time. A reader on another thread would be woken for every line.
+    async fn send_batches(mut self, out: &mpsc::Sender<Result<Vec<LogFrame>>>) {
+        let mut is_open = Ok(true);
+        while matches!(is_open, Ok(true)) {
+            let mut batch = match self.next().await {
+                Ok(Some(lines)) => lines,
+                Ok(None) => return,
+                Err(error) => return drop(out.send(Err(error)).await),
+            };
+            is_open = timeout(BATCH_TIME, self.fill(&mut batch)).await.unwrap_or(Ok(true));
+            let _ = out.send(Ok(batch)).await;
+        }
+        if let Err(error) = is_open {
+            let _ = out.send(Err(error)).await;
+        }
+    }
+
+    /// Adds lines until `batch` is full. Returns false at the end of the log.
+    async fn fill(&mut self, batch: &mut Vec<LogFrame>) -> Result<bool> {
+        let mut bytes = 0;
+        while bytes < MAX_BATCH_BYTES {
+            let Some(lines) = self.next().await? else { return Ok(false) };
+            bytes += lines.iter().map(|line| line.text.len() + 1).sum::<usize>();
+            batch.extend(lines);
+        }
+        Ok(true)
+    }
+
     async fn next(&mut self) -> Result<Option<Vec<LogFrame>>> {
         if let Some(error) = self.pending_error.take() {
             return Err(error);
