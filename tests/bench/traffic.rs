@@ -38,10 +38,10 @@ fn create_site(script: &str) -> Option<String> {
     Some(endpoint)
 }
 
-/// Returns the median CPU time of five runs of a shell command.
-fn median_cpu_time(command: &str) -> Duration {
-    let script = format!("TIMEFORMAT='%U %S'; time {command} >/dev/null 2>&1");
-    let mut times = [(); 5].map(|()| {
+/// Returns the median CPU time and elapsed time of five runs of a shell command.
+fn median_times(command: &str) -> [Duration; 2] {
+    let script = format!("TIMEFORMAT='%U %S %R'; time {command} >/dev/null 2>&1");
+    let runs = [(); 5].map(|()| {
         let output = Command::new("bash")
             .args(["-c", &script])
             .env("XDG_STATE_HOME", scratch_dir())
@@ -49,13 +49,17 @@ fn median_cpu_time(command: &str) -> Duration {
             .unwrap();
         assert!(output.status.success(), "{command}");
         let seconds = str::from_utf8(&output.stderr).unwrap().split_whitespace();
-        Duration::from_secs_f64(seconds.map(|part| part.parse::<f64>().unwrap()).sum())
+        let seconds = Vec::from_iter(seconds.map(|part| part.parse::<f64>().unwrap()));
+        [seconds[0] + seconds[1], seconds[2]].map(Duration::from_secs_f64)
     });
-    times.sort();
-    times[2]
+    [0, 1].map(|kind| {
+        let mut times = runs.map(|run| run[kind]);
+        times.sort();
+        times[2]
+    })
 }
 
-/// Counts 300,000 requests. GoAccess reads them from a file, and skep from the engine.
+/// Counts 300,000 requests. GoAccess reads them from a file, and skep from the container's log.
 pub fn against_goaccess() {
     if Command::new("goaccess").arg("--version").output().is_err() {
         return println!("| access log | | skipped: install goaccess |");
@@ -69,9 +73,12 @@ pub fn against_goaccess() {
     }
     let file = scratch_dir().join("access.log").display().to_string();
     docker(&endpoint, &format!("service logs --raw {SERVICE} | grep HTTP >{file}"));
-    let theirs =
-        median_cpu_time(&format!("goaccess {file} --log-format=COMBINED --no-progress -o json"));
-    let ours = median_cpu_time(&format!("{} -H {endpoint} errors {SERVICE} --since 1h", binary()));
+    let [theirs, _] =
+        median_times(&format!("goaccess {file} --log-format=COMBINED --no-progress -o json"));
+    let container = format!("$(docker -H {endpoint} ps -qf name={SERVICE})");
+    let [_, plain] = median_times(&format!("docker -H {endpoint} logs {container}"));
+    let [ours, elapsed] =
+        median_times(&format!("{} -H {endpoint} errors {SERVICE} --since 1h", binary()));
     docker(&endpoint, &format!("service rm {SERVICE}"));
     let detail = format!("{ours:.2?} / {theirs:.2?}; target 0.5 or less");
     print_row(
@@ -79,6 +86,8 @@ pub fn against_goaccess() {
         ratio(ours, theirs),
         &detail,
     );
+    let detail = format!("{elapsed:.2?} / {plain:.2?}; target below 1");
+    print_row("Elapsed time: `skep errors` / `docker logs`", ratio(elapsed, plain), &detail);
 }
 
 /// Keeps the Sites view open for four minutes, while a site logs 2,000 requests a second.

@@ -28,11 +28,12 @@ const END: &[u8] = b"@end";
 /// - A sample of all entries, which shows where the log starts and how far the search has come.
 /// - Entries that contain the text, with or without their colors.
 /// - Entries with other escape sequences, or with a non-ASCII letter that folds to an ASCII one.
-const PROGRAM: &str = r#"function has(s) { return index(fold ? tolower(s) : s, text) }
+const PROGRAM: &str = r#"function has(s) { return text == "" || index(fold ? tolower(s) : s, text) }
     function emit(  t) { t = substr($0, length($0) - 45);
-        if (substr(t, index(t, "\"time\":\"") + 8, 19) >= since) print }
+        if (substr(t, index(t, "\"time\":\"") + 8, 19) >= since) { print; prints_rest = text == "" } }
     BEGIN { text = ENVIRON["TEXT"]; fold = ENVIRON["FOLD"] != ""; since = ENVIRON["SINCE"] "";
         folds_to_ascii = fold && text ~ /[iks]/ }
+    prints_rest { print; next }
     pending || length($0) >= 16384 { k = index($0, "\",\"stream\":\"stderr\"") > 0; long = length($0) >= 16384;
         if (long || split_line[k]) { split_line[k] = long; pending = split_line[0] + split_line[1]; print; next } }
     NR % 20000 == 1 || $0 == "@end" { print; fflush(); next }
@@ -43,8 +44,9 @@ const PROGRAM: &str = r#"function has(s) { return index(fold ? tolower(s) : s, t
 /// The number of characters of a pattern that the node compares.
 const MAX_TEXT_CHARS: usize = 200;
 
-/// Text that occurs unescaped in the json-file entry of every line that a filter matches.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Text that occurs unescaped in the json-file entry of every line that a filter matches. The
+/// default is empty, and selects every line.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequiredText {
     text: String,
     ignores_case: bool,
@@ -77,10 +79,10 @@ impl RequiredText {
 }
 
 #[derive(Deserialize)]
-struct WireEntry {
+struct WireEntry<'e> {
     log: String,
-    stream: String,
-    time: String,
+    stream: &'e str,
+    time: &'e str,
 }
 
 /// A running search of the log files.
@@ -159,7 +161,7 @@ impl FileSearch {
             } else if let Ok(WireEntry { log, stream, time }) = serde_json::from_slice(line) {
                 self.entries += 1;
                 let output = if stream == "stderr" { Output::Stderr } else { Output::Stdout };
-                self.reader.feed_entry(output, format!("{time} {log}").as_bytes(), &mut frames);
+                self.reader.feed_entry(output, [time, " ", &log].concat().as_bytes(), &mut frames);
             } else if self.entries > 0 {
                 self.first_damage.get_or_insert(self.entries);
             }
@@ -185,7 +187,7 @@ mod tests {
             std::fs::write(dir.path().join(format!("log{suffix}")), content).unwrap();
         }
         let (local, path) = (Connector::new(Endpoint::default_socket()), dir.path().join("log"));
-        let text = RequiredText::of(&Filter::new(filter), true).unwrap();
+        let text = RequiredText::of(&Filter::new(filter), true).unwrap_or_default();
         let mut search = FileSearch::start(&local, path.to_str().unwrap(), &text, None).await?;
         let mut lines = Vec::new();
         while let Some(frames) = search.next().await? {
@@ -210,6 +212,15 @@ mod tests {
         let found = candidates(&[(".1", older), ("", current.concat())], "marker").await.unwrap();
         let expected = ["first", &format!("{piece}ker"), "\x1b[31mMar\x1b[0mker", "mar\u{212a}er"];
         assert_eq!(found, expected);
+    }
+
+    #[tokio::test]
+    async fn without_text_every_line_is_a_candidate() {
+        let long = "x".repeat(16_384);
+        let older = ["a\n", "b\n", &long].map(|text| entry("stdout", text)).concat();
+        let current = entry("stderr", "@end\n") + &entry("stdout", "y\n");
+        let found = candidates(&[(".1", older), ("", current)], "").await.unwrap();
+        assert_eq!(found, ["a", "b", "@end", &format!("{long}y")]);
     }
 
     #[tokio::test]

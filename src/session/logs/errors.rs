@@ -214,7 +214,9 @@ impl ErrorReader {
         let (mut whole, mut first) = (log.clone(), None);
         whole.since = None;
         let _ = self
-            .read(&whole, Extent::First(1), time_limit, |line| _ = first.get_or_insert(line.at))
+            .read(&whole, (Extent::First(1), true), time_limit, |line| {
+                _ = first.get_or_insert(line.at)
+            })
             .await;
         first == Some(oldest.nanos())
     }
@@ -228,13 +230,14 @@ impl ErrorReader {
     ) -> (LogScan, usize) {
         let mut grouper =
             ErrorGrouper::new(query.period.start().nanos()..=query.period.end().nanos());
-        if self.deadline.is_some() || query.is_about_release() {
+        let is_routine = self.deadline.is_some() || query.is_about_release();
+        if is_routine {
             grouper = grouper.with_all_levels();
         }
         let (mut scan, mut lines, mut newest) = (LogScan::default(), 0, None);
         for (log, extent) in parts {
             scan.skipped_after = newest;
-            let read = self.read(log, *extent, time_limit, |line| {
+            let read = self.read(log, (*extent, is_routine), time_limit, |line| {
                 grouper.push(line);
                 (lines, newest) = (lines + 1, Some(Timestamp::from_nanos(line.at)));
             });
@@ -248,7 +251,7 @@ impl ErrorReader {
     async fn read(
         &self,
         log: &TaskLog,
-        extent: Extent,
+        (extent, is_routine): (Extent, bool),
         time_limit: Duration,
         mut on_line: impl FnMut(&RawLine),
     ) -> (Option<Timestamp>, Option<String>) {
@@ -270,6 +273,7 @@ impl ErrorReader {
             logs: vec![SearchedLog::from(log)],
             criteria,
             last_lines,
+            is_routine,
             ..LogSearch::default()
         };
         let (out, mut events) = EventSender::standalone(4);
@@ -282,8 +286,10 @@ impl ErrorReader {
                     return Some(TOO_SLOW.to_owned());
                 };
                 match update {
-                    SearchUpdate::Progress { lines, oldest, .. } => {
-                        first_line = (oldest != 0).then(|| Timestamp::from_nanos(oldest));
+                    SearchUpdate::Progress { lines, .. } => {
+                        let first =
+                            lines.iter().map(|selected| selected.line.at).find(|at| *at != 0);
+                        first_line = first_line.or(first.map(Timestamp::from_nanos));
                         lines.iter().for_each(|selected| on_line(&selected.line));
                         remaining = remaining.saturating_sub(lines.len());
                     }

@@ -150,7 +150,7 @@ pub async fn read_logs(
     let criteria = query.selection.resolve(now)?;
     let since = criteria.since.map(Timestamp::from_nanos);
     let tail = query.tail;
-    let searches_history = criteria.until.is_some() || tail.is_none() && criteria.filters_content();
+    let searches_history = criteria.until.is_some() || tail.is_none();
     if !query.follow && (searches_history || query.route.is_some()) {
         let search = LogSearch { criteria, tail, route: query.route, ..LogSearch::default() };
         return context.search(&access, search, &output).await;

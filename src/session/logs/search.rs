@@ -72,6 +72,8 @@ pub struct LogSearch {
     /// If set, the engine sends only this many lines from the end of each log. Unlike `tail`, this saves
     /// reading the rest, but ignores the end of the period.
     pub last_lines: Option<usize>,
+    /// True for a read that skep repeats by itself. It is usually too short to be worth a shell.
+    pub is_routine: bool,
     /// If set, no other route is tried.
     pub route: Option<LogRoute>,
 }
@@ -191,7 +193,11 @@ impl Searcher {
             && self.access.expects_access(node).await
             && matches!(timeout(LOGIN_TIMEOUT, self.access.engine(node)).await, Ok(Ok(_)))
         {
-            routes.extend([LogRoute::Files, LogRoute::Engine]);
+            let is_short = self.search.is_routine
+                || self.search.last_lines.is_some()
+                || self.search.criteria.anchor.is_some();
+            routes.extend((!is_short).then_some(LogRoute::Files));
+            routes.push(LogRoute::Engine);
         }
         if self.search.route.is_none() {
             routes.push(LogRoute::Manager);
@@ -323,7 +329,7 @@ impl Searcher {
             (LogRoute::Files, Some((node, container))) => {
                 let text = RequiredText::of(&criteria.text, criteria.is_raw)
                     .filter(|_| !criteria.needs_every_line() && tail.is_none())
-                    .ok_or_else(|| node_error("files are searched only for plain text"))?;
+                    .unwrap_or_default();
                 self.access.engine(node).await?.search_log_files(container, &text, since).await?
             }
             (LogRoute::Engine, Some((node, container))) => {
