@@ -19,23 +19,27 @@ use crate::{
     help::{TOPICS, add_examples, help_template, ui_examples},
 };
 
+const GLOBAL: &str = "Global options";
+
 /// A terminal UI for live Docker Swarm operation.
 #[derive(Debug, Parser)]
 #[command(name = "skep", version = env!("SKEP_VERSION"), about, disable_help_subcommand = true)]
 #[command(help_template = help_template(&CliCommand::augment_subcommands(clap::Command::new(""))))]
 #[command(after_help = ui_examples(), mut_subcommands = |command| add_examples(command, ""))]
 pub struct Cli {
-    /// Docker daemon to connect to: unix:///path, tcp://host:port, ssh://user@host or one of
+    /// Docker daemon to connect to (can be repeated)
+    ///
+    /// An endpoint is unix:///path, tcp://host:port, ssh://user@host or one of
     /// Docker's short forms (host:2375, :2375, unix://, /path). Repeat it to add more managers of
     /// one Swarm, or more Swarms. By default, skep tries the config file, DOCKER_HOST,
     /// DOCKER_CONTEXT, the current Docker context and the local socket, in that order.
-    #[arg(short = 'H', long = "host", value_name = "ENDPOINT", global = true)]
+    #[arg(short = 'H', long = "host", value_name = "ENDPOINT", global = true, help_heading = GLOBAL)]
     pub hosts: Vec<String>,
-    /// Docker context or configured cluster to connect to (can be repeated)
-    #[arg(short = 'c', long = "context", value_name = "NAME", global = true)]
+    /// Docker context or cluster (can be repeated)
+    #[arg(short = 'c', long = "context", value_name = "NAME", global = true, help_heading = GLOBAL)]
     pub contexts: Vec<String>,
-    /// Disable all changes (also set by SKEP_READ_ONLY=1)
-    #[arg(long, global = true)]
+    /// Disable all changes (or set SKEP_READ_ONLY=1)
+    #[arg(long, global = true, help_heading = GLOBAL)]
     pub read_only: bool,
     /// Color theme: dark, light, high-contrast, color-blind, nord, gruvbox, solarized, dracula,
     /// sixteen, mono or a custom theme [default: dark or light, to match the terminal]
@@ -44,12 +48,12 @@ pub struct Cli {
     /// Show a read-only status board for a wall display
     #[arg(long)]
     pub wall: bool,
-    /// Initial view: overview, services, nodes, tasks, events, logs, problems, stacks, networks,
-    /// secrets, configs, images, volumes, forwards, usage, map, all or clusters
+    /// Initial view: overview, services, nodes, tasks, events, logs, problems, sites, stacks,
+    /// networks, secrets, configs, images, volumes, forwards, usage, map, all or clusters
     #[arg(long, value_name = "VIEW")]
     pub view: Option<String>,
-    /// Use this config file instead of the one in the config directory
-    #[arg(long, value_name = "FILE", global = true)]
+    /// Use this config file instead of the default
+    #[arg(long, value_name = "FILE", global = true, help_heading = GLOBAL)]
     pub config: Option<PathBuf>,
     /// Maximum percentage of a manager's time to spend on polling [default: 5]
     #[arg(long, value_name = "PERCENT")]
@@ -63,13 +67,17 @@ pub struct Cli {
     /// Disable mouse support
     #[arg(long)]
     pub no_mouse: bool,
-    /// Log level for the log file in the state directory
-    #[arg(long, value_name = "LEVEL", default_value = "warn", global = true)]
-    #[arg(value_parser = ["off", "error", "warn", "info", "debug", "trace"])]
+    /// Level of skep's own log
+    ///
+    /// The levels are off, error, warn, info, debug and trace. The log is in the state directory.
+    #[arg(long, value_name = "LEVEL", default_value = "warn", global = true, help_heading = GLOBAL)]
+    #[arg(value_parser = ["off", "error", "warn", "info", "debug", "trace"], hide_possible_values = true)]
     pub log_level: String,
-    /// Use a simulated Swarm, which does not require Docker (scenarios: story, incidents, calm, stall)
+    /// Use a simulated Swarm, which needs no Docker
+    ///
+    /// The scenarios are story, incidents, calm and stall.
     #[arg(long, value_name = "SCENARIO", num_args = 0..=1, default_missing_value = "story")]
-    #[arg(global = true)]
+    #[arg(global = true, help_heading = GLOBAL)]
     pub demo: Option<String>,
     /// The subcommand to run instead of the UI.
     #[command(subcommand)]
@@ -885,9 +893,9 @@ pub struct StackFiles {
     #[arg(short = 'c', long = "compose-file", value_name = "FILE", required = true)]
     #[arg(value_delimiter = ',')]
     pub files: Vec<PathBuf>,
-    /// Docker context or configured cluster to connect to (-c here means --compose-file)
+    /// Docker context or cluster (-c is --compose-file)
     // Replaces the global option, so that `-c` can name a Compose file as it does in Docker.
-    #[arg(long = "context", value_name = "NAME")]
+    #[arg(long = "context", value_name = "NAME", help_heading = GLOBAL)]
     pub contexts: Vec<String>,
     /// Read variables for the Compose files from FILE, such as .env (can be repeated)
     #[arg(long = "env-file", value_name = "FILE")]
@@ -1033,6 +1041,16 @@ mod tests {
         let help =
             Cli::try_parse_from(["skep", "stack", "deploy", "--help"]).unwrap_err().to_string();
         assert_eq!(help.matches(" -c, ").count(), 1, "{help}");
+    }
+
+    #[test]
+    fn own_options_come_before_the_global_ones() {
+        let help = Cli::try_parse_from(["skep", "volume", "backup", "-h"]).unwrap_err().to_string();
+        let (own, global) = help.split_once(GLOBAL).unwrap();
+        assert!(
+            own.contains("--node") && !own.contains("--host") && global.contains("--host"),
+            "{help}"
+        );
     }
 
     fn parse_stack(line: &str) -> StackCommand {
