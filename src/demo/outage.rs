@@ -75,6 +75,7 @@ pub(super) fn log_lines(image: &str) -> Option<&'static [&'static str]> {
             "POST /checkout 500 7ms",
             "GET /healthz 200 0ms",
         ]),
+        "redis" => Some(&["WARNING rejected a client without a password"]),
         "shop/api" => {
             Some(&["level=error msg=\"redis://cache:6379: NOAUTH Authentication required\""])
         }

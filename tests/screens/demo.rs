@@ -37,8 +37,9 @@ fn hint_after(driver: &mut Driver, keys: &str) -> String {
 #[test]
 fn hints_follow_problems_view_and_keymap() {
     let mut driver = open(&shop(), demo(), false);
-    let mut hints =
-        ["", ":why<enter><esc>", "7", "j", "6"].map(|keys| hint_after(&mut driver, keys)).concat();
+    let mut hints = ["", ",", "G", "3", ":why<enter><esc>", "7", "j", "6"]
+        .map(|keys| hint_after(&mut driver, keys))
+        .concat();
 
     hints += "read-only\n";
     let mut driver = open(&shop(), demo(), true);
@@ -51,7 +52,7 @@ fn hints_follow_problems_view_and_keymap() {
     hints += "rebound\n";
     let change = KeyOverride { context: None, action: "why", keys: &["F9".into()] };
     let keymap = Arc::new(Keymap::new(None, &[change]).unwrap());
-    hints += &hint_after(&mut open(&shop(), StartupOptions { keymap, ..demo() }, false), "");
+    hints += &hint_after(&mut open(&shop(), StartupOptions { keymap, ..demo() }, false), "3");
     insta::assert_snapshot!(hints);
 }
 

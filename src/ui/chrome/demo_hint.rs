@@ -12,7 +12,9 @@ use crate::{
     ui::{
         chrome::pane::is_blank_border,
         input::actions::{ActionKind, action},
-        screen::{kinds::View, problems::detail::action_for, screen_state::ScreenState},
+        screen::{
+            kinds::View, preview::Tab, problems::detail::action_for, screen_state::ScreenState,
+        },
         widget::text,
     },
 };
@@ -20,7 +22,10 @@ use crate::{
 /// Returns a problem's object and its condition, such as `shop_api is crashing`.
 fn summary(problem: &Problem) -> String {
     if problem.is_about_requests() {
-        return "A site fails although every task runs".into();
+        return match problem.preceding_change {
+            Some(_) => format!("An update of {} broke a site", problem.object),
+            None => "A site fails although every task runs".into(),
+        };
     }
     let cause = problem.cause.unwrap_or(problem.rule).rule().family;
     let condition = match problem.family() {
@@ -49,6 +54,19 @@ fn suggestion(state: ScreenState<'_>) -> Option<(String, ActionKind, &str)> {
     let service = problem.subject.service().and_then(|id| cluster.model.store().service(id));
     if problem.is_about_requests() && service.is_some_and(|service| service.was_rolled_back()) {
         return None;
+    }
+    // The daily loop: select the service, read its log and its changes, and act by key.
+    let (preview, is_list) =
+        (&state.screens.preview, matches!(view, View::Overview | View::Services));
+    if fixable.is_some() && is_list && !preview.is_hidden {
+        let (act, purpose) = match preview.tab() {
+            _ if state.subject().as_ref() != Some(&problem.subject) => {
+                (ActionKind::Filter, "find it and see its log")
+            }
+            Tab::Logs => (ActionKind::PreviousTab, "see what changed"),
+            _ => (ActionKind::Rollback, "roll it back"),
+        };
+        return Some((summary(problem), act, purpose));
     }
     let has_asked_why = cluster
         .popup_memory
