@@ -1,4 +1,4 @@
-//! Records the README's animation: follow a failing site to its cause and roll back.
+//! Records the README's animation: a release goes wrong beside its log, and is rolled back.
 
 use std::{
     collections::BTreeMap,
@@ -9,7 +9,7 @@ use std::{
 
 use super::{demo::Demo, svg};
 
-const SIZE: (u16, u16) = (100, 26);
+const SIZE: (u16, u16) = (100, 28);
 const CAPTION_ROWS: u16 = 2;
 const FRAME_TIME: Duration = Duration::from_millis(500);
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -23,26 +23,39 @@ struct Scene {
 }
 
 const SCENES: &[Scene] = &[
+    Scene { keys: "", expected: "shop_blog", caption: "", frames: 0 },
     Scene {
-        keys: "",
-        expected: "shop.example",
-        caption: "Every task runs, but the shop fails",
+        keys: "2/blog\r",
+        expected: "INFO",
+        caption: "The selected service has its live log below it",
         frames: 6,
     },
     Scene {
-        keys: "7",
-        expected: "NOAUTH",
-        caption: "7 follows its requests to the cause",
-        frames: 12,
+        keys: "ushop/blog:1.5",
+        expected: "blog:1.5",
+        caption: "u changes the image",
+        frames: 4,
     },
-    Scene { keys: "r", expected: "y apply", caption: "r plans the rollback", frames: 8 },
-    Scene { keys: "y", expected: "Actions", caption: "y applies it", frames: 5 },
-    Scene { keys: "", expected: "resolved", caption: "The shop works again", frames: 8 },
+    Scene {
+        keys: "\r",
+        expected: "y apply",
+        caption: "The plan shows what will happen, and y applies it",
+        frames: 7,
+    },
+    Scene { keys: "y", expected: "Actions", caption: "The release rolls out", frames: 8 },
+    Scene {
+        keys: "",
+        expected: "new error",
+        caption: "The new task runs, but logs a new error",
+        frames: 10,
+    },
+    Scene { keys: "r", expected: "y apply", caption: "r plans the rollback", frames: 6 },
+    Scene { keys: "y", expected: "Actions", caption: "The old version is back", frames: 18 },
 ];
 
 /// Runs the scenes and returns them as an SVG animation.
 pub fn record(exe: &Path) -> String {
-    let mut demo = Demo::start(exe, SIZE, &["--demo"]);
+    let mut demo = Demo::start(exe, SIZE, &["--demo", "calm"]);
     let mut frames = Vec::new();
     for scene in SCENES {
         demo.type_keys(scene.keys);
