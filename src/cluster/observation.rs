@@ -180,6 +180,11 @@ impl Observation {
 }
 
 impl Fact {
+    pub fn is_about_requests(&self) -> bool {
+        use Fact::{MoreRequests, OddReplica, Slower, Status};
+        matches!(self, Status { .. } | Slower { .. } | OddReplica { .. } | MoreRequests { .. })
+    }
+
     /// Returns true for something that was done to the object, as opposed to its behavior.
     pub fn is_change(&self) -> bool {
         matches!(self, Self::Created | Self::Changed(_) | Self::FileWritten { .. })

@@ -7,9 +7,9 @@ use std::{
 };
 
 use super::{
-    Context, Family, Onset, Problem, Remedy, Severity, Thresholds, describe_inexact_onset,
+    Context, Family, Onset, Problem, Severity, Thresholds, describe_inexact_onset,
     evidence::evidence_task,
-    why::{Chain, Explanation, Target, format_moment},
+    why::{Chain, Explanation, Page, Target},
 };
 use crate::{
     cluster::{
@@ -95,31 +95,6 @@ fn rows<'e>(entries: impl Iterator<Item = &'e Entry>) -> Vec<TimelineRow<'e>> {
         }
     }
     rows
-}
-
-/// Returns the report's label for a remedy, where the UI would show a key binding.
-pub fn remedy_label(remedy: Remedy) -> &'static str {
-    match remedy {
-        Remedy::Logs => "view logs",
-        Remedy::Rollback => "roll back",
-        Remedy::Scale => "scale",
-        Remedy::Update => "update",
-        Remedy::Edit => "edit",
-        Remedy::Force => "force update",
-        Remedy::RestartTask => "restart the task",
-        Remedy::Drain => "drain",
-        Remedy::Activate => "activate",
-        Remedy::Demote => "demote",
-        Remedy::Delete => "remove",
-        Remedy::Describe => "describe",
-        Remedy::Tasks => "view tasks",
-        Remedy::Node => "view nodes",
-        Remedy::Events => "view events",
-        Remedy::NodeLogs => "view node logs",
-        Remedy::Prune => "prune",
-        Remedy::CheckNetwork => "check the network",
-        Remedy::Manual => "by hand",
-    }
 }
 
 impl Incident<'_> {
@@ -301,12 +276,7 @@ impl Incident<'_> {
                 );
             }
             for step in super::next_steps(self.store, problem) {
-                let _ = writeln!(
-                    out,
-                    "- next step ({}): {}",
-                    remedy_label(step.remedy),
-                    escape_markdown(&step.text())
-                );
+                let _ = writeln!(out, "- next step: {}", escape_markdown(&step.text()));
             }
             self.log_tail(out, problem);
             let mut listed = HashSet::new();
@@ -335,50 +305,30 @@ impl Incident<'_> {
 
     /// Writes the chain from the effect of an open problem to its cause, if it spans several objects.
     fn chain(&self, out: &mut String, problem: &Arc<Problem>) {
-        let chain = Chain::new(
-            &Context::new(self.store, self.now, self.thresholds),
-            problem,
-            &Target::Cluster,
-        );
-        if chain.links.len() == 1 || !is_open(problem) {
-            return;
+        let cx = Context::new(self.store, self.now, self.thresholds);
+        let chain = Chain::new(&cx, problem, &Target::Cluster);
+        if is_open(problem) && (chain.links.len() > 1 || !problem.leads.is_empty()) {
+            *out += &self.code_block(|page| page.add_chain(&chain));
         }
-        let _ = writeln!(out, "{}\n", escape_markdown(&chain.headline));
-        for (link, number) in chain.links.iter().zip(1..) {
-            let quote =
-                link.logged_error.as_ref().map(|error| format!(": {}", inline_code(&error.line)));
-            let (object, text) = (escape_markdown(&link.object), escape_markdown(&link.text));
-            let _ = writeln!(out, "{number}. **{object}**: {text}{}", quote.unwrap_or_default());
-        }
-        out.push('\n');
     }
 
     /// Writes what `skep why` lists for the period.
     fn differences(&self, out: &mut String) {
         let cx = Context::new(self.store, self.now, self.thresholds);
-        let found =
-            Explanation::new(&cx, self.problems, &Target::Cluster, Since::At(self.since), None)
-                .differences;
-        if found.rows.is_empty() {
-            return;
+        let scope = Target::Cluster.scope(self.store, Since::At(self.since));
+        let found = Explanation::new(&cx, self.problems, &Target::Cluster, scope, None);
+        if !found.differences.rows.is_empty() {
+            let list = self.code_block(|page| found.add_list(page, None));
+            let _ = writeln!(out, "\n## What happened\n\n{}", list.trim_end());
         }
-        if !out.ends_with("\n\n") {
-            out.push('\n');
-        }
-        let _ = writeln!(out, "## What happened\n");
-        for row in &found.rows {
-            let quote = row.quote().map(|line| format!(": {}", inline_code(line)));
-            let time =
-                row.observation.began_at.map_or("now".into(), |at| format_moment(at, self.now));
-            let _ = writeln!(
-                out,
-                "- {time} **{}**: {}{}",
-                escape_markdown(&row.name),
-                escape_markdown(&row.text),
-                quote.unwrap_or_default()
-            );
-        }
-        out.push('\n');
+    }
+
+    /// Returns a page as an indented block, in which no text can have a meaning in Markdown.
+    fn code_block(&self, fill: impl FnOnce(&mut Page)) -> String {
+        let mut page = Page::new(u16::MAX.into(), self.now);
+        fill(&mut page);
+        let lines = Vec::from_iter(page.lines.into_iter().map(|(_, line)| line)).join("\n");
+        textwrap::indent(lines.trim_end(), "    ") + "\n\n"
     }
 
     /// Writes the end of the log of the task that is evidence for an open problem.

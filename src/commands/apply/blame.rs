@@ -41,7 +41,8 @@ pub(super) async fn investigate(
     let Ok(snapshot) = read.into_single("--verify") else { return Blame::default() };
 
     let cx = Context::new(&snapshot.store, snapshot.at, thresholds);
-    let mut explanation = Explanation::new(&cx, &snapshot.problems, &target, since, None);
+    let mut explanation =
+        Explanation::new(&cx, &snapshot.problems, &target, target.scope(cx.store, since), None);
     if explanation.chains.is_empty() {
         return Blame::default();
     }

@@ -70,7 +70,7 @@ pub async fn run(
     };
     let cx = Context::new(store, snapshot.at, &thresholds);
 
-    let mut explanation = Explanation::in_scope(&cx, &snapshot.problems, &target, scope, request);
+    let mut explanation = Explanation::new(&cx, &snapshot.problems, &target, scope, request);
     // A pasted command must reach the same cluster. The demo's socket is gone by then.
     if !store.nodes().any(|node| node.is_embedded()) {
         let options = command_target(&cluster, file);
@@ -160,7 +160,7 @@ fn to_json(explanation: &Explanation, cx: &Context<'_>) -> Value {
         "errors": Vec::from_iter(errors),
         "changes": Vec::from_iter(changes),
         "differences": Vec::from_iter(rows.into_iter().map(difference_json)),
-        "moment": explanation.differences.moment.at().map(|at| at.to_string()),
+        "moment": explanation.differences.moment.map(|at| at.to_string()),
         "coverage": {
             "complete": explanation.is_complete(),
             "since": coverage.since.to_string(),

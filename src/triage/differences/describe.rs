@@ -21,17 +21,14 @@ pub(super) fn describe(
     let until = optional(", until ", end.as_ref().filter(|_| end != start));
     let task =
         |id: &TaskId| store.task(id).map_or("a task".to_owned(), |task| task_label(store, task));
-    let place = |confinement: &Confinement| match (
-        service.and_then(|service| task_of(store, service, confinement)),
-        confinement,
-    ) {
-        (Some(task), _) => task_label(store, task),
-        (_, Confinement::Task(id)) => task(id),
-        (_, Confinement::Upstream(name) | Confinement::Node(name)) => name.clone(),
-        (_, Confinement::Version { is_current }) => {
-            format!("the {} version", if *is_current { "current" } else { "earlier" })
-        }
-        (_, Confinement::Path(path)) => path.to_string(),
+    let place = |confinement: &Confinement| match confinement {
+        Confinement::Task(id) => task(id),
+        Confinement::Upstream(name) | Confinement::Node(name) => service
+            .and_then(|service| task_of(store, service, confinement))
+            .map_or(name.clone(), |found| task(&found.id)),
+        Confinement::Version { is_current: true } => "the current version".to_owned(),
+        Confinement::Version { is_current: false } => "the earlier version".to_owned(),
+        Confinement::Path(path) => path.to_string(),
     };
     let only = |confinement: &Option<Confinement>| match confinement {
         Some(path @ Confinement::Path(_)) => format!(", for {}", place(path)),
@@ -50,12 +47,8 @@ pub(super) fn describe(
                 .zip(peer.as_ref())
                 .and_then(|(client, peer)| services_at(store, client, peer).pop());
             let about = server.map(|server| format!(", about {}", server.name)).unwrap_or_default();
-            let kind = if *has_returned {
-                format!("an earlier {noun} is back")
-            } else {
-                format!("new {noun}")
-            };
-            format!("{kind}, {}{about}", times(*count))
+            let novelty = if *has_returned { "returning" } else { "new" };
+            format!("{novelty} {noun}, {}{about}", times(*count))
         }
         Fact::RecurringLine { level, count } => {
             format!("recurring {}, {}", level.as_str(), times(*count))

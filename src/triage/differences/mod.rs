@@ -11,7 +11,6 @@ mod rank;
 use std::{cmp::Reverse, collections::BTreeSet, sync::Arc, time::Duration};
 
 pub(super) use self::focus::Focus;
-pub use self::focus::Moment;
 use super::{RuleId, evidence::Scope, trace::symptom::QUIET_PERIOD, why::Chain};
 use crate::{
     cluster::{Fact, Observation, Period, Service, Since, Store, Subject, Timestamp},
@@ -39,7 +38,10 @@ pub struct Difference {
 #[derive(Clone, Debug)]
 pub struct Differences {
     pub period: Period,
-    pub moment: Moment,
+    /// The time in `--at`, or else the start of the problem or of the latest trouble.
+    pub moment: Option<Timestamp>,
+    /// True if the user has asked about a time.
+    pub is_asked: bool,
     /// The most relevant rows, newest first.
     pub rows: Vec<Difference>,
     /// The number of observations that have no row.
@@ -62,16 +64,9 @@ impl Difference {
     }
 
     fn new(store: &Store, (subject, name): (Subject, Arc<str>), observation: Observation) -> Self {
-        use Fact::{NewLine, OddReplica, RecurringLine, Slower, Status};
         let service = subject.service().and_then(|id| store.service_or_proxy(id));
-        let is_counted = matches!(
-            observation.fact,
-            NewLine { .. }
-                | RecurringLine { .. }
-                | Status { .. }
-                | Slower { .. }
-                | OddReplica { .. }
-        );
+        let is_counted = observation.fact.is_about_requests()
+            || matches!(observation.fact, Fact::NewLine { .. } | Fact::RecurringLine { .. });
         let is_sample = is_counted && service.is_some_and(|s| observe::is_sampled(store, &s.id));
         let text = describe::describe(store, service, &observation)
             + if is_sample { " (in a sample)" } else { "" };
@@ -88,15 +83,14 @@ impl Difference {
 impl Differences {
     /// Lists the period of `scope`. The rows leave out what the `chains` already show.
     pub(super) fn new(store: &Store, scope: &Scope, chains: &[Chain], now: Timestamp) -> Self {
-        let chains = if scope.at.is_some() { &[] } else { chains };
+        let is_asked = scope.at.is_some();
+        let chains = if is_asked { &[] } else { chains };
         let focus = Focus::new(store, scope, chains.first().map(|chain| &*chain.root), now);
         let mut period = Period { from: scope.since.resolve(now), to: now };
-        match focus.moment {
-            Moment::Asked(at) => period.to = at.saturating_add(AFTERMATH).min(now),
-            Moment::Onset(at) if at < period.from => {
-                period.from = Since::Ago(QUIET_PERIOD).resolve(at)
-            }
-            _ => {}
+        if let Some(at) = scope.at {
+            period.to = at.saturating_add(AFTERMATH).min(now);
+        } else if let Some(at) = focus.moment.filter(|at| focus.is_current && *at < period.from) {
+            period.from = Since::Ago(QUIET_PERIOD).resolve(at);
         }
         // In a large cluster, most services have been neither read nor changed.
         let is_listed = |service: &&Service| {
@@ -124,13 +118,13 @@ impl Differences {
         rows.truncate(MAX_ROWS);
         rows.sort_by_key(|row| Reverse(row.observation.began_at.unwrap_or(now)));
         let lacks_baseline = |service: &&Service| {
-            let log = store.recent_errors(&service.id).zip(focus.moment.at());
+            let log = store.recent_errors(&service.id).zip(focus.moment);
             service.created < Some(period.from)
                 && log.is_some_and(|(log, at)| log.comparable_since.is_none_or(|since| since > at))
         };
         let without_baseline =
             focus.services.iter().copied().filter(lacks_baseline).map(|s| s.name.clone()).collect();
-        Self { period, moment: focus.moment, rows, omitted, without_baseline }
+        Self { period, moment: focus.moment, is_asked, rows, omitted, without_baseline }
     }
 }
 

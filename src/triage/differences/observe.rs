@@ -47,16 +47,7 @@ pub(super) fn in_logs<'s>(
         route.service != service.id && store.forwarded_requests(route).next().is_some()
     });
     let own = store.recent_errors(&service.id).into_iter().flat_map(|log| &log.observations);
-    let is_about_backend = move |o: &Observation| {
-        is_proxy
-            && matches!(
-                o.fact,
-                Fact::Status { .. }
-                    | Fact::Slower { .. }
-                    | Fact::OddReplica { .. }
-                    | Fact::MoreRequests { .. }
-            )
-    };
+    let is_about_backend = move |o: &Observation| is_proxy && o.fact.is_about_requests();
     let forwarded =
         store.wiring().routes_to(&service.id).flat_map(|route| store.forwarded_requests(route));
     own.filter(move |o| !is_about_backend(o))
@@ -115,7 +106,7 @@ pub(in crate::triage) fn failing_replica<'s>(
         .then_some(task)
 }
 
-pub(super) fn in_vitals(store: &Store, service: &Service, now: Timestamp) -> Vec<Observation> {
+fn in_vitals(store: &Store, service: &Service, now: Timestamp) -> Vec<Observation> {
     let mut all = Vec::new();
     for (task, vitals) in store.vitals(&service.id, now) {
         let node = task.node.as_ref().map(|node| store.node_label(node)).unwrap_or_default();

@@ -2,9 +2,9 @@
 
 use std::{cmp::Reverse, collections::HashMap, mem::discriminant};
 
-use super::{Difference, Focus, Moment, distance, focus::INCIDENT_SPREAD};
+use super::{Difference, Focus, distance, focus::INCIDENT_SPREAD};
 use crate::{
-    cluster::{Fact, Observation, Service, Store},
+    cluster::{Fact, Observation, Service, Store, Timestamp},
     logs::{LogLevel, variant_key},
     triage::evidence::Scope,
 };
@@ -37,7 +37,7 @@ pub(super) fn rank(
     }
     let order = |row: &Difference| {
         let o = &row.observation;
-        (!is_at_moment(o, &focus.moment), Reverse((weight(o), o.began_at)), row.name.clone())
+        (!is_at_moment(o, focus.moment), Reverse((weight(o), o.began_at)), row.name.clone())
     };
     rows.sort_by_cached_key(|(group, row)| (*group, order(row)));
     let mut folded = rows.split_off(MAX_COMPARED_ROWS.min(rows.len())).len();
@@ -71,15 +71,15 @@ fn relevance(row: &Difference, scope: &Scope, focus: &Focus<'_>) -> Option<Relev
     let (observation, id) = (&row.observation, row.subject.service());
     let is_among = |services: &[&Service]| services.iter().any(|service| Some(&service.id) == id);
     let is_named = scope.services.is_some() && id.is_some_and(|id| scope.includes(id));
-    let is_suspect = is_named || !focus.moment.is_over() && is_among(&focus.suspects);
+    let is_suspect = is_named || focus.is_current && is_among(&focus.suspects);
     // Unless the user has asked about it, a finished incident may not be what they are looking for.
-    let is_in_question = !focus.moment.is_over() || scope.at.is_some() || scope.services.is_some();
+    let is_in_question = focus.is_current || scope.at.is_some() || scope.services.is_some();
     let is_neighbor = id.is_none() || is_among(&focus.services);
     // A change is a single event, but its effect continues.
     let continues = observation.continues() || observation.fact.is_change();
     Some(match observation.fact {
         Fact::RecurringLine { .. } if !is_suspect => return None,
-        _ if is_in_question && is_neighbor && is_at_moment(observation, &focus.moment) => {
+        _ if is_in_question && is_neighbor && is_at_moment(observation, focus.moment) => {
             Relevance::Involved
         }
         _ if is_suspect && continues => Relevance::Involved,
@@ -89,8 +89,8 @@ fn relevance(row: &Difference, scope: &Scope, focus: &Focus<'_>) -> Option<Relev
     })
 }
 
-fn is_at_moment(observation: &Observation, moment: &Moment) -> bool {
-    let Some((began_at, at)) = observation.began_at.zip(moment.at()) else {
+fn is_at_moment(observation: &Observation, moment: Option<Timestamp>) -> bool {
+    let Some((began_at, at)) = observation.began_at.zip(moment) else {
         return observation.continues() && !matches!(observation.fact, Fact::RecurringLine { .. });
     };
     // Something that lasted a while and had ended by then belongs to an earlier incident.

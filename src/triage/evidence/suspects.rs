@@ -100,14 +100,13 @@ impl<'s> Suspects<'s> {
             .problems
             .iter()
             .find(|root| root.resolved_at.is_none() && root.with_related().any(is_in_scope));
-        let Focus { moment, services, .. } =
+        let Focus { moment, is_current, services, .. } =
             Focus::new(cx.store, scope, problem.map(|root| &**root), cx.now);
 
         // A rule that names a cause, such as a missing image, needs no measurements of connections.
-        let needs_connections =
-            !moment.is_over() && problem.is_none_or(|root| root.cause.is_none());
+        let needs_connections = is_current && problem.is_none_or(|root| root.cause.is_none());
         for (index, service) in services.into_iter().enumerate() {
-            self.logs.entry(&service.id).or_default().moment = moment.at();
+            self.logs.entry(&service.id).or_default().moment = moment;
             let has_files = service.mounts.iter().any(|mount| mount.host_path().is_some());
             if index < MAX_MEASURED_NEIGHBORS && (needs_connections || has_files) {
                 self.measured.push(service);

@@ -91,16 +91,10 @@ impl Case<'_> {
 
     fn describe_silent(&self, service: &Service) -> String {
         let tasks = pluralize(self.store.tally(&service.id).running, "task", "tasks");
-        match self.has_read_log(service) {
-            true => format!("runs {tasks}, and logs no new error"),
-            false => format!("runs {tasks}"),
-        }
-    }
-
-    fn has_read_log(&self, service: &Service) -> bool {
         let is_running = |id| self.store.task(id).is_some_and(|task| self.store.is_running(task));
-        let recent = self.store.recent_errors(&service.id);
-        recent.is_some_and(|recent| !recent.unread.iter().any(|(task, _)| is_running(task)))
+        let log = self.store.recent_errors(&service.id);
+        let was_read = log.is_some_and(|log| !log.unread.iter().any(|(task, _)| is_running(task)));
+        format!("runs {tasks}{}", if was_read { ", and logs no new error" } else { "" })
     }
 
     /// Returns the service with the most connections to `server`, their number, and the total. They
@@ -312,21 +306,13 @@ impl Case<'_> {
     }
 
     fn describe_unknown_cause(&self) -> String {
-        let names = |is_listed: &dyn Fn(&Service) -> bool| {
-            let services = self.suspects.iter().map(|suspect| suspect.service);
-            let running = services.filter(|s| self.store.tally(&s.id).running > 0);
-            Some(name_list(running.filter(|s| is_listed(s)).map(|s| &*s.name)))
-                .filter(|n| !n.is_empty())
-        };
-        let has_vitals = |s: &Service| socket_tables(self.store, s, self.now).next().is_some();
-        let sentences = [
-            Some("The cause is unknown.".to_owned()),
-            names(&|s| !self.has_read_log(s))
-                .map(|names| format!("The logs of {names} were not read.")),
-            names(&|s| !has_vitals(s))
-                .map(|names| format!("The connections and limits of {names} were not read.")),
-        ];
-        Vec::from_iter(sentences.into_iter().flatten()).join(" ")
+        let services = self.suspects.iter().map(|suspect| suspect.service);
+        let running = services.filter(|s| self.store.tally(&s.id).running > 0);
+        let unmeasured = running.filter(|s| socket_tables(self.store, s, self.now).count() == 0);
+        match name_list(unmeasured.map(|s| &*s.name)).as_str() {
+            "" => "The cause is unknown.".to_owned(),
+            names => format!("The cause is unknown. The connections of {names} were not read."),
+        }
     }
 
     /// Names a suspect that was changed after the onset, too recently to show any effect.

@@ -166,23 +166,15 @@ impl Traced<'_> {
             && is_release(other)
             && own.stack == cause.stack
             && own.last_changes() == cause.last_changes();
-        // `other` has found nothing but the new errors of a service. If this trace saw those errors and
-        // still chose its own cause, they are an effect of that cause.
-        let is_overruled = self.verdict.cause.is_some()
-            && matches!(other.verdict.cause, None | Some(Sign::Logged(_)))
-            && (self.case.suspects.iter().zip(&self.case.facts))
-                .any(|(suspect, facts)| suspect.service.id == cause.id && !facts.errors.is_empty());
-        // A lead already shows the errors that `other` starts from.
-        let is_lead = !other.case.facts[0].fails_requests
-            && other.verdict.cause.is_none()
-            && other.case.symptom.crash_reason.is_none()
-            && self.has_lead(&cause.id);
-        let is_same_outside = self
-            .verdict
-            .cause
-            .as_ref()
-            .zip(other.verdict.cause.as_ref())
-            .is_some_and(|(a, b)| a.is_same_outside(b));
+        // `other` has found nothing but errors that this trace has weighed too.
+        let has_only_errors = matches!(other.verdict.cause, None | Some(Sign::Logged(_)));
+        let mut suspects = self.case.suspects.iter().zip(&self.case.facts);
+        let is_overruled = has_only_errors
+            && suspects.any(|(s, facts)| s.service.id == cause.id && !facts.errors.is_empty())
+            && (self.verdict.cause.is_some()
+                || self.has_lead(&cause.id) && other.case.symptom.error.is_some());
+        let causes = self.verdict.cause.as_ref().zip(other.verdict.cause.as_ref());
+        let is_same_outside = causes.is_some_and(|(a, b)| a.is_same_outside(b));
         // Without an onset, `other` has judged a part of this chain with less evidence.
         let is_undated_part = other.case.symptom.onset.is_none()
             && self.passes_through(&other.case.symptom.service.id);
@@ -190,7 +182,6 @@ impl Traced<'_> {
             || is_undated_part
             || is_same_release
             || is_overruled
-            || is_lead
             || is_same_outside
     }
 
@@ -391,10 +382,10 @@ fn find_parents(traces: &[Traced<'_>], problems: &[Arc<Problem>]) -> Vec<Option<
         let is_own_crash = traced.verdict.end() == 0 && problems[traced.group].cause.is_some();
         if let Some(Sign::Broken(parent)) = traced.verdict.cause {
             attach(traced.group, parent);
-        } else if let Some(lead) = traces[..position].iter().find(|lead| lead.explains(traced)) {
-            match is_own_crash && lead.cause().id == traced.cause().id {
-                true => attach(lead.group, traced.group),
-                false => attach(traced.group, lead.group),
+        } else if let Some(main) = traces[..position].iter().find(|main| main.explains(traced)) {
+            match is_own_crash && main.cause().id == traced.cause().id {
+                true => attach(main.group, traced.group),
+                false => attach(traced.group, main.group),
             }
         }
         if let Some(proxy) = problems.iter().position(|problem| traced.is_seen_by_proxy(problem)) {

@@ -30,11 +30,11 @@ use super::{
     wiring_fixes::lost_route_fix,
 };
 use crate::{
-    cluster::{RunningError, Service, Since, Site, SiteTally, Store, Subject, Timestamp},
+    cluster::{RunningError, Service, Site, SiteTally, Store, Subject, Timestamp},
     triage::sites::site_state,
 };
 
-const MAX_LEADS: usize = 3;
+const MAX_LISTED: usize = 3;
 /// The result of an investigation.
 #[derive(Clone, Debug)]
 pub struct Explanation {
@@ -75,19 +75,8 @@ pub struct LastChange {
 }
 
 impl Explanation {
-    /// Explains `target` by the `problems` that an investigation back to `since` has found.
+    /// Explains `target` by the `problems` that an investigation of `scope` has found.
     pub fn new(
-        cx: &Context<'_>,
-        problems: &[Arc<Problem>],
-        target: &Target,
-        since: Since,
-        request: Option<ReachReport>,
-    ) -> Self {
-        Self::in_scope(cx, problems, target, target.scope(cx.store, since), request)
-    }
-
-    /// Like [`Self::new`], for an investigation of `scope`.
-    pub fn in_scope(
         cx: &Context<'_>,
         problems: &[Arc<Problem>],
         target: &Target,
@@ -139,7 +128,6 @@ impl Explanation {
             notes: target.notes(store, &open),
             idle_copies: IdleCopy::find(store, target, &own),
             errors: Vec::new(),
-
             changes: Vec::new(),
             coverage: Coverage::new(cx, &scope),
             now: cx.now,
@@ -151,38 +139,38 @@ impl Explanation {
         let suspects = failing.flat_map(|service| suspects_of(store, service, None, cx.now));
         let services = Vec::from_iter(suspects.map(|suspect| suspect.service.id.clone()));
         if own.is_empty() {
-            explanation.find_leads(store, target);
+            explanation.add_errors_and_changes(store, target);
             let fix =
                 explanation.request.as_ref().and_then(|report| request_fix(store, target, report));
             explanation.next_steps.extend(fix.map(|fix| NextStep::of_fix(store, fix)));
         } else if !services.is_empty() {
-            explanation.find_leads(store, &Target::Services { name: String::new(), services });
+            explanation
+                .add_errors_and_changes(store, &Target::Services { name: String::new(), services });
         }
         if explanation.errors.is_empty() {
             let failing =
                 own.iter().filter_map(|chain| store.service(chain.root.subject.service()?));
             explanation
                 .errors
-                .extend(failing.flat_map(|service| proxy_errors(store, service)).take(MAX_LEADS));
+                .extend(failing.flat_map(|service| proxy_errors(store, service)).take(MAX_LISTED));
         }
-
         explanation
     }
 
     /// Adds the last changes and the errors of the target's services. A change such as a typo in a
     /// host name breaks a site without leaving anything that a rule could call wrong.
-    fn find_leads(&mut self, store: &Store, target: &Target) {
-        let is_lead = |service: &&Service| match target.services() {
+    fn add_errors_and_changes(&mut self, store: &Store, target: &Target) {
+        let is_listed = |service: &&Service| match target.services() {
             Some(services) => services.contains(&service.id),
             None => {
                 *target == Target::Cluster
                     && store.spec_changed_at(service) >= Some(self.coverage.since)
             }
         };
-        let mut services: Vec<&Service> = store.services().filter(is_lead).collect();
+        let mut services: Vec<&Service> = store.services().filter(is_listed).collect();
         services.sort_by_key(|service| (Reverse(store.spec_changed_at(service)), &service.name));
         self.changes =
-            services.iter().filter_map(|s| last_change(store, s)).take(MAX_LEADS).collect();
+            services.iter().filter_map(|s| last_change(store, s)).take(MAX_LISTED).collect();
         let has_recent_onset = |service: &&Service| {
             let onset = self.coverage.since.saturating_add(QUIET_PERIOD);
             store
@@ -190,10 +178,10 @@ impl Explanation {
                 .any(|error| error.keeps_occurring && error.first > onset)
         };
         if *target == Target::Cluster {
-            services.extend(store.services().filter(|s| !is_lead(s)).filter(has_recent_onset));
+            services.extend(store.services().filter(|s| !is_listed(s)).filter(has_recent_onset));
         }
         for service in services {
-            let errors = store.running_errors(&service.id).take(MAX_LEADS);
+            let errors = store.running_errors(&service.id).take(MAX_LISTED);
             self.errors.extend(errors.map(|error| (service.name.clone(), error.clone())));
             for error in proxy_errors(store, service) {
                 self.errors.extend((!self.errors.contains(&error)).then_some(error));
@@ -202,7 +190,7 @@ impl Explanation {
         self.errors.sort_by_key(|(_, error)| {
             (error.proxy_object.is_none(), !error.keeps_occurring, Reverse(error.count))
         });
-        self.errors.truncate(MAX_LEADS);
+        self.errors.truncate(MAX_LISTED);
     }
 
     /// Returns the severity of the worst problem or of a failed request, if there is one.
@@ -216,7 +204,7 @@ impl Explanation {
         severities.chain(has_failed.then_some(Severity::Critical)).max()
     }
 
-    /// Returns the services among the leads whose errors have not ended.
+    /// Returns the services whose `errors` have not ended.
     pub fn services_with_ongoing_errors(&self) -> BTreeSet<&str> {
         self.errors
             .iter()

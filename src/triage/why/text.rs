@@ -3,8 +3,9 @@
 use super::{Explanation, LineStyle, Page, format_moment};
 use crate::{
     cluster::{Fact, Period, Timestamp},
+    logs::LogLevel,
     text::{name_list, pluralize},
-    triage::{Certainty, Severity, differences::Moment, reach::Verdict},
+    triage::{Certainty, Severity, reach::Verdict},
 };
 
 /// The maximum number of problems that are described. The JSON output has all of them.
@@ -21,7 +22,7 @@ impl Explanation {
     /// Returns the output of the command.
     pub fn lines(&self, width: usize) -> Vec<(LineStyle, String)> {
         // The list follows the first problem, unless the user has asked about another time.
-        let is_about_problem = !matches!(self.differences.moment, Moment::Asked(_));
+        let is_about_problem = !self.differences.is_asked;
         let (first, others) = self.chains.split_at(self.chains.len().min(is_about_problem.into()));
         let add_chains = |page: &mut Page, chains: &[super::Chain]| {
             for chain in chains.iter().take(MAX_CHAINS - 1) {
@@ -95,19 +96,29 @@ impl Explanation {
             let text = "a site fails. Its tasks may still be starting, so check again in a minute";
             return Some((Severity::Warning, text.into()));
         }
-        let mut rows = self.differences.rows.iter();
-        if let Some(odd) = rows.find(|row| matches!(row.observation.fact, Fact::OddReplica { .. }))
-        {
-            return advice(format!("one task of {} answers differently", odd.name));
-        }
-        let Moment::Observed(row) = &self.differences.moment else { return None };
-        let (name, at) = (&row.name, format_moment(row.observation.began_at?, self.now));
-        match row.observation.fact {
-            _ if !row.observation.continues() => None,
-            Fact::NewLine { .. } => advice(format!("{name} began to log an error at {at}")),
-            Fact::UnreadData { .. } => advice(format!("requests to {name} may hang")),
-            _ => advice(format!("{name} returns {}", row.text)),
-        }
+        // Without a warning, unread connections may only be long polls whose clients have left.
+        let rows = &self.differences.rows;
+        let is_warning =
+            |fact: &Fact| matches!(fact, Fact::NewLine { level, .. } if *level > LogLevel::Info);
+        let has_warning = rows.iter().any(|row| is_warning(&row.observation.fact));
+        let doubts = rows.iter().filter_map(|row| {
+            let (name, observation) = (&row.name, &row.observation);
+            let text = match observation.fact {
+                Fact::OddReplica { .. } => format!("one task of {name} answers differently"),
+                Fact::UnreadData { count: 3.., .. } if has_warning => {
+                    format!("requests to {name} may hang")
+                }
+                _ if observation.is_recurring_error() => {
+                    format!("{name} keeps logging a new error")
+                }
+                _ if observation.is_incident() && observation.continues() => {
+                    format!("{name} returns {}", row.text)
+                }
+                _ => return None,
+            };
+            Some((row.rank, text))
+        });
+        advice(doubts.min()?.1)
     }
 
     /// Adds what happened in the period. With `max_lines`, it adds as many rows as leave the page
@@ -121,14 +132,13 @@ impl Explanation {
             120..=3_600 if length % 60 == 0 => format!("In the last {} minutes:", length / 60),
             _ => format!("Since {start}:"),
         };
-        let is_asked = matches!(list.moment, Moment::Asked(_));
         if !list.rows.is_empty() {
             page.add(LineStyle::Text, "", &heading);
-        } else if is_asked {
+        } else if list.is_asked {
             page.add(LineStyle::Text, "", &format!("{heading} no change or new line was found."));
         }
         let has_cause = self.chains.first().is_some_and(|c| c.root.certainty() == Certainty::Cause);
-        let is_brief = has_cause && !is_asked && max_lines.is_some();
+        let is_brief = has_cause && !list.is_asked && max_lines.is_some();
         let (top, max_rows) =
             (page.lines.len(), if is_brief { MAX_ROWS_WITH_CAUSE } else { usize::MAX });
         for count in (1..=list.rows.len().min(max_rows)).rev() {
@@ -193,12 +203,12 @@ impl Explanation {
         if let Some(since) = coverage.sampled.values().max().copied().map(time) {
             let names = name_list(coverage.sampled.keys().map(String::as_str));
             let hint = format!(" To look further back, use {prompt}why --at TIME.");
-            let hint = if matches!(list.moment, Moment::Asked(_)) { "" } else { &hint };
+            let hint = if list.is_asked { "" } else { &hint };
             page.add_footnote(&format!(
                 "The logs of {names} are busy, so skep read a sample that starts at {since}.{hint}"
             ));
         }
-        if let Some(at) = list.moment.at().filter(|_| !list.without_baseline.is_empty()).map(time) {
+        if let Some(at) = list.moment.filter(|_| !list.without_baseline.is_empty()).map(time) {
             let names = name_list(list.without_baseline.iter().map(|name| &**name));
             page.add_footnote(&format!(
                 "The logs of {names} don't reach back far enough to show what was new at {at}."

@@ -1,10 +1,9 @@
-//! Tests what `why` shows to be different, and what it leaves out.
+//! Tests what `why` lists for a period, and what it leaves out.
 
 use skep::{
     cluster::{Confinement, Delta, Fact, Reading, Vitals},
     triage::{
         Remedy,
-        differences::Moment,
         errors::ErrorQuery,
         why::{Explanation, Target},
     },
@@ -17,7 +16,7 @@ use super::{
 };
 use crate::support::{
     cluster_fixture::{NOW, ago, cluster},
-    errors_fixture::{Log, answer},
+    errors_fixture::{Log, answer, is_new_task, released, startup},
 };
 
 fn once(age: i64, line: &str) -> Log {
@@ -41,29 +40,72 @@ fn new_error_is_shown_with_a_single_ordinary_line_and_a_line_that_stopped() {
         .log(REPORTS, lines("report written", (900, 100), 5));
     let answer = shop.why();
     assert_eq!(rows(&answer), [(APP, "new-line"), (REPORTS, "stopped-line"), (DB, "new-line")]);
-    assert_eq!((answer.severity(), answer.differences.moment.at()), (None, Some(ago(99))));
+    assert_eq!((answer.severity(), answer.differences.moment), (None, Some(ago(99))));
     insta::assert_snapshot!(shop.text());
 }
 
 #[test]
-fn healthy_cluster_has_no_moment_and_no_rows() {
+fn usual_lines_and_a_single_ordinary_one_make_no_list() {
     let answer = healthy()
         .log(WEB, [pages(200, (900, 0)), requests("/.env", 404, (60, 0), 1)].concat())
-        .log(
-            APP,
-            [lines("ERROR card declined", (900, 0), 20), once(30, "ERROR broken pipe")].concat(),
-        )
+        .log(APP, lines("ERROR card declined: permission denied", (900, 0), 20))
         .log(DB, once(40, "checkpoint starting"))
-        .log(REPORTS, lines("report written", (900, 200), 5))
-        .released(APP, 50)
         .why();
-    assert_eq!((rows(&answer), &answer.differences.moment), (vec![], &Moment::None));
+    assert_eq!((rows(&answer), answer.differences.moment), (vec![], None));
 }
 
 #[test]
-fn usual_lines_and_those_long_before_the_onset_are_left_out() {
-    let noise = [lines("checkpoint complete", (900, 60), 200), once(400, "autovacuum launched")];
-    assert_eq!(rows(&failing(500, 60).log(DB, noise.concat()).why()), []);
+fn changes_and_ended_errors_are_listed_without_a_symptom_newest_first() {
+    let shop =
+        healthy().log(DB, lines("ERROR the quota is used up", (660, 600), 1)).released(APP, 50);
+    let answer = shop.why();
+    assert_eq!(
+        (rows(&answer), answer.severity()),
+        (vec![(APP, "changed"), (DB, "new-line")], None)
+    );
+}
+
+#[test]
+fn row_is_not_dropped_for_being_far_from_the_onset() {
+    let log = [lines("checkpoint complete", (900, 60), 200), once(400, "WARNING disk is slow")];
+    assert_eq!(quotes(&failing(500, 60).log(DB, log.concat()).why()), ["disk is slow"]);
+}
+
+#[test]
+fn release_has_the_line_that_only_its_tasks_have_logged() {
+    let c = released(cluster().manager("m1").service("web", 1), 100);
+    let mut store = c.store();
+    let query = ErrorQuery::recent(&c.services[0], &store, ago(900), NOW);
+    let new_log = [once(99, "no handlers are registered"), once(98, "listening")].concat();
+    let errors =
+        answer(&query, |log| Some(if is_new_task(&c, log) { new_log.clone() } else { startup() }));
+    store.apply(Delta::Evidence(Reading::RecentErrors(errors.into_evidence())), NOW);
+    let line = store.recent_errors(&c.services[0].id).unwrap().release_line.clone();
+    assert_eq!(&*line.unwrap().text, "no handlers are registered");
+}
+
+#[test]
+fn errors_that_differ_in_a_path_a_url_or_an_id_are_one_row() {
+    let values = ["/a/b", "/c/d", "https://e.test/f", "QxZtRu", "7f3a"];
+    let log =
+        values.iter().zip(1..).map(|(value, n)| (9 * n, format!("ERROR cannot store {value}")));
+    let answer = healthy().log(APP, log.collect()).why();
+    let facts = Vec::from_iter(answer.differences.rows.iter().map(|row| &row.observation.fact));
+    assert!(matches!(facts[..], [Fact::NewLine { count: 5, .. }]), "{facts:?}");
+}
+
+#[test]
+fn multiplied_request_rate_is_listed_with_its_path_but_a_short_burst_is_not() {
+    let facts = |seconds| {
+        let flood = vec![requests("/search", 200, (seconds, 0), 1); 9].concat();
+        let answer = healthy().log(WEB, [pages(200, (900, 0)), flood].concat()).why();
+        Vec::from_iter(answer.differences.rows.into_iter().map(|row| row.observation.fact))
+    };
+    let [Fact::MoreRequests { before: 55..=65, path, user_agent, .. }] = &facts(60)[..] else {
+        panic!("{:?}", facts(60))
+    };
+    assert_eq!([path.as_deref(), user_agent.as_deref()], [Some("GET /search"), Some("Mozilla")]);
+    assert_eq!(facts(8), []);
 }
 
 #[test]
@@ -74,20 +116,20 @@ fn new_service_that_shares_a_server_is_shown() {
 }
 
 #[test]
-fn file_is_shown_only_if_it_was_written_shortly_before_the_onset() {
+fn file_is_shown_only_if_it_was_written_in_the_period() {
     let count = |age| {
         let vitals =
             Vitals { files: vec![("/srv/site.conf".into(), ago(age))], ..Vitals::default() };
         failing(500, 60).measured(WEB, vitals).why().differences.rows.len()
     };
-    assert_eq!([3_000, 70, 5].map(count), [0, 1, 0]);
+    assert_eq!([3_000, 70, 5].map(count), [0, 1, 1]);
 }
 
 #[test]
-fn outage_that_has_ended_is_dated_but_is_no_problem() {
+fn outage_that_has_ended_takes_one_row_and_is_no_problem() {
     let log = [pages(200, (900, 600)), pages(502, (600, 540)), pages(200, (540, 0))].concat();
     let answer = healthy().log(WEB, log).log(DB, once(601, "received fast shutdown request")).why();
-    assert_eq!((answer.severity(), rows(&answer)), (None, vec![(WEB, "status"), (DB, "new-line")]));
+    assert_eq!((answer.severity(), rows(&answer)), (None, vec![(WEB, "status")]));
     let outage = &answer.differences.rows[0].observation;
     assert_eq!((outage.began_at, outage.ended_at), (Some(ago(599)), Some(ago(540))));
 }
@@ -143,12 +185,13 @@ fn replica_that_answers_differently_is_named_and_restarted_only_for_server_error
 }
 
 #[test]
-fn line_at_the_asked_time_comes_before_a_change_minutes_away() {
+fn line_at_the_asked_time_outranks_a_change_minutes_away() {
     let shop = healthy()
         .log(DB, once(400, "reloading configuration"))
         .log(APP, once(200, "ERROR broken pipe"))
         .released(WEB, 470);
-    assert_eq!(rows(&shop.why_at(Some(ago(400))))[0], (DB, "new-line"));
+    let rows = shop.why_at(Some(ago(400))).differences.rows;
+    assert_eq!(&*rows.iter().find(|row| row.rank == 0).unwrap().name, DB);
 }
 
 #[test]

@@ -546,3 +546,17 @@ fn lasting_error_cannot_be_verified_without_a_baseline() {
     assert!(is_unjudged(repeated(EXCEPTION, 70, 0)));
     assert!(!is_unjudged(repeated(EXCEPTION, 5, 60)));
 }
+
+#[test]
+fn errors_may_not_be_over_until_the_usual_lines_resume() {
+    let is_doubtful = |jobs_before, jobs_after| {
+        let old_log = [startup(), repeated("INFO job {} done", jobs_before, 75)].concat();
+        let new_log =
+            [repeated(EXCEPTION, 10, 55), repeated("INFO job {} done", jobs_after, 0)].concat();
+        Verification { old_log, new_log, ..Verification::new() }
+            .check()
+            .error_before_silence(NOW)
+            .is_some()
+    };
+    assert_eq!([is_doubtful(60, 0), is_doubtful(60, 20), is_doubtful(0, 0)], [true, false, false]);
+}

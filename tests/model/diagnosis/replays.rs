@@ -137,7 +137,7 @@ fn replay(name: &str) -> (Explanation, String) {
         respond(&case, request, now).map(Delta::Evidence)
     });
     let (cx, found) = (Context::new(&store, now, &thresholds), problems(&store, now, &thresholds));
-    let answer = Explanation::in_scope(&cx, &found, &Target::Cluster, Scope::default(), None);
+    let answer = Explanation::new(&cx, &found, &Target::Cluster, Scope::default(), None);
     let screen =
         String::from_iter(answer.lines(80).into_iter().take(24).map(|(_, line)| line + "\n"));
     println!("{name}\n{screen}");

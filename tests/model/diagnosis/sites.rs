@@ -90,7 +90,7 @@ pub fn rules(store: &Store) -> Vec<RuleId> {
 pub fn why(store: &Store, target: &Target) -> Explanation {
     let thresholds = Thresholds::default();
     let (cx, found) = (Context::new(store, NOW, &thresholds), problems(store, NOW, &thresholds));
-    Explanation::new(&cx, &found, target, Scope::default().since, None)
+    Explanation::new(&cx, &found, target, target.scope(cx.store, Scope::default().since), None)
 }
 
 #[test]
@@ -321,7 +321,7 @@ fn site_that_fails_while_its_tasks_start_gets_no_all_clear() {
 fn site_failure_is_unexplained_only_if_no_rule_reports_or_ignores_it() {
     let is_unexplained = |store: &Store, thresholds: &Thresholds| {
         let (cx, found) = (Context::new(store, NOW, thresholds), problems(store, NOW, thresholds));
-        Explanation::new(&cx, &found, &Target::Cluster, Scope::default().since, None)
+        Explanation::new(&cx, &found, &Target::Cluster, Scope::default(), None)
             .has_unexplained_site_failure
     };
     let mut starting = shop().update(UpdateState::Updating, "update in progress");

@@ -32,7 +32,7 @@ pub const WEB: &str = "shop_web";
 pub const APP: &str = "shop_app";
 pub const DB: &str = "shop_db";
 pub const REPORTS: &str = "shop_reports";
-const DENIED: &str = "[Warning] Access denied for user 'shop'";
+const DENIED: &str = "[Warning] Access denied for user 'shop'@'10.0.1.1'";
 
 /// A web server whose config names an application, whose variable names a database.
 pub struct Shop {
@@ -178,7 +178,7 @@ impl Shop {
         let (store, thresholds) = (self.investigate().0, Thresholds::default());
         let (cx, found) =
             (Context::new(&store, NOW, &thresholds), problems(&store, NOW, &thresholds));
-        Explanation::in_scope(&cx, &found, &Target::Cluster, Scope::default().around(at, NOW), None)
+        Explanation::new(&cx, &found, &Target::Cluster, Scope::default().around(at, NOW), None)
     }
 
     #[track_caller]
@@ -845,5 +845,66 @@ fn ended_outage_is_shown_although_the_log_starts_during_another() {
         pages(500, (240, 120)),
         pages(200, (120, 0)),
     ];
-    assert_eq!(healthy().log(WEB, log.concat()).why().differences.moment.at(), Some(ago(239)));
+    assert_eq!(healthy().log(WEB, log.concat()).why().differences.moment, Some(ago(239)));
+}
+
+#[test]
+fn own_error_is_stated_without_a_cause() {
+    let chain = failing(500, 60).logs_since(WEB, "ERROR bad template", 60).chain();
+    assert_eq!(chain.root.certainty(), Certainty::Unknown);
+    assert_eq!(&*chain.links[1].logged_error.as_ref().unwrap().line, "bad template");
+}
+
+#[test]
+fn server_that_only_logs_at_the_same_time_is_a_lead() {
+    let shop = failing(500, 60).logs_since(WEB, "ERROR bad template", 60);
+    assert_eq!(shop.logs_since(APP, "WARNING sync is behind", 60).leads(), [APP]);
+}
+
+#[test]
+fn limit_that_is_only_near_is_at_most_a_lead() {
+    let near =
+        || Vitals { processes: Some(LimitUsage { used: 92, limit: 100 }), ..Default::default() };
+    assert_eq!(failing(500, 60).measured(WEB, near()).leads(), [WEB]);
+    assert_eq!(healthy().measured(WEB, near()).why().severity(), None);
+}
+
+#[test]
+fn waiting_connections_are_no_cause_while_the_errors_name_another_host() {
+    let shop = hanging().measured(APP, to_database(30, 5, Some(5)));
+    let chain = shop.logs_since(APP, "ERROR connect ETIMEDOUT 203.0.113.9:443", 60).chain();
+    assert_eq!(chain.cause(), "203.0.113.9");
+}
+
+#[test]
+fn full_disk_of_a_server_rivals_a_release_but_a_rejected_query_does_not() {
+    let judge = |error, age| {
+        let shop = failing(500, 60)
+            .released(WEB, age)
+            .logs_since(WEB, error, 60)
+            .logs_since(APP, error, 60);
+        let (found, web) = (problems(&shop.investigate().0, NOW, &Thresholds::default()), || {
+            "id-of-shop_web".into()
+        });
+        (shop.leads().len(), has_outside_cause(&found, &web(), &[web()].into()))
+    };
+    assert_eq!(judge("ERROR could not extend the file: No space left on device", 62), (2, true));
+    for age in [62, 200] {
+        assert_eq!(judge("ERROR column sku does not exist", age), (0, false));
+    }
+}
+
+#[test]
+fn server_behind_a_site_without_an_access_log_is_measured() {
+    assert_eq!(healthy().measured(DB, to_database(9, 0, Some(0))).cause(), Some(DB));
+}
+
+#[test]
+fn url_that_fails_is_a_symptom_of_a_site_that_responds() {
+    let (mut store, _) = healthy().stopped(DB, 60).investigate();
+    let target = Target::find(&store, "http://shop.example/cart").unwrap();
+    let (site, path) = target.scope(&store, Scope::default().since).url.unwrap();
+    store.apply(Delta::Evidence(Reading::FailedPath { site, path, result: status(503) }), NOW);
+    let answer = super::sites::why(&store, &target);
+    assert_eq!((answer.site_tally.failing, answer.chains[0].cause()), (1, DB));
 }

@@ -107,7 +107,13 @@ impl World {
         let (store, thresholds) =
             (self.investigate(&Depth::Full(target.scope(&store, since))).0, Thresholds::default());
         let found = problems(&store, NOW, &thresholds);
-        Explanation::new(&Context::new(&store, NOW, &thresholds), &found, &target, since, None)
+        Explanation::new(
+            &Context::new(&store, NOW, &thresholds),
+            &found,
+            &target,
+            target.scope(&store, since),
+            None,
+        )
     }
 
     /// Returns the objects of each chain, joined by spaces.

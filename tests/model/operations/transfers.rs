@@ -943,7 +943,9 @@ fn why_lists_the_idle_copies_of_a_service_unless_a_problem_leads_back_to_them() 
         let (cx, target) =
             (Context::new(&store, NOW, &thresholds), why::Target::find(&store, "db"));
         let found = problems(&store, NOW, &thresholds);
-        let copies = Explanation::new(&cx, &found, &target.unwrap(), since, None).idle_copies;
+        let target = target.unwrap();
+        let copies =
+            Explanation::new(&cx, &found, &target, target.scope(cx.store, since), None).idle_copies;
         Vec::from_iter(copies.into_iter().map(|copy| (copy.command, copy.is_available)))
     };
     let repin = Repin { remove: vec!["node.hostname==n1".into()], add: "node.hostname==n2".into() };

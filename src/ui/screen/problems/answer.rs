@@ -77,7 +77,7 @@ impl Answer {
         let scope = target
             .scope(cx.store, Scope::default().since)
             .around(question.and_then(|q| q.at), cx.now);
-        let mut explanation = Explanation::in_scope(&cx, problems, target, scope, report);
+        let mut explanation = Explanation::new(&cx, problems, target, scope, report);
         if let Some(Err(reason)) = request {
             explanation.coverage.gaps.push(format!("the request: {reason}"));
         }
