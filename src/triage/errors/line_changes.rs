@@ -119,7 +119,7 @@ impl ServiceErrors {
     }
 
     fn continues(&self, line: &LoggedError, run: Run) -> bool {
-        // A burst can have any number of lines, so the seconds in which they occur are counted.
+        // Count seconds instead of lines, so that a single burst doesn't look like a recurrence.
         let seconds = line.recurrence.times().iter().filter(|at| **at >= run.first).count();
         seconds >= 3 && !line.recurrence.has_ceased(self.period.end().nanos())
     }
@@ -146,7 +146,7 @@ impl ServiceErrors {
 
     fn describe_new(&self, line: &LoggedError, run: Run) -> Observation {
         let peer = host_in(&line.message).or_else(|| line.stated().host);
-        // An ordinary line usually names one of many clients.
+        // The host in an ordinary line is usually a client, and not a server that has failed.
         let peer = peer.filter(|_| line.kind != GroupKind::Info);
         Observation {
             fact: Fact::NewLine {

@@ -10,7 +10,7 @@ const OWN_REQUEST_TOLERANCE: u64 = 400_000_000;
 /// The longest time between an error and the access line of its request, in nanoseconds.
 const MAX_LOGGING_DELAY: u64 = 1_000_000_000;
 /// The number of an error's latest occurrences that may lack a matching request. Concurrent requests
-/// get confused with each other, and this few occurrences would not count as recurring.
+/// can be matched wrongly, and two occurrences are too few to count as recurring.
 const MAX_UNMATCHED: usize = 2;
 
 /// The requests that cause an error.

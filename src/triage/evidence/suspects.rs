@@ -35,7 +35,7 @@ pub(super) struct Suspects<'s> {
 pub(super) struct LogNeed {
     /// The time from which the log shows what was usual before the onset.
     pub since: Option<Timestamp>,
-    /// True if the log has to be read after skep's own requests, which may be the only ones.
+    /// True if the log has to be read after skep's requests, because the site has no visitors.
     pub follows_probe: bool,
     /// The time around which a busy log has to be sampled.
     pub moment: Option<Timestamp>,

@@ -25,7 +25,7 @@ use crate::{
 /// If the onset is unknown, a stopped server counts only if it stopped within this period. A spec
 /// may still name a server that was retired long ago.
 const RECENT_STOP: Duration = Duration::from_secs(3_600);
-/// Job queues renew their blocking reads every five seconds at most.
+/// The shortest wait that counts. Job queues block on a read for up to five seconds.
 const MIN_WAIT: Duration = Duration::from_secs(6);
 /// A single waiting connection may be a blocking read, or may have last sent a message that needs no reply.
 pub(super) const MIN_WAITING: usize = 2;
@@ -153,7 +153,7 @@ pub(super) struct SuspectFacts {
     pub odd_replica: Option<Sign>,
     /// The number of connections that wait to be accepted.
     pub backlog: Option<u64>,
-    /// What keeps the service from working, and is not another service.
+    /// The possible causes that are not services, such as the network or an outside host.
     pub outside: Vec<Sign>,
     /// True if the access log shows failures that began with the symptom.
     pub fails_requests: bool,
@@ -336,7 +336,7 @@ impl<'a> Case<'a> {
         let mut files =
             self.store.vitals(&service.id, self.now).flat_map(|(_, vitals)| &vitals.files);
         let (path, at) = files.find(|(path, at)| {
-            // A service's own data file is last written at the onset too.
+            // A service that fails stops writing its data, so a writable file proves nothing.
             let is_read_only = service
                 .mounts
                 .iter()

@@ -28,7 +28,7 @@ pub(super) struct OnsetError {
     pub is_warning: bool,
     /// True if the error began with the failures, and occurs whenever they do.
     pub is_simultaneous: bool,
-    /// True if the error names nothing, and is too rare to explain the failing requests.
+    /// True if the error names no host, and is too rare to explain the failing requests.
     pub is_rare: bool,
     pub began_with_release: bool,
     /// When the error began, if the log shows that.
@@ -38,7 +38,7 @@ pub(super) struct OnsetError {
     pub last: Option<(TaskId, Timestamp)>,
 }
 
-/// What an error names.
+/// The service or the host that an error mentions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Peer {
     None,

@@ -135,7 +135,7 @@ impl<'a> Judge<'a> {
         (is_candidate && is_client_silent && is_bad_release).then_some(Link::Release)
     }
 
-    /// Decides between the `change` of state in a failing service and what lies behind its links.
+    /// Decides between the `change` in a failing service and the `onward` verdicts on its servers.
     fn weigh_change(&self, index: usize, change: &Sign, onward: Vec<Verdict>) -> Verdict {
         let overrules = |verdict: &&Verdict| match &verdict.cause {
             // A deploy often covers a whole stack. A 5xx status puts the fault on the server's side.
@@ -161,7 +161,7 @@ impl<'a> Judge<'a> {
     /// Judges a service from which no link leads on, and whose state has not changed.
     fn judge_last(&self, index: usize, link: Option<Link<'_>>) -> Verdict {
         let facts = &self.suspects[index];
-        // Busy workers and an empty pool look the same if they only wait for a server.
+        // A service that only waits for its server has busy workers and an empty pool too.
         let may_be_waiting = facts.servers.iter().any(|to| to.waiting > 0 || to.may_wait);
         let backlog = facts.backlog.map(|queued| Sign::Limit(ReachedLimit::Workers(queued)));
         if let Some(release) = facts.leaking_release.clone().filter(|_| !may_be_waiting) {
@@ -246,7 +246,8 @@ fn concerns_client(
     names_client || client_errors.iter().any(|own| own.has_same_text(error))
 }
 
-/// Keeps one verdict for each cause. Errors and open ends are dropped if they may be effects of the others.
+/// Keeps one verdict for each cause. A cause that a client can't have produced displaces a logged
+/// error, and any cause displaces a verdict without one.
 fn strongest(mut verdicts: Vec<Verdict>) -> Vec<Verdict> {
     let strength = |verdict: &Verdict| verdict.cause.as_ref().map(Sign::is_independent_of_client);
     let best = verdicts.iter().map(strength).max();

@@ -26,7 +26,7 @@ const MAX_RARE_ERROR_DELAY: Duration = Duration::from_secs(3 * 60);
 /// The period in which a symptom started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::triage) struct OnsetWindow {
-    /// The last time at which all was known to be well.
+    /// The last time at which the service was known to work.
     pub earliest: Timestamp,
     /// The first time at which the symptom was seen.
     pub latest: Timestamp,

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{cluster::Service, triage::preceding_change::last_change_kept_tasks};
 
-/// How long the new tasks must have served the failing requests to clear their release.
+/// How long the new tasks must have served the failing requests to prove their release harmless.
 const MIN_SERVING_TIME: Duration = Duration::from_secs(5);
 /// How long a release stays responsible for a pool or a limit that its tasks use up.
 const MAX_LEAK_TIME: Duration = Duration::from_secs(3_600);
