@@ -360,6 +360,7 @@ pub(super) fn annotate_with_changes(
     {
         let text = format!("was {}", describe_disruption(&event));
         problem.leads.push(Lead {
+            is_impaired: false,
             service: event.service,
             name: event.name,
             text,

@@ -253,7 +253,7 @@ fn error_field_of_a_failed_request_is_an_error_of_its_own() {
 fn warnings_are_grouped_apart_from_errors() {
     let result =
         errors_in(&[repeated("5 [Warning] Access denied for user 'app'@'10.0.1.{}'", 9, 1)]);
-    assert!(result.errors.is_empty() && result.into_evidence().errors.is_empty());
+    assert!(result.errors.is_empty() && result.clone().into_evidence().errors.is_empty());
     assert_eq!(
         Vec::from_iter(result.warnings.iter().map(|w| (w.kind, w.count))),
         [(GroupKind::Warning, 9)]

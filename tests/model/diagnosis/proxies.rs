@@ -47,7 +47,7 @@ fn sites(store: &Store) -> Vec<(&str, &str)> {
 fn add_log(store: &mut Store, service: &str, log: &[Log]) -> ServiceErrors {
     let query = ErrorQuery::recent(store.service_by_name(service).unwrap(), store, ago(900), NOW);
     let errors = answer(&query, |_| Some(log.concat()));
-    store.apply(Delta::Evidence(Reading::RecentErrors(errors.into_evidence())), NOW);
+    store.apply(Delta::Evidence(Reading::RecentErrors(errors.clone().into_evidence())), NOW);
     errors
 }
 
