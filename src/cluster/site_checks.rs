@@ -205,6 +205,8 @@ impl Store {
         let last = self.site_check(&site);
         let works = matches!(result, Ok(Response { status: ..400, .. }));
         let worked_at = if works { Some(at) } else { last.and_then(|last| last.worked_at) };
+        // A success of the usual path does not date the failure of another.
+        let worked_at = worked_at.filter(|_| failed_path.is_none());
         let failing_since =
             is_failure(&result).then(|| last.and_then(|last| last.failing_since).unwrap_or(at));
         let is_always_declined =

@@ -141,6 +141,9 @@ impl ErrorGrouper {
     }
 
     fn count(&mut self, record: &Record) {
+        if record.is_blank_warning() {
+            return;
+        }
         self.groups.request_log.add_error(&record.line, &record.message);
         let message = mask_credentials(&record.message);
         let mut pattern = error_pattern(&message);

@@ -56,8 +56,11 @@ fn without_frames(mut message: String) -> String {
     if !message.contains(r"\n") {
         return message;
     }
-    let is_frame =
-        |part: &str| part.is_empty() || part.starts_with("  ") || part.starts_with(r"\t");
+    let is_frame = |part: &str| {
+        let text = part.trim_start_matches(r"\t").trim_start();
+        part.is_empty()
+            || text != part && ["at ", "from ", "File "].iter().any(|word| text.starts_with(word))
+    };
     Vec::from_iter(message.split(r"\n").filter(|part| !is_frame(part))).join(r"\n")
 }
 

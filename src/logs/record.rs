@@ -90,6 +90,13 @@ impl Record {
         }
     }
 
+    /// Returns true for the empty lines and the rules with which some programs frame a warning.
+    pub fn is_blank_warning(&self) -> bool {
+        let body = self.prefix.as_ref().and_then(|prefix| self.message.strip_prefix(&prefix.text));
+        self.level == LogLevel::Warning
+            && body.is_some_and(|body| !body.contains(char::is_alphanumeric))
+    }
+
     /// Returns true if a line with the time `at` was logged together with this record.
     pub fn is_followed_at(&self, at: i64) -> bool {
         at.saturating_sub(self.last_line_at) <= MAX_TRACE_DELAY

@@ -106,7 +106,7 @@ fn finding_includes_its_remedy_and_last_log_lines() {
     assert_eq!(tasks.len(), 1, "expected one task per problem");
     let render = |snapshot: &ClusterSnapshot| snapshot.incident(Since::At(ago(3_600))).markdown();
     assert!(
-        render(&snapshot).contains("- next step (view logs): read the task's last output"),
+        render(&snapshot).contains("- next step: read the task's last output"),
         "{}",
         render(&snapshot)
     );

@@ -44,7 +44,7 @@ fn remedies_are_not_truncated() {
     driver.keys("7z");
     let screen = driver.screen(80, 24);
     let from =
-        screen.lines().position(|line| line.contains(" fix  ")).expect("a remedy should be shown");
+        screen.lines().position(|line| line.contains(" Fix: ")).expect("a remedy should be shown");
     let to = screen
         .lines()
         .position(|line| line.contains(" details  "))
@@ -103,7 +103,7 @@ fn scale_key_on_a_problem_targets_the_stopped_dependency() {
     let mut driver = Driver::new(&c, false);
     driver.keys("7");
     let screen = driver.screen(120, 40);
-    assert!(line(&screen, " fix ").contains("s scale shop_db to 1"), "{screen}");
+    assert!(line(&screen, " Fix: ").contains("s scale shop_db to 1"), "{screen}");
     driver.keys("s");
     let mut db = document("shop_db", 0);
     db.spec["TaskTemplate"]["Networks"] = serde_json::json!([{ "Target": "id-of-back" }]);
@@ -345,7 +345,7 @@ fn incident_report_is_written_to_a_new_file() {
     for expected_text in [
         "# Incident report",
         "### critical: shop\\_api's update is paused (2/3 running)",
-        "- next step (",
+        "- next step: ",
         "- last log lines of shop\\_api.1:\n  - 14:03:00 `out of memory`",
         "## Timeline",
     ] {
@@ -426,7 +426,10 @@ fn problems_view_selects_the_worst_and_lists_resolved_problems_last() {
     let screen = driver.screen(80, 24);
     assert!(line(&screen, "›").contains("✓ resolved"), "{screen}");
     assert!(screen.contains("1 resolved)"), "the title should count resolved rows:\n{screen}");
-    assert!(!screen.contains(" next  ") && line(&screen, " ended ").contains("2s ago"), "{screen}");
+    assert!(
+        !screen.contains(" Next: ") && line(&screen, " Resolved ").contains("2s ago"),
+        "{screen}"
+    );
     // Reopening the view from the Overview selects the worst problem again.
     driver.keys("17");
     assert!(line(&driver.screen(80, 24), "›").contains("✗ critical"));

@@ -15,7 +15,9 @@ const MAX_COMPARED_ROWS: usize = 300;
 /// The groups of rows, most relevant first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Relevance {
-    /// The row is about a suspect or a named service, or about a neighbor at the moment.
+    /// The row began at the moment, in a suspect or a neighbor.
+    AtMoment,
+    /// The row continues, in a suspect or a service that the user has named.
     Involved,
     Continuing,
     Ended,
@@ -35,11 +37,11 @@ pub(super) fn rank(
     if scope.services.is_none() && rows.iter().all(|(group, _)| *group == Relevance::Routine) {
         rows.clear();
     }
-    let order = |row: &Difference| {
-        let o = &row.observation;
-        (!is_at_moment(o, focus.moment), Reverse((weight(o), o.began_at)), row.name.clone())
-    };
-    rows.sort_by_cached_key(|(group, row)| (*group, order(row)));
+    rows.sort_by_cached_key(|(group, Difference { observation, name, .. })| {
+        // Newer rows come first, but the first line of a burst usually states its subject.
+        let (second, nanos) = observation.began_at.map(Timestamp::secs_and_nanos).unzip();
+        (*group, Reverse((weight(observation), second)), nanos, name.clone())
+    });
     let mut folded = rows.split_off(MAX_COMPARED_ROWS.min(rows.len())).len();
 
     let (mut kept, mut counts) = (Vec::<(Relevance, usize, Difference)>::new(), HashMap::new());
@@ -58,12 +60,14 @@ pub(super) fn rank(
             kept.push((group, *count, row));
         }
     }
-    // Within a group, each service gets a row before any gets a second.
-    kept.sort_by_key(|(group, count, _)| (*group, *count));
-    (
-        kept.into_iter().enumerate().map(|(rank, (.., row))| Difference { rank, ..row }).collect(),
-        folded,
-    )
+    // Each service gets a row before any gets a second. Only an involved service is exempt, for as
+    // many rows as their weight justifies.
+    kept.sort_by_key(|&(group, count, ref row)| {
+        let is_first = group <= Relevance::Involved && 2 * count <= weight(&row.observation);
+        (if is_first { group } else { group.max(Relevance::Ended) }, count, group)
+    });
+    let ranked = kept.into_iter().enumerate().map(|(rank, (.., row))| Difference { rank, ..row });
+    (ranked.collect(), folded)
 }
 
 /// Returns `None` for the usual errors of a service that nobody has asked about.
@@ -79,8 +83,8 @@ fn relevance(row: &Difference, scope: &Scope, focus: &Focus<'_>) -> Option<Relev
     let continues = observation.continues() || observation.fact.is_change();
     Some(match observation.fact {
         Fact::RecurringLine { .. } if !is_suspect => return None,
-        _ if is_in_question && is_neighbor && is_at_moment(observation, focus.moment) => {
-            Relevance::Involved
+        _ if is_in_question && is_neighbor && is_at_moment(observation, focus) => {
+            Relevance::AtMoment
         }
         _ if is_suspect && continues => Relevance::Involved,
         _ if weight(observation) == 0 && scope.at.is_none() => Relevance::Routine,
@@ -89,19 +93,17 @@ fn relevance(row: &Difference, scope: &Scope, focus: &Focus<'_>) -> Option<Relev
     })
 }
 
-fn is_at_moment(observation: &Observation, moment: Option<Timestamp>) -> bool {
-    let Some((began_at, at)) = observation.began_at.zip(moment) else {
+fn is_at_moment(observation: &Observation, focus: &Focus<'_>) -> bool {
+    let Some((began_at, at)) = observation.began_at.zip(focus.moment) else {
         return observation.continues() && !matches!(observation.fact, Fact::RecurringLine { .. });
     };
-    // Something that lasted a while and had ended by then belongs to an earlier incident.
-    let is_earlier = observation
-        .ended_at
-        .is_some_and(|end| began_at.age(end).min(end.age(at)) > INCIDENT_SPREAD / 6);
-    distance(began_at, at) <= INCIDENT_SPREAD && !is_earlier
+    // Something that lasted a while and has ended is no part of an incident that continues.
+    let is_over = observation.ended_at.is_some_and(|end| began_at.age(end) > INCIDENT_SPREAD / 6);
+    distance(began_at, at) <= INCIDENT_SPREAD && !(is_over && focus.is_current)
 }
 
 /// Returns how much an observation usually explains. It doesn't measure whether anything is wrong.
-fn weight(observation: &Observation) -> u8 {
+fn weight(observation: &Observation) -> usize {
     match observation.fact {
         Fact::OddReplica { .. } | Fact::Unacknowledged { .. } | Fact::Crashed { .. } => 8,
         _ if observation.is_incident() && !observation.continues() => 7,

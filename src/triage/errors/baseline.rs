@@ -88,6 +88,10 @@ impl Baseline {
         self.gap.as_ref()
     }
 
+    pub(super) fn has_line(&self, pattern: &str) -> bool {
+        self.patterns.contains(pattern) || self.other_lines.contains_key(pattern)
+    }
+
     /// Adds the errors of an old task.
     pub(super) fn add(&mut self, log: &TaskLog, scan: LogScan) {
         let mut gap = log.requirement.and_then(|requirement| requirement.gap(log, &scan));

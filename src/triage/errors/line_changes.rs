@@ -5,7 +5,7 @@ use std::{cmp::Reverse, collections::HashMap, time::Duration};
 use super::{Baseline, LogScan, LoggedError, Novelty, ServiceErrors, TaskLog, Trigger};
 use crate::{
     cluster::{Fact, Observation, QuotedLine, Timestamp},
-    logs::{GroupKind, LogLevel, ProxyError, Recurrence, Run, host_in, variant_key},
+    logs::{GroupKind, LogLevel, Recurrence, Run, host_in, variant_key},
     triage::trace::symptom::QUIET_PERIOD,
 };
 
@@ -55,8 +55,9 @@ impl ServiceErrors {
     }
 
     pub(super) fn release_line(&self) -> Option<QuotedLine> {
-        let own =
-            self.lines().filter(|line| line.is_only_in_release && line.novelty != Novelty::Old);
+        // A line that first appears much later may have nothing to do with the release.
+        let first_by = self.released_at.or(self.reach.start)?.add_nanos(2 * MINUTE);
+        let own = self.lines().filter(|line| line.is_only_in_release && line.first <= first_by);
         own.max_by_key(|line| (line.level(), line.last)).map(LoggedError::quoted)
     }
 
@@ -65,7 +66,7 @@ impl ServiceErrors {
         let (mut merged, mut positions) = (Vec::<LoggedError>::new(), HashMap::new());
         for line in lines {
             // The rules need to know which path, router or server has failed.
-            let is_distinct = line.kind.is_request() || ProxyError::parse(&line.example).is_some();
+            let is_distinct = line.kind.is_request() || line.proxy_object().is_some();
             let key =
                 if is_distinct { line.pattern.to_string() } else { variant_key(&line.pattern) };
             // A usual error must not hide a variant that has begun to recur.

@@ -6,7 +6,8 @@ use super::{Baseline, BaselineGap, Novelty, Trigger, line_changes::LogReach};
 use crate::{
     cluster::{RecentErrors, RunningError, ServiceId, TaskId, Timestamp},
     logs::{
-        GroupKind, ProxyError, Quote, Recurrence, StatedError, TREND_CELLS, host_in, package_in,
+        GroupKind, LabeledObject, ProxyError, Quote, Recurrence, StatedError, TREND_CELLS, host_in,
+        package_in,
     },
     triage::sites::{Traffic, traffic::RATE_LIMITED},
 };
@@ -72,6 +73,10 @@ impl LoggedError {
             true => StatedError::parse(&self.example),
             false => StatedError::with_message(&self.example, &self.message),
         }
+    }
+
+    pub(super) fn proxy_object(&self) -> Option<LabeledObject> {
+        ProxyError::parse(&self.example)?.labeled_object()
     }
 
     /// Returns the key that sorts the most important error first.
@@ -149,10 +154,8 @@ impl ServiceErrors {
         // An access log only shows that a request failed, whereas another line may show why.
         errors.sort_by_cached_key(|error| (!keeps_occurring(error), error.kind.is_request()));
         // A proxy has errors for many sites, and logs most of them only once.
-        let proxy_object =
-            |error: &LoggedError| ProxyError::parse(&error.example)?.labeled_object();
         let rare = errors.split_off(MAX_ERRORS_AS_EVIDENCE.min(errors.len()));
-        errors.extend(rare.into_iter().filter(|error| proxy_object(error).is_some()));
+        errors.extend(rare.into_iter().filter(|error| error.proxy_object().is_some()));
         let mut warnings = Vec::from_iter(self.warnings.iter().filter(is_evidence));
         // The most frequent warnings are usually those that never stop, which explain nothing.
         warnings.sort_by_cached_key(|w| {
@@ -168,7 +171,7 @@ impl ServiceErrors {
             is_warning: error.kind == GroupKind::Warning,
             is_request: error.kind.is_request(),
 
-            proxy_object: proxy_object(error),
+            proxy_object: error.proxy_object(),
             error: error.stated().into(),
             task: error.example_task.clone(),
             count: error.count,

@@ -236,7 +236,7 @@ impl<'q> ErrorTally<'q> {
             novelty: self.novelty(pattern, error),
             is_part_of_restart: error.is_part_of_restart,
             is_only_in_release: self.is_only_in_current_spec(error)
-                && !self.baseline.other_lines.contains_key(pattern),
+                && !self.baseline.has_line(pattern),
             trigger: Trigger::of(&error.group, traffic),
             only_on: self.only_on(error).map(str::to_owned),
         });

@@ -27,8 +27,8 @@ enum Link<'a> {
     ClientError(&'a OnsetError),
     /// The server's requests began to fail or to slow down together with those of the client.
     FailingRequests,
-    /// The server was released at the onset, and the failing requests depend on its new tasks.
-    Release,
+    /// The server has changed or reached a limit, and takes part in the failing requests.
+    Change,
 }
 
 /// Judges the symptom of the first of the `suspects`.
@@ -129,10 +129,10 @@ impl<'a> Judge<'a> {
             return Some(Link::FailingRequests);
         }
         let is_client_silent = errors.iter().all(|error| error.is_warning);
-        let is_released = matches!(server.change, Some(Sign::Changed(_)));
         let fails_with_client = server.errors.iter().any(|e| e.is_simultaneous && !e.is_warning);
-        let is_bad_release = is_released && (to.authorizes_requests || fails_with_client);
-        (is_candidate && is_client_silent && is_bad_release).then_some(Link::Release)
+        let has_bad_change =
+            server.change.is_some() && (to.authorizes_requests || fails_with_client);
+        (is_candidate && is_client_silent && has_bad_change).then_some(Link::Change)
     }
 
     /// Decides between the `change` in a failing service and the `onward` verdicts on its servers.
@@ -213,11 +213,12 @@ impl<'a> Judge<'a> {
         while let Some(&at) = queue.get(position) {
             let facts = &self.suspects[at];
             let absence = facts.absence.clone().filter(|_| facts.is_newly_absent);
-            let mut errors = facts.errors.iter().filter(|_| at != index).cloned().map(Sign::Logged);
+            let mut errors = facts.errors.iter().cloned().map(Sign::Logged);
             let exhaustion = errors.clone().find(Sign::is_exhaustion);
             let signs =
                 [absence, facts.change.clone(), exhaustion, facts.hint.clone(), errors.next()];
-            leads.extend(signs.into_iter().flatten().next().map(|sign| (at, sign)));
+            let is_lead = |sign: &Sign| at != index || !matches!(sign, Sign::Logged(_));
+            leads.extend(signs.into_iter().flatten().find(is_lead).map(|sign| (at, sign)));
             for to in facts.servers.iter().filter(|to| !self.callers.contains(&to.server)) {
                 leads.extend(
                     (to.waiting > 0).then_some((to.server, Sign::Unresponsive(to.waiting))),

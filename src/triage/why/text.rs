@@ -39,6 +39,8 @@ impl Explanation {
         }
         self.add_notes(&mut rest);
 
+        // A second problem matters more than the second row of the list.
+        let min_list_lines = if others.is_empty() || first.is_empty() { MIN_LIST_LINES } else { 0 };
         let list_lines = MIN_LIST_LINES.min(3 * self.differences.rows.len());
         for quote_lines in &Page::QUOTE_LINES[..2] {
             (page.lines, page.quote_lines) = (Vec::new(), *quote_lines);
@@ -49,12 +51,10 @@ impl Explanation {
                 break;
             }
         }
-        page.quote_lines = rest.quote_lines;
-        page.end_paragraph();
-        let end = SCREEN_LINES
-            .saturating_sub(rest.lines.len() + 1)
-            .max(page.lines.len() + MIN_LIST_LINES);
-        self.add_list(&mut page, Some(end.min(SCREEN_LINES)));
+
+        let end = SCREEN_LINES.saturating_sub(rest.lines.len() + 1);
+        let end = end.max(page.lines.len() + min_list_lines).min(SCREEN_LINES);
+        self.add_list(&mut page, Some(end));
         [page.lines, rest.lines].concat()
     }
 
@@ -88,10 +88,6 @@ impl Explanation {
 
     /// Returns a clause about something that may be an outage or harmless. It claims neither.
     fn doubt(&self) -> Option<(Severity, String)> {
-        let advice = |text: String| Some((Severity::Advice, text));
-        if self.errors.iter().any(|(_, error)| error.proxy_object.is_some()) {
-            return advice("Traefik has logged an error. Test the site with why URL".into());
-        }
         if self.has_unexplained_site_failure {
             let text = "a site fails. Its tasks may still be starting, so check again in a minute";
             return Some((Severity::Warning, text.into()));
@@ -118,7 +114,10 @@ impl Explanation {
             };
             Some((row.rank, text))
         });
-        advice(doubts.min()?.1)
+        let has_proxy_error = self.errors.iter().any(|(_, error)| error.proxy_object.is_some());
+        let of_proxy =
+            has_proxy_error.then_some("Traefik has logged an error. Test the site with why URL");
+        Some((Severity::Advice, doubts.min().map(|(_, text)| text).or(of_proxy.map(Into::into))?))
     }
 
     /// Adds what happened in the period. With `max_lines`, it adds as many rows as leave the page

@@ -39,7 +39,7 @@ fn new_error_is_shown_with_a_single_ordinary_line_and_a_line_that_stopped() {
         .log(DB, once(103, "notice: disk resource limit alarm set"))
         .log(REPORTS, lines("report written", (900, 100), 5));
     let answer = shop.why();
-    assert_eq!(rows(&answer), [(APP, "new-line"), (REPORTS, "stopped-line"), (DB, "new-line")]);
+    assert_eq!(rows(&answer), [(REPORTS, "stopped-line"), (APP, "new-line"), (DB, "new-line")]);
     assert_eq!((answer.severity(), answer.differences.moment), (None, Some(ago(99))));
     insta::assert_snapshot!(shop.text());
 }

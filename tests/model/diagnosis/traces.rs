@@ -10,11 +10,11 @@ use skep::{
         find_config_references,
     },
     triage::{
-        Certainty, Context, Fix, Remedy, RuleId, Setting, Thresholds, TraceEnd, Triage,
+        Certainty, Context, Fix, Remedy, RuleId, Setting, Severity, Thresholds, TraceEnd, Triage,
         errors::has_outside_cause,
         evidence::{Depth, EvidenceRequest, Scope},
         problems,
-        why::{Chain, Explanation, Target},
+        why::{Chain, Explanation, LineStyle, Target},
     },
 };
 
@@ -76,6 +76,11 @@ pub fn healthy() -> Shop {
 pub fn failing(code: u16, age: i64) -> Shop {
     Shop { response: status(code), ..healthy() }
         .log(WEB, [pages(200, (age + 900, age)), pages(code, (age, 0))].concat())
+}
+
+/// Returns the shop, whose web server and application have both failed requests for a minute.
+fn failing_in_app() -> Shop {
+    failing(500, 60).log(APP, [pages(200, (900, 60)), pages(500, (60, 0))].concat())
 }
 
 fn hanging() -> Shop {
@@ -236,27 +241,24 @@ fn error_that_was_usual_or_has_ended_or_began_much_later_is_no_cause() {
 
 #[test]
 fn unexplained_failure_ends_at_the_deepest_service_that_fails() {
-    let shop = failing(500, 60).log(APP, [pages(200, (900, 60)), pages(500, (60, 0))].concat());
+    let shop = failing_in_app();
     assert_eq!((shop.cause(), shop.chain().cause()), (None, APP));
     insta::assert_snapshot!(shop.text());
 }
 
 #[test]
 fn logs_of_the_suspects_are_read_from_before_an_old_onset() {
-    let cause = |age| failing(500, 1_500).logs_since(DB, "ERROR no table carts", age).cause();
+    let cause = |age| failing(500, 1_500).logs_since(DB, DENIED, age).cause();
     assert_eq!([1_500, 3_000].map(cause), [Some(DB), None]);
 }
 
 #[test]
-fn without_an_onset_only_an_error_that_follows_the_request_is_the_cause() {
-    let cause =
-        |line, age| Shop { response: status(500), ..healthy() }.logs_since(DB, line, age).cause();
-    assert_eq!(
-        Shop { response: status(500), ..healthy() }.logs_since(DB, DENIED, 3_000).leads(),
-        [DB]
-    );
-    assert_eq!(cause("ERROR duplicate key", 3_000), None);
-    assert_eq!(cause("ERROR no table carts", 2), Some(DB), "skep's two requests have caused it");
+fn without_an_onset_an_error_is_a_lead_if_its_kind_is_known_or_it_follows_the_request() {
+    let leads =
+        |line, age| Shop { response: status(500), ..healthy() }.logs_since(DB, line, age).leads();
+    assert_eq!(leads("[Warning] Access denied for user 'shop'", 3_000), [DB]);
+    assert!(leads("ERROR duplicate key", 3_000).is_empty());
+    assert_eq!(leads("ERROR no table carts", 2), [DB], "skep's two requests have caused it");
 }
 
 #[test]
@@ -339,7 +341,9 @@ fn throttling_explains_a_hang_but_no_immediate_error() {
         failing(500, 60).logs_since(DB, DENIED, 60).measured(APP, throttled()).cause(),
         Some(DB)
     );
-    assert!(healthy().measured(APP, throttled()).why().chains.is_empty());
+    assert!(
+        healthy().log(WEB, pages(200, (900, 0))).measured(APP, throttled()).why().chains.is_empty()
+    );
 }
 
 #[test]
@@ -411,7 +415,8 @@ fn change_after_the_onset_is_described_as_a_possible_fix_for_a_minute() {
 
 #[test]
 fn server_without_free_connections_names_the_client_that_holds_them() {
-    let shop = failing(500, 60).logs_since(DB, "FATAL: sorry, too many clients already", 60);
+    let error = "FATAL: sorry, too many clients already";
+    let shop = failing_in_app().logs_since(APP, error, 60).logs_since(DB, error, 60);
     let chain = shop
         .measured(APP, to_database(0, 2, None))
         .measured(REPORTS, to_database(0, 97, None))
@@ -513,16 +518,16 @@ fn image_ids_are_compared_only_within_one_kind_of_image_store() {
 
 #[test]
 fn error_of_a_client_counts_for_the_silent_server_that_it_names() {
-    let cause = |line| failing(500, 60).logs_since(APP, line, 60).cause();
+    let cause = |line| failing_in_app().logs_since(APP, line, 60).cause();
     assert_eq!(cause("ERROR Pool(host='db', port=80): Read timed out."), Some(DB));
     assert_eq!(cause("db.exceptions.ResponseError: writes are disabled"), Some(DB));
-    let outside = failing(500, 60)
+    let outside = failing_in_app()
         .released(DB, 62)
         .logs_since(APP, "ERROR Pool(host='pay.example', port=443): Read timed out.", 60)
         .chain();
     assert_eq!((outside.cause(), outside.root.certainty()), ("pay.example", Certainty::Cause));
     assert!(!outside.root.message.contains("pay.example"), "log text stays out of alerts");
-    assert_eq!(cause("KeyError: 'db'"), Some(APP));
+    assert_eq!(cause("KeyError: 'db'"), None);
 }
 
 #[test]
@@ -574,7 +579,7 @@ fn server_whose_crashes_were_just_fixed_stays_the_cause_for_a_minute() {
         shop.cluster.tasks.push(crashed);
         shop.cause()
     };
-    assert_eq!([20, 100].map(cause), [Some(APP), Some(WEB)]);
+    assert_eq!([20, 100].map(cause), [Some(APP), None]);
 }
 
 #[test]
@@ -614,7 +619,7 @@ fn release_is_found_although_the_service_was_scaled_afterward() {
 
 #[test]
 fn changed_server_is_not_blamed_for_an_unrelated_error_of_its_client() {
-    let cause = |line| failing(500, 60).released(DB, 65).logs_since(APP, line, 60).cause();
+    let cause = |line| failing_in_app().released(DB, 65).logs_since(APP, line, 60).cause();
     assert_eq!(
         ["ERROR undefined function", "ERROR Connection refused", "ERROR db: Connection refused"]
             .map(cause),
@@ -723,7 +728,7 @@ fn line_about_a_dropped_connection_is_an_effect_of_the_client() {
 #[test]
 fn pool_that_runs_dry_later_stays_with_the_release_unless_its_server_hangs() {
     let shop = || {
-        failing(500, 60).released(APP, 400).logs_since(
+        failing_in_app().released(APP, 400).logs_since(
             APP,
             "ERROR timeout acquiring from the pool",
             60,
@@ -783,11 +788,11 @@ fn client_that_a_server_rejects_does_not_become_its_server() {
         "ERROR connection 10.0.1.3:40218 -> 10.0.1.2:5672: login refused",
         60,
     );
-    assert_eq!((shop.cause(), shop.offers(Remedy::Rollback)), (Some(DB), false));
+    assert_eq!(shop.leads(), [DB]);
 }
 
 #[test]
-fn unattended_connections_show_the_warning_behind_them_and_are_quiet_without_one() {
+fn unattended_connections_raise_a_doubt_only_together_with_a_warning() {
     let shown = |unattended, line| {
         let vitals = Vitals {
             sockets: Some(SocketTable { unattended, ..Default::default() }),
@@ -798,7 +803,7 @@ fn unattended_connections_show_the_warning_behind_them_and_are_quiet_without_one
             .log(DB, repeated(line, 1, 60))
             .why();
         assert_eq!(why.severity(), None);
-        why.differences.rows.iter().any(|row| *row.name == *DB)
+        why.lines(80)[0].0 == LineStyle::Headline(Some(Severity::Advice))
     };
     assert!(shown(8, "WARNING writes are blocked"));
     assert!(!shown(1, "WARNING writes are blocked") && !shown(8, "INFO checkpoint complete"));

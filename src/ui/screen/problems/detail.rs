@@ -204,7 +204,7 @@ impl DetailBuilder<'_> {
 /// The lines that the heading and the first rows of the list need.
 const LIST_LINES: usize = 4;
 /// The height from which the pane has blank lines between its paragraphs.
-const SPACIOUS_HEIGHT: usize = 18;
+const SPACIOUS_HEIGHT: usize = 22;
 
 /// Builds the content of a pane with `height` rows.
 pub(super) fn content(cluster: &Cluster, detail: &Detail, width: usize, height: usize) -> Content {
@@ -215,8 +215,20 @@ pub(super) fn content(cluster: &Cluster, detail: &Detail, width: usize, height: 
     page.prompt = cluster.key_for(ActionKind::Palette, KeyContext::Problems).unwrap_or_default();
     let keys = step_keys(cluster, answer, cursor);
     // The last row counts the hidden lines.
-    let room = height.saturating_sub(builder.lines.len() + 1);
-    lay_out_answer(&mut page, answer, &keys, room, detail.has_focus());
+    let room = |builder: &DetailBuilder<'_>| height.saturating_sub(builder.lines.len() + 1);
+    let top = builder.lines.len();
+    answer.chain.iter().for_each(|chain| push_output(&mut builder, &chain.root));
+    lay_out_problem(&mut page, answer, &keys, room(&builder), detail.has_focus());
+    let output = builder.lines.split_off(top);
+    push_page(&mut builder, &mut page, answer, &keys);
+    builder.lines.extend(output);
+    if let Some(explanation) = answer.explanation() {
+        explanation.add_list(&mut page, (!detail.has_focus()).then(|| room(&builder)));
+    }
+    if let Some(chain) = answer.chain.as_ref().filter(|_| page.quote_lines == 1) {
+        page.add_remarks(chain);
+    }
+    page.lines.retain(|(_, text)| !text.is_empty() || height > SPACIOUS_HEIGHT);
     push_page(&mut builder, &mut page, answer, &keys);
     let steps_end = builder.lines.len();
 
@@ -230,8 +242,8 @@ pub(super) fn content(cluster: &Cluster, detail: &Detail, width: usize, height: 
     Content { lines: builder.lines, selected: builder.selected, steps_end }
 }
 
-/// Adds the problem, its steps and the list. Unless the pane `scrolls`, they are fitted into `room` lines.
-fn lay_out_answer(page: &mut Page, answer: &Answer, keys: &[String], room: usize, scrolls: bool) {
+/// Adds the problem and its steps. Unless the pane `scrolls`, they are fitted into `room` lines.
+fn lay_out_problem(page: &mut Page, answer: &Answer, keys: &[String], room: usize, scrolls: bool) {
     let steps = Vec::from_iter(answer.steps.iter().zip(keys).map(|(step, key)| NextStep {
         description: format!("{key}{}", step.description),
         command: None,
@@ -254,10 +266,6 @@ fn lay_out_answer(page: &mut Page, answer: &Answer, keys: &[String], room: usize
     let first_step = page.lines.iter().position(|(style, _)| *style == LineStyle::Step(0));
     if !scrolls && first_step >= Some(room) {
         page.lines.retain(|(style, _)| !matches!(style, LineStyle::Link(index) if *index < cause));
-    }
-    answer.explanation().iter().for_each(|found| found.add_list(page, (!scrolls).then_some(room)));
-    if let Some(chain) = answer.chain.as_ref().filter(|_| page.quote_lines == 1) {
-        page.add_remarks(chain);
     }
 }
 
@@ -321,9 +329,9 @@ fn push_end(builder: &mut DetailBuilder<'_>, problem: &Problem) {
     builder.lines.push(Line::styled(text, builder.cluster.style(Slot::Ok)));
 }
 
-fn push_details(builder: &mut DetailBuilder<'_>, chain: &Chain) {
-    let (cluster, problem) = (builder.cluster, &*chain.root);
-    let store = cluster.model.live();
+/// Adds the last lines of the task that has failed.
+fn push_output(builder: &mut DetailBuilder<'_>, problem: &Problem) {
+    let store = builder.cluster.model.live();
     // A task that kept running may have logged another incident since.
     let is_of_incident = |output: &&TaskOutput| {
         problem.resolved_at.is_none()
@@ -334,9 +342,13 @@ fn push_details(builder: &mut DetailBuilder<'_>, chain: &Chain) {
         .filter(is_of_incident);
     let tail = output.map(|output| &output.tail);
     // The chain quotes the line that states the reason, if there is one.
-    if problem.logged_error.is_none() {
+    if problem.logged_error.is_none() && problem.trace.is_none() {
         push_log_lines(builder, tail, accent(problem));
     }
+}
+
+fn push_details(builder: &mut DetailBuilder<'_>, chain: &Chain) {
+    let (cluster, problem) = (builder.cluster, &*chain.root);
     if let Some(rule) = problem.cause {
         builder.push_field("rule", rule.as_str(), Slot::Text);
     }
