@@ -94,7 +94,7 @@ impl Record {
     pub fn is_blank_warning(&self) -> bool {
         let body = self.prefix.as_ref().and_then(|prefix| self.message.strip_prefix(&prefix.text));
         self.level == LogLevel::Warning
-            && body.is_some_and(|body| !body.contains(char::is_alphanumeric))
+            && body.is_some_and(|body| !body.contains(char::is_alphabetic))
     }
 
     /// Returns true if a line with the time `at` was logged together with this record.

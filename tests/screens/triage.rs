@@ -44,7 +44,7 @@ fn remedies_are_not_truncated() {
     driver.keys("7z");
     let screen = driver.screen(80, 24);
     let from =
-        screen.lines().position(|line| line.contains(" Fix: ")).expect("a remedy should be shown");
+        screen.lines().position(|line| line.contains("Fix: ")).expect("a remedy should be shown");
     let to = screen
         .lines()
         .position(|line| line.contains(" details  "))

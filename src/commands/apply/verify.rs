@@ -310,7 +310,7 @@ impl Verifier {
                     ReleaseFault::NewError(error.clone().into())
                 ));
                 return Some(unverified(
-                    "the errors may not be over, because the usual log lines have not resumed",
+                    "it stays in place, but the errors may not be over, because the usual log lines have not resumed",
                 ));
             }
             if let Some((error, gap)) = check.unjudged_error(period) {

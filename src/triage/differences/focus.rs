@@ -3,9 +3,9 @@
 
 use std::{collections::HashSet, time::Duration};
 
-use super::observe;
+use super::{Difference, observe};
 use crate::{
-    cluster::{Fact, NetworkId, Observation, Service, Store, Timestamp},
+    cluster::{Fact, NetworkId, Observation, Service, ServiceId, Store, Timestamp},
     triage::{
         Problem,
         evidence::Scope,
@@ -24,6 +24,9 @@ pub(in crate::triage) struct Focus<'s> {
     pub moment: Option<Timestamp>,
     /// True if that problem or trouble continues.
     pub is_current: bool,
+    pub is_asked: bool,
+    /// The services that the user has asked about.
+    pub named: &'s [ServiceId],
     /// The services with the symptom, and those that they use.
     pub suspects: Vec<&'s Service>,
     /// The suspects, their proxies, and the services that may share their servers.
@@ -38,7 +41,8 @@ impl<'s> Focus<'s> {
             let traced = roots.iter().take(MAX_TRACED_SERVICES);
             let behind = traced.flat_map(|root| suspects_of(store, root, None, now));
             let suspects = distinct(roots.iter().copied().chain(behind.map(|s| s.service)));
-            Self { moment, is_current, services: with_neighbors(store, &suspects), suspects }
+            let (services, is_asked) = (with_neighbors(store, &suspects), scope.at.is_some());
+            Self { moment, is_current, is_asked, named: &[], services, suspects }
         };
         let in_scope =
             Vec::from_iter(store.services().filter(|s| scope.includes(&s.id) && !s.is_one_off()));
@@ -69,6 +73,15 @@ impl<'s> Focus<'s> {
             None => root.since.at_latest().filter(|_| !root.is_about_requests()).or(in_logs),
         };
         Self { moment, ..focus }
+    }
+
+    pub(super) fn names(&self, row: &Difference) -> bool {
+        row.subject.service().is_some_and(|id| self.named.contains(id))
+    }
+
+    pub(super) fn suspects(&self, row: &Difference) -> bool {
+        let is_its_service = |service: &&Service| row.subject.service() == Some(&service.id);
+        self.names(row) || self.is_current && self.suspects.iter().any(is_its_service)
     }
 }
 

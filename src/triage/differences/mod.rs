@@ -11,9 +11,9 @@ mod rank;
 use std::{cmp::Reverse, collections::BTreeSet, sync::Arc, time::Duration};
 
 pub(super) use self::focus::Focus;
-use super::{RuleId, evidence::Scope, trace::symptom::QUIET_PERIOD, why::Chain};
+use super::{Certainty, RuleId, evidence::Scope, trace::symptom::QUIET_PERIOD, why::Chain};
 use crate::{
-    cluster::{Fact, Observation, Period, Service, Since, Store, Subject, Timestamp},
+    cluster::{Fact, Observation, Period, Service, ServiceId, Since, Store, Subject, Timestamp},
     logs::Quote,
 };
 
@@ -82,10 +82,17 @@ impl Difference {
 
 impl Differences {
     /// Lists the period of `scope`. The rows leave out what the `chains` already show.
-    pub(super) fn new(store: &Store, scope: &Scope, chains: &[Chain], now: Timestamp) -> Self {
+    pub(super) fn new(
+        store: &Store,
+        (scope, named): (&Scope, &[ServiceId]),
+        chains: &[Chain],
+        now: Timestamp,
+    ) -> Self {
         let is_asked = scope.at.is_some();
         let chains = if is_asked { &[] } else { chains };
-        let focus = Focus::new(store, scope, chains.first().map(|chain| &*chain.root), now);
+        // A problem without a cause needs the list most.
+        let problem = chains.iter().take(2).min_by_key(|c| c.root.certainty() == Certainty::Cause);
+        let focus = Focus { named, ..Focus::new(store, scope, problem.map(|c| &*c.root), now) };
         let mut period = Period { from: scope.since.resolve(now), to: now };
         if let Some(at) = scope.at {
             period.to = at.saturating_add(AFTERMATH).min(now);
@@ -113,7 +120,7 @@ impl Differences {
         rows.retain(|row| is_in_period(store, row, period, now));
         rows.retain(|row| !chains.iter().take(MAX_ROWS).any(|chain| is_in_chain(row, chain)));
 
-        let (mut rows, folded) = rank::rank(store, rows, scope, &focus);
+        let (mut rows, folded) = rank::rank(store, rows, &focus, now);
         let omitted = folded + rows.len().saturating_sub(MAX_ROWS);
         rows.truncate(MAX_ROWS);
         rows.sort_by_key(|row| Reverse(row.observation.began_at.unwrap_or(now)));

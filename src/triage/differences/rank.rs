@@ -1,24 +1,26 @@
 //! Orders the rows by relevance, and removes those that repeat another.
 
-use std::{cmp::Reverse, collections::HashMap, mem::discriminant};
+use std::{cmp::Reverse, collections::HashMap, mem::discriminant, time::Duration};
 
 use super::{Difference, Focus, distance, focus::INCIDENT_SPREAD};
 use crate::{
-    cluster::{Fact, Observation, Service, Store, Timestamp},
+    cluster::{Fact, Observation, Store, Timestamp},
     logs::{LogLevel, variant_key},
-    triage::evidence::Scope,
 };
 
 /// The rows beyond this number are not compared with each other.
 const MAX_COMPARED_ROWS: usize = 300;
 
+/// How long a change ranks as if it continued.
+const RECENT_CHANGE: Duration = Duration::from_secs(300);
+
 /// The groups of rows, most relevant first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Relevance {
-    /// The row began at the moment, in a suspect or a neighbor.
-    AtMoment,
-    /// The row continues, in a suspect or a service that the user has named.
-    Involved,
+    /// The row is about a named service, or began at the moment in a suspect or a neighbor.
+    InQuestion,
+    /// The row continues in a suspect.
+    Suspect,
     Continuing,
     Ended,
     /// Healthy services have such rows all the time.
@@ -29,12 +31,12 @@ enum Relevance {
 pub(super) fn rank(
     store: &Store,
     rows: Vec<Difference>,
-    scope: &Scope,
     focus: &Focus<'_>,
+    now: Timestamp,
 ) -> (Vec<Difference>, usize) {
-    let rows = rows.into_iter().filter_map(|row| Some((relevance(&row, scope, focus)?, row)));
+    let rows = rows.into_iter().filter_map(|row| Some((relevance(&row, focus, now)?, row)));
     let mut rows = Vec::from_iter(rows);
-    if scope.services.is_none() && rows.iter().all(|(group, _)| *group == Relevance::Routine) {
+    if focus.named.is_empty() && rows.iter().all(|(group, _)| *group == Relevance::Routine) {
         rows.clear();
     }
     rows.sort_by_cached_key(|(group, Difference { observation, name, .. })| {
@@ -46,7 +48,7 @@ pub(super) fn rank(
 
     let (mut kept, mut counts) = (Vec::<(Relevance, usize, Difference)>::new(), HashMap::new());
     for (group, row) in rows {
-        let is_finished = group >= Relevance::Ended;
+        let is_finished = !is_at_moment(&row.observation, focus);
         if let Some((.., first)) =
             kept.iter_mut().find(|(.., first)| is_finished && is_same_incident(store, first, &row))
         {
@@ -60,46 +62,48 @@ pub(super) fn rank(
             kept.push((group, *count, row));
         }
     }
-    // Each service gets a row before any gets a second. Only an involved service is exempt, for as
+    // Each service gets a row before any gets a second. Only a suspect is exempt, for as
     // many rows as their weight justifies.
     kept.sort_by_key(|&(group, count, ref row)| {
-        let is_first = group <= Relevance::Involved && 2 * count <= weight(&row.observation);
-        (if is_first { group } else { group.max(Relevance::Ended) }, count, group)
+        let max_count = if focus.suspects(row) { weight(&row.observation) / 2 } else { 0 };
+        match group <= Relevance::Suspect && (count <= max_count || focus.names(row)) {
+            true => (group, count, None),
+            false => (
+                group.max(Relevance::Ended),
+                count,
+                Some((group, Reverse(row.observation.began_at.unwrap_or(now)))),
+            ),
+        }
     });
     let ranked = kept.into_iter().enumerate().map(|(rank, (.., row))| Difference { rank, ..row });
     (ranked.collect(), folded)
 }
 
 /// Returns `None` for the usual errors of a service that nobody has asked about.
-fn relevance(row: &Difference, scope: &Scope, focus: &Focus<'_>) -> Option<Relevance> {
+fn relevance(row: &Difference, focus: &Focus<'_>, now: Timestamp) -> Option<Relevance> {
     let (observation, id) = (&row.observation, row.subject.service());
-    let is_among = |services: &[&Service]| services.iter().any(|service| Some(&service.id) == id);
-    let is_named = scope.services.is_some() && id.is_some_and(|id| scope.includes(id));
-    let is_suspect = is_named || focus.is_current && is_among(&focus.suspects);
-    // Unless the user has asked about it, a finished incident may not be what they are looking for.
-    let is_in_question = focus.is_current || scope.at.is_some() || scope.services.is_some();
-    let is_neighbor = id.is_none() || is_among(&focus.services);
-    // A change is a single event, but its effect continues.
-    let continues = observation.continues() || observation.fact.is_change();
+    let is_neighbor = id.is_none() || focus.services.iter().any(|s| Some(&s.id) == id);
+    let is_recent = observation.began_at.is_some_and(|at| at.age(now) < RECENT_CHANGE);
+    let is_change = observation.fact.is_change();
     Some(match observation.fact {
-        Fact::RecurringLine { .. } if !is_suspect => return None,
-        _ if is_in_question && is_neighbor && is_at_moment(observation, focus) => {
-            Relevance::AtMoment
-        }
-        _ if is_suspect && continues => Relevance::Involved,
-        _ if weight(observation) == 0 && scope.at.is_none() => Relevance::Routine,
-        _ if continues => Relevance::Continuing,
+        Fact::RecurringLine { .. } if !focus.suspects(row) => return None,
+        _ if is_neighbor && is_at_moment(observation, focus) => Relevance::InQuestion,
+        _ if weight(observation) == 0 && !focus.is_asked => Relevance::Routine,
+        _ if focus.names(row) && !focus.is_asked => Relevance::InQuestion,
+        _ if focus.suspects(row) && (observation.continues() || is_change) => Relevance::Suspect,
+        _ if observation.continues() || is_change && is_recent => Relevance::Continuing,
         _ => Relevance::Ended,
     })
 }
 
 fn is_at_moment(observation: &Observation, focus: &Focus<'_>) -> bool {
-    let Some((began_at, at)) = observation.began_at.zip(focus.moment) else {
-        return observation.continues() && !matches!(observation.fact, Fact::RecurringLine { .. });
+    let Some(began_at) = observation.began_at else {
+        return focus.is_current && !matches!(observation.fact, Fact::RecurringLine { .. });
     };
-    // Something that lasted a while and has ended is no part of an incident that continues.
+    // A finished incident gets priority only if the user has asked about its time.
     let is_over = observation.ended_at.is_some_and(|end| began_at.age(end) > INCIDENT_SPREAD / 6);
-    distance(began_at, at) <= INCIDENT_SPREAD && !(is_over && focus.is_current)
+    focus.moment.is_some_and(|at| distance(began_at, at) <= INCIDENT_SPREAD)
+        && (focus.is_asked || focus.is_current && !is_over)
 }
 
 /// Returns how much an observation usually explains. It doesn't measure whether anything is wrong.
@@ -109,9 +113,9 @@ fn weight(observation: &Observation) -> usize {
         _ if observation.is_incident() && !observation.continues() => 7,
         Fact::NewLine { level: LogLevel::Error, .. } | Fact::AcceptQueue { .. } => 6,
         Fact::Created | Fact::Changed(_) | Fact::MoreRequests { .. } => 5,
-        Fact::NewLine { level: LogLevel::Warning, .. }
-        | Fact::Restarted(_)
-        | Fact::FileWritten { .. } => 4,
+        Fact::NewLine { level: LogLevel::Warning, .. } => 5,
+        Fact::StoppedLine { .. } | Fact::StoppedRequests { .. } if observation.continues() => 5,
+        Fact::Restarted(_) | Fact::FileWritten { .. } => 4,
         Fact::Status { .. } | Fact::Slower { .. } | Fact::UnreadData { count: 2.., .. } => 3,
         Fact::UnreadData { .. } => 0,
         _ if observation.continues() => 2,

@@ -56,7 +56,7 @@ impl ServiceErrors {
 
     pub(super) fn release_line(&self) -> Option<QuotedLine> {
         // A line that first appears much later may have nothing to do with the release.
-        let first_by = self.released_at.or(self.reach.start)?.add_nanos(2 * MINUTE);
+        let first_by = self.released_at.or(self.reach.start)?.add_nanos(MINUTE);
         let own = self.lines().filter(|line| line.is_only_in_release && line.first <= first_by);
         own.max_by_key(|line| (line.level(), line.last)).map(LoggedError::quoted)
     }

@@ -110,7 +110,7 @@ impl Explanation {
             Target::Site { host, .. } => *host == site.address,
             _ => scope.services.is_none(),
         };
-        let chains = [&own[..], &nearby].concat();
+        let (chains, named) = ([&own[..], &nearby].concat(), target.services().unwrap_or_default());
         let mut explanation = Self {
             untested: UntestedSite::without_service(store)
                 .filter(is_asked)
@@ -121,7 +121,7 @@ impl Explanation {
             site_tally: SiteTally::of(sites.iter().map(|site| site_state(store, site, cx.now))),
             sites,
             target: target.name(store),
-            differences: Differences::new(store, &scope, &chains, cx.now),
+            differences: Differences::new(store, (&scope, named), &chains, cx.now),
             chains,
             next_steps: Vec::new(),
             request,

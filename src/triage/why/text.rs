@@ -70,6 +70,7 @@ impl Explanation {
 
     fn add_headline(&self, page: &mut Page) {
         let target = self.target.as_ref().map(|name| format!(" with {name}")).unwrap_or_default();
+        let target = target + if self.differences.is_asked { " now" } else { "" };
         let (severity, headline) = match self.doubt() {
             Some((severity, doubt)) => {
                 (Some(severity), format!("No problem confirmed{target}, but {doubt}."))
@@ -144,11 +145,8 @@ impl Explanation {
             page.lines.truncate(top);
             page.add_differences(&list.rows, count);
             if let omitted @ 1.. = list.omitted + list.rows.len() - count {
-                let hint = format!(
-                    "and {omitted} more ({}why SERVICE shows those of one service)",
-                    page.prompt
-                );
-                let hint = if self.target.is_some() { format!("and {omitted} more") } else { hint };
+                let narrower = if self.target.is_some() { "--at TIME" } else { "SERVICE" };
+                let hint = format!("and {omitted} more (try {}why {narrower})", page.prompt);
                 page.add(LineStyle::Footnote, "  ", &hint);
             }
             if max_lines.is_none_or(|max| page.lines.len() <= max) {

@@ -207,3 +207,14 @@ fn quote_keeps_the_reason_and_not_the_frames_of_a_trace_on_one_line() {
         );
     }
 }
+
+#[test]
+fn named_service_comes_first_even_if_its_errors_have_ended() {
+    let shop = healthy().log(APP, lines("ERROR job failed", (400, 380), 1)).released(DB, 30);
+    let store = shop.investigate().0;
+    let first = |target| {
+        let rows = why(&store, &target).differences.rows;
+        rows.into_iter().find(|row| row.rank == 0).unwrap().name.to_string()
+    };
+    assert_eq!([Target::Cluster, Target::find(&store, APP).unwrap()].map(first), [DB, APP]);
+}
