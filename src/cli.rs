@@ -27,7 +27,7 @@ const GLOBAL: &str = "Global options";
 #[command(help_template = help_template(&CliCommand::augment_subcommands(clap::Command::new(""))))]
 #[command(after_help = ui_examples(), mut_subcommands = |command| add_examples(command, ""))]
 pub struct Cli {
-    /// Docker daemon to connect to (can be repeated)
+    /// Docker daemon to connect to (can be repeated).
     ///
     /// An endpoint is unix:///path, tcp://host:port, ssh://user@host or one of
     /// Docker's short forms (host:2375, :2375, unix://, /path). Repeat it to add more managers of
@@ -67,13 +67,13 @@ pub struct Cli {
     /// Disable mouse support
     #[arg(long)]
     pub no_mouse: bool,
-    /// Level of skep's own log
+    /// Level of skep's own log.
     ///
     /// The levels are off, error, warn, info, debug and trace. The log is in the state directory.
     #[arg(long, value_name = "LEVEL", default_value = "warn", global = true, help_heading = GLOBAL)]
     #[arg(value_parser = ["off", "error", "warn", "info", "debug", "trace"], hide_possible_values = true)]
     pub log_level: String,
-    /// Use a simulated Swarm, which needs no Docker
+    /// Use a simulated Swarm, which needs no Docker.
     ///
     /// The scenarios are story, incidents, calm and stall.
     #[arg(long, value_name = "SCENARIO", num_args = 0..=1, default_missing_value = "story")]
