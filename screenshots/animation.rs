@@ -23,19 +23,14 @@ struct Scene {
 }
 
 const SCENES: &[Scene] = &[
-    Scene { keys: "", expected: "shop_blog", caption: "", frames: 0 },
+    Scene { keys: "", expected: "shop_web", caption: "", frames: 0 },
     Scene {
-        keys: "2/blog\r",
-        expected: "INFO",
+        keys: "2/web\r",
+        expected: "GET /",
         caption: "The selected service has its live log below it",
         frames: 6,
     },
-    Scene {
-        keys: "ushop/blog:1.5",
-        expected: "blog:1.5",
-        caption: "u changes the image",
-        frames: 4,
-    },
+    Scene { keys: "ushop/web:3.0", expected: "web:3.0", caption: "u changes the image", frames: 4 },
     Scene {
         keys: "\r",
         expected: "y apply",
@@ -46,7 +41,7 @@ const SCENES: &[Scene] = &[
     Scene {
         keys: "",
         expected: "new error",
-        caption: "The new task runs, but logs a new error",
+        caption: "The new tasks run, but their requests fail",
         frames: 10,
     },
     Scene { keys: "r", expected: "y apply", caption: "r plans the rollback", frames: 6 },

@@ -10,7 +10,7 @@ use super::{
 /// The tags of each repository.
 const REPOSITORIES: [(&str, &[&str]); 9] = [
     ("redis", &["7"]),
-    ("shop/web", &["2.0", "2.2", "2.3", "2.4"]),
+    ("shop/web", &["2.0", "2.2", "2.3", "2.4", "3.0"]),
     ("shop/api", &["1.8", "1.9", "1.10"]),
     ("shop/worker", &["3.1"]),
     ("shop/blog", &["1.4", "1.5"]),

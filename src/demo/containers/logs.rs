@@ -41,6 +41,15 @@ fn log_script(image: &str) -> LogScript {
     let name = image.split(['@', ':']).next().unwrap_or(image);
     let name = name.rsplit('/').next().unwrap_or(name);
     match name {
+        // Version 3.0 is a bad release that stays up.
+        "web" if image.contains(":3.0") => LogScript {
+            lines: &[
+                "GET / 200 14ms",
+                "ERROR TypeError: cart.total is not a function",
+                "GET /cart 500 3ms",
+            ],
+            ..log_script("web")
+        },
         "web" => LogScript {
             interval: SECOND * 4 / 10,
             lines: &[
