@@ -98,7 +98,7 @@ impl<'l> Site<'l> {
     fn traced_problem(&self) -> Value {
         let mut problem = Value::Null;
         wait(TIMEOUT, "the failing requests have a cause", || {
-            problem = self.why()["problems"][0].take();
+            problem = self.why()["problems"][0].clone();
             println!("        {}", problem["message"]);
             problem["certainty"] == "cause" && problem["chain"][0]["object"] == "chain_web:80"
         });
@@ -160,7 +160,7 @@ pub fn faults_are_traced_through_a_virtual_ip(lab: &Lab, node: u32) {
     site.update_store("--replicas=0");
     // No spec, log or open socket names the store now, so only the timing points to it.
     wait(TIMEOUT, "the stopped store is a lead", || {
-        let problem = site.why()["problems"][0].take();
+        let problem = site.why()["problems"][0].clone();
         println!("        {} {}", problem["message"], problem["leads"]);
         problem["certainty"] == "lead" && problem["leads"][0]["object"] == "chain_store"
     });
