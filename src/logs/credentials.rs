@@ -55,7 +55,7 @@ static FORMS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
         ),
         "((?i-u:bearer) )[A-Za-z0-9._~+/=-]{6,}()".to_owned(),
         format!("({AUTHORIZATION}(?i-u:basic|token|api-?key|key|bot|negotiate) ){TOKEN}{{6,}}()"),
-        // With an unknown scheme or none, only the length tells a token from a sentence.
+        // With an unknown scheme or none, only the length distinguishes a token from a sentence.
         format!("({AUTHORIZATION}(?:[A-Za-z0-9-]{{1,16}} )?){TOKEN}{{17,}}()"),
         format!(r#"([?&](?:[A-Za-z_-]*{PARAMETER}|code|sid)=)[^ &"'\\)]+()"#),
         r"((?i-u:password|identified (?:with [a-z0-9_]+ )?(?:by|as))(?: E?| ?\())'(?:[^']|'')*'()"

@@ -79,7 +79,7 @@ pub(super) fn rank(
     (ranked.collect(), folded)
 }
 
-/// Returns `None` for the usual errors of a service that nobody has asked about.
+/// Returns `None` for the usual errors of a service that is not a suspect.
 fn relevance(row: &Difference, focus: &Focus<'_>, now: Timestamp) -> Option<Relevance> {
     let (observation, id) = (&row.observation, row.subject.service());
     let is_neighbor = id.is_none() || focus.services.iter().any(|s| Some(&s.id) == id);
