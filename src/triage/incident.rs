@@ -144,14 +144,8 @@ impl Incident<'_> {
                 format!("local clock is {offset}; all other times use the manager's clock"),
             );
         }
-        row(
-            "period",
-            format!(
-                "{} to {} ({span})",
-                self.since.format_date_time(),
-                self.now.format_date_time()
-            ),
-        );
+        let [from, to] = [self.since, self.now].map(|at| at.format_date_time());
+        row("period", format!("{from} to {to} ({span})"));
         // Without a leader, the endpoint may be all that is known about the swarm.
         let id = if store.unavailable().reason(StatePart::Info).is_some() {
             "unknown,"
@@ -265,18 +259,14 @@ impl Incident<'_> {
                 // The message of a broken route has its cause, which leaves the fix to explain.
                 let label =
                     if problem.family() == Family::Wiring { "fix" } else { "probable cause" };
-                let _ = writeln!(out, "- {label}: {}", escape_markdown(&problem.explanation));
+                add_item(out, &format!("{label}: {}", problem.explanation));
             }
             if let Some(before) = &problem.preceding_change {
-                let _ = writeln!(
-                    out,
-                    "- preceding change at {}: {}",
-                    before.at.format_date_time(),
-                    escape_markdown(&before.text)
-                );
+                let at = before.at.format_date_time();
+                add_item(out, &format!("preceding change at {at}: {}", before.text));
             }
             for step in super::next_steps(self.store, problem) {
-                let _ = writeln!(out, "- next step: {}", escape_markdown(&step.text()));
+                add_item(out, &format!("next step: {}", step.text()));
             }
             self.log_tail(out, problem);
             let mut listed = HashSet::new();
@@ -343,26 +333,12 @@ impl Incident<'_> {
             None => Err("they were not read within the limits of a report"),
         };
         match read {
-            Err(reason) => {
-                let _ = writeln!(
-                    out,
-                    "- logs of {} are unavailable: {}",
-                    escape_markdown(&name),
-                    escape_markdown(reason)
-                );
-            }
-            Ok(lines) if lines.is_empty() => {
-                let _ = writeln!(out, "- logs of {} are empty", escape_markdown(&name));
-            }
+            Err(reason) => add_item(out, &format!("logs of {name} are unavailable: {reason}")),
+            Ok(lines) if lines.is_empty() => add_item(out, &format!("logs of {name} are empty")),
             Ok(lines) => {
-                let _ = writeln!(out, "- last log lines of {}:", escape_markdown(&name));
+                add_item(out, &format!("last log lines of {name}:"));
                 for (at, line) in lines {
-                    let _ = writeln!(
-                        out,
-                        "  - {} {}",
-                        at.format_time(),
-                        inline_code(&truncate_message(line))
-                    );
+                    add_quote(out, *at, &truncate_message(line));
                 }
             }
         }
@@ -379,34 +355,22 @@ impl Incident<'_> {
             let _ = writeln!(out, "\n## Node outages\n");
         }
         for (hostname, cause) in causes {
-            let text =
-                escape_markdown(&format!("{hostname} went down: {}", cause.verdict.describe()));
-            let _ = writeln!(out, "- {} {text}", cause.lost_at.format_date_time());
+            let at = cause.lost_at.format_date_time();
+            add_item(out, &format!("{at} {hostname} went down: {}", cause.verdict.describe()));
             for (at, quote) in &cause.quotes {
-                let _ = writeln!(out, "  - {} {}", at.format_time(), inline_code(quote));
+                add_quote(out, *at, quote);
             }
         }
     }
 
     fn actions(&self, out: &mut String) {
         let _ = writeln!(out, "\n## Actions taken through skep\n");
-        let mut any = false;
-        for e in self
-            .store
-            .journal()
-            .iter()
-            .filter(|e| e.meaning == EntryCategory::Action && e.at >= self.since)
-        {
-            any = true;
-            let _ = writeln!(
-                out,
-                "- {} {}: {}",
-                e.at.format_date_time(),
-                escape_markdown(&e.name),
-                escape_markdown(&e.description())
-            );
+        let is_action = |e: &&Entry| e.meaning == EntryCategory::Action && e.at >= self.since;
+        let actions = Vec::from_iter(self.store.journal().iter().filter(is_action));
+        for e in &actions {
+            add_item(out, &format!("{} {}: {}", e.at.format_date_time(), e.name, e.description()));
         }
-        if !any {
+        if actions.is_empty() {
             let _ = writeln!(out, "None.");
         }
     }
@@ -488,11 +452,7 @@ impl Incident<'_> {
 
     fn advice(&self, out: &mut String) {
         let advice = self.problems.iter().filter(|p| p.severity == Severity::Advice);
-        let rows: Vec<String> =
-            advice.map(|p| escape_markdown(&p.message_with_log_line())).collect();
-        if !rows.is_empty() {
-            let _ = writeln!(out, "\n## Advice\n\n- {}", rows.join("\n- "));
-        }
+        add_section(out, "Advice", &Vec::from_iter(advice.map(|p| p.message_with_log_line())));
     }
 
     fn versions(&self, out: &mut String) {
@@ -504,19 +464,31 @@ impl Incident<'_> {
         let mut rows = Vec::new();
         for (engine, mut nodes) in engines {
             nodes.sort_unstable();
-            rows.push(format!(
-                "engine {}: {}",
-                escape_markdown(engine),
-                escape_markdown(&nodes.join(", "))
-            ));
+            rows.push(format!("engine {engine}: {}", nodes.join(", ")));
         }
         if !api.is_empty() {
-            rows.push(format!("API {}", escape_markdown(api)));
+            rows.push(format!("API {api}"));
         }
-        if !rows.is_empty() {
-            let _ = writeln!(out, "\n## Versions\n\n- {}", rows.join("\n- "));
-        }
+        add_section(out, "Versions", &rows);
     }
+}
+
+/// Writes a list under a heading, unless the list is empty.
+fn add_section(out: &mut String, heading: &str, items: &[String]) {
+    if !items.is_empty() {
+        let _ = writeln!(out, "\n## {heading}\n");
+    }
+    items.iter().for_each(|item| add_item(out, item));
+}
+
+/// Writes untrusted text as a list item.
+fn add_item(out: &mut String, text: &str) {
+    let _ = writeln!(out, "- {}", escape_markdown(text));
+}
+
+/// Writes a log line below the last list item.
+fn add_quote(out: &mut String, at: Timestamp, line: &str) {
+    let _ = writeln!(out, "  - {} {}", at.format_time(), inline_code(line));
 }
 
 /// Removes control characters from untrusted text and escapes Markdown syntax.
