@@ -83,7 +83,7 @@ impl From<Statement> for Wording {
 }
 
 /// Returns `part` after its `separator`, or an empty string if there is no such part.
-pub(super) fn optional(separator: &str, part: Option<&String>) -> String {
+pub(super) fn optional(separator: &str, part: Option<impl std::fmt::Display>) -> String {
     part.map(|part| format!("{separator}{part}")).unwrap_or_default()
 }
 

@@ -46,7 +46,7 @@ pub(super) fn describe(
             let server = service
                 .zip(peer.as_ref())
                 .and_then(|(client, peer)| services_at(store, client, peer).pop());
-            let about = server.map(|server| format!(", about {}", server.name)).unwrap_or_default();
+            let about = optional(", about ", server.map(|server| &server.name));
             let novelty = if *has_returned { "returning" } else { "new" };
             format!("{novelty} {noun}, {}{about}", times(*count))
         }
@@ -65,11 +65,9 @@ pub(super) fn describe(
             format!("{status} for {count} of {total} requests{}", only(confined_to))
         }
         Fact::MoreRequests { before, after, path, user_agent } => {
-            let path = optional(", mostly ", path.as_deref().map(str::to_owned).as_ref());
-            let agent = optional(
-                ", mostly from ",
-                user_agent.as_ref().map(|agent| truncate_end(agent, MAX_CHANGE_CHARS)).as_ref(),
-            );
+            let path = optional(", mostly ", path.as_deref());
+            let agent = user_agent.as_ref().map(|agent| truncate_end(agent, MAX_CHANGE_CHARS));
+            let agent = optional(", mostly from ", agent);
             format!("{after} requests a minute (was {before}){path}{agent}")
         }
         Fact::Slower { before, after, count, total, confined_to } => {
@@ -91,7 +89,7 @@ pub(super) fn describe(
             format!("{} has data waiting to be read on {}", task(id), connections(count))
         }
         Fact::Unacknowledged { server, node, count } => {
-            let node = node.as_ref().map(|node| format!(" on {node}")).unwrap_or_default();
+            let node = optional(" on ", node.as_ref());
             format!("keeps resending overlay packets to {server}{node} ({})", connections(count))
         }
         Fact::Created => "created".to_owned(),
@@ -107,6 +105,5 @@ pub(super) fn describe(
 }
 
 fn task_label(store: &Store, task: &Task) -> String {
-    let node = task.node.as_ref().map(|node| format!(" on {}", store.hostname(node)));
-    store.task_name(task) + &node.unwrap_or_default()
+    store.task_name(task) + &optional(" on ", task.node.as_ref().map(|node| store.hostname(node)))
 }
