@@ -74,17 +74,22 @@ pub fn error_groups() {
     let tenth_fails = "/^id=[0-9]*0 /s|info msg=.request completed|error msg=\\\"no order 17|";
     let group = || measure(&endpoint, &["errors", SERVICE, "--since", "1h"]);
     create_service(&endpoint, LINES / 10, tenth_fails);
-    let (_, small_peak) = group();
+    let print = || measure(&endpoint, &["logs", SERVICE, "--tail", "all"]).1;
+    let ((_, small_peak), small_print_peak) = (group(), print());
     docker(&endpoint, &format!("service rm {SERVICE}"));
     create_service(&endpoint, LINES, tenth_fails);
     let (search, _) = measure(&endpoint, &["logs", SERVICE, "--since", "1h", "--level", "error"]);
-    let (grouping, peak) = group();
+    let ((grouping, peak), print_peak) = (group(), print());
     docker(&endpoint, &format!("service rm {SERVICE}"));
     let detail = format!("{grouping:.1?} / {search:.1?}; target 1.2 or less");
     print_row("`skep errors` / `skep logs --level error`", ratio(grouping, search), &detail);
-    let detail = format!("{peak} / {small_peak} bytes; target 1.2 or less");
-    let growth = peak as f64 / small_peak as f64;
-    print_row("Peak memory of `skep errors`, 1,000,000 / 100,000 lines", growth, &detail);
+    for (command, peak, small_peak) in
+        [("errors", peak, small_peak), ("logs", print_peak, small_print_peak)]
+    {
+        let label = format!("Peak memory of `skep {command}`, 1,000,000 / 100,000 lines");
+        let detail = format!("{peak} / {small_peak} bytes; target 1.2 or less");
+        print_row(&label, peak as f64 / small_peak as f64, &detail);
+    }
 }
 
 /// Searches a million lines, which are spread over all nodes.

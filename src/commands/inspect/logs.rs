@@ -1,7 +1,7 @@
 //! `skep logs`: merges the logs of several tasks into one stream on stdout.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     io::{self, IsTerminal, Write},
     time::Duration,
 };
@@ -169,7 +169,9 @@ struct LogPrinter {
     has_context: bool,
     /// The task that wrote the last printed line.
     last_task: Option<TaskId>,
-    buffered: Vec<LogLine>,
+    /// The lines that are not printed yet, by their time and then by their arrival.
+    buffered: BTreeMap<(i64, u64), LogLine>,
+    received_count: u64,
     /// For each task that may still produce lines, the time before which it has none.
     active_tasks: HashMap<TaskId, i64>,
 }
@@ -190,15 +192,7 @@ impl LogPrinter {
     fn print_settled(&mut self, out: &mut impl Write) -> io::Result<()> {
         // Once every task has finished, all lines are final.
         let cutoff = self.active_tasks.values().min().copied();
-        let is_settled = |line: &LogLine| cutoff.is_none_or(|cutoff| line.selected.order <= cutoff);
-        if !self.buffered.first().is_some_and(is_settled) {
-            return Ok(());
-        }
-        self.buffered.sort_by_key(|line| line.selected.order);
-        let later = self.buffered.split_off(self.buffered.partition_point(is_settled));
-        self.print(out)?;
-        self.buffered = later;
-        Ok(())
+        self.print_until(cutoff.unwrap_or(i64::MAX), out)
     }
 
     /// Buffers lines from `task`, which has no further lines before `position`.
@@ -206,14 +200,21 @@ impl LogPrinter {
         if let Some(newest) = self.active_tasks.get_mut(task) {
             *newest = position.max(*newest);
         }
-        self.buffered.extend(lines);
+        for line in lines {
+            self.received_count += 1;
+            self.buffered.insert((line.selected.order, self.received_count), line);
+        }
     }
 
     /// Prints all buffered lines in timestamp order.
     fn print(&mut self, out: &mut impl Write) -> io::Result<()> {
-        // The sort is stable, so lines with the same timestamp keep their order.
-        self.buffered.sort_by_key(|line| line.selected.order);
-        for line in std::mem::take(&mut self.buffered) {
+        self.print_until(i64::MAX, out)
+    }
+
+    fn print_until(&mut self, cutoff: i64, out: &mut impl Write) -> io::Result<()> {
+        while let Some(first) = self.buffered.first_entry().filter(|first| first.key().0 <= cutoff)
+        {
+            let line = first.remove();
             let SelectedLine { line: raw, is_match, starts_group, .. } = &line.selected;
             let at =
                 if raw.at == 0 { String::new() } else { Timestamp::from_nanos(raw.at).to_string() };

@@ -5,6 +5,7 @@ pub(super) mod ends;
 pub(super) mod errors;
 pub(super) mod follow;
 mod outage;
+mod pace;
 #[cfg(test)]
 mod scripted;
 pub(super) mod search;
@@ -152,7 +153,9 @@ pub async fn read_logs(
     let tail = query.tail;
     let searches_history = criteria.until.is_some() || tail.is_none();
     if !query.follow && (searches_history || query.route.is_some()) {
-        let search = LogSearch { criteria, tail, route: query.route, ..LogSearch::default() };
+        let is_paced = tail.is_none() && !criteria.filters_content();
+        let search =
+            LogSearch { criteria, tail, is_paced, route: query.route, ..LogSearch::default() };
         return context.search(&access, search, &output).await;
     }
     let mut tails = Tails::starting_at(StartPosition { tail, since });

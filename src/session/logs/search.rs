@@ -19,6 +19,7 @@ use tokio::{
 use super::{
     access::LogAccess,
     follow::{DeliveredLines, NODE_NOT_RESPONDING},
+    pace::Pace,
 };
 use crate::{
     access::panics::catch_panic,
@@ -74,6 +75,8 @@ pub struct LogSearch {
     pub last_lines: Option<usize>,
     /// True for a read that skep repeats by itself. It is usually too short to be worth a shell.
     pub is_routine: bool,
+    /// True if no log may run ahead of the others, because the receiver merges all their lines by time.
+    pub is_paced: bool,
     /// If set, no other route is tried.
     pub route: Option<LogRoute>,
 }
@@ -158,7 +161,7 @@ impl Drop for Searches {
 pub(super) async fn run(access: LogAccess, out: EventSender, token: Token, search: LogSearch) {
     let nodes = search.logs.iter().filter_map(|log| Some(log.container.as_ref()?.0.clone()));
     let file_permits = nodes.map(|node| (node, Semaphore::new(MAX_SEARCHES_PER_NODE))).collect();
-    let searcher = Searcher { access, out, token, search, file_permits };
+    let searcher = Searcher { access, out, token, search, file_permits, pace: Pace::default() };
     let logs = stream::iter(0..searcher.search.logs.len());
     logs.for_each_concurrent(MAX_CONCURRENT_LOGS, async |index| {
         let log = &searcher.search.logs[index];
@@ -176,6 +179,7 @@ struct Searcher {
     token: Token,
     search: LogSearch,
     file_permits: HashMap<NodeId, Semaphore>,
+    pace: Pace,
 }
 
 impl Searcher {
@@ -226,6 +230,10 @@ impl Searcher {
         let LogSearch { criteria, tail, .. } = &self.search;
         let permits = log.container.as_ref().and_then(|(node, _)| self.file_permits.get(node));
         let _permit = match permits.filter(|_| route == LogRoute::Files) {
+            // The merge can't start without this log, so a slower route is better than a wait.
+            Some(permits) if self.search.is_paced && self.search.route.is_none() => {
+                Some(permits.try_acquire().map_err(|_| node_error("too many file searches"))?)
+            }
             Some(permits) => permits.acquire().await.ok(),
             None => None,
         };
@@ -238,6 +246,7 @@ impl Searcher {
         }
         let mut selector = Selector::new(criteria.clone());
         let mut delivered = DeliveredLines::default();
+        let paced = self.search.is_paced.then(|| self.pace.join(&log.source));
         let (mut oldest, mut updated_at) = (None, Instant::now());
         loop {
             let batch = if selector.is_done() { None } else { reader.next().await? };
@@ -254,6 +263,9 @@ impl Searcher {
                 let (oldest, position) = (oldest.unwrap_or(0), selector.position());
                 self.send(log, SearchUpdate::Progress { lines, oldest, position }).await;
                 updated_at = Instant::now();
+                if let Some(paced) = paced.as_ref().filter(|_| !is_last) {
+                    paced.advance_to(position).await;
+                }
             }
             if is_last {
                 if let Some(start) = self.late_start(route, log, oldest).await {
