@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, HashMap},
     io::{self, IsTerminal, Write},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use anyhow::{Result, anyhow};
@@ -33,6 +33,9 @@ use crate::{
 pub const DEFAULT_TAIL: usize = 1_000;
 /// The line between two groups of context lines, as in grep.
 pub const GROUP_SEPARATOR: &str = "--";
+
+/// A followed log doesn't mark the end of its earlier lines, so a silence this long stands for it.
+const BACKLOG_SILENCE: Duration = Duration::from_secs(1);
 
 /// Validates the options that select lines.
 pub fn parse_selection(args: &SelectArgs) -> Result<LogSelection> {
@@ -96,6 +99,7 @@ pub async fn run(choice: ClusterSelection, args: &LogsArgs) -> Result<u8> {
             (Connector::new(endpoints.remove(index)), node_settings.remove(index));
         let reader = background::spawn(read_logs(connector, nodes.clone(), query.clone(), event));
         let mut out = std::io::BufWriter::new(std::io::stdout().lock());
+        let started_at = now();
         // When following, buffer lines briefly so that different tasks can be sorted by time.
         let mut flush_interval = tokio::time::interval(Duration::from_millis(250));
         loop {
@@ -124,7 +128,10 @@ pub async fn run(choice: ClusterSelection, args: &LogsArgs) -> Result<u8> {
                     }
                     None => break,
                 },
-                _ = flush_interval.tick(), if follow => printer.print(&mut out).and_then(|()| out.flush()),
+                _ = flush_interval.tick(), if follow => {
+                    printer.release_live_tasks(started_at, Instant::now());
+                    printer.print_settled(&mut out).and_then(|()| out.flush())
+                }
             };
             // Stop on any write error, including a closed pipe.
             if write_result.is_err() {
@@ -172,14 +179,29 @@ struct LogPrinter {
     /// The lines that are not printed yet, by their time and then by their arrival.
     buffered: BTreeMap<(i64, u64), LogLine>,
     received_count: u64,
-    /// For each task that may still produce lines, the time before which it has none.
-    active_tasks: HashMap<TaskId, i64>,
+    /// The tasks that may still produce lines older than the buffered ones.
+    active_tasks: HashMap<TaskId, Progress>,
+}
+
+#[derive(Clone, Copy)]
+struct Progress {
+    /// The time before which the task has no further lines.
+    position: i64,
+    updated_at: Instant,
 }
 
 impl LogPrinter {
     /// Sets the tasks whose logs will be read.
     fn set_tasks(&mut self, tasks: Vec<TaskId>) {
-        self.active_tasks = tasks.into_iter().map(|task| (task, 0)).collect();
+        let start = Progress { position: 0, updated_at: Instant::now() };
+        self.active_tasks = tasks.into_iter().map(|task| (task, start)).collect();
+    }
+
+    /// Stops waiting for the followed tasks that have sent all their lines from before `started_at`.
+    fn release_live_tasks(&mut self, started_at: Timestamp, now: Instant) {
+        self.active_tasks.retain(|_, task| {
+            task.position < started_at.nanos() && now < task.updated_at + BACKLOG_SILENCE
+        });
     }
 
     /// Marks a task as finished or idle, so that other tasks' lines no longer wait for it.
@@ -191,14 +213,15 @@ impl LogPrinter {
     /// line.
     fn print_settled(&mut self, out: &mut impl Write) -> io::Result<()> {
         // Once every task has finished, all lines are final.
-        let cutoff = self.active_tasks.values().min().copied();
+        let cutoff = self.active_tasks.values().map(|task| task.position).min();
         self.print_until(cutoff.unwrap_or(i64::MAX), out)
     }
 
     /// Buffers lines from `task`, which has no further lines before `position`.
     fn push_lines(&mut self, task: &TaskId, lines: Vec<LogLine>, position: i64) {
-        if let Some(newest) = self.active_tasks.get_mut(task) {
-            *newest = position.max(*newest);
+        if let Some(task) = self.active_tasks.get_mut(task).filter(|task| task.position < position)
+        {
+            *task = Progress { position, updated_at: Instant::now() };
         }
         for line in lines {
             self.received_count += 1;
@@ -247,5 +270,40 @@ impl LogPrinter {
             write_message(out, &raw.text, self.terminal)?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::logs::RawLine;
+
+    fn push(printer: &mut LogPrinter, task: &str, at: i64) {
+        let line = RawLine { at, kind: LineKind::Stdout, text: at.to_string().into_bytes() };
+        let (service, node, role) = Default::default();
+        let selected = SelectedLine { line, role, order: at, is_match: true, starts_group: false };
+
+        let line = LogLine { service, node, task: task.into(), task_id: task.into(), selected };
+        printer.push_lines(&task.into(), vec![line], at);
+    }
+
+    #[test]
+    fn followed_lines_wait_for_a_backlog_but_not_for_a_silent_or_live_task() {
+        let (start, mut printer) = (Instant::now(), LogPrinter::default());
+        let printed = |printer: &mut LogPrinter, now| {
+            let mut out = Vec::new();
+            printer.release_live_tasks(Timestamp::from_nanos(100), now);
+            printer.print_settled(&mut out).unwrap();
+            let words = str::from_utf8(&out).unwrap().split_whitespace();
+            Vec::from_iter(words.filter_map(|word| word.parse::<i64>().ok()))
+        };
+        printer.set_tasks(vec!["a".into(), "b".into()]);
+        push(&mut printer, "a", 30);
+        push(&mut printer, "b", 10);
+        assert_eq!(printed(&mut printer, start), [10]);
+        push(&mut printer, "b", 20);
+        push(&mut printer, "b", 101);
+        assert_eq!(printed(&mut printer, start), [20, 30]);
+        assert_eq!(printed(&mut printer, Instant::now() + BACKLOG_SILENCE), [101]);
     }
 }
