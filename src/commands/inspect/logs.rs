@@ -34,7 +34,7 @@ pub const DEFAULT_TAIL: usize = 1_000;
 /// The line between two groups of context lines, as in grep.
 pub const GROUP_SEPARATOR: &str = "--";
 
-/// A followed log doesn't mark the end of its earlier lines, so a silence this long stands for it.
+/// A followed log doesn't mark the end of its backlog, so skep assumes the end after this silence.
 const BACKLOG_SILENCE: Duration = Duration::from_secs(1);
 
 /// Validates the options that select lines.
