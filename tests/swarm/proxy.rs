@@ -10,7 +10,7 @@ use std::{
 use super::{
     lab::Lab,
     support::{skep_with_env, wait},
-    tui::{SHORT_TIMEOUT, Tui},
+    tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
 };
 
 /// The API endpoints that the proxy controls, each through its own environment variable.
@@ -124,10 +124,10 @@ pub fn denied_endpoints_are_reported(lab: &Lab) {
     lab.docker(1, &["service", "rm", "proxied"]);
 }
 
-/// The TUI shows denied data as unknown, and silently reopens an event stream that the proxy closed
-/// for being idle.
+/// The TUI shows denied data as unknown, and silently reopens the event and log streams that the
+/// proxy closes for being idle. It still reports a log that is idle because its node hangs.
 pub fn idle_stream_is_reopened(lab: &Lab) {
-    lab.service("proxied", 1, &[]);
+    lab.service("proxied", 1, &["--constraint=node.hostname==node5"]);
     let proxy = Proxy::start(lab, &["info", "nodes", "networks"], "2s");
     let mut tui = Tui::start(120, 40, &["-H", &proxy.endpoint]);
     tui.wait_for_text(SHORT_TIMEOUT, "● live");
@@ -150,6 +150,9 @@ pub fn idle_stream_is_reopened(lab: &Lab) {
     assert!(!screen.contains("connection"), "{screen}");
     tui.keys("3");
     tui.wait_for_text(SHORT_TIMEOUT, "unavailable: GET /nodes is denied (403 Forbidden)");
+    tui.keys("1");
+    tui.wait_for_text(SHORT_TIMEOUT, "no lines yet");
+    lab.freeze(5);
+    tui.wait_for_text(LONG_TIMEOUT, "cannot read proxied.1");
     tui.quit();
-    lab.docker(1, &["service", "rm", "proxied"]);
 }

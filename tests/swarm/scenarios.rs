@@ -363,7 +363,7 @@ pub const FULL_ONLY: &[Scenario] = &[
     ),
     custom("panels: finds the sites in the layout of Dokploy", wiring::panels::dokploy),
     custom("panels: finds the sites in the layout of CapRover", wiring::panels::caprover),
-    shared("proxy: an idle event stream is reopened silently", proxy::idle_stream_is_reopened),
+    fresh("proxy: idle streams are reopened silently", proxy::idle_stream_is_reopened),
     fresh(
         "quorum: reports the stale entries of a node that rejoined",
         quorum::stale_entries_are_reported,

@@ -287,8 +287,10 @@ enum StreamEnd {
     Clean,
     /// The stream has exceeded its bandwidth, and must pause for this long.
     Throttled(Duration),
-    /// The stream stalled or failed.
-    Broken(Option<EngineError>),
+    /// The stream stalled or was cut off, but a second request could read the log.
+    Interrupted,
+    /// The log could not be read.
+    Broken(EngineError),
 }
 
 /// The result of checking an idle stream for a stall.
@@ -299,6 +301,8 @@ enum StallCheck {
     Stalled,
     /// The second request could not read the log either.
     Unreadable(SourceError),
+    /// The second request failed for a reason other than the log, such as a lost connection.
+    Inconclusive,
 }
 
 /// The error shown when the engine opens a log but never sends any data.
@@ -324,7 +328,7 @@ impl Tail {
             let read =
                 catch_panic(&self.access.endpoint(), self.stream(alive, &mut throttle)).await;
             let (end, received_any) =
-                read.unwrap_or_else(|panic_error| (StreamEnd::Broken(Some(panic_error)), false));
+                read.unwrap_or_else(|panic_error| (StreamEnd::Broken(panic_error), false));
             match end {
                 StreamEnd::UiClosed => return,
                 StreamEnd::Throttled(pause) => {
@@ -337,8 +341,12 @@ impl Tail {
                     let _ = self.out.send(Event::LogEnd(self.view, self.source.clone())).await;
                     return;
                 }
-                StreamEnd::Clean | StreamEnd::Broken(None) => {}
-                StreamEnd::Broken(Some(error)) => {
+                StreamEnd::Interrupted => {
+                    tokio::time::sleep(MIN_RETRY_DELAY).await;
+                    continue;
+                }
+                StreamEnd::Clean => {}
+                StreamEnd::Broken(error) => {
                     self.state.error_reported.store(true, Ordering::Relaxed);
                     if self.report_error(Some(source_error(&error))).await.is_err() {
                         return;
@@ -370,7 +378,7 @@ impl Tail {
         };
         let mut stream = match self.access.open(&self.source, request).await {
             Ok(stream) => stream,
-            Err(error) => return (StreamEnd::Broken(Some(error)), false),
+            Err(error) => return (StreamEnd::Broken(error), false),
         };
         // A resumed stream should start by repeating the last delivered lines. If it does not, the
         // engine has rotated its log files and the lines in between are lost.
@@ -380,7 +388,7 @@ impl Tail {
             let frames = match self.next(&mut stream, follow).await {
                 Ok(Some(frames)) => frames,
                 Ok(None) => return (StreamEnd::Clean, received_any),
-                Err(error) => return (StreamEnd::Broken(error), received_any),
+                Err(end) => return (end, received_any),
             };
             // Hold the lock while sending so that an aborted stream cannot cause duplicate lines.
             let mut delivered = self.state.delivered.lock().await;
@@ -430,26 +438,30 @@ impl Tail {
 
     /// Returns the next lines of the stream.
     ///
-    /// While a followed stream is idle, a second request checks it for a stall. Returns `Err(None)`
-    /// if that request finds lines that the stream missed. If the node responds to neither request,
-    /// the error is reported to the UI.
+    /// While a followed stream is idle, a second request checks it for a stall, and interrupts it
+    /// if it has missed lines. If the node responds to neither request, the error is reported to
+    /// the UI.
     async fn next(
         &self,
         stream: &mut LogStream,
         follow: bool,
-    ) -> Result<Option<Vec<LogFrame>>, Option<EngineError>> {
+    ) -> Result<Option<Vec<LogFrame>>, StreamEnd> {
         if !follow {
-            return stream.next().await.map_err(Some);
+            return stream.next().await.map_err(StreamEnd::Broken);
         }
         let mut idle_timeout = STALL_CHECK_DELAY;
         loop {
             let check = tokio::select! {
-                next = stream.next() => return next.map_err(Some),
+                next = stream.next() => return match next {
+                    Ok(frames) => Ok(frames),
+                    Err(error) => Err(self.classify_break(error).await),
+                },
                 check = self.check_for_stall(idle_timeout) => check,
             };
             let (should_report, reason) = match check {
-                StallCheck::Stalled => return Err(None),
-                StallCheck::Idle => {
+                StallCheck::Stalled => return Err(StreamEnd::Interrupted),
+                // A lost connection is reported by the main stream.
+                StallCheck::Idle | StallCheck::Inconclusive => {
                     (self.state.error_reported.swap(false, Ordering::Relaxed), None)
                 }
                 StallCheck::Unreadable(reason) => {
@@ -460,9 +472,17 @@ impl Tail {
             idle_timeout = if reason.is_some() { STALL_CHECK_DELAY } else { idle_timeout * 2 };
             if should_report && self.report_error(reason).await.is_err() {
                 // The UI has closed. The caller notices when it sends the next lines.
-                return stream.next().await.map_err(Some);
+                return stream.next().await.map_err(StreamEnd::Broken);
             }
         }
+    }
+
+    /// Decides whether a followed stream has failed. Proxies cut off idle streams, which is
+    /// harmless if the log is still readable and has no newer lines.
+    async fn classify_break(&self, error: EngineError) -> StreamEnd {
+        let was_only_idle = matches!(error, EngineError::ConnectionLost { .. })
+            && matches!(self.check_for_stall(Duration::ZERO).await, StallCheck::Idle);
+        if was_only_idle { StreamEnd::Interrupted } else { StreamEnd::Broken(error) }
     }
 
     /// Waits for `idle_timeout` and then checks for a stall with a second request.
@@ -483,8 +503,8 @@ impl Tail {
             Ok(Err(error @ EngineError::LogStream { .. })) => {
                 StallCheck::Unreadable(source_error(&error))
             }
-            // A lost connection is reported by the main stream.
-            Ok(_) => StallCheck::Idle,
+            Ok(Ok(_)) => StallCheck::Idle,
+            Ok(Err(_)) => StallCheck::Inconclusive,
             Err(_) => StallCheck::Unreadable(SourceError::Other(NODE_NOT_RESPONDING.into())),
         }
     }
