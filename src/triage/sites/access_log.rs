@@ -187,16 +187,14 @@ impl AccessLogQuery {
     fn known_requests(&self) -> (RequestLog, BTreeMap<u32, LogPosition>) {
         let Some(previous) = &self.previous else { return Default::default() };
         let now = *self.query.period.end();
-        let by_minute = previous
-            .requests
-            .values()
-            .flat_map(|group| group.chunk_by(|a, b| a.at / MINUTE == b.at / MINUTE));
+        let same_minute = |a: &LoggedRequest, b: &LoggedRequest| a.at / MINUTE == b.at / MINUTE;
+        let by_minute = || previous.requests.values().flat_map(|group| group.chunk_by(same_minute));
         let is_old = |request: &LoggedRequest| request.at < now.nanos() - MINUTE;
         let old_count =
             previous.requests.values().map(|group| group.partition_point(is_old)).sum::<usize>();
-        let share = (MAX_OLD_REQUESTS / by_minute.clone().count().max(1)).max(1);
+        let share = (MAX_OLD_REQUESTS / by_minute().count().max(1)).max(1);
         let mut requests = Vec::new();
-        for minute in by_minute {
+        for minute in by_minute() {
             let total: usize = minute.iter().map(|request| request.weight as usize).sum();
             let weight = if old_count > MAX_OLD_REQUESTS {
                 total.div_ceil(share).next_power_of_two() as u32
