@@ -76,7 +76,8 @@ const COLUMNS: &[Column<Entry>] = &[
     },
     Column {
         title: "EVENT",
-        min: 10,
+        // In a narrow pane, KIND gives way to a change such as `availability active → drain`.
+        min: 28,
         max: 300,
         drop_priority: 0,
         align_right: false,
