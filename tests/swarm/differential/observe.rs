@@ -58,7 +58,10 @@ impl Task {
 
     fn is_stopped(&self) -> bool {
         let is_shut_down = matches!(self.desired_state.as_str(), "shutdown" | "remove");
-        self.state == "complete" || is_shut_down && self.holds_nothing()
+        // Swarm also evicts a job's completed tasks, which then stay `rejected` without being shut
+        // down.
+        let is_evicted_job = self.desired_state == "complete" && self.is_evicted();
+        self.state == "complete" || (is_shut_down || is_evicted_job) && self.holds_nothing()
     }
 
     /// Returns true if the task holds no ports or reservations.
