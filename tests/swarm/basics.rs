@@ -85,7 +85,7 @@ pub fn reports_endpoint_errors(lab: &Lab) {
 
 pub fn shows_external_changes(lab: &Lab) {
     lab.create_web_service();
-    let tui = open_tui(lab, 3);
+    let mut tui = open_tui(lab, 3);
     tui.wait_for_line(SHORT_TIMEOUT, &["web", "3/3"]);
     // Make the change through a manager that skep is not connected to.
     lab.docker(2, &["service", "scale", "--detach", "web=4"]);
@@ -115,17 +115,21 @@ pub fn shows_external_changes(lab: &Lab) {
     let host = lab.docker(1, &["node", "inspect", &host, "--format", "{{.Description.Hostname}}"]);
     let node: u32 = host.trim_start_matches("node").parse().expect("the hostname should be nodeN");
     let container = lab.docker(node, &["ps", "-q", "--filter", "name=web.1."]);
+    // Longer events are shortened in the Overview, so they are read in their own view.
+    tui.keys("5");
     lab.docker(node, &["kill", &container]);
     let latency = tui.wait_for_line(SHORT_TIMEOUT, &["web.1", "running → failed"]);
     crate::report_time("change on screen", latency);
     lab.wait_for_replicas("web", "3");
     // A drain appears in both the nodes pane and the events.
+    tui.keys("1");
     lab.docker(2, &["node", "update", "--availability", "drain", "node4"]);
     let latency = tui.wait_for_line(SHORT_TIMEOUT, &["node4", "drain"]);
     crate::report_time("change on screen", latency);
+    tui.keys("5");
     tui.wait_for_text(SHORT_TIMEOUT, "availability active → drain");
     lab.docker(2, &["node", "update", "--availability", "active", "node4"]);
-    tui.wait_for_line(SHORT_TIMEOUT, &["node4", "active"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["node4", "drain → active"]);
     tui.quit();
 }
 
