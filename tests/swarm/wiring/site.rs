@@ -95,7 +95,7 @@ impl Stacks {
         }
     }
 
-    /// Returns the full names of the services that are new or different in `new`.
+    /// Returns the full names of the services that are added, removed or different in `new`.
     pub fn services_that_differ(&self, new: &Self) -> Vec<String> {
         let mut names = Vec::new();
         for (stack, old, new) in [
@@ -103,10 +103,14 @@ impl Stacks {
             ("shop", &self.shop, &new.shop),
             ("other", &self.other, &new.other),
         ] {
-            let services = new["services"].as_object().into_iter().flatten();
-            let changed = services.filter(|(name, service)| old["services"][name] != **service);
-            names.extend(changed.map(|(name, _)| format!("{stack}_{name}")));
+            let (old, new) = (&old["services"], &new["services"]);
+            let all =
+                [old, new].into_iter().filter_map(Value::as_object).flat_map(|map| map.keys());
+            let changed = all.filter(|name| old[name] != new[name]);
+            names.extend(changed.map(|name| format!("{stack}_{name}")));
         }
+        names.sort();
+        names.dedup();
         names
     }
 
