@@ -35,7 +35,7 @@ impl Case<'_> {
         let error = match sign {
             Some(Sign::Logged(error)) => Some(error),
             Some(Sign::OutsideHost { .. } | Sign::Removed { .. } | Sign::UnknownName) => {
-                errors.iter().find(|error| matches!(error.peer, Peer::Host(_)))
+                errors.iter().find(|error| matches!(error.peer, Peer::Host(_))).or(errors.first())
             }
             _ => errors.first(),
         };

@@ -1,14 +1,15 @@
 //! Finds the causes that are not services: the network, a host outside the Swarm, or a name that is gone.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, sync::Arc};
 
 use super::{
     case::{Case, OnsetError, Peer, Sign},
     suspects::socket_tables,
 };
 use crate::{
-    cluster::{Service, Subject, Task},
+    cluster::{Service, Subject, Task, Timestamp},
     logs::{ErrorKind, StatedError},
+    triage::upstream::services_at,
 };
 
 impl Case<'_> {
@@ -26,6 +27,11 @@ impl Case<'_> {
             }
             Peer::None => None,
         }));
+        if errors.iter().all(|error| error.peer == Peer::None)
+            && errors.iter().any(|error| error.stated.is_connection_failure())
+        {
+            signs.extend(self.removed_server(suspect.service));
+        }
         if is_stalled && signs.is_empty() {
             let proxy = store
                 .wiring()
@@ -57,14 +63,30 @@ impl Case<'_> {
             && store.wiring().sites().iter().all(|site| site.host.as_deref() != Some(host))
     }
 
-    fn host_sign(&self, client: &Service, host: &str, error: &StatedError) -> Sign {
+    /// Finds a removed service that the spec of `client` still names, for errors that name no host.
+    /// The client has worked without a service that was removed before the onset.
+    fn removed_server(&self, client: &Service) -> Option<Sign> {
+        let hosts = client.wiring.references.iter().map(|reference| &*reference.host);
+        let (name, at) = hosts
+            .filter(|host| services_at(self.store, client, host).is_empty())
+            .filter_map(|host| self.removal(client, host))
+            .max_by_key(|(_, at)| *at)?;
+        (at >= self.symptom.onset?.earliest_cause()).then_some(Sign::Removed { name, at })
+    }
+
+    /// Returns the name of the service that `client` knew as `host`, and when it was removed.
+    fn removal(&self, client: &Service, host: &str) -> Option<(Arc<str>, Timestamp)> {
         let in_stack = client.stack.as_ref().map(|stack| format!("{stack}_{host}"));
         let removal = self.store.journal().iter().rev().find(|entry| {
             (entry.name.eq_ignore_ascii_case(host) || in_stack.as_deref() == Some(&*entry.name))
                 && matches!(&entry.subject, Subject::Service(id) if self.store.service(id).is_none())
         });
-        match removal {
-            Some(entry) => Sign::Removed { name: entry.name.clone(), at: entry.at },
+        removal.map(|entry| (entry.name.clone(), entry.at))
+    }
+
+    fn host_sign(&self, client: &Service, host: &str, error: &StatedError) -> Sign {
+        match self.removal(client, host) {
+            Some((name, at)) => Sign::Removed { name, at },
             None if !host.contains('.') => Sign::UnknownName,
             None => {
                 let is_new_setting = client.spec.contains(host)

@@ -5,9 +5,9 @@ use std::{collections::HashMap, net::IpAddr, time::Duration};
 use serde_json::{Value, json};
 use skep::{
     cluster::{
-        Attachment, Connections, Delta, Disk, LimitUsage, Mode, MountSpace, Reading, Reference,
-        RequestError, RequestResult, Response, SocketTable, Store, TaskState, Timestamp, Vitals,
-        find_config_references,
+        Attachment, Connections, Delta, Disk, EngineEvent, LimitUsage, Mode, MountSpace, Reading,
+        Reference, RequestError, RequestResult, Response, SocketTable, Store, TaskState, Timestamp,
+        Vitals, find_config_references,
     },
     triage::{
         Certainty, Context, Fix, Remedy, RuleId, Setting, Severity, Thresholds, TraceEnd, Triage,
@@ -44,6 +44,7 @@ pub struct Shop {
     last_line: &'static str,
     /// The ages of the memory kills in the application.
     kills: Vec<i64>,
+    events: Vec<EngineEvent>,
 }
 
 fn address(name: &str) -> IpAddr {
@@ -68,8 +69,8 @@ pub fn healthy() -> Shop {
             [Attachment { network: "id-of-shop_back".into(), address: address(&service.name) }]
                 .into();
     }
-    let (logs, vitals, kills) = Default::default();
-    Shop { cluster: c, logs, vitals, kills, response: status(200), last_line: "GET / 500" }
+    let (logs, vitals, kills, events) = Default::default();
+    Shop { cluster: c, logs, vitals, kills, events, response: status(200), last_line: "GET / 500" }
 }
 
 /// Returns the shop, whose requests have failed with `code` for `age` seconds.
@@ -136,8 +137,25 @@ impl Shop {
         self.changed(name, age, "Mode/Replicated/Replicas", json!(2))
     }
 
+    fn removed(mut self, name: &str, age: i64) -> Self {
+        let id = format!("id-of-{name}");
+        self.cluster.services.retain(|service| service.id.as_str() != id);
+        self.cluster.tasks.retain(|task| task.service.as_str() != id);
+        self.events.push(EngineEvent {
+            at: ago(age),
+            kind: "service".into(),
+            action: "remove".into(),
+            id: id.into(),
+            attributes: vec![("name".into(), name.into())],
+        });
+        self
+    }
+
     pub fn investigate(&self) -> (Store, Vec<(Delta, Timestamp)>) {
         let (mut store, mut evidence) = (self.cluster.store(), Vec::new());
+        for event in &self.events {
+            store.apply(Delta::Event(event.clone()), NOW);
+        }
         investigate(&mut store, &Depth::Full(Scope::default()), |store, request| {
             if let EvidenceRequest::TaskOutput(task) = request {
                 return Some(output_of(task, &["ready", self.last_line]));
@@ -912,4 +930,17 @@ fn url_that_fails_is_a_symptom_of_a_site_that_responds() {
     store.apply(Delta::Evidence(Reading::FailedPath { site, path, result: status(503) }), NOW);
     let answer = super::sites::why(&store, &target);
     assert_eq!((answer.site_tally.failing, answer.chains[0].cause()), (1, DB));
+}
+
+#[test]
+fn removed_server_explains_a_failed_connection_that_names_no_host() {
+    let cause = |line, name, age| {
+        let shop = failing_in_app().logs_since(APP, line, 60).removed(name, age);
+        shop.chain().root.outside_cause.as_ref().map(|cause| cause.name.clone())
+    };
+    let timeout = "ERROR connection timed out";
+    assert_eq!(cause(timeout, DB, 62).as_deref(), Some(DB));
+    assert_eq!(cause(timeout, DB, 600), None, "the application has worked without it");
+    assert_eq!(cause(timeout, REPORTS, 62), None, "no spec names it");
+    assert_eq!(cause("ERROR division by zero", DB, 62), None, "no connection has failed");
 }
