@@ -3,9 +3,12 @@
 
 use serde_json::Value;
 
-use super::{Fix, Setting, next_steps::has_temporary_previous_spec, reach::TargetUrl};
+use super::{
+    Fix, Setting, next_steps::has_temporary_previous_spec, reach::TargetUrl,
+    trace::onset::OnsetWindow,
+};
 use crate::cluster::{
-    ContainerWiring, Fault, FaultKind, ListenFault, Repin, Request, Route, Service, Store,
+    ContainerWiring, Fault, FaultKind, ListenFault, Repin, Request, Route, Service, Site, Store,
     Topology, Wiring, spec::items,
 };
 
@@ -16,11 +19,7 @@ pub(super) fn fault_fix(store: &Store, fault: &Fault) -> Option<Fix> {
     let update = |setting| Some(Fix::Update(service.id.clone(), setting));
     let label =
         |key: &str, value: &str| update(Setting::Label { key: key.into(), value: value.into() });
-    let undo = || {
-        let routes = previous_routes(store, service);
-        let has_worked = !routes.is_empty() && routes.iter().all(|route| route.faults.is_empty());
-        has_worked.then(|| Fix::Rollback(service.id.clone()))
-    };
+    let undo = || restore_routes(store, service);
     match &fault.kind {
         K::NotEnabled => label("traefik.enable", "true"),
         K::ArbitraryNetwork { key, shared, .. } => label(key, shared),
@@ -55,6 +54,27 @@ pub(super) fn fault_fix(store: &Store, fault: &Fault) -> Option<Fix> {
         }
         _ => None,
     }
+}
+
+/// Returns a rollback, if the previous spec has routes and none of them has a fault.
+fn restore_routes(store: &Store, service: &Service) -> Option<Fix> {
+    let routes = previous_routes(store, service);
+    let has_worked = !routes.is_empty() && routes.iter().all(|route| route.faults.is_empty());
+    has_worked.then(|| Fix::Rollback(service.id.clone()))
+}
+
+/// Undoes the change of labels with which Traefik began to reject the router of `site`.
+pub(super) fn rejected_route_fix(store: &Store, site: &Site) -> Option<Fix> {
+    let route = store.wiring().route_of(site).filter(|route| !route.is_discovered())?;
+    let service = store.service(&route.service)?;
+    let [before, after] = [&previous_version(service)?, service].map(|version| {
+        let mut labels = version.labels.clone();
+        labels.retain(|(key, _)| key.to_ascii_lowercase().starts_with("traefik."));
+        labels
+    });
+    let changed_at = store.spec_changed_at(service).filter(|_| before != after)?;
+    let onset = OnsetWindow::at(store.proxy_error(route)?.recurring_since());
+    restore_routes(store, service).filter(|_| onset.coincides_with(changed_at, changed_at))
 }
 
 /// Returns the fix that reconnects a client and its server. If the last update of either removed

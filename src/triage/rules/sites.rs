@@ -22,6 +22,7 @@ use crate::{
             site_state, site_status,
             state::MAX_EXACT_ONSET,
         },
+        wiring_fixes::rejected_route_fix,
         wording::predicate,
     },
 };
@@ -114,6 +115,7 @@ pub fn site_failing(cx: &Context<'_>) -> Vec<Finding> {
                         .into();
                 finding.remedies =
                     vec![(Remedy::Describe, "check the definition of the router".into())];
+                finding.fixes.extend(rejected_route_fix(cx.store, site));
             }
             Some(LostRoute::WorkedBefore) | None => {}
         }

@@ -944,3 +944,24 @@ fn removed_server_explains_a_failed_connection_that_names_no_host() {
     assert_eq!(cause(timeout, REPORTS, 62), None, "no spec names it");
     assert_eq!(cause("ERROR division by zero", DB, 62), None, "no connection has failed");
 }
+
+#[test]
+fn rejected_router_is_rolled_back_only_if_that_began_with_its_labels() {
+    let offers_rollback = |label: &str, error_age| {
+        let response =
+            Ok(Response { status: 404, content_length: Some(19), ..Response::default() });
+        let shop = Shop { response, ..healthy() }
+            .changed(WEB, 62, &format!("Labels/{label}"), json!("3"))
+            .logs_since(
+                "edge_traefik",
+                r#"level=error msg="bad value" routerName=web@swarm"#,
+                error_age,
+            );
+        assert_eq!(shop.chain().root.certainty(), Certainty::Cause);
+        shop.offers(Remedy::Rollback)
+    };
+    let attempts = "traefik.http.middlewares.again.retry.attempts";
+    assert!(offers_rollback(attempts, 60));
+    assert!(!offers_rollback(attempts, 600), "the previous labels were rejected too");
+    assert!(!offers_rollback("team", 60), "Traefik doesn't read this label");
+}
