@@ -146,6 +146,8 @@ async fn log_resumes_after_its_last_line_and_reports_gaps() {
     let mut engine = ScriptedEngine::new(vec![
         (vec![(1, "a"), (2, "b")], ResponseEnd::Clean),
         (vec![(2, "b"), (3, "c")], ResponseEnd::Truncated),
+        // The check after the break finds a newer line, so the stream was not merely idle.
+        (vec![(9, "x")], ResponseEnd::Clean),
         (vec![(9, "x")], ResponseEnd::Clean),
         (vec![(9, "x")], ResponseEnd::Clean),
         (vec![(9, "x")], ResponseEnd::Clean),
@@ -161,7 +163,7 @@ async fn log_resumes_after_its_last_line_and_reports_gaps() {
     tails.set(&engine.access(), &engine.out, Token(1), &task(false));
     assert_eq!(engine.events().await, "end");
     assert!(engine.requests(0).contains("tail=500") && !engine.requests(0).contains("since="));
-    for (n, since) in [(1, 2), (2, 3), (3, 9)] {
+    for (n, since) in [(1, 2), (3, 3), (4, 9)] {
         let request = engine.requests(n);
         let since = format!("&since={}.", 1_700_000_000 + since);
         assert!(request.contains("tail=all") && request.contains(&since), "{request}");
