@@ -26,6 +26,7 @@ mod huge;
 mod images;
 mod keys;
 mod layout;
+mod loading;
 mod log_search;
 mod logs;
 mod map;

@@ -40,6 +40,10 @@ impl Host for Workspace<'_> {
         Self::act_on_service(self, act, id);
     }
 
+    fn act_on_subject(&mut self, act: ActionKind, subject: Subject) {
+        Self::act_on_subject(self, act, subject);
+    }
+
     /// Runs a palette command. On failure, the palette stays open and shows the error.
     fn run_palette_command(&mut self, command: String, key: &str) {
         let mut result = Ok(());

@@ -218,7 +218,7 @@ impl Workspace<'_> {
 
     /// Refreshes open pages, plans and logs, and requests any data that they need.
     pub(in crate::ui) fn refresh(&mut self, is_shown: bool) {
-        self.operator().resume_deferred();
+        self.resume_deferred();
         self.refresh_page();
         self.refresh_plans();
         self.refresh_evidence(is_shown);

@@ -19,7 +19,7 @@ use crate::{
             availability::has_stopped_service,
             chord::Chord,
         },
-        operate::operations::Deferred,
+        operate::operations::{Deferred, DeferredAction},
         popup::{
             Help, LinePrompt, Palette, Popup, Reaction, is_ctrl_c,
             prompts::{task::TaskPromptKind, transfer::TransferKind},
@@ -36,6 +36,21 @@ use crate::{
 
 /// The number of columns that the left and right arrow keys scroll a log.
 const PAN_COLUMNS: isize = 20;
+
+/// Returns true if `act` would mistake a task list that is still loading for an empty one.
+fn needs_tasks(act: ActionKind) -> bool {
+    matches!(
+        act,
+        ActionKind::Shell
+            | ActionKind::PortForward
+            | ActionKind::RestartTask
+            | ActionKind::CopyFiles
+            | ActionKind::PreviousLog
+            | ActionKind::Rebalance
+            | ActionKind::Recover
+            | ActionKind::Outdated
+    )
+}
 
 impl Workspace<'_> {
     /// Handles user input. Derived state is recomputed afterward by the caller.
@@ -220,8 +235,23 @@ impl Workspace<'_> {
         self.screens.page_subject = outer;
     }
 
+    /// Continues the operation that waited for the tasks, if they have loaded.
+    pub(in crate::ui) fn resume_deferred(&mut self) {
+        let Some(action) = self.operator().resume_deferred() else { return };
+        let pages = self.popups.extract_if(.., |popup| popup.is_page()).collect();
+        self.leave_pages(pages, |workspace| {
+            workspace.screens.page_subject = Some(action.under_cursor);
+            workspace.act_on(action.kind, &action.selection);
+        });
+    }
+
     /// Performs an action that the focused screen did not handle. Operations apply to `selection`.
     pub(in crate::ui) fn act_on(&mut self, act: ActionKind, selection: &[Subject]) {
+        if needs_tasks(act) && !self.cluster.model.live().is_loaded() {
+            let under_cursor = self.view_state().subject().unwrap_or(Subject::Other);
+            let action = DeferredAction { kind: act, selection: selection.to_vec(), under_cursor };
+            return self.operator().wait_for_tasks(Deferred::Action(action));
+        }
         let availability = |to| Change::Node(NodeChange::Availability(to));
         let role = |to| Change::Node(NodeChange::Role(to));
         match act {
@@ -331,10 +361,8 @@ impl Workspace<'_> {
             ActionKind::Activate => {
                 self.operator().plan(selection, availability(Availability::Active))
             }
-            ActionKind::Rebalance => {
-                self.operator().after_tasks_load(Deferred::Rebalance(selection.to_vec()));
-            }
-            ActionKind::Recover => self.operator().after_tasks_load(Deferred::Recover),
+            ActionKind::Rebalance => self.operator().plan_rebalance(selection),
+            ActionKind::Recover => self.operator().recover_maintenance(),
             ActionKind::PauseNode => {
                 self.operator().plan(selection, availability(Availability::Pause))
             }
@@ -438,7 +466,7 @@ impl Workspace<'_> {
             ActionKind::Wall => self.multi_cluster.toggle(MultiClusterView::Wall, self.cluster),
             ActionKind::Versions => self.open_versions(),
             ActionKind::Why => self.open_why(why::Target::Cluster, None),
-            ActionKind::Outdated => self.operator().after_tasks_load(Deferred::CheckTags),
+            ActionKind::Outdated => self.operator().check_tags(),
             ActionKind::Swarm => self.operator().open_swarm(),
             ActionKind::Stats => self.open_stats(),
             ActionKind::Contexts => self.open_contexts(),

@@ -315,7 +315,7 @@ impl Operator<'_> {
         match self.cluster.model.live().is_loaded() {
             true => self.look_up_and_show(Box::new(review), notice),
             // Without the tasks, the plan would predict that nothing is affected.
-            false => self.after_tasks_load(Deferred::Review(Box::new(review), notice)),
+            false => self.wait_for_tasks(Deferred::Review(Box::new(review), notice)),
         }
     }
 

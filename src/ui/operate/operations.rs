@@ -16,6 +16,7 @@ use crate::{
     session::{Driver, StackRequest, Token},
     ui::{
         app::settings::{FormPurpose, StackPlanOptions},
+        input::actions::ActionKind,
         operate::{
             job::BackgroundJob,
             releases::{Release, ReleaseRequests},
@@ -71,9 +72,15 @@ pub(in crate::ui) struct CleanupOperation {
 pub(in crate::ui) enum Deferred {
     /// Builds a plan again and shows it, with the given notice.
     Review(Box<dyn Review>, Option<String>),
-    CheckTags,
-    Rebalance(Vec<Subject>),
-    Recover,
+    Action(DeferredAction),
+}
+
+/// An action with the objects that were selected when its key was pressed.
+#[derive(Debug)]
+pub(in crate::ui) struct DeferredAction {
+    pub kind: ActionKind,
+    pub selection: Vec<Subject>,
+    pub under_cursor: Subject,
 }
 
 /// The operation to continue with once the session responds.

@@ -39,6 +39,9 @@ pub(in crate::ui) trait Host {
     /// Performs an action on the given service.
     fn act_on_service(&mut self, act: ActionKind, id: ServiceId);
 
+    /// Performs an action as if the cursor were on `subject`.
+    fn act_on_subject(&mut self, act: ActionKind, subject: Subject);
+
     /// Runs a palette command. `key` is its shortcut, if any, which is shown as a tip.
     fn run_palette_command(&mut self, command: String, key: &str);
 

@@ -201,8 +201,10 @@ impl PopupBehavior for Page {
                 return Reaction::stay_and(move |host| host.cluster_mut().measure_disk(node));
             }
             ActionKind::Shell => {
-                let subject = self.subject();
-                return Reaction::stay_and(move |host| host.operator().open_shell(subject));
+                let subject = self.subject().unwrap_or(Subject::Other);
+                return Reaction::stay_and(move |host| {
+                    host.act_on_subject(ActionKind::Shell, subject)
+                });
             }
             act @ (ActionKind::CopyPage | ActionKind::SavePage) => {
                 if let Some(drift) = self.drift(cluster).filter(|_| act == ActionKind::CopyPage) {
