@@ -110,6 +110,11 @@ impl Sign {
         }
     }
 
+    /// Returns true if a host outside the Swarm has stopped answering the service.
+    pub fn is_outside_outage(&self) -> bool {
+        matches!(self, Self::OutsideHost { is_down: true, .. })
+    }
+
     /// Returns true if the service is down, hung or out of resources.
     pub fn is_impairment(&self) -> bool {
         match self {

@@ -225,7 +225,15 @@ impl Case<'_> {
                 let details = change.describe(service, self.store).text;
                 text += &format!(" at {} ({details})", format_moment(change.at, self.now));
             }
-            let error = if let Sign::Logged(error) = sign { Some(error) } else { None };
+            let error = match sign {
+                Sign::Logged(error) => Some(error),
+                // The last hop already quotes the error of its own service.
+                Sign::OutsideHost { host, .. } if *index != verdict.end() => {
+                    let peer = Peer::Host(host.clone());
+                    self.facts[*index].errors.iter().find(|error| error.peer == peer)
+                }
+                _ => None,
+            };
             Lead { is_impaired: sign.is_impairment(), ..self.hop(*index, text, error) }
         };
         verdict.leads.iter().map(lead).collect()

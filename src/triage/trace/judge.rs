@@ -111,7 +111,9 @@ impl<'a> Judge<'a> {
         let is_candidate = is_named || !(to.is_guess || names_a_server);
 
         // Behind a silent service, an absence can't explain an error that involves no server.
-        let absence_fits = client == failing || errors.iter().all(OnsetError::involves_server);
+        let absence_fits = client == failing
+            || errors.iter().all(OnsetError::involves_server)
+            || self.suspects[client].errors.iter().any(|error| may_fail_to_reach(error, to));
         let has_just_left = is_candidate && server.is_newly_absent && absence_fits;
         if let Some(absence) = server.absence.as_ref().filter(|_| is_named || has_just_left) {
             return Some(Link::NoTask(absence));
@@ -147,10 +149,10 @@ impl<'a> Judge<'a> {
         }
         let mut rivals = Vec::from_iter(onward.into_iter().flat_map(Verdict::candidates));
         rivals.retain(|(_, sign)| sign.is_independent_of_client());
-        // A server that is out of resources may be the cause even if no link leads to it.
+        // A server that lacks resources or an outside host may be the cause even without a link.
         if rivals.is_empty() && matches!(change, Sign::Changed(_)) {
             rivals = self.coincidences(index);
-            rivals.retain(|(_, sign)| sign.is_exhaustion());
+            rivals.retain(|(_, sign)| sign.is_exhaustion() || sign.is_outside_outage());
         }
         match rivals.is_empty() {
             true => Verdict::cause(index, change.clone()),
@@ -215,8 +217,9 @@ impl<'a> Judge<'a> {
             let absence = facts.absence.clone().filter(|_| facts.is_newly_absent);
             let mut errors = facts.errors.iter().cloned().map(Sign::Logged);
             let exhaustion = errors.clone().find(Sign::is_exhaustion);
-            let signs =
-                [absence, facts.change.clone(), exhaustion, facts.hint.clone(), errors.next()];
+            let outage = facts.outside.iter().find(|sign| sign.is_outside_outage()).cloned();
+            let (change, hint) = (facts.change.clone(), facts.hint.clone());
+            let signs = [absence, outage, change, exhaustion, hint, errors.next()];
             let is_lead = |sign: &Sign| at != index || !matches!(sign, Sign::Logged(_));
             leads.extend(signs.into_iter().flatten().find(is_lead).map(|sign| (at, sign)));
             for to in facts.servers.iter().filter(|to| !self.callers.contains(&to.server)) {
@@ -230,6 +233,14 @@ impl<'a> Judge<'a> {
         leads.sort_by_key(|(_, sign)| matches!(sign, Sign::Logged(_)));
         leads
     }
+}
+
+/// Returns true if `error` is a failure to connect that accompanies the symptom, and names no host
+/// other than the server behind `to`.
+fn may_fail_to_reach(error: &OnsetError, to: &Connection) -> bool {
+    error.is_simultaneous
+        && error.stated.is_connection_failure()
+        && [Peer::None, Peer::Suspect(to.server)].contains(&error.peer)
 }
 
 /// Returns true if a server's `error` is about the suspect `client`, which has the `client_errors`.

@@ -25,6 +25,9 @@ use crate::{
 };
 
 const INCIDENTS: u64 = 2_000;
+/// Rare incidents that every sample includes. In the first three, an outside host fails behind a
+/// service that no error names. In the others, a stopped server returns behind such a service.
+const RARE_SEEDS: [u64; 5] = [94, 426, 756, 548, 1_107];
 /// The age of the first failure, and the interval between requests, in seconds.
 const ONSET: i64 = 60;
 const INTERVAL: usize = 4;
@@ -401,7 +404,7 @@ fn blame_stays_in_the_true_chain_whatever_else_happens() {
         .map(|rule| rule.id.to_string())
         .collect();
     let (thresholds, mut violations) = (Thresholds { ignore, ..Thresholds::default() }, Vec::new());
-    for seed in Sweep::Ordinary.one_in(20, 0..INCIDENTS) {
+    for seed in Sweep::Ordinary.one_in(20, 0..INCIDENTS).into_iter().chain(RARE_SEEDS) {
         let mut rng = Rng::with_seed(seed);
         let incident = Incident::generate(&mut rng);
         let answer = incident.answer(&thresholds);

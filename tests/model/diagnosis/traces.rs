@@ -737,6 +737,21 @@ fn release_and_outside_host_that_both_fit_are_leads() {
 }
 
 #[test]
+fn outside_host_of_a_server_rivals_a_release_only_if_it_failed_at_the_onset() {
+    let shop = |age| {
+        failing(500, 60).released(WEB, 62).logs_since(
+            APP,
+            "ERROR connect ETIMEDOUT 203.0.113.9:443",
+            age,
+        )
+    };
+    assert_eq!(shop(60).leads(), [WEB, APP]);
+    assert!(!shop(60).offers(Remedy::Rollback));
+    insta::assert_snapshot!(shop(60).text());
+    assert_eq!(shop(800).cause(), Some(WEB));
+}
+
+#[test]
 fn line_about_a_dropped_connection_is_an_effect_of_the_client() {
     let shop =
         failing(500, 60).logs_since(DB, "ERROR could not send data to client: Broken pipe", 60);
