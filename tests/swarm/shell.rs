@@ -337,7 +337,12 @@ pub fn shell_from_tui(lab: &Lab) {
     tui.keys("\x1b");
     tui.keys("4/\x15shells.node1\r");
     // The killed task counts as history once its replacement is shown.
-    tui.wait_for_line(LONG_TIMEOUT, &["›", "running", "+1"]);
+    // The state follows the node. A task that is still starting has "running" as its desired state.
+    tui.wait_until(LONG_TIMEOUT, "the replacement is running", |screen| {
+        let row = screen.lines().find(|line| line.contains('›')).unwrap_or_default();
+        let state = row.split_whitespace().skip_while(|cell| *cell != "node1").nth(1);
+        state == Some("running") && row.contains("+1")
+    });
     tui.keys("!");
     tui.wait_until(SHORT_TIMEOUT, "a prompt", |screen| screen.trim_end().ends_with('#'));
     tui.keys(&format!("{LONG_COMMAND}\r"));
