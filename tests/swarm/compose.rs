@@ -201,7 +201,6 @@ pub fn deploys_in_dependency_order(lab: &Lab) {
     assert!(code == 0 && app().contains("v3"), "{output}");
     let (code, output) = skep(&["-H", &lab.endpoint(1), "stack", "drift", "ordered"]);
     assert_eq!(code, 0, "{output}");
-    lab.try_docker(1, &["stack", "rm", "ordered"]);
 }
 
 /// The migration is new in this deploy, and outlasts the deploy's timeout.
@@ -231,5 +230,4 @@ pub fn rollback_lets_a_new_migration_finish(lab: &Lab) {
     assert_eq!(code, 0, "{output}");
     assert_eq!(lab.inspect("unhurried_migrate", "{{.ID}}"), migration);
     assert_eq!(shell("busybox wc -l </data/runs"), "1");
-    lab.try_docker(1, &["stack", "rm", "unhurried"]);
 }

@@ -166,5 +166,4 @@ pub fn stack_canary(lab: &Lab) {
     assert_eq!(image("first_api"), "lab/app:1.0");
     assert!(!lab.try_docker(1, &["service", "inspect", "first_mail"]).status.success());
     tui.quit();
-    lab.docker(1, &["stack", "rm", "first"]);
 }

@@ -62,7 +62,6 @@ pub fn rolls_back_to_older_spec(lab: &Lab) {
     tui.wait_for_line(LONG_TIMEOUT, &["✓", "roll back past_web"]);
     assert!(image(lab).ends_with(":1.0"), "{}", image(lab));
     tui.quit();
-    lab.docker(1, &["stack", "rm", "past"]);
 }
 
 /// Manual changes since a deploy are reported as drift, but a later deploy is not.
@@ -94,7 +93,6 @@ pub fn detects_drift(lab: &Lab) {
     wait(LONG_TIMEOUT, "the deploy is detected", || drift(&[]).0 == 0);
     let (_, output) = drift(&[]);
     assert!(output.contains("by an unknown user"), "{output}");
-    lab.docker(1, &["stack", "rm", "later"]);
 }
 
 /// A single plan rolls a stack back to its first deploy and reverts manual changes to its services.
@@ -143,7 +141,6 @@ pub fn rolls_back_stack(lab: &Lab) {
     tui.wait_for_line(LONG_TIMEOUT, &["✓", "roll back stack whole"]);
     tui.quit();
     assert!(lab.inspect("whole_api", "{{.Spec.Name}}").contains("whole_api"));
-    lab.docker(1, &["stack", "rm", "whole"]);
 }
 
 /// A crash loop must not count as converged, although tasks that last two seconds are running at
@@ -159,5 +156,4 @@ pub fn crash_loop_never_converges(lab: &Lab) {
         code == 1 && output.contains("timed out after 1m waiting for loop_web"),
         "{code} {output}"
     );
-    lab.docker(1, &["stack", "rm", "loop"]);
 }
