@@ -52,6 +52,18 @@ const MAX_LABS: u32 = 100;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The errors with which the Docker CLI loses a race against Swarm's own writes. The CLI doesn't
+/// retry, and its exit code is the same as for any other error.
+const TRANSIENT_ERRORS: [&str; 2] = [
+    // Swarm has not yet marked the tasks of a removed service, so they still hold its networks.
+    "is in use by task",
+    // Swarm has recorded a new status between the CLI's read of an object and its write.
+    "update out of sequence",
+];
+
+/// How long one of the [`TRANSIENT_ERRORS`] may last.
+const TRANSIENT_TIMEOUT: Duration = Duration::from_secs(10);
+
 impl Lab {
     /// Starts the lab, and panics if that is not possible.
     pub fn up() -> Self {
@@ -202,12 +214,22 @@ impl Lab {
         self.script().args(args).output().expect("failed to run the lab script")
     }
 
-    /// Runs `docker` against a node and returns its trimmed output. Panics if the command fails.
+    /// Runs `docker` against a node and returns its trimmed output. Repeats the command after one
+    /// of the [`TRANSIENT_ERRORS`], and panics if it fails otherwise or keeps failing.
     pub fn docker(&self, node: u32, args: &[&str]) -> String {
-        let out = self.try_docker(node, args);
-        let err = String::from_utf8_lossy(&out.stderr);
-        assert!(out.status.success(), "docker {args:?} on node {node}: {err}");
-        String::from_utf8_lossy(&out.stdout).trim().to_owned()
+        let started_at = Instant::now();
+        loop {
+            let out = self.try_docker(node, args);
+            if out.status.success() {
+                return String::from_utf8_lossy(&out.stdout).trim().to_owned();
+            }
+            let err = String::from_utf8_lossy(&out.stderr);
+            let is_transient = TRANSIENT_ERRORS.iter().any(|message| err.contains(message));
+            let can_repeat = is_transient && started_at.elapsed() < TRANSIENT_TIMEOUT;
+            assert!(can_repeat, "docker {args:?} on node {node}: {err}");
+            println!("        repeating docker {args:?}: {}", err.trim());
+            std::thread::sleep(Duration::from_millis(500));
+        }
     }
 
     pub fn try_docker(&self, node: u32, args: &[&str]) -> Output {

@@ -420,6 +420,7 @@ pub const FULL_ONLY: &[Scenario] = &[
         "stacks: the Compose corpus deploys as it does with Docker",
         stacks::deploys_same_objects_as_docker,
     ),
+    shared("stacks: a stack with many tasks is removed", stacks::removes_a_stack_with_many_tasks),
     shared("stacks: ports move between services in one deploy", sent::moves_ports_between_services),
     shared(
         "stacks: a name conflict blocks the deploy until it is resolved",

@@ -288,6 +288,30 @@ pub fn deploy_applies_only_changes(lab: &Lab) {
     assert!(code == 0 && output.contains("✓ create network twice_default"), "{code} {output}");
 }
 
+/// Swarm rejects the removal of a network until it has marked every task of a removed service,
+/// which takes long enough to observe with this many tasks. Both skep and [`Lab::docker`] must wait.
+pub fn removes_a_stack_with_many_tasks(lab: &Lab) {
+    const REPLICAS: usize = 240;
+    let deploy =
+        format!("{{ replicas: {REPLICAS}, placement: {{ constraints: [node.hostname==none] }} }}");
+    let service = format!("{{ image: \"lab/app:1.0\", deploy: {deploy} }}");
+    let file = lab.path("crowd.yml").display().to_string();
+    std::fs::write(&file, format!("version: \"3.8\"\nservices:\n  web: {service}\n")).unwrap();
+    for stack in ["crowd-skep", "crowd-docker"] {
+        lab.docker(1, &["stack", "deploy", "--resolve-image=never", "-c", &file, stack]);
+        wait(LONG_TIMEOUT, "every task is pending", || {
+            let states = lab.try_docker(1, &["stack", "ps", "--format={{.CurrentState}}", stack]);
+            String::from_utf8_lossy(&states.stdout).matches("Pending").count() == REPLICAS
+        });
+    }
+
+    lab.docker(1, &["stack", "rm", "crowd-docker"]);
+    assert!(list_ids(lab, "network", "crowd-docker").is_empty());
+    let (code, output) = skep_stack(lab, "rm", "crowd-skep", &[], &["--yes"]);
+    assert_eq!(code, 0, "{output}");
+    assert!(list_ids(lab, "network", "crowd-skep").is_empty());
+}
+
 /// Powers off the leader during a deploy. skep must report each step correctly and send nothing
 /// twice, and running the same command again must complete the deploy.
 pub fn survives_leader_loss(lab: &Lab) {
