@@ -76,7 +76,10 @@ impl HostCommand {
         let (Some(stdin), Some(stderr)) = (&mut shell.stdin, shell.stderr.take()) else {
             return Err(host_error("cannot open pipes to the shell"));
         };
-        let input = format!("{reads}{PRELUDE} {script} {WAIT}\n{values}");
+        // Dropping a local shell kills it, possibly after the last command has started but before
+        // its guard has. A subshell survives to start the guard. Without the final `exit`, some
+        // shells would not fork for the subshell.
+        let input = format!("{reads}{PRELUDE} ( {script} {WAIT} ); exit\n{values}");
         stdin.write_all(input.as_bytes()).await.map_err(start_error)?;
         let (stderr, _connector) = (background::spawn(read_stderr(stderr)), connector.clone());
         Ok(Self { shell, stderr, partial: Vec::new(), _connector })
@@ -133,7 +136,18 @@ mod tests {
 
     #[tokio::test]
     async fn silent_command_stops_when_it_is_dropped() {
-        let (command, pid) = first_line("sh -c 'echo $$; exec sleep 600'", "").await;
+        assert_stops_when_dropped("sh -c 'echo $$; exec sleep 600'").await;
+    }
+
+    #[tokio::test]
+    async fn command_is_guarded_even_if_its_shell_is_killed_first() {
+        assert_stops_when_dropped("kill -9 $$; sh -c 'echo $$; exec sleep 600'").await;
+    }
+
+    /// Runs `script`, which must print the PID of a `sleep 600`.
+    async fn assert_stops_when_dropped(script: &str) {
+        let (command, pid) = first_line(script, "").await;
+
         drop(command);
         let is_running = || {
             let ps =
