@@ -98,8 +98,12 @@ impl Tui {
                 {
                     let _ = thread_writer.lock().unwrap().write_all(DEVICE_ATTRIBUTES_RESPONSE);
                 }
-                thread_parser.lock().unwrap().process(&buffer[..n]);
-                thread_raw.lock().unwrap().extend_from_slice(&buffer[..n]);
+                // Hold both locks, because tests wait for the screen and then read the raw output,
+                // or the reverse.
+                let mut parser = thread_parser.lock().unwrap();
+                let mut raw = thread_raw.lock().unwrap();
+                parser.process(&buffer[..n]);
+                raw.extend_from_slice(&buffer[..n]);
             }
         });
         Self { parser, raw, writer, reader_thread, child, master: pair.master }
