@@ -225,19 +225,32 @@ pub fn reports_pruned_tasks_and_rotated_logs(lab: &Lab) {
         "echo first; sleep 8; seq 3000; echo last; sleep 9999",
         &small,
     );
+    // This log is silent and then busy, like a rotated one, but it still has its first line.
+    create_logging_service(
+        lab,
+        "resumed",
+        1,
+        "echo first; sleep 8; seq 50; echo last; sleep 9999",
+        &small,
+    );
     create_logging_service(lab, "pruned", 1, "sleep 1; exit 1", &["--restart-delay=1s"]);
     let search =
         |name: &str, text: &str| lab.skep(1, &["logs", name, "--since=1h", "--grep", text]).1;
     wait(LONG_TIMEOUT * 2, "the last lines", || {
-        ["whole", "cut"].iter().all(|name| search(name, "last").contains("| last"))
+        ["whole", "cut", "resumed"].iter().all(|name| search(name, "last").contains("| last"))
     });
     assert_eq!(search("whole", "absent"), "");
     assert!(search("cut", "first").contains("rotated"));
-    let error_gaps = |name: &str| {
-        let report = leading_json(&lab.skep(1, &["errors", name, "--since=1h", "--json"]).1);
+    let error_gaps_since = |name: &str, since: &str| {
+        let report = leading_json(&lab.skep(1, &["errors", name, "--since", since, "--json"]).1);
         report["coverage"]["gaps"].as_array().unwrap().len()
     };
-    assert_eq!(error_gaps("whole"), 0);
+    let error_gaps = |name: &str| error_gaps_since(name, "1h");
+    assert_eq!(["whole", "cut", "resumed"].map(error_gaps), [0, 1, 0]);
+    let first = leading_json(&lab.skep(1, &["logs", "resumed", "--grep=first", "--json"]).1);
+    let first_at: jiff::Timestamp = first["at"].as_str().unwrap().parse().unwrap();
+    let in_silence = (first_at + jiff::SignedDuration::from_secs(1)).to_string();
+    assert_eq!(["cut", "resumed"].map(|name| error_gaps_since(name, &in_silence)), [1, 0]);
     lab.docker(1, &["service", "scale", "--detach", "whole=0"]);
     wait(LONG_TIMEOUT, "the task is gone", || {
         lab.docker(1, &["service", "ps", "-q", "whole"]).is_empty()

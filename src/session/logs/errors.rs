@@ -142,8 +142,7 @@ impl ErrorReader {
                     self.group(query, &[(log, Extent::Last(limit))], Duration::MAX).await;
                 if let Some(oldest) = scan.oldest {
                     scan.is_sample = is_cut(lines, limit)
-                        || log.may_be_rotated(oldest, lines, *query.period.end())
-                            && self.starts_at(log, oldest, Duration::MAX).await;
+                        || self.is_rotated(query, log, oldest, lines, Duration::MAX).await;
                 }
                 (scan, lines)
             });
@@ -163,9 +162,25 @@ impl ErrorReader {
         let scan = match self.deadline {
             Some(_) if log.until.is_none() => self.sample(query, log, time_limit).await,
             Some(_) => self.group(query, &[(log, Extent::First(MAX_LINES))], time_limit).await.0,
-            None => self.group(query, &[(log, Extent::All)], time_limit).await.0,
+            None => self.read_period(query, log, time_limit).await,
         };
         (log, scan)
+    }
+
+    /// Reads the whole period of a log, and checks whether its start has been rotated away.
+    async fn read_period(
+        &self,
+        query: &ErrorQuery,
+        log: &TaskLog,
+        time_limit: Duration,
+    ) -> LogScan {
+        let (mut scan, lines) = self.group(query, &[(log, Extent::All)], time_limit).await;
+        // The check can cost another request, and only a list of errors shows its result.
+        let is_listed = !query.is_about_release() && !query.is_old(log);
+        if is_listed && let Some(oldest) = scan.oldest {
+            scan.is_rotated = self.is_rotated(query, log, oldest, lines, time_limit).await;
+        }
+        scan
     }
 
     /// Reads the end of a log, and the lines around the query's moment if those are further back.
@@ -186,8 +201,7 @@ impl ErrorReader {
         let Some(oldest) = scan.oldest else { return scan };
         if !is_cut(lines, limit) {
             scan.is_sample = lines > SAMPLE_LINES / 5
-                && log.may_be_rotated(oldest, lines, *query.period.end())
-                && self.starts_at(log, oldest, time_limit).await;
+                && self.is_rotated(query, log, oldest, lines, time_limit).await;
             return scan;
         }
         if let Some(moment) = query.moment {
@@ -209,8 +223,19 @@ impl ErrorReader {
         LogScan { is_sample: true, ..scan }
     }
 
-    /// Returns true if the whole log has no line before `oldest`.
-    async fn starts_at(&self, log: &TaskLog, oldest: Timestamp, time_limit: Duration) -> bool {
+    /// Returns true if the period's `lines` seem to start late, at `oldest`, because of a rotation.
+    /// A log that has lines from before the period was merely silent.
+    async fn is_rotated(
+        &self,
+        query: &ErrorQuery,
+        log: &TaskLog,
+        oldest: Timestamp,
+        lines: usize,
+        time_limit: Duration,
+    ) -> bool {
+        if !log.may_be_rotated(oldest, lines, *query.period.end()) {
+            return false;
+        }
         let (mut whole, mut first) = (log.clone(), None);
         whole.since = None;
         let _ = self
@@ -218,7 +243,8 @@ impl ErrorReader {
                 _ = first.get_or_insert(line.at)
             })
             .await;
-        first == Some(oldest.nanos())
+        // A busy log may have been rotated again since it was read.
+        first >= Some(oldest.nanos())
     }
 
     /// Groups the `parts` of one log. Also returns the number of lines.

@@ -38,6 +38,10 @@ impl Coverage {
                 let reason = "Swarm has pruned older tasks".to_owned();
                 add("Earlier errors may be missing in", reason, &service.name);
             }
+            if service.has_rotated_log {
+                let reason = "a log seems to have been rotated".to_owned();
+                add("Earlier errors may be missing in", reason, &service.name);
+            }
             if service.ungrouped > 0 {
                 let rest = pluralize(service.ungrouped, "more error", "more errors");
                 add(

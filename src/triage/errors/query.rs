@@ -65,6 +65,8 @@ pub struct LogScan {
     pub newest: Option<Timestamp>,
     /// True if the lines before `oldest` were skipped or have been rotated away.
     pub is_sample: bool,
+    /// True if the whole period was requested, but its start seems to have been rotated away.
+    pub is_rotated: bool,
     /// The start of a gap between two samples.
     pub skipped_after: Option<Timestamp>,
 }

@@ -134,6 +134,8 @@ pub struct ServiceErrors {
     pub unread: Vec<UnreadLog>,
     /// The time of the oldest line that was read.
     pub oldest: Option<Timestamp>,
+    /// True if a log seems to have lost the start of the period to a rotation.
+    pub has_rotated_log: bool,
     pub baseline: Baseline,
 }
 

@@ -30,6 +30,7 @@ pub struct ErrorTally<'q> {
     own_requests: HashMap<ServiceId, OwnSeries>,
     unread: Vec<UnreadLog>,
     oldest: Option<Timestamp>,
+    has_rotated_log: bool,
     baseline: Baseline,
 }
 
@@ -102,6 +103,7 @@ impl<'q> ErrorTally<'q> {
             request_log,
             unread,
             oldest,
+            has_rotated_log: false,
             baseline,
         }
     }
@@ -109,6 +111,7 @@ impl<'q> ErrorTally<'q> {
     /// Adds the result for one of [`ErrorQuery::logs`].
     pub fn add(&mut self, log: &'q TaskLog, scan: LogScan) {
         self.oldest = self.oldest.into_iter().chain(scan.oldest).min();
+        self.has_rotated_log |= scan.is_rotated;
         self.requests += scan.groups.requests;
         self.reach.add(log, &scan);
         self.request_log.is_truncated |= scan.is_sample;
@@ -205,6 +208,7 @@ impl<'q> ErrorTally<'q> {
             logs: query.logs.len(),
             unread: self.unread,
             oldest: self.oldest,
+            has_rotated_log: self.has_rotated_log,
             baseline: self.baseline,
         };
         // The group for a status counts as new if its most frequent path is new.
