@@ -6,11 +6,12 @@ shift 2
 
 # The kernel lists the listening sockets (state 0A) first. 01 is established, and 08 is closed by the peer.
 # 02 is connecting. The seventh column counts the retransmissions since the last acknowledgment.
+# 03 is an incomplete handshake. The task's own full accept queue can stall that, so the client isn't silent.
 cat "/proc/$pid/net/tcp" "/proc/$pid/net/tcp6" 2>/dev/null | awk '
   $1 == "sl" { next }
   { split($2, own, ":"); split($3, peer, ":"); split($5, queue, ":") }
   $4 == "0A" { listens[own[2]]; print "queued", queue[2]; next }
-  own[2] in listens && $7 != "00000000" && r++ < 200 { print "silent", peer[1] ":0" }
+  own[2] in listens && $4 != "03" && $7 != "00000000" && r++ < 200 { print "silent", peer[1] ":0" }
   own[2] in listens { clients[peer[1]]; unattended += $4 == "08" || $4 == "01" && queue[2] != "00000000"; next }
   { servers[$3] += $4 == "01"; resent[$3] += ($4 == "01" || $4 == "02") && $7 != "00000000" }
   END {

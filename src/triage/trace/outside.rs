@@ -116,16 +116,15 @@ impl Case<'_> {
     /// Finds packets, in either direction, that a current task on another node doesn't acknowledge.
     fn lost_packets(&self, service: &Service, peer: &Service) -> Option<Sign> {
         let lost = |sender: &Service, receiver: &Service| {
-            // A full accept queue drops packets too.
-            socket_tables(self.store, receiver, self.now)
-                .next()
-                .filter(|_| self.queued_at(receiver) == 0)?;
+            socket_tables(self.store, receiver, self.now).next()?;
+            // A full accept queue drops requests too, but not the responses to the receiver's own requests.
+            let may_drop_requests = self.queued_at(receiver) > 0;
             self.store.vitals(&sender.id, self.now).find_map(|(from, vitals)| {
                 let table = vitals.sockets.as_ref()?;
                 let servers = table
                     .servers
                     .iter()
-                    .filter(|to| to.unacknowledged > 0)
+                    .filter(|to| to.unacknowledged > 0 && !may_drop_requests)
                     .map(|to| to.server.ip());
                 servers.chain(table.silent_clients.iter().copied()).find_map(|address| {
                     let vip = receiver

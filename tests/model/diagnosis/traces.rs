@@ -88,6 +88,13 @@ fn hanging() -> Shop {
     Shop { response: Err(RequestError::TimedOut), ..healthy() }.log(WEB, pages(200, (900, 60)))
 }
 
+/// Moves the database to a second node, so that its packets cross the overlay network.
+fn with_remote_database(mut shop: Shop) -> Shop {
+    shop.cluster = shop.cluster.node("n2");
+    shop.cluster.tasks[2].node = Some(shop.cluster.nodes[1].id.clone());
+    shop
+}
+
 fn to_database(queued: u64, open: u64, unanswered: Option<usize>) -> Vitals {
     let servers = vec![Connections {
         server: (address(DB), 5432).into(),
@@ -706,12 +713,32 @@ fn server_is_not_blamed_for_queries_that_never_reach_it() {
     let end = |unacknowledged| {
         let mut vitals = to_database(9, 5, Some(5));
         vitals.sockets.as_mut().unwrap().servers[0].unacknowledged = unacknowledged;
-        let mut shop = hanging().measured(APP, vitals);
-        shop.cluster = shop.cluster.node("n2");
-        shop.cluster.tasks[2].node = Some(shop.cluster.nodes[1].id.clone());
-        shop.chain().cause().to_owned()
+        with_remote_database(hanging().measured(APP, vitals)).chain().cause().to_owned()
     };
     assert_eq!([0, 5].map(end), [DB, "shop_back"]);
+}
+
+#[test]
+fn server_is_not_blamed_for_responses_that_never_reach_a_client_with_a_backlog() {
+    let cause = |silent_clients: &[&str]| {
+        let silent_clients = silent_clients.iter().map(|name| address(name)).collect();
+        let sockets = Some(SocketTable { silent_clients, ..Default::default() });
+        let shop = hanging()
+            .measured(APP, to_database(9, 5, Some(5)))
+            .measured(DB, Vitals { sockets, ..Default::default() });
+        with_remote_database(shop).chain().cause().to_owned()
+    };
+    assert_eq!([cause(&[]), cause(&[REPORTS]), cause(&[APP])], [DB, DB, "shop_back"]);
+}
+
+#[test]
+fn network_is_not_blamed_for_packets_that_a_full_accept_queue_drops() {
+    let mut client = to_database(9, 5, Some(5));
+    client.sockets.as_mut().unwrap().servers[0].unacknowledged = 5;
+    let sockets = Some(SocketTable { queued: 128, ..Default::default() });
+    let shop =
+        hanging().measured(APP, client).measured(DB, Vitals { sockets, ..Default::default() });
+    assert_eq!(with_remote_database(shop).chain().cause(), DB);
 }
 
 #[test]
