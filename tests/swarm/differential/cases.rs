@@ -53,14 +53,8 @@ impl Case {
     /// Generates the case with this index. It does not depend on the number of cases.
     pub fn generate(seed: u64, index: usize, capacity: Capacity) -> Self {
         let mut rng = Rng::with_seed(Rng::with_seed(seed).u64(..) ^ index as u64).fork();
-        let mode = pick(&mut rng, &modes());
-        let is_job = mode.as_str().unwrap().ends_with("job");
-        let settings = settings(index % BATCH_SIZE, capacity, is_job);
-        let mut first_value = |setting: &Setting| match setting.key {
-            MODE => mode.clone(),
-            _ => pick(&mut rng, &setting.valid),
-        };
-        let before: Vec<_> = settings.iter().map(|s| (s.key, first_value(s))).collect();
+        let settings = settings(index % BATCH_SIZE, capacity);
+        let before: Vec<_> = settings.iter().map(|s| (s.key, pick(&mut rng, &s.valid))).collect();
         let weighted = settings.iter().enumerate().flat_map(|(i, s)| vec![i; s.weight]);
         let weighted: Vec<usize> = weighted.collect();
         loop {
@@ -115,23 +109,12 @@ fn compose_file(values: &[(&str, Value)], changed: Option<&str>, network: &str) 
     })
 }
 
-#[rustfmt::skip]
-fn modes() -> Value {
-    json!([
-        "replicated", "replicated", "replicated", "replicated", "replicated", "replicated",
-        "global", "global", "global", "replicated-job", "global-job",
-    ])
-}
-
 /// Returns the settings for the case at `position` in its batch.
 ///
 /// The cases of a batch must not affect each other. Each has its own ports, and only one competes
 /// for each of CPU, memory and [`BUSY_HOST_PORT`].
-///
-/// A job doesn't compete for CPU or memory. Engine 20.10 keeps the completed tasks of a removed job,
-/// and counts their reservations whenever a node changes. It would then evict a later batch's tasks.
 #[rustfmt::skip]
-fn settings(position: usize, capacity: Capacity, is_job: bool) -> Vec<Setting> {
+fn settings(position: usize, capacity: Capacity) -> Vec<Setting> {
     let setting = |key, weight, valid, doubtful| Setting { key, weight, valid, doubtful };
     let port = 9000 + position;
     let host_port = if position == 0 { usize::from(BUSY_HOST_PORT) } else { port };
@@ -139,8 +122,8 @@ fn settings(position: usize, capacity: Capacity, is_job: bool) -> Vec<Setting> {
     let cpus = |share: f64| json!({ "cpus": format!("{:.2}", capacity.cpus * share) });
     let memory = |share: f64| json!({ "memory": format!("{:.0}", capacity.memory_bytes * share) });
     let reservations = match position {
-        1 if !is_job => json!([null, cpus(0.3), cpus(0.6), cpus(0.6)]),
-        2 if !is_job => json!([null, memory(0.3), memory(0.6), memory(0.6)]),
+        1 => json!([null, cpus(0.3), cpus(0.6), cpus(0.6)]),
+        2 => json!([null, memory(0.3), memory(0.6), memory(0.6)]),
         _ => json!([null, null, { "cpus": "0.001" }, { "memory": "4M" }]),
     };
     let update = |order: &str, parallelism: u64| {
@@ -148,7 +131,15 @@ fn settings(position: usize, capacity: Capacity, is_job: bool) -> Vec<Setting> {
     };
     let bind = json!({ "type": "bind", "source": "/usr/share", "target": "/data", "read_only": true });
     vec![
-        setting(MODE, 2, modes(), Value::Null),
+        setting(
+            MODE,
+            2,
+            json!([
+                "replicated", "replicated", "replicated", "replicated", "replicated", "replicated",
+                "global", "global", "global", "replicated-job", "global-job",
+            ]),
+            Value::Null,
+        ),
         setting(REPLICAS, 3, json!([0, 1, 1, 1, 2, 2, 2, 3, 4]), Value::Null),
         setting(
             CONSTRAINTS,

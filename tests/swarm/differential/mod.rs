@@ -35,8 +35,6 @@ struct Outcome {
     is_accepted: bool,
     /// Running tasks that were replaced or stopped.
     restarts: u64,
-    /// Those of the `restarts` that a change to the task's node has caused, instead of the update.
-    evictions: u64,
     /// Slots with a task that found no node.
     unplaced: u64,
     /// Those of the unplaced slots in which no old task is still running.
@@ -72,9 +70,14 @@ fn prepare(lab: &Lab) -> Capacity {
     lab.docker(1, &["network", "create", "--driver=overlay", NETWORK]);
     lab.service("ingress-port", 0, &[&format!("--publish={TAKEN_PORT}:80")]);
     let host_port = format!("--publish=mode=host,published={BUSY_HOST_PORT},target=80");
-    // This service also keeps the overlay network set up on its node between batches.
+    lab.service("host-port", 1, &[&host_port, "--constraint=node.hostname==node3"]);
+    // Keep the network attached to every node. Attaching or detaching it changes the node, and Swarm
+    // then stops the tasks there that are outdated or violate a constraint, even those of other cases.
     let network = format!("--network={NETWORK}");
-    lab.service("host-port", 1, &[&host_port, &network, "--constraint=node.hostname==node3"]);
+    for node in ["node1", "node2", "node3"] {
+        let constraint = format!("--constraint=node.hostname=={node}");
+        lab.service(&format!("attach-{node}"), 1, &[&network, &constraint]);
+    }
     let resources = &observe::get(lab, "/nodes")[0]["Description"]["Resources"];
     Capacity {
         cpus: resources["NanoCPUs"].as_f64().unwrap() / 1e9,
@@ -148,9 +151,7 @@ fn compare(attempt: &Attempt, outcome: &Outcome, next_plan: &Value) -> Option<&'
     let unplaced = service["unplaced"].as_u64();
 
     let is_upper_bound = service["restarts_is_upper_bound"] == true;
-    // Whether a node changes is a matter of chance, because other cases attach networks to it.
-    let by_update = outcome.restarts - outcome.evictions;
-    if by_update > restarts || outcome.restarts < restarts && !is_upper_bound {
+    if outcome.restarts > restarts || outcome.restarts < restarts && !is_upper_bound {
         return Some("wrong number of replaced tasks");
     }
     // A stalled update has not yet created all of the tasks that would find no node. With
@@ -174,12 +175,9 @@ impl Outcome {
         let slots: BTreeSet<&str> = unplaced.map(|(_, task)| task.slot.as_str()).collect();
         let running = after.tasks.values().filter(|task| task.is_running());
         let occupied: BTreeSet<&str> = running.map(|task| task.slot.as_str()).collect();
-        let evicted =
-            stopped.clone().filter(|(id, _)| after.tasks.get(*id).is_some_and(Task::is_evicted));
         Self {
             is_accepted: attempt.deploy.status.success(),
             restarts: stopped.count() as u64,
-            evictions: evicted.count() as u64,
             unplaced: slots.len() as u64,
             vacant: slots.difference(&occupied).count() as u64,
             is_stalled: after.is_updating,

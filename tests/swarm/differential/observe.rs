@@ -46,11 +46,6 @@ impl Task {
         self.is_desired() && self.state == "pending" && !self.error.is_empty()
     }
 
-    /// Returns true if Swarm stopped the task because its node violates the service's constraints.
-    pub fn is_evicted(&self) -> bool {
-        self.error == "assigned node no longer meets constraints"
-    }
-
     /// The desired state of a job's task is `complete`.
     fn is_desired(&self) -> bool {
         matches!(self.desired_state.as_str(), "running" | "complete")
@@ -58,10 +53,7 @@ impl Task {
 
     fn is_stopped(&self) -> bool {
         let is_shut_down = matches!(self.desired_state.as_str(), "shutdown" | "remove");
-        // Swarm also evicts a job's completed tasks, which then stay `rejected` without being shut
-        // down.
-        let is_evicted_job = self.desired_state == "complete" && self.is_evicted();
-        self.state == "complete" || (is_shut_down || is_evicted_job) && self.holds_nothing()
+        self.state == "complete" || is_shut_down && self.holds_nothing()
     }
 
     /// Returns true if the task holds no ports or reservations.
