@@ -177,8 +177,10 @@ pub fn finds_and_frees_disk_space(lab: &Lab) {
         assert!(node["images_bytes"].as_u64() > Some(1 << 20), "{node:#}");
     }
     lab.docker(1, &["service", "rm", "chatty", "rotated"]);
+    // With the containerd store, `df` can fail on a node that is removing a container.
+    let list_removed = ["ps", "-aq", "-f=name=pulled", "-f=name=chatty", "-f=name=rotated"];
     wait(LONG_TIMEOUT, "the containers are gone", || {
-        MANAGERS.iter().all(|node| lab.docker(*node, &["ps", "-aqf", "name=pulled"]).is_empty())
+        MANAGERS.iter().all(|node| lab.docker(*node, &list_removed).is_empty())
     });
 
     let plan = skep("prune --dry-run --build-cache");
