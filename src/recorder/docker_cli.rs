@@ -17,6 +17,7 @@ use tokio::{
 
 use super::{
     input::{BufferedInputs, STDIN},
+    query::NO_SOCKET,
     variables::Variables,
 };
 use crate::{
@@ -289,9 +290,9 @@ impl CliError {
 /// # Errors
 /// Fails if the CLI is missing or too old.
 pub async fn docker_cli_version() -> Result<String, CliError> {
-    let mut command = Command::new("docker");
-    command.arg("--version").stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
-    command.process_group(0).kill_on_drop(true);
+    // Docker 20.10 rejects an unknown `DOCKER_CONTEXT` even for `--version`.
+    let mut command = docker_command(Path::new(NO_SOCKET), []);
+    command.arg("--version").stdin(Stdio::null());
     let child = command.spawn().map_err(|error| CliError::Missing(error.to_string()))?;
     // Dropping the group also kills the CLI's child processes.
     let _group = ProcessGroup::led_by(&child);
