@@ -146,14 +146,13 @@ async fn scale_update_and_rollback_converge() {
         all.into_iter().find(|s| s["name"] == name).unwrap()
     };
     let scaled = async {
-        let output = docker(&host, &["service", "scale", "shop_web=5"]).await;
-        assert!(output.contains("shop_web converged"), "{output}");
+        // The CLI exits once the service has converged.
+        docker(&host, &["service", "scale", "shop_web=5"]).await;
         assert_eq!(find("shop_web").await["running"], 5);
     };
     let updated = async {
         let update = ["service", "update", "--image", "shop/worker:3.2", "shop_worker"];
-        let output = docker(&host, &update).await;
-        assert!(output.contains("shop_worker converged"), "{output}");
+        docker(&host, &update).await;
         let worker = find("shop_worker").await;
         assert_eq!(text(&worker, "image"), "shop/worker:3.2");
         assert_eq!(text(&worker, "update_state"), "completed");

@@ -15,7 +15,7 @@ use std::{
     thread,
 };
 
-use portable_pty::{CommandBuilder, MasterPty, PtySize, native_pty_system};
+use portable_pty::{MasterPty, PtySize, native_pty_system};
 use serde_json::{Value, json};
 use skep::demo::Demo;
 
@@ -256,7 +256,7 @@ fn start(
         let (rows, cols) = state.execs()[no].sizes.last().copied().unwrap_or((24, 80));
         let size = PtySize { rows, cols, pixel_width: 0, pixel_height: 0 };
         let pair = native_pty_system().openpty(size).unwrap();
-        let mut builder = CommandBuilder::new(&command[0]);
+        let mut builder = crate::support::isolated_in_terminal(&command[0]);
         builder.args(&command[1..]);
         env.iter().for_each(|(name, value)| builder.env(name, value));
         builder.env("PS1", "# ");

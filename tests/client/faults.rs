@@ -263,14 +263,12 @@ async fn invalid_arguments_and_config_files_are_rejected() {
 
 #[test]
 fn sigterm_exits_even_when_terminal_output_is_blocked() {
-    use portable_pty::{CommandBuilder, PtySize, native_pty_system};
+    use portable_pty::{PtySize, native_pty_system};
     let pair = native_pty_system()
         .openpty(PtySize { cols: 200, rows: 60, pixel_width: 0, pixel_height: 0 })
         .unwrap();
-    let mut command = CommandBuilder::new(binary());
-    command.args(["--demo"]);
-    command.env("TERM", "xterm-256color");
-    command.env("XDG_STATE_HOME", crate::support::state_home());
+    let mut command = crate::support::isolated_in_terminal(binary());
+    command.arg("--demo");
     // Nothing reads the output, so the first frames fill the terminal's buffer.
     let mut child = pair.slave.spawn_command(command).unwrap();
     std::thread::sleep(Duration::from_secs(4));

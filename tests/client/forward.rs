@@ -1,6 +1,6 @@
 //! `skep port-forward` against the simulated Swarm.
 
-use std::{fs, net::TcpListener, os::unix::fs::PermissionsExt, process::Command};
+use std::{fs, net::TcpListener, os::unix::fs::PermissionsExt};
 
 use serde_json::Value;
 use skep::demo::Demo;
@@ -74,7 +74,7 @@ fn soft_limit_on_open_files_is_raised_for_skep_and_ssh() {
     fs::write(&ssh, "#!/bin/sh\nulimit -Sn >\"$HOME/limit\"\nexit 255\n").unwrap();
     fs::set_permissions(&ssh, fs::Permissions::from_mode(0o755)).unwrap();
     let script = "ulimit -Sn 256; ulimit -Hn 1000; PATH=$HOME:$PATH; exec \"$0\" \"$@\"";
-    Command::new("sh")
+    crate::support::isolated("sh")
         .args(["-c", script, binary()])
         .args(["-H", "ssh://127.0.0.1", "port-forward", "web", ":80"])
         .envs(["HOME", "XDG_STATE_HOME", "XDG_CONFIG_HOME"].map(|name| (name, dir.path())))

@@ -1,9 +1,6 @@
 //! Failures to write to stdout. Every failure is an error, except for a closed pipe.
 
-use std::{
-    fs::File,
-    process::{Command, Stdio},
-};
+use std::{fs::File, process::Stdio};
 
 use skep::help::{TOPICS, look_up};
 
@@ -115,7 +112,7 @@ fn unusual_umask_file_size_limit_and_tmpdir_are_handled() {
     let home = tempfile::tempdir().unwrap();
     let long = home.path().join("x".repeat(110));
     std::fs::create_dir(&long).unwrap();
-    let out = Command::new("sh")
+    let out = crate::support::isolated("sh")
         .args(["-c", "umask 777; ulimit -f 0; exec $0 --demo calm report -o report.md"])
         .arg(binary())
         .current_dir(home.path())

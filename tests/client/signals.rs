@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use portable_pty::{CommandBuilder, PtySize, native_pty_system};
+use portable_pty::{PtySize, native_pty_system};
 use rustix::{
     fs::{Mode, OFlags},
     process::{Pid, Signal, kill_process, kill_process_group},
@@ -25,7 +25,7 @@ use skep::{
 };
 
 use super::tui::{LONG_TIMEOUT, Tui};
-use crate::support::{binary, skep_command, state_home};
+use crate::support::{binary, skep_command};
 
 const RESTORED_MODES: [bool; 5] = [false; 5];
 
@@ -90,11 +90,8 @@ fn signal_during_startup_restores_the_terminal() {
         let modes = || tcgetattr(&tty).unwrap().local_modes;
         let before = modes();
         assert!(before.contains(LocalModes::ECHO | LocalModes::ICANON));
-        let mut command = CommandBuilder::new(binary());
+        let mut command = crate::support::isolated_in_terminal(binary());
         command.arg("--demo");
-        command.env("TERM", "xterm-256color");
-        command.env("XDG_STATE_HOME", state_home());
-        command.env("XDG_CONFIG_HOME", state_home());
         let mut child = pair.slave.spawn_command(command).unwrap();
         let wait = |description: &str, condition: &mut dyn FnMut() -> bool| {
             let started_at = Instant::now();

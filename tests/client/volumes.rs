@@ -74,8 +74,19 @@ async fn archive_inside_one_directory_replaces_other_data_only_with_strip_compon
     let (demo, dir) = serve("calm", &[]);
     let (host, file) = (host(&demo), dir.path().join("wrapped.tar"));
     let mut archive = tar::Builder::new(fs::File::create(&file).unwrap());
-    archive.append_dir("wrapper", "src").unwrap();
-    archive.append_path_with_name("Cargo.toml", "wrapper/table").unwrap();
+    // A restore verifies owners and modes, and the simulated engine has only these.
+    for (path, kind) in
+        [("wrapper", tar::EntryType::Directory), ("wrapper/table", tar::EntryType::Regular)]
+    {
+        let content: &[u8] = if kind.is_dir() { b"" } else { b"rows" };
+        let mut header = tar::Header::new_gnu();
+        header.set_entry_type(kind);
+        header.set_mode(if kind.is_dir() { 0o755 } else { 0o644 });
+        header.set_uid(0);
+        header.set_gid(0);
+        header.set_size(content.len() as u64);
+        archive.append_data(&mut header, path, content).unwrap();
+    }
     archive.finish().unwrap();
     let listing: Value = serde_json::from_str(&volume(&host, "ls --json").await.1).unwrap();
     let node = listing["volumes"][0]["node"].as_str().unwrap();

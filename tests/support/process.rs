@@ -1,11 +1,13 @@
-//! Runs the skep binary without access to the user's config, state and Docker logins.
+//! Runs the skep binary without access to the user's environment, config, state and Docker logins.
 
 use std::{
+    ffi::OsString,
     path::PathBuf,
     process::{Command, Output, Stdio},
     sync::LazyLock,
 };
 
+use portable_pty::CommandBuilder;
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::sync::Semaphore;
@@ -33,26 +35,39 @@ pub fn state_home() -> PathBuf {
     DIR.with(|dir| dir.path().to_owned())
 }
 
-/// Returns the variables that isolate a process. Those without a value must be unset.
-pub fn environment() -> [(&'static str, Option<PathBuf>); 6] {
-    [
-        ("XDG_STATE_HOME", Some(state_home())),
-        ("XDG_CONFIG_HOME", Some(state_home())),
-        ("DOCKER_CONFIG", Some(state_home().join("docker"))),
-        ("DOCKER_AUTH_CONFIG", None),
-        ("DOCKER_CONTEXT", None),
-        ("DOCKER_HOST", None),
-    ]
+/// The only variables that a process inherits. Tests must pass whatever their values are.
+const INHERITED_VARIABLES: [&str; 5] = ["PATH", "RUST_BACKTRACE", "TMPDIR", "TZ", "USER"];
+
+/// Returns the whole environment of a process, which has none of the user's settings.
+fn environment() -> Vec<(&'static str, OsString)> {
+    let mut variables = vec![
+        ("DOCKER_CONFIG", state_home().join("docker").into()),
+        ("HOME", state_home().into()),
+        ("LANG", "C.UTF-8".into()),
+        ("SHELL", "/bin/sh".into()),
+        ("XDG_CONFIG_HOME", state_home().into()),
+        ("XDG_STATE_HOME", state_home().into()),
+    ];
+    for name in INHERITED_VARIABLES {
+        variables.extend(std::env::var_os(name).map(|value| (name, value)));
+    }
+    variables
 }
 
 /// Returns a command that runs `program` in the current test's [`environment`].
 pub fn isolated(program: &str) -> Command {
     let mut command = Command::new(program);
+    command.env_clear().envs(environment());
+    command
+}
+
+/// Like [`isolated`], for a program that runs in a pseudo-terminal.
+pub fn isolated_in_terminal(program: &str) -> CommandBuilder {
+    let mut command = CommandBuilder::new(program);
+    command.env_clear();
+    command.env("TERM", "xterm-256color");
     for (name, value) in environment() {
-        match value {
-            Some(value) => command.env(name, value),
-            None => command.env_remove(name),
-        };
+        command.env(name, value);
     }
     command
 }

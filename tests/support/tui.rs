@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use portable_pty::{Child, CommandBuilder, MasterPty, PtySize, native_pty_system};
+use portable_pty::{Child, MasterPty, PtySize, native_pty_system};
 use rustix::fs::{Mode, OFlags};
 
 pub struct Tui {
@@ -64,16 +64,8 @@ impl Tui {
     ) -> Self {
         let size = PtySize { cols, rows, pixel_width: 0, pixel_height: 0 };
         let pair = native_pty_system().openpty(size).expect("failed to open a pseudo-terminal");
-        let mut command = CommandBuilder::new(program);
+        let mut command = super::isolated_in_terminal(program);
         command.args(args);
-        command.env("TERM", "xterm-256color");
-        for (name, value) in super::environment() {
-            match value {
-                Some(value) => command.env(name, value),
-                None => command.env_remove(name),
-            }
-        }
-        ["NO_COLOR", "TMUX", "STY"].into_iter().for_each(|name| command.env_remove(name));
         for (name, value) in env {
             command.env(name, value);
         }
