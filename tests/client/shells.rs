@@ -164,6 +164,10 @@ async fn suspending_exec_restores_the_terminal_until_resumed() {
                 s.contains(" echo ") && s.contains(" icanon")
             });
         }
+        // Bash reads the size and writes it back before each prompt, which could undo a resize.
+        tui.wait_until(LONG_TIMEOUT, "the outer prompt", |screen| {
+            screen.trim_end().ends_with("shell>")
+        });
         tui.resize(100, 30);
         tui.keys("clear; fg\r");
         wait("the new size is sent", || {
