@@ -28,7 +28,10 @@
 //! | `https` | TLS, credentials and proxies for requests to web servers |
 //! | [`text`] | Sanitizing untrusted text, and formatting durations and sizes |
 //! | `background` | Asynchronous work that shares one copy of Tokio's task code |
+//! | `sort` | Sorting that shares one copy of the algorithm |
 //! | [`demo`] | A simulated Swarm that serves the Engine API |
+
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
 pub mod access;
 pub mod action;
@@ -50,6 +53,7 @@ pub mod monitor;
 pub mod notify;
 pub mod recorder;
 pub mod session;
+mod sort;
 pub mod state;
 pub mod terminal;
 pub mod text;

@@ -11,7 +11,7 @@ use super::{
     spec::{STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, items},
     unmet_constraint,
 };
-use crate::text::format_bytes;
+use crate::{sort::SharedSort, text::format_bytes};
 
 /// Swarm creates the replacement of a task within this time after the task's last change.
 const REPLACEMENT_DELAY: Duration = Duration::from_secs(2);
@@ -286,7 +286,7 @@ impl<'s> VolumeUse<'s> {
         let running = running.filter(|user| user.is_running).filter_map(|u| u.service.as_ref());
         let mut users: Vec<&Service> = located.map(|(service, _)| *service).collect();
         users.extend(running.filter_map(|id| self.store.service(id)));
-        users.sort_by_key(|service| &service.name);
+        users.shared_sort_by_key(|service| &service.name);
         users.dedup_by_key(|service| service.id.clone());
         users
     }
@@ -379,7 +379,7 @@ impl<'s> VolumeUse<'s> {
             CopySummary { node: self.store.node_label(id), size, state }
         };
         let mut copies: Vec<CopySummary> = nodes.iter().map(describe).collect();
-        copies.sort_by(|a, b| a.node.cmp(&b.node));
+        copies.shared_sort_by(|a, b| a.node.cmp(&b.node));
         Copies(copies)
     }
 }
@@ -466,7 +466,7 @@ pub fn split_volumes<'s>(
         let plain = service.mounts.iter().filter(is_plain);
         mounts.extend(plain.filter(|m| !m.source.contains("{{")).map(|mount| (mount, service)));
     }
-    mounts.sort_by_key(|(mount, service)| (&mount.source, &service.name, mount.read_only));
+    mounts.shared_sort_by_key(|(mount, service)| (&mount.source, &service.name, mount.read_only));
     mounts.dedup_by_key(|(mount, service)| (mount.source.clone(), service.name.clone()));
     let to_split = |group: &[(&'s Mount, &'s Service)]| {
         let [(mount, _), _, ..] = group else { return None };

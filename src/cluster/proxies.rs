@@ -15,6 +15,7 @@ use super::{
     spec::items,
     wiring::{is_host_name, web_port},
 };
+use crate::sort::SharedSort;
 
 /// The maximum number of hosts that are taken from the log of one proxy. The busiest come first.
 const MAX_LOGGED_HOSTS: usize = 30;
@@ -261,7 +262,7 @@ impl Store {
             .iter()
             .filter(|old| old.proxy != proxy.id && self.service_or_proxy(&old.proxy).is_some());
         let mut hosts = Vec::from_iter(hosts.take(MAX_LOGGED_HOSTS).chain(others.cloned()));
-        hosts.sort();
+        hosts.shared_sort();
         if hosts != *known && (log.unread.is_empty() || !log.forwarded.is_empty()) {
             self.proxies.logged_hosts = hosts;
             self.routes_changed();

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 
 use super::{Leaderless, Node, NodeId, NodeState, Reachability, Store, needed};
+use crate::sort::SharedSort;
 
 /// The reason why a manager's vote does not count.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,7 +59,9 @@ impl<'s> Quorum<'s> {
     /// Returns the lost managers, sorted by hostname.
     pub fn lost(&self) -> Vec<&Voter<'s>> {
         let mut lost: Vec<_> = self.voters.iter().filter(|v| v.lost.is_some()).collect();
-        lost.sort_by(|a, b| (&a.node.hostname, &a.node.id).cmp(&(&b.node.hostname, &b.node.id)));
+        lost.shared_sort_by(|a, b| {
+            (&a.node.hostname, &a.node.id).cmp(&(&b.node.hostname, &b.node.id))
+        });
         lost
     }
 
@@ -158,7 +161,7 @@ impl Leaderless {
         let others =
             self.known_managers().iter().filter(|(_, addr)| !responding_addrs.contains(&&**addr));
         let mut names: Vec<String> = others.map(name).collect();
-        names.sort();
+        names.shared_sort();
         names.dedup();
         names
     }

@@ -14,6 +14,7 @@ use hashbrown::{HashMap, HashSet};
 use super::{
     ConfigId, ImageUse, NetworkId, PublishMode, SecretId, Service, ServiceId, Stack, Volume,
 };
+use crate::sort::SharedSort;
 
 /// A service that publishes a port.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,7 +50,7 @@ impl Relations {
     /// Builds the index from the specs of `services`.
     pub(super) fn from_services<'s>(services: impl Iterator<Item = &'s Service>) -> Self {
         let mut services: Vec<&Service> = services.collect();
-        services.sort_by(|a, b| a.name.cmp(&b.name).then_with(|| a.id.cmp(&b.id)));
+        services.shared_sort_by(|a, b| a.name.cmp(&b.name).then_with(|| a.id.cmp(&b.id)));
         let mut relations = Self::default();
         let mut volumes: BTreeMap<&str, Volume> = BTreeMap::new();
         let mut images: BTreeMap<(&str, &str), Vec<ServiceId>> = BTreeMap::new();

@@ -5,6 +5,7 @@
 use std::{sync::Arc, time::Duration};
 
 use super::{Config, Store, Timestamp};
+use crate::sort::SharedSort;
 
 /// The label that marks a config as a silence. Its value is the version of the format.
 pub const SILENCE_LABEL: &str = "skep.silence";
@@ -141,7 +142,7 @@ impl Store {
     /// Returns the well-formed silences, including expired ones, in the order in which they expire.
     pub fn silences(&self) -> Vec<Silence> {
         let mut silences: Vec<Silence> = self.configs().filter_map(Silence::from_config).collect();
-        silences.sort_by(|a, b| (a.until, &a.name).cmp(&(b.until, &b.name)));
+        silences.shared_sort_by(|a, b| (a.until, &a.name).cmp(&(b.until, &b.name)));
         silences
     }
 }

@@ -13,6 +13,7 @@ use super::{
     Mode, Mount, Node, NodeId, Service, ServiceId, Store, Timestamp, VolumeCopy,
     scheduling::volume_users, started_tasks,
 };
+use crate::sort::SharedSort;
 
 /// How long a service is reported after it has left its data.
 pub const STRAY_WARNING_PERIOD: Duration = Duration::from_secs(7 * 86_400);
@@ -67,7 +68,7 @@ impl Store {
             stays.retain(|stored| *stored != stay);
             stays.extend(may_have_written.then_some(stay));
         }
-        stays.sort_by_key(|stay| stay.since);
+        stays.shared_sort_by_key(|stay| stay.since);
         stays.dedup_by(|later, earlier| later.node == earlier.node);
         if stays.len() > MAX_STAYS {
             stays.drain(MAX_STAYS / 2..stays.len() - MAX_STAYS / 2);

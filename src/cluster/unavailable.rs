@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use super::Timestamp;
+use crate::sort::SharedSort;
 
 /// A part of the cluster state with its own API path, which a proxy may block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -74,7 +75,7 @@ impl UnavailableParts {
     fn insert(&mut self, part: StatePart, cause: Cause, why: Arc<str>) {
         self.remove(part);
         self.0.push((part, cause, why));
-        self.0.sort();
+        self.0.shared_sort();
     }
 
     /// Returns the part that has been unresponsive the longest, and the time it stopped responding.

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::text::{clean, truncate_end};
+use crate::{
+    sort::SharedSort,
+    text::{clean, truncate_end},
+};
 
 /// A combination of versions and the nodes that run it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,7 +65,7 @@ pub fn version_matrix<'a>(
             VersionRow { cells, nodes }
         })
         .collect();
-    matrix.sort_by_key(|row| std::cmp::Reverse(row.nodes.len()));
+    matrix.shared_sort_by_key(|row| std::cmp::Reverse(row.nodes.len()));
     matrix
 }
 

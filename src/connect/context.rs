@@ -8,6 +8,7 @@ use std::{
 use serde::Deserialize;
 
 use super::{Endpoint, EndpointError, tls::TlsFiles};
+use crate::sort::SharedSort;
 
 /// A Docker context, which may be invalid.
 #[derive(Clone, Debug)]
@@ -121,7 +122,7 @@ impl DockerDir {
             .filter(|entry| entry.path().is_dir())
             .map(|entry| read_context(dir, &entry.path()))
             .collect();
-        found.sort_by(|a, b| a.name.cmp(&b.name));
+        found.shared_sort_by(|a, b| a.name.cmp(&b.name));
         found
     }
 

@@ -7,6 +7,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use crate::sort::SharedSort;
+
 /// Returns a path to the running executable. On Linux, it stays valid if an upgrade replaces the
 /// file.
 pub(super) fn current_executable() -> io::Result<PathBuf> {
@@ -33,7 +35,7 @@ pub fn create_private_dir() -> io::Result<PathBuf> {
 /// Returns the directories that any skep process has created for this user with [`create_private_dir`].
 pub fn private_dirs() -> Vec<PathBuf> {
     let mut bases: Vec<PathBuf> = bases().collect();
-    bases.sort();
+    bases.shared_sort();
     bases.dedup();
     let entries = bases.iter().filter_map(|base| std::fs::read_dir(base).ok()).flatten().flatten();
     let owned = entries.filter(|entry| {

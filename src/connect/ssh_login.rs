@@ -12,7 +12,7 @@ use super::{
     ssh_config::{LoginOptions, SshConfig},
     ssh_master::{Master, SshPrompts},
 };
-use crate::text::shell_quote;
+use crate::{sort::SharedSort, text::shell_quote};
 
 static HOSTS: LazyLock<Mutex<HashMap<Destination, Arc<Host>>>> = LazyLock::new(Mutex::default);
 
@@ -121,7 +121,7 @@ impl Host {
             None => vec![LoginOptions::default()],
         };
         let accepted = lock(&self.state).accepted.clone();
-        candidates.sort_by_key(|options| Some(options) != accepted.as_ref());
+        candidates.shared_sort_by_key(|options| Some(options) != accepted.as_ref());
         let is_first_attempt = accepted.is_none() && lock(&self.state).attempts.failure.is_none();
         let (mut errors, mut failed_ports) = (Vec::new(), HashSet::new());
         for options in candidates {

@@ -8,6 +8,7 @@ use std::{
 use serde_json::Value;
 
 use super::sim::{ImageBehavior, MS, Nanos, SECOND, Sim, SimService, SimState, SimTask};
+use crate::sort::SharedSort;
 
 /// Number of finished tasks retained per slot.
 const TASK_HISTORY_LIMIT: usize = 5;
@@ -80,7 +81,9 @@ impl Sim {
         }
         let mut slots: Vec<u64> = occupied.keys().copied().collect();
         if slots.len() > desired {
-            slots.sort_by_key(|slot| occupied[slot].iter().all(|t| t.state != SimState::Running));
+            slots.shared_sort_by_key(|slot| {
+                occupied[slot].iter().all(|t| t.state != SimState::Running)
+            });
             let mut counts: HashMap<&str, usize> = HashMap::new();
             let mut rank = |node| *counts.entry(node).and_modify(|n| *n += 1).or_insert(1);
             let node_of = |slot: &u64| match occupied[slot][..] {
@@ -91,12 +94,12 @@ impl Sim {
                 .iter()
                 .map(|slot| (node_of(slot).map_or(usize::MAX, &mut rank), *slot))
                 .collect();
-            ranked.sort_by_key(|(rank, _)| *rank);
+            ranked.shared_sort_by_key(|(rank, _)| *rank);
             slots = ranked.into_iter().take(desired).map(|(_, slot)| slot).collect();
         }
         let missing = desired - slots.len();
         slots.extend((1..).filter(|slot| !occupied.contains_key(slot)).take(missing));
-        slots.sort();
+        slots.shared_sort();
         slots
     }
 
@@ -484,7 +487,7 @@ impl Sim {
         }
         let mut gone = Vec::new();
         for mut slot in dead.into_values().filter(|s| s.len() > TASK_HISTORY_LIMIT) {
-            slot.sort();
+            slot.shared_sort();
             gone.extend(slot[..slot.len() - TASK_HISTORY_LIMIT].iter().map(|(_, n)| *n));
         }
         for number in gone {

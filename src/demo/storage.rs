@@ -20,6 +20,7 @@ use super::{
     sim::{Files, SECOND, Sim},
     story::DAY,
 };
+use crate::sort::SharedSort;
 
 /// Images that no container uses, as (name, age in days).
 const LEFTOVER_IMAGES: [(&str, i64); 8] = [
@@ -131,7 +132,7 @@ fn image_json(sim: &Sim, node: &str, name: &str, age_days: i64) -> Value {
 /// Handles `GET /images/json`.
 pub(super) fn list_images(sim: &Sim, node: &str) -> ApiResult {
     let mut found: Vec<(String, i64)> = images(sim, node).into_iter().collect();
-    found.sort_by_key(|(_, age)| *age);
+    found.shared_sort_by_key(|(_, age)| *age);
     Ok(ok(&Value::Array(
         found.iter().map(|(name, age)| image_json(sim, node, name, *age)).collect(),
     )))

@@ -20,6 +20,7 @@ use super::{
     },
     sim::Nanos,
 };
+use crate::sort::SharedSort;
 
 /// Interval at which log streams poll for new lines.
 const LOG_POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -178,7 +179,7 @@ pub(super) fn log_stream(shared: &Shared, tasks: Vec<String>, query: &Query) -> 
                     }
                 }
             }
-            frames.sort_by_key(|(at, _)| *at);
+            frames.shared_sort_by_key(|(at, _)| *at);
             tail = None;
             for batch in frames.chunks(64) {
                 let batch = Vec::from_iter(batch.iter().map(|(_, frame)| &frame[..]));

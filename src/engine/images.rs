@@ -10,7 +10,7 @@ use bollard::{
 use serde::Deserialize;
 
 use super::{client::Engine, error::Result, gate::Limits, lists::percent_encode};
-use crate::{cluster::Platform, text::truncate_message};
+use crate::{cluster::Platform, sort::SharedSort, text::truncate_message};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -72,7 +72,7 @@ impl Engine {
             |docker: Docker| async move { docker.list_images(None::<ListImagesOptions>).await };
         let summaries = self.call(REQUEST_TIMEOUT, Limits::BUFFERED, list).await?;
         let mut images: Vec<Image> = summaries.into_iter().map(Image::from).collect();
-        images.sort_by_key(|image| std::cmp::Reverse(image.created));
+        images.shared_sort_by_key(|image| std::cmp::Reverse(image.created));
         Ok(images)
     }
 

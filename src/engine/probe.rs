@@ -14,6 +14,7 @@ use super::{
 use crate::{
     cluster::{ClusterInfo, Timestamp},
     connect::Endpoint,
+    sort::SharedSort,
     text::truncate_message,
 };
 
@@ -186,7 +187,7 @@ impl Engine {
             let is_address = |addr: &&String| addr.len() <= MAX_ADDRESS_LEN;
             let peers = swarm.remote_managers.iter().map(|peer| &peer.addr);
             let mut managers: Vec<_> = peers.filter(is_address).cloned().collect();
-            managers.sort();
+            managers.shared_sort();
             managers.truncate(MAX_MANAGERS);
             // Suggest the same transport for each manager. The socket path is usually the same.
             let host = |addr: &String| {

@@ -21,6 +21,7 @@ use crate::{
     cluster::{AuditResult, ListScope, ProbeOutput, Task, TaskId, TaskState},
     connect::{Endpoint, Tunnel, prompts::can_prompt},
     engine::{ContainerNetwork, Engine, EngineError, ForwardHelper},
+    sort::SharedSort,
 };
 
 /// The maximum number of nodes to try when looking for a task.
@@ -92,7 +93,7 @@ impl Destination {
         let nodes = Some(&forward.starter.nodes).filter(|_| can_prompt())?;
         let (manager, manager_node) = nodes.manager().await?;
         let mut tasks = running_tasks(&manager, &forward.plan.target).await.ok()?;
-        tasks.sort_by_key(|task| (task.node.as_ref() != Some(&manager_node), task.slot));
+        tasks.shared_sort_by_key(|task| (task.node.as_ref() != Some(&manager_node), task.slot));
         let mut candidate = None;
         for node in tasks.into_iter().filter_map(|task| task.node).take(MAX_NODES) {
             let error = nodes.engine(&node).await.err()?;
@@ -114,7 +115,7 @@ impl Destination {
             }
             error => ForwardError::Manager(error.to_string()),
         })?;
-        tasks.sort_by_key(|task| {
+        tasks.shared_sort_by_key(|task| {
             let is_remote = task.node.as_ref() != Some(&manager_node);
             (
                 previous.as_ref() != Some(&task.id),

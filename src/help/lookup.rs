@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use super::{Section, TOPICS, Topic, layout::Page, markdown};
+use crate::sort::SharedSort;
 
 /// Longer queries match nothing.
 const MAX_QUERY_BYTES: usize = 200;
@@ -120,7 +121,7 @@ fn search(sections: &[Section], wanted: &[String]) -> Option<Answer> {
         is_match.then_some(((score, occurrences), listed > 0, *section))
     };
     let mut ranked: Vec<_> = sections.iter().filter_map(rate).collect();
-    ranked.sort_by_key(|(score, ..)| Reverse(*score));
+    ranked.shared_sort_by_key(|(score, ..)| Reverse(*score));
     let &(_, is_named, best) = ranked.first()?;
     let found = ranked.into_iter().map(|(.., section)| section).take(MAX_RESULTS);
     Some(match is_named {

@@ -6,6 +6,7 @@ use std::{
 };
 
 use super::{ErrorKind, ProxyError, Quote, Recurrence};
+use crate::sort::SharedSort;
 
 /// The maximum number of groups in a table. Further errors are only counted.
 pub const MAX_GROUPS: usize = 1_000;
@@ -139,7 +140,7 @@ impl<G: Group> GroupTable<G> {
             let patterns = Vec::from_iter(patterns.into_iter().map(str::to_owned));
             (format!("{before}{VARIABLE_WORD}{after}"), patterns)
         }));
-        sets.sort_by(|a, b| (b.1.len(), &a.0).cmp(&(a.1.len(), &b.0)));
+        sets.shared_sort_by(|a, b| (b.1.len(), &a.0).cmp(&(a.1.len(), &b.0)));
         sets
     }
 
@@ -179,7 +180,7 @@ impl<G: Group> GroupTable<G> {
     /// may come from a scanner, and then the oldest groups.
     fn drop_rarest(&mut self) {
         let mut groups = Vec::from_iter(self.by_pattern.drain());
-        groups.sort_by_key(|(_, group)| {
+        groups.shared_sort_by_key(|(_, group)| {
             let group = group.occurrences();
             (Reverse(group.count), group.kind.is_request(), Reverse(group.last))
         });

@@ -219,6 +219,7 @@ impl RequestLog {
             self.failed_upstreams.entry(host).or_insert((upstream, 0)).1 += count;
         }
         self.requests.extend(other.requests.into_iter().map(shift));
+        #[allow(clippy::disallowed_methods, reason = "an access log can have many requests")]
         self.requests.make_contiguous().sort_by_key(|request| request.at);
         self.drop_oldest();
     }

@@ -5,6 +5,7 @@ use std::{collections::HashMap, time::Duration};
 use crate::{
     access::{NodeAccess, NodeAccessStatus},
     cluster::{NodeId, Store, Timestamp},
+    sort::SharedSort,
     text::pluralize,
 };
 
@@ -80,7 +81,7 @@ impl HostPoller {
                 due.push((id, host));
             }
         }
-        due.sort_by_key(|(id, host)| (host.polled_at, *id));
+        due.shared_sort_by_key(|(id, host)| (host.polled_at, *id));
         let start = |(id, host): (&NodeId, &mut Host)| {
             (host.polled_at, host.is_polling) = (Some(now), true);
             id.clone()

@@ -3,6 +3,7 @@
 use super::alert::Notice;
 use crate::{
     logs::crash_reason,
+    sort::SharedSort,
     text::{format_duration, truncate_middle},
 };
 
@@ -35,7 +36,7 @@ pub(super) fn summarize(
     escape: fn(&str) -> String,
 ) -> String {
     let mut worst_first: Vec<&Notice> = notices.iter().collect();
-    worst_first.sort_by_key(|notice| std::cmp::Reverse(notice.alert.severity));
+    worst_first.shared_sort_by_key(|notice| std::cmp::Reverse(notice.alert.severity));
     let mut lines = Vec::new();
     for notice in worst_first.into_iter().take(MAX_DESCRIBED) {
         if !lines.is_empty() {

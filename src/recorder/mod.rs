@@ -44,6 +44,7 @@ use crate::{
         spec::StackObject,
     },
     engine::Engine,
+    sort::SharedSort,
 };
 
 /// Maximum number of networks to look up individually.
@@ -183,7 +184,7 @@ async fn resolve_network_names(engine: &Engine, recording: &mut Recording) {
         .map(str::to_owned)
         .collect();
     ids.retain(|id| read.by_id(StackObject::Network, id).is_none());
-    ids.sort();
+    ids.shared_sort();
     ids.dedup();
     ids.truncate(MAX_NETWORK_LOOKUPS);
     for id in ids {

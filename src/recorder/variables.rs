@@ -12,7 +12,10 @@ use super::{
     input::unreadable,
     interpolation::{Token, tokens},
 };
-use crate::action::plan::{DotEnv, UnsetVariables};
+use crate::{
+    action::plan::{DotEnv, UnsetVariables},
+    sort::SharedSort,
+};
 
 /// Shorter values, such as `1`, appear in messages by chance, so they are redacted only if quoted.
 const MIN_UNQUOTED_LEN: usize = 4;
@@ -77,7 +80,7 @@ impl Variables {
     /// values that it rejects.
     pub fn redact(&self, message: &str) -> String {
         let mut variables: Vec<_> = self.iter().filter(|(_, value)| !value.is_empty()).collect();
-        variables.sort_by_key(|(_, value)| Reverse(value.len()));
+        variables.shared_sort_by_key(|(_, value)| Reverse(value.len()));
         variables.into_iter().fold(message.to_owned(), |message, (name, value)| {
             let message = message.replace(&format!("{value:?}"), &format!("\"${{{name}}}\""));
             match value.len() {

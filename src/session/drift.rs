@@ -19,6 +19,7 @@ use crate::{
     cluster::{
         Delta, Drift, Service, ServiceId, SpecVersion, Stack, Store, Timestamp, UnfinishedDeploy,
     },
+    sort::SharedSort,
     state::SpecHistory,
 };
 
@@ -201,7 +202,7 @@ impl DriftDetector {
             .filter(|one| one.has_drifted())
             .cloned()
             .collect();
-        drifts.sort_by(|a, b| a.stack.cmp(&b.stack));
+        drifts.shared_sort_by(|a, b| a.stack.cmp(&b.stack));
         drifts
     }
 

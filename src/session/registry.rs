@@ -11,6 +11,7 @@ use crate::{
     cluster::{Manifest, RegistryError},
     connect::{CredentialError, CredentialStore, RegistryAuth, registry_of},
     engine::Engine,
+    sort::SharedSort,
 };
 
 /// The number of registries that a check queries at a time.
@@ -62,7 +63,7 @@ pub async fn read_image_facts(
         facts.manifests.extend(registry.manifests);
         facts.login_errors.extend(registry.login_errors);
     }
-    facts.login_errors.sort();
+    facts.login_errors.shared_sort();
     facts.login_errors.dedup();
     while let Some(read) = node_reads.join_next().await {
         facts.nodes.extend(read.ok());

@@ -23,6 +23,7 @@ use crate::{
         outbox::EventSender,
         protocol::{Event, Token},
     },
+    sort::SharedSort,
     state::{DeployedFiles, SpecHistory},
     text::shell_quote,
 };
@@ -294,7 +295,7 @@ pub(super) fn list_dir(out: &EventSender, token: Token, dir: PathBuf) {
                 Some(format!("{}{slash}", file.file_name().to_str()?))
             };
             let mut names: Vec<String> = files.filter_map(name).collect();
-            names.sort();
+            names.shared_sort();
             names
         });
         let _ = out.send(Event::Directory(token, listed.await.unwrap_or_default())).await;

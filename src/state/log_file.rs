@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::own_file::open_private;
-use crate::cluster::Timestamp;
+use crate::{cluster::Timestamp, sort::SharedSort};
 
 /// Number of daily files to retain, including today's.
 const RETENTION_DAYS: usize = 7;
@@ -51,7 +51,7 @@ impl LogFile {
         let entries = fs::read_dir(&self.dir).into_iter().flatten().flatten();
         let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
         let mut logs: Vec<String> = names.filter(|name| is_log(name)).collect();
-        logs.sort();
+        logs.shared_sort();
         for old in &logs[..logs.len().saturating_sub(RETENTION_DAYS)] {
             let _ = fs::remove_file(self.dir.join(old));
         }

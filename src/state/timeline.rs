@@ -27,6 +27,7 @@ use crate::{
     cluster::{
         Entry, EntryCategory, EntryLevel, Journal, Period, ProblemOnset, Stay, Subject, Timestamp,
     },
+    sort::SharedSort,
     triage::SuppressedProblem,
 };
 
@@ -160,7 +161,7 @@ impl History {
         entries.retain(|e: &Entry| {
             e.at >= self.retention.start(now) && e.at <= now.add_nanos(DAY_NANOS)
         });
-        entries.sort_by_key(|e| e.at);
+        entries.shared_sort_by_key(|e| e.at);
         let mut entries = deduplicate(entries);
         for entry in &mut entries {
             entry.kept = true;
@@ -347,7 +348,7 @@ fn hour(at: Timestamp) -> String {
 fn hour_files(dir: &Path) -> Vec<PathBuf> {
     let files = fs::read_dir(dir).into_iter().flatten().flatten().map(|f| f.path());
     let mut files: Vec<_> = files.filter(|f| f.extension().is_some_and(|e| e == "jsonl")).collect();
-    files.sort();
+    files.shared_sort();
     files
 }
 

@@ -3,10 +3,13 @@
 use std::{collections::HashSet, sync::Arc};
 
 use super::context::format_names;
-use crate::cluster::{
-    Affected, Node, ServiceId, Store, TaskState, services_at_risk_on, simulate_eviction,
-};
 use crate::text::pluralize;
+use crate::{
+    cluster::{
+        Affected, Node, ServiceId, Store, TaskState, services_at_risk_on, simulate_eviction,
+    },
+    sort::SharedSort,
+};
 
 /// How the loss of a node affects one service.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,7 +102,7 @@ pub fn blast_radius(store: &Store, node: &Node) -> BlastRadius {
             })
         })
         .collect();
-    services.sort_by(|a, b| {
+    services.shared_sort_by(|a, b| {
         (b.goes_down(), b.is_unschedulable, b.lost_tasks)
             .cmp(&(a.goes_down(), a.is_unschedulable, a.lost_tasks))
             .then(a.name.cmp(&b.name))

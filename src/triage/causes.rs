@@ -5,7 +5,10 @@ use std::{collections::HashMap, fmt, sync::Arc};
 use super::{
     Family, Problem, Remedy, RuleId, grouping::compare_by_impact, rules::stuck::waits_for_its_node,
 };
-use crate::cluster::{ListenFault, NetworkId, NodeId, ServiceId, Store, Subject};
+use crate::{
+    cluster::{ListenFault, NetworkId, NodeId, ServiceId, Store, Subject},
+    sort::SharedSort,
+};
 
 /// The object that causes a finding, and the reason that it does.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -148,7 +151,7 @@ fn follow_edges(store: &Store, problems: &mut [Arc<Problem>]) -> Vec<Option<usiz
     let mut edges = Vec::from_iter(edges.filter(|(_, edges)| !edges.is_empty()));
     // Services can wait for each other. The edge that would close such a cycle is dropped, and a
     // fixed order keeps the same service at the root.
-    edges.sort_by_key(|(index, _)| &problems[*index].object);
+    edges.shared_sort_by_key(|(index, _)| &problems[*index].object);
     let mut parents = vec![None; problems.len()];
     for (index, edges) in edges {
         let cause = edges.into_iter().find_map(|edge| {
@@ -224,7 +227,7 @@ pub(super) fn root_of(index: usize, parents: &[Option<usize>]) -> usize {
 }
 
 pub(super) fn add_effects(root: &mut Problem, mut effects: Vec<Arc<Problem>>) {
-    effects.sort_by(compare_by_impact);
+    effects.shared_sort_by(compare_by_impact);
     for effect in &effects {
         if let Some(remedy) = pinned_service_remedy(effect)
             && root.remedies.iter().all(|(known, _)| *known != remedy.0)
@@ -242,7 +245,7 @@ pub(super) fn add_effects(root: &mut Problem, mut effects: Vec<Arc<Problem>>) {
     let quorum = effects.iter().filter(|effect| effect.family() == Family::Quorum);
     root.remedies.splice(0..0, quorum.flat_map(|effect| effect.remedies.iter().cloned()));
     root.related.append(&mut effects);
-    root.related.sort_by(compare_by_impact);
+    root.related.shared_sort_by(compare_by_impact);
     root.render();
 }
 

@@ -3,7 +3,7 @@
 use std::{cmp::Reverse, sync::Arc, time::Duration};
 
 use super::{Problem, RuleId, Severity, urgency::rank};
-use crate::cluster::Timestamp;
+use crate::{cluster::Timestamp, sort::SharedSort};
 
 /// How long a problem counts as new.
 const NEW_PROBLEM_WINDOW: Duration = Duration::from_secs(5 * 60);
@@ -22,7 +22,7 @@ impl Problem {
 /// the newest problems.
 pub(super) fn rank_new_first(problems: &mut [Arc<Problem>], now: Timestamp) {
     rank(problems);
-    problems.sort_by_key(|problem| {
+    problems.shared_sort_by_key(|problem| {
         let new = problem.detected_at.filter(|_| problem.is_new(now));
         // Without quorum, no site can be fixed.
         let reaches_users = |p: &Problem| p.is_about_requests() || p.rule == RuleId::QuorumLost;

@@ -17,8 +17,9 @@ use super::{
     trace::{KnownCauses, trace_symptoms},
     wording::{Statement, predicate},
 };
-use crate::cluster::{
-    Disruption, DisruptionKind, Mode, Service, ServiceId, Store, Subject, Timestamp,
+use crate::{
+    cluster::{Disruption, DisruptionKind, Mode, Service, ServiceId, Store, Subject, Timestamp},
+    sort::SharedSort,
 };
 
 /// The findings for one object, each paired with its rule's index in `RULES`.
@@ -68,7 +69,7 @@ impl SubjectProblems {
             })
             .collect();
         let head = |mut problem: Problem| {
-            problem.related.sort_by(compare_by_impact);
+            problem.related.shared_sort_by(compare_by_impact);
             // Reuse the disruption found earlier, because the manager prunes the tasks that show
             // it.
             let last = last.into_iter().flat_map(|last| &last.heads);
@@ -146,7 +147,7 @@ fn add_stopped_services(
         let is_planned = store.service(&id).is_some_and(|service| is_planned_stop(service, now));
         let mut dependents = Vec::from_iter(group.into_iter().map(|head| head.problem));
         if let Some(event) = last.filter(|_| dependents.len() > 1 || is_planned) {
-            dependents.sort_by(compare_by_impact);
+            dependents.shared_sort_by(compare_by_impact);
             let mut stopped = stopped_service_problem(store, &event, &dependents);
             // The stopped service may have a symptom of its own, such as a rolled-back update.
             // That problem has the same key, and keys must be unique.
@@ -301,7 +302,7 @@ fn symptoms(store: &Store, subject: &Subject, findings: &RuleFindings) -> Option
     let mut symptoms: Vec<&(usize, Finding)> =
         findings.iter().filter(|(at, _)| RULES[*at].role == Role::Symptom).collect();
     // At equal severity, prefer an update symptom, whose message also has the replica counts.
-    symptoms.sort_by_key(|(at, f)| {
+    symptoms.shared_sort_by_key(|(at, f)| {
         let rule = &RULES[*at];
         (f.is_resolved, Reverse((f.severity, rule.family == Family::Update, rule.impact)), *at)
     });
@@ -313,7 +314,7 @@ fn symptoms(store: &Store, subject: &Subject, findings: &RuleFindings) -> Option
         findings.iter().filter(|(at, _)| is_cause(*at)).collect();
     // Prefer the cause with the newest evidence. A waiting task explains the least, so it goes
     // last.
-    causes.sort_by_key(|(at, f)| {
+    causes.shared_sort_by_key(|(at, f)| {
         let newest = f.evidence.iter().filter_map(|e| e.at).max();
         (RULES[*at].family == Family::Waiting, Reverse(newest), *at)
     });

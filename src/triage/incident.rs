@@ -16,6 +16,7 @@ use crate::{
         EnteredState, Entry, EntryCategory, EntryLevel, NodeState, Period, ServiceId, Since,
         StatePart, Store, Subject, Timestamp, describe_clock_skew,
     },
+    sort::SharedSort,
     text::{clean, format_duration, pluralize, truncate_message},
     triage::sites::site_tally,
 };
@@ -350,7 +351,7 @@ impl Incident<'_> {
             self.store.outage_causes(&node.id).iter().map(move |cause| (&node.hostname, cause))
         });
         let mut causes: Vec<_> = causes.filter(|(_, cause)| cause.lost_at >= self.since).collect();
-        causes.sort_by_key(|(hostname, cause)| (cause.lost_at, *hostname));
+        causes.shared_sort_by_key(|(hostname, cause)| (cause.lost_at, *hostname));
         if !causes.is_empty() {
             let _ = writeln!(out, "\n## Node outages\n");
         }

@@ -6,8 +6,11 @@ use super::{
     CauseEdge, Caution, Certainty, Family, Fix, Lead, Problem, Remedy, RuleId, Setting,
     differences::observe::failing_replica, fix::command_name, rules::sites::may_fail_only_for_skep,
 };
-use crate::cluster::{
-    Availability, Service, ServiceId, Store, Subject, differences, without_temporary_changes,
+use crate::{
+    cluster::{
+        Availability, Service, ServiceId, Store, Subject, differences, without_temporary_changes,
+    },
+    sort::SharedSort,
 };
 
 const MAX_NEXT_STEPS: usize = 3;
@@ -104,7 +107,7 @@ pub fn next_steps(store: &Store, problem: &Problem) -> Vec<NextStep> {
     ranked.extend(for_leads.chain(restart).map(|step| (Rank::Estimate, step)));
     ranked.retain(|(_, step)| is_justified(problem, step.remedy));
     ranked.extend(probe_step(store, problem).map(|step| (Rank::Last, step)));
-    ranked.sort_by_key(|(rank, _)| *rank);
+    ranked.shared_sort_by_key(|(rank, _)| *rank);
 
     let mut steps: Vec<NextStep> = Vec::new();
     for (_, mut step) in ranked {

@@ -6,6 +6,7 @@ use std::{sync::Arc, time::Duration};
 use super::{Onset, Problem, RuleId, Severity};
 use crate::{
     cluster::{ProblemOnset, Store, Subject, Timestamp},
+    sort::SharedSort,
     text::format_age,
 };
 
@@ -37,7 +38,7 @@ impl OnsetWriter {
         let open = problems.iter().filter(|p| p.resolved_at.is_none() && p.since != Onset::Unknown);
         let open = open.filter(|p| p.severity > Severity::Advice);
         let mut all: Vec<(String, Onset)> = open.map(|p| (p.key(), p.since)).collect();
-        all.sort_by(|a, b| a.0.cmp(&b.0));
+        all.shared_sort_by(|a, b| a.0.cmp(&b.0));
         let is_due =
             self.written_at.is_none_or(|at| at.age(now) >= REFRESH_INTERVAL) && !all.is_empty();
         if all == self.written && !is_due {

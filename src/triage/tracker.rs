@@ -21,7 +21,10 @@ use super::{
     trace::KnownCauses,
     tracked_problem::TrackedProblem,
 };
-use crate::cluster::{DirtySet, EVIDENCE_VALIDITY, ProblemOnset, Store, Subject, Timestamp};
+use crate::{
+    cluster::{DirtySet, EVIDENCE_VALIDITY, ProblemOnset, Store, Subject, Timestamp},
+    sort::SharedSort,
+};
 
 /// The number of tasks to evaluate per update. The rest is deferred to keep input responsive.
 const MAX_TASKS_PER_UPDATE: usize = 1_000;
@@ -638,7 +641,7 @@ impl Triage {
     /// Returns the acknowledged and muted problems for persisting.
     pub fn suppressed(&self) -> Vec<SuppressedProblem> {
         let mut all: Vec<SuppressedProblem> = self.suppressed.values().cloned().collect();
-        all.sort_by(|a, b| a.key.cmp(&b.key));
+        all.shared_sort_by(|a, b| a.key.cmp(&b.key));
         all
     }
 

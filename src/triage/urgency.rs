@@ -3,6 +3,7 @@
 use std::{cmp::Reverse, sync::Arc};
 
 use super::{Problem, RuleId, Severity, preceding_change::may_be_caused_by_dependency};
+use crate::sort::SharedSort;
 
 /// A sort key that puts the most urgent problem first. It does not depend on observed history, so
 /// a new session sorts problems the same way as a long-running one.
@@ -54,7 +55,7 @@ impl Problem {
 /// Sorts problems by urgency within these groups: active, suppressed, advice, resolved.
 pub(crate) fn rank(problems: &mut [Arc<Problem>]) {
     // Computing a key visits the grouped problems, so it is done only once for each problem.
-    problems.sort_by_cached_key(|p| {
+    problems.shared_sort_by_cached_key(|p| {
         let group = (p.resolved_at.is_some(), p.severity == Severity::Advice, p.is_suppressed());
         let (urgency, object, rule) = p.urgency();
         (group, Reverse(p.resolved_at), urgency, object.to_owned(), rule)

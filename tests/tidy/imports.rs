@@ -10,9 +10,10 @@ use syn::visit::Visit;
 use crate::{SOURCES, root, source_files};
 
 /// Each layer and the modules that it may import. `main`, `cli` and `commands` connect the layers
-/// and may import anything. Every layer may import `background`.
+/// and may import anything. Every layer may import `background` and `sort`.
 const ALLOWED_IMPORTS: &[(&str, &[&str])] = &[
     ("background", &[]),
+    ("sort", &[]),
     ("text", &[]),
     ("grant", &[]),
     ("https", &[]),
@@ -289,7 +290,7 @@ fn layers_import_only_allowed_modules() {
             let (head, first_two) = (path[0].as_str(), path[..path.len().min(2)].join("::"));
             let inside = path.iter().map(String::as_str).zip(layer.split("/")).all(|(a, b)| a == b);
             let allowed = inside
-                || head == "background"
+                || ["background", "sort"].contains(&head)
                 || allowed_imports.iter().any(|m| *m == head || *m == first_two);
             if !allowed {
                 violations.push(format!("{name} imports {}", path.join("::")));

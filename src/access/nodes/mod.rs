@@ -25,6 +25,7 @@ use crate::{
         prompts::{PendingLogin, can_prompt, request_logins},
     },
     engine::{Engine, TaskExit},
+    sort::SharedSort,
 };
 
 /// The reason that a node's engine can't be used.
@@ -168,7 +169,7 @@ impl NodeEngines {
         let results = join_all(nodes.iter().map(|node| self.engine(node))).await;
         let mut logins =
             Vec::from_iter(results.into_iter().filter_map(|result| result.err()?.login));
-        logins.sort_by(|a, b| a.name.cmp(&b.name));
+        logins.shared_sort_by(|a, b| a.name.cmp(&b.name));
         logins.dedup();
         if !logins.is_empty() {
             request_logins(logins).await;

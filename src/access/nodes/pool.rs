@@ -17,6 +17,7 @@ use crate::{
     cluster::{Machine, NodeId},
     connect::prompts::PendingLogin,
     engine::{Engine, EngineError, TaskExit},
+    sort::SharedSort,
 };
 
 /// The pool's timeouts and intervals.
@@ -182,7 +183,7 @@ where
             NodeRequest::PendingLogins(reply) => {
                 let mut logins =
                     Vec::from_iter(self.nodes.values().filter_map(NodeEntry::pending_login));
-                logins.sort_by(|a, b| a.name.cmp(&b.name));
+                logins.shared_sort_by(|a, b| a.name.cmp(&b.name));
                 let _ = reply.send(logins);
             }
             NodeRequest::Retry => {

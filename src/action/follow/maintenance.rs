@@ -21,6 +21,7 @@ use crate::{
     cluster::{
         Availability, Mode, Service, ServiceId, Store, Timestamp, same_spec, simulate_eviction,
     },
+    sort::SharedSort,
     text::name_list,
 };
 
@@ -157,7 +158,7 @@ impl MaintenanceTracker {
         let replicated = services.filter(|service| matches!(service.mode, Mode::Replicated(_)));
         let mut states: Vec<_> =
             replicated.map(|service| ServiceState::of(service, store)).collect();
-        states.sort_by(|a, b| a.name.cmp(&b.name));
+        states.shared_sort_by(|a, b| a.name.cmp(&b.name));
         states
     }
 

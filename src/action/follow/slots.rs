@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::cluster::{
-    IdleState, Mode, NodeState, Service, SlotKey, Store, Task, TaskState, Timestamp, may_run,
+use crate::{
+    cluster::{
+        IdleState, Mode, NodeState, Service, SlotKey, Store, Task, TaskState, Timestamp, may_run,
+    },
+    sort::SharedSort,
 };
 
 /// Maximum number of slots for which per-slot progress bars are shown.
@@ -164,7 +167,7 @@ fn bars(service: &Service, store: &Store, slots: &Slots<'_>, total: u64) -> Vec<
                 state: slot_task.task.state.clone(),
             })
             .collect();
-        bars.sort_by(|a, b| a.label.cmp(&b.label));
+        bars.shared_sort_by(|a, b| a.label.cmp(&b.label));
         return bars;
     }
     // Scaling down leaves gaps in the slot numbers.

@@ -35,7 +35,7 @@ pub mod task;
 pub mod transfer;
 mod warning;
 
-use crate::action::spec::rebase::rebase;
+use crate::{action::spec::rebase::rebase, sort::SharedSort};
 pub use document::{Document, DocumentError, ReadBack};
 pub use editable::{from_editable, locate_refusal, to_editable};
 pub(in crate::action) use effects::placement::explain_shortage;
@@ -442,7 +442,7 @@ impl Plan {
         if let Some(lists) = store.unavailable().essential_names() {
             plan.warnings.insert(0, Risk::IncompleteData { lists }.into());
         }
-        plan.warnings.sort_by_key(|warning| Reverse(warning.severity()));
+        plan.warnings.shared_sort_by_key(|warning| Reverse(warning.severity()));
         let verb = change.verb();
         plan.title = match (plan.steps.as_slice(), documents) {
             ([], [document]) => format!("{verb} {}", document.name),
@@ -476,7 +476,7 @@ impl Plan {
             self.confirm = ConfirmMode::Type(self.confirm_name());
         }
         self.warnings.push(risk.into());
-        self.warnings.sort_by_key(|warning| Reverse(warning.severity()));
+        self.warnings.shared_sort_by_key(|warning| Reverse(warning.severity()));
     }
 
     /// Returns true if there is nothing to apply.

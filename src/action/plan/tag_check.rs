@@ -16,6 +16,7 @@ use crate::{
         ImageInUse, Manifest, NodeId, NodeListings, RegistryError, Service, ServiceId, Store,
         StoredImage, Task, reference_key,
     },
+    sort::SharedSort,
     text::{name_list, pluralize},
 };
 
@@ -120,7 +121,7 @@ impl TagCheck {
     pub fn all(store: &Store, facts: &ImageFacts) -> Vec<Self> {
         let services = store.services().filter(|s| s.is_unreadable || !s.image.is_empty());
         let mut checks: Vec<Self> = services.map(|s| Self::new(s, store, facts)).collect();
-        checks.sort_by(|a, b| (a.status, &a.name).cmp(&(b.status, &b.name)));
+        checks.shared_sort_by(|a, b| (a.status, &a.name).cmp(&(b.status, &b.name)));
         checks
     }
 
@@ -246,7 +247,7 @@ impl TaskImages {
         if !store.tasks_known() {
             result.unverified += service.counts.as_ref().map_or(1, |c| c.running as usize);
         }
-        result.stale.sort();
+        result.stale.shared_sort();
         result
     }
 }

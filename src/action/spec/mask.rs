@@ -4,6 +4,7 @@ use serde_json::{Map, Value};
 
 use crate::{
     cluster::{SECRET_PLACEHOLDER, looks_secret},
+    sort::SharedSort,
     text::shell_quote,
 };
 
@@ -78,7 +79,7 @@ pub fn collect_secrets(before: &Value, after: &Value) -> Vec<String> {
     secrets.extend(mask_numbered(&mut after.clone()));
     secrets.retain(|secret| secret.len() >= MIN_SEARCHED_SECRET_LEN);
     // Sort the longest first, because a secret may contain a shorter one.
-    secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
+    secrets.shared_sort_by_key(|secret| std::cmp::Reverse(secret.len()));
     secrets.dedup();
     secrets
 }

@@ -6,7 +6,10 @@ use super::{
     engine_restart::ended_by_engine_restart,
     slots::{SlotHistory, TaskHistory, slot_range},
 };
-use crate::cluster::{Clock, Service, Store, Task, TaskHealthCheck, TaskId, TaskState, Timestamp};
+use crate::{
+    cluster::{Clock, Service, Store, Task, TaskHealthCheck, TaskId, TaskState, Timestamp},
+    sort::SharedSort,
+};
 
 /// How long a failure remains relevant. This is also the longest gap within a crash loop.
 pub const RECENT_WINDOW: Duration = Duration::from_secs(15 * 60);
@@ -87,7 +90,7 @@ impl<'t> ServiceHistory<'t> {
                 && !ended_by_engine_restart(task, tasks.slot(task.slot_key()), store, limits.grace)
         };
         let mut failures: Vec<&Task> = all().filter(is_failure).collect();
-        failures.sort_by_key(|task| (Reverse(task.since), &task.id));
+        failures.shared_sort_by_key(|task| (Reverse(task.since), &task.id));
         // Run times vary on a busy node, so one premature exit makes all exits count. Unless it is
         // a server, a service that also has real failures is judged by those alone.
         let exits_are_crashes = (failures.is_empty() || service.is_server())
@@ -316,7 +319,7 @@ impl<'t> ServiceHistory<'t> {
             return None;
         }
         let mut crashes: Vec<&Task> = streaks.iter().copied().flatten().map(|c| c.task).collect();
-        crashes.sort_by_key(|task| (Reverse(task.since), &task.id));
+        crashes.shared_sort_by_key(|task| (Reverse(task.since), &task.id));
         let started_at = crashes.last()?.since;
         // Skip the first crash of each slot, because that task may have been healthy for long.
         let retries = streaks.iter().flat_map(|streak| &streak[..streak.len() - 1]);
@@ -355,7 +358,7 @@ fn count_within(crashes: &[Crash<'_>], period: Duration, clock: &Clock) -> usize
 fn regular_interval(crashes: &[Crash<'_>]) -> Option<Duration> {
     let gap = |pair: &[Crash<'_>]| Some(pair[1].task.since?.age(pair[0].task.since?));
     let mut gaps: Vec<Duration> = crashes.windows(2).filter_map(gap).collect();
-    gaps.sort();
+    gaps.shared_sort();
     (*gaps.last()? <= gaps.first()?.saturating_mul(2)).then(|| gaps[gaps.len() / 2])
 }
 

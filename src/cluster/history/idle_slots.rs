@@ -6,9 +6,12 @@ use std::{cmp::Reverse, time::Duration};
 use hashbrown::HashMap;
 
 use super::slots::{SlotHistory, TaskHistory};
-use crate::cluster::{
-    Mode, RestartCondition, Service, ServiceId, SlotKey, Store, Task, TaskHealthCheck, TaskState,
-    Timestamp,
+use crate::{
+    cluster::{
+        Mode, RestartCondition, Service, ServiceId, SlotKey, Store, Task, TaskHealthCheck,
+        TaskState, Timestamp,
+    },
+    sort::SharedSort,
 };
 
 /// The task count above which a service's idle slots are not recounted while a list is streaming.
@@ -111,7 +114,7 @@ impl<'t> TaskHistory<'t> {
             // A scale-down can leave a slot with only old tasks, which looks the same as a drained
             // slot. Count only as many stopped slots as the service is missing, newest first.
             let slots = self.slots().filter(|slot| slot.tasks().any(occupies_slot)).count();
-            stopped.sort_by_key(|task| (Reverse(task.since), task.slot));
+            stopped.shared_sort_by_key(|task| (Reverse(task.since), task.slot));
             let replicas = usize::try_from(replicas).unwrap_or(usize::MAX);
             stopped.truncate(replicas.saturating_sub(slots - stopped.len()));
             idle.extend(stopped.into_iter().map(|task| (task.slot_key(), IdleState::GivenUp)));

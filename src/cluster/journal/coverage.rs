@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{Entry, EntryCategory, EntryLevel, Journal, Subject};
 use crate::{
     cluster::{Store, Timestamp},
+    sort::SharedSort,
     text::format_duration,
 };
 
@@ -36,7 +37,7 @@ impl Period {
     /// Sorts `periods`, and joins those that have no gap between them.
     pub fn merge(mut periods: Vec<Self>) -> Vec<Self> {
         periods.retain(|period| period.from <= period.to);
-        periods.sort();
+        periods.shared_sort();
         periods.dedup_by(|later, earlier| {
             let is_adjacent = earlier.to.age(later.from) < MIN_GAP;
             if is_adjacent {

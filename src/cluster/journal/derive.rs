@@ -3,11 +3,14 @@
 use serde_json::{Map, Value, json};
 
 use super::maintenance::{has_same_own_labels, is_move, is_paused_for_drain};
-use crate::cluster::{
-    Availability, EngineEvent, EntryLevel, Mode, Node, NodeId, NodeState, Reachability, Role,
-    Service, ServiceId, Store, Subject, Task, TaskState, Timestamp, UpdateState, changes,
-    differences,
-    journal::{Disruption, DisruptionKind, EnteredState, Entry, EntryCategory, NewEntry},
+use crate::{
+    cluster::{
+        Availability, EngineEvent, EntryLevel, Mode, Node, NodeId, NodeState, Reachability, Role,
+        Service, ServiceId, Store, Subject, Task, TaskState, Timestamp, UpdateState, changes,
+        differences,
+        journal::{Disruption, DisruptionKind, EnteredState, Entry, EntryCategory, NewEntry},
+    },
+    sort::SharedSort,
 };
 
 /// The maximum number of past task failures to add to the journal. The newest are kept.
@@ -228,7 +231,7 @@ impl Store {
         let failed = self.tasks().filter(|t| t.failed());
         let mut failed: Vec<(Timestamp, &Task)> =
             failed.filter_map(|t| Some((t.since?, t))).collect();
-        failed.sort_by_key(|(since, _)| std::cmp::Reverse(*since));
+        failed.shared_sort_by_key(|(since, _)| std::cmp::Reverse(*since));
         failed.truncate(MAX_BACKFILLED_FAILURES);
         for (since, task) in failed {
             let (text, _) = self.task_text(None, task);

@@ -19,7 +19,7 @@ use super::{
     ConfigId, ContainerId, NetworkId, NodeId, SecretId, ServiceId, TaskId, TaskState, Timestamp,
     UpdateState,
 };
-use crate::text::truncate_message;
+use crate::{sort::SharedSort, text::truncate_message};
 
 pub use coverage::Period;
 pub use observations::{
@@ -411,7 +411,7 @@ impl Journal {
             self.next += 1;
         }
         fresh.extend(std::mem::take(&mut self.entries));
-        fresh.sort_by_key(Entry::key);
+        fresh.shared_sort_by_key(Entry::key);
         super::site_status::drop_repeated_site_events(&mut fresh);
         fresh.drain(..fresh.len().saturating_sub(Self::MAX_ENTRIES));
         self.entries = fresh.into();
@@ -439,7 +439,7 @@ impl Journal {
     /// Restores chronological order. Call this after adding a batch of entries.
     pub fn sort_if_needed(&mut self) {
         if std::mem::take(&mut self.is_unordered) {
-            self.entries.make_contiguous().sort_by_key(Entry::key);
+            self.entries.make_contiguous().shared_sort_by_key(Entry::key);
         }
     }
 

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::text::{format_bytes, format_cpus};
+use crate::{
+    sort::SharedSort,
+    text::{format_bytes, format_cpus},
+};
 
 /// A kind of resource.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -75,7 +78,7 @@ impl Resources {
             Some((_, sum)) => *sum = sum.saturating_add(n),
             None => {
                 self.generic.push((kind.clone(), n));
-                self.generic.sort();
+                self.generic.shared_sort();
             }
         }
     }

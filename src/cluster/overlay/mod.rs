@@ -16,6 +16,7 @@ pub use self::probe::{
     PingResult, ProbeOutput, ProbeRun, ProbeTargets, ServiceTarget, TaskTarget, VipResult,
 };
 use super::{Network, NetworkId, Node, NodeId, NodeState, Store, Task, TaskId};
+use crate::sort::SharedSort;
 
 /// The number of networks whose peers are watched in a Swarm that has no ingress network.
 const MAX_WATCHED_NETWORKS: usize = 4;
@@ -82,7 +83,7 @@ impl Task {
 /// ingress network, so no other network is needed if it exists.
 pub fn peer_networks<'n>(networks: impl Iterator<Item = &'n Network>) -> Vec<NetworkId> {
     let mut overlays: Vec<&Network> = networks.filter(|network| network.is_overlay()).collect();
-    overlays.sort_by_key(|network| (!network.ingress, network.created));
+    overlays.shared_sort_by_key(|network| (!network.ingress, network.created));
     let has_ingress = overlays.first().is_some_and(|network| network.ingress);
     overlays.truncate(if has_ingress { 1 } else { MAX_WATCHED_NETWORKS });
     overlays.into_iter().map(|network| network.id.clone()).collect()
@@ -92,7 +93,7 @@ impl Store {
     /// Returns the overlay networks, sorted by name.
     pub fn overlay_networks(&self) -> Vec<&Network> {
         let mut overlays: Vec<&Network> = self.networks().filter(|n| n.is_overlay()).collect();
-        overlays.sort_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));
+        overlays.shared_sort_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));
         overlays
     }
 
@@ -132,7 +133,7 @@ impl Store {
             node.state == NodeState::Ready && (network.ingress || hosts.contains(&node.id))
         };
         let mut members: Vec<&Node> = self.nodes().filter(is_member).collect();
-        members.sort_by(|a, b| (&a.hostname, &a.id).cmp(&(&b.hostname, &b.id)));
+        members.shared_sort_by(|a, b| (&a.hostname, &a.id).cmp(&(&b.hostname, &b.id)));
         members
     }
 

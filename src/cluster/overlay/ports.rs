@@ -6,7 +6,10 @@ use std::{
 };
 
 use super::ProbeOutput;
-use crate::cluster::{NodeId, NodeState, PublishMode, ServiceId, Store};
+use crate::{
+    cluster::{NodeId, NodeState, PublishMode, ServiceId, Store},
+    sort::SharedSort,
+};
 
 /// The maximum number of ports that are tested.
 const MAX_PORTS: usize = 48;
@@ -48,7 +51,7 @@ impl PortTargets {
                 ports.extend(tcp.map(|port| (port, service)));
             }
         }
-        ports.sort_by_key(|(port, service)| (port.published, &service.name));
+        ports.shared_sort_by_key(|(port, service)| (port.published, &service.name));
         let omitted = ports.len().saturating_sub(MAX_PORTS);
         let ports = ports.into_iter().take(MAX_PORTS).map(|(port, service)| {
             let is_mesh = port.mode != PublishMode::Host;

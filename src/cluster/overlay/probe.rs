@@ -7,7 +7,10 @@ use std::{
 };
 
 use super::{ConnectResult, StandaloneContainer, ports::parse_socket};
-use crate::cluster::{EndpointMode, Network, NetworkId, NodeId, Service, ServiceId, Store, TaskId};
+use crate::{
+    cluster::{EndpointMode, Network, NetworkId, NodeId, Service, ServiceId, Store, TaskId},
+    sort::SharedSort,
+};
 
 /// The maximum number of tasks that one probe pings.
 const MAX_TASKS: usize = 128;
@@ -67,9 +70,9 @@ impl ProbeTargets {
             }
         }
         // Take one task from each node in turn, so that the limit leaves out no node.
-        tasks.sort_by_key(|task| task.address);
+        tasks.shared_sort_by_key(|task| task.address);
         let mut counts: HashMap<NodeId, usize> = HashMap::new();
-        tasks.sort_by_cached_key(|task| {
+        tasks.shared_sort_by_cached_key(|task| {
             *counts.entry(task.node.clone()).and_modify(|count| *count += 1).or_default()
         });
         let mut containers: Vec<_> = store.standalone_containers(&network.id).cloned().collect();

@@ -15,8 +15,11 @@ use std::{
 use serde_json::Value;
 
 use super::{is_eligible, supports_platform};
-use crate::cluster::{
-    Availability, Node, NodeId, NodeState, PublishMode, Resources, Service, Store, spec::items,
+use crate::{
+    cluster::{
+        Availability, Node, NodeId, NodeState, PublishMode, Resources, Service, Store, spec::items,
+    },
+    sort::SharedSort,
 };
 
 /// The number of spread preferences that are considered.
@@ -198,7 +201,7 @@ impl<'s> Balancer<'s> {
             NodeLoad { node, free: store.free_on(node), tasks: tasks().count() as u64, host_ports }
         };
         let mut loads: Vec<NodeLoad<'s>> = store.nodes().map(load).collect();
-        loads.sort_by_key(|load| (load.node.hostname.clone(), load.node.id.clone()));
+        loads.shared_sort_by_key(|load| (load.node.hostname.clone(), load.node.id.clone()));
         Self { store, loads }
     }
 

@@ -4,9 +4,12 @@
 use std::{collections::HashMap, sync::Arc};
 
 use super::{may_run, supports_platform, unmet_constraint};
-use crate::cluster::{
-    Availability, Mode, Node, NodeId, Port, PublishMode, Resource, Resources, Service, ServiceId,
-    Store, Task, TaskState,
+use crate::{
+    cluster::{
+        Availability, Mode, Node, NodeId, Port, PublishMode, Resource, Resources, Service,
+        ServiceId, Store, Task, TaskState,
+    },
+    sort::SharedSort,
 };
 
 /// What happens to a service's existing tasks while new tasks are placed.
@@ -166,7 +169,7 @@ fn limits(service: &Service, candidates: &[Candidate<'_>]) -> Vec<CapacityLimit>
         service.reserved.amounts().filter_map(resource_limit).collect();
     limits.extend((service.max_per_node > 0).then_some(CapacityLimit::MaxPerNode));
     let mut ports: Vec<u32> = host_ports(service).map(|port| port.published).collect();
-    ports.sort();
+    ports.shared_sort();
     ports.dedup();
     limits.extend(ports.into_iter().map(CapacityLimit::Port));
     limits

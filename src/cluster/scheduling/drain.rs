@@ -6,9 +6,12 @@ use std::{
 };
 
 use super::{NoRestart, is_eligible, no_restart, supports_platform, unmet_constraint};
-use crate::cluster::{
-    Availability, Node, NodeId, NodeState, PublishMode, Resources, Service, ServiceId, Store, Task,
-    TaskState, current_spec_failure,
+use crate::{
+    cluster::{
+        Availability, Node, NodeId, NodeState, PublishMode, Resources, Service, ServiceId, Store,
+        Task, TaskState, current_spec_failure,
+    },
+    sort::SharedSort,
 };
 
 /// The effect of an eviction on one service.
@@ -89,7 +92,7 @@ pub fn simulate_eviction(
     let on_node = store.tasks_on(&node.id);
     let on_node = on_node.map(|task| pending_replacement(task, node, store).unwrap_or(task));
     let mut tasks: Vec<&Task> = on_node.filter(is_affected).collect();
-    tasks.sort_by_key(|t| {
+    tasks.shared_sort_by_key(|t| {
         let size = (t.spec.reserved.memory, t.spec.reserved.nano_cpus);
         (t.is_in_restart_delay(), std::cmp::Reverse(size), &t.id)
     });

@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use crate::cluster::{Mode, NodeId, Service, ServiceId, Store};
+use crate::{
+    cluster::{Mode, NodeId, Service, ServiceId, Store},
+    sort::SharedSort,
+};
 
 /// The effect on a service of losing one node, before its tasks are rescheduled.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,7 +78,7 @@ pub fn services_at_risk_on(store: &Store, node: &NodeId) -> Vec<(ServiceId, Node
     };
     let mut impacts: Vec<(&str, ServiceId, NodeLossImpact)> =
         services.into_iter().filter_map(loss).collect();
-    impacts.sort_by(|a, b| a.0.cmp(b.0).then_with(|| a.1.cmp(&b.1)));
+    impacts.shared_sort_by(|a, b| a.0.cmp(b.0).then_with(|| a.1.cmp(&b.1)));
     impacts.into_iter().map(|(_, id, loss)| (id, loss)).collect()
 }
 
@@ -83,7 +86,7 @@ pub fn services_at_risk_on(store: &Store, node: &NodeId) -> Vec<(ServiceId, Node
 /// name.
 pub fn services_at_risk(store: &Store) -> Vec<(ServiceId, NodeLossImpact)> {
     let mut services: Vec<&Service> = store.services().collect();
-    services.sort_by(|a, b| a.name.cmp(&b.name).then_with(|| a.id.cmp(&b.id)));
+    services.shared_sort_by(|a, b| a.name.cmp(&b.name).then_with(|| a.id.cmp(&b.id)));
     let worst_case =
         |service: &Service| Some((service.id.clone(), worst_node_loss(store, service)?));
     services.into_iter().filter_map(worst_case).collect()

@@ -9,7 +9,10 @@ use std::{
     collections::{BTreeMap, HashMap},
 };
 
-use crate::cluster::{Mode, NodeId, Service, ServiceId, Store, Task};
+use crate::{
+    cluster::{Mode, NodeId, Service, ServiceId, Store, Task},
+    sort::SharedSort,
+};
 
 /// Go's sort keeps equally ranked slots in order only up to this length.
 const MAX_STABLE_SLOTS: usize = 12;
@@ -31,7 +34,7 @@ pub fn occupied_slots<'s>(store: &'s Store, service: &Service) -> Slots<'s> {
     let mut slots = wanted_slots(store, &service.id);
     let Mode::Replicated(replicas) = service.mode else { return slots };
     let mut ended: Vec<&Task> = store.tasks_of(&service.id).filter(|t| !t.is_wanted()).collect();
-    ended.sort_by_key(|task| Reverse(task.created));
+    ended.shared_sort_by_key(|task| Reverse(task.created));
     for task in ended {
         if (slots.len() as u64) < replicas {
             slots.entry(task.slot).or_insert_with(|| vec![task]);
@@ -46,7 +49,7 @@ fn ranked(store: &Store, slots: &Slots<'_>) -> Vec<(usize, u64)> {
         tasks.iter().filter(|task| task.is_wanted() && store.is_running(task)).count() as u64
     };
     let mut slots: Vec<_> = slots.values().map(|tasks| (running(tasks), tasks)).collect();
-    slots.sort_by_key(|(running, _)| *running == 0);
+    slots.shared_sort_by_key(|(running, _)| *running == 0);
     let mut on_node: HashMap<&NodeId, usize> = HashMap::new();
     let mut order = Vec::new();
     for (running, tasks) in slots {
@@ -55,7 +58,7 @@ fn ranked(store: &Store, slots: &Slots<'_>) -> Vec<(usize, u64)> {
             .map_or(usize::MAX, |node| *on_node.entry(node).and_modify(|n| *n += 1).or_insert(1));
         order.push((rank, running));
     }
-    order.sort_by_key(|(rank, _)| *rank);
+    order.shared_sort_by_key(|(rank, _)| *rank);
     order
 }
 
@@ -71,7 +74,7 @@ pub fn stopped_by_scaling(store: &Store, service: &ServiceId, replicas: u64) -> 
 pub fn is_safe_to_scale_down(store: &Store, slots: &Slots<'_>, replicas: u64) -> bool {
     let mut order = ranked(store, slots);
     if order.len() > MAX_STABLE_SLOTS {
-        order.sort();
+        order.shared_sort();
     }
     let retained = usize::try_from(replicas).unwrap_or(usize::MAX).min(order.len());
     let (kept, removed) = order.split_at(retained);

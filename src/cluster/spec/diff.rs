@@ -13,7 +13,10 @@ use super::{
     normalize::{same_field, with_implied_fields},
     path::{child_path, field_names, items, plain_text},
 };
-use crate::cluster::{IMAGE_LABEL, SECRET_PLACEHOLDER, looks_secret};
+use crate::{
+    cluster::{IMAGE_LABEL, SECRET_PLACEHOLDER, looks_secret},
+    sort::SharedSort,
+};
 
 /// Maximum length of a displayed value. A longer value is only reported as changed.
 const MAX_VALUE_LEN: usize = 40;
@@ -60,7 +63,7 @@ pub fn describe_differences(before: &Value, after: &Value) -> Vec<Difference> {
         let (before, after) = (without_image_label(before), without_image_label(after));
         diff_section("", Field::root(), &before, &after, &mut found);
     }
-    found.sort_by_key(|difference| difference.topic);
+    found.shared_sort_by_key(|difference| difference.topic);
     found
 }
 

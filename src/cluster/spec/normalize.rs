@@ -9,6 +9,7 @@
 use serde_json::{Map, Value};
 
 use super::field::{Field, Implied, Kind};
+use crate::sort::SharedSort;
 
 /// Returns true if `value` is null, false, zero or empty.
 fn is_empty(value: &Value) -> bool {
@@ -57,7 +58,7 @@ fn normalize_value(field: &Field, value: &Value) -> Value {
         }
         Value::Array(items) => {
             let mut items: Vec<&Value> = items.iter().collect();
-            items.sort_by_cached_key(|item| sort_key(field, item));
+            items.shared_sort_by_cached_key(|item| sort_key(field, item));
             let normalized = items.into_iter().map(|item| match item {
                 Value::Object(_) => normalize_value(field.item(), item),
                 _ => item.clone(),

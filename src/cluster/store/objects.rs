@@ -4,9 +4,12 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use super::{DataKind, Store};
-use crate::cluster::{
-    Config, ConfigId, Drift, Network, NetworkId, NodeId, Relations, Secret, SecretId, Service,
-    ServiceId, Stack, StatePart, Subject, Task, Timestamp, Volume,
+use crate::{
+    cluster::{
+        Config, ConfigId, Drift, Network, NetworkId, NodeId, Relations, Secret, SecretId, Service,
+        ServiceId, Stack, StatePart, Subject, Task, Timestamp, Volume,
+    },
+    sort::SharedSort,
 };
 
 /// The combined progress of a stack's services.
@@ -264,7 +267,7 @@ impl Store {
         let ran = tasks.filter(has_run).filter(mounts);
         let nodes: BTreeSet<&NodeId> = ran.filter_map(|task| task.node.as_ref()).collect();
         let mut nodes: Vec<&NodeId> = nodes.into_iter().collect();
-        nodes.sort_by(|a, b| self.hostname(a).cmp(self.hostname(b)).then_with(|| a.cmp(b)));
+        nodes.shared_sort_by(|a, b| self.hostname(a).cmp(self.hostname(b)).then_with(|| a.cmp(b)));
         nodes
     }
 

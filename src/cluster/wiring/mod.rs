@@ -36,7 +36,7 @@ pub use self::{
     },
 };
 use super::{Mode, Network, NetworkId, Node, Port, PublishMode, Service, ServiceId, Store};
-use crate::text::name_list;
+use crate::{sort::SharedSort, text::name_list};
 
 /// A network, as far as it matters for names and routes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -213,7 +213,7 @@ impl Wiring {
         services.sort_unstable_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));
         let mut routes = traefik::routes(topology, &services);
         hosts::add_routes(topology, &services, &mut routes);
-        routes.sort_by_cached_key(Route::address);
+        routes.shared_sort_by_cached_key(Route::address);
         let first_port = routes.len();
         for service in &services {
             routes.extend(service.ports.iter().filter(|port| port.published > 0).map(|port| {
@@ -225,7 +225,7 @@ impl Wiring {
                 }
             }));
         }
-        routes[first_port..].sort_by_key(|route| match &route.entrance {
+        routes[first_port..].shared_sort_by_key(|route| match &route.entrance {
             Entrance::Port(port) => port.published,
             Entrance::Router(_) => 0,
         });
@@ -398,7 +398,7 @@ impl Store {
         let proxy = router.and_then(|router| self.service(router.proxy.as_ref()?));
         let mut faults = proxy.map(|proxy| self.proxy_faults(proxy)).unwrap_or_default();
         faults.extend(route.faults.iter().cloned());
-        faults.sort_by_key(|fault| std::cmp::Reverse(fault.effect));
+        faults.shared_sort_by_key(|fault| std::cmp::Reverse(fault.effect));
         faults
     }
 

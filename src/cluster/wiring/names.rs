@@ -7,7 +7,7 @@
 use hashbrown::HashMap;
 
 use super::{Dependency, Effect, Fault, FaultKind, HostReference, NetworkFacts, Route, Topology};
-use crate::cluster::Service;
+use crate::{cluster::Service, sort::SharedSort};
 
 /// The services that hold each lowercase name, with the network on which they hold it.
 pub(super) struct Names<'a> {
@@ -71,7 +71,7 @@ impl<'a> Topology<'a> {
     /// Resolves a name for `client`. Returns `None` for its own names and for external hosts.
     pub fn resolve(&'a self, client: &Service, name: &HostReference) -> Option<Resolution<'a>> {
         let mut services = self.services.clone();
-        services.sort_by_key(|service| &service.name);
+        services.shared_sort_by_key(|service| &service.name);
         Names::new(self, &services).resolve(client, name)
     }
 }
@@ -117,7 +117,7 @@ impl<'a> Names<'a> {
         }
         let fault = |kind, effect| Some(Fault::new(client, kind, effect));
         let mut networks = self.topology.networks_of(client)?;
-        networks.sort_by_key(|network| (network.is_internal, &network.name));
+        networks.shared_sort_by_key(|network| (network.is_internal, &network.name));
         let first_answer = |has_tasks: bool| {
             networks.iter().find_map(|network| {
                 let here = holders.iter().filter(|(service, on)| {

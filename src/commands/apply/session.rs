@@ -11,6 +11,7 @@ use crate::{
     commands::shared::{output::print_notices, read_swarms::now},
     grant::ClusterNo,
     session::{Command, ConnectionStatus, Driver, Event, SessionConfig, SessionEvent, Sessions},
+    sort::SharedSort,
 };
 
 /// The interval between checks of the tracked services while no event arrives.
@@ -101,7 +102,7 @@ impl Session {
         let store = Some(&self.store).filter(|_| self.is_connected && self.has_listed_services);
         driver.advance(store, self.now()).into_iter().for_each(|command| self.send(command));
         let mut services = driver.watched(&self.store);
-        services.sort();
+        services.shared_sort();
         services.dedup();
         // After a failure, the driver may still wait for a task's error.
         if services != self.watched && !services.is_empty() {

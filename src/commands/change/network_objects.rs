@@ -23,6 +23,7 @@ use crate::{
         },
     },
     connect::ClusterSelection,
+    sort::SharedSort,
     state::History,
     text::clean,
 };
@@ -44,7 +45,7 @@ pub async fn list(choice: ClusterSelection, args: &ListArgs) -> Result<u8> {
     let store = &loaded.store;
     ensure!(store.has_list(StatePart::Networks), "can't read the list of networks");
     let mut networks: Vec<&Network> = store.networks().filter(|n| is_match(n, store)).collect();
-    networks.sort_by_key(|network| (&network.name, &network.id));
+    networks.shared_sort_by_key(|network| (&network.name, &network.id));
     let networks = networks.into_iter();
     print(&if args.quiet {
         id_lines(networks.map(|network| network.id.as_str()))
@@ -107,7 +108,7 @@ pub async fn remove(
             let id = &network.with_context(|| format!("no such Swarm network: {name}"))?.id;
             targets.push(Target::Object(StackObject::Network, id.to_string()));
         }
-        targets.sort();
+        targets.shared_sort();
         targets.dedup();
         Ok(targets)
     };

@@ -32,6 +32,7 @@ use crate::{
     },
     connect::{ClusterSelection, ClusterTarget},
     grant::ClusterNo,
+    sort::SharedSort,
     state::History,
     text::{clean, format_bytes},
 };
@@ -153,7 +154,7 @@ pub async fn list(choice: ClusterSelection, json: bool) -> Result<u8> {
             Err(error) => skipped.push((node, store.node_label(node), error)),
         }
     }
-    rows.sort_by_key(|row| row.copy.name.clone());
+    rows.shared_sort_by_key(|row| row.copy.name.clone());
     let mut notices: Vec<String> =
         skipped.iter().map(|(_, host, error)| format!("{host}: {error}")).collect();
     if !store.has_list(StatePart::Configs) {

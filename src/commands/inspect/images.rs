@@ -16,6 +16,7 @@ use crate::{
     },
     connect::{ClusterSelection, ClusterTarget},
     engine::Engine,
+    sort::SharedSort,
     state::SpecHistory,
     text::{clean, format_age, format_bytes, name_list},
 };
@@ -122,7 +123,7 @@ pub fn select_nodes(store: &Store, names: &[String]) -> Result<Vec<NodeId>> {
     if names.is_empty() {
         nodes.extend(store.nodes().map(|node| node.id.clone()));
     }
-    nodes.sort_by_cached_key(|node| (store.hostname(node).to_owned(), node.clone()));
+    nodes.shared_sort_by_cached_key(|node| (store.hostname(node).to_owned(), node.clone()));
     nodes.dedup();
     Ok(nodes)
 }

@@ -15,6 +15,7 @@ use crate::{
     },
     connect::ClusterSelection,
     session::SampleSources,
+    sort::SharedSort,
     text::clean,
 };
 
@@ -85,7 +86,7 @@ impl Report<'_> {
             TopOrder::Memory => Metric::Memory,
             TopOrder::Cpu => Metric::Cpu,
         };
-        rows.sort_by_cached_key(|(name, subject)| {
+        rows.shared_sort_by_cached_key(|(name, subject)| {
             (store.usage_of(subject, metric, self.at).measurement.sort_key(), name.clone())
         });
         rows

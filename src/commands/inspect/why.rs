@@ -26,6 +26,7 @@ use crate::{
     config::ConfigFile,
     connect::ClusterSelection,
     session::missing_lists,
+    sort::SharedSort,
     state::History,
     triage::{
         Context, Severity,
@@ -145,7 +146,7 @@ fn to_json(explanation: &Explanation, cx: &Context<'_>) -> Value {
         })
     });
     let mut rows = Vec::from_iter(&explanation.differences.rows);
-    rows.sort_by_key(|row| row.rank);
+    rows.shared_sort_by_key(|row| row.rank);
     let (verdict, coverage) = (verdict(explanation), &explanation.coverage);
     json!({
         "status": verdict.label(),

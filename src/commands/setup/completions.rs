@@ -12,6 +12,7 @@ use crate::{
     commands::shared::{output::print, read_swarms::first_manager},
     config::ConfigFile,
     connect::{DockerDir, choose},
+    sort::SharedSort,
 };
 
 const SUBCOMMAND: &str = "__complete";
@@ -162,7 +163,7 @@ impl Query {
         };
         let names = names.filter(|name| name.starts_with(&self.prefix) && is_plain(name));
         let mut names: Vec<String> = names.map(|name| format!("{name}\n")).collect();
-        names.sort();
+        names.shared_sort();
         names.dedup();
         Some(names)
     }

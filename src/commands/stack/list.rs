@@ -17,6 +17,7 @@ use crate::{
         },
     },
     connect::ClusterTarget,
+    sort::SharedSort,
     text::{clean, format_age},
 };
 
@@ -148,7 +149,7 @@ pub(in crate::commands) fn sorted_tasks<'s>(
 ) -> Vec<&'s Task> {
     let mut tasks: Vec<_> = services.iter().flat_map(|id| store.tasks_of(id)).collect();
     let service_index = |id: &ServiceId| services.iter().position(|service| service == id);
-    tasks.sort_by_key(|task| {
+    tasks.shared_sort_by_key(|task| {
         let node = task.node.as_ref().filter(|_| task.slot == 0).map(|node| store.hostname(node));
         (service_index(&task.service), task.slot, node, Reverse(task.created.or(task.since)))
     });

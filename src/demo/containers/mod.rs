@@ -20,6 +20,7 @@ use super::{
     sim::{Nanos, SECOND, Sim, SimState, SimTask},
     story::DAY,
 };
+use crate::sort::SharedSort;
 
 /// A standalone container, created with `docker run` or Docker Compose.
 struct StandaloneContainer {
@@ -296,7 +297,7 @@ fn all(sim: &Sim, node: &str) -> Vec<SimContainer> {
         ended: None,
     }));
     // The engine lists the newest first.
-    all.sort_by(|a, b| b.created.cmp(&a.created).then_with(|| a.id.cmp(&b.id)));
+    all.shared_sort_by(|a, b| b.created.cmp(&a.created).then_with(|| a.id.cmp(&b.id)));
     all
 }
 

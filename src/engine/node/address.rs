@@ -9,10 +9,13 @@ use std::{
 use ipnet::IpNet;
 use serde::Deserialize;
 
-use crate::engine::{
-    client::Engine,
-    error::{EngineError, Result},
-    gate::Limits,
+use crate::{
+    engine::{
+        client::Engine,
+        error::{EngineError, Result},
+        gate::Limits,
+    },
+    sort::SharedSort,
 };
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -68,7 +71,7 @@ impl Engine {
         let exposed = details.config.and_then(|config| config.exposed_ports).unwrap_or_default();
         let mut exposed_ports: Vec<u16> =
             exposed.iter().filter_map(|port| port.strip_suffix("/tcp")?.parse().ok()).collect();
-        exposed_ports.sort();
+        exposed_ports.shared_sort();
         Ok(Some(ContainerNetwork {
             pid: state.pid.and_then(|pid| pid.try_into().ok()).unwrap_or(0),
             image: details.image.unwrap_or_default(),

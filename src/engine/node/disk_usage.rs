@@ -19,6 +19,7 @@ use crate::{
         lists::percent_encode,
         probe::{PROBE_TIMEOUT, parse_api_version},
     },
+    sort::SharedSort,
     text::truncate_message,
 };
 
@@ -188,7 +189,7 @@ impl Engine {
             }
         }
         logs.retain(|(log, _)| log.size > 0);
-        logs.sort_by_key(|(log, _)| Reverse(log.size));
+        logs.shared_sort_by_key(|(log, _)| Reverse(log.size));
         let large = logs.iter_mut().filter(|(log, _)| log.size >= LARGE_LOG_BYTES);
         for (log, container) in large.take(MAX_INSPECTED_LOGS) {
             log.needs_rotation = self.has_unlimited_log(container).await?;

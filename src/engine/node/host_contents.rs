@@ -12,6 +12,7 @@ use crate::{
     },
     connect::Endpoint,
     engine::{Engine, error::Result, probe::PROBE_TIMEOUT},
+    sort::SharedSort,
 };
 
 /// The maximum number of standalone containers that are inspected on one node.
@@ -26,7 +27,7 @@ impl Engine {
         let mut containers = self.containers().await?.0.items;
         let mut candidates: Vec<&Container> =
             containers.iter().filter(|c| is_worth_inspecting(c, query)).collect();
-        candidates.sort_by_key(|container| !may_be_proxy(container));
+        candidates.shared_sort_by_key(|container| !may_be_proxy(container));
         let mut standalone = Vec::new();
         for container in candidates.into_iter().take(MAX_INSPECTIONS) {
             // The container may have been removed since it was listed.

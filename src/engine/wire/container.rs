@@ -14,6 +14,7 @@ use crate::{
         Timestamp,
     },
     engine::DecodeError,
+    sort::SharedSort,
     text::truncate_middle,
 };
 
@@ -101,7 +102,7 @@ impl WireContainerSummary<'_> {
         let task_name =
             task.and_then(|id| task_name.strip_suffix(id)?.strip_suffix('.')).unwrap_or(task_name);
         let mut ports: Vec<ContainerPort> = self.ports.iter().map(WireBinding::to_model).collect();
-        ports.sort();
+        ports.shared_sort();
         ports.dedup();
         let mut networks =
             Vec::from_iter(self.network_settings.networks.keys().map(|name| truncated(name)));

@@ -6,10 +6,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::session::protocol::{ManagerStatus, Reachability};
 use crate::{
     connect::Connector,
     engine::{Engine, EngineError, Probe},
+};
+use crate::{
+    session::protocol::{ManagerStatus, Reachability},
+    sort::SharedSort,
 };
 
 /// The number of round-trip times to store per manager.
@@ -69,7 +72,7 @@ impl KnownManager {
 
     fn round_trip(&self) -> Option<Duration> {
         let mut sorted: Vec<_> = self.round_trips.iter().copied().collect();
-        sorted.sort();
+        sorted.shared_sort();
         (sorted.len() == ROUND_TRIP_SAMPLES).then(|| sorted[ROUND_TRIP_SAMPLES / 2])
     }
 }
@@ -147,7 +150,7 @@ impl Managers {
     pub fn avoided(&self) -> Vec<usize> {
         let mut all: Vec<usize> =
             (0..self.managers.len()).filter(|index| self.managers[*index].is_avoided()).collect();
-        all.sort_by_key(|index| self.managers[*index].unreadable_at);
+        all.shared_sort_by_key(|index| self.managers[*index].unreadable_at);
         all
     }
 

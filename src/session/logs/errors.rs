@@ -24,6 +24,7 @@ use crate::{
         outbox::EventSender,
         protocol::{Event, SessionEvent, Token},
     },
+    sort::SharedSort,
     state::SentRequest,
     triage::{
         errors::{ErrorQuery, ErrorTally, LogScan, ServiceErrors, TaskLog},
@@ -126,7 +127,7 @@ impl ErrorReader {
         let own = &self.access.own_requests;
         let mut all = self.stored_requests.get_or_init(|| own.stored()).await.clone();
         all.extend(own.recent());
-        all.sort_by_key(|request| (request.finished_at, request.sent_at));
+        all.shared_sort_by_key(|request| (request.finished_at, request.sent_at));
         all.dedup();
         all
     }

@@ -12,6 +12,7 @@ use super::lists::TaskListSummary;
 use crate::{
     cluster::{ServiceId, TaskId},
     engine::TaskExit,
+    sort::SharedSort,
 };
 
 /// The delay before each request for an exited task. A manager normally knows the new state 40 to
@@ -83,7 +84,7 @@ impl PendingExits {
         }
         let mut services: Vec<ServiceId> =
             self.exits.values().map(|exit| exit.service.clone()).collect();
-        services.sort();
+        services.shared_sort();
         services.dedup();
         services
     }

@@ -15,6 +15,7 @@ use serde_json::Value;
 use super::EXTENSION;
 use crate::{
     cluster::{SpecVersion, normalize_spec},
+    sort::SharedSort,
     state::format,
 };
 
@@ -28,7 +29,7 @@ pub(super) fn hash(spec: &Value) -> String {
         match value {
             Value::Object(map) => {
                 let mut fields: Vec<_> = map.iter().collect();
-                fields.sort_by_key(|(key, _)| *key);
+                fields.shared_sort_by_key(|(key, _)| *key);
                 context.update(b"{");
                 for (key, value) in fields {
                     context.update(Value::from(key.as_str()).to_string().as_bytes());
@@ -96,7 +97,7 @@ pub(super) fn prune(dir: &Path, limit: u64) -> io::Result<()> {
     if size <= limit {
         return Ok(());
     }
-    files.sort();
+    files.shared_sort();
     for (_, bytes, path) in files {
         if size <= limit {
             break;

@@ -15,9 +15,12 @@ use super::{
     rules::placement_diagnosis::PlacementDiagnosis,
 };
 pub use crate::cluster::RECENT_WINDOW;
-use crate::cluster::{
-    Clock, CrashLoop, IdleState, Node, NodeId, Service, ServiceHistory, ServiceProgress,
-    SlotHistory, SlotKey, Store, Task, TaskState, Timestamp, UpdateState, UpdateStatus,
+use crate::{
+    cluster::{
+        Clock, CrashLoop, IdleState, Node, NodeId, Service, ServiceHistory, ServiceProgress,
+        SlotHistory, SlotKey, Store, Task, TaskState, Timestamp, UpdateState, UpdateStatus,
+    },
+    sort::SharedSort,
 };
 
 /// The model at one point in time.
@@ -215,7 +218,7 @@ impl<'a> ServiceContext<'a> {
                 task_errors.push((task, class));
             }
         }
-        task_errors.sort_by_key(|(t, _)| (std::cmp::Reverse(t.since), &t.id));
+        task_errors.shared_sort_by_key(|(t, _)| (std::cmp::Reverse(t.since), &t.id));
         self.task_errors = task_errors;
     }
 
@@ -256,7 +259,7 @@ impl<'a> ServiceContext<'a> {
         tasks.retain(|t| {
             t.completed_unexpectedly() && t.created >= update.started && self.is_relevant(t)
         });
-        tasks.sort_by_key(|task| (std::cmp::Reverse(task.since), &task.id));
+        tasks.shared_sort_by_key(|task| (std::cmp::Reverse(task.since), &task.id));
         tasks
     }
 

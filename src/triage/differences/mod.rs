@@ -15,6 +15,7 @@ use super::{Certainty, RuleId, evidence::Scope, trace::symptom::QUIET_PERIOD, wh
 use crate::{
     cluster::{Fact, Observation, Period, Service, ServiceId, Since, Store, Subject, Timestamp},
     logs::Quote,
+    sort::SharedSort,
 };
 
 const MAX_ROWS: usize = 20;
@@ -107,7 +108,7 @@ impl Differences {
         };
         let mut services = Vec::from_iter(store.services().filter(is_listed));
         services.extend(&focus.services);
-        services.sort_by_key(|service| &service.id);
+        services.shared_sort_by_key(|service| &service.id);
         services.dedup_by_key(|service| &service.id);
 
         let tasks = services.iter().flat_map(|service| observe::tasks_of(store, service));
@@ -123,7 +124,7 @@ impl Differences {
         let (mut rows, folded) = rank::rank(store, rows, &focus, now);
         let omitted = folded + rows.len().saturating_sub(MAX_ROWS);
         rows.truncate(MAX_ROWS);
-        rows.sort_by_key(|row| Reverse(row.observation.began_at.unwrap_or(now)));
+        rows.shared_sort_by_key(|row| Reverse(row.observation.began_at.unwrap_or(now)));
         let lacks_baseline = |service: &&Service| {
             let log = store.recent_errors(&service.id).zip(focus.moment);
             service.created < Some(period.from)

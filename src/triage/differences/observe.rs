@@ -8,6 +8,7 @@ use crate::{
         Confinement, EntryCategory, Fact, NodeId, Observation, QuotedLine, Service, ServiceId,
         Store, Subject, Task, Timestamp,
     },
+    sort::SharedSort,
     triage::{
         trace::{onset::SpecChange, suspects::connections_of},
         why::last_change,
@@ -187,7 +188,7 @@ fn spec_changes(store: &Store, service: &Service) -> Vec<Observation> {
 pub(super) fn crashes(store: &Store, service: &Service) -> Vec<Observation> {
     let failed = tasks_of(store, service).filter(|task| task.failed() && !task.never_started());
     let mut failed = Vec::from_iter(failed.filter_map(|task| Some((task.since?, task))));
-    failed.sort_by_key(|(at, _)| *at);
+    failed.shared_sort_by_key(|(at, _)| *at);
     let series = failed.chunk_by(|(earlier, _), (later, _)| earlier.age(*later) <= CRASH_GAP);
     let observations = series.map(|series| {
         let (ended_at, last) = series[series.len() - 1];

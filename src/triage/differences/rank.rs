@@ -6,6 +6,7 @@ use super::{Difference, Focus, distance, focus::INCIDENT_SPREAD};
 use crate::{
     cluster::{Fact, Observation, Store, Timestamp},
     logs::{LogLevel, variant_key},
+    sort::SharedSort,
 };
 
 /// The rows beyond this number are not compared with each other.
@@ -39,7 +40,7 @@ pub(super) fn rank(
     if focus.named.is_empty() && rows.iter().all(|(group, _)| *group == Relevance::Routine) {
         rows.clear();
     }
-    rows.sort_by_cached_key(|(group, Difference { observation, name, .. })| {
+    rows.shared_sort_by_cached_key(|(group, Difference { observation, name, .. })| {
         // Newer rows come first, but the first line of a burst usually states its subject.
         let (second, nanos) = observation.began_at.map(Timestamp::secs_and_nanos).unzip();
         (*group, Reverse((weight(observation), second)), nanos, name.clone())
@@ -64,7 +65,7 @@ pub(super) fn rank(
     }
     // Each service gets a row before any gets a second. Only a suspect is exempt, for as
     // many rows as their weight justifies.
-    kept.sort_by_key(|&(group, count, ref row)| {
+    kept.shared_sort_by_key(|&(group, count, ref row)| {
         let max_count = if focus.suspects(row) { weight(&row.observation) / 2 } else { 0 };
         match group <= Relevance::Suspect && (count <= max_count || focus.names(row)) {
             true => (group, count, None),

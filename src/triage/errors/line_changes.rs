@@ -6,6 +6,7 @@ use super::{Baseline, LogScan, LoggedError, Novelty, ServiceErrors, TaskLog, Tri
 use crate::{
     cluster::{Fact, Observation, QuotedLine, Timestamp},
     logs::{GroupKind, LogLevel, Recurrence, Run, host_in, variant_key},
+    sort::SharedSort,
     triage::trace::symptom::QUIET_PERIOD,
 };
 
@@ -85,7 +86,7 @@ impl ServiceErrors {
         let moment = self.reach.moment.unwrap_or(*self.period.end()).nanos();
         let mut new =
             Vec::from_iter(self.lines().filter_map(|line| Some((line, self.new_run(line)?))));
-        new.sort_by_key(|(line, run)| {
+        new.shared_sort_by_key(|(line, run)| {
             (
                 run.first.abs_diff(moment) > 15 * MINUTE as u64,
                 Reverse(line.level()),
@@ -172,7 +173,7 @@ impl ServiceErrors {
         let no_requests = self.pause(&requests, |per_minute| Fact::StoppedRequests { per_minute });
         // An error that has stopped doesn't explain an incident.
         let mut steady = Vec::from_iter(self.lines().filter(|line| line.kind == GroupKind::Info));
-        steady.sort_by_key(|line| Reverse(line.count));
+        steady.shared_sort_by_key(|line| Reverse(line.count));
         let stopped = steady.into_iter().filter_map(|line| {
             let pause =
                 self.pause(&line.recurrence, |per_minute| Fact::StoppedLine { per_minute })?;

@@ -9,6 +9,7 @@ use crate::{
         GroupKind, LabeledObject, ProxyError, Quote, Recurrence, StatedError, TREND_CELLS, host_in,
         package_in,
     },
+    sort::SharedSort,
     triage::sites::{Traffic, traffic::RATE_LIMITED},
 };
 
@@ -154,13 +155,14 @@ impl ServiceErrors {
         let is_evidence = |error: &&LoggedError| error.trigger != Trigger::Skep;
         let mut errors = Vec::from_iter(self.errors.iter().filter(is_evidence));
         // An access log only shows that a request failed, whereas another line may show why.
-        errors.sort_by_cached_key(|error| (!keeps_occurring(error), error.kind.is_request()));
+        errors
+            .shared_sort_by_cached_key(|error| (!keeps_occurring(error), error.kind.is_request()));
         // A proxy has errors for many sites, and logs most of them only once.
         let rare = errors.split_off(MAX_ERRORS_AS_EVIDENCE.min(errors.len()));
         errors.extend(rare.into_iter().filter(|error| error.proxy_object().is_some()));
         let mut warnings = Vec::from_iter(self.warnings.iter().filter(is_evidence));
         // The most frequent warnings are usually those that never stop, which explain nothing.
-        warnings.sort_by_cached_key(|w| {
+        warnings.shared_sort_by_cached_key(|w| {
             (!keeps_occurring(w), w.count < 2, Reverse(w.recurrence.resumed_at()))
         });
         warnings.truncate(MAX_ERRORS_AS_EVIDENCE);
@@ -209,7 +211,7 @@ impl ServiceErrors {
         let GroupKind::FailedRequests(status) = requests.kind else { return Vec::new() };
         let paths = self.errors.iter().filter(|error| error.kind == GroupKind::FailedPath(status));
         let mut paths = Vec::from_iter(paths);
-        paths.sort_by_key(|path| Reverse(path.count));
+        paths.shared_sort_by_key(|path| Reverse(path.count));
         paths
     }
 

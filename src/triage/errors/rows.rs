@@ -3,6 +3,7 @@
 use super::{LoggedError, ServiceErrors};
 use crate::{
     logs::{GroupKind, Histogram, TREND_CELLS, shorten},
+    sort::SharedSort,
     text::{sparkline, truncate_end},
 };
 
@@ -20,8 +21,9 @@ pub fn ranked<'s, I: Iterator<Item = &'s LoggedError>>(
     for service in services {
         errors.extend(select(service).map(|error| (service, error)));
     }
-    errors
-        .sort_by_cached_key(|&(service, error)| (error.rank(*service.period.end()), &service.name));
+    errors.shared_sort_by_cached_key(|&(service, error)| {
+        (error.rank(*service.period.end()), &service.name)
+    });
     errors
 }
 

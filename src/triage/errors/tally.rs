@@ -9,6 +9,7 @@ use super::{
 use crate::{
     cluster::{OwnRequest, ServiceId, TaskId, Timestamp},
     logs::{ErrorGroup, Group, GroupKind, GroupTable, RequestLog, mask_credentials},
+    sort::SharedSort,
     triage::sites::{Traffic, request_changes::Replica, traffic::OwnSeries},
 };
 
@@ -248,7 +249,7 @@ impl<'q> ErrorTally<'q> {
         let quotes =
             errors.iter_mut().flat_map(|e| [&mut e.pattern, &mut e.example, &mut e.message]);
         self.query.secrets.hide_in(quotes);
-        errors.sort_by(|a, b| a.rank(now).cmp(&b.rank(now)));
+        errors.shared_sort_by(|a, b| a.rank(now).cmp(&b.rank(now)));
         errors
     }
 

@@ -11,6 +11,7 @@ use std::{
 use super::{EvidenceKey, EvidenceRequest, Situation, investigation::Plan, needs::open_problems};
 use crate::{
     cluster::{HostQuery, Login, NodeId, Since, Subject},
+    sort::SharedSort,
     triage::{
         RuleId,
         rules::containers::{has_faulty_container, taken_port},
@@ -58,7 +59,7 @@ pub(super) fn read_hosts(
         nodes.select_nth_unstable_by_key(MAX_NODES, |(priority, node, ..)| (*priority, &node.id));
         nodes.truncate(MAX_NODES);
     }
-    nodes.sort_by_key(|(priority, node, ..)| (*priority, &node.id));
+    nodes.shared_sort_by_key(|(priority, node, ..)| (*priority, &node.id));
 
     let overlay_networks = LazyCell::new(|| {
         let attachable = store.networks().filter(|n| n.attachable && n.is_overlay());

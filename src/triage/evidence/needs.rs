@@ -17,6 +17,7 @@ use crate::{
         Host, Login, NodeId, RecentErrors, Service, ServiceId, Since, Site, Store, Subject, Task,
         TaskState, Timestamp,
     },
+    sort::SharedSort,
     triage::{Problem, RuleId, Severity, errors::ErrorQuery, upstream::servers_of},
 };
 
@@ -352,7 +353,7 @@ fn read_crash_reasons(plan: &mut Plan<'_>, scope: &Scope, suspects: &Suspects<'_
 fn explain_outages(plan: &mut Plan<'_>, since: Timestamp) {
     let since = since.min(Since::Ago(MAX_OUTAGE_AGE).resolve(plan.cx.now));
     let mut outages = plan.cx.store.unexplained_outages(since);
-    outages.sort_by_key(|outage| Reverse(outage.lost_at));
+    outages.shared_sort_by_key(|outage| Reverse(outage.lost_at));
     for request in outages.into_iter().take(MAX_OUTAGES).map(EvidenceRequest::OutageCause) {
         plan.add(request.key(), || Some(request));
     }
@@ -377,7 +378,7 @@ fn by_priority<'s>(cx: &Situation<'s>, scope: &Scope, suspects: &Suspects<'_>) -
     let mut services = Vec::from_iter(
         services.filter(|s| is_in_question(&s.id) || scope.is_cluster_wide && may_be_client(s)),
     );
-    services.sort_by_key(|s| {
+    services.shared_sort_by_key(|s| {
         (
             !is_in_question(&s.id),
             !troubled.contains(&s.id) && !suspects.logs.contains_key(&s.id),

@@ -5,6 +5,7 @@ use std::collections::{HashMap, HashSet};
 use super::{EvidenceKey, EvidenceRequest, Situation, investigation::Plan, needs::open_problems};
 use crate::{
     cluster::{Node, PublishMode, Response, ServiceId, Site, SiteCheck, Store, is_failure},
+    sort::SharedSort,
     triage::Severity,
 };
 
@@ -83,7 +84,7 @@ pub(super) fn request_sites(
     if sites.iter().any(|(_, site)| has_error(site)) {
         plan.add(EvidenceKey::EarlierResponses, || Some(EvidenceRequest::EarlierResponses));
     }
-    sites.sort_by_key(|(priority, _)| *priority);
+    sites.shared_sort_by_key(|(priority, _)| *priority);
     for (_, site) in sites {
         let request = || Some(EvidenceRequest::Site(SiteQuery::new(site, store)?.into()));
         plan.add(EvidenceKey::Site(site.address.clone()), request);

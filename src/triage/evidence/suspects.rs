@@ -7,6 +7,7 @@ use super::{
 };
 use crate::{
     cluster::{Host, Period, Service, ServiceId, Since, Site, Task, Timestamp},
+    sort::SharedSort,
     triage::{
         Problem, Severity,
         differences::Focus,
@@ -129,7 +130,7 @@ impl<'s> Suspects<'s> {
         let mut nodes = Vec::new();
         for service in self.measured.iter().map(|service| &service.id).chain(named) {
             let mut tasks = Vec::from_iter(store.tasks_of(service).filter(is_readable));
-            tasks.sort_by_key(|task| (task.slot, &task.id));
+            tasks.shared_sort_by_key(|task| (task.slot, &task.id));
             for task in tasks.into_iter().take(MAX_TASKS_PER_SERVICE) {
                 plan.add(EvidenceKey::Vitals(task.id.clone()), || {
                     Some(EvidenceRequest::Vitals(task.clone()))

@@ -8,6 +8,7 @@ use std::{
 use super::{EvidenceKey, EvidenceRequest, Situation, investigation::Plan};
 use crate::{
     cluster::{Probe, Service, Site, Store, Timestamp},
+    sort::SharedSort,
     triage::sites::AccessLogQuery,
 };
 
@@ -88,7 +89,8 @@ pub(super) fn read_traffic(plan: &mut Plan<'_>, is_shown: bool) {
             log.summary.read_at.age(now).max(now.age(log.summary.read_at)) >= pause
         })
     });
-    sources.sort_by_key(|service| store.access_log(&service.id).map(|log| log.summary.read_at));
+    sources
+        .shared_sort_by_key(|service| store.access_log(&service.id).map(|log| log.summary.read_at));
     for service in sources.into_iter().take(MAX_PENDING.saturating_sub(pending)) {
         plan.add(key(service), || {
             Some(EvidenceRequest::AccessLog(AccessLogQuery::next(service, store, now).into()))

@@ -23,6 +23,7 @@ pub use self::{
 };
 use crate::{
     cluster::{Network, NetworkId, NetworkView, NodeId, PortRun, ProbeRun, Store},
+    sort::SharedSort,
     text::name_list,
 };
 
@@ -94,7 +95,7 @@ impl<'s> Survey<'s> {
             Some((self.store.node_label(node), views.as_ref().err()?.clone()))
         });
         let mut unreadable: Vec<(String, String)> = unreadable.collect();
-        unreadable.sort();
+        unreadable.shared_sort();
         NetworkReport { networks: networks.collect(), unreadable, is_probed: runs.is_some() }
     }
 
@@ -138,7 +139,7 @@ impl<'s> Survey<'s> {
 
         let Diagnosis { paths, mut issues, untested, .. } = diagnosis;
         // The probe in a task and the probe on its host both detect missing IPVS.
-        issues.sort_by(|a, b| (a.kind, &a.node).cmp(&(b.kind, &b.node)));
+        issues.shared_sort_by(|a, b| (a.kind, &a.node).cmp(&(b.kind, &b.node)));
         issues.dedup();
         let is_unread = nodes_read == 0 && !members.is_empty();
         let status = if !issues.is_empty() {

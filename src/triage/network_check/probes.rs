@@ -9,6 +9,7 @@ use crate::{
         EndpointMode, NodeId, PingResult, ProbeOutput, ProbeRun, ProbeTargets, Service,
         ServiceTarget, StandaloneContainer, TaskId, VipResult,
     },
+    sort::SharedSort,
     text::pluralize,
 };
 
@@ -96,7 +97,7 @@ impl<'s> Diagnosis<'s> {
         };
         let mut names: Vec<String> =
             self.services().filter(needs_vip).map(|service| service.name.to_string()).collect();
-        names.sort();
+        names.shared_sort();
         self.add_issue(IssueKind::NoIpvs, node, "has no IPVS, so it can't route to", &names);
     }
 

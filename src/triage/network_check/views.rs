@@ -3,7 +3,10 @@
 use std::collections::{BTreeSet, HashSet};
 
 use super::{diagnosis::Diagnosis, issue::IssueKind, paths::PathState};
-use crate::cluster::{Network, NetworkId, NetworkView, Node, NodeId, ServiceEntry, Store, TaskId};
+use crate::{
+    cluster::{Network, NetworkId, NetworkView, Node, NodeId, ServiceEntry, Store, TaskId},
+    sort::SharedSort,
+};
 
 /// One difference between a node's view and the manager's state.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -111,7 +114,7 @@ impl<'s> Diagnosis<'s> {
                     names.push(store.task_name(task));
                 }
             }
-            names.sort();
+            names.shared_sort();
             self.add_issue(IssueKind::MissingEntry, observer, "has no entry for", &names);
         }
     }

@@ -8,6 +8,7 @@ use crate::{
         ConnectResult, FaultStage, HostReference, Origin, ProbeOutput, Service, SocketCheck, Store,
         Task, Topology, are_all_tasks_crashing,
     },
+    sort::SharedSort,
     text::name_list,
     triage::network_check::IssueKind,
 };
@@ -40,7 +41,7 @@ impl<'s> ConnectionTest<'s> {
         };
         let tasks = server.into_iter().flat_map(|server| store.tasks_of(&server.id));
         let mut tasks: Vec<_> = tasks.filter(|t| store.is_serving(t)).filter_map(address).collect();
-        tasks.sort_by_key(|(task, _)| (task.slot, &task.node));
+        tasks.shared_sort_by_key(|(task, _)| (task.slot, &task.node));
         tasks.truncate(MAX_TASKS);
         Self { source, host, port, tasks }
     }

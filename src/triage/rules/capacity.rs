@@ -4,6 +4,7 @@ use std::collections::BinaryHeap;
 
 use crate::{
     cluster::{Node, Resource, Resources, format_resource},
+    sort::SharedSort,
     text::{format_bytes, format_cpus, pluralize},
     triage::{Context, Onset, Remedy, Severity, rule::Finding},
 };
@@ -99,7 +100,7 @@ pub fn unschedulable_tasks(cx: &Context<'_>, lost: &Node) -> usize {
         .filter(|t| t.is_wanted() && !t.spec.reserved.is_empty())
         .map(|t| &t.spec.reserved)
         .collect();
-    reservations.sort_by_key(|reservation| {
+    reservations.shared_sort_by_key(|reservation| {
         std::cmp::Reverse((reservation.memory, reservation.nano_cpus, &reservation.generic))
     });
     let mut unplaced = 0;

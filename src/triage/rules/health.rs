@@ -10,6 +10,7 @@ use crate::{
     cluster::{
         ContainerExit, HealthCheck, Service, Task, TaskHealthCheck, spec::health_check_hosts,
     },
+    sort::SharedSort,
     triage::{
         CauseEdge, Fix, Remedy, ServerFault, ServiceContext, Setting, error_class::ErrorClass,
         rule::Finding,
@@ -107,7 +108,7 @@ pub fn unhealthy(s: &ServiceContext<'_>) -> Option<Finding> {
     }
     if completed.iter().any(|task| exit(task).is_some_and(|end| ran_out_of_retries(task, end))) {
         tasks.extend(completed);
-        tasks.sort_by_key(|task| std::cmp::Reverse(task.since));
+        tasks.shared_sort_by_key(|task| std::cmp::Reverse(task.since));
     }
     if tasks.is_empty() {
         return None;

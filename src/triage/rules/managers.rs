@@ -7,6 +7,7 @@ use std::{
 
 use crate::{
     cluster::{Availability, Node, NodeState, Role, Timestamp},
+    sort::SharedSort,
     text::{format_duration, pluralize},
     triage::{
         Context, Remedy,
@@ -56,7 +57,7 @@ pub fn role_pending(cx: &Context<'_>, node: &Node) -> Option<Finding> {
         .nodes()
         .filter(|n| n.manager.is_some() && n.engine != node.engine && n.id != node.id)
         .collect();
-    other_versions.sort_by(|a, b| a.hostname.cmp(&b.hostname));
+    other_versions.shared_sort_by(|a, b| a.hostname.cmp(&b.hostname));
     Some(if other_versions.is_empty() {
         finding.remedy(
             Remedy::Node,
@@ -115,7 +116,7 @@ pub fn leader_changes(cx: &Context<'_>) -> Option<Finding> {
                 .remedy(Remedy::Node, "check the managers' load and disks"),
         );
     }
-    unreachable.sort_by(|a, b| a.hostname.cmp(&b.hostname));
+    unreachable.shared_sort_by(|a, b| a.hostname.cmp(&b.hostname));
     let unreachable = hostnames(&unreachable);
     Some(
         finding
@@ -171,7 +172,7 @@ pub fn engine_skew(cx: &Context<'_>) -> Option<Finding> {
             (hosts.len(), format!("{version} on {}", format_names(hosts)))
         })
         .collect();
-    groups.sort_by_key(|(n, _)| std::cmp::Reverse(*n));
+    groups.shared_sort_by_key(|(n, _)| std::cmp::Reverse(*n));
     let groups: Vec<String> = groups.into_iter().map(|(_, text)| text).collect();
     Some(
         Finding::advice(format!("nodes run {} engine versions: {}", groups.len(), groups.join("; ")))
@@ -221,7 +222,7 @@ pub fn ca_rotation(cx: &Context<'_>) -> Option<Finding> {
         .flatten()
         .filter(|n| n.trust_root_fingerprint != root)
         .collect();
-    behind.sort_by(|a, b| a.hostname.cmp(&b.hostname));
+    behind.shared_sort_by(|a, b| a.hostname.cmp(&b.hostname));
     let started_at =
         cx.store.nodes().filter(|n| n.trust_root_fingerprint == root).map(|n| n.updated).min()?;
     cx.has_elapsed(started_at, cx.thresholds.rotation).then(|| {

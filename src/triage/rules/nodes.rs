@@ -7,6 +7,7 @@ use crate::{
         Availability, HostReading, Liveness, Node, NodeId, NodeState, OutageCause, OutageVerdict,
         Role, Store, Task, TaskState, Timestamp,
     },
+    sort::SharedSort,
     text::{format_duration, pluralize},
     triage::{
         Context, Evidence, Onset, Remedy,
@@ -49,7 +50,7 @@ fn is_stale_entry(cx: &Context<'_>, node: &Node) -> bool {
 fn stranded_tasks<'a>(cx: &Context<'a>, node: &Node) -> Vec<&'a Task> {
     let mut tasks: Vec<&Task> =
         cx.store.tasks_on(&node.id).filter(|t| t.state == TaskState::Running).collect();
-    tasks.sort_by_cached_key(|t| cx.store.task_name(t));
+    tasks.shared_sort_by_cached_key(|t| cx.store.task_name(t));
     tasks
 }
 
@@ -188,7 +189,7 @@ pub fn disk_full(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let is_recent_disk_error =
         |t: &&Task| has_disk_full_error(t) && cx.is_recent(t.since, RECENT_WINDOW);
     let mut failed: Vec<&Task> = cx.store.tasks_on(&node.id).filter(is_recent_disk_error).collect();
-    failed.sort_by_key(|t| (Reverse(t.since), &t.id));
+    failed.shared_sort_by_key(|t| (Reverse(t.since), &t.id));
     let since = failed.last()?.since;
     if !node.is_up() || has_space_again(cx, &node.id) {
         return None;
@@ -270,7 +271,7 @@ pub fn task_on_drained(cx: &Context<'_>, node: &Node) -> Option<Finding> {
         };
         cx.has_elapsed(requested_at, cx.thresholds.stuck.saturating_add(grace))
     });
-    tasks.sort_by_cached_key(|t| cx.store.task_name(t));
+    tasks.shared_sort_by_cached_key(|t| cx.store.task_name(t));
     if tasks.is_empty() {
         return None;
     }

@@ -10,6 +10,7 @@ use crate::{
         AddressUsage, Network, NetworkId, PublishMode, Service, ServiceDrift, Stack, StaleCopy,
         StatePart, Subject, Timestamp,
     },
+    sort::SharedSort,
     text::pluralize,
     triage::{
         Context, Onset, Remedy, ServiceContext, Severity, context::format_names, rule::Finding,
@@ -102,7 +103,7 @@ pub fn network_full(cx: &Context<'_>) -> Vec<Finding> {
     };
     let mut full: Vec<(&Network, AddressUsage)> =
         store.networks().filter_map(|n| Some((n, is_full(n)?))).collect();
-    full.sort_by_key(|(network, _)| (&network.name, &network.id));
+    full.shared_sort_by_key(|(network, _)| (&network.name, &network.id));
     full.into_iter().map(to_finding).collect()
 }
 
@@ -126,7 +127,7 @@ pub fn subnet_covers_nodes(cx: &Context<'_>) -> Vec<Finding> {
     };
     let mut overlays: Vec<&Network> =
         cx.store.networks().filter(|network| &*network.driver == "overlay").collect();
-    overlays.sort_by_key(|network| (&network.name, &network.id));
+    overlays.shared_sort_by_key(|network| (&network.name, &network.id));
     overlays.into_iter().filter_map(to_finding).collect()
 }
 

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use crate::{
     cluster::{Absence, Node, NodeId, NodeState, PeerList, Subject, Task},
+    sort::SharedSort,
     text::name_list,
     triage::{
         Context, Onset, Remedy,
@@ -29,7 +30,7 @@ pub fn peer_missing(cx: &Context<'_>) -> Vec<Finding> {
     };
     let mut findings: BTreeMap<&NodeId, Finding> = BTreeMap::new();
     let mut lists: Vec<_> = store.peer_lists().collect();
-    lists.sort_by_key(|(id, _)| *id);
+    lists.shared_sort_by_key(|(id, _)| *id);
     for (id, list) in lists {
         let Some(network) = store.network(id.as_str()) else { continue };
         if list.absent.is_empty()
@@ -52,7 +53,7 @@ pub fn peer_missing(cx: &Context<'_>) -> Vec<Finding> {
                 && has_had_time_to_join(cx, node, list)
                 && !overlay_tasks(cx, node).is_empty()
         });
-        absent.sort_by_key(|(node, _)| &node.hostname);
+        absent.shared_sort_by_key(|(node, _)| &node.hostname);
         let is_manager_cut_off = list.is_alone && list.absent.len() > 1;
         let missing = name_list(absent.iter().map(|(node, _)| &*node.hostname));
         for (node, absence) in absent {

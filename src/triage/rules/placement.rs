@@ -8,6 +8,7 @@ use crate::{
         Availability, Node, NodeState, Resource, blocked_replacement, constraint_key_and_value,
         format_resource, supports_platform, unmet_constraint,
     },
+    sort::SharedSort,
     text::pluralize,
     triage::{
         CauseEdge, Remedy, ServiceContext, context::format_names, error_class::PlacementFailure,
@@ -30,7 +31,7 @@ fn diagnosis_for<'s, 'a>(
 
 fn sorted<'a>(nodes: impl Iterator<Item = &'a Node>) -> Vec<&'a Node> {
     let mut nodes: Vec<&Node> = nodes.collect();
-    nodes.sort_by(|a, b| a.hostname.cmp(&b.hostname));
+    nodes.shared_sort_by(|a, b| a.hostname.cmp(&b.hostname));
     nodes
 }
 
@@ -164,7 +165,7 @@ pub fn resources(s: &ServiceContext<'_>) -> Option<Finding> {
     };
     let (kind, n) = required.amounts().max_by_key(|(kind, n)| lacking(kind, *n))?;
     let free = |node: &Node| store.free_on(node).get(&kind);
-    nodes.sort_by_cached_key(|node| std::cmp::Reverse(free(node)));
+    nodes.shared_sort_by_cached_key(|node| std::cmp::Reverse(free(node)));
     let best = nodes.first().map_or_else(
         || "no node is eligible".to_owned(),
         |node| {

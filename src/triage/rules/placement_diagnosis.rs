@@ -10,6 +10,7 @@ use crate::{
         Availability, Node, NodeId, NodeState, PublishMode, Service, Task, TaskSpec, TaskState,
         supports_platform, unmet_constraint,
     },
+    sort::SharedSort,
     triage::{
         ServiceContext,
         error_class::{ErrorClass, PlacementFailure},
@@ -61,7 +62,7 @@ impl<'a> PlacementDiagnosis<'a> {
         let is_candidate =
             |node: &&Node| assigned_nodes.is_empty() || assigned_nodes.contains(&&node.id);
         let mut nodes: Vec<&Node> = s.cx.store.nodes().filter(is_candidate).collect();
-        nodes.sort_by(|a, b| (&a.hostname, &a.id).cmp(&(&b.hostname, &b.id)));
+        nodes.shared_sort_by(|a, b| (&a.hostname, &a.id).cmp(&(&b.hostname, &b.id)));
         let rejections: Vec<(&Node, Vec<PlacementFailure>)> =
             nodes.iter().map(|node| (*node, requirements.rejection_reasons(node))).collect();
         let (primary_reason, is_unexplained, secondary_reasons) =

@@ -6,6 +6,7 @@ use crate::{
     cluster::{
         Mode, Node, NodeId, NodeState, RestartCondition, Task, TaskState, Timestamp, is_eligible,
     },
+    sort::SharedSort,
     text::pluralize,
     triage::{
         CauseEdge, Onset, Remedy, ServiceContext, Severity, Statement,
@@ -273,7 +274,7 @@ pub fn global_missing(s: &ServiceContext<'_>) -> Option<Finding> {
             })
             .filter(|n| !s.is_idle((0, Some(&n.id))) && is_missing_on(s, n))
             .collect();
-    lacking.sort_by(|a, b| a.hostname.cmp(&b.hostname));
+    lacking.shared_sort_by(|a, b| a.hostname.cmp(&b.hostname));
     let since = lacking.iter().map(|n| missing_since(s, n)).min()?;
     if !is_available(s) || only_exits_cleanly(s) {
         return None;

@@ -13,6 +13,7 @@ use crate::{
         Site, SiteCheck, SiteOutage, SiteState, Store, Subject,
     },
     logs::StatedError,
+    sort::SharedSort,
     text::name_list,
     triage::{
         Context, Onset, Remedy, ServiceContext, Severity,
@@ -35,7 +36,7 @@ pub(in crate::triage) fn outages<'s>(cx: &Context<'s>) -> Vec<(&'s Site, SiteOut
     let outage_of =
         |site: &'s Site| Some((site, site_status(cx.store, site, cx.now).outage()?.clone()));
     let mut outages = Vec::from_iter(cx.store.wiring().sites().iter().filter_map(outage_of));
-    outages.sort_by_key(|(_, outage)| Reverse(outage.traffic));
+    outages.shared_sort_by_key(|(_, outage)| Reverse(outage.traffic));
     outages
 }
 
@@ -156,7 +157,7 @@ pub fn site_certificate(cx: &Context<'_>) -> Vec<Finding> {
             check.has_expired_certificate(),
         ))
     }));
-    expiring.sort_by_key(|(site, expiry, _)| (&site.service, *expiry));
+    expiring.shared_sort_by_key(|(site, expiry, _)| (&site.service, *expiry));
     let findings = expiring.chunk_by(|a, b| a.0.service == b.0.service).map(|sites| {
 let (site, expiry, has_expired) = sites[0];
 let alike = sites.iter().filter(|(_, at, is_expired)| *is_expired || *at == expiry);

@@ -9,6 +9,7 @@ use crate::{
         STRAY_WARNING_PERIOD, Stray, TaskState, is_eligible, may_run, older_idle_copy,
         unmet_constraint, worst_node_loss,
     },
+    sort::SharedSort,
     text::{format_duration, pluralize},
     triage::{
         Context, Fix, Remedy, ServiceContext, Setting,
@@ -236,7 +237,7 @@ pub fn global_nowhere(s: &ServiceContext<'_>) -> Option<Finding> {
     if nodes.is_empty() || nodes.iter().any(|node| may_run(s.service, node)) {
         return None;
     }
-    nodes.sort_by(|a, b| a.hostname.cmp(&b.hostname));
+    nodes.shared_sort_by(|a, b| a.hostname.cmp(&b.hostname));
     let eligible_nodes =
         || nodes.iter().filter(|node| unmet_constraint(constraints, node).is_none());
     let reason = match eligible_nodes().next() {

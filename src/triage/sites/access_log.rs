@@ -12,6 +12,7 @@ use crate::{
         AccessLog, LogPosition, OwnRequest, Period, RequestGroup, Service, Since, Store, Timestamp,
     },
     logs::{LoggedRequest, MAX_REQUESTS, RequestLog},
+    sort::SharedSort,
     triage::{
         errors::{ErrorQuery, LogScan, TaskLog},
         evidence::RECENT_PERIOD,
@@ -206,7 +207,7 @@ impl AccessLogQuery {
                 if is_old(request) { sample(request, weight) } else { Some(*request) }
             }));
         }
-        requests.sort_by_key(|request| request.at);
+        requests.shared_sort_by_key(|request| request.at);
         let mut tasks = previous.tasks.clone();
         tasks.retain(|_, position| {
             position.gaps.retain(|gap| gap.to.age(now) < RECENT_PERIOD);

@@ -12,6 +12,7 @@ use crate::{
         Store, Subject, TaskId, Timestamp,
     },
     logs::{LoggedRequest, NameId, RequestLog, mask_credentials, streamed_paths},
+    sort::SharedSort,
     text::format_age,
     triage::{differences::observe::task_of, trace::suspects::suspects_of},
 };
@@ -202,7 +203,7 @@ impl SiteTraffic {
             Vec::from_iter(lists.flat_map(|list| within(list, period)))
         };
         let mut all = requests_in(Period { from: log.summary.since, to: end });
-        all.sort_by_key(|request| request.at);
+        all.shared_sort_by_key(|request| request.at);
         let streams = streamed_paths(all);
         let counter = |period| Counter::new(log, period, &streams);
         let time = |cell: usize| {
@@ -398,7 +399,7 @@ impl<'a> Counter<'a> {
             .for_each(|request| groups.entry(key_of(request)).or_default().push(request));
         let mut parts =
             Vec::from_iter(groups.into_iter().map(|(key, own)| (key, self.figures(&own))));
-        parts.sort_by_key(|(_, part)| {
+        parts.shared_sort_by_key(|(_, part)| {
             let weights =
                 [part.failed_share.unwrap_or(0.0), part.p95.unwrap_or_default().as_secs_f64(), 1.0];
             // Comparing magnitudes keeps similar rows from swapping places at every reading.

@@ -12,6 +12,7 @@ use super::{
 use crate::{
     cluster::{FailingRequests, ForwardedRequests, RequestGroup, Timestamp},
     logs::{LoggedRequest, NameId},
+    sort::SharedSort,
 };
 
 const MAX_GROUPS: usize = 500;
@@ -64,7 +65,7 @@ impl Traffic {
         }
         groups.remove(&[None; 3]);
         let mut groups = Vec::from_iter(groups);
-        groups.sort_by_key(|(key, requests)| (Reverse(requests.len()), *key));
+        groups.shared_sort_by_key(|(key, requests)| (Reverse(requests.len()), *key));
         groups.truncate(MAX_GROUPS);
         groups.into_iter().map(|(key, requests)| self.describe_group(key, requests, now)).collect()
     }

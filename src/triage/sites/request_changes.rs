@@ -14,6 +14,7 @@ use super::{
 use crate::{
     cluster::{Confinement, Fact, Observation, TaskId, Timestamp},
     logs::{LoggedRequest, NameId, Recurrence, mask_credentials},
+    sort::SharedSort,
 };
 
 /// How many times more frequent a status, or longer a duration, must be than before.
@@ -268,7 +269,9 @@ fn episodes(
         in_episodes += all.len();
         found.push(Episode { all, affected, has_ended });
     }
-    found.sort_by_key(|episode| (episode.has_ended, std::cmp::Reverse(episode.affected.len())));
+    found.shared_sort_by_key(|episode| {
+        (episode.has_ended, std::cmp::Reverse(episode.affected.len()))
+    });
     found.truncate(MAX_EPISODES);
     found
 }

@@ -5,6 +5,7 @@ use std::{cmp::Reverse, time::Duration};
 use super::{CHART_CELLS, Figures, SiteTraffic, figures::format_latency, site_state, site_status};
 use crate::{
     cluster::{LogGap, RouteState, RouteStatus, Site, SiteState, Store, Timestamp},
+    sort::SharedSort,
     text::{format_age, sparkline},
 };
 
@@ -36,7 +37,7 @@ impl SiteRow {
                 .router()
                 .is_some_and(|router| router.only_redirects || router.redirects_to_https)
         };
-        statuses.sort_by_cached_key(|s| {
+        statuses.shared_sort_by_cached_key(|s| {
             (
                 s.route.router().is_none(),
                 s.address.clone(),
@@ -68,7 +69,7 @@ impl SiteRow {
                 }
             });
         let mut rows = Vec::from_iter(rows);
-        rows.sort_by_key(Self::rank);
+        rows.shared_sort_by_key(Self::rank);
         rows
     }
 

@@ -10,6 +10,7 @@ use super::{
 use crate::{
     cluster::{RunningError, Service, TaskId, Timestamp},
     logs::{ErrorKind, Recurrence, StatedError, is_about_dropped_connection},
+    sort::SharedSort,
     triage::upstream::services_at,
 };
 
@@ -97,7 +98,7 @@ impl Case<'_> {
         let failures = self.failure_times();
         let mut errors =
             Vec::from_iter(logged.filter_map(|logged| self.onset_error(index, logged, &failures)));
-        errors.sort_by_key(|e| {
+        errors.shared_sort_by_key(|e| {
             (!e.is_simultaneous, e.stated.kind.is_none(), e.is_warning, Reverse(e.count))
         });
         errors

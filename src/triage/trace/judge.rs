@@ -4,7 +4,7 @@
 use std::mem::discriminant;
 
 use super::case::{Connection, MIN_WAITING, OnsetError, Peer, Sign, SuspectFacts};
-use crate::{cluster::ReachedLimit, logs::ErrorKind};
+use crate::{cluster::ReachedLimit, logs::ErrorKind, sort::SharedSort};
 
 const MAX_LEADS: usize = 3;
 
@@ -230,7 +230,7 @@ impl<'a> Judge<'a> {
             }
             position += 1;
         }
-        leads.sort_by_key(|(_, sign)| matches!(sign, Sign::Logged(_)));
+        leads.shared_sort_by_key(|(_, sign)| matches!(sign, Sign::Logged(_)));
         leads
     }
 }
@@ -264,7 +264,7 @@ fn strongest(mut verdicts: Vec<Verdict>) -> Vec<Verdict> {
     let strength = |verdict: &Verdict| verdict.cause.as_ref().map(Sign::is_independent_of_client);
     let best = verdicts.iter().map(strength).max();
     verdicts.retain(|verdict| Some(strength(verdict)) == best);
-    verdicts.sort_by_key(|verdict| verdict.path.len());
+    verdicts.shared_sort_by_key(|verdict| verdict.path.len());
     let mut distinct: Vec<Verdict> = Vec::new();
     for verdict in verdicts {
         distinct.extend(

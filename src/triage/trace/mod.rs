@@ -32,6 +32,7 @@ use super::{
 use crate::{
     cluster::{ReachedLimit, Service, ServiceId, Store, Subject, Timestamp},
     logs::StatedError,
+    sort::SharedSort,
 };
 
 /// The maximum number of symptoms that are traced. The worst ones take priority.
@@ -293,7 +294,7 @@ pub(super) fn trace_symptoms(
         known_causes.0.clear();
         return problems;
     }
-    problems.sort_by(compare_by_impact);
+    problems.shared_sort_by(compare_by_impact);
     let traces = follow_symptoms(store, now, &problems, known_causes);
     let parents = find_parents(&traces, &problems);
 
@@ -355,7 +356,7 @@ fn follow_symptoms<'a>(
         }
         Some(Traced { group, verdict, case })
     }));
-    traces.sort_by_key(|traced| {
+    traces.shared_sort_by_key(|traced| {
         let is_about_requests =
             problems[traced.group].with_related().any(Problem::is_about_requests);
         Reverse((

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use crate::{
     cluster::{Mode, RunningError, Service, Since, Store, Timestamp, differences},
     logs::ErrorKind,
+    sort::SharedSort,
     triage::{PrecedingChange, evidence::RECOVERY_TIME, preceding_change::attribution},
 };
 
@@ -131,7 +132,7 @@ impl SpecChange {
         let rollback = service.update.as_ref().filter(|update| update.is_rollback())?;
         rollback.completed.is_none_or(|at| at.age(now) < RECOVERY_TIME).then_some(())?;
         let mut tasks = Vec::from_iter(store.tasks_of(&service.id));
-        tasks.sort_by_key(|task| task.created);
+        tasks.shared_sort_by_key(|task| task.created);
         let mut rollouts = tasks.chunk_by(|a, b| a.spec.template == b.spec.template);
         let undone = rollouts.rfind(|tasks| tasks[0].spec.template != service.template)?;
         let rolled_out_at = undone.last()?.created?.saturating_add(MAX_DELAY);

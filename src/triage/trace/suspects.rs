@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use crate::{
     cluster::{Connections, Service, SocketTable, Store, Timestamp},
     logs::{ErrorKind, StatedError},
+    sort::SharedSort,
     triage::upstream::{neighbors, services_at},
 };
 
@@ -169,7 +170,7 @@ pub(in crate::triage) fn competing_clients<'s>(
     }
     let servers = suspects.iter().skip(usize::from(suspects.len() > 1));
     let mut clients = Vec::from_iter(servers.flat_map(|server| neighbors(store, server.service)));
-    clients.sort_by_key(|client| (std::cmp::Reverse(client.updated), &client.id));
+    clients.shared_sort_by_key(|client| (std::cmp::Reverse(client.updated), &client.id));
     clients.dedup_by_key(|client| &client.id);
     clients.truncate(MAX_SUSPECTS);
     clients

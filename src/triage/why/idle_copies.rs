@@ -4,8 +4,11 @@
 use std::sync::Arc;
 
 use super::{Chain, Target};
-use crate::cluster::{
-    Repin, Service, Store, Timestamp, idle_copies, listed_lineage, locate_data, may_run,
+use crate::{
+    cluster::{
+        Repin, Service, Store, Timestamp, idle_copies, listed_lineage, locate_data, may_run,
+    },
+    sort::SharedSort,
 };
 
 /// A copy of a local volume that its service doesn't use.
@@ -33,7 +36,7 @@ impl IdleCopy {
         let mut copies: Vec<Self> = services.flat_map(|s| Self::of_service(s, store)).collect();
         let steps = || chains.iter().flat_map(|chain| &chain.next_steps);
         copies.retain(|copy| steps().all(|step| step.command.as_ref() != Some(&copy.command)));
-        copies.sort_by_key(|copy| (copy.service.clone(), copy.created));
+        copies.shared_sort_by_key(|copy| (copy.service.clone(), copy.created));
         copies
     }
 

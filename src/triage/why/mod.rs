@@ -31,6 +31,7 @@ use super::{
 };
 use crate::{
     cluster::{RunningError, Service, Site, SiteTally, Store, Subject, Timestamp},
+    sort::SharedSort,
     triage::sites::site_state,
 };
 
@@ -168,7 +169,8 @@ impl Explanation {
             }
         };
         let mut services: Vec<&Service> = store.services().filter(is_listed).collect();
-        services.sort_by_key(|service| (Reverse(store.spec_changed_at(service)), &service.name));
+        services
+            .shared_sort_by_key(|service| (Reverse(store.spec_changed_at(service)), &service.name));
         self.changes =
             services.iter().filter_map(|s| last_change(store, s)).take(MAX_LISTED).collect();
         let has_recent_onset = |service: &&Service| {
@@ -187,7 +189,7 @@ impl Explanation {
                 self.errors.extend((!self.errors.contains(&error)).then_some(error));
             }
         }
-        self.errors.sort_by_key(|(_, error)| {
+        self.errors.shared_sort_by_key(|(_, error)| {
             (error.proxy_object.is_none(), !error.keeps_occurring, Reverse(error.count))
         });
         self.errors.truncate(MAX_LISTED);

@@ -11,6 +11,7 @@ use crate::{
         Store, Subject, Timestamp,
     },
     session::Command,
+    sort::SharedSort,
 };
 
 /// How often the tasks of unchanged objects are looked up again. There can be thousands.
@@ -87,7 +88,7 @@ impl Sampling {
         self.is_truncated = targets.len() > MAX_SAMPLED_TASKS;
         targets.truncate(MAX_SAMPLED_TASKS);
         self.nodes = targets.iter().map(|target| target.node.clone()).collect();
-        self.nodes.sort();
+        self.nodes.shared_sort();
         self.nodes.dedup();
         if self.samples_all && !self.is_idle(now) && is_small_swarm(store) {
             targets.extend(targets_of(&[Subject::Other]));

@@ -5,6 +5,7 @@ use std::time::Duration;
 use crate::{
     cluster::{NodeId, ServiceId, Timestamp},
     session::Command,
+    sort::SharedSort,
 };
 
 /// Minimum interval between user activity notifications to the session.
@@ -24,7 +25,7 @@ pub(super) struct Subscriptions {
 impl Subscriptions {
     /// Sets the services to poll more often.
     pub fn set_services(&mut self, mut ids: Vec<ServiceId>) -> Option<Command> {
-        ids.sort();
+        ids.shared_sort();
         ids.dedup();
         update(&mut self.services, ids).map(Command::Watch)
     }
@@ -32,7 +33,7 @@ impl Subscriptions {
     /// Sets the nodes to stay connected to.
     pub fn set_nodes(&mut self, mut ids: Vec<NodeId>) -> Option<Command> {
         ids.retain(|node| !node.as_str().is_empty());
-        ids.sort();
+        ids.shared_sort();
         ids.dedup();
         update(&mut self.nodes, ids).map(Command::WatchNodes)
     }

@@ -3,6 +3,7 @@
 use crate::{
     cluster::{Node, NodeId, Subject},
     session::Command,
+    sort::SharedSort,
     triage::RuleId,
     ui::{
         app::{cluster::Cluster, settings::Request, startup_options::StartupOptions},
@@ -76,7 +77,7 @@ impl Layers {
             visible.push((&*cluster.model.live().info().manager_id).into());
             if cluster.settings.has_node_access {
                 let mut nodes: Vec<&Node> = cluster.model.store().nodes().collect();
-                nodes.sort_by(|a, b| (&a.hostname, &a.id).cmp(&(&b.hostname, &b.id)));
+                nodes.shared_sort_by(|a, b| (&a.hostname, &a.id).cmp(&(&b.hostname, &b.id)));
                 visible.extend(nodes.into_iter().take(MAX_COMPARED_NODES).map(|n| n.id.clone()));
             }
         }

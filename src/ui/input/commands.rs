@@ -6,6 +6,7 @@ use crate::{
     action::plan::{Change, ScaleTo},
     cluster::{ConfigId, NodeId, ServiceId, Since, Store, Subject, Timestamp},
     session::JournalKind,
+    sort::SharedSort,
     triage::{
         reach::{QueryError, ReachQuery},
         why,
@@ -320,7 +321,7 @@ fn find_node(store: &Store, name: &str) -> Result<NodeId, String> {
     }
     let mut matches: Vec<NodeId> =
         store.nodes().filter(|n| &*n.hostname == name).map(|n| n.id.clone()).collect();
-    matches.sort();
+    matches.shared_sort();
     match matches.as_slice() {
         [id] => Ok(id.clone()),
         [] => Err(format!("No such node: {name}")),

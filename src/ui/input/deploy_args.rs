@@ -7,6 +7,7 @@ use clap::{ArgAction, CommandFactory, FromArgMatches, Parser, builder::BoolishVa
 use crate::{
     action::plan::Rotation,
     session::{DeployOptions, DeployedFiles, StackRequest},
+    sort::SharedSort,
     text::shell_quote,
 };
 
@@ -149,7 +150,7 @@ impl DeployArgs {
                 ));
             }
         }
-        files.sort();
+        files.shared_sort();
         parsed.files = files.into_iter().map(|(_, file)| file).collect();
         if parsed.rollback_on_failure {
             return Err(

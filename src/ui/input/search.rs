@@ -9,6 +9,7 @@ use nucleo_matcher::{
 
 use crate::{
     cluster::{PublishMode, Service, Store, Subject, TaskState},
+    sort::SharedSort,
     ui::table::{filter::Needle, order::natural_cmp},
 };
 
@@ -175,7 +176,7 @@ pub fn find(store: &Store, text: &str) -> Vec<SearchResult> {
         add(Subject::Volume(volume.name.clone()), &volume.name, by_name(&volume.name));
     }
     find_tasks(store, query.text(), &mut results);
-    results.sort_by(|a, b| {
+    results.shared_sort_by(|a, b| {
         let kind = |f: &SearchResult| (kind_priority(&f.subject), f.subject.kind());
         let is_partial = |f: &SearchResult| !f.name.eq_ignore_ascii_case(query.text());
         a.rank

@@ -10,6 +10,7 @@ use crate::{
     action::plan::cleanup::{ApprovedCleanup, CleanupPlan, CleanupProgress, PruneOptions},
     cluster::{DiskScope, NodeId, Subject},
     session::{Command, StorageEvent, StorageRequest, Token},
+    sort::SharedSort,
     text::pluralize,
     ui::{
         app::{cluster::Cluster, storage::DiskMeasurement},
@@ -134,7 +135,7 @@ impl Operator<'_> {
         let mut plans = Vec::new();
         let mut refusal = format!("No reachable node has the volume {name}.");
         let mut nodes = nodes.to_vec();
-        nodes.sort_by_key(|node| store.stale_copy(name, node).is_none());
+        nodes.shared_sort_by_key(|node| store.stale_copy(name, node).is_none());
         for node in &nodes {
             let volumes = storage.volumes.on(node).unwrap_or_default();
             let Some(volume) = volumes.iter().find(|volume| volume.name == *name) else { continue };

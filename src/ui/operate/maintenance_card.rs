@@ -7,6 +7,7 @@ use crate::{
     action::follow::MaintenanceTracker,
     config::Slot,
     job::JobOutcome,
+    sort::SharedSort,
     ui::{
         app::cluster::Cluster,
         input::actions::{ActionKind, KeyContext},
@@ -34,7 +35,7 @@ pub(super) fn tracker_card(tracker: &MaintenanceTracker, cluster: &Cluster) -> C
     let mut details: Vec<String> = failure.iter().cloned().chain(awaited).collect();
     if outcome.is_some() && failure.is_some() {
         let mut states = tracker.service_states(cluster.model.live());
-        states.sort_by_key(|state| !state.is_short());
+        states.shared_sort_by_key(|state| !state.is_short());
         let states: Vec<String> = states.iter().map(ToString::to_string).collect();
         details.extend((!states.is_empty()).then(|| states.join("; ")));
     }

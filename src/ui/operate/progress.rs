@@ -18,6 +18,7 @@ use crate::{
     cluster::{ServiceId, TaskHealthCheck, TaskId, TaskState, Timestamp},
     config::Slot,
     session::StackRequest,
+    sort::SharedSort,
     text::{bar, format_duration, format_duration_exact, pluralize},
     ui::{
         app::{Effect, cluster::Cluster, settings::StackPlanOptions},
@@ -157,7 +158,7 @@ fn cards(
     let abandoned = || maintenance_card::unfinished_lines(cluster, width, max_lines);
     add(false, cluster.manager_now(), "", &abandoned);
     cards.retain(|card| !card.lines.is_empty());
-    cards.sort_by_key(|card| (card.is_finished, Reverse(card.started_at)));
+    cards.shared_sort_by_key(|card| (card.is_finished, Reverse(card.started_at)));
     cards
 }
 

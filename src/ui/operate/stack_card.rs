@@ -7,6 +7,7 @@ use super::card::Card;
 use crate::{
     action::follow::{ActionTracker, Phase, PlanStatus, PlanTracker, Rollout, StopCause},
     config::Slot,
+    sort::SharedSort,
     text::pluralize,
     ui::{
         app::cluster::Cluster,
@@ -102,8 +103,9 @@ pub(super) fn lines_with_limit(
         push_detail(&format!("waiting until {dependency}"), Slot::Busy, max_lines);
     }
     let mut unconverged: Vec<&ActionTracker> = plan.unconverged().collect();
-    unconverged
-        .sort_by_key(|service| (service.phase.failure().is_none(), service.failing().is_none()));
+    unconverged.shared_sort_by_key(|service| {
+        (service.phase.failure().is_none(), service.failing().is_none())
+    });
     for tracked in unconverged {
         let (message, slot) = service_line(cluster, tracked);
         push_detail(&message, slot, max_lines);

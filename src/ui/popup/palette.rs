@@ -12,6 +12,7 @@ use ratatui::{
 use crate::{
     cluster::{Node, Store, Subject, Timestamp},
     config::{Slot, Theme, Themes},
+    sort::SharedSort,
     ui::{
         chrome::popup,
         input::{
@@ -252,7 +253,7 @@ impl Palette {
             {
                 let matching = |n: &&Node| n.hostname.contains(rest) || n.id.as_str() == rest;
                 let mut nodes: Vec<&Node> = store.nodes().filter(matching).collect();
-                nodes.sort_by(|a, b| {
+                nodes.shared_sort_by(|a, b| {
                     let is_substring_match = |n: &Node| !n.hostname.starts_with(rest);
                     let names = || natural_cmp(&a.hostname, &b.hostname);
                     is_substring_match(a)
@@ -370,7 +371,7 @@ impl Palette {
             results.splice(0..0, recent_commands);
             return results;
         }
-        results.sort_by_key(|s| (s.command.trim() != verb, !s.command.starts_with(verb)));
+        results.shared_sort_by_key(|s| (s.command.trim() != verb, !s.command.starts_with(verb)));
         let mut search_cache = self.search_cache.borrow_mut();
         let hits = search_cache.search(literal, sources).iter().cloned();
         let (exact_hits, partial_hits): (Vec<SearchResult>, _) =
@@ -386,7 +387,7 @@ impl Palette {
             let others = ACTIONS.iter().filter(|a| a.is_in_palette() && !matching(a));
             let scored = |a: &'static Action| Some((fuzzy.fuzzy_distance(a.id)?, a));
             let mut scored: Vec<(u16, &Action)> = others.filter_map(scored).collect();
-            scored.sort_by_key(|(scored, _)| *scored);
+            scored.shared_sort_by_key(|(scored, _)| *scored);
             results.extend(scored.into_iter().map(|(_, action)| {
                 let key = keymap.keys(action.kind, context);
                 suggestion(action.id.to_owned(), action.description, &key)
@@ -560,7 +561,7 @@ fn complete_names<'n>(
     // For `web`, rank `shop_web` above `blog_webhook`.
     let is_unprefixed_name =
         |name: &str| name.strip_suffix(rest).is_some_and(|stack| stack.ends_with('_'));
-    names.sort_by_key(|name| {
+    names.shared_sort_by_key(|name| {
         (*name != rest && !is_unprefixed_name(name), !name.starts_with(rest), *name)
     });
     // Add a space after the first of two names so that the user can type the second.

@@ -10,6 +10,7 @@ use ratatui::{
 use crate::{
     cluster::ServiceId,
     config::Slot,
+    sort::SharedSort,
     ui::{
         app::cluster::Cluster,
         chrome::popup,
@@ -31,7 +32,7 @@ impl ServiceMenu {
     /// Lists the services by name. `services` must not be empty.
     pub(in crate::ui) fn new(act: ActionKind, services: &[ServiceId], cluster: &Cluster) -> Self {
         let mut services = services.to_vec();
-        services.sort_by_cached_key(|id| cluster.service_name(id));
+        services.shared_sort_by_cached_key(|id| cluster.service_name(id));
         Self { act, services, cursor: 0 }
     }
 }

@@ -17,6 +17,7 @@ use crate::{
         Store, Subject,
     },
     config::Slot,
+    sort::SharedSort,
     ui::{
         app::{cluster::Cluster, containers::NodeContainers, model::Model},
         chrome::{draw_border, draw_empty, draw_rows_with_staleness, title},
@@ -369,7 +370,7 @@ impl Screen for Containers {
         }
         let mut rows: Vec<ContainerRow> =
             containers.iter().map(|container| ContainerRow::new(container, &node, model)).collect();
-        rows.sort_by(|a, b| natural_cmp(&a.name, &b.name));
+        rows.shared_sort_by(|a, b| natural_cmp(&a.name, &b.name));
         let is_match = |row: &&ContainerRow| table.filter.passes_ids(&ids(row), || texts(row));
         let matching: Vec<&ContainerRow> = rows.iter().filter(is_match).collect();
         let key = COLUMNS[table.sort].key;

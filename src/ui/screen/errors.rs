@@ -12,6 +12,7 @@ use crate::{
     cluster::{ServiceId, Since, Subject, Timestamp},
     config::Slot,
     session::{Command, Token},
+    sort::SharedSort,
     text::{format_age, format_duration_exact, name_list},
     triage::errors::{
         Coverage, ErrorQuery, LoggedError, MIN_MESSAGE_COLUMNS, ServiceErrors, ranked,
@@ -237,7 +238,7 @@ impl Errors {
             return vec![styled("searching…", Slot::Dim).into()];
         };
         let mut errors = ranked(results, ServiceErrors::rows);
-        errors.sort_by_key(|(_, error)| !error.is_new());
+        errors.shared_sort_by_key(|(_, error)| !error.is_new());
         let line = |(service, error): &(&ServiceErrors, &LoggedError)| {
             let mut line = Line::from(vec![
                 styled(&format!("{:>5}× ", error.count), Slot::Text),

@@ -8,6 +8,7 @@ use crate::{
     action::plan::cleanup::{KeepReason, SwarmImage},
     cluster::{DataKind, Store, Subject},
     config::Slot,
+    sort::SharedSort,
     ui::{
         app::cluster::Cluster,
         chrome::{draw_border, draw_empty, draw_notes, draw_rows, title},
@@ -35,7 +36,7 @@ impl ImageRow {
     fn new(entry: &SwarmImage, store: &Store) -> Self {
         let mut hosts: Vec<String> =
             entry.nodes.iter().map(|node| store.hostname(node).to_owned()).collect();
-        hosts.sort_by(|a, b| natural_cmp(a, b));
+        hosts.shared_sort_by(|a, b| natural_cmp(a, b));
         Self { entry: entry.clone(), name: entry.image.label(), hosts }
     }
 

@@ -5,6 +5,7 @@ use std::{borrow::Cow, sync::Arc};
 use crate::{
     cluster::{AddressUsage, DataKind, Network, NetworkId, StatePart, Store, Subject},
     config::Slot,
+    sort::SharedSort,
     ui::{
         app::{cluster::Cluster, model::Model},
         screen::list::{List, ListKind, column, usage_cell},
@@ -175,7 +176,7 @@ impl ListKind for NetworkKind {
                 network: network.clone(),
             })
             .collect();
-        rows.sort_by(|a, b| natural_cmp(&a.network.name, &b.network.name));
+        rows.shared_sort_by(|a, b| natural_cmp(&a.network.name, &b.network.name));
         rows
     }
 

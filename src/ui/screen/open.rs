@@ -4,6 +4,7 @@ use crate::{
     action::plan::assess_node_loss,
     cluster::{ConfigId, NodeId, ServiceId, Subject},
     session::{Command, RawKind, Token},
+    sort::SharedSort,
     text::clean,
     triage::{evidence::Scope, reach::ReachQuery, why},
     ui::{
@@ -78,7 +79,7 @@ impl Workspace<'_> {
             _ if targets.len() > 1 && targets.iter().all(is_service_resource) => {
                 let mut users: Vec<ServiceId> =
                     targets.iter().flat_map(|subject| store.users_of(subject)).cloned().collect();
-                users.sort();
+                users.shared_sort();
                 users.dedup();
                 if users.is_empty() {
                     return self.cluster.show_toast("No logs: no service uses the marked objects.");

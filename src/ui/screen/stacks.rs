@@ -5,6 +5,7 @@ use std::{borrow::Cow, collections::HashMap, sync::Arc};
 use crate::{
     cluster::{DataKind, ServiceId, StackProgress, StatePart, Store, Subject, Timestamp},
     config::Slot,
+    sort::SharedSort,
     triage::{Problem, Severity},
     ui::{
         app::{cluster::Cluster, model::Model},
@@ -251,7 +252,7 @@ impl ListKind for StackKind {
             })
             .collect();
         // Services without a stack come last.
-        rows.sort_by(|a, b| {
+        rows.shared_sort_by(|a, b| {
             a.name.is_empty().cmp(&b.name.is_empty()).then_with(|| natural_cmp(&a.name, &b.name))
         });
         rows

@@ -10,6 +10,7 @@ use std::{
 use crate::{
     cluster::{DataKind, StaleCopy, StatePart, Store, StoredVolume, Subject, Volume},
     config::Slot,
+    sort::SharedSort,
     text::name_list,
     ui::{
         app::{cluster::Cluster, model::Model},
@@ -203,9 +204,9 @@ impl ListKind for VolumeKind {
         }
         let mut rows: Vec<VolumeRow> = rows.into_values().collect();
         for row in &mut rows {
-            row.nodes.sort();
+            row.nodes.shared_sort();
         }
-        rows.sort_by(|a, b| natural_cmp(&a.volume.name, &b.volume.name));
+        rows.shared_sort_by(|a, b| natural_cmp(&a.volume.name, &b.volume.name));
         rows
     }
 

@@ -7,6 +7,7 @@ use ratatui::{buffer::Buffer, layout::Rect, style::Style};
 use crate::{
     cluster::Timestamp,
     config::{Slot, Theme},
+    sort::SharedSort,
     ui::{app::model::Model, table::layout::ChosenColumn, widget::text},
 };
 
@@ -460,7 +461,7 @@ impl Grid<'_> {
         // Give any leftover space to truncated columns, starting with names.
         let mut remaining = available.saturating_sub(total(&visible, &widths));
         let mut in_order: Vec<usize> = (0..visible.len()).filter(|i| visible[*i]).collect();
-        in_order.sort_by_key(|i| (!has_names[*i], yields_first[*i]));
+        in_order.shared_sort_by_key(|i| (!has_names[*i], yields_first[*i]));
         for i in in_order {
             let extra = content[i].saturating_sub(widths[i]).min(remaining);
             (widths[i], remaining) = (widths[i] + extra, remaining - extra);

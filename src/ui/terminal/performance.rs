@@ -2,6 +2,8 @@
 
 use std::{collections::VecDeque, time::Duration};
 
+use crate::sort::SharedSort;
+
 /// The number of recent samples stored per metric.
 const MAX_SAMPLES: usize = 512;
 
@@ -44,7 +46,7 @@ impl Durations {
     /// Returns the median, the 99th percentile, and the maximum.
     pub fn percentiles(&self) -> [Duration; 3] {
         let mut sorted: Vec<_> = self.0.iter().copied().collect();
-        sorted.sort();
+        sorted.shared_sort();
         let percentile = |percent: usize| {
             sorted.get((sorted.len() * percent / 100).min(sorted.len().max(1) - 1))
         };

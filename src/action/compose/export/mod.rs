@@ -34,6 +34,7 @@ use crate::{
         IMAGE_LABEL, differences,
         spec::{items, select},
     },
+    sort::SharedSort,
 };
 
 /// Time limit for finding a minimal diff. After that, a larger diff is accepted.
@@ -155,7 +156,7 @@ impl StackSource {
     pub fn export(&self, style: ConfigStyle) -> Export {
         let mut exporter = Exporter::new(self, style);
         let mut specs: Vec<&Value> = self.services.iter().collect();
-        specs.sort_by_key(|spec| self.service_key(spec));
+        specs.shared_sort_by_key(|spec| self.service_key(spec));
         let mut services = Map::new();
         for spec in specs {
             let key = self.service_key(spec);

@@ -8,9 +8,12 @@ use std::{
 
 use serde_json::Value;
 
-use crate::cluster::{
-    CacheRecord, DiskScope, NodeId, NodeListings, Service, ServiceId, SpecVersion, Store,
-    StoredImage, Task, Timestamp, reference_key,
+use crate::{
+    cluster::{
+        CacheRecord, DiskScope, NodeId, NodeListings, Service, ServiceId, SpecVersion, Store,
+        StoredImage, Task, Timestamp, reference_key,
+    },
+    sort::SharedSort,
 };
 
 /// The number of distinct images that are kept from each service's spec history.
@@ -308,10 +311,10 @@ impl KeepRules {
         }
         let mut images: Vec<SwarmImage> = by_id.into_values().collect();
         for image in &mut images {
-            image.services.sort();
+            image.services.shared_sort();
             image.services.dedup();
         }
-        images.sort_by_cached_key(|entry| entry.image.label());
+        images.shared_sort_by_cached_key(|entry| entry.image.label());
         images
     }
 }

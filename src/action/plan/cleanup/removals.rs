@@ -13,6 +13,7 @@ use crate::{
         StoredVolume, VolumeUse, sum_bytes,
     },
     grant::{CleanupGrant, ClusterNo},
+    sort::SharedSort,
     text::{format_bytes, name_list, pluralize, shell_quote},
 };
 
@@ -197,7 +198,7 @@ impl CleanupPlan {
         }
         let mut hosts: Vec<(String, &NodeId)> =
             nodes.iter().map(|node| (store.node_label(node), node)).collect();
-        hosts.sort();
+        hosts.shared_sort();
         hosts.dedup();
         let (mut removals, mut skipped) = (Vec::new(), Vec::new());
         let mut kept: BTreeMap<(KeepReason, String, Arc<str>), KeptImage> = BTreeMap::new();
@@ -258,7 +259,7 @@ impl CleanupPlan {
             let is_skipped = self.skipped.iter().any(|skipped| skipped.node == *node);
             (nodes.contains(node) && !is_skipped).then(|| (store.node_label(node), node, usage))
         }));
-        measured.sort_by(|a, b| a.0.cmp(&b.0));
+        measured.shared_sort_by(|a, b| a.0.cmp(&b.0));
         for (host, node, usage) in measured {
             if !usage.as_ref().is_ok_and(|usage| usage.logs.is_ok()) {
                 self.notes.unmeasured.push(host.clone());
@@ -292,7 +293,7 @@ impl CleanupPlan {
             self.notes.is_cache_pruned = true;
         }
         // The sort is stable, so each node's build cache follows the images that share its data.
-        self.removals.sort_by(|a, b| (&a.host, &a.node).cmp(&(&b.host, &b.node)));
+        self.removals.shared_sort_by(|a, b| (&a.host, &a.node).cmp(&(&b.host, &b.node)));
         self.warn_about_local_images();
         self
     }

@@ -17,6 +17,7 @@ use crate::{
         SECRET_PLACEHOLDER,
         spec::{Element, Fallback, Field, Kind, child_path, field_names, items, plain_text},
     },
+    sort::SharedSort,
     text::{clean, shell_quote},
 };
 
@@ -134,7 +135,7 @@ impl Flags {
         }
         let mut names = field_names(old, new);
         let position = |name| section.children.iter().position(|field| field.name == name);
-        names.sort_by_key(|name| (position(*name).unwrap_or(usize::MAX), *name));
+        names.shared_sort_by_key(|name| (position(*name).unwrap_or(usize::MAX), *name));
         for name in names {
             self.add_field(&child_path(path, name), section.child(name), &old[name], &new[name]);
         }

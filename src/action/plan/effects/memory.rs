@@ -4,6 +4,7 @@ use super::{Prediction, SpecUpdate, running_tasks};
 use crate::{
     action::plan::Risk,
     cluster::{Service, Store},
+    sort::SharedSort,
 };
 
 /// The number of tasks whose usage is read. An old engine needs a second for each.
@@ -21,7 +22,7 @@ pub(super) fn predict_limit(
     let is_lower = |new: &u64| limit_of(&update.document.spec).is_none_or(|old| *new < old);
     let Some(limit) = limit_of(update.after).filter(is_lower) else { return prediction };
     let mut tasks = running_tasks(service, store);
-    tasks.sort_by_key(|task| (task.created, &task.id));
+    tasks.shared_sort_by_key(|task| (task.created, &task.id));
     let mut usage = 0;
     for task in tasks.into_iter().take(MAX_SAMPLED_TASKS) {
         let (Some(node), Some(container)) = (&task.node, &task.container) else { continue };

@@ -10,6 +10,7 @@ use crate::{
         EndpointMode, Mode, Network, Service, Store, Subnet, may_run,
         spec::{is_stopped_spec, items},
     },
+    sort::SharedSort,
 };
 
 pub(in crate::action::plan) fn overlaps(a: &IpNet, b: &IpNet) -> bool {
@@ -80,7 +81,7 @@ pub(in crate::action::plan) fn shortages(
             .then(|| Risk::SubnetTooSmall { network: name.to_owned(), needed, capacity })
     };
     let mut existing: Vec<&Network> = store.networks().collect();
-    existing.sort_by_key(|network| &network.name);
+    existing.shared_sort_by_key(|network| &network.name);
     let existing = existing.into_iter().filter_map(|n| shortage(&n.name, Some(n), &n.subnets));
     let new = new_networks
         .iter()

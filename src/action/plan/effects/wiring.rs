@@ -15,6 +15,7 @@ use crate::{
         NodeQuery, Port, Protocol, PublishMode, Request, Route, Router, STACK_LABEL, Service,
         ServiceId, Store, Timestamp, Topology, Wiring, may_run, spec::items,
     },
+    sort::SharedSort,
     text::name_list,
 };
 
@@ -394,6 +395,6 @@ fn dependency_faults(
             faults.extend(is_new.then_some(NewFault { fault, sites: Vec::new(), is_regression }));
         }
     }
-    faults.sort_by(|a, b| a.fault.service_name.cmp(&b.fault.service_name));
+    faults.shared_sort_by(|a, b| a.fault.service_name.cmp(&b.fault.service_name));
     faults
 }

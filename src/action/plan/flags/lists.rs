@@ -5,9 +5,12 @@ use std::{collections::BTreeSet, net::IpAddr};
 use serde_json::{Value, json};
 
 use super::{FlagError, FlagUsage, UpdateFlag, UpdateFlags, set_at, value_at};
-use crate::cluster::{
-    Store,
-    spec::{Element, items, plain_text, split_assignment},
+use crate::{
+    cluster::{
+        Store,
+        spec::{Element, items, plain_text, split_assignment},
+    },
+    sort::SharedSort,
 };
 
 const ADDED_CAPABILITIES: &str = "TaskTemplate.ContainerSpec.CapabilityAdd";
@@ -66,7 +69,7 @@ pub(super) fn edit_list(
     }
     // Docker sorts these lists, although their order is significant.
     if matches!(element, Element::Plain | Element::Ulimit) && list != old {
-        list.sort_by_key(|item| element.key(item));
+        list.shared_sort_by_key(|item| element.key(item));
     }
     Ok(list.into())
 }

@@ -7,9 +7,12 @@ use super::{
     layout::{CONSTRAINTS, FormRow},
     values,
 };
-use crate::cluster::{
-    Constraint, Node, Store,
-    spec::{Element, Kind, items},
+use crate::{
+    cluster::{
+        Constraint, Node, Store,
+        spec::{Element, Kind, items},
+    },
+    sort::SharedSort,
 };
 
 impl Draft {
@@ -62,7 +65,7 @@ impl FormRow {
 fn nodes_matching<'s>(constraints: &[Constraint<'_>], store: &'s Store) -> Vec<&'s Node> {
     let matches = |node: &&Node| constraints.iter().all(|constraint| constraint.matches(node));
     let mut nodes: Vec<&Node> = store.nodes().filter(matches).collect();
-    nodes.sort_by(|a, b| a.hostname.cmp(&b.hostname));
+    nodes.shared_sort_by(|a, b| a.hostname.cmp(&b.hostname));
     nodes
 }
 

@@ -12,9 +12,12 @@ use std::{collections::BTreeSet, time::Duration};
 
 use serde_json::Value;
 
-use crate::cluster::{
-    IMAGE_LABEL, STACK_LABEL, Service, SpecVersion, StackDeploy, Timestamp, UnfinishedDeploy,
-    reference_key, without_scale,
+use crate::{
+    cluster::{
+        IMAGE_LABEL, STACK_LABEL, Service, SpecVersion, StackDeploy, Timestamp, UnfinishedDeploy,
+        reference_key, without_scale,
+    },
+    sort::SharedSort,
 };
 
 /// An external deploy is assumed to write all of its services within this time.
@@ -96,7 +99,7 @@ fn restored_by_rollback<'v>(
 pub(super) fn skep_deploys(members: &[Member<'_>]) -> Vec<KnownDeploy> {
     let all = members.iter().flat_map(|(_, versions)| versions).flat_map(|entry| &entry.deploys);
     let mut all: Vec<&StackDeploy> = all.filter(|deploy| deploy.who.is_some()).collect();
-    all.sort_by_key(|deploy| deploy.at);
+    all.shared_sort_by_key(|deploy| deploy.at);
     all.dedup();
     all.into_iter()
         .map(|deploy| KnownDeploy { deploy: deploy.clone(), written: Vec::new() })
@@ -196,7 +199,7 @@ fn infer_deploys(members: &[Member<'_>]) -> Vec<KnownDeploy> {
             before = Some((unscaled, &entry.spec));
         }
     }
-    writes.sort();
+    writes.shared_sort();
     let mut deploys = Vec::new();
     for run in writes.chunk_by(|entry, next| entry.at.age(next.at) <= MAX_WRITE_GAP) {
         // A deploy writes each service once. A second write starts another deploy or is manual.
@@ -242,7 +245,7 @@ fn infer_deploys(members: &[Member<'_>]) -> Vec<KnownDeploy> {
             }
         }
     }
-    deploys.sort_by_key(|known| known.deploy.at);
+    deploys.shared_sort_by_key(|known| known.deploy.at);
     deploys
 }
 

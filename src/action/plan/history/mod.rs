@@ -29,6 +29,7 @@ use crate::{
         spec::{Difference, describe_differences},
         without_scale, without_temporary_changes,
     },
+    sort::SharedSort,
 };
 
 /// A freshly read service and its spec history.
@@ -102,7 +103,7 @@ fn removed_since<'v>(
         (last["Labels"][STACK_LABEL] == *stack).then_some((last["Name"].as_str()?, deployed))
     });
     let mut services: Vec<(&str, &Value)> = services.collect();
-    services.sort_by_key(|(name, _)| *name);
+    services.shared_sort_by_key(|(name, _)| *name);
     services
 }
 

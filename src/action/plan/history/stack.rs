@@ -18,6 +18,7 @@ use crate::{
         ServiceId, Stack, StackDeploy, Store, Timestamp, differences, summarize_change,
         without_temporary_changes,
     },
+    sort::SharedSort,
 };
 
 /// An earlier deploy of a stack.
@@ -78,7 +79,7 @@ pub fn past_deploys(
     let mut known = skep_deploys(&members);
     known.extend(external_deploys(&members, unfinished.as_ref()));
     known.extend(deploys_of_removed(&stack.name, &removed_histories));
-    known.sort_by_key(|entry| entry.deploy.at);
+    known.shared_sort_by_key(|entry| entry.deploy.at);
     known.dedup_by(|later, entry| later.deploy == entry.deploy);
     let mut listed: Vec<Vec<PastService>> = Vec::new();
     let mut deploys = Vec::new();

@@ -15,6 +15,7 @@ use crate::{
         Availability, Mode, Node, NodeId, Service, ServiceId, Store, Task, Timestamp, UpdateStatus,
         spec::{ForcedUpdate, HandoverMarker, HandoverSettings},
     },
+    sort::SharedSort,
     text::name_list,
 };
 
@@ -43,7 +44,7 @@ impl Maintenance {
         let marked =
             store.services().filter_map(|service| Some((service, service.handover_marker()?)));
         let mut marked: Vec<_> = marked.filter(|(_, marker)| Self::of(marker) == *self).collect();
-        marked.sort_by(|(a, _), (b, _)| a.name.cmp(&b.name));
+        marked.shared_sort_by(|(a, _), (b, _)| a.name.cmp(&b.name));
         marked
     }
 

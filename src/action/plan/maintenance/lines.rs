@@ -9,6 +9,7 @@ use crate::{
         preview::sort_rows, warning::notices,
     },
     cluster::{EvictionImpact, Mode, Rebalancing, Service, Store},
+    sort::SharedSort,
     text::{name_list, pluralize},
 };
 
@@ -145,7 +146,7 @@ impl MaintenancePlan {
             );
         }
         warnings.extend(notes.into_iter().map(|note| (Severity::Note, note)));
-        warnings.sort_by_key(|(severity, _)| std::cmp::Reverse(*severity));
+        warnings.shared_sort_by_key(|(severity, _)| std::cmp::Reverse(*severity));
         warnings
     }
 

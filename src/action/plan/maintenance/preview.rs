@@ -13,6 +13,7 @@ use crate::{
         ServiceId, Store, Task, simulate_eviction,
     },
     grant::{ClusterNo, WriteGrant},
+    sort::SharedSort,
 };
 
 /// The reason why an operation can't be planned.
@@ -180,7 +181,7 @@ impl MaintenancePlan {
             self.risks.extend(risks);
             self.query.merge(query);
         }
-        self.risks.sort_by_key(|risk| Reverse(risk.severity()));
+        self.risks.shared_sort_by_key(|risk| Reverse(risk.severity()));
         if self.risks.iter().any(|risk| risk.severity() == Severity::Danger) {
             self.require_typed_confirmation();
         }
@@ -209,7 +210,7 @@ impl MaintenancePlan {
             };
             self.services.push(ServicePreview::new(service, treatment));
         }
-        self.services.sort_by(|a, b| a.name.cmp(&b.name));
+        self.services.shared_sort_by(|a, b| a.name.cmp(&b.name));
     }
 
     /// Plans to even out the services in `selection`, or all services if it is empty. An unfinished
@@ -228,7 +229,7 @@ impl MaintenancePlan {
                 && plan.services.iter().all(|resumed| resumed.id != service.id)
         };
         let mut services: Vec<&Service> = store.services().filter(is_selected).collect();
-        services.sort_by(|a, b| a.name.cmp(&b.name));
+        services.shared_sort_by(|a, b| a.name.cmp(&b.name));
         plan.selection = selection.to_vec();
         plan.add_rebalancing(&services, store);
         Ok(plan)

@@ -12,6 +12,7 @@ use crate::{
         EvictionImpact, Store,
         spec::{Difference, Topic, describe_differences},
     },
+    sort::SharedSort,
     text::{clean, pluralize, truncate_end, wrap_options},
 };
 
@@ -141,7 +142,7 @@ pub(in crate::action::plan) fn sort_rows(rows: &mut [ServiceRow]) {
         let harm = row.uptime.min(Uptime::Unknown);
         (!row.endangers_data, harm, row.removals.is_empty(), row.uptime)
     };
-    rows.sort_by(|a, b| rank(a).cmp(&rank(b)).then_with(|| a.name.cmp(&b.name)));
+    rows.shared_sort_by(|a, b| rank(a).cmp(&rank(b)).then_with(|| a.name.cmp(&b.name)));
 }
 
 /// Describes a new tag of the same repository, such as `image 1.8 → 1.9`.

@@ -15,6 +15,7 @@ use super::{
 use crate::{
     cluster::{Network, NodeId, PortTargets, ProbeTargets, Store, Task, TaskId},
     grant::{ClusterNo, ShellGrant},
+    sort::SharedSort,
     text::{name_list, pluralize},
 };
 
@@ -191,7 +192,7 @@ fn sources<'s>(store: &'s Store, network: &'s Network) -> Vec<(&'s NodeId, &'s T
     let tasks = store.serving_tasks(&network.id);
     let mut sources: Vec<(&NodeId, &Task)> =
         tasks.filter_map(|task| Some((task.node.as_ref()?, task))).collect();
-    sources.sort_by_key(|&(node, task)| (store.hostname(node), node, task.since, &task.id));
+    sources.shared_sort_by_key(|&(node, task)| (store.hostname(node), node, task.since, &task.id));
     sources.dedup_by_key(|(node, _)| *node);
     sources
 }

@@ -3,6 +3,7 @@
 use serde_norway::Value;
 
 use super::StackWarning;
+use crate::sort::SharedSort;
 
 /// The service keys that Docker ignores, each with the consequence.
 const IGNORED_SERVICE_KEYS: [(&str, &str); 2] =
@@ -40,7 +41,7 @@ fn explain_key(key: &str, files: &[String]) -> Option<StackWarning> {
         let users = entries(&file["services"]).filter(|(_, service)| has_key(service, key));
         services.extend(users.map(|(name, _)| name.to_owned()));
     }
-    services.sort();
+    services.shared_sort();
     services.dedup();
     (!services.is_empty()).then_some(StackWarning::IgnoredKey { key, services, effect })
 }
@@ -152,7 +153,7 @@ pub fn unused_networks<'f>(files: impl Iterator<Item = &'f str>) -> Vec<String> 
         }
     }
     defined.retain(|name| !joined.contains(name));
-    defined.sort();
+    defined.shared_sort();
     defined.dedup();
     defined
 }

@@ -62,6 +62,7 @@ use crate::{
         spec::without_image_label,
     },
     grant::ClusterNo,
+    sort::SharedSort,
 };
 
 /// What a deploy does to an object.
@@ -258,7 +259,7 @@ impl StackPlan {
         }
         plan.blockers.extend(order::plan_waits(&mut plan.changes, recording, store));
         plan.changes.iter_mut().for_each(|change| order::warn_about_migrations(change, store));
-        plan.changes.sort_by_cached_key(|change| {
+        plan.changes.shared_sort_by_cached_key(|change| {
             let is_removal = change.action == StackAction::Remove;
             let order =
                 if is_removal { StackObject::REMOVE_ORDER } else { StackObject::CREATE_ORDER };
@@ -289,7 +290,7 @@ impl StackPlan {
         }
         plan_risks::add_plan_warnings(&mut plan, recording, store);
         credentials::plan_refresh(&mut plan, recording, store);
-        plan.warnings.sort_by_key(|warning| Reverse(warning.severity()));
+        plan.warnings.shared_sort_by_key(|warning| Reverse(warning.severity()));
         if !recording.is_standalone {
             plan.images = images::describe_availability(&plan.changes, store);
         }

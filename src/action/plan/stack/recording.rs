@@ -12,6 +12,7 @@ use super::{Blocker, Dependency, StackWarning};
 use crate::{
     action::spec::StackObject,
     cluster::{STACK_LABEL, ServiceId},
+    sort::SharedSort,
     text::shell_quote,
 };
 
@@ -250,7 +251,7 @@ fn volumes(objects: &KnownObjects) -> Vec<String> {
     let volumes = mounts.flatten().filter(|mount| mount["Type"] == "volume");
     let mut names: Vec<String> =
         volumes.filter_map(|mount| mount["Source"].as_str()).map(str::to_owned).collect();
-    names.sort();
+    names.shared_sort();
     names.dedup();
     names
 }

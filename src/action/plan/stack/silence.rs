@@ -15,6 +15,7 @@ use crate::{
         MAX_SILENCE_DURATION, MAX_SILENCE_FIELD_BYTES, Silence, SilenceScope, StatePart, Store,
         Timestamp,
     },
+    sort::SharedSort,
     text::pluralize,
 };
 
@@ -134,7 +135,7 @@ impl SilenceRequest {
         }
         let expired = self.existing.iter().filter(|silence| !silence.is_active(self.now));
         let mut names: Vec<_> = expired.map(|silence| &silence.name).chain(&self.removed).collect();
-        names.sort();
+        names.shared_sort();
         names.dedup();
         // Someone else may have removed a silence in the meantime.
         for config in names.into_iter().filter_map(|name| configs.by_name(kind, name)) {

@@ -12,6 +12,7 @@ use crate::{
         spec::StackObject,
     },
     cluster::{Store, field_label, spec::without_image_label},
+    sort::SharedSort,
     text::{name_list, pluralize},
 };
 
@@ -64,7 +65,7 @@ impl StackPlan {
         let (mut changed, unchanged): (Vec<&StackChange>, Vec<&StackChange>) =
             self.changes.iter().partition(|change| change.is_change());
         let row_of = |change: &StackChange| self.rows.iter().position(|r| r.name == change.name);
-        changed.sort_by_cached_key(|change| match change.kind {
+        changed.shared_sort_by_cached_key(|change| match change.kind {
             StackObject::Service => row_of(change),
             _ => Some(usize::from(!change.is_dangerous())),
         });
@@ -106,7 +107,7 @@ impl StackPlan {
                 && change.reverted_drift().is_some()
             {
                 let reverted = ServiceRow::of_specs("", [&before, &drift.specs[0]], networks);
-                row.changes.sort_by_key(|text| reverted.changes.contains(text));
+                row.changes.shared_sort_by_key(|text| reverted.changes.contains(text));
                 if row.changes.iter().all(|text| reverted.changes.contains(text))
                     && row.removals == reverted.removals
                 {
@@ -129,7 +130,9 @@ impl StackPlan {
             |change: &&StackChange| change.kind == StackObject::Service && change.is_change();
         let mut rows: Vec<_> = self.changes.iter().filter(is_changed).map(to_row).collect();
         sort_rows(&mut rows);
-        rows.sort_by_key(|row| only_reverted.contains(&row.name) && row.level() < Level::Dangerous);
+        rows.shared_sort_by_key(|row| {
+            only_reverted.contains(&row.name) && row.level() < Level::Dangerous
+        });
         rows
     }
 
@@ -208,7 +211,7 @@ impl StackPlan {
         notices.extend(own.map(|warning| (warning.severity(), warning.to_string())));
         notices.extend(group_warnings(&unchanged));
         notices.extend(self.images.iter().map(|text| (Severity::Note, text.clone())));
-        notices.sort_by_key(|(severity, _)| Reverse(*severity));
+        notices.shared_sort_by_key(|(severity, _)| Reverse(*severity));
         notices
     }
 }

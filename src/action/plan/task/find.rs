@@ -1,6 +1,9 @@
 //! Resolves the name or ID of a task that the user typed.
 
-use crate::cluster::{Store, Task, TaskState};
+use crate::{
+    cluster::{Store, Task, TaskState},
+    sort::SharedSort,
+};
 
 /// The maximum number of candidates listed when a name is ambiguous.
 const MAX_CANDIDATES: usize = 8;
@@ -51,7 +54,7 @@ pub fn find_task<'s>(store: &'s Store, query: &str) -> Result<&'s Task, FindTask
         found.retain(|task| store.is_running(task));
     } else {
         // No match is running. Pick the newest, which best reflects the current state.
-        found.sort_by_key(|task| {
+        found.shared_sort_by_key(|task| {
             std::cmp::Reverse((task.state == TaskState::Running, task.created))
         });
         found.truncate(1);
@@ -64,7 +67,7 @@ pub fn find_task<'s>(store: &'s Store, query: &str) -> Result<&'s Task, FindTask
         [task] => Ok(task),
         candidates => {
             let mut names: Vec<String> = candidates.iter().map(|task| label(store, task)).collect();
-            names.sort();
+            names.shared_sort();
             Err(FindTaskError::Ambiguous { query: query.to_owned(), candidates: names })
         }
     }

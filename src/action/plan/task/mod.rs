@@ -32,6 +32,7 @@ use crate::{
     action::spec::mask::mask_command,
     cluster::{NodeQuery, Service, Store, Task, Timestamp},
     grant::{ClusterNo, Grant},
+    sort::SharedSort,
     text::{name_list, pluralize},
 };
 
@@ -92,7 +93,7 @@ impl TaskPlan {
             }
             TaskRequest::Transfer(request) => transfer::plan(cluster, request, store, now),
         }?;
-        plan.warnings.sort_by_key(|warning| Reverse(warning.severity()));
+        plan.warnings.shared_sort_by_key(|warning| Reverse(warning.severity()));
         if plan.warnings.iter().any(|warning| warning.severity() == Severity::Danger) {
             plan.confirm = ConfirmMode::Type(plan.confirm_name.clone());
         }
@@ -107,7 +108,7 @@ impl TaskPlan {
     /// Warns that the input that is waiting for skep will not reach the plan's command.
     pub fn warn_about_input(&mut self) {
         self.warnings.push(TaskWarning::InputIgnored);
-        self.warnings.sort_by_key(|warning| Reverse(warning.severity()));
+        self.warnings.shared_sort_by_key(|warning| Reverse(warning.severity()));
     }
 
     /// Returns the lookups on the nodes that the warnings depend on.
@@ -164,7 +165,7 @@ fn plan_exec_all(
 ) -> Result<TaskPlan, TaskRefusal> {
     let is_current = |task: &&Task| task.is_wanted() || store.is_running(task);
     let mut tasks: Vec<&Task> = store.tasks_of(&service.id).filter(is_current).collect();
-    tasks.sort_by_cached_key(|task| (task.slot, store.task_name(task)));
+    tasks.shared_sort_by_cached_key(|task| (task.slot, store.task_name(task)));
     let (mut shells, mut warnings) = (Vec::new(), Vec::new());
     for task in tasks {
         match ShellPlan::for_task(cluster, task, command.to_vec(), store) {

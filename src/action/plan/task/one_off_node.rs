@@ -6,9 +6,12 @@ use std::sync::Arc;
 use serde_json::Value;
 
 use super::warning::{TaskRefusal, TaskWarning};
-use crate::cluster::{
-    Availability, Mount, Node, NodeState, Service, Store, Task, locate_data, spec::items,
-    unmet_constraint,
+use crate::{
+    cluster::{
+        Availability, Mount, Node, NodeState, Service, Store, Task, locate_data, spec::items,
+        unmet_constraint,
+    },
+    sort::SharedSort,
 };
 
 /// Where a command runs.
@@ -81,7 +84,7 @@ impl<'s> Placement<'s> {
 fn home_nodes<'s>(service: &Service, store: &'s Store) -> Vec<(&'s Node, Option<&'s Task>)> {
     let with_node = |task: &'s Task| Some((store.node(task.node.as_ref()?)?, Some(task)));
     let mut tasks: Vec<&Task> = store.tasks_of(&service.id).collect();
-    tasks.sort_by_key(|task| (task.slot_key(), std::cmp::Reverse(task.created)));
+    tasks.shared_sort_by_key(|task| (task.slot_key(), std::cmp::Reverse(task.created)));
     if tasks.iter().any(|task| store.is_running(task)) {
         return tasks.into_iter().filter(|t| store.is_running(t)).filter_map(with_node).collect();
     }

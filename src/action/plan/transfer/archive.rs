@@ -15,6 +15,7 @@ use crate::{
         IdleState, Lineage, Mount, Node, STRAY_WARNING_PERIOD, Service, Staleness, Storage, Store,
         Task, VolumeCopy, VolumeUse, VolumeUser, idle_copies, locate_data, may_run, spec::items,
     },
+    sort::SharedSort,
     text::{name_list, pluralize, shell_quote, truncate_message},
 };
 
@@ -221,7 +222,7 @@ fn warn_about_other_nodes(draft: &mut Draft<'_>, volume: &str, site: &Site) -> b
     let users = VolumeUse::new(volume, draft.store).users_on(&site.id);
     let mut absent = Vec::from_iter(draft.store.services().filter(|s| s.volume(volume).is_some()));
     absent.retain(|service| users.iter().all(|user| user.id != service.id));
-    absent.sort_by_key(|service| &service.name);
+    absent.shared_sort_by_key(|service| &service.name);
     for service in &absent {
         let (service, node) = (service.name.to_string(), site.name.clone());
         draft.warnings.retain(|warning| *warning != TransferWarning::Unused);
@@ -422,7 +423,7 @@ fn active_services<'s>(
     if !unsure.is_empty() {
         draft.warnings.push(TransferWarning::MayBeShared(name_list(unsure)));
     }
-    services.sort_by(|a, b| a.name.cmp(&b.name));
+    services.shared_sort_by(|a, b| a.name.cmp(&b.name));
     services
 }
 

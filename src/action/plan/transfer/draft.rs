@@ -8,6 +8,7 @@ use crate::{
         Lineage, Node, NodeId, NodeQuery, NodeSurvey, Staleness, Store, SurveyQuery, Timestamp,
         VolumeCopy, VolumeUser,
     },
+    sort::SharedSort,
     text::{format_bytes, name_list},
 };
 
@@ -68,7 +69,7 @@ impl<'s> Draft<'s> {
     /// Returns all nodes, sorted by name.
     pub(super) fn all_sites(&self) -> Vec<Site> {
         let mut sites: Vec<Site> = self.store.nodes().map(|node| self.site(&node.id)).collect();
-        sites.sort_by(|a, b| a.name.cmp(&b.name));
+        sites.shared_sort_by(|a, b| a.name.cmp(&b.name));
         sites
     }
 

@@ -7,9 +7,12 @@ use super::{
     LabelError, Protocol, Proxy,
     labels::{Kind, Labels, Object, PORT, URL, is_inside, traefik_name},
 };
-use crate::cluster::{
-    PublishMode, Service,
-    wiring::{Effect, Fault, FaultKind, Topology},
+use crate::{
+    cluster::{
+        PublishMode, Service,
+        wiring::{Effect, Fault, FaultKind, Topology},
+    },
+    sort::SharedSort,
 };
 
 /// The version that renamed `traefik.docker.*` to `traefik.swarm.*`.
@@ -60,7 +63,7 @@ impl<'a> Backend<'a> {
             topology.shared_networks(service, proxy).is_none_or(|shared| !shared.is_empty())
         };
         let mut proxies = all_proxies.to_vec();
-        proxies.sort_by_cached_key(|(proxy, _)| !shares_network(proxy));
+        proxies.shared_sort_by_cached_key(|(proxy, _)| !shares_network(proxy));
         let mut backend = Self {
             service,
             labels,

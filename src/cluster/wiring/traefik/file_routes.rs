@@ -8,12 +8,15 @@ use super::{
     labels::{Kind, Object, PORT, URL},
     router_check::redirects_to_https,
 };
-use crate::cluster::{
-    Service,
-    wiring::{
-        Effect, Entrance, Fault, FaultKind, HostReference, Origin, Route, find_config_references,
-        names::Names,
+use crate::{
+    cluster::{
+        Service,
+        wiring::{
+            Effect, Entrance, Fault, FaultKind, HostReference, Origin, Route,
+            find_config_references, names::Names,
+        },
     },
+    sort::SharedSort,
 };
 
 /// The middlewares that a router's requests pass, including the members of chains.
@@ -111,7 +114,7 @@ impl<'a> Configuration<'a> {
         if !servers.iter().any(|server| server.service.wants_tasks()) {
             servers.extend(definition.list(FALLBACK).into_iter().flat_map(follow));
         }
-        servers.sort_by_key(|server| !server.service.wants_tasks());
+        servers.shared_sort_by_key(|server| !server.service.wants_tasks());
         servers
     }
 

@@ -13,6 +13,7 @@ use super::{
     labels::{Kind, Object, URL},
     logging::ACCESS_LOGS,
 };
+use crate::sort::SharedSort;
 
 pub const MAX_PROXY_FILES: usize = 500;
 pub const MAX_PROXY_FILE_BYTES: usize = 256 << 10;
@@ -140,7 +141,7 @@ fn members(service: &Value) -> String {
     let weight = |member: &Value| scalar(child(member, "weight")).parse::<i64>().unwrap_or(1);
     let mut weighted = Vec::from_iter(lists.into_iter().filter_map(Value::as_sequence).flatten());
     weighted.retain(|member| weight(member) > 0);
-    weighted.sort_by_key(|member| -weight(member));
+    weighted.shared_sort_by_key(|member| -weight(member));
     let main = ["failover", "mirroring"].map(|kind| child(child(service, kind), "service"));
     let names = weighted.into_iter().map(|member| child(member, "name")).chain(main);
     Vec::from_iter(names.map(scalar).filter(|name| !name.is_empty())).join(",")

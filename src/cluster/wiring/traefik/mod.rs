@@ -36,7 +36,7 @@ pub use self::{
     rule::RuleError,
 };
 use super::{Effect, Entrance, Fault, FaultKind, Route, Topology, names::Names};
-use crate::cluster::Service;
+use crate::{cluster::Service, sort::SharedSort};
 
 /// Returns true if the labels define a router or a service, and don't turn Traefik off.
 pub(super) fn has_routes(labels: &[(Arc<str>, Arc<str>)]) -> bool {
@@ -76,7 +76,7 @@ pub(super) fn routes(topology: &Topology<'_>, services: &[&Service]) -> Vec<Rout
     }
     shadowing::add_faults(&mut routes);
     for (_, route) in &mut routes {
-        route.faults.sort_by_key(|fault| Reverse(fault.effect));
+        route.faults.shared_sort_by_key(|fault| Reverse(fault.effect));
     }
     let names = std::cell::LazyCell::new(|| Names::new(topology, services));
     let mut routes = Vec::from_iter(routes.into_iter().flat_map(|(_, route)| {

@@ -21,6 +21,7 @@ use crate::{
         stack::list::{report_unreadable, services_table, sorted_tasks, tasks_table},
     },
     connect::ClusterTarget,
+    sort::SharedSort,
     text::{clean, format_age, sanitize_json, sanitize_multiline},
 };
 
@@ -127,7 +128,7 @@ pub(super) async fn services(cluster: &ClusterTarget, args: &ListArgs) -> Result
     let loaded = load(cluster).await?;
     let store = &loaded.store;
     let mut services: Vec<&Service> = store.services().filter(|s| is_match(s, store)).collect();
-    services.sort_by_key(|service| &service.name);
+    services.shared_sort_by_key(|service| &service.name);
     print(&if args.quiet {
         id_lines(services.iter().map(|service| service.id.as_str()))
     } else if args.format.is_some() {

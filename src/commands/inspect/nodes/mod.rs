@@ -20,6 +20,7 @@ use crate::{
     connect::{ClusterSelection, ClusterTarget, Connector, prompts::request_logins},
     engine::{Engine, Probe},
     session::{ProbeOnly, Selected, select_managers, try_logins},
+    sort::SharedSort,
 };
 
 /// The data for one row of the node table.
@@ -89,7 +90,7 @@ async fn read_swarm_nodes(
     login: bool,
 ) -> Result<SwarmNodes> {
     let (mut listed, _) = engine.nodes().await?;
-    listed.items.sort_by(|a, b| a.hostname.cmp(&b.hostname));
+    listed.items.shared_sort_by(|a, b| a.hostname.cmp(&b.hostname));
     let (engines, _) = NodeEngines::start(cluster.nodes.clone());
     engines.use_manager(engine, NodeId::from(&*probe.info.manager_id));
     if login {

@@ -21,6 +21,7 @@ use crate::{
         },
     },
     connect::ClusterSelection,
+    sort::SharedSort,
     state::History,
     text::clean,
     triage::{NextStep, Problem, Thresholds, evidence::Depth, next_steps},
@@ -180,11 +181,11 @@ pub fn snapshot_json(snapshots: &[ClusterSnapshot]) -> String {
 fn cluster(snapshot: &ClusterSnapshot) -> Value {
     let store = &snapshot.store;
     let mut nodes: Vec<_> = store.nodes().collect();
-    nodes.sort_by(|a, b| a.hostname.cmp(&b.hostname).then_with(|| a.id.cmp(&b.id)));
+    nodes.shared_sort_by(|a, b| a.hostname.cmp(&b.hostname).then_with(|| a.id.cmp(&b.id)));
     let mut services: Vec<_> = store.services().collect();
-    services.sort_by(|a, b| a.name.cmp(&b.name));
+    services.shared_sort_by(|a, b| a.name.cmp(&b.name));
     let mut tasks: Vec<_> = store.tasks().collect();
-    tasks.sort_by_cached_key(|t| {
+    tasks.shared_sort_by_cached_key(|t| {
         let service = store.service(&t.service).map_or("", |s| &*s.name).to_owned();
         (service, t.slot, t.node.clone(), std::cmp::Reverse(t.created), t.id.clone())
     });

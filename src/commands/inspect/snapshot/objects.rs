@@ -5,7 +5,10 @@ use std::{collections::BTreeMap, sync::Arc};
 use serde_json::{Value, json};
 
 use super::{ClusterSnapshot, time_json};
-use crate::cluster::{Config, Network, Secret, ServiceId, StatePart, Store, Timestamp, Volume};
+use crate::{
+    cluster::{Config, Network, Secret, ServiceId, StatePart, Store, Timestamp, Volume},
+    sort::SharedSort,
+};
 
 /// The JSON keys that this module adds to a cluster.
 pub(super) const ARRAY_KEYS: [&str; 5] = ["stacks", "networks", "secrets", "configs", "volumes"];
@@ -49,21 +52,21 @@ pub(super) fn add_arrays(snapshot: &ClusterSnapshot, out: &mut Value) {
     });
     out["stacks"] = if_services_known(stacks.collect());
     let mut networks: Vec<&Network> = store.networks().collect();
-    networks.sort_by_key(|n| (&n.name, &n.id));
+    networks.shared_sort_by_key(|n| (&n.name, &n.id));
     out["networks"] = array_or_null(
         store,
         StatePart::Networks,
         networks.into_iter().map(|n| network_json(store, n)),
     );
     let mut secrets: Vec<&Secret> = store.secrets().collect();
-    secrets.sort_by_key(|s| (&s.name, &s.id));
+    secrets.shared_sort_by_key(|s| (&s.name, &s.id));
     let secret = |s: &Secret| {
         let services = service_names(store, relations.with_secret(&s.id));
         object_json(s.id.as_str(), &s.name, &s.labels, (s.created, s.updated), services)
     };
     out["secrets"] = array_or_null(store, StatePart::Secrets, secrets.into_iter().map(secret));
     let mut configs: Vec<&Config> = store.configs().collect();
-    configs.sort_by_key(|c| (&c.name, &c.id));
+    configs.shared_sort_by_key(|c| (&c.name, &c.id));
     let config = |c: &Config| {
         let services = service_names(store, relations.with_config(&c.id));
         object_json(c.id.as_str(), &c.name, &c.labels, (c.created, c.updated), services)

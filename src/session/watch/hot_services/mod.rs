@@ -7,7 +7,10 @@ use std::{
 };
 
 use super::lists::{RECENT_FAILURE_WINDOW, ServiceTaskCounts, TaskListSummary};
-use crate::cluster::{Node, NodeId, Service, ServiceId};
+use crate::{
+    cluster::{Node, NodeId, Service, ServiceId},
+    sort::SharedSort,
+};
 
 /// How long a service stays hot after a change.
 const HOT_DURATION: Duration = Duration::from_secs(15);
@@ -382,7 +385,7 @@ impl HotServices {
         if hot.len() <= MAX_SERVICES_PER_REQUEST {
             return hot.into_iter().cloned().collect();
         }
-        hot.sort();
+        hot.shared_sort();
         let start = self.batch_offset % hot.len();
         let batch = hot
             .iter()

@@ -12,6 +12,7 @@ use crate::{
         Effect, Entrance, EntryPoint, Fault, FaultKind, Node, Port, Protocol, Proxy, PublishMode,
         Request, Route, Router, RuleError, Service, SocketCheck, Store, Topology,
     },
+    sort::SharedSort,
     text::name_list,
 };
 
@@ -73,7 +74,7 @@ impl<'s> UrlTrace<'s> {
             (router.protocol == Protocol::Http || router.protocol == Protocol::Tcp && url.is_https)
                 && router.matches(request).unwrap_or(!router.may_be_unused)
         });
-        routers.sort_by_key(|(_, r)| Reverse((r.matches(request).is_some(), r.priority)));
+        routers.shared_sort_by_key(|(_, r)| Reverse((r.matches(request).is_some(), r.priority)));
         if routers
             .iter()
             .any(|(_, router)| router.matches(request).is_some() && serves_own_site(router))

@@ -10,6 +10,7 @@ use crate::{
         transfer::{BackupMode, CopyChoice, TransferRequest},
     },
     cluster::{Availability, Constraint, Node, Service, Store, Timestamp},
+    sort::SharedSort,
     text::shell_quote,
     ui::{
         app::{Effect, cluster::Cluster, settings::StackPlanOptions},
@@ -84,7 +85,7 @@ fn node_names<'s>(nodes: impl IntoIterator<Item = &'s Node>, store: &Store) -> V
 
 fn node_field(name: Name, label: &'static str, hint: &'static str, store: &Store) -> Field {
     let mut names = node_names(store.nodes().filter(|node| node.is_up()), store);
-    names.sort();
+    names.shared_sort();
     Field::new(name, label, hint).suggest(names)
 }
 
@@ -114,7 +115,7 @@ fn move_targets(service: &Service, store: &Store) -> Vec<String> {
             && tasks.all(|task| task.node.as_ref() != Some(&node.id))
     };
     let mut nodes: Vec<&Node> = store.nodes().filter(is_target).collect();
-    nodes.sort_by_cached_key(|node| {
+    nodes.shared_sort_by_cached_key(|node| {
         let constraints = service.constraints.iter().filter_map(|text| Constraint::parse(text));
         (constraints.filter(|constraint| !constraint.matches(node)).count(), node.hostname.clone())
     });

@@ -13,6 +13,7 @@ use self::rows::{
 use crate::{
     cluster::{Subject, Timestamp},
     grant::ClusterNo,
+    sort::SharedSort,
     triage::Severity,
     ui::{
         app::{Effect, cluster::Cluster},
@@ -86,7 +87,7 @@ impl Clusters {
 
     /// Updates the problem list, sorted by urgency.
     fn set_problems(&mut self, mut problems: Vec<ClusterProblem>, now: Timestamp) {
-        problems.sort_by(|a, b| {
+        problems.shared_sort_by(|a, b| {
             let first = (b.severity, b.is_prioritized).cmp(&(a.severity, a.is_prioritized));
             first.then_with(|| a.urgency().cmp(&b.urgency()))
         });
@@ -146,7 +147,7 @@ impl Screen for Clusters {
         let count = rows.len();
         if count > MAX_UNSORTED_CLUSTERS {
             // Warnings are often transient, so they don't affect the order.
-            rows.sort_by_key(|row| row.health.min(ClusterHealth::Connecting));
+            rows.shared_sort_by_key(|row| row.health.min(ClusterHealth::Connecting));
         }
         self.clusters.set_rows(rows, count, 0, now);
         let selected = self.clusters.current().map(|row| row.no);

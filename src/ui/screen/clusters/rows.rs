@@ -5,6 +5,7 @@ use crate::{
     config::Slot,
     grant::ClusterNo,
     session::{Reachability, Transport},
+    sort::SharedSort,
     text::format_elapsed,
     triage::{RuleId, Severity, Urgency},
     ui::{app::cluster::Cluster, screen::problems::format, table::Row, widget::text},
@@ -269,7 +270,7 @@ pub(super) fn newest_events<'c>(clusters: impl Iterator<Item = &'c Cluster>) -> 
         let at = |e: &Entry| e.at.add_nanos(-cluster.connection().skew);
         events.extend(journal.skip(skip).map(|e| (at(e), cluster, e)));
     }
-    events.sort_by_key(|(at, ..)| *at);
+    events.shared_sort_by_key(|(at, ..)| *at);
     let newest = events.iter().skip(events.len().saturating_sub(MAX_EVENTS));
     let row = |(at, cluster, e): &(Timestamp, &Cluster, &Entry)| ClusterEvent {
         cluster: cluster.no,

@@ -8,6 +8,7 @@ use crate::{
         Config, Secret, Store, Subject, Timestamp, rotation::FAMILY_LABEL, rotation_base_name,
     },
     config::Slot,
+    sort::SharedSort,
     ui::{
         app::model::Model,
         screen::{
@@ -183,7 +184,7 @@ pub(in crate::ui) fn rows(
         row.services = store.users_of(&row.subject).len();
         row.other_versions = families.get(row.base_name()).map_or(0, |n| n - 1);
     }
-    rows.sort_by(|a, b| natural_cmp(&a.name, &b.name));
+    rows.shared_sort_by(|a, b| natural_cmp(&a.name, &b.name));
     rows
 }
 

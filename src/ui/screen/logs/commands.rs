@@ -8,6 +8,7 @@ use crate::{
     cluster::{NodeId, ServiceId, Since, Subject, Task, Timestamp},
     logs::LogLevel,
     session::JournalKind,
+    sort::SharedSort,
     text::parse_ago,
     triage::{Family, RuleId},
     ui::{
@@ -195,7 +196,7 @@ impl Workspace<'_> {
                 _ => None,
             })
             .collect();
-        ids.sort();
+        ids.shared_sort();
         ids.dedup();
         if ids.is_empty() {
             return self.cluster.show_toast("No service has a problem.");
@@ -208,7 +209,7 @@ impl Workspace<'_> {
         let services = self.cluster.model.store().services();
         let mut ids: Vec<ServiceId> =
             services.filter(|s| s.stack.as_deref() == Some(stack)).map(|s| s.id.clone()).collect();
-        ids.sort();
+        ids.shared_sort();
         if ids.is_empty() {
             return Err(format!("no such stack: {stack}"));
         }

@@ -18,6 +18,7 @@ use crate::{
         compact, expand, leading_timestamp_len, stated_exception,
     },
     session::LogSourceId,
+    sort::SharedSort,
     text::{clean, filter::Filter},
     triage::pluralize,
     ui::{
@@ -179,7 +180,7 @@ fn read_errors(cluster: &Cluster, log: &LogPane) -> Vec<(String, String)> {
         !(is_gone && matches!(error, SourceError::NotFound(_)))
     });
     errors.extend(troubles.map(|(task, error)| (name(log, task), error.to_string())));
-    errors.sort_by(|a, b| a.0.cmp(&b.0));
+    errors.shared_sort_by(|a, b| a.0.cmp(&b.0));
     errors.dedup_by(|a, b| a.0 == b.0);
     errors
 }

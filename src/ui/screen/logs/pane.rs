@@ -21,6 +21,7 @@ use crate::{
         passes_as_shown,
     },
     session::{FollowedLog, JournalKind, LogFrame, LogSourceId, Token},
+    sort::SharedSort,
     text::{clean, sanitize_multiline},
     ui::{
         screen::events::filter::PERIODS,
@@ -444,7 +445,8 @@ impl LogPane {
             self.register_writer(task, store);
         }
         candidates.retain(|t| t.container.is_some());
-        candidates.sort_by_key(|t| (!t.is_live(), std::cmp::Reverse(t.created), t.id.clone()));
+        candidates
+            .shared_sort_by_key(|t| (!t.is_live(), std::cmp::Reverse(t.created), t.id.clone()));
         for task in candidates.iter().take(MAX_STREAMS) {
             self.register_writer(task, store);
         }
@@ -454,7 +456,7 @@ impl LogPane {
             .iter()
             .map(|t| FollowedLog { source: t.id.clone().into(), alive: !t.state.is_terminal() })
             .collect();
-        tasks.sort();
+        tasks.shared_sort();
         if tasks == self.tasks {
             return false;
         }

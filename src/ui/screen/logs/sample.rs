@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::HashMap};
 
-use crate::cluster::Task;
+use crate::{cluster::Task, sort::SharedSort};
 
 const MAX_LIVE_TASKS: usize = 8;
 /// The last lines of a task that has just ended often explain why it did.
@@ -19,7 +19,7 @@ pub(super) fn keep_sample<'t>(tasks: &mut Vec<&'t Task>) -> Vec<&'t Task> {
         *turns.entry((&task.service, task.spec.template)).and_modify(|turn| *turn += 1).or_default()
     };
     let mut live = Vec::from_iter(live.into_iter().map(|task| (next_turn(task), task)));
-    live.sort_by_key(|(turn, _)| *turn);
+    live.shared_sort_by_key(|(turn, _)| *turn);
     let mut live = live.into_iter().map(|(_, task)| task);
 
     others.retain(|task| task.container.is_some() || task.state.is_failure());

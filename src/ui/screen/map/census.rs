@@ -5,6 +5,7 @@ use std::time::Duration;
 use crate::{
     cluster::{Node, NodeId, Store, Task, TaskState, Timestamp},
     config::Slot,
+    sort::SharedSort,
     ui::{
         app::model::Model,
         screen::tasks,
@@ -103,7 +104,8 @@ impl NodeCensus {
 pub(in crate::ui) fn take_census(model: &Model, filter: impl Fn(&Node) -> bool) -> Vec<NodeCensus> {
     let store = model.store();
     let mut nodes: Vec<&Node> = store.nodes().filter(|node| filter(node)).collect();
-    nodes.sort_by(|a, b| natural_cmp(&a.hostname, &b.hostname).then_with(|| a.id.cmp(&b.id)));
+    nodes
+        .shared_sort_by(|a, b| natural_cmp(&a.hostname, &b.hostname).then_with(|| a.id.cmp(&b.id)));
     let count = |node: &Node| {
         let mut counts = [0; 4];
         for state in store.tasks_on(&node.id).filter_map(|t| CellState::of(t, store, model.now)) {
@@ -112,7 +114,7 @@ pub(in crate::ui) fn take_census(model: &Model, filter: impl Fn(&Node) -> bool) 
         NodeCensus { id: node.id.clone(), counts }
     };
     let mut census: Vec<NodeCensus> = nodes.into_iter().map(count).collect();
-    census.sort_by_key(|node| {
+    census.shared_sort_by_key(|node| {
         (store.node(&node.id).is_some_and(Node::is_up), node.count(CellState::Failed) == 0)
     });
     census

@@ -12,6 +12,7 @@ use super::census::CellState;
 use crate::{
     cluster::{Metric, NodeId, ServiceId, Subject, Task, TaskId},
     config::Slot,
+    sort::SharedSort,
     ui::{
         app::{cluster::Cluster, model::Model},
         screen::usage::columns::color,
@@ -95,7 +96,7 @@ fn group<'t>(
         let (task, service, name) = (task.id.clone(), service.clone(), text::clean(&name).into());
         labels.push(Label { task, service, slot, state, count, name });
     }
-    labels.sort_by(|a, b| {
+    labels.shared_sort_by(|a, b| {
         natural_cmp(&a.name, &b.name).then_with(|| (a.state, &a.task).cmp(&(b.state, &b.task)))
     });
     labels

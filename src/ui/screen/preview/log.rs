@@ -6,6 +6,7 @@ use crate::{
     cluster::{SECRET_PLACEHOLDER, SpecSecrets, Subject, Timestamp},
     logs::{ansi, mask_credentials},
     session::{Command, LogFrame, LogSourceId},
+    sort::SharedSort,
     ui::{
         app::cluster::Cluster,
         screen::logs::{LogPane, LogSource},
@@ -49,7 +50,7 @@ impl PreviewLog {
             );
             let services = ids.into_iter().filter_map(|id| store.service(id));
             self.secrets.extend(services.flat_map(|service| SpecSecrets::of(service).values()));
-            self.secrets.sort_by(|a, b| (b.len(), b).cmp(&(a.len(), a)));
+            self.secrets.shared_sort_by(|a, b| (b.len(), b).cmp(&(a.len(), a)));
             self.secrets.dedup();
         }
         if has_other_tasks || should_stream != self.is_streaming {

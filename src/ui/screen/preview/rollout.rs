@@ -9,6 +9,7 @@ use crate::{
     config::Slot,
     logs::{LineKind, ParsedLine, Quote, RequestLog, ansi},
     session::{Command, LogSourceId, Token},
+    sort::SharedSort,
     text::pluralize,
     triage::{
         errors::{ReleaseWatch, health_paths},
@@ -219,7 +220,7 @@ fn versions_of(service: &Service, store: &Store) -> Vec<Version> {
     let is_current = |spec: &TaskSpec| spec.template == service.template;
     let is_running = |tasks: &[&Task]| tasks.iter().any(|task| store.is_running(task));
     let mut groups = Vec::from_iter(by_template.into_values());
-    groups.sort_by_cached_key(|tasks| {
+    groups.shared_sort_by_cached_key(|tasks| {
         Reverse((
             is_current(&tasks[0].spec),
             is_running(tasks),

@@ -8,6 +8,7 @@ use hashbrown::{HashMap, HashSet};
 
 use crate::{
     cluster::{ServiceId, TaskRef},
+    sort::SharedSort,
     ui::{
         app::model::Model,
         screen::tasks::{
@@ -115,7 +116,7 @@ impl RowsByService {
                     .services_with_tasks()
                     .filter(|id| !order.service_ranks.contains_key(*id))
                     .collect();
-                unknown_services.sort();
+                unknown_services.shared_sort();
                 for id in order.services.iter().chain(unknown_services) {
                     self.append_service_rows(
                         model,

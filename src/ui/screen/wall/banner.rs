@@ -10,6 +10,7 @@ use super::{
 };
 use crate::{
     config::Slot,
+    sort::SharedSort,
     triage::{Problem, RuleId},
     ui::{
         app::cluster::Cluster,
@@ -84,7 +85,7 @@ fn problem_lines(all: &[Assessment<'_>], width: usize, max_rows: usize) -> Vec<L
         count => format!("{}: ", cluster_name(cluster, count)),
     };
     let mut worst_first: Vec<&Assessment<'_>> = all.iter().collect();
-    worst_first.sort_by_key(|each| Reverse(each.status.rank()));
+    worst_first.shared_sort_by_key(|each| Reverse(each.status.rank()));
     // Each item has a color, a glyph with an age, a full message and a one-line message.
     let mut items: Vec<(Slot, String, String, String)> = Vec::new();
     let mut problems: Vec<(&Cluster, &Problem)> = Vec::new();
@@ -100,7 +101,8 @@ fn problem_lines(all: &[Assessment<'_>], width: usize, max_rows: usize) -> Vec<L
         problems.extend(own.map(|problem| (each.cluster, problem)));
     }
     let total = items.len() + problems.len();
-    problems.sort_by_key(|(c, p)| (Reverse(p.severity), !p.is_new(c.model.now), p.urgency()));
+    problems
+        .shared_sort_by_key(|(c, p)| (Reverse(p.severity), !p.is_new(c.model.now), p.urgency()));
     items.extend(problems.into_iter().take(max_rows).map(|(cluster, problem)| {
         let now = cluster.model.now;
         let prefix = prefix(cluster);

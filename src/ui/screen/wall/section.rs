@@ -18,6 +18,7 @@ use crate::{
         EntryCategory, Metric, Node, Period, Service, Site, SiteState, StatePart, Subject, failures,
     },
     config::Slot,
+    sort::SharedSort,
     text::pluralize,
     triage::sites::Figures,
     ui::{
@@ -91,7 +92,7 @@ pub(super) fn draw(assessment: &Assessment<'_>, area: Rect, buf: &mut Buffer) {
         draw_notice(cluster, &format!("nodes {message}"), nodes, buf);
     } else {
         let mut all: Vec<&Node> = store.nodes().collect();
-        all.sort_by(|a, b| natural_cmp(&a.hostname, &b.hostname));
+        all.shared_sort_by(|a, b| natural_cmp(&a.hostname, &b.hostname));
         let mut shares = Vec::from_iter(all.iter().map(|node| shares_of(cluster, node)));
         drop_idle_meters(&mut shares);
         let tiles = all
@@ -112,7 +113,7 @@ fn draw_notice(cluster: &Cluster, message: &str, area: Rect, buf: &mut Buffer) {
 /// Draws the services in the most detailed arrangement that fits.
 fn draw_services(assessment: &Assessment<'_>, grid: &Grid<'_>, buf: &mut Buffer) {
     let mut all: Vec<&Service> = assessment.cluster.model.live().services().collect();
-    all.sort_by(|a, b| natural_cmp(&a.name, &b.name));
+    all.shared_sort_by(|a, b| natural_cmp(&a.name, &b.name));
     let mut by_stack: BTreeMap<_, Vec<Tile>> = BTreeMap::new();
     for service in all {
         let key = text::clean(service.stack.as_deref().unwrap_or(""));
@@ -120,7 +121,7 @@ fn draw_services(assessment: &Assessment<'_>, grid: &Grid<'_>, buf: &mut Buffer)
     }
     let mut stacks: Vec<(&str, &Vec<Tile>)> =
         (by_stack.iter()).map(|(stack, tiles)| (&**stack, tiles)).collect();
-    stacks.sort_by(|(a, _), (b, _)| a.is_empty().cmp(&b.is_empty()).then(natural_cmp(a, b)));
+    stacks.shared_sort_by(|(a, _), (b, _)| a.is_empty().cmp(&b.is_empty()).then(natural_cmp(a, b)));
     let no_stack = if stacks.len() > 1 { "no stack" } else { "services" };
     let label = |stack: &str| if stack.is_empty() { no_stack } else { stack }.to_owned();
     let expand = |(stack, tiles): &(&str, &Vec<Tile>)| {

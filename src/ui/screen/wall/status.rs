@@ -10,6 +10,7 @@ use ratatui::style::{Color, Modifier, Style};
 use crate::{
     cluster::{Availability, Node, NodeState, Service, Site, SiteState, Subject},
     config::{Slot, Theme},
+    sort::SharedSort,
     triage::{
         Certainty, Problem, RuleId, Severity,
         sites::{responsible_services, site_state},
@@ -178,7 +179,7 @@ impl<'a> Assessment<'a> {
     pub fn new(cluster: &'a Cluster) -> Self {
         let (watcher, store) = (cluster.watcher(), cluster.model.live());
         let mut sites = Vec::from_iter(store.wiring().sites());
-        sites.sort_by_key(|site| {
+        sites.shared_sort_by_key(|site| {
             Reverse(
                 store.watched_site(&site.address).and_then(|status| Some(status.outage()?.traffic)),
             )

@@ -13,6 +13,7 @@ use ratatui::{
 use super::status::{Level, Status};
 use crate::{
     config::Slot,
+    sort::SharedSort,
     ui::{
         app::Appearance,
         widget::{big_text::BigText, text},
@@ -165,9 +166,11 @@ impl Grid<'_> {
         let capacity = usize::from(self.width() / MIN_WIDTH) * usize::from(self.area.height);
         if tiles.len() > capacity {
             let mut order: Vec<_> = tiles.into_iter().enumerate().collect();
-            order.sort_by_key(|(_, tile)| Reverse(tile.is_unhealthy().then(|| tile.status.rank())));
+            order.shared_sort_by_key(|(_, tile)| {
+                Reverse(tile.is_unhealthy().then(|| tile.status.rank()))
+            });
             let rest = order.split_off(capacity.saturating_sub(1));
-            order.sort_by_key(|(index, _)| *index);
+            order.shared_sort_by_key(|(index, _)| *index);
             let rest = Tile::summary(&format!("+{}", rest.len()), rest.iter().map(|(_, t)| t));
             tiles = order.into_iter().map(|(_, tile)| tile).chain([rest]).collect();
         }

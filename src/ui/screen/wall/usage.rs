@@ -11,6 +11,7 @@ use super::draw::draw_lines;
 use crate::{
     cluster::{Measurement, Metric, Subject, UsageTotal},
     config::Slot,
+    sort::SharedSort,
     ui::{app::cluster::Cluster, screen::usage::columns::color, widget::text},
 };
 
@@ -39,7 +40,7 @@ fn draw_ranking(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect, title: &st
         .map(|s| (&*s.name, store.usage_of(&Subject::Service(s.id.clone()), metric, now)))
         .filter(|(_, total)| total.measurement != Measurement::NotRunning)
         .collect();
-    ranking.sort_by_key(|(name, total)| (total.measurement.sort_key(), *name));
+    ranking.shared_sort_by_key(|(name, total)| (total.measurement.sort_key(), *name));
     let rows = usize::from(area.height).saturating_sub(2);
     ranking.truncate(rows);
     let max = ranking.first().and_then(|(_, total)| total.measurement.current()).unwrap_or(0.0);

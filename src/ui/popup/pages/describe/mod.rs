@@ -24,6 +24,7 @@ use crate::{
     action::{plan::assess_node_loss, spec::mask_text},
     cluster::{NodeId, StatePart, Subject, Task, Timestamp},
     config::Slot,
+    sort::SharedSort,
     text::format_duration_exact,
     ui::{
         app::cluster::Cluster,
@@ -253,7 +254,7 @@ impl PageBuilder<'_> {
             problems.extend(std::iter::once(root).chain(clients));
         }
         problems.retain(|p| subjects.contains(&p.subject));
-        problems.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
+        problems.shared_sort_by_key(|problem| std::cmp::Reverse(problem.severity));
         for problem in problems {
             let slot = crate::ui::screen::problems::format::slot(problem.severity);
             let is_advice = problem.severity == crate::triage::Severity::Advice;

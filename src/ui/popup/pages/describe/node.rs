@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use crate::{
     cluster::{Node, NodeId, Resource, StatePart, Subject, Task},
     config::Slot,
+    sort::SharedSort,
     text::bar,
     ui::{
         chrome::unavailable_message,
@@ -92,7 +93,7 @@ impl PageBuilder<'_> {
             }
         }
         let mut live: Vec<&Task> = store.tasks_on(id).filter(|t| t.is_live()).collect();
-        live.sort_by_key(|t| store.task_name(t));
+        live.shared_sort_by_key(|t| store.task_name(t));
         self.heading(&format!("Tasks ({})", live.len()));
         for task in live.iter().take(100) {
             self.task_line(task);

@@ -11,6 +11,7 @@ use crate::{
         Timestamp, Volume, is_eligible, rotation_base_name,
     },
     config::Slot,
+    sort::SharedSort,
     text::{format_bytes, pluralize},
     ui::{
         chrome::unavailable_message,
@@ -129,7 +130,7 @@ impl PageBuilder<'_> {
                     .collect::<Vec<_>>()
             })
             .collect();
-        task_addresses.sort_by(|a, b| crate::ui::table::order::natural_cmp(&a.0, &b.0));
+        task_addresses.shared_sort_by(|a, b| crate::ui::table::order::natural_cmp(&a.0, &b.0));
         let more = task_addresses.len().saturating_sub(MAX_TASKS);
         for (name, at) in task_addresses.into_iter().take(MAX_TASKS) {
             self.styled_field("", format!("{name}  {at}"), Slot::Dim);
@@ -372,7 +373,7 @@ impl PageBuilder<'_> {
 
     /// Adds the other versions of a secret or config. Rotation gives each version a new name.
     fn other_versions(&mut self, mut names: Vec<&str>) {
-        names.sort_by(|a, b| crate::ui::table::order::natural_cmp(a, b));
+        names.shared_sort_by(|a, b| crate::ui::table::order::natural_cmp(a, b));
         self.field("other versions", names.join(", "));
     }
 

@@ -12,6 +12,7 @@ use crate::{
         TaskHealthCheck, TaskState, changes, same_spec, worst_node_loss,
     },
     config::Slot,
+    sort::SharedSort,
     text::{format_bytes, format_duration_exact, pluralize},
     ui::{
         chrome::unavailable_message,
@@ -115,7 +116,7 @@ impl PageBuilder<'_> {
         }
         let mut failed: Vec<&Task> = store.tasks_of(id).filter(|t| t.state.is_failure()).collect();
         if !failed.is_empty() {
-            failed.sort_by_key(|t| std::cmp::Reverse(t.since));
+            failed.shared_sort_by_key(|t| std::cmp::Reverse(t.since));
             self.heading("Recent failures");
             for task in failed.iter().take(10) {
                 self.task_line(task);
@@ -528,7 +529,7 @@ fn latest_tasks<'s>(store: &'s Store, s: &Service) -> Vec<&'s Task> {
         *last = if task.created > last.created { task } else { last };
     }
     tasks.extend(done.into_values());
-    tasks.sort_by_key(|t| (t.slot, t.node.clone(), t.created));
+    tasks.shared_sort_by_key(|t| (t.slot, t.node.clone(), t.created));
     tasks
 }
 

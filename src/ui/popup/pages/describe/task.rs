@@ -5,6 +5,7 @@ use serde_json::Value;
 use crate::{
     cluster::{Subject, Task, TaskId, Timestamp},
     config::Slot,
+    sort::SharedSort,
     text::shell_quote,
     ui::{
         popup::pages::describe::{PageBuilder, json_str},
@@ -49,7 +50,7 @@ impl PageBuilder<'_> {
         steps.extend(t.created.map(|at| (at, "created".to_owned())));
         let unrecorded = t.since.filter(|since| !steps.iter().any(|(at, _)| at == since));
         steps.extend(unrecorded.map(|at| (at, format!("→ {}", t.state))));
-        steps.sort_by_key(|(at, _)| *at);
+        steps.shared_sort_by_key(|(at, _)| *at);
         let mut previous: Option<Timestamp> = None;
         for (at, description) in steps {
             let elapsed =
@@ -102,7 +103,7 @@ impl PageBuilder<'_> {
         if others.is_empty() {
             return;
         }
-        others.sort_by_key(|o| std::cmp::Reverse(o.since));
+        others.shared_sort_by_key(|o| std::cmp::Reverse(o.since));
         self.heading("Other tasks in this slot");
         for task in others.iter().take(10) {
             self.task_line(task);

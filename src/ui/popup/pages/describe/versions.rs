@@ -6,6 +6,7 @@ use serde_json::Value;
 use crate::{
     cluster::{StatePart, VERSION_HEADINGS, version_matrix, version_widths},
     config::Slot,
+    sort::SharedSort,
     text::pluralize,
     ui::{
         app::cluster::Cluster, chrome::unavailable_message, input::actions::ActionKind,
@@ -32,7 +33,9 @@ impl PageBuilder<'_> {
             return self.note(&reason.unwrap_or_else(|| "loading nodes…".into()));
         }
         let mut nodes: Vec<_> = model.store().nodes().collect();
-        nodes.sort_by(|a, b| natural_cmp(&a.hostname, &b.hostname).then_with(|| a.id.cmp(&b.id)));
+        nodes.shared_sort_by(|a, b| {
+            natural_cmp(&a.hostname, &b.hostname).then_with(|| a.id.cmp(&b.id))
+        });
         let rows = version_matrix(nodes.iter().map(|n| (&*n.hostname, model.versions(n))));
         let max_lengths = version_widths(&rows, self.width.saturating_sub(1));
         let table: Vec<_> = rows.iter().map(|row| row.format_cells(max_lengths)).collect();
