@@ -5,13 +5,11 @@ use std::collections::BTreeSet;
 use super::{issue::NetworkIssue, paths::PathState, ports::PortResult};
 use crate::{
     cluster::NetworkId,
-    text::{clean, pluralize, truncate_end},
+    text::{clean, pluralize},
 };
 
 /// The matrix is left out of the text for networks with more nodes than this.
 const MAX_MATRIX_NODES: usize = 32;
-/// The maximum length of a node's name in the matrix.
-const MAX_NAME_LEN: usize = 32;
 /// The maximum number of unreadable nodes that the text names.
 const MAX_UNREADABLE_SHOWN: usize = 8;
 
@@ -167,10 +165,10 @@ impl NetworkResult {
         body: &[(String, Vec<Cell>)],
         width: usize,
     ) -> Vec<(LineStyle, String)> {
-        let shorten = |name: &String| truncate_end(&clean(name), MAX_NAME_LEN);
+        let sanitize = |name: &String| clean(name).into_owned();
         let longest = |names: &[String]| names.iter().map(|name| name.chars().count()).max();
-        let names: Vec<String> = self.nodes.iter().map(shorten).collect();
-        let labels: Vec<String> = body.iter().map(|(label, _)| shorten(label)).collect();
+        let names: Vec<String> = self.nodes.iter().map(sanitize).collect();
+        let labels: Vec<String> = body.iter().map(|(label, _)| sanitize(label)).collect();
         let first = longest(&labels).unwrap_or_default().max(corner.len());
         let cell = longest(&names).unwrap_or_default().max(4) + 2;
         let columns = (width.saturating_sub(first) / cell).max(1);

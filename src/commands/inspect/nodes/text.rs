@@ -1,15 +1,12 @@
-//! Formats the node table and the version comparison to fit in 80 columns.
+//! Formats the node table and the version comparison.
 
 use super::NodeRow;
 use crate::{
     access::NodeAccess,
     cluster::{VERSION_HEADINGS, version_matrix, version_widths},
     commands::shared::table::format_columns,
-    text::{clean, format_age, format_bytes, format_bytes_ratio, truncate_end},
+    text::{clean, format_age, format_bytes, format_bytes_ratio},
 };
-
-/// The widest node name that keeps a row within 80 columns.
-const NAME: usize = 20;
 
 /// Formats the node table, followed by any access errors and the version comparison.
 pub fn nodes_text(lines: &[NodeRow]) -> String {
@@ -48,7 +45,7 @@ fn row(line: &NodeRow) -> Vec<String> {
     };
     let memory = machine.memory.or(Some(line.node.memory).filter(|n| *n > 0));
     vec![
-        truncate_end(&clean(&line.node.hostname), NAME),
+        clean(&line.node.hostname).into_owned(),
         access,
         machine.load.map_or_else(unknown, |load| format!("{:.2}", load[0])),
         free(machine.available_memory, memory),
@@ -154,15 +151,14 @@ mod tests {
     }
 
     #[test]
-    fn table_fits_80_columns_and_marks_outliers() {
+    fn table_has_whole_names_and_marks_outliers() {
         let text = nodes_text(&lines());
-        // Error messages are not limited to 80 columns.
-        for line in text.lines().filter(|line| !line.contains(": ")) {
+        for line in version_table(&lines()).lines() {
             assert!(unicode_width::UnicodeWidthStr::width(line) <= 80, "{line}");
         }
         let has = |parts: &[&str]| text.lines().any(|line| parts.iter().all(|w| line.contains(w)));
         assert!(has(&["mgr-1", "local", "0.50", "8/23.5 GiB", "50.5/252 GiB", "3d"]), "{text}");
-        assert!(has(&["a-host-name-that-ha…", "ssh via manager", " ? "]), "{text}");
+        assert!(has(&["a-host-name-that-has-no-end", "ssh via manager", " ? "]), "{text}");
         assert!(has(&["!20.10.24+dfs", "!5.15.0", "!Red Hat", "!devicemapper", "!1"]), "{text}");
         assert!(has(&["28.5.2 ", "Debian 12 ", "overlay2", " 2 "]), "{text}");
         assert!(has(&["wrk-2", "none", "?"]) && has(&["wrk-2: no", "route"]), "{text}");
