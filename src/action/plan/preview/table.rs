@@ -22,6 +22,8 @@ const GAP: usize = 2;
 const CHANGE_LINES: usize = 10;
 /// The maximum number of lines for the changes of one service, and again for its removals.
 const MAX_LINES_PER_ROW: usize = 4;
+/// The maximum number of lines for a change of image, which is enough for two valid references.
+const MAX_IMAGE_LINES: usize = 40;
 
 /// What a plan does to one service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,6 +31,8 @@ pub struct ServiceRow {
     pub name: String,
     /// The changes in the user's terms, such as `memory limit 64 MiB → 32 MiB`.
     pub changes: Vec<String>,
+    /// The element of `changes` that describes a new image.
+    pub image_change: Option<String>,
     /// The variables, mounts and networks that the service loses.
     pub removals: Vec<String>,
     /// The number of running tasks that stop or are replaced.
@@ -64,9 +68,15 @@ impl ServiceRow {
         } else {
             let (before, after) = masked(before, after);
             for difference in named_differences(&before, &after, networks) {
-                let new_tag = (difference.topic == Topic::Image).then(|| new_tag(&before, &after));
+                let mut text = difference.text;
+                if difference.topic == Topic::Image {
+                    text = new_tag(&before, &after).unwrap_or(text) + &new_digest(&before, &after);
+                }
+                if matches!(difference.topic, Topic::Image | Topic::ImageDigest) {
+                    row.image_change = Some(text.clone());
+                }
                 let list = if difference.is_loss { &mut row.removals } else { &mut row.changes };
-                list.push(new_tag.flatten().unwrap_or(difference.text));
+                list.push(text);
             }
         }
         row
@@ -155,6 +165,18 @@ fn new_tag(before: &Value, after: &Value) -> Option<String> {
     (old_repository == repository).then(|| format!("image {old} → {new}"))
 }
 
+/// Describes a change of digest, such as ` (digest 1a2b3c4d → 5e6f7a8b)`, for an image whose tag
+/// changes too. Returns an empty string unless the new image has a digest of its own.
+fn new_digest(before: &Value, after: &Value) -> String {
+    let digest =
+        |spec| Some(image_of(spec)?.split_once("@sha256:")?.1.chars().take(8).collect::<String>());
+    match (digest(before), digest(after)) {
+        (Some(old), Some(new)) if old != new => format!(" (digest {old} → {new})"),
+        (None, Some(new)) => format!(" (digest {new})"),
+        _ => String::new(),
+    }
+}
+
 /// Describes the differences between two specs, with network names in place of IDs. `networks` has
 /// the ID and the name of each network.
 pub(in crate::action::plan) fn named_differences(
@@ -182,7 +204,10 @@ pub fn table_lines(rows: &[ServiceRow], width: usize) -> Vec<TableLine> {
         let widths = rows.iter().map(|row| cell(row).chars().count());
         widths.max().unwrap_or(0).max(HEADINGS[column].len())
     };
-    let name = widest(0, &|row| row.name.clone()).min(width / 3);
+    // Names are never cut. Long ones get lines of their own, with the other cells indented below.
+    let longest_name = widest(0, &|row| row.name.clone());
+    let has_name_lines = longest_name > width / 3;
+    let name = if has_name_lines { 0 } else { longest_name };
     let (tasks, impact) = (widest(2, &ServiceRow::task_count), widest(3, &ServiceRow::impact));
     let room = width.saturating_sub(name + tasks + impact + 3 * GAP).max(HEADINGS[1].len());
     let change =
@@ -190,14 +215,34 @@ pub fn table_lines(rows: &[ServiceRow], width: usize) -> Vec<TableLine> {
     let widths = [name + GAP, change.min(room) + GAP, tasks + GAP, 0];
     let pad = |cells: [&str; 4]| std::array::from_fn(|at| format!("{:1$}", cells[at], widths[at]));
 
-    let mut lines = vec![TableLine { cells: pad(HEADINGS), level: None, is_removal: false }];
+    let mut headings = HEADINGS;
+    if has_name_lines {
+        headings[0] = "";
+    }
+    let mut lines = vec![TableLine { cells: pad(headings), level: None, is_removal: false }];
     let max_lines = (CHANGE_LINES / rows.len()).clamp(1, MAX_LINES_PER_ROW);
     for row in rows {
-        let changes = pack(&row.changes, room, max_lines).into_iter().map(|text| (text, false));
+        // Every part of a new image is shown, however many rows there are.
+        let (images, others): (Vec<String>, Vec<String>) = row
+            .changes
+            .iter()
+            .cloned()
+            .partition(|change| Some(change) == row.image_change.as_ref());
+        let is_image_long = images.iter().any(|image| image.chars().count() > room / 2);
+        let changes = if is_image_long {
+            [pack(&images, room, MAX_IMAGE_LINES), pack(&others, room, max_lines)].concat()
+        } else {
+            pack(&[images, others].concat(), room, max_lines)
+        };
+        let changes = changes.into_iter().map(|text| (text, false));
         let removals = pack(&row.removals, room, MAX_LINES_PER_ROW);
         let mut texts = changes.chain(removals.into_iter().map(|text| (text, true)));
         let ((first, is_removal), level) = (texts.next().unwrap_or_default(), Some(row.level()));
-        let name = end_of(&clean(&row.name), name);
+        let mut name = clean(&row.name).into_owned();
+        if has_name_lines {
+            let cells = [std::mem::take(&mut name), String::new(), String::new(), String::new()];
+            lines.push(TableLine { cells, level, is_removal: false });
+        }
         let cells = pad([&name, &first, &row.task_count(), &row.impact()]);
         lines.push(TableLine { cells, level, is_removal });
         lines.extend(texts.map(|(text, is_removal)| TableLine {
@@ -207,14 +252,6 @@ pub fn table_lines(rows: &[ServiceRow], width: usize) -> Vec<TableLine> {
         }));
     }
     lines
-}
-
-/// Shortens a name at its start, because the services of a stack differ at the end.
-fn end_of(name: &str, width: usize) -> String {
-    match name.chars().count().checked_sub(width) {
-        None | Some(0) => name.to_owned(),
-        Some(excess) => format!("…{}", name.chars().skip(excess + 1).collect::<String>()),
-    }
 }
 
 /// Fills up to `max_lines` lines with `items`. The last line counts the items that don't fit.
