@@ -99,8 +99,8 @@ pub use object::{
     Port, PublishMode, Reachability, Reference, Resource, Resources, RestartCondition,
     RestartPolicy, Role, RolledBackDeploy, STACK_LABEL, Secret, Service, ServiceDrift, SlotKey,
     Stack, StackDeploy, Subnet, Task, TaskHealthCheck, TaskSpec, TaskState, UnfinishedDeploy,
-    UpdateConfig, UpdateState, UpdateStatus, Volume, format_resource, rotation, rotation_base_name,
-    summarize_change, uses_slot,
+    UpdateConfig, UpdateState, UpdateStatus, Volume, format_resource, image_parts, rotation,
+    rotation_base_name, summarize_change, uses_slot,
 };
 pub use observation::{Confinement, Fact, Observation, QuotedLine, Slowdown};
 pub use outage::{Outage, OutageCause, OutageVerdict};

@@ -25,9 +25,9 @@ pub enum Slot {
     Border,
     /// The border of the focused pane.
     Focus,
-    /// The row under the cursor.
+    /// The row under the cursor. If it has a text color, that replaces the colors of the row.
     Selected,
-    /// The row under the cursor in an unfocused pane.
+    /// The current line of an editor, or of a log that doesn't have the focus.
     Unfocused,
     /// Rows marked for an action.
     Marked,
@@ -424,18 +424,17 @@ mod tests {
     #[test]
     fn text_meets_minimum_contrast() {
         for (name, file) in rgb_themes() {
-            let selected = file.paint[&Slot::Selected].bg.unwrap();
-            let (plain, min_selected_contrast) =
-                if name == "high-contrast" { (7.0, 4.5) } else { (4.5, 3.0) };
+            let plain = if name == "high-contrast" { 7.0 } else { 4.5 };
             for slot in TEXT_SLOTS {
-                let fg = file.paint[&slot].fg.unwrap();
-                let (on_screen, on_cursor) =
-                    (contrast(fg, file.background), contrast(fg, selected));
+                let on_screen = contrast(file.paint[&slot].fg.unwrap(), file.background);
                 assert!(on_screen >= plain, "{name} {slot:?}: {on_screen:.2}");
-                assert!(
-                    on_cursor >= min_selected_contrast,
-                    "{name} {slot:?} under the cursor: {on_cursor:.2}"
-                );
+            }
+            // The cursor replaces the colors of its row, and may take that of a warning or an error.
+            let cursor = &file.paint[&Slot::Selected];
+            let status_colors = [Slot::Warn, Slot::Critical].map(|slot| file.paint[&slot].fg);
+            for bar in status_colors.into_iter().chain([cursor.bg]).map(Option::unwrap) {
+                assert!(contrast(bar, file.background) >= plain, "{name}: the cursor is faint");
+                assert!(contrast(bar, cursor.fg.unwrap()) >= plain, "{name}: its text is faint");
             }
             for slot in [Slot::Header, Slot::Banner] {
                 let paint = &file.paint[&slot];
@@ -488,6 +487,20 @@ mod tests {
                         let apart = color_distance(color(a), color(b), vision_matrix);
                         assert!(apart >= min_distance, "{name} {a:?} {b:?}: {apart:.1}");
                     }
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn ordinary_elements_do_not_have_the_colors_of_trouble() {
+        for depth in [ColorDepth::Ansi16, ColorDepth::Ansi256, ColorDepth::True] {
+            let themes = Themes::embedded(TerminalColors { depth, dark: None });
+            for name in themes.names().filter(|name| *name != "mono") {
+                let theme = themes.get(Some(name)).unwrap();
+                let trouble = [Slot::Warn, Slot::Critical].map(|slot| theme.style(slot).fg);
+                for slot in [Slot::Title, Slot::Focus, Slot::Key, Slot::Info, Slot::Marked] {
+                    assert!(!trouble.contains(&theme.style(slot).fg), "{name} {slot:?} {depth:?}");
                 }
             }
         }

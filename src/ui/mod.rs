@@ -8,6 +8,7 @@ mod app;
 mod chrome;
 mod customize;
 mod input;
+mod names;
 mod operate;
 mod popup;
 mod screen;

@@ -338,7 +338,7 @@ async fn ui_reports_unreadable_objects() {
         live.wait_for("unknown: 1 of ").await;
         live.wait_for(expected).await;
         live.keys("2").await;
-        let expected = if path[0] == "/services" { "?  shop_db" } else { "·  shop_db" };
+        let expected = if path[0] == "/services" { "? shop_db" } else { "· shop_db" };
         live.wait_for(expected).await;
     }
 }
@@ -639,12 +639,12 @@ async fn session_fails_over_when_a_manager_returns_unreadable_lists() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn task_count_is_unknown_when_tasks_were_never_loaded() {
+async fn task_count_is_left_out_when_tasks_were_never_loaded() {
     let broken = FaultyProxy::new(&["/tasks"], Body::Text("[}"));
     let mut live = HeadlessUi::open_endpoints(vec![(vec![broken.endpoint.clone()], true)]);
     live.keys("3").await;
     live.wait_for("✗ lost").await;
     let text = live.text();
     let row = text.lines().find(|line| line.contains('›')).unwrap();
-    assert!(row.contains(" ? ") && !row.contains(" 0 "), "{text}");
+    assert!(!text.contains("TASKS") && !row.contains(" 0 "), "{text}");
 }

@@ -19,14 +19,13 @@ fn line(driver: &Driver, (width, height): (u16, u16), row: usize) -> String {
 }
 
 #[test]
-fn tabs_keep_the_current_view_and_move_into_the_border_without_a_spare_row() {
+fn tabs_keep_the_current_view_on_a_narrow_terminal() {
     let mut driver = Driver::new(&shop(), false);
     for (keys, current) in [("9", "9 Stacks"), (":networks<enter>", "Networks")] {
         driver.keys(keys);
-        let tabs = line(&driver, (60, 30), 2);
+        let tabs = line(&driver, (60, 30), 1);
         assert!(["1 Overview", "0 All", current].iter().all(|t| tabs.contains(t)), "{tabs}");
     }
-    assert!(line(&driver, (120, 29), 27).starts_with("╰ 1 Overview"));
 }
 
 #[test]

@@ -33,9 +33,9 @@ fn filter_selects_the_row_whose_name_matches() {
 fn sort_column_is_always_visible() {
     let mut driver = Driver::new(&shop(), true);
     driver.keys("2");
-    assert!(!driver.screen(80, 24).contains("MODE"));
-    driver.keys("ooo");
-    assert!(driver.screen(80, 24).contains("MODE▴"), "{}", driver.screen(80, 24));
+    assert!(!driver.screen(80, 24).contains("STACK"));
+    driver.keys("oo");
+    assert!(driver.screen(80, 24).contains("STACK▴"), "{}", driver.screen(80, 24));
 }
 
 /// Applies `filter` to `view` at 80x24. Returns the match count from the title, and the screen.

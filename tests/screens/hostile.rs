@@ -80,7 +80,7 @@ fn wide_characters_and_combining_marks_keep_columns_aligned() {
         unicode_width::UnicodeWidthStr::width(before)
     };
     let rows: Vec<&str> =
-        screen.lines().filter(|l| l.contains("1/1") && l.contains("shop/api")).collect();
+        screen.lines().filter(|l| l.contains("1/1") && l.contains("api:1.8")).collect();
     assert_eq!(rows.len(), 4, "{screen}");
     assert!(rows.iter().all(|r| column(r) == column(rows[0])), "{screen}");
     assert!(rows.iter().all(|r| unicode_width::UnicodeWidthStr::width(*r) == 80), "{screen}");

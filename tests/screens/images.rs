@@ -95,8 +95,8 @@ fn images_screen_shows_users_reclaimable_space_and_unread_nodes() {
     driver.keys(":images<enter>");
     assert_line(&driver, 80, &["Images ?"]);
     respond_with_images(&mut driver);
-    assert_line(&driver, 80, &["shop/api:1.8", "200 MiB", "30d", "m1", "shop_api"]);
-    assert_line(&driver, 80, &["shop/api:1.2", "unused"]);
+    assert_line(&driver, 80, &["api:1.8", "200 MiB", "30d", "m1", "shop_api"]);
+    assert_line(&driver, 80, &["api:1.2", "unused"]);
     assert_line(&driver, 80, &["200 MiB reclaimable"]);
     assert_line(&driver, 80, &["1 of 2 nodes", "n2", "route"]);
     assert!(!driver.screen(80, 24).contains('\u{1b}'));
@@ -218,7 +218,8 @@ fn volumes_screen_lists_unmounted_volumes_and_measures_on_demand() {
     };
     driver.keys(":volumes<enter>");
     respond_with_volumes(&mut driver, &["m1"], None);
-    assert_line(&driver, 80, &["old", "local", "m1", "?"]);
+    assert_line(&driver, 80, &["old", "local", "m1"]);
+    assert!(!driver.screen(80, 24).contains("SIZE"));
     assert!(!measures(&driver));
     driver.keys("S");
     assert!(measures(&driver));

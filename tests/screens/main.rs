@@ -39,6 +39,7 @@ mod pages;
 mod plans;
 mod preview;
 mod problem_order;
+mod realistic_names;
 mod registries;
 mod rollouts;
 mod routes;
@@ -57,4 +58,4 @@ mod views;
 mod wall;
 mod why;
 
-use support::{cluster_fixture, driver, errors_fixture, overlay_fixture};
+use support::{cluster_fixture, driver, errors_fixture, overlay_fixture, realistic_fixture};

@@ -85,9 +85,9 @@ fn dragging_a_border_resizes_panes() {
     let top = |d: &Driver| d.find("╭ Tasks", LARGE).1;
     let (original_top, column) = (top(&driver), driver.find("╭ Nodes", LARGE).0);
     driver.mouse(MouseEventKind::Down(MouseButton::Left), (20, original_top), LARGE);
-    driver.mouse(MouseEventKind::Drag(MouseButton::Left), (20, original_top + 5), LARGE);
-    driver.mouse(MouseEventKind::Up(MouseButton::Left), (20, original_top + 5), LARGE);
-    assert_eq!(top(&driver), original_top + 5);
+    driver.mouse(MouseEventKind::Drag(MouseButton::Left), (20, original_top - 5), LARGE);
+    driver.mouse(MouseEventKind::Up(MouseButton::Left), (20, original_top - 5), LARGE);
+    assert_eq!(top(&driver), original_top - 5);
     driver.mouse(MouseEventKind::Down(MouseButton::Left), (column, 6), LARGE);
     driver.mouse(MouseEventKind::Drag(MouseButton::Left), (column - 20, 6), LARGE);
     driver.mouse(MouseEventKind::Up(MouseButton::Left), (column - 20, 6), LARGE);
@@ -110,9 +110,9 @@ fn dragging_a_border_resizes_panes() {
 fn tabs_and_scroll_wheel_work_on_a_small_screen() {
     let small = (80, 24);
     let mut driver = Driver::new(&shop(), false);
-    let tab = driver.find("Nodes  ", small);
+    let tab = driver.find("nodes, tasks", small);
     driver.click(tab, small);
-    assert!(driver.screen(80, 24).contains("▸Nodes"));
+    assert!(driver.screen(80, 24).contains("╭ Nodes"));
     driver.keys("2");
     let position = driver.find("shop_db", small);
     driver.mouse(MouseEventKind::ScrollDown, position, small);

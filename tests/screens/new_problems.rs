@@ -43,7 +43,7 @@ fn line_containing<'s>(screen: &'s str, needle: &str) -> &'s str {
 #[test]
 fn new_node_failure_is_listed_before_older_problems() {
     let mut driver = Driver::new(&with_old_problems(), false);
-    let strip = |d: &Driver, width| d.screen(width, 24).lines().nth(1).unwrap().to_owned();
+    let strip = |d: &Driver, width| d.screen(width, 24).lines().nth(2).unwrap().to_owned();
     assert!(strip(&driver, 80).contains("cache") && strip(&driver, 80).contains("+1 more"));
     fail_node(&mut driver);
     for width in [80, 120, 200] {
@@ -122,7 +122,7 @@ fn newest_of_several_new_problems_comes_first() {
     let both = broken(first, "zzz", &driver);
     driver.send_deltas(both.deltas(3));
     driver.advance_secs(30);
-    let strip = driver.screen(120, 40).lines().nth(1).unwrap().to_owned();
+    let strip = driver.screen(120, 40).lines().nth(2).unwrap().to_owned();
     assert!(strip.contains("zzz") && strip.contains("+1 new"), "{strip}");
 }
 

@@ -253,9 +253,9 @@ fn load_and_disk_are_shown_at_80_columns_once_measured() {
     let c = nodes();
     let mut driver = Driver::new(&c, true);
     driver.keys("3");
-    seen(&mut driver, id(&c, 0), Machine::default());
-    assert!(driver.screen(80, 24).contains("MEM RESERVED"));
     seen(&mut driver, id(&c, 0), machine("6.1.0"));
+    assert!(!driver.screen(80, 24).contains("LOAD"), "only the manager has been read");
+    seen(&mut driver, id(&c, 1), machine("6.1.0"));
     let screen = driver.screen(80, 24);
     assert!(screen.contains("0.25") && screen.contains("3 GiB"), "{screen}");
 }

@@ -157,7 +157,8 @@ fn palette_finds_any_object_within_six_keystrokes() {
     }
     let mut driver = driver();
     driver.keys(":10.0.1.77<enter>");
-    assert!(selected_row(&driver).contains("edge_proxy.1"), "{}", selected_row(&driver));
+    assert!(driver.screen(120, 40).contains("Tasks of edge_proxy"));
+    assert!(selected_row(&driver).contains(" .1 "), "{}", selected_row(&driver));
 }
 
 /// Users usually type a service's name without its stack prefix.
@@ -400,7 +401,7 @@ fn unreadable_lists_are_shown_as_unknown_not_empty() {
     }
     driver.keys("0");
     driver.advance_secs(1);
-    let screen = driver.screen(80, 24);
+    let screen = driver.screen(80, 25);
     let unknown = screen.lines().filter(|line| line.starts_with('│') && line.contains("  ?  "));
     assert_eq!(unknown.count(), 11, "{screen}");
     driver.keys("w");

@@ -172,7 +172,7 @@ fn zoomed_preview_scrolls_and_keeps_its_service() {
     assert!(screen.contains("oldest") && !screen.contains("shop_web"), "{screen}");
     driver.keys("<esc>");
     let screen = driver.screen(80, 24);
-    assert!(screen.contains("›·  shop_api") && !screen.contains("oldest"), "{screen}");
+    assert!(screen.contains("›· shop_api") && !screen.contains("oldest"), "{screen}");
 }
 
 #[test]

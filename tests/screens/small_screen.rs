@@ -33,7 +33,7 @@ fn error_in_the_log_of_a_crash_is_visible_and_bold() {
         buffer[(22, row as u16)].modifier.contains(Modifier::BOLD)
     };
     assert!(is_bold("FATAL no database"));
-    assert!(!is_bold("at b"));
+    assert!(!is_bold("at a"));
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn truncated_event_keeps_the_exit_code() {
 #[test]
 fn changes_filter_hides_task_states() {
     let screen = driver_after("5V").screen(80, 24);
-    assert!(screen.contains("shop/api:1.7") && !screen.contains("shop_api.1"), "{screen}");
+    assert!(screen.contains("image 1.7 → 1.8") && !screen.contains("shop_api.1"), "{screen}");
 }
 
 #[test]
@@ -137,7 +137,7 @@ fn every_view_is_named_next_to_the_key_for_all_views() {
         // A tip about the view's key covers the border for a few seconds.
         driver.advance_secs(10);
         let screen = driver.screen(80, 24);
-        let tabs = screen.lines().find(|line| line.contains(" 0 All ")).expect(&screen);
+        let tabs = screen.lines().find(|line| line.contains("0 All")).expect(&screen);
         assert!(*view == View::All || tabs.contains(view.name()), "{screen}");
     }
 }

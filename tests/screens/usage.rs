@@ -292,7 +292,7 @@ fn sparklines_of_a_column_share_one_scale() {
     driver.advance_secs(1);
     let screen = driver.screen(160, 24);
     let peak = |name: &str| {
-        let row = screen.lines().find(|line| line.contains(&format!("  {name}  "))).unwrap();
+        let row = screen.lines().find(|line| line.contains(&format!("· {name}  "))).unwrap();
         row.chars().filter(|c| ('▁'..='█').contains(c)).max()
     };
     assert_eq!([peak("a"), peak("c")], [Some('▁'), Some('▅')], "{screen}");

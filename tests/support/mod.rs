@@ -13,6 +13,7 @@ pub mod monitor_process;
 pub mod overlay_fixture;
 mod polling;
 mod process;
+pub mod realistic_fixture;
 mod sweep;
 pub mod tui;
 

@@ -14,7 +14,7 @@ pub fn shows_nodes_and_services(lab: &Lab) {
         let mut tui = open_tui(lab, node);
         tui.wait_for_text(SHORT_TIMEOUT, "nodes 5/5");
         tui.wait_for_text(SHORT_TIMEOUT, "managers 3/3");
-        tui.wait_for_line(SHORT_TIMEOUT, &["web", "3/3", "lab/app:1.0"]);
+        tui.wait_for_line(SHORT_TIMEOUT, &["web", "3/3", "app:1.0"]);
         tui.keys("3");
         tui.wait_for_text(SHORT_TIMEOUT, "Nodes 5");
         // At the default width, the load and disk columns take the place of the engine version.
@@ -93,7 +93,7 @@ pub fn shows_external_changes(lab: &Lab) {
     crate::report_time("change on screen", latency);
     tui.wait_for_line(LONG_TIMEOUT, &["web", "4/4"]);
     tui.wait_for_text(SHORT_TIMEOUT, "replicas 3 → 4");
-    tui.wait_for_line(SHORT_TIMEOUT, &["web.4", "running"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &[" .4 ", "running"]);
     lab.docker(2, &["service", "scale", "--detach", "web=3"]);
     tui.wait_for_line(LONG_TIMEOUT, &["web", "3/3"]);
     // A crash emits no event on the manager, so skep detects it by comparing task lists.
@@ -221,7 +221,8 @@ pub fn decodes_large_tasks(lab: &Lab) {
     tui.keys("2");
     tui.select_service("large");
     tui.keys("\r");
-    tui.wait_for_text(SHORT_TIMEOUT, "large.2");
+    tui.wait_for_text(SHORT_TIMEOUT, "Tasks of large");
+    tui.wait_for_line(SHORT_TIMEOUT, &[" .2 ", "running"]);
     tui.quit();
     lab.docker(1, &["service", "rm", "large"]);
 }

@@ -129,7 +129,7 @@ pub fn reconnects_after_manager_restart(lab: &Lab) {
         s.contains("retry in") && s.contains("ago: nodes 5/5")
     });
     // The last known state stays on the screen.
-    tui.wait_for_line(SHORT_TIMEOUT, &["web", "lab/app"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["web", "app:1"]);
     tui.keys("s4\r");
     tui.wait_for_text(SHORT_TIMEOUT, "replicas:");
     tui.keys("\x1b");

@@ -42,7 +42,7 @@ pub fn loss_is_reported(lab: &Lab) {
     tui.keys("7");
     tui.wait_for_line(SHORT_TIMEOUT, &["critical", "quorum lost"]);
     tui.keys("2");
-    tui.wait_for_line(SHORT_TIMEOUT, &["web", "lab/app"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["web", "app:1"]);
     let screen = tui.screen();
     assert!(!screen.contains("managers 3/3") && !screen.contains("nodes 4/4"), "{screen}");
     // With all managers configured, the loss is certain immediately. With only one, skep first
@@ -92,7 +92,7 @@ pub fn dead_endpoints_are_skipped(lab: &Lab) {
         let args: Vec<&str> = both.iter().map(String::as_str).collect();
         let tui = Tui::start(120, 40, &args);
         tui.wait_for_text(SHORT_TIMEOUT, "● live node1");
-        tui.wait_for_line(SHORT_TIMEOUT, &["web", "lab/app"]);
+        tui.wait_for_line(SHORT_TIMEOUT, &["web", "app:1"]);
         tui.quit();
     }
 }

@@ -238,7 +238,7 @@ pub fn reconnects_after_network_loss(lab: &Lab) {
     tui.wait_for_text(LONG_TIMEOUT, "✗ lost");
     let loss = started_at.elapsed().as_secs_f64();
     println!("        silence reported after {silence:.1} s, connection loss after {loss:.1} s");
-    tui.wait_for_line(SHORT_TIMEOUT, &["web", "lab/app"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["web", "app:1"]);
     lab.run(&["heal", "2"]);
     let recovery_time = tui.wait_for_text(LONG_TIMEOUT, "● live");
     println!(

@@ -708,9 +708,9 @@ pub fn records_timeline(lab: &Lab) {
     );
     tui.wait_for_line(
         LONG_TIMEOUT,
-        &["story", "image lab/app:1.0 → lab/app:1.1", "env DB_PASSWORD changed (masked)"],
+        &["story", "image 1.0 → 1.1", "env DB_PASSWORD changed (masked)"],
     );
-    tui.wait_for_line(LONG_TIMEOUT, &["story", "image lab/app:1.0 → lab/app:1.1", "⇒"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["story", "image 1.0 → 1.1", "⇒"]);
     tui.wait_for_text(SHORT_TIMEOUT, "failures in the last ");
     tui.keys("\x1b");
     tui.keys("V");

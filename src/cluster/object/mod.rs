@@ -29,10 +29,9 @@ pub use service::{
     Platform, Port, PublishMode, Reference, RestartCondition, RestartPolicy, Service, UpdateConfig,
     UpdateState, UpdateStatus,
 };
-pub use stack::{IMAGE_LABEL, ImageUse, STACK_LABEL, Stack};
+pub use stack::{IMAGE_LABEL, ImageUse, STACK_LABEL, Stack, image_parts};
 pub use task::{Attachment, ContainerExit, SlotKey, Task, TaskHealthCheck, TaskSpec, TaskState};
 pub use volume::Volume;
 pub(super) use volume::is_node_local_filesystem;
 
-pub(super) use stack::image_parts;
 use stack::stack_of;

@@ -46,7 +46,7 @@ pub struct ImageUse {
 
 /// Splits an image reference into its repository and version. The version is the tag if there is
 /// one, then the digest, and otherwise `latest`.
-pub(in crate::cluster) fn image_parts(image: &str) -> (&str, &str) {
+pub fn image_parts(image: &str) -> (&str, &str) {
     let (name, digest) = image.split_once('@').unwrap_or((image, ""));
     // A colon before the last slash introduces the registry's port, not a tag.
     let name_start = name.rfind('/').map_or(0, |slash| slash + 1);

@@ -13,6 +13,24 @@ impl Store {
         &self.usage
     }
 
+    fn connected_manager(&self) -> NodeId {
+        NodeId::from(Arc::clone(&self.info.manager_id))
+    }
+
+    /// Returns true if the samples are worth showing for all objects. That is not so if they come
+    /// only from the connected manager while other nodes run tasks too.
+    pub fn has_cluster_usage(&self) -> bool {
+        let manager = self.connected_manager();
+        let runs_tasks = |node: &Node| node.id != manager && self.node_tally(&node.id).running > 0;
+        self.usage.has_samples_beyond(&manager)
+            || self.usage.has_samples() && !self.nodes().any(runs_tasks)
+    }
+
+    /// Returns false if there are several nodes, and at most the connected manager's host was read.
+    pub fn has_cluster_host_metrics(&self) -> bool {
+        self.nodes().len() == 1 || self.usage.has_hosts_beyond(&self.connected_manager())
+    }
+
     /// Returns the tasks that make up the usage of a task, service, stack or node, or of the whole
     /// Swarm for [`Subject::Other`]. This includes finished tasks, which still have a history.
     pub fn usage_tasks<'s>(
@@ -74,7 +92,7 @@ impl Store {
         let node = task.node.as_ref()?;
         // The embedded Swarm has a single engine, which serves the containers of all its nodes.
         let node = match self.node(node).is_some_and(Node::is_embedded) {
-            true => NodeId::from(Arc::clone(&self.info.manager_id)),
+            true => self.connected_manager(),
             false => node.clone(),
         };
         Some(SampleTarget { node, task: task.id.clone(), container, pace: SamplePace::Normal })
@@ -84,12 +102,16 @@ impl Store {
         self.usage.set_error(batch.source, batch.samples.as_ref().err().cloned());
         for (id, sample) in batch.samples.unwrap_or_default() {
             let Some(task) = self.task(&id) else { continue };
+            let node = task.node.clone();
             // The rules compare usage with limits, so they have nothing to check without one.
             if !task.spec.limits.is_empty() {
                 let service = task.service.clone();
                 self.dirty.services.insert(service);
             }
             self.usage.record(id, sample, at);
+            if let Some(node) = node {
+                self.usage.record_sampled_node(node);
+            }
         }
         self.usage.prune(at);
         self.bump_revision(DataKind::Usage);

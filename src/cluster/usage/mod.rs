@@ -7,7 +7,7 @@ mod total;
 
 use std::{sync::Arc, time::Duration};
 
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 
 use self::history::History;
 pub use self::{
@@ -124,14 +124,29 @@ pub struct UsageSamples {
     hosts: HashMap<NodeId, HostUsage>,
     /// The error, if any, of the last round of requests to each source.
     errors: HashMap<SampleSource, Option<SampleError>>,
-    /// Whether any source has ever provided a sample.
-    has_samples: bool,
+    /// The nodes whose tasks have ever been sampled.
+    sampled_nodes: HashSet<NodeId>,
 }
 
 impl UsageSamples {
     /// Returns true once any source has provided a sample.
     pub fn has_samples(&self) -> bool {
-        self.has_samples
+        !self.sampled_nodes.is_empty()
+    }
+
+    /// Returns true if a task on a node other than `node` has ever been sampled.
+    pub fn has_samples_beyond(&self, node: &NodeId) -> bool {
+        self.sampled_nodes.iter().any(|sampled| sampled != node)
+    }
+
+    /// Returns true if the host metrics of a node other than `node` have ever been read.
+    pub fn has_hosts_beyond(&self, node: &NodeId) -> bool {
+        self.hosts.keys().any(|host| host != node)
+    }
+
+    /// Returns true if a task on `node` has ever been sampled.
+    pub fn has_sampled(&self, node: &NodeId) -> bool {
+        self.sampled_nodes.contains(node)
     }
 
     pub fn task(&self, id: &TaskId) -> Option<&TaskUsage> {
@@ -207,7 +222,6 @@ impl UsageSamples {
     }
 
     pub(super) fn record(&mut self, task: TaskId, sample: Sample, at: Timestamp) {
-        self.has_samples = true;
         let usage = self.tasks.entry(task).or_insert_with(|| {
             let history = History::new(at);
             Box::new(TaskUsage { latest: sample, at, throttled_since: None, history })
@@ -221,6 +235,10 @@ impl UsageSamples {
         }
         (usage.latest, usage.at) = (sample, at);
         usage.history.record(&sample, at);
+    }
+
+    pub(super) fn record_sampled_node(&mut self, node: NodeId) {
+        self.sampled_nodes.insert(node);
     }
 
     pub(super) fn record_host(&mut self, node: NodeId, machine: Arc<Machine>, at: Timestamp) {

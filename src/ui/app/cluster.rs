@@ -264,6 +264,10 @@ impl Cluster {
         self.watcher().active_problems()
     }
 
+    pub(in crate::ui) fn theme(&self) -> &crate::config::Theme {
+        &self.settings.appearance.theme
+    }
+
     /// Returns true if there are finished actions to dismiss.
     pub(in crate::ui) fn has_finished_actions(&self) -> bool {
         let operations = &self.operations;

@@ -1,4 +1,4 @@
-//! Draws a frame: the header, problem strip, tabs, active screen, popups and footer.
+//! Draws a frame: the header, tabs, problem strip, active screen, popups and footer.
 
 use std::borrow::Cow;
 
@@ -43,16 +43,18 @@ pub(in crate::ui) fn is_tiny(area: Rect) -> bool {
     area.width < 60 || area.height < 9
 }
 
-/// Returns the area that remains after the header, problem strip, tabs and footer.
+/// The rows of the header and the tabs.
+const TOP_ROWS: u16 = 2;
+
+/// Returns the area that remains after the header, tabs, problem strip and footer.
 pub(in crate::ui) fn body_area(cluster: &Cluster, area: Rect) -> Rect {
-    let top = tabs_area(cluster, area).bottom() - area.y;
+    let top = (TOP_ROWS + strip_height(cluster, area)).min(area.height);
     Rect { y: area.y + top, height: area.height.saturating_sub(top + 1), ..area }
 }
 
-/// Returns the row of tabs, which is empty on a short terminal.
-pub(in crate::ui) fn tabs_area(cluster: &Cluster, area: Rect) -> Rect {
-    let top = (1 + strip_height(cluster, area)).min(area.height);
-    Rect { y: area.y + top, height: tabs::height(area), ..area }
+/// Returns the row of tabs.
+pub(in crate::ui) fn tabs_area(area: Rect) -> Rect {
+    Rect { y: area.y + 1, height: 1, ..area }
 }
 
 /// Returns the height of the problem strip, or 0 if there is nothing to report.
@@ -76,15 +78,12 @@ fn screen(app: &App, frame: &mut Frame<'_>, area: Rect) {
         return draw_tiny(cluster, (!popups.is_empty()).then_some(popup_hint), frame, area);
     } else {
         header::draw(cluster, frame, Rect { height: 1, ..area });
-        let (tabs, body) = (tabs_area(cluster, area), body_area(cluster, area));
-        if tabs.y > area.y + 1 {
-            let height = tabs.y - area.y - 1;
-            header::draw_strip(cluster, frame, Rect { y: area.y + 1, height, ..area });
+        tabs::draw(view_state, frame, tabs_area(area));
+        let strip = Rect { y: area.y + TOP_ROWS, height: strip_height(cluster, area), ..area };
+        if !strip.is_empty() {
+            header::draw_strip(cluster, frame, strip);
         }
-        if !tabs.is_empty() {
-            tabs::draw(view_state, frame, tabs);
-        }
-
+        let body = body_area(cluster, area);
         match overlay {
             Some(screen) => screen.draw(cx, frame, body),
             None => {
@@ -97,9 +96,6 @@ fn screen(app: &App, frame: &mut Frame<'_>, area: Rect) {
                     demo_hint::draw(view_state, frame, last_row(view_area));
                 }
             }
-        }
-        if tabs.is_empty() && popups.is_empty() {
-            tabs::draw_in_border(view_state, frame, body);
         }
         // The keys of the view don't work while a popup is open.
         if popups.is_empty() {

@@ -182,7 +182,7 @@ impl App {
                 // The tiny layout has no panes to click on.
                 if !is_tiny(screen) {
                     let body = body_area(self.cluster(), screen);
-                    let tabs = tabs_area(self.cluster(), screen);
+                    let tabs = tabs_area(screen);
                     let mut mouse = std::mem::take(&mut self.mouse);
                     self.clusters[self.current].set_now(now);
                     mouse.handle_event(event, tabs, body, &mut self.workspace(self.current));

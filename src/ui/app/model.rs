@@ -1,17 +1,22 @@
 //! The cluster data that is displayed. While the display is paused, the watcher keeps updating.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    cell::Cell,
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
 use crate::{
     access::{NodeAccess, NodeAccessStatus},
     cluster::{
-        Consequence, DataKind, Node, NodeId, ServiceId, Store, Subject, Timestamp, consequences,
-        majority_versions,
+        Consequence, DataKind, Node, NodeId, Service, ServiceId, Store, Subject, Timestamp,
+        consequences, majority_versions,
     },
     text::format_age,
     triage::{Problem, Severity},
     ui::{
         app::{containers::NodeContainers, storage::Storage, traffic::TrafficCache},
+        names::Names,
         screen::usage::columns::SparklineScales,
         table::order::NameOrder,
     },
@@ -27,6 +32,10 @@ pub struct Model {
     pub now: Timestamp,
     /// The highest severity of each service that needs attention.
     pub service_severities: HashMap<ServiceId, Severity>,
+    /// The services that have a problem, or whose tasks have one. Muted problems count too.
+    troubled_services: HashSet<ServiceId>,
+    /// The result of [`Model::converging_service_count`], and the cache key that it belongs to.
+    converging_services: Cell<Option<(u64, usize)>>,
     /// Containers of the node that is shown in the containers view.
     pub(super) containers: Option<NodeContainers>,
     /// The images and volumes that have been read from nodes.
@@ -41,6 +50,7 @@ pub struct Model {
     consequences_key: Option<(u64, usize)>,
     /// Services and nodes sorted by name.
     pub(in crate::ui) order: NameOrder,
+    pub(in crate::ui) names: Names,
     pub(in crate::ui) sparkline_scales: SparklineScales,
     pub(in crate::ui) traffic: TrafficCache<ServiceId>,
     pub(in crate::ui) site_traffic: TrafficCache<String>,
@@ -60,6 +70,8 @@ impl Model {
             watcher,
             paused: None,
             service_severities: HashMap::new(),
+            troubled_services: HashSet::new(),
+            converging_services: Cell::new(None),
             containers: None,
             storage: Storage::default(),
             majority_versions: [const { None }; 5],
@@ -68,6 +80,7 @@ impl Model {
             consequences: HashMap::new(),
             consequences_key: None,
             order: NameOrder::default(),
+            names: Names::default(),
             sparkline_scales: SparklineScales::default(),
             traffic: TrafficCache::default(),
             site_traffic: TrafficCache::default(),
@@ -126,13 +139,53 @@ impl Model {
             return false;
         }
         self.now = self.watcher.manager_now();
+        self.names.refresh(self.watcher.store());
         let changed = self.watcher.update_problems();
         if changed {
             let severities = service_severities(self.watcher.problems());
             self.revision += u64::from(self.service_severities != severities);
             self.service_severities = severities;
+            self.converging_services.set(None);
+            self.troubled_services.clear();
+            for problem in self.watcher.problems().iter().filter(|p| p.resolved_at.is_none()) {
+                add_troubled_services(problem, &mut self.troubled_services);
+            }
         }
         changed
+    }
+
+    /// Returns true if a service has no problem. It may still be converging.
+    pub(in crate::ui) fn is_healthy(&self, service: &Service) -> bool {
+        !service.is_unreadable && !self.troubled_services.contains(&service.id)
+    }
+
+    /// Counts the services in `store` that have no problem. Returns `None` if that is unknown.
+    pub(in crate::ui) fn healthy_service_count(&self, store: &Store) -> Option<usize> {
+        let is_known = store.services_known() && store.tasks_known();
+        is_known.then(|| store.services().filter(|service| self.is_healthy(service)).count())
+    }
+
+    /// Counts the services that have no problem, but are being updated or still lack tasks.
+    pub(in crate::ui) fn converging_service_count(&self) -> usize {
+        let key = self.cache_key(&[DataKind::Services, DataKind::Tasks, DataKind::Nodes]);
+        if let Some((_, count)) =
+            self.converging_services.get().filter(|(cached, _)| *cached == key)
+        {
+            return count;
+        }
+        let store = self.store();
+        let is_converging = |service: &&Service| {
+            self.is_healthy(service)
+                && (service.is_updating() || !store.service_progress(service).is_satisfied())
+        };
+        let count = store.services().filter(is_converging).count();
+        self.converging_services.set(Some((key, count)));
+        count
+    }
+
+    /// Returns the short name of a node. The text is untrusted.
+    pub(in crate::ui) fn node_name<'m>(&'m self, node: &'m NodeId) -> &'m str {
+        self.names.node(self.store().hostname(node))
     }
 
     /// Returns true if [`Model::update`] has deferred some of its work.
@@ -221,6 +274,14 @@ impl Model {
             self.consequences = consequences(self.store());
             self.consequences_key = key;
         }
+    }
+}
+
+/// Adds the services of `problem` and of the problems that are grouped under it.
+fn add_troubled_services(problem: &Problem, services: &mut HashSet<ServiceId>) {
+    if problem.severity > Severity::Advice {
+        services.extend(problem.subject.service().cloned());
+        problem.related.iter().for_each(|related| add_troubled_services(related, services));
     }
 }
 

@@ -10,8 +10,11 @@ use crate::{
         MAX_SAMPLED_NODES, MAX_SAMPLED_TASKS, NodeId, SamplePace, SampleSource, SampleTarget,
         Store, Subject, Timestamp,
     },
+    config::Slot,
     session::Command,
     sort::SharedSort,
+    text::pluralize,
+    ui::{app::model::Model, widget::text},
 };
 
 /// How often the tasks of unchanged objects are looked up again. There can be thousands.
@@ -101,42 +104,77 @@ impl Sampling {
         Some(Command::Sample(targets))
     }
 
-    /// Returns one line that says which usage is missing and how to get it. The text is untrusted.
-    pub fn notice(&self, store: &Store) -> Option<String> {
-        let usage = store.usage();
+    /// Returns one line that says which usage is missing and how to get it.
+    pub fn notice(&self, model: &Model) -> Option<Notice> {
+        let usage = model.store().usage();
         if let Some(error) = usage.error(&SampleSource::Prometheus) {
-            return Some(format!("Prometheus: {}; {}", error.reason, error.hint));
+            let message = format!("Prometheus: {}; {}", error.reason, error.hint);
+            return Some(Notice::new(&message, Slot::Warn));
         }
         let hint_for =
             |node: &NodeId| usage.error(&SampleSource::Node(node.clone())).map(|e| &*e.hint);
         let failed = self.nodes.iter().filter_map(|node| Some((node, hint_for(node)?)));
-        if let Some(notice) = missing_from_nodes("usage", failed, store) {
+        if let Some(notice) = Notice::of_unread_nodes("usage", failed.collect(), model) {
             return Some(notice);
         }
-        if self.is_truncated {
-            Some(format!(
-                "Only {MAX_SAMPLED_TASKS} tasks are sampled. Filter the list to see others."
-            ))
+        let message = if self.is_truncated {
+            format!("Only {MAX_SAMPLED_TASKS} tasks are sampled. Filter the list to see others.")
         } else if self.nodes.len() > MAX_SAMPLED_NODES && !usage.uses_prometheus() {
-            Some(format!("Only {MAX_SAMPLED_NODES} nodes are sampled (see 'skep help cadvisor')."))
+            format!("Only {MAX_SAMPLED_NODES} nodes are sampled (see 'skep help cadvisor').")
         } else {
-            None
-        }
+            return None;
+        };
+        Some(Notice::new(&message, Slot::Dim))
     }
 }
 
-/// Returns a line such as `No usage from node3 +2: HINT`, given the nodes that failed and a hint for
-/// each. The text is untrusted.
-pub(in crate::ui) fn missing_from_nodes<'a>(
-    data: &str,
-    mut failed: impl Iterator<Item = (&'a NodeId, &'a str)>,
-    store: &Store,
-) -> Option<String> {
-    let (node, hint) = failed.next()?;
-    let hint = if store.node(node).is_some_and(|n| !n.is_up()) { "the node is down" } else { hint };
-    let others = match failed.count() {
-        0 => String::new(),
-        count => format!(" +{count}"),
-    };
-    Some(format!("No {data} from {}{others}: {hint}", store.hostname(node)))
+/// A sanitized line about data that is missing.
+pub(in crate::ui) struct Notice {
+    pub text: String,
+    /// A shorter text for a narrow pane.
+    brief: Option<String>,
+    pub slot: Slot,
+}
+
+impl Notice {
+    fn new(message: &str, slot: Slot) -> Self {
+        Self { text: text::clean(message).into_owned(), brief: None, slot }
+    }
+
+    /// Returns a line such as `No usage from node3 +2: HINT`, given the nodes that failed and a hint
+    /// for each. It is a warning only if a node has been readable, because many users connect to
+    /// nothing but a manager.
+    pub fn of_unread_nodes(
+        data: &str,
+        failed: Vec<(&NodeId, &str)>,
+        model: &Model,
+    ) -> Option<Self> {
+        let store = model.store();
+        let was_readable = |node: &NodeId| {
+            let has_lost_host =
+                store.usage().host(node).is_some() && model.access_hint(node).is_some();
+            has_lost_host || store.usage().has_sampled(node)
+        };
+        let lost = failed.iter().find(|(node, _)| was_readable(node));
+        let (node, hint) = *lost.or(failed.first())?;
+        let is_down = store.node(node).is_some_and(|node| !node.is_up());
+        let hint = if is_down { "the node is down" } else { hint };
+        let others = match failed.len() - 1 {
+            0 => String::new(),
+            count => format!(" +{count}"),
+        };
+        let message = format!("No {data} from {}{others}: {hint}", model.node_name(node));
+        if lost.is_some() {
+            return Some(Self::new(&message, Slot::Warn));
+        }
+        let nodes = pluralize(failed.len(), "node", "nodes");
+        let brief = format!("No {data} from {nodes} (see 'skep help nodes')");
+        Some(Self { brief: Some(brief), ..Self::new(&message, Slot::Dim) })
+    }
+
+    /// Returns the text for a line of `width` columns.
+    pub fn fit(&self, width: usize) -> String {
+        let brief = self.brief.as_ref().filter(|_| text::width(&self.text) > width);
+        text::truncate_words(brief.unwrap_or(&self.text), width).into_owned()
+    }
 }

@@ -16,7 +16,7 @@ pub(in crate::ui) struct Toast {
     pub text: String,
     shown_at: Timestamp,
     /// If true, the toast stays until a key is pressed, so that there is time to read instructions.
-    sticky: bool,
+    pub sticky: bool,
 }
 
 /// The queued toasts. Only the most recent one is visible.

@@ -150,7 +150,8 @@ pub(in crate::ui) fn draw_toast(cluster: &Cluster, frame: &mut Frame<'_>, area: 
     let rect = Rect { y: area.bottom() - height, height, ..area };
     clear(cluster, frame, rect);
     frame.buffer_mut().set_style(rect, cluster.style(Slot::Header));
-    let style = cluster.style(Slot::Warn);
+    // Amber is for a message that waits to be read, not for a tip or a confirmation.
+    let style = cluster.style(if toast.sticky { Slot::Warn } else { Slot::Info });
     let lines: Vec<Line<'_>> =
         lines.into_iter().map(|line| Line::styled(format!(" {line}"), style)).collect();
     frame.render_widget(Text::from(lines), rect);

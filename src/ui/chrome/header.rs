@@ -1,4 +1,4 @@
-//! The header line and the status strip below it, which shows a connection error or the most severe
+//! The header line and the status strip below the tabs, which shows a connection error or the most severe
 //! problem.
 
 use ratatui::{
@@ -17,6 +17,7 @@ use crate::{
     ui::{
         app::cluster::Cluster,
         input::actions::ActionKind,
+        names::NameKind,
         screen::{kinds::View, problems::format},
         widget::text,
     },
@@ -34,7 +35,11 @@ pub(in crate::ui) fn draw_tiny(
     let mut lines = vec![summary(cluster)];
     for problem in cluster.active_problems() {
         let slot = format::slot(problem.severity);
-        let text = format::fit_message(problem, area.width.saturating_sub(2) as usize);
+        let text = format::fit_message(
+            problem,
+            &cluster.model.names,
+            area.width.saturating_sub(2) as usize,
+        );
         lines.push(Line::styled(
             format!("{} {text}", format::glyph(problem.severity)),
             cluster.style(slot),
@@ -45,6 +50,16 @@ pub(in crate::ui) fn draw_tiny(
 }
 
 const TITLE: &str = " skep ";
+const MAX_MANAGER_WIDTH: usize = 24;
+
+/// Fits the untrusted name of a manager or a cluster into `width` columns.
+fn fit_name(cluster: &Cluster, kind: NameKind, name: &str, width: usize) -> String {
+    let names = &cluster.model.names;
+    let name = text::clean(name);
+    let clusters: Vec<&str> = cluster.others.names.iter().map(|name| &**name).collect();
+    let neighbors = if kind == NameKind::Node { &[] } else { &clusters[..] };
+    names.fit(kind, &names.short(kind, &name), neighbors, width).text
+}
 
 /// Header layouts to try, widest first, until the connection status fits. Each has the title, the
 /// width for this cluster's name, and the width for the name of another cluster with problems.
@@ -129,7 +144,7 @@ fn metric_groups(cluster: &Cluster) -> Vec<Vec<Span<'static>>> {
             (true, false) => " manager",
         };
         groups.push(vec![
-            Span::raw(format!(" {}", text::truncate(&name, 20))),
+            Span::raw(format!(" {}", fit_name(cluster, NameKind::Node, &name, MAX_MANAGER_WIDTH))),
             Span::styled(role, dim),
         ]);
         let ratio = |label: &'static str,
@@ -178,17 +193,24 @@ fn metric_groups(cluster: &Cluster) -> Vec<Vec<Span<'static>>> {
         groups.extend(first);
         let sites = site_tally(store, cluster.manager_now());
         let slot = if sites.failing > 0 { Slot::Critical } else { Slot::Text };
-        groups.extend(sites.ratio().map(|ratio| pair("  sites ", ratio, slot)));
-        let services = (health.converged, store.services().len());
-        groups.push(match store.services_known() {
-            true => ratio("  services ", services, format::service_count_color),
-            false => unknown("  services "),
+        let mut site_group = sites.ratio().map(|ratio| pair("  sites ", ratio, slot));
+        // A failing site matters more than the services.
+        groups.extend(site_group.take_if(|_| sites.failing > 0));
+        let total = store.services().len();
+        groups.push(match cluster.model.healthy_service_count(store) {
+            Some(healthy) => ratio("  services ", (healthy, total), format::service_count_color),
+            None if store.services_known() && !store.tasks_unavailable() => {
+                pair("  services ", format!("…/{total}"), Slot::Text)
+            }
+            None => unknown("  services "),
         });
-        if health.updating > 0 {
-            // Use the same glyph as updating services have in the tables.
-            let label = format!(" ◐{}", health.updating);
+        let converging = cluster.model.converging_service_count();
+        if converging > 0 {
+            // These count as healthy, so the header must show that they aren't ready yet.
+            let label = format!(" ◐{converging}");
             groups.push(vec![Span::styled(label, cluster.style(Slot::Busy))]);
         }
+        groups.extend(site_group);
         groups.push(tasks);
         if health.missing > 0 {
             let slot = format::service_count_color(cluster);
@@ -207,8 +229,7 @@ fn metric_groups(cluster: &Cluster) -> Vec<Vec<Span<'static>>> {
 
 /// Returns the cluster's name in its configured color. Production clusters get a prominent label.
 fn badge(cluster: &Cluster, available: usize) -> Span<'static> {
-    let name = text::clean(&cluster.settings.name).into_owned();
-    let name = text::name(&name, available);
+    let name = fit_name(cluster, NameKind::Object, &cluster.settings.name, available);
     let style = match (cluster.settings.color, cluster.settings.production) {
         (Some(color), _) => color,
         (None, true) => cluster.style(Slot::Banner),
@@ -264,9 +285,9 @@ fn right_side(cluster: &Cluster, name_width: usize) -> Line<'static> {
     if let Some(other) = &cluster.others.worst {
         let (glyph, slot) =
             if other.critical { ("✗", Slot::Critical) } else { ("!", Slot::Warn) };
-        let name = text::clean(&other.name).into_owned();
+        let name = fit_name(cluster, NameKind::Object, &other.name, name_width);
         let more = if other.more > 0 { format!(" +{}", other.more) } else { String::new() };
-        let label = format!(" {glyph} {}{more}", text::name(&name, name_width));
+        let label = format!(" {glyph} {name}{more}");
         spans.push(Span::styled(label, cluster.style(slot)));
     }
     if cluster.connection().managers.iter().any(|m| {
@@ -415,18 +436,20 @@ fn problem_line(cluster: &Cluster, available: usize) -> Line<'static> {
         let used: usize = [since, more, key].map(|message| text::width(message)).iter().sum();
         available.saturating_sub(used + 4)
     };
-    let short_width = text::width(&text::clean(&format::short_message(worst, usize::MAX)));
+    let names = &cluster.model.names;
+    let short_width = text::width(&format::short_message(worst, names, usize::MAX));
     // The end of the line may be cut off, so the cause must not be there.
-    let cause_first = worst.cause_first_message().map(|message| text::clean(&message).into_owned());
+    let cause_first =
+        worst.cause_first_message().map(|message| format::with_short_names(worst, &message, names));
     let message_width = match &cause_first {
         Some(message) => text::width(message),
-        None => text::width(&text::clean(&worst.message)).min(short_width),
+        None => text::width(&format::message(worst, names)).min(short_width),
     };
     let hint = format!("  press {} ", cluster.key_hint(ActionKind::GoTo(View::Problems)));
     let tails = [(&*since, &*more, &*hint), (&*since, &*others, &*hint), ("", &*others, &*hint)];
     let tail = tails.iter().find(|tail| message_width <= available(tail)).unwrap_or(&tails[2]);
     let (available, (since, more, key)) = (available(tail), *tail);
-    let message = cause_first.unwrap_or_else(|| format::fit_message(worst, available));
+    let message = cause_first.unwrap_or_else(|| format::fit_message(worst, names, available));
     let style = cluster.style(format::slot(worst.severity));
     Line::from(vec![
         Span::styled(format!(" {glyph} "), style),
@@ -445,7 +468,7 @@ pub(in crate::ui) fn summary(cluster: &Cluster) -> Line<'static> {
         spans.push(Span::raw(format!(
             " nodes {} services {} tasks {}",
             super::nodes_ready(store),
-            super::services_converged(store),
+            super::services_healthy(cluster, store),
             super::tasks_running(store),
         )));
         if health.missing > 0 {

@@ -9,6 +9,5 @@ pub(in crate::ui) mod tabs;
 pub(in crate::ui) use header::draw_tiny;
 pub(in crate::ui) use pane::{
     clear, dim, draw_border, draw_empty, draw_notes, draw_rows, draw_rows_with_staleness,
-    nodes_ready, paused_badge, popup, services_converged, tasks_running, title,
-    unavailable_message,
+    nodes_ready, paused_badge, popup, services_healthy, tasks_running, title, unavailable_message,
 };

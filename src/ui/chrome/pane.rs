@@ -15,21 +15,15 @@ use crate::{
     ui::{
         app::cluster::Cluster,
         table::{
-            Row, Table,
-            columns::{Column, TableView},
-            filter::Filter,
-            hidden::HiddenRows,
+            Row, Table, columns::Column, draw::TableStyle, filter::Filter, hidden::HiddenRows,
         },
         widget::text,
     },
     watcher::ConnectionState,
 };
 
-/// A longer table keeps its blank columns, because checking all rows would slow down each frame.
-const MAX_ROWS_TO_CHECK: usize = 200;
-
 /// Returns true if `area` contains only horizontal borders, which a label may cover.
-pub(super) fn is_blank_border(buffer: &Buffer, area: Rect) -> bool {
+pub(in crate::ui) fn is_blank_border(buffer: &Buffer, area: Rect) -> bool {
     let row = String::from_iter(
         area.positions().map(|at| buffer.cell(at).map_or(" ", |cell| cell.symbol())),
     );
@@ -114,47 +108,8 @@ pub(in crate::ui) fn draw_rows_with_staleness<'a, T: Row, R: 'a>(
     stale: bool,
     object: impl Fn(&'a T) -> Option<&'a R>,
 ) {
-    let row_height = Column::row_height(columns);
-    let (window, selected) = table.window((inner.height.saturating_sub(1) / row_height).into());
-    table.set_row_height(row_height);
-    table.set_first_line(inner.y + 1);
-    let (rows, objects): (Vec<&T>, Vec<&R>) =
-        window.iter().filter_map(|row| Some((row, object(row)?))).unzip();
-    // Check all rows, so that no column appears or disappears while the table scrolls.
-    let hides_blank_columns =
-        table.layout().is_none() && (1..=MAX_ROWS_TO_CHECK).contains(&table.rows().len());
-    let is_blank = |column: &Column<R>| {
-        column.is_optional()
-            && table
-                .rows()
-                .iter()
-                .filter_map(&object)
-                .all(|row| (column.cell)(row, &cluster.model).is_blank())
-    };
-    let columns = &Vec::from_iter(columns.iter().map(|column| {
-        if hides_blank_columns && is_blank(column) { column.hidden() } else { Column { ..*column } }
-    }));
-    let view = TableView {
-        columns,
-        rows: &objects,
-        context: &cluster.model,
-        // Tables with a fixed order have no row actions, so show their cursor only when focused.
-        selected: selected.filter(|_| focused || table.sort_column().is_some()),
-        marked: &|i| window.get(i).is_some_and(|row| table.marked.contains(&row.id())),
-        sort: table.sort_column(),
-        focused,
-        stale,
-    };
-    let theme = &cluster.settings.appearance.theme;
-    let Some((layout, sorted)) = table.layout() else {
-        return view.draw(inner, frame.buffer_mut(), theme);
-    };
-    let label = |index: usize, key: &str| {
-        let value = rows[index].label(key, cluster.model.store());
-        text::clean(value.unwrap_or_default()).into_owned()
-    };
-    let view = TableView { sort: sorted.map(|position| (position, table.reverse)), ..view };
-    view.draw_layout(layout, label, (inner, frame.buffer_mut()), theme);
+    let style = TableStyle { theme: cluster.theme(), is_focused: focused, is_stale: stale };
+    table.draw(columns, &object, &cluster.model, style, inner, frame.buffer_mut());
 }
 
 /// Draws one line for each note at the bottom of `area`, and returns the area above them.
@@ -184,12 +139,11 @@ pub(in crate::ui) fn nodes_ready(store: &Store) -> String {
     }
 }
 
-/// Formats the converged and total service counts, such as `40/42`, or `?` if they are unknown.
-pub(in crate::ui) fn services_converged(store: &Store) -> String {
-    match store.services_known() {
-        true => format!("{}/{}", store.health().converged, store.services().len()),
-        false => "?".into(),
-    }
+/// Formats the number of services without a problem and the total, such as `40/42`, or `?` if they
+/// are unknown.
+pub(in crate::ui) fn services_healthy(cluster: &Cluster, store: &Store) -> String {
+    let healthy = cluster.model.healthy_service_count(store);
+    healthy.map_or("?".into(), |healthy| format!("{healthy}/{}", store.services().len()))
 }
 
 /// Formats the number of running tasks, or `?` if it is unknown.

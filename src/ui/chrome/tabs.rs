@@ -1,4 +1,4 @@
-//! The tabs of the everyday views. A short terminal has them in a border instead of a row.
+//! The tabs of the everyday views.
 
 use ratatui::{
     Frame,
@@ -9,7 +9,6 @@ use ratatui::{
 use crate::{
     config::Slot,
     ui::{
-        chrome::pane::is_blank_border,
         input::actions::ActionKind,
         screen::{
             kinds::{MultiClusterView, View},
@@ -19,8 +18,6 @@ use crate::{
     },
 };
 
-/// The smallest terminal that can spare a row. The Overview still has room for all of its panes.
-const MIN_TERMINAL_HEIGHT: u16 = 30;
 /// The tabs in their order. If they don't all fit, those with the highest number are left out first.
 /// All kinds leads to the other views.
 const TABS: [(ActionKind, u8); 11] = [
@@ -52,11 +49,6 @@ impl Tab {
     }
 }
 
-/// Returns the number of rows that the tabs take on a terminal of the given size.
-pub(in crate::ui) fn height(terminal: Rect) -> u16 {
-    (terminal.height >= MIN_TERMINAL_HEIGHT).into()
-}
-
 /// Returns the tabs that fit in `width` columns. The current view always has one.
 fn tabs(state: ScreenState<'_>, width: u16) -> Vec<Tab> {
     let cluster = state.cluster;
@@ -74,21 +66,18 @@ fn tabs(state: ScreenState<'_>, width: u16) -> Vec<Tab> {
             }
             _ => return None,
         };
-        let key = cluster.key_for(action, state.context()).map(|key| format!(" {key}"));
-        Some(Tab {
-            action,
-            key: key.or(is_current.then(String::new))?,
-            name: format!(" {name} "),
-            is_current,
-            drop_priority,
-        })
+        // Brackets mark the current tab, because a filled one would look like a second cursor.
+        let (open, close) = if is_current { ('[', ']') } else { (' ', ' ') };
+        let key = match cluster.key_for(action, state.context()) {
+            Some(key) => format!("{open}{key} "),
+            None if is_current => open.to_string(),
+            None => return None,
+        };
+        Some(Tab { action, key, name: format!("{name}{close}"), is_current, drop_priority })
     };
     let unlisted = TABS.iter().all(|(action, _)| *action != current).then_some((current, 0));
     let mut tabs = Vec::from_iter(TABS.into_iter().chain(unlisted).filter_map(tab));
     let overflows = |tabs: &[Tab]| tabs.iter().map(Tab::width).sum::<usize>() > width.into();
-    if overflows(&tabs) {
-        tabs.iter_mut().rev().skip(1).for_each(|tab| _ = tab.name.pop());
-    }
     while overflows(&tabs)
         && let Some(index) = (0..tabs.len())
             .max_by_key(|index| (!tabs[*index].is_current, tabs[*index].drop_priority))
@@ -101,36 +90,12 @@ fn tabs(state: ScreenState<'_>, width: u16) -> Vec<Tab> {
 pub(in crate::ui) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
     let style = |slot| state.cluster.style(slot);
     let spans = tabs(state, area.width).into_iter().flat_map(|tab| {
-        let current = style(Slot::Title).patch(style(Slot::Selected));
+        let current = style(Slot::Title).patch(style(Slot::Focus));
         let (key, name) =
             if tab.is_current { (current, current) } else { (style(Slot::Text), style(Slot::Dim)) };
         [Span::styled(tab.key, key), Span::styled(tab.name, name)]
     });
     frame.render_widget(spans.collect::<Line<'_>>(), area);
-}
-
-/// Draws the tabs in the bottom border of `area`, or in its top border if more of that is free.
-pub(in crate::ui) fn draw_in_border(state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
-    let buffer = &*frame.buffer_mut();
-    // On the Overview, the names of the panes are above the top border.
-    let free_parts =
-        [area.y + u16::from(state.screens.view == View::Overview), area.bottom().saturating_sub(1)]
-            .into_iter()
-            .flat_map(|y| {
-                let cells = Vec::from_iter(
-                    Rect { y, height: 1, ..area }
-                        .columns()
-                        .filter(|cell| is_blank_border(buffer, *cell)),
-                );
-                Vec::from_iter(
-                    cells
-                        .chunk_by(|left, right| left.right() == right.x)
-                        .map(|run| Rect { width: run.len() as u16, ..run[0] }),
-                )
-            });
-    if let Some(widest) = free_parts.max_by_key(|part| part.width) {
-        draw(state, frame, widest);
-    }
 }
 
 /// Returns the action of the tab at column `x` of `area`, unless its view is already shown.

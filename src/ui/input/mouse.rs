@@ -79,7 +79,7 @@ impl MouseState {
                     return;
                 }
                 let edge = workspace.screens.edge_at(area, x, y);
-                if let Some(pane) = workspace.screens.tab_at(area, x, y) {
+                if let Some(pane) = workspace.screens.pane_link_at(x, y) {
                     return workspace.screens.focus_pane(pane);
                 }
                 let is_repeat = |(a, b, at): (u16, u16, Timestamp)| {

@@ -71,7 +71,7 @@ fn yields_to_log(below: ScreenState<'_>) -> bool {
 const DEMOTED_WARNING: &str = "skep was connected to this node and can't reach another manager. The Swarm's current state is unknown.";
 
 fn max_height(below: ScreenState<'_>, body: Rect) -> u16 {
-    let height = body.height / MAX_HEIGHT_DIVISOR;
+    let height = body.height.div_ceil(MAX_HEIGHT_DIVISOR);
     match yields_to_diagnosis(below, body) {
         true if below.cluster.operations.are_all_finished() => 1,
         true => height.min(body.height.saturating_sub(problems::MIN_SPLIT_HEIGHT)).max(3),
@@ -214,7 +214,7 @@ pub(in crate::ui) fn draw(below: ScreenState<'_>, frame: &mut Frame<'_>, body: R
         (
             ActionKind::FailedRollback,
             removed.map_or(String::new(), |removal| {
-                format!("recreate {}", text::name(&text::clean(&removal.name), 20))
+                format!("recreate {}", cluster.model.names.title(&text::clean(&removal.name), 32))
             }),
             may_write
                 && stack.is_none()

@@ -14,7 +14,7 @@ use crate::{
         chrome::{clear, draw_border},
         popup::behavior::{Placement, PopupBehavior, Reaction, draw_lines, move_cursor, title},
         screen::screen_state::ScreenState,
-        widget::text,
+        widget::{cursor, text},
     },
 };
 
@@ -95,9 +95,6 @@ impl PopupBehavior for Contexts {
         let from = (self.selected + 1).saturating_sub(rows);
         for (row, entry) in entries.iter().enumerate().skip(from).take(rows) {
             let row_area = Rect { y: body.y + (row - from) as u16, height: 1, ..body };
-            if row == self.selected {
-                frame.buffer_mut().set_style(row_area, cluster.style(Slot::Selected));
-            }
             let (message, slot) = status(cluster, entry);
             let cell = |message: &str, column_width: usize| {
                 let message = text::clean(message);
@@ -121,6 +118,9 @@ impl PopupBehavior for Contexts {
                 ),
             ]);
             frame.render_widget(line, row_area);
+            if row == self.selected {
+                frame.buffer_mut().set_style(row_area, cursor::style(cluster.theme(), Slot::Text));
+            }
         }
         let Some(entry) = entries.get(self.selected) else { return };
         let (message, slot) = status(cluster, entry);

@@ -15,7 +15,7 @@ use crate::{
         chrome::popup,
         popup::behavior::{PopupBehavior, Reaction, draw_lines, move_cursor, title},
         screen::screen_state::ScreenState,
-        widget::text,
+        widget::{cursor, text},
     },
 };
 
@@ -99,7 +99,7 @@ impl PopupBehavior for ImageUpdates {
             let cells =
                 [(&*check.name, Slot::Text), status(check), (check.image.as_str(), Slot::Text)];
             lines.push(match index == self.selected {
-                true => row("› ", cells).style(cluster.style(Slot::Selected)),
+                true => cursor::highlight(row("› ", cells), cluster.theme()),
                 false => row("  ", cells),
             });
         }

@@ -24,6 +24,7 @@ use crate::{
             search::{FuzzyMatcher, SearchResult, find},
             synonyms,
         },
+        names::NameKind,
         popup::behavior::{
             Host, Placement, PopupBehavior, Reaction, draw_lines, input_spans, title,
         },
@@ -32,7 +33,7 @@ use crate::{
             screen_state::ScreenState,
         },
         table::order::natural_cmp,
-        widget::text,
+        widget::{cursor, text},
     },
 };
 
@@ -504,13 +505,10 @@ impl PopupBehavior for Palette {
         let command_width = commands.iter().map(|command| text::width(command)).max().unwrap_or(0);
         let command_width = command_width.max(21).min(available_width);
         let description_width = available_width.saturating_sub(command_width + 1).min(36);
-        let commands = text::shorten_names(&commands, command_width);
+        let commands = cluster.model.names.fit_all(NameKind::Object, &commands, command_width);
         for (row, (results, command)) in (from..).zip(visible.iter().zip(commands)) {
             let y = inner.y + header_rows + (row - from) as u16;
             let row_area = Rect { y, height: 1, ..inner };
-            if row == self.selected {
-                frame.buffer_mut().set_style(row_area, cluster.style(Slot::Selected));
-            }
             let marker = if row == self.selected { "›" } else { " " };
             let padded = |label: &str, width: usize| {
                 format!("{label}{}", " ".repeat(width.saturating_sub(text::width(label))))
@@ -527,6 +525,9 @@ impl PopupBehavior for Palette {
                 Span::styled(format!(" {}", results.key), cluster.style(Slot::Key)),
             ]);
             frame.render_widget(line, row_area);
+            if row == self.selected {
+                frame.buffer_mut().set_style(row_area, cursor::style(cluster.theme(), Slot::Text));
+            }
         }
     }
 }

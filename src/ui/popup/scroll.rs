@@ -9,6 +9,7 @@ use crate::ui::{
     input::actions::{ActionKind, KeyContext},
     popup::behavior::draw_lines,
     table::rows::Navigable,
+    widget::scrollbar,
 };
 
 /// A scroll position. It is clamped to the content when the popup is drawn.
@@ -55,7 +56,8 @@ pub(in crate::ui) fn scroll_keys(cluster: &Cluster, context: KeyContext) -> Stri
     keys.collect::<Vec<_>>().join(" ")
 }
 
-/// Draws the lines that are visible at the scroll position.
+/// Draws the lines that are visible at the scroll position, and a scrollbar on the nearest border to
+/// the right of `area`.
 pub(in crate::ui) fn draw_scrolled(
     frame: &mut Frame<'_>,
     area: Rect,
@@ -63,5 +65,11 @@ pub(in crate::ui) fn draw_scrolled(
     scroll: &Scroll,
 ) {
     let first = scroll.clamp(lines.len(), area.height.into());
+    let buffer = frame.buffer_mut();
+    let is_border = |x: &u16| buffer.cell((*x, area.y)).is_some_and(|cell| cell.symbol() == "│");
+    if let Some(border) = (area.right()..buffer.area.right()).find(is_border) {
+        let rows = Rect { width: border - area.x, ..area };
+        scrollbar::draw(buffer, rows, first..first + usize::from(area.height), lines.len());
+    }
     draw_lines(frame, area, lines.into_iter().skip(first).collect());
 }

@@ -17,7 +17,7 @@ use crate::{
         input::actions::{ActionKind, action},
         popup::behavior::{PopupBehavior, Reaction, draw_lines, key_hints, move_cursor, title},
         screen::{screen_state::ScreenState, services::health},
-        widget::text,
+        widget::{cursor, text},
     },
 };
 
@@ -58,14 +58,14 @@ impl PopupBehavior for ServiceMenu {
             let (glyph, slot) = service.map_or(("?", Slot::Dim), |service| {
                 health(service, &cluster.model).glyph_and_color()
             });
-            let (marker, row_slot) =
-                if index == self.cursor { ('›', Slot::Selected) } else { (' ', Slot::Text) };
+            let marker = if index == self.cursor { '›' } else { ' ' };
             let name = text::clean(&cluster.service_name(id)).into_owned();
-            Line::from(vec![
+            let line = Line::from(vec![
                 Span::styled(format!("{marker}{glyph} "), cluster.style(slot)),
                 Span::raw(name),
             ])
-            .style(cluster.style(row_slot))
+            .style(cluster.style(Slot::Text));
+            if index == self.cursor { cursor::highlight(line, cluster.theme()) } else { line }
         };
         let shown = self
             .services

@@ -247,11 +247,7 @@ const COLUMNS: &[Column<ContainerRow>] = &[
         (10, 40),
         1,
         false,
-        |r, _| {
-            let image = r.container.image.split('@').next().unwrap_or_default();
-            Cell::dim(image)
-                .with_short_form(|width| crate::ui::widget::image::shorten(image, width))
-        },
+        |r, _| Cell::image(&r.container.image, Slot::Dim),
         |r, _| Key::text(&*r.container.image),
     ),
     column(

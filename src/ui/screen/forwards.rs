@@ -33,8 +33,8 @@ impl Row for OpenForward {
 const COLUMNS: &[Column<OpenForward>] = &[
     column("LOCAL", (15, 30), 0, false, |r, _| Cell::text(r.local_addresses()), |_, _| Key::Position),
     column("TARGET", (14, 40), 0, false, |r, _| Cell::name(r.remote_addresses(), Slot::Text), |_, _| Key::Position),
-    column("TASK", (12, 30), 3, false, |r, _| Cell::dim(r.task.as_ref().map_or("", |t| t.0.as_str())), |_, _| Key::Position),
-    column("NODE", (8, 20), 2, false, |r, _| Cell::dim(r.task.as_ref().map_or("", |t| t.1.as_str())), |_, _| Key::Position),
+    column("TASK", (12, 30), 3, false, |r, _| Cell::name(r.task.as_ref().map_or("", |t| t.0.as_str()), Slot::Dim), |_, _| Key::Position),
+    column("NODE", (8, 20), 2, false, |r, _| Cell::node(r.task.as_ref().map_or("", |t| t.1.as_str()), Slot::Dim), |_, _| Key::Position),
     column("STATE", (8, 9), 0, false, |r, _| state_cell(r), |_, _| Key::Position),
     column("OPEN", (4, 5), 0, true, |r, _| Cell::text(r.traffic.open.to_string()), |_, _| Key::Position),
     column("TOTAL", (5, 7), 4, true, |r, _| Cell::dim(r.traffic.total.to_string()), |_, _| Key::Position),

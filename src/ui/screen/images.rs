@@ -1,6 +1,6 @@
 //! The Images screen. It lists the images on all nodes, and shows which of them a prune keeps.
 
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 
 use ratatui::{Frame, layout::Rect, text::Line};
 
@@ -13,6 +13,7 @@ use crate::{
         app::cluster::Cluster,
         chrome::{draw_border, draw_empty, draw_notes, draw_rows, title},
         input::actions::{ActionKind, KeyContext},
+        names::image,
         screen::{Cx, Screen, list::column, volumes::name_list_cell},
         table::{
             Row, Sorting, Table,
@@ -20,7 +21,7 @@ use crate::{
             order::{natural_cmp, sort},
             rows::Rows,
         },
-        widget::{image::shorten, text},
+        widget::text,
     },
 };
 
@@ -28,6 +29,8 @@ use crate::{
 pub(in crate::ui) struct ImageRow {
     entry: SwarmImage,
     name: String,
+    /// The name without its registry and path, unless only those tell it from another image.
+    short_name: String,
     /// The hostnames of the nodes that have the image.
     hosts: Vec<String>,
 }
@@ -37,7 +40,10 @@ impl ImageRow {
         let mut hosts: Vec<String> =
             entry.nodes.iter().map(|node| store.hostname(node).to_owned()).collect();
         hosts.shared_sort_by(|a, b| natural_cmp(a, b));
-        Self { entry: entry.clone(), name: entry.image.label(), hosts }
+        let name = entry.image.label();
+        let short_name =
+            if entry.image.tags.is_empty() { name.clone() } else { image::short(&name) };
+        Self { entry: entry.clone(), name, short_name, hosts }
     }
 
     fn status(&self) -> &'static str {
@@ -50,6 +56,17 @@ impl ImageRow {
         texts.extend(image.tags.iter().chain(&self.entry.services).map(|name| &**name));
         texts.extend(self.hosts.iter().map(String::as_str));
         texts
+    }
+}
+
+/// Gives the images that would share a short name their full names.
+fn restore_ambiguous_names(rows: &mut [ImageRow]) {
+    let mut counts: HashMap<String, usize> = HashMap::new();
+    for row in rows.iter() {
+        *counts.entry(row.short_name.clone()).or_default() += 1;
+    }
+    for row in rows.iter_mut().filter(|row| counts[&row.short_name] > 1) {
+        row.short_name.clone_from(&row.name);
     }
 }
 
@@ -69,7 +86,7 @@ const COLUMNS: &[Column<ImageRow>] = &[
         (16, 60),
         0,
         false,
-        |r, _| Cell::text(r.name.as_str()).with_short_form(move |width| shorten(&r.name, width)),
+        |r, _| Cell::name(&*r.short_name, Slot::Text),
         |_, _| Key::Position,
     ),
     column(
@@ -93,7 +110,7 @@ const COLUMNS: &[Column<ImageRow>] = &[
         (13, 17),
         0,
         false,
-        |r, _| Cell::new(r.status(), if r.entry.keep.is_some() { Slot::Dim } else { Slot::Warn }),
+        |r, _| Cell::new(r.status(), if r.entry.keep.is_some() { Slot::Dim } else { Slot::Info }),
         |r, _| Key::Number(r.entry.keep.map_or(-1, |reason| reason as i64)),
     ),
     column(
@@ -101,7 +118,7 @@ const COLUMNS: &[Column<ImageRow>] = &[
         (10, 60),
         0,
         false,
-        |r, _| name_list_cell(r.hosts.join(" ")),
+        |r, m| name_list_cell(m.names.in_message(&r.hosts.join(" ")), m),
         |r, _| Key::Number(-(r.hosts.len() as i64)),
     ),
     column(
@@ -109,7 +126,7 @@ const COLUMNS: &[Column<ImageRow>] = &[
         (12, 40),
         1,
         false,
-        |r, _| name_list_cell(r.entry.services.join(" ")),
+        |r, m| name_list_cell(r.entry.services.join(" "), m),
         |r, _| Key::Number(-(r.entry.services.len() as i64)),
     ),
     column(
@@ -153,7 +170,7 @@ fn notes(cluster: &Cluster) -> Vec<(String, Slot)> {
         notes.push((format!("{} reclaimable.{hint}", text::format_bytes(bytes)), Slot::Dim));
     }
     if !storage.images.by_node.is_empty() {
-        notes.extend(storage.images.gap(cluster.model.store()).map(|gap| (gap, Slot::Warn)));
+        notes.extend(storage.images.gap(cluster.model.store()).map(|gap| (gap, Slot::Dim)));
     }
     notes
 }
@@ -166,8 +183,9 @@ impl Screen for Images {
             return;
         }
         let images = &model.storage.overview.images;
-        let rows: Vec<ImageRow> =
+        let mut rows: Vec<ImageRow> =
             images.iter().map(|entry| ImageRow::new(entry, model.store())).collect();
+        restore_ambiguous_names(&mut rows);
         let is_match = |row: &&ImageRow| {
             table.filter.passes_object(row.entry.image.short_id(), || row.search_texts())
         };

@@ -151,7 +151,7 @@ impl ListKind for NetworkKind {
         column(
             "STACK",
             (5, 20),
-            3,
+            7,
             false,
             |r, _| Cell::dim(r.network.stack().map_or("", |s| s)),
             |r, _| Key::text(r.network.stack().map_or("", |s| s)),

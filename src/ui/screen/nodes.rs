@@ -9,7 +9,7 @@ use crate::{
     config::Slot,
     text::bar,
     ui::{
-        app::{cluster::Cluster, model::Model, sampling::missing_from_nodes},
+        app::{cluster::Cluster, model::Model, sampling::Notice},
         chrome::{draw_border, draw_empty, title, unavailable_message},
         screen::{
             Count, Cx, Screen,
@@ -81,7 +81,8 @@ pub fn search_texts(node: &Node) -> Vec<Cow<'_, str>> {
 /// Formats reserved and total resources, such as `▰▰▱▱ 0.5/2`. Narrow columns omit the bar.
 fn reservation_cell(used: u64, total: u64, format_ratio: fn(u64, u64) -> String) -> Cell<'static> {
     let label = format!("{} {}", bar(used, total, 4), format_ratio(used, total));
-    Cell::new(label, usage_color(used, total)).with_short_form(move |_| format_ratio(used, total))
+    let cell = Cell { is_routine: used == 0, ..Cell::new(label, usage_color(used, total)) };
+    cell.with_short_form(move |_| format_ratio(used, total))
 }
 
 fn format_cpus(used: u64, total: u64) -> String {
@@ -105,6 +106,11 @@ fn labels(node: &Node) -> String {
     pairs.collect::<Vec<_>>().join(" ")
 }
 
+const STATUS: &str = "STATUS";
+const AVAILABILITY: &str = "AVAIL";
+const KERNEL: &str = "KERNEL";
+const SYSTEM: &str = "SYSTEM";
+const MEM_FREE: &str = "MEM FREE";
 const LOAD: &str = "LOAD";
 const DISK_FREE: &str = "DISK FREE";
 const RECLAIMABLE: &str = "RECLAIMABLE";
@@ -138,7 +144,7 @@ pub const COLUMNS: &[Column<Node>] = &[
         max: 30,
         drop_priority: 0,
         align_right: false,
-        cell: |n, _| Cell::name(&*n.hostname, state_color(n)),
+        cell: |n, _| Cell::node(&*n.hostname, state_color(n)),
         key: |_, _| Key::Position,
     },
     Column {
@@ -154,7 +160,7 @@ pub const COLUMNS: &[Column<Node>] = &[
         key: |n, _| Key::text(n.role.as_str()),
     },
     Column {
-        title: "STATUS",
+        title: STATUS,
         min: 5,
         max: 12,
         drop_priority: 0,
@@ -166,7 +172,7 @@ pub const COLUMNS: &[Column<Node>] = &[
         key: |n, _| Key::text(n.state.as_str()),
     },
     Column {
-        title: "AVAIL",
+        title: AVAILABILITY,
         min: 5,
         max: 6,
         drop_priority: 2,
@@ -194,7 +200,7 @@ pub const COLUMNS: &[Column<Node>] = &[
         title: "CPU RESERVED",
         min: 12,
         max: 24,
-        drop_priority: 3,
+        drop_priority: 4,
         align_right: false,
         cell: |n, c| {
             task_stat_cell(c, || {
@@ -205,7 +211,7 @@ pub const COLUMNS: &[Column<Node>] = &[
     },
     Column {
         title: "MEM RESERVED",
-        min: 14,
+        min: 12,
         max: 24,
         drop_priority: 4,
         align_right: false,
@@ -239,7 +245,7 @@ pub const COLUMNS: &[Column<Node>] = &[
         key: |n, _| Key::text(&*n.engine),
     },
     Column {
-        title: "KERNEL",
+        title: KERNEL,
         min: 8,
         max: 20,
         drop_priority: 13,
@@ -248,7 +254,7 @@ pub const COLUMNS: &[Column<Node>] = &[
         key: |n, c| Key::text(c.versions(n)[1].unwrap_or_default()),
     },
     Column {
-        title: "SYSTEM",
+        title: SYSTEM,
         min: 9,
         max: 24,
         drop_priority: 14,
@@ -260,7 +266,7 @@ pub const COLUMNS: &[Column<Node>] = &[
         title: LOAD,
         min: 5,
         max: 7,
-        drop_priority: 10,
+        drop_priority: 2,
         align_right: true,
         cell: |n, c| machine(n, c, |m| m.load.map(|load| Cell::text(format!("{:.2}", load[0])))),
         key: |n, c| {
@@ -269,7 +275,7 @@ pub const COLUMNS: &[Column<Node>] = &[
         },
     },
     Column {
-        title: "MEM FREE",
+        title: MEM_FREE,
         min: 8,
         max: 14,
         drop_priority: 11,
@@ -285,7 +291,7 @@ pub const COLUMNS: &[Column<Node>] = &[
         title: DISK_FREE,
         min: 9,
         max: 14,
-        drop_priority: 12,
+        drop_priority: 2,
         align_right: true,
         cell: |n, c| {
             machine(n, c, |m| m.fullest_disk().map(|disk| free_bytes_cell(disk.free, disk.total)))
@@ -304,7 +310,7 @@ pub const COLUMNS: &[Column<Node>] = &[
         align_right: true,
         cell: |n, c| match c.storage.overview.reclaimable.get(&n.id) {
             Some(bytes) => Cell::text(text::format_bytes(*bytes)),
-            None => Cell::dim("?"),
+            None => Cell::routine("?"),
         },
         key: |n, c| {
             let bytes = c.storage.overview.reclaimable.get(&n.id);
@@ -331,17 +337,21 @@ pub const COLUMNS: &[Column<Node>] = &[
     },
 ];
 
-/// Returns the columns to draw.
-///
-/// In a narrow pane, measured load and disk space outrank the reservations. Without any
-/// measurements, those two columns hold only question marks and are among the first to be dropped.
-fn columns(model: &Model) -> Vec<Column<Node>> {
-    let mut machines = model.watcher.machines();
-    let has_measurements = machines.any(|machine| machine.load.is_some() || machine.disk.is_some());
+/// The columns that only a node's own engine or host can fill.
+const HOST_COLUMNS: [&str; 6] = [KERNEL, SYSTEM, LOAD, MEM_FREE, DISK_FREE, RECLAIMABLE];
+
+/// Returns the columns to draw. `is_full_size` is false for the Overview's narrow pane.
+fn columns(model: &Model, is_full_size: bool) -> Vec<Column<Node>> {
+    let store = model.store();
+    let has_host_metrics = store.has_cluster_host_metrics();
     let has_reclaimable = model.storage.overview.reclaimable.values().any(|bytes| *bytes > 0);
+    let is_normal =
+        |node: &Node| node.state == NodeState::Ready && node.availability == Availability::Active;
+    let omits_states = !is_full_size && store.nodes().all(is_normal);
     let ranked = |column: &Column<Node>| match column.title {
-        LOAD | DISK_FREE if has_measurements => Column { drop_priority: 2, ..*column },
         RECLAIMABLE if has_reclaimable => Column { drop_priority: 3, ..*column },
+        title if !has_host_metrics && HOST_COLUMNS.contains(&title) => column.on_request(),
+        STATUS | AVAILABILITY if omits_states => Column { drop_priority: 4, ..*column },
         _ => Column { ..*column },
     };
     COLUMNS.iter().map(ranked).collect()
@@ -349,13 +359,17 @@ fn columns(model: &Model) -> Vec<Column<Node>> {
 
 /// Returns `cell()` if the task list is available, and `?` otherwise.
 fn task_stat_cell<'a>(c: &Model, cell: impl FnOnce() -> Cell<'a>) -> Cell<'a> {
-    if c.store().tasks_unavailable() || !c.store().tasks_known() { Cell::dim("?") } else { cell() }
+    if c.store().tasks_unavailable() || !c.store().tasks_known() {
+        Cell::routine("?")
+    } else {
+        cell()
+    }
 }
 
 /// Returns a cell for one of the node's host metrics, or `?` if the metric is unavailable.
 fn machine<'a>(n: &Node, c: &'a Model, read: impl Fn(&'a Machine) -> Option<Cell<'a>>) -> Cell<'a> {
     let machine = c.node_status(&n.id).and_then(|status| status.machine.as_deref());
-    machine.and_then(read).unwrap_or_else(|| Cell::dim("?"))
+    machine.and_then(read).unwrap_or_else(|| Cell::routine("?"))
 }
 
 /// Returns a cell for free bytes, colored by how full the resource is.
@@ -366,22 +380,21 @@ fn free_bytes_cell(free: u64, total: u64) -> Cell<'static> {
 /// Returns a cell for a version, flagged if most nodes run a different one.
 fn version<'a>(n: &'a Node, c: &'a Model, index: usize) -> Cell<'a> {
     match (c.versions(n)[index], c.version_mismatch(n, index)) {
-        (None, _) => Cell::dim("?"),
+        (None, _) => Cell::routine("?"),
         (Some(version), None) => Cell::dim(version),
         (Some(version), Some(_)) => Cell::new(format!("{version} !"), Slot::Warn),
     }
 }
 
-/// Returns a line that names the `nodes` that provide no `data`, with a suggested fix. The text is
-/// untrusted.
+/// Returns a line that names the `nodes` that provide no `data`, with a suggested fix.
 pub(in crate::ui) fn access_notice<'a>(
     cluster: &'a Cluster,
     data: &str,
     nodes: impl IntoIterator<Item = &'a NodeId>,
-) -> Option<String> {
+) -> Option<Notice> {
     let model = &cluster.model;
     let failed = nodes.into_iter().filter_map(|node| Some((node, model.access_hint(node)?)));
-    missing_from_nodes(data, failed, model.store())
+    Notice::of_unread_nodes(data, failed.collect(), model)
 }
 
 /// The object kinds that the rows depend on.
@@ -440,10 +453,10 @@ impl Screen for Nodes {
             return draw_empty(cluster, frame, inner, hidden, empty_message);
         }
         let store = cluster.model.store();
-        let columns = columns(&cluster.model);
+        let columns = columns(&cluster.model, cx.is_full_size);
         draw_rows_with_usage(cx, frame, inner, (table, &columns), |id| store.node(id));
         // The notice about usage has the same place, and usually the same cause.
-        if cx.is_full_size && cluster.sampling.notice(store).is_none() {
+        if cx.is_full_size && cluster.sampling.notice(&cluster.model).is_none() {
             draw_notice(
                 cluster,
                 frame,

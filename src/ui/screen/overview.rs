@@ -1,5 +1,5 @@
 //! The Overview, which lays out panes for services, nodes, the preview, the selection's tasks, and
-//! events. A wide terminal adds a sidebar with problems and usage.
+//! events. Problems and usage get the room that is left.
 
 mod sidebar;
 
@@ -16,7 +16,9 @@ use crate::{
     config::Slot,
     ui::{
         app::cluster::Cluster,
-        screen::{Cx, kinds::View, registry::Screens},
+        chrome::pane::is_blank_border,
+        input::actions::ActionKind,
+        screen::{Cx, kinds::View, registry::Screens, usage::charts},
     },
 };
 
@@ -42,12 +44,26 @@ pub enum Edge {
 /// The panes, in Tab order.
 pub(super) const PANES: [View; 4] = [View::Services, View::Nodes, View::Tasks, View::Events];
 
-/// Minimum terminal width for showing the sidebar next to the preview or the events.
-const SIDEBAR_MIN_WIDTH: u16 = 140;
-/// The height that the sidebar keeps even if there are few events.
-const SIDEBAR_HEIGHT: u16 = 12;
-/// The share of the width that the panes on the left take up.
-const LEFT_PERCENT: u16 = 61;
+/// From this width on, the Overview has room for the problems and for charts.
+const WIDE_MIN_WIDTH: u16 = 140;
+/// The share of a wide terminal that the panes on the right take.
+const WIDE_RIGHT_PERCENT: u16 = 30;
+/// The width of the Nodes pane without the names: its borders, and the role and tasks of each node.
+const NODES_WIDTH_WITHOUT_NAMES: u16 = 22;
+const MIN_PANE_WIDTH: u16 = 30;
+/// The height of the smallest Problems pane, which has three lines.
+const MIN_PROBLEMS_HEIGHT: u16 = 5;
+/// The height at which the preview, and the tasks and events below it, are comfortable to read.
+const LOWER_PANES_HEIGHT: u16 = 21;
+/// The height that the charts keep beside the events, even if there are few of those.
+const CHARTS_HEIGHT: u16 = 12;
+
+/// What the layout needs to know about the cluster. None of it depends on the cursor.
+#[derive(Clone, Copy, Debug, Default)]
+struct Needs {
+    node_name_width: u16,
+    has_usage: bool,
+}
 
 /// The focus and layout of the Overview.
 #[derive(Debug)]
@@ -58,8 +74,12 @@ pub struct Overview {
     /// Whether the Tasks pane follows the selected node instead of the selected service.
     pub shows_node_tasks: bool,
     split: Split,
-    /// Whether the last frame had usage charts.
-    has_charts: Cell<bool>,
+    /// Whether the last frame had room for usage charts, which appear once there are samples.
+    has_room_for_charts: Cell<bool>,
+    /// What the layout of the last frame was based on.
+    needs: Cell<Needs>,
+    /// Where the last frame named the hidden panes, in the order of [`PANES`].
+    pane_links: Cell<[Rect; 4]>,
     /// The height of the Actions panel in the last frame.
     reserved_rows: Cell<u16>,
 }
@@ -69,10 +89,11 @@ impl Default for Overview {
         Self {
             pane: View::Services,
             zoomed: false,
-
             shows_node_tasks: false,
             split: Split::default(),
-            has_charts: Cell::default(),
+            has_room_for_charts: Cell::default(),
+            needs: Cell::default(),
+            pane_links: Cell::default(),
             reserved_rows: Cell::default(),
         }
     }
@@ -118,22 +139,25 @@ fn is_tabbed(area: Rect) -> bool {
 struct Arrangement {
     panes: Vec<(View, Rect)>,
     preview: Option<Rect>,
-    sidebar: Option<Rect>,
+    problems: Option<Rect>,
+    charts: Option<Rect>,
+    has_room_for_charts: bool,
 }
 
-/// Splits the sidebar off `row`, if the terminal is wide enough.
-fn split_sidebar(row: Rect) -> (Rect, Option<Rect>) {
-    if row.width < SIDEBAR_MIN_WIDTH {
-        return (row, None);
-    }
-    let width = row.width * LEFT_PERCENT / 100;
-    (Rect { width, ..row }, Some(Rect { x: row.x + width, width: row.width - width, ..row }))
+/// Returns the height of a pane that shows `rows` rows.
+fn pane_height(rows: usize) -> u16 {
+    u16::try_from(rows).unwrap_or(u16::MAX).saturating_add(PANE_CHROME_HEIGHT)
+}
+
+/// Splits `row` into a left part of `width` columns and the rest.
+fn split_at_column(row: Rect, width: u16) -> [Rect; 2] {
+    Layout::horizontal([Constraint::Length(width), Constraint::Fill(1)]).areas(row)
 }
 
 impl Screens {
     /// Returns the object whose usage the sidebar shows, if any.
     pub fn sidebar_subject(&self, cluster: &Cluster) -> Option<Subject> {
-        let is_shown = self.view == View::Overview && self.overview.has_charts.get();
+        let is_shown = self.view == View::Overview && self.overview.has_room_for_charts.get();
         is_shown.then(|| sidebar::subject(cluster, self.task_parent(cluster).as_ref())).flatten()
     }
 
@@ -151,7 +175,7 @@ impl Screens {
             let (list, preview) = self
                 .preview
                 .split(Rect { height: area.height.saturating_sub(reserved_rows), ..area }, rows);
-            Arrangement { panes: vec![(focus, list)], preview, sidebar: None }
+            Arrangement { panes: vec![(focus, list)], preview, ..Arrangement::default() }
         };
         if self.preview.is_zoomed {
             return Arrangement { preview: Some(area), ..Arrangement::default() };
@@ -162,65 +186,109 @@ impl Screens {
         if !is_tabbed(area) {
             return self.arrange_all_panes(area, reserved_rows);
         }
-        let body = Rect { y: area.y + 1, height: area.height - 1, ..area };
         let panes = match focus {
-            _ if self.previews_focus() => return with_preview(body),
-            View::Services | View::Nodes if body.height >= 14 => {
-                let top = self
-                    .overview
-                    .split
-                    .top_height
-                    .unwrap_or(rows as u16 + 3)
-                    .clamp(6, body.height * 3 / 5);
+            _ if self.previews_focus() => return with_preview(area),
+            View::Services | View::Nodes if area.height >= 14 => {
+                let top = self.overview.split.top_height.unwrap_or(pane_height(rows));
+                let top = top.clamp(6, area.height * 3 / 5);
                 let [top, bottom] =
-                    Layout::vertical([Constraint::Length(top), Constraint::Min(5)]).areas(body);
+                    Layout::vertical([Constraint::Length(top), Constraint::Min(5)]).areas(area);
                 vec![(focus, top), (View::Tasks, bottom)]
             }
-            _ => vec![(focus, body)],
+            _ => vec![(focus, area)],
         };
         Arrangement { panes, ..Arrangement::default() }
     }
 
     /// Arranges the Overview in three rows. The middle row has the preview, or else the tasks.
     fn arrange_all_panes(&self, area: Rect, reserved_rows: u16) -> Arrangement {
-        let (split, has_preview) = (self.overview.split, self.preview.has_subject());
-        let rows = self.services.table.rows().len().max(self.nodes.table.rows().len()) as u16 + 3;
-        let top = split
-            .top_height
-            .map_or(rows.clamp(7, area.height * 2 / 5), |n| n.clamp(4, area.height - 12));
-        let dragged_middle = split.middle_height.map(|n| n.clamp(4, area.height - top - 6));
-        let (top, middle) = if has_preview {
-            // The Actions panel takes its rows from the tasks and events, unless the user is reading those.
-            let given_up =
-                if matches!(self.focus(), View::Tasks | View::Events) { reserved_rows } else { 0 };
-            (top, dragged_middle.unwrap_or((area.height - top) * 5 / 8).saturating_sub(given_up))
+        let has_preview = self.preview.has_subject();
+        let is_wide = area.width >= WIDE_MIN_WIDTH;
+        let (top, middle) = self.row_heights(area, reserved_rows);
+        let heights = [Constraint::Length(top), Constraint::Length(middle), Constraint::Min(6)];
+        let [top, middle, bottom] = Layout::vertical(heights).areas(area);
+
+        let left_width = self.left_width(area);
+        let [services, mut nodes] = split_at_column(top, left_width);
+        let mut nodes_height = pane_height(self.nodes.table.rows().len());
+        if is_wide && top.height >= 2 * MIN_PROBLEMS_HEIGHT {
+            nodes_height = nodes_height.min(top.height - MIN_PROBLEMS_HEIGHT);
+        }
+        let mut problems = None;
+        if is_wide && top.height.saturating_sub(nodes_height) >= MIN_PROBLEMS_HEIGHT {
+            let height = top.height - nodes_height;
+            problems = Some(Rect { y: top.y + nodes_height, height, ..nodes });
+            nodes.height = nodes_height;
+        }
+
+        let mut beside_charts = if has_preview { middle } else { bottom };
+        let has_room_for_charts = is_wide && beside_charts.height >= charts::MIN_HEIGHT;
+        let mut charts = None;
+        if has_room_for_charts && self.overview.needs.get().has_usage {
+            let [left, right] = split_at_column(beside_charts, left_width);
+            beside_charts = left;
+            charts = Some(right);
+        }
+        let [tasks, events] = if has_preview {
+            // The narrower pane cuts its text, so it must not be the one that the user is reading.
+            let tasks_percent = match self.focus() {
+                View::Tasks | View::Nodes => 60,
+                View::Events => 33,
+                _ => 45,
+            };
+            split_at_column(bottom, (u32::from(area.width) * tasks_percent / 100) as u16)
         } else {
-            let task_rows = self.tasks.table.rows().len() as u16 + 3;
-            let middle = dragged_middle.unwrap_or(task_rows.clamp(6, area.height * 3 / 10));
-            self.distribute_spare_rows(area, top, middle, (rows, task_rows))
-        };
-        let [top, middle, bottom] = Layout::vertical([
-            Constraint::Length(top),
-            Constraint::Length(middle),
-            Constraint::Min(6),
-        ])
-        .areas(area);
-        let left = split
-            .left_width
-            .map_or(area.width * LEFT_PERCENT / 100, |n| n.clamp(30, area.width - 30));
-        let [services, nodes] =
-            Layout::horizontal([Constraint::Length(left), Constraint::Min(30)]).areas(top);
-        let (beside_sidebar, sidebar) = split_sidebar(if has_preview { middle } else { bottom });
-        let [tasks, events] = match has_preview {
-            true => {
-                // The narrower pane truncates its text, so it must not be the focused one.
-                let width = if self.focus() == View::Events { area.width / 3 } else { left };
-                Layout::horizontal([Constraint::Length(width), Constraint::Fill(1)]).areas(bottom)
-            }
-            false => [middle, beside_sidebar],
+            [middle, beside_charts]
         };
         let panes = PANES.into_iter().zip([services, nodes, tasks, events]).collect();
-        Arrangement { panes, preview: has_preview.then_some(beside_sidebar), sidebar }
+        let preview = has_preview.then_some(beside_charts);
+        Arrangement { panes, preview, problems, charts, has_room_for_charts }
+    }
+
+    /// Returns the width of the Services pane, which gets all that the nodes don't need.
+    fn left_width(&self, area: Rect) -> u16 {
+        if let Some(dragged) = self.overview.split.left_width {
+            return dragged.clamp(MIN_PANE_WIDTH, area.width - MIN_PANE_WIDTH);
+        }
+        let name_width = self.overview.needs.get().node_name_width;
+        let mut right = name_width.saturating_add(NODES_WIDTH_WITHOUT_NAMES).max(MIN_PANE_WIDTH);
+        if area.width >= WIDE_MIN_WIDTH {
+            right = right.max(area.width / 10 * WIDE_RIGHT_PERCENT / 10);
+        }
+        area.width - right.min(area.width * 2 / 5)
+    }
+
+    /// Returns the heights of the top and middle rows of panes.
+    fn row_heights(&self, area: Rect, reserved_rows: u16) -> (u16, u16) {
+        let split = self.overview.split;
+        let mut right_height = pane_height(self.nodes.table.rows().len());
+        if area.width >= WIDE_MIN_WIDTH {
+            right_height = right_height.saturating_add(MIN_PROBLEMS_HEIGHT);
+        }
+        let desired_top = pane_height(self.services.table.rows().len()).max(right_height);
+        // The services take half of the height, and more once the other panes have enough.
+        let spare_height = area.height.saturating_sub(LOWER_PANES_HEIGHT);
+        let max_top = spare_height.clamp(area.height / 2, area.height - area.height / 5 * 2);
+        let top = match split.top_height {
+            Some(dragged) => dragged.clamp(4, area.height - 12),
+            None => desired_top.clamp(7, max_top),
+        };
+        let dragged_middle = split.middle_height.map(|n| n.clamp(4, area.height - top - 6));
+        if !self.preview.has_subject() {
+            let desired_middle = pane_height(self.tasks.table.rows().len());
+            let middle = dragged_middle.unwrap_or(desired_middle.clamp(6, area.height / 4));
+            return self.distribute_spare_rows(area, top, middle, (desired_top, desired_middle));
+        }
+        // The log gets most rows, unless the user is reading the tasks or the events. The Actions
+        // panel takes its rows from whichever the user isn't reading.
+        let rest = area.height - top;
+        let (bottom, given_up) = match self.focus() {
+            View::Services => (pane_height(usize::from(area.height / 8)), 0),
+            View::Nodes => (rest / 2, 0),
+            _ => (rest / 2, reserved_rows),
+        };
+        let middle = dragged_middle.unwrap_or(rest.saturating_sub(bottom));
+        (top, middle.saturating_sub(given_up))
     }
 
     /// Returns the heights of the top and middle panes after giving them any rows that they need
@@ -233,8 +301,9 @@ impl Screens {
         desired: (u16, u16),
     ) -> (u16, u16) {
         let (split, total_height) = (self.overview.split, area.height);
-        let min_height = if area.width >= SIDEBAR_MIN_WIDTH { SIDEBAR_HEIGHT } else { 6 };
-        let events = (self.events.table.rows().len() as u16).saturating_add(3).max(min_height);
+        let has_charts = area.width >= WIDE_MIN_WIDTH && self.overview.needs.get().has_usage;
+        let min_height = if has_charts { CHARTS_HEIGHT } else { 6 };
+        let events = pane_height(self.events.table.rows().len()).max(min_height);
         let mut spare =
             total_height.saturating_sub(top + middle).saturating_sub(events.max(total_height / 5));
         let mut grow = |rows: u16, desired: u16, fixed: Option<u16>| {
@@ -247,24 +316,18 @@ impl Screens {
         (top, grow(middle, desired.1, split.middle_height))
     }
 
-    /// Returns true if the first row of `area` lists the panes, because they don't all fit.
-    fn has_pane_tabs(&self, area: Rect) -> bool {
+    /// Returns true if the Overview shows only some of its panes, because they don't all fit.
+    fn has_hidden_panes(&self, area: Rect) -> bool {
         self.view == View::Overview
             && !self.overview.zoomed
             && !self.preview.is_zoomed
             && is_tabbed(area)
     }
 
-    /// Returns the tab at the given position.
-    pub fn tab_at(&self, area: Rect, x: u16, y: u16) -> Option<View> {
-        if !self.has_pane_tabs(area) || y != area.y {
-            return None;
-        }
-        let mut end = area.x;
-        PANES.into_iter().find(|pane| {
-            end += pane.name().len() as u16 + 3;
-            x < end
-        })
+    /// Returns the hidden pane whose name is at the given position.
+    pub fn pane_link_at(&self, x: u16, y: u16) -> Option<View> {
+        let mut links = PANES.into_iter().zip(self.overview.pane_links.get());
+        links.find(|(_, link)| link.contains((x, y).into())).map(|(pane, _)| pane)
     }
 
     /// Returns the draggable border at the given position.
@@ -307,11 +370,16 @@ impl Screens {
             let available = (area.bottom() - reserved_rows.min(area.height)).saturating_sub(pane.y);
             Rect { height: pane.height.min(available), ..pane }
         };
-        if self.has_pane_tabs(area) {
-            self.draw_tabs(shared_cx.cluster, frame, area);
-        }
+        let cluster = shared_cx.cluster;
+        let chart_subject = sidebar::subject(cluster, task_parent.as_ref());
         self.overview.reserved_rows.set(reserved_rows);
-        let Arrangement { mut panes, preview, sidebar } = self.arrange(area, reserved_rows);
+        self.overview.needs.set(Needs {
+            node_name_width: u16::try_from(cluster.model.names.widest_node()).unwrap_or(u16::MAX),
+            has_usage: chart_subject.is_some() && cluster.model.store().has_cluster_usage(),
+        });
+        let Arrangement { mut panes, preview, problems, charts, has_room_for_charts } =
+            self.arrange(area, reserved_rows);
+        self.overview.has_room_for_charts.set(has_room_for_charts);
         panes.iter_mut().for_each(|(_, pane)| *pane = clip(*pane));
         // If the lower pane is too short to show a row, give its space to the pane above.
         if is_tabbed(area)
@@ -320,30 +388,54 @@ impl Screens {
         {
             first.height += std::mem::take(&mut second.height);
         }
-        self.overview.has_charts.set(sidebar.is_some_and(|area| {
-            sidebar::draw(shared_cx.cluster, task_parent.as_ref(), frame, clip(area))
-        }));
+        if let Some(area) = problems.map(clip).filter(|area| area.height > 2) {
+            sidebar::draw_problems(cluster, frame, area);
+        }
+        if let Some(area) = charts.map(clip).filter(|area| area.height > 2)
+            && let Some(subject) = &chart_subject
+        {
+            sidebar::draw_usage(cluster, subject, frame, area);
+        }
         for (view, area) in panes.into_iter().filter(|(_, area)| area.height > 2) {
             self.get(view).draw(cx(view), frame, area);
         }
         let preview = preview.map(clip).filter(|area| area.height > 2);
         self.preview.lacks_room.set(self.preview.has_subject() && preview.is_none());
         if let Some(area) = preview {
-            self.preview.draw(shared_cx.cluster, frame, area);
+            self.preview.draw(cluster, frame, area);
+        }
+        self.overview.pane_links.take();
+        if self.has_hidden_panes(area) {
+            self.draw_pane_links(cluster, frame, area);
         }
     }
 
-    fn draw_tabs(&self, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
-        let mut spans = Vec::new();
-        for pane in PANES {
-            let name = pane.name();
-            if pane == self.overview.pane {
-                spans.push(Span::styled(format!(" ▸{name} "), cluster.style(Slot::Focus)));
-            } else {
-                spans.push(Span::styled(format!("  {name} "), cluster.style(Slot::Dim)));
-            }
+    /// Draws a hint such as `Tab: nodes, tasks, events` on the top border, if the title leaves room.
+    fn draw_pane_links(&self, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
+        let dim = cluster.style(Slot::Dim);
+        let key = cluster.key_hint(ActionKind::NextPane);
+        let mut line = Line::from(Span::styled(format!(" {key}: "), dim));
+        let mut links = Vec::new();
+        for distance in 1..PANES.len() {
+            let pane = self.overview.next(distance as isize);
+            let name = Span::styled(pane.name().to_lowercase(), dim);
+            links.push((pane, line.width() as u16, name.width() as u16));
+            line.push_span(name);
+            line.push_span(Span::styled(if distance + 1 < PANES.len() { ", " } else { " " }, dim));
         }
-        spans.push(Span::styled(" (Tab)", cluster.style(Slot::Dim)));
-        frame.render_widget(Line::from(spans), Rect { height: 1, ..area });
+        let width = line.width() as u16;
+        let place = Rect::new(area.right().saturating_sub(width + 2), area.y, width, 1);
+        if !is_blank_border(frame.buffer_mut(), place) {
+            return;
+        }
+        frame.render_widget(line, place);
+        self.overview.pane_links.set(PANES.map(|pane| {
+            let link = links.iter().find(|(linked, ..)| *linked == pane);
+            link.map_or(Rect::ZERO, |&(_, offset, width)| Rect {
+                x: place.x + offset,
+                width,
+                ..place
+            })
+        }));
     }
 }

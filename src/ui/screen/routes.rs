@@ -86,20 +86,19 @@ pub(in crate::ui) fn state_slot(state: RouteState) -> Slot {
 
 fn rate_cell(figures: Option<&Figures>) -> Cell<'static> {
     let [rate, ..] = Figures::cells(figures);
-    Cell::text(rate)
+    Cell { is_routine: figures.is_none(), ..Cell::text(rate) }
 }
 
 fn failed_cell(figures: Option<&Figures>) -> Cell<'static> {
     let [_, failed, _] = Figures::cells(figures);
-    Cell::new(
-        failed,
-        if figures.is_some_and(Figures::is_failing) { Slot::Critical } else { Slot::Text },
-    )
+    let slot = if figures.is_some_and(Figures::is_failing) { Slot::Critical } else { Slot::Text };
+    Cell { is_routine: figures.is_none(), ..Cell::new(failed, slot) }
 }
 
 fn latency_cell(figures: Option<&Figures>, is_slow: bool) -> Cell<'static> {
     let [.., p95] = Figures::cells(figures);
-    Cell::new(p95, if is_slow { Slot::Warn } else { Slot::Text })
+    let slot = if is_slow { Slot::Warn } else { Slot::Text };
+    Cell { is_routine: figures.is_none(), ..Cell::new(p95, slot) }
 }
 
 fn chart_cell<'a>(row: &'a SiteRow, model: &'a Model) -> Cell<'a> {
@@ -131,8 +130,8 @@ fn descending(value: Option<f64>) -> Key<'static> {
 #[rustfmt::skip]
 const PART_COLUMNS: &[Column<TrafficPart>] = &[
     column("", (1, 1), 0, false, |p, _| part_glyph(p), |_, _| Key::Position),
-    column("TASK OR PATH", (16, 60), 0, false, |p, _| Cell::text(&*p.name), |_, _| Key::Position),
-    column("NODE", (6, 24), 1, false, |p, _| Cell::dim(&*p.node), |_, _| Key::Position),
+    column("TASK OR PATH", (16, 60), 0, false, |p, _| Cell::name(&*p.name, Slot::Text), |_, _| Key::Position),
+    column("NODE", (6, 24), 1, false, |p, _| Cell::node(&*p.node, Slot::Dim), |_, _| Key::Position),
     column("REQ/S", (5, 7), 0, true, |p, _| rate_cell(Some(&p.figures)), |_, _| Key::Position),
     column("FAILED", (6, 7), 0, true, |p, _| failed_cell(Some(&p.figures)), |_, _| Key::Position),
     column("P95", (5, 7), 0, true, |p, _| latency_cell(Some(&p.figures), false), |_, _| Key::Position),
@@ -157,11 +156,11 @@ impl ListKind for SiteKind {
     #[rustfmt::skip]
     const COLUMNS: &'static [Column<SiteRow>] = &[
         column("", (1, 1), 0, false, |r, _| Cell::new(r.glyph(), state_slot(r.state())), |_, _| Key::Position),
-        column("SITE", (14, 50), 0, false, |r, _| Cell::name(&*r.status.address, Slot::Text), |r, _| Key::text(&*r.status.address)),
+        column("SITE", (14, 50), 0, false, |r, _| Cell::site(&r.status.address, Slot::Text), |r, _| Key::text(&*r.status.address)),
         column("SERVICE", (10, 40), 0, false, |r, _| Cell::name(&*r.status.service_name, Slot::Text), |r, _| Key::text(&*r.status.service_name)),
-        column("REQ/S", (5, 7), 1, true, |r, _| rate_cell(r.figures()), |r, _| descending(r.figures().map(|f| f.per_second))),
-        column("FAILED", (6, 7), 0, true, |r, _| failed_cell(r.figures()), |r, _| descending(r.figures().and_then(|f| f.failed_share))),
-        column("P95", (5, 7), 2, true, |r, _| latency_cell(r.figures(), r.is_slow()), |r, _| descending(r.figures().and_then(|f| Some(f.p95?.as_secs_f64())))),
+        column("REQ/S", (5, 7), 2, true, |r, _| rate_cell(r.figures()), |r, _| descending(r.figures().map(|f| f.per_second))),
+        column("FAILED", (6, 7), 1, true, |r, _| failed_cell(r.figures()), |r, _| descending(r.figures().and_then(|f| f.failed_share))),
+        column("P95", (5, 7), 3, true, |r, _| latency_cell(r.figures(), r.is_slow()), |r, _| descending(r.figures().and_then(|f| Some(f.p95?.as_secs_f64())))),
         column("LAST 15 MINUTES", (23, 40), 3, false, chart_cell, |_, _| Key::Position),
         column("STATE", (10, 10), 4, false, |r, _| Cell::new(r.label(), state_slot(r.state())), |r, _| Key::Number(r.state() as i64)),
         column("TASKS", (5, 9), 5, true, |r, _| Cell::text(r.status.tasks()), |r, _| Key::Number(r.status.running as i64)),
@@ -270,7 +269,12 @@ impl Routes {
         let needed = table_height(self.sites.table.rows().len()) + table_height(parts);
         let spare = usize::from(area.height).saturating_sub(needed) as u16;
         let service = cluster.model.store().service(&row.status.route.service);
-        let Some(service) = service.filter(|_| spare >= MIN_CHARTS_HEIGHT) else { return area };
+        // This doesn't depend on the selected row, so that no border moves with the cursor.
+        let has_data = self.sites.table.rows().iter().any(|row| row.traffic.is_some())
+            || cluster.model.store().has_cluster_usage();
+        let Some(service) = service.filter(|_| has_data && spare >= MIN_CHARTS_HEIGHT) else {
+            return area;
+        };
         let [tables, pane] =
             Layout::vertical([Constraint::Fill(1), Constraint::Length(spare)]).areas(area);
         let title = Line::styled(" Charts ", cluster.style(Slot::Title));

@@ -10,7 +10,6 @@ use crate::{
         StatePart, Subject, Timestamp, UpdateState, worst_node_loss,
     },
     config::Slot,
-    text::bar,
     triage::{Severity, sites::Figures},
     ui::{
         app::{cluster::Cluster, model::Model},
@@ -18,7 +17,7 @@ use crate::{
         screen::{
             Count, Cx, Screen,
             usage::columns::{
-                HasUsage, MEMORY, cpu_column, draw_rows_with_usage, memory_column, sampled_rows,
+                HasUsage, cpu_column, draw_rows_with_usage, memory_column, sampled_rows,
             },
         },
         table::{
@@ -27,7 +26,7 @@ use crate::{
             order::sort,
             rows::Rows,
         },
-        widget::{image, text},
+        widget::text,
     },
 };
 
@@ -106,14 +105,9 @@ fn replicas(service: &Service, model: &Model) -> String {
         Some((done, total)) => (done, total, " done"),
         None => (counts.running, counts.desired, ""),
     };
-    if health(service, model) == Health::Healthy {
-        return match idle_summary(&counts, model.now) {
-            Some(label) => label,
-            None => format!("{current}/{whole}{suffix}"),
-        };
-    }
-    let cells = usize::try_from(whole.clamp(1, 6)).unwrap_or(6);
-    format!("{:<5} {}", format!("{current}/{whole}{suffix}"), bar(current, whole, cells))
+    let is_healthy = health(service, model) == Health::Healthy;
+    let idle = idle_summary(&counts, model.now).filter(|_| is_healthy);
+    idle.unwrap_or_else(|| format!("{current}/{whole}{suffix}"))
 }
 
 /// Explains why a healthy service runs fewer tasks than desired: `1 done`, `0/1 next in 3h`.
@@ -153,7 +147,7 @@ pub(in crate::ui) fn update(service: &Service) -> Cell<'static> {
     let Some(update) = &service.update else { return Cell::dim("") };
     match &update.state {
         UpdateState::Updating => Cell::new("updating", Slot::Busy),
-        UpdateState::Completed => Cell::dim("completed"),
+        UpdateState::Completed => Cell::routine("completed"),
         UpdateState::Paused => Cell::new("update paused", Slot::Critical),
         UpdateState::RollbackStarted => Cell::new("rolling back", Slot::Warn),
         UpdateState::RollbackPaused => Cell::new("rollback paused", Slot::Critical),
@@ -311,14 +305,14 @@ pub const COLUMNS: &[Column<Service>] = &[
         title: "STACK",
         min: 8,
         max: 24,
-        drop_priority: 8,
+        drop_priority: Column::<Service>::ON_REQUEST,
         align_right: false,
-        cell: |s, _| Cell::dim(s.stack.as_deref().unwrap_or("")),
+        cell: |s, _| Cell::name(s.stack.as_deref().unwrap_or(""), Slot::Dim),
         key: |s, _| Key::text(s.stack.as_deref().unwrap_or("")),
     },
     Column {
         title: "MODE",
-        min: 8,
+        min: 4,
         max: 10,
         drop_priority: 7,
         align_right: false,
@@ -333,8 +327,8 @@ pub const COLUMNS: &[Column<Service>] = &[
     },
     Column {
         title: "REPLICAS",
-        min: 12,
-        max: 16,
+        min: 8,
+        max: 20,
         drop_priority: 0,
         align_right: false,
         cell: |s, c| {
@@ -359,14 +353,13 @@ pub const COLUMNS: &[Column<Service>] = &[
         title: "IMAGE",
         min: 20,
         max: 44,
-        drop_priority: 3,
+        drop_priority: 1,
         align_right: false,
         cell: |s, _| {
             if s.is_unreadable {
                 Cell::new("unreadable", Slot::Warn)
             } else {
-                Cell::text(s.image_tag())
-                    .with_short_form(|width| image::shorten(s.image_tag(), width))
+                Cell::image(&s.image, Slot::Text)
             }
         },
         key: |s, _| Key::text(&*s.image),
@@ -395,7 +388,11 @@ pub const COLUMNS: &[Column<Service>] = &[
         max: 15,
         drop_priority: 2,
         align_right: false,
-        cell: |s, _| update(s),
+        cell: |s, c| match health(s, c) {
+            // A rollback that the user asked for needs no attention.
+            Health::Healthy => Cell { slot: Slot::Dim, ..update(s) },
+            _ => update(s),
+        },
         key: |s, _| Key::text(s.update.as_ref().map_or("", |u| u.state.as_str())),
     },
     Column {
@@ -411,7 +408,7 @@ pub const COLUMNS: &[Column<Service>] = &[
         title: "SPARE",
         min: 5,
         max: 7,
-        drop_priority: 9,
+        drop_priority: Column::<Service>::ON_REQUEST,
         align_right: false,
         cell: spare_cell,
         key: |s, c| {
@@ -510,7 +507,12 @@ impl Screen for Services {
             }
             Some(scope) => {
                 let name = cluster.model.store().name_of(scope);
-                format!("Services of {} {}", scope.kind(), text::clean(&name))
+                let width = usize::from(area.width) / 2;
+                format!(
+                    "Services of {} {}",
+                    scope.kind(),
+                    cluster.model.names.title(&text::clean(&name), width)
+                )
             }
         };
         let total = table.total;
@@ -532,9 +534,6 @@ impl Screen for Services {
         let store = cluster.model.store();
         let columns = Vec::from_iter(COLUMNS.iter().map(|column| match column.title {
             RATE | FAILED if cluster.model.traffic.is_empty() => column.hidden(),
-            // Request figures take priority over memory and over the image's registry.
-            MEMORY if !cluster.model.traffic.is_empty() => Column { drop_priority: 4, ..*column },
-            "IMAGE" if !cluster.model.traffic.is_empty() => Column { min: 12, ..*column },
             _ => Column { ..*column },
         }));
         draw_rows_with_usage(cx, frame, inner, (table, &columns), |id| store.service(id));

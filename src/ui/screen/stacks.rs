@@ -9,6 +9,7 @@ use crate::{
     triage::{Problem, Severity},
     ui::{
         app::{cluster::Cluster, model::Model},
+        names::{image::short_version, without_prefix},
         screen::{
             list::{List, ListKind, column},
             problems::format,
@@ -29,8 +30,11 @@ pub(in crate::ui) struct StackRow {
     name: Arc<str>,
     services: Vec<ServiceId>,
     progress: StackProgress,
+    /// The number of services without a problem.
+    healthy_services: usize,
     has_stopped_service: bool,
-    /// The severity and message of the worst problem among the stack's services.
+    /// The severity and message of the worst problem among the stack's services. The message leaves
+    /// out the stack's prefix.
     worst: Option<(Severity, String)>,
     images: String,
     /// The time of the latest change to any of the stack's service specs.
@@ -81,10 +85,7 @@ fn images(stack: &crate::cluster::Stack) -> String {
     let mut groups: Vec<(&str, Vec<&str>)> = Vec::new();
     for image in &stack.images {
         let short = image.repository.rsplit('/').next().unwrap_or_default();
-        let version = match image.version.strip_prefix("sha256:") {
-            Some(digest) => &digest[..digest.len().min(7)],
-            None => &image.version,
-        };
+        let version = short_version(&image.version);
         match groups.last_mut().filter(|(name, _)| *name == short) {
             Some((_, versions)) => versions.push(version),
             None => groups.push((short, vec![version])),
@@ -146,7 +147,7 @@ impl ListKind for StackKind {
             (8, 9),
             0,
             true,
-            |r, _| ratio_cell(r, r.progress.converged as u64, r.progress.services as u64),
+            |r, _| ratio_cell(r, r.healthy_services as u64, r.progress.services as u64),
             |r, _| Key::Number(-(r.progress.services as i64)),
         ),
         column(
@@ -210,7 +211,7 @@ impl ListKind for StackKind {
         column(
             "IMAGES",
             (11, 60),
-            2,
+            4,
             false,
             |r, _| Cell::dim(&*r.images),
             |r, _| Key::text(&*r.images),
@@ -242,9 +243,16 @@ impl ListKind for StackKind {
                     name: stack.name.clone(),
                     services: stack.services.clone(),
                     progress: store.progress(stack),
+                    healthy_services: services
+                        .clone()
+                        .filter(|s| cluster.model.is_healthy(s))
+                        .count(),
                     has_stopped_service: (stack.services.iter())
                         .any(|id| store.service(id).is_some_and(|service| service.is_stopped())),
-                    worst: worst.map(|problem| (problem.severity, problem.message.clone())),
+                    worst: worst.map(|problem| {
+                        let message = format::message(problem, &cluster.model.names);
+                        (problem.severity, without_prefix(&message, &stack.name).to_owned())
+                    }),
                     images: images(stack),
                     changed: services.filter_map(|s| store.spec_changed_at(s)).max(),
                     drift,

@@ -64,14 +64,15 @@ impl VolumeRow {
     }
 
     /// Returns the cell that names the nodes. Stale copies come last.
-    fn nodes_cell(&self) -> Cell<'static> {
+    fn nodes_cell<'m>(&self, model: &'m Model) -> Cell<'m> {
         let (stale, current): (Vec<&String>, _) =
             self.nodes.iter().partition(|node| self.stale_nodes.contains(node));
-        let stale = stale.into_iter().map(|node| format!("{node}(stale)"));
-        let names: Vec<String> = current.into_iter().cloned().chain(stale).collect();
+        let current = current.into_iter().map(|node| model.names.node(node).to_owned());
+        let stale = stale.into_iter().map(|node| format!("{}(stale)", model.names.node(node)));
+        let names: Vec<String> = current.chain(stale).collect();
         match names.is_empty() {
             true => Cell::dim("no known node"),
-            false => name_list_cell(names.join(" ")),
+            false => name_list_cell(names.join(" "), model),
         }
     }
 
@@ -82,7 +83,7 @@ impl VolumeRow {
 
     /// Returns the size cell. A plus sign marks a sum that lacks some nodes.
     fn size_cell(&self) -> Cell<'static> {
-        let Some(size) = self.size() else { return Cell::dim("?") };
+        let Some(size) = self.size() else { return Cell::routine("?") };
         let suffix = if self.sizes.len() < self.nodes.len() { "+" } else { "" };
         Cell::text(format!("{}{suffix}", text::format_bytes(size)))
     }
@@ -106,8 +107,20 @@ pub(in crate::ui) fn storage_label(volume: &Volume) -> &'static str {
 }
 
 /// Returns a cell that shows as many of the space-separated names as fit.
-pub(in crate::ui) fn name_list_cell(names: String) -> Cell<'static> {
-    Cell::text(names.clone()).with_short_form(move |width| text::fit_words(&names, width))
+pub(in crate::ui) fn name_list_cell(names: String, model: &Model) -> Cell<'_> {
+    Cell::text(names.clone()).with_short_form(move |width| {
+        let list = text::fit_words(&names, width);
+        if text::width(&list) <= width {
+            return list;
+        }
+        let first = text::clean(names.split(' ').next().unwrap_or_default());
+        let others = match names.matches(' ').count() {
+            0 => String::new(),
+            count => format!(" +{count}"),
+        };
+        let width = width.saturating_sub(others.len());
+        model.names.title(&first, width) + &others
+    })
 }
 
 pub(in crate::ui) struct VolumeKind;
@@ -133,7 +146,7 @@ impl ListKind for VolumeKind {
         column(
             "DRIVER",
             (6, 16),
-            1,
+            4,
             false,
             |r, _| Cell::dim(&*r.volume.driver),
             |r, _| Key::text(&*r.volume.driver),
@@ -143,7 +156,7 @@ impl ListKind for VolumeKind {
             (16, 40),
             0,
             false,
-            |r, _| name_list_cell(r.services.join(" ")),
+            |r, m| name_list_cell(r.services.join(" "), m),
             |r, _| Key::Number(-(r.services.len() as i64)),
         ),
         column(
@@ -151,7 +164,7 @@ impl ListKind for VolumeKind {
             (16, 60),
             0,
             false,
-            |r, _| r.nodes_cell(),
+            |r, m| r.nodes_cell(m),
             |r, _| Key::Number(-(r.nodes.len() as i64)),
         ),
         column(
@@ -165,7 +178,7 @@ impl ListKind for VolumeKind {
         column(
             "DATA",
             (21, 22),
-            2,
+            5,
             false,
             |r, _| Cell::dim(storage_label(&r.volume)),
             |r, _| Key::text(storage_label(&r.volume)),
@@ -221,8 +234,9 @@ impl ListKind for VolumeKind {
             None => key.map(|key| format!("Press {key} to measure sizes.")),
         };
         let unread = model.order.nodes.iter().filter(|node| storage.volumes.on(node).is_none());
-        let gap = access_notice(cluster, "volumes", unread)
-            .or_else(|| storage.volumes.gap(model.store()));
+        let gap =
+            access_notice(cluster, "volumes", unread).map(|notice| (notice.text, notice.slot));
+        let gap = gap.or_else(|| Some((storage.volumes.gap(model.store())?, Slot::Dim)));
         let sizes = sizes.map(|text| (text, Slot::Dim));
         let store = model.store();
         let has_copy = |copy: &StaleCopy| {
@@ -230,12 +244,12 @@ impl ListKind for VolumeKind {
             volumes.iter().any(|volume| *volume.name == *copy.volume)
         };
         let describe =
-            |copy: StaleCopy| format!("{} on {}", copy.volume, store.hostname(&copy.node));
+            |copy: StaleCopy| format!("{} on {}", copy.volume, model.node_name(&copy.node));
         let stale: BTreeSet<String> = store.stale_copies().filter(has_copy).map(describe).collect();
         let stale = (!stale.is_empty()).then(|| {
             (format!("Stale: {}.", name_list(stale.iter().map(String::as_str))), Slot::Text)
         });
-        sizes.into_iter().chain(stale).chain(gap.map(|text| (text, Slot::Warn))).collect()
+        sizes.into_iter().chain(stale).chain(gap).collect()
     }
 
     fn count(store: &Store) -> usize {

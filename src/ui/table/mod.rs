@@ -1,10 +1,12 @@
 //! Table state: the ordered rows, and a selection that stays on its object when rows move.
 
 pub mod columns;
+pub(in crate::ui) mod draw;
 pub(in crate::ui) mod hidden;
 pub(in crate::ui) mod layout;
 pub(in crate::ui) mod order;
 pub(in crate::ui) mod rows;
+mod widths;
 
 pub(in crate::ui) use crate::text::filter;
 
@@ -14,6 +16,7 @@ use crate::{
     cluster::{NodeId, ServiceId, Store, Timestamp},
     ui::table::{
         columns::Key,
+        draw::Measurements,
         filter::Filter,
         layout::{ChosenColumn, ColumnLayout, label_value},
     },
@@ -89,6 +92,7 @@ pub struct Table<R: Row> {
     line: Cell<u16>,
     /// The number of lines that each row took at the last draw.
     row_height: Cell<u16>,
+    measurements: Measurements,
     /// The index of the sort column.
     pub sort: usize,
     /// The columns that the user has chosen, if any.
@@ -142,6 +146,7 @@ impl<R: Row> Default for Table<R> {
             page: Cell::new(10),
             line: Cell::new(0),
             row_height: Cell::new(1),
+            measurements: Measurements::default(),
             sort: 0,
             layout: None,
             label_sort: None,
@@ -224,6 +229,7 @@ impl<R: Row> Table<R> {
     pub fn set_rows(&mut self, rows: Vec<R>, total: usize, version: u64, now: Timestamp) {
         self.built_at = Some(now);
         self.rows = rows;
+        self.measurements = Measurements::default();
         self.total = total;
         self.built_version = Some(version);
         if self.follow {
@@ -417,11 +423,11 @@ impl<R: Row> Table<R> {
     }
 
     /// Records the screen line of the first visible row, for mapping mouse clicks to rows.
-    pub fn set_first_line(&self, line: u16) {
+    fn set_first_line(&self, line: u16) {
         self.line.set(line);
     }
 
-    pub fn set_row_height(&self, lines: u16) {
+    fn set_row_height(&self, lines: u16) {
         self.row_height.set(lines.max(1));
     }
 

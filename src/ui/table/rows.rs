@@ -150,6 +150,7 @@ impl<R: Row> Rows for Table<R> {
 
     fn set_layout(&mut self, layout: ColumnLayout) {
         self.layout = Some(layout);
+        self.measurements = Default::default();
     }
 
     fn can_be_marked(&self) -> bool {

@@ -2,8 +2,9 @@
 
 pub mod bar;
 pub mod big_text;
+pub mod cursor;
 pub mod diff;
-pub mod image;
+pub mod scrollbar;
 pub mod sparkline;
 pub mod text;
 pub mod usage_chart;

@@ -1,6 +1,6 @@
 //! Sanitizes, truncates and wraps text for display.
 
-use std::{borrow::Cow, collections::HashMap};
+use std::borrow::Cow;
 
 use unicode_segmentation::UnicodeSegmentation;
 use unicode_width::UnicodeWidthStr;
@@ -50,6 +50,11 @@ pub fn truncate(text: &str, max: usize) -> Cow<'_, str> {
 
 /// Returns the longest prefix that fits in `max` columns, without scanning the rest.
 pub fn fitting_prefix(text: &str, max: usize) -> &str {
+    // Most text is ASCII. One more byte is checked, because a combining mark could follow.
+    let start = &text.as_bytes()[..text.len().min(max.saturating_add(1))];
+    if start.iter().all(|byte| matches!(byte, b' '..=b'~')) {
+        return &text[..text.len().min(max)];
+    }
     let mut used = 0;
     for (at, grapheme) in text.grapheme_indices(true) {
         used += width(grapheme);
@@ -70,7 +75,7 @@ pub fn end(text: &str, max: usize) -> Cow<'_, str> {
 }
 
 /// Returns the longest suffix that fits in `max` columns, without scanning the rest.
-fn fitting_suffix(text: &str, max: usize) -> &str {
+pub fn fitting_suffix(text: &str, max: usize) -> &str {
     let mut used = 0;
     for (at, grapheme) in text.grapheme_indices(true).rev() {
         used += width(grapheme);
@@ -81,30 +86,20 @@ fn fitting_suffix(text: &str, max: usize) -> &str {
     text
 }
 
-/// Shortens an object name to `max` columns. The stack prefix is shortened first, then the middle
-/// of the name. More of the end is preserved, because that is where names usually differ.
-pub fn name(text: &str, max: usize) -> Cow<'_, str> {
-    if width(text) <= max || max < 6 {
-        return truncate(text, max);
+/// Like [`truncate`], but removes whole words. Only a first word that is too long is cut.
+pub fn truncate_words(text: &str, max: usize) -> Cow<'_, str> {
+    if fitting_prefix(text, max).len() == text.len() {
+        return Cow::Borrowed(text);
     }
-    let Some((stack, base_name)) =
-        text.split_once('_').filter(|(_, base_name)| !base_name.is_empty())
-    else {
-        return Cow::Owned(elide_middle(text, max));
-    };
-    let stack_width = max.saturating_sub(width(base_name) + 1);
-    Cow::Owned(match stack_width {
-        // A stack prefix of fewer than two letters is not recognizable.
-        0..=2 => format!("…{}", elide_middle(base_name, max - 1)),
-        _ => format!("{}_{base_name}", truncate(stack, stack_width)),
-    })
+    match fitting_prefix(text, max.saturating_sub(1)).trim_start().rsplit_once(' ') {
+        Some((words, _)) => Cow::Owned(format!("{} …", words.trim_end())),
+        None => truncate(text, max),
+    }
 }
 
-/// Shortens a hostname to `max` columns, dropping the domain first.
-pub fn host(text: &str, max: usize) -> Cow<'_, str> {
-    let base_name =
-        text.split('.').next().filter(|base_name| base_name.contains(char::is_alphabetic));
-    if width(text) <= max { Cow::Borrowed(text) } else { name(base_name.unwrap_or(text), max) }
+/// Appends spaces to `text` until it is `columns` wide.
+pub fn pad(text: &str, columns: usize) -> String {
+    format!("{text}{}", " ".repeat(columns.saturating_sub(width(text))))
 }
 
 /// Returns as many words as fit, followed by a count of the rest, such as `attachable +1`.
@@ -115,46 +110,6 @@ pub fn fit_words(words: &str, max: usize) -> String {
         candidates.map(|(n, (at, _))| (&words[..at], format!(" +{}", word_count - n - 1)));
     let fit = candidates.take_while(|(visible, more)| width(visible) + more.len() <= max).last();
     fit.map_or_else(|| words.to_owned(), |(visible, more)| format!("{visible}{more}"))
-}
-
-/// Shortens `text` to `max` columns by replacing the middle with `…`.
-fn elide_middle(text: &str, max: usize) -> String {
-    if width(text) <= max {
-        return text.to_owned();
-    }
-    let front = max.saturating_sub(1) / 3;
-    let back = max.saturating_sub(1 + front);
-    format!("{}{}", truncate(text, front + 1), fitting_suffix(text, back))
-}
-
-/// Shortens each name to `max` columns. Names that would become identical are instead shown from
-/// the point where they differ.
-pub fn shorten_names(full_names: &[&str], max: usize) -> Vec<String> {
-    let mut shown: Vec<String> =
-        full_names.iter().map(|text| name(text, max).into_owned()).collect();
-    let mut duplicates: HashMap<&str, Vec<usize>> = HashMap::new();
-    for (at, text) in shown.iter().enumerate() {
-        duplicates.entry(text).or_default().push(at);
-    }
-    let duplicates: Vec<Vec<usize>> =
-        duplicates.into_values().filter(|group| group.len() > 1).collect();
-    for group in duplicates {
-        let first = full_names[group[0]];
-        let others = group.iter().map(|at| full_names[*at]).filter(|other| *other != first);
-        let Some(common) = others.map(|other| common_prefix_len(first, other)).min() else {
-            continue;
-        };
-        for at in group {
-            let rest: String = full_names[at].chars().skip(common.saturating_sub(2)).collect();
-            shown[at] = truncate(&format!("…{rest}"), max).into_owned();
-        }
-    }
-    shown
-}
-
-/// Returns the length of the common prefix of `a` and `b`, in characters.
-fn common_prefix_len(a: &str, b: &str) -> usize {
-    a.chars().zip(b.chars()).take_while(|(x, y)| x == y).count()
 }
 
 /// Returns `text` without its first `skip` columns.
@@ -203,20 +158,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn word_lists_and_hostnames_drop_least_useful_parts() {
+    fn word_lists_lose_whole_words() {
         let words = "attachable internal encrypted";
         for (max, expected) in [(25, "attachable internal +1"), (14, "attachable +2"), (12, words)]
         {
             assert_eq!(fit_words(words, max), expected);
         }
-        for (name, max, expected) in [
-            ("swarm-worker-03", 10, "swa…ker-03"),
-            ("node3.dc1.example.com", 10, "node3"),
-            ("node3.dc1", 10, "node3.dc1"),
-            ("10.0.12.131", 10, "10.…12.131"),
-        ] {
-            assert_eq!(host(name, max), expected);
-        }
+        assert_eq!(truncate_words(words, 22), "attachable internal …");
+        assert_eq!(truncate_words(words, 20), "attachable …");
+        assert_eq!(truncate_words(words, 29), words);
     }
 
     #[test]
@@ -255,30 +205,5 @@ mod tests {
             assert!(seen <= 4 * 20 * 3);
         }
         assert_eq!(clean("short\n"), "short␊");
-    }
-
-    #[test]
-    fn shortened_names_stay_distinguishable() {
-        let full = "production_checkout-api";
-        let shown = [23, 22, 16, 14, 13, 10, 5].map(|max| name(full, max).into_owned());
-        assert_eq!(
-            shown,
-            [
-                full,
-                "producti…_checkout-api",
-                "pr…_checkout-api",
-                "…checkout-api",
-                "…checkout-api",
-                "…ch…ut-api",
-                "prod…"
-            ]
-        );
-        assert_eq!(name("a-name-without-a-stack", 12), "a-n…-a-stack");
-        assert_eq!(name("shop_", 8), "shop_");
-        let duplicates =
-            ["shop_frontend-eu-west-1-a.1", "shop_frontend-us-west-1-a.1", "shop_db.1"];
-        let shown = shorten_names(&duplicates, 14);
-        assert_eq!(shown, ["…d-eu-west-1-…", "…d-us-west-1-…", "shop_db.1"]);
-        assert_eq!(shorten_names(&["long-name-of-it"; 2], 8), ["lo…of-it", "lo…of-it"]);
     }
 }

@@ -63,19 +63,6 @@ pub fn chart(history: &[Option<f64>], scale: f64, width: usize, height: usize) -
     (0..height).rev().map(line).collect()
 }
 
-/// Like [`chart`], but only the top of each bar is solid, so that a large chart stays light.
-pub fn area_chart(history: &[Option<f64>], scale: f64, height: usize) -> Vec<String> {
-    let mut is_below_top = vec![false; history.len()];
-    let shade = |line: String| {
-        let cells = line.chars().zip(&mut is_below_top);
-        let shade_cell = |(symbol, is_below_top): (char, &mut bool)| {
-            if std::mem::replace(is_below_top, symbol != ' ') { '░' } else { symbol }
-        };
-        cells.map(shade_cell).collect()
-    };
-    chart(history, scale, history.len(), height).into_iter().map(shade).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

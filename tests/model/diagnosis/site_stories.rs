@@ -177,12 +177,9 @@ fn assert_agreement(driver: &Driver, screen: Screen) -> [SiteState; 2] {
         text.trim_start().lines().next().unwrap().contains(&format!("sites {up}/2")),
         "{states:?}\n{text}"
     );
-    let banner =
-        String::from_iter(text.trim_start().lines().skip(1).take(if screen == Screen::Wall {
-            3
-        } else {
-            1
-        }));
+    // On the other screens, the tabs come between the header and the banner.
+    let (first_row, rows) = if screen == Screen::Wall { (1, 3) } else { (2, 1) };
+    let banner = String::from_iter(text.trim_start().lines().skip(first_row).take(rows));
     match (screen, states[0].min(states[1])) {
         (Screen::Wall, SiteState::Down) => assert!(banner.contains("SITE DOWN"), "{text}"),
         (Screen::Wall, SiteState::Failing) => assert!(banner.contains("ERRORS"), "{text}"),

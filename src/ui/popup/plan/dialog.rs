@@ -6,7 +6,7 @@ use ratatui::{
     text::{Line, Span},
 };
 
-use super::ConfirmPrompt;
+use super::{ConfirmPrompt, wrap};
 use crate::{
     config::Slot,
     ui::{
@@ -47,7 +47,7 @@ impl ConfirmDialog<'_> {
     /// `Plan: scale web 3 → 5 on prod`.
     pub fn draw(self, below: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
         let cluster = below.cluster;
-        let Self { title: name, width, lines, scroll, prompt, keys: mut extra_keys } = self;
+        let Self { title: name, width, mut lines, scroll, prompt, keys: mut extra_keys } = self;
         if let Some(prompt) = prompt.filter(|prompt| prompt.requires_typing()) {
             let keys = [
                 ("Enter", prompt.verb),
@@ -55,10 +55,19 @@ impl ConfirmDialog<'_> {
             ];
             extra_keys.splice(0..0, keys.map(|(key, label)| (key.to_owned(), label.to_owned())));
         }
-        let name = match cluster.settings.has_custom_name || cluster.others.names.len() > 1 {
+        let mut name = match cluster.settings.has_custom_name || cluster.others.names.len() > 1 {
             true => format!("{name} on {}", cluster.settings.name),
             false => name,
         };
+        // The target must be named in full, so a title that is too long continues in the content.
+        let title_width = usize::from(width).saturating_sub(4);
+        let mut title_lines = wrap(&text::clean(&name), title_width).into_iter();
+        name = title_lines.next().unwrap_or_default();
+        let title_style = cluster.style(Slot::Title);
+        lines.splice(
+            0..0,
+            title_lines.map(|line| Line::styled(line.trim_start().to_owned(), title_style)),
+        );
         let (key, dim) = (cluster.style(Slot::Key), cluster.style(Slot::Dim));
         let max_height = area.height - 2;
         let total = lines.len();

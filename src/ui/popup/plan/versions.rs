@@ -21,7 +21,7 @@ use crate::{
             plan::wrap,
         },
         screen::screen_state::ScreenState,
-        widget::text,
+        widget::{cursor, text},
     },
 };
 
@@ -308,7 +308,7 @@ impl PopupBehavior for VersionsPopup {
         if rows > 0 {
             let row = top + (self.selected - first_row) as u16;
             let selected_area = Rect { y: inner.y + row, height: 1, ..inner };
-            frame.buffer_mut().set_style(selected_area, cluster.style(Slot::Selected));
+            frame.buffer_mut().set_style(selected_area, cursor::style(cluster.theme(), Slot::Text));
         }
         let height = 1 + detail_height as u16;
         let footer = Rect { y: inner.bottom() - height, height, ..inner };

@@ -12,7 +12,7 @@ use crate::{
     session::Transport,
     ui::{
         app::cluster::Cluster,
-        chrome::{draw_border, paused_badge},
+        chrome::{draw_border, draw_rows_with_staleness, paused_badge},
         screen::{
             clusters::{
                 Clusters, ClustersPane,
@@ -22,7 +22,7 @@ use crate::{
         },
         table::{
             Row, Table,
-            columns::{Cell, Column, Key, TableView},
+            columns::{Cell, Column, Key},
         },
     },
     watcher::ClusterHealth,
@@ -95,13 +95,13 @@ const CLUSTERS: &[Column<ClusterRow>] = &[
         (false, true) => Cell::new("RO", Slot::Info),
         (false, false) => Cell::dim("RW"),
     }),
-    column("MANAGER", (6, 16), 4, false, |r, _| Cell::text(&*r.manager)),
+    column("MANAGER", (6, 16), 4, false, |r, _| Cell::node(&*r.manager, Slot::Text)),
     column("TOP PROBLEM", (16, 200), 1, false, |r, _| Cell::new(&*r.worst, health(r.health).2)),
 ];
 
 const MANAGERS: &[Column<ManagerRow>] = &[
     column("ENDPOINT", (24, 46), 0, false, |r, _| Cell::text(&*r.endpoint)),
-    column("NODE", (5, 16), 1, false, |r, _| Cell::text(&*r.node)),
+    column("NODE", (5, 16), 1, false, |r, _| Cell::node(&*r.node, Slot::Text)),
     column("STATE", (6, 14), 0, false, |r, _| Cell::new(r.state, r.slot)),
     column("RTT", (3, 8), 2, true, |r, _| Cell::dim(&*r.round_trip)),
     column("TRANSPORT", (14, 40), 3, false, |r, _| {
@@ -116,19 +116,23 @@ const PROBLEMS: &[Column<ClusterProblem>] = &[
     column("", (1, 1), 0, false, |r, _| {
         Cell::new(format::glyph(r.severity), format::slot(r.severity))
     }),
-    column("CLUSTER", (6, 20), 0, false, |r, _| Cell::new(&*r.name, Slot::Title)),
+    column("CLUSTER", (6, 20), 0, false, |r, _| Cell::name(&*r.name, Slot::Title)),
     column("SINCE", (4, 8), 1, true, |r, _| Cell::dim(r.since.clone())),
-    column("PROBLEM", (20, 300), 0, false, |r, _| {
-        Cell::text(&*r.message).with_short_form(|width| {
-            format::join_name_and_summary(&r.object, &r.brief, &r.message, width)
+    column("PROBLEM", (20, 300), 0, false, |r, m| {
+        let cell = Cell::text(&*r.message);
+        if r.brief.is_empty() {
+            return cell;
+        }
+        cell.with_short_form(|width| {
+            format::join_name_and_summary(&r.object, &r.brief, &m.names, width)
         })
     }),
 ];
 
 const EVENTS: &[Column<ClusterEvent>] = &[
     column("TIME", (8, 8), 0, false, |r, _| Cell::dim(r.at.format_time())),
-    column("CLUSTER", (6, 20), 0, false, |r, _| Cell::new(&*r.name, Slot::Title)),
-    column("NAME", (8, 28), 1, false, |r, _| Cell::text(&*r.object)),
+    column("CLUSTER", (6, 20), 0, false, |r, _| Cell::name(&*r.name, Slot::Title)),
+    column("NAME", (8, 28), 1, false, |r, _| Cell::name(&*r.object, Slot::Text)),
     column("EVENT", (10, 300), 0, false, |r, _| {
         let slot = match r.gravity {
             EntryLevel::Quiet => Slot::Dim,
@@ -155,7 +159,7 @@ pub(in crate::ui) fn draw(screen: &Clusters, cluster: &Cluster, frame: &mut Fram
         frame,
         top,
         (&screen.clusters, CLUSTERS),
-        (screen.pane == ClustersPane::Clusters, true),
+        screen.pane == ClustersPane::Clusters,
         title_with_count(cluster, "Clusters", cluster_count),
         "",
     );
@@ -170,7 +174,7 @@ pub(in crate::ui) fn draw(screen: &Clusters, cluster: &Cluster, frame: &mut Fram
         frame,
         middle,
         (&screen.managers, MANAGERS),
-        (screen.pane == ClustersPane::Managers, false),
+        screen.pane == ClustersPane::Managers,
         title,
         "no known managers yet",
     );
@@ -186,7 +190,7 @@ pub(in crate::ui) fn draw(screen: &Clusters, cluster: &Cluster, frame: &mut Fram
             frame,
             area,
             (&screen.problems, PROBLEMS),
-            (focus == ClustersPane::Problems, false),
+            focus == ClustersPane::Problems,
             title,
             if all_healthy {
                 "· no problems in any cluster"
@@ -201,7 +205,7 @@ pub(in crate::ui) fn draw(screen: &Clusters, cluster: &Cluster, frame: &mut Fram
             frame,
             area,
             (&screen.events, EVENTS),
-            (focus == ClustersPane::Events, false),
+            focus == ClustersPane::Events,
             title,
             "no events since skep started",
         );
@@ -235,8 +239,7 @@ fn draw_pane<R: Row>(
     frame: &mut Frame<'_>,
     area: Rect,
     (table, columns): (&Table<R>, &[Column<R>]),
-    // `keeps_cursor` shows the cursor even when the pane is not focused.
-    (focused, keeps_cursor): (bool, bool),
+    focused: bool,
     title: Line<'_>,
     empty_message: &'static str,
 ) {
@@ -250,17 +253,5 @@ fn draw_pane<R: Row>(
         };
         return frame.render_widget(Line::styled(empty_message, cluster.style(Slot::Dim)), line);
     }
-    let (window, selected) = table.window(inner.height.saturating_sub(1) as usize);
-    let rows: Vec<&R> = window.iter().collect();
-    let view = TableView {
-        columns,
-        rows: &rows,
-        context: &cluster.model,
-        selected: selected.filter(|_| focused || keeps_cursor),
-        marked: &|_| false,
-        sort: None,
-        focused,
-        stale: false,
-    };
-    view.draw(inner, frame.buffer_mut(), &cluster.settings.appearance.theme);
+    draw_rows_with_staleness(cluster, frame, inner, (table, columns, focused), false, Some);
 }

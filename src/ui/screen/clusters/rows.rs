@@ -133,18 +133,26 @@ pub(super) fn cluster_row(cluster: &Cluster, current: bool) -> ClusterRow {
         _ => None,
     };
     let summary = store.health();
-    let worst = || cluster.active_problems().next().map_or(String::new(), |p| p.message.clone());
+    let worst = || {
+        cluster
+            .active_problems()
+            .next()
+            .map_or(String::new(), |p| format::message(p, &cluster.model.names))
+    };
     ClusterRow {
         no: cluster.no,
         name: cluster.settings.name.clone(),
         health,
         nodes: store.nodes_known().then(|| (summary.ready, store.nodes().len())),
-        services: store.services_known().then(|| (summary.converged, store.services().len())),
+        services: cluster
+            .model
+            .healthy_service_count(store)
+            .map(|healthy| (healthy, store.services().len())),
         running: store.running(),
         critical,
         warnings,
         age: cluster.connection().last_update.map(|_| cluster.watcher().data_age()),
-        manager: store.info().manager.to_string(),
+        manager: cluster.model.names.node(&store.info().manager).to_owned(),
         read_only: cluster.is_read_only(),
         production: cluster.settings.production,
         current,
@@ -229,7 +237,7 @@ pub(super) fn problem_rows(cluster: &Cluster) -> Vec<ClusterProblem> {
         urgency: p.urgency().0,
         rule: p.rule.as_str(),
         object: p.object.clone(),
-        message: p.message.clone(),
+        message: format::message(p, &cluster.model.names),
         brief: p.brief.clone(),
         is_prioritized: p.is_new(cluster.model.now) || p.rule == RuleId::QuorumLost,
         since: format::since(p, cluster.model.now),
@@ -277,8 +285,8 @@ pub(super) fn newest_events<'c>(clusters: impl Iterator<Item = &'c Cluster>) -> 
         name: cluster.settings.name.clone(),
         seq: e.seq,
         at: *at,
-        object: e.name.to_string(),
-        text: e.description().into_owned(),
+        object: cluster.model.names.in_message(&text::clean(&e.name)),
+        text: cluster.model.names.in_message(&text::clean(&e.description())),
         gravity: e.gravity,
         subject: e.subject.clone(),
     };

@@ -19,6 +19,7 @@ use crate::{
         app::{cluster::Cluster, trend},
         chrome::{draw_border, draw_empty, draw_rows, paused_badge, title},
         input::actions::{ActionKind, KeyContext},
+        names::Names,
         screen::{
             Count, Cx, Handled, Screen,
             events::filter::{EventFilter, MinSeverity},
@@ -60,7 +61,7 @@ const COLUMNS: &[Column<Entry>] = &[
         title: "KIND",
         min: 4,
         max: 8,
-        drop_priority: 1,
+        drop_priority: 4,
         align_right: false,
         cell: |e, _| Cell::dim(&*e.kind),
         key: |e, _| Key::text(&*e.kind),
@@ -76,29 +77,35 @@ const COLUMNS: &[Column<Entry>] = &[
     },
     Column {
         title: "EVENT",
-        // In a narrow pane, KIND gives way to a change such as `availability active → drain`.
+        // This fits a change such as `availability active → drain`.
         min: 28,
         max: 300,
         drop_priority: 0,
         align_right: false,
-        cell: |e, c| match c.consequences.get(&e.seq) {
-            Some(effect) => Cell::new(
-                format!("{} ⇒ {}", e.description(), describe_consequence(e, effect)),
-                Slot::Warn,
-            ),
-            None => Cell::new(e.description(), slot(e))
-                .with_short_form(move |width| short_description(e, width)),
+        cell: |e, c| {
+            let description = c.names.in_message(&text::clean(&e.description()));
+            match c.consequences.get(&e.seq) {
+                Some(effect) => Cell::new(
+                    format!("{description} ⇒ {}", describe_consequence(e, effect)),
+                    Slot::Warn,
+                ),
+                None => Cell::new(description, slot(e))
+                    .with_short_form(move |width| short_description(e, &c.names, width)),
+            }
         },
         key: |e, _| Key::text(&*e.text),
     },
 ];
 
 /// Shortens an entry's description to `width` without losing its author or exit code.
-fn short_description(entry: &Entry, width: usize) -> String {
-    let Some(user) = &entry.who else { return exit_code_first(&entry.description()) };
+fn short_description(entry: &Entry, names: &Names, width: usize) -> String {
+    let message = text::clean(&entry.text);
+    let Some(user) = &entry.who else {
+        return exit_code_first(&names.fit_message(&message, width));
+    };
     let author = format!(" by {}", text::truncate(&text::clean(user), width / 2));
     let width = width.saturating_sub(text::width(&author));
-    format!("{}{author}", text::truncate(&text::clean(&entry.text), width))
+    format!("{}{author}", text::truncate(&names.fit_message(&message, width), width))
 }
 
 /// Returns the routine task states to hide, by sequence number. A task that is still starting keeps

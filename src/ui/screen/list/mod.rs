@@ -215,7 +215,7 @@ impl<K: ListKind> Screen for List<K> {
 /// Returns a cell with the number of services that use an object, highlighting unused objects.
 pub(in crate::ui) fn usage_cell(count: usize, store: &Store) -> Cell<'static> {
     match count {
-        0 if store.services_known() => Cell::new("unused", Slot::Warn),
+        0 if store.services_known() => Cell::new("unused", Slot::Info),
         0 => Cell::dim("?"),
         _ => Cell::text(count.to_string()),
     }

@@ -148,7 +148,7 @@ pub(in crate::ui) const FAMILY: Column<SecretOrConfig> = column(
 pub(in crate::ui) const STACK: Column<SecretOrConfig> = column(
     "STACK",
     (5, 20),
-    2,
+    5,
     false,
     |r, _| Cell::dim(r.stack.as_deref().unwrap_or_default()),
     |r, _| Key::text(r.stack.as_deref().unwrap_or_default()),

@@ -25,6 +25,7 @@ use crate::{
         app::cluster::Cluster,
         chrome::{draw_border, paused_badge},
         input::actions::ActionKind,
+        names::{NameKind, Names, without_prefix},
         screen::{
             Cx,
             logs::{
@@ -32,13 +33,13 @@ use crate::{
                 pane::{reason_for_no_log, time_of},
             },
         },
-        widget::text,
+        widget::{cursor, text},
     },
 };
 
 const LABEL_COLORS: [Slot; 5] = [Slot::Info, Slot::Ok, Slot::Title, Slot::Busy, Slot::Marked];
-/// Maximum width of a task label.
-const NAME: usize = 24;
+/// The width that a task label may always take. In a wide pane, it may take up to a third.
+const LABEL_WIDTH: usize = 24;
 /// Maximum number of rows for an expanded or wrapped line.
 const MAX_ROWS_PER_LINE: usize = 200;
 const MIN_HEIGHT_FOR_HISTOGRAM: u16 = 4;
@@ -87,10 +88,9 @@ pub(in crate::ui) fn draw_body(
         TimestampFormat::Relative => 5,
         TimestampFormat::Off => 0,
     };
-    let label_width =
-        log.writers.values().map(|w| text::width(&w.label())).max().unwrap_or(0).min(NAME);
-    // A single task needs no label.
-    let label_width = if log.writers.len() > 1 { label_width + 1 } else { 0 };
+    let labels =
+        Labels::new(&cluster.model.names, log, LABEL_WIDTH.max(usize::from(inner.width) / 3));
+    let label_width = labels.width;
     let width = (inner.width as usize).saturating_sub(time_width + label_width + 1).max(10);
     log.window.set((height, width));
     let visible = log.visible_lines(height, |line| line_height(log, line, width));
@@ -110,30 +110,30 @@ pub(in crate::ui) fn draw_body(
         };
         draw_message(cluster, frame, inner, &message);
     }
-    let cursor = log.cursor_index();
+    let cursor_index = log.cursor_index();
     let range = log.anchor.map(|_| log.selected_lines()).unwrap_or_default();
     let marked = range.first().copied().zip(range.last().copied());
     let mut y = inner.y;
     let bottom = inner.y + height as u16;
     for index in visible {
         let line = &log.buffer().lines()[index];
-        let on_cursor = !log.is_following() && Some(index) == cursor;
+        let on_cursor = !log.is_following() && Some(index) == cursor_index;
         let marked = marked.is_some_and(|(first, last)| (first..=last).contains(&index));
         let style = match (on_cursor, marked) {
-            (true, _) if focused => cluster.style(Slot::Selected),
-            (true, _) => cluster.style(Slot::Unfocused),
+            (true, _) if !focused => cluster.style(Slot::Unfocused),
             (false, true) => cluster.style(Slot::Marked),
-            (false, false) => Style::new(),
+            _ => Style::new(),
         };
-        for row in render_line(cluster, log, line, (time_width, label_width, width), on_cursor) {
+        for row in render_line(cluster, log, line, (time_width, &labels, width), on_cursor) {
             if y >= bottom {
                 break;
             }
             let rect = Rect { y, height: 1, ..inner };
-            if style != Style::new() {
-                frame.buffer_mut().set_style(rect, style);
-            }
+            frame.buffer_mut().set_style(rect, style);
             frame.render_widget(row, rect);
+            if on_cursor && focused {
+                frame.buffer_mut().set_style(rect, cursor::style(cluster.theme(), Slot::Text));
+            }
             y += 1;
         }
     }
@@ -146,9 +146,48 @@ pub(in crate::ui) fn draw_body(
             String::new()
         };
         let message = format!(" cannot read {task}{more}: {}", text::clean(reason));
+        let message = cluster.model.names.in_message(&message);
         let rect = Rect { y, height: 1, ..inner };
         let message = text::truncate(&message, inner.width as usize).into_owned();
         frame.render_widget(Row::styled(message, cluster.style(Slot::Warn)), rect);
+    }
+}
+
+/// The labels that name the task of each line.
+struct Labels<'l> {
+    names: &'l Names,
+    /// The stack whose prefix is left out, because the log has the tasks of no other.
+    stack: Option<&'l str>,
+    /// The labels of all tasks, with names in their short form.
+    all: Vec<String>,
+    /// The width of a label and the space after it, or 0 if the lines need no labels.
+    width: usize,
+}
+
+impl<'l> Labels<'l> {
+    fn new(names: &'l Names, log: &'l LogPane, max_width: usize) -> Self {
+        let has_all_tasks = |stack: &&str| {
+            log.writers.values().all(|writer| without_prefix(&writer.name, stack) != writer.name)
+        };
+        let stack = log.names.stacks.first().map(String::as_str).filter(has_all_tasks);
+        let mut labels = Self { names, stack, all: Vec::new(), width: 0 };
+        labels.all = log.writers.values().map(|writer| labels.shorten(&writer.label())).collect();
+        if labels.all.len() > 1 {
+            let widest = labels.all.iter().map(|label| text::width(label)).max().unwrap_or(0);
+            labels.width = widest.min(max_width) + 1;
+        }
+        labels
+    }
+
+    /// Sanitizes a label or the text of a ruler, and shortens the names in it.
+    fn shorten(&self, label: &str) -> String {
+        let label = self.names.in_message(&text::clean(label));
+        without_prefix(&label, self.stack.unwrap_or_default()).to_owned()
+    }
+
+    fn fit(&self, label: &str) -> String {
+        let all: Vec<&str> = self.all.iter().map(String::as_str).collect();
+        self.names.fit(NameKind::Object, &self.shorten(label), &all, self.width - 1).text
     }
 }
 
@@ -195,7 +234,10 @@ fn draw_message(cluster: &Cluster, frame: &mut Frame<'_>, inner: Rect, message: 
 /// Builds the pane title, such as ` Logs of shop_api (3 tasks)  PAUSED +12  /error 17 `.
 fn title_line<'a>(cluster: &Cluster, log: &LogPane) -> Row<'a> {
     let mut spans = vec![
-        Span::styled(format!(" Logs of {}", text::clean(&log.title)), cluster.style(Slot::Title)),
+        Span::styled(
+            format!(" Logs of {}", cluster.model.names.in_message(&text::clean(&log.title))),
+            cluster.style(Slot::Title),
+        ),
         Span::styled(format!(" ({}) ", source_summary(cluster, log)), cluster.style(Slot::Dim)),
     ];
     spans.extend(paused_badge(cluster, log.lines_since_pause()));
@@ -264,7 +306,7 @@ fn title_line<'a>(cluster: &Cluster, log: &LogPane) -> Row<'a> {
 fn source_summary(cluster: &Cluster, log: &LogPane) -> String {
     match &log.source {
         LogSource::Container(container) => {
-            let host = text::clean(cluster.model.store().hostname(&container.node)).into_owned();
+            let host = text::clean(cluster.model.node_name(&container.node)).into_owned();
             format!("container on {host}")
         }
         LogSource::Journal(_, kind) => kind.as_str().to_owned(),
@@ -350,16 +392,17 @@ fn render_line<'a>(
     cluster: &Cluster,
     log: &LogPane,
     line: &Line<LogSourceId>,
-    (time_width, label_width, width): (usize, usize, usize),
+    (time_width, labels, width): (usize, &Labels<'_>, usize),
     on_cursor: bool,
 ) -> Vec<Row<'a>> {
+    let label_width = labels.width;
     let dim = cluster.style(Slot::Dim);
     let writer = log.writers.get(&line.source);
     let label_style =
         cluster.style(LABEL_COLORS[writer.map_or(0, |w| w.color) % LABEL_COLORS.len()]);
     if line.kind == LineKind::Ruler {
         let prefix = if on_cursor { "›─" } else { "──" };
-        let message = format!("{prefix} {} ", text::clean(&line.text));
+        let message = format!("{prefix} {} ", labels.shorten(&line.text));
         let total_width = time_width + label_width + width;
         let message = text::truncate(&message, total_width).into_owned();
         let rest = "─".repeat(total_width.saturating_sub(text::width(&message)));
@@ -377,7 +420,7 @@ fn render_line<'a>(
     }
     if label_width > 0 {
         let label = writer.map_or(line.source.short().into(), |w| w.label());
-        let name = text::name(&text::clean(&label), label_width - 1).into_owned();
+        let name = labels.fit(&label);
         let pad = label_width.saturating_sub(text::width(&name));
         prefix.push(Span::styled(name, label_style));
         prefix.push(Span::raw(" ".repeat(pad)));
@@ -391,7 +434,7 @@ fn render_line<'a>(
     };
     let bar = match (line.kind, on_cursor) {
         (_, true) => Span::styled("›", cluster.style(Slot::Focus)),
-        (LineKind::Stderr, _) => Span::styled("▏", cluster.style(Slot::Warn)),
+        (LineKind::Stderr, _) => Span::styled("▏", dim),
         _ => Span::raw(" "),
     };
     prefix.push(bar);

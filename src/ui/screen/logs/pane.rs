@@ -510,8 +510,9 @@ impl LogPane {
         let color = slot_color.unwrap_or(next);
         let service = store.service(&task.service).filter(|_| self.source.is_single_service());
         let short = service.and_then(|service| name.strip_prefix(&*service.name));
-        let location =
-            task.node.as_ref().filter(|_| task.slot > 0).map(|node| store.hostname(node));
+        // The preview needs its width for the messages.
+        let has_location = task.slot > 0 && !self.is_preview;
+        let location = task.node.as_ref().filter(|_| has_location).map(|node| store.hostname(node));
         let label = match (short, location) {
             (Some(short), Some(node)) => format!("{short} {node}"),
             (Some(short), None) => short.to_owned(),

@@ -21,8 +21,9 @@ use crate::{
     ui::{
         app::cluster::Cluster,
         chrome::{draw_border, unavailable_message},
+        names::NameKind,
         screen::nodes,
-        widget::text,
+        widget::{cursor, text},
     },
 };
 
@@ -125,7 +126,8 @@ impl MapView<'_> {
             .filter_map(|(index, census)| Some((index, census, store.node(&census.id)?)))
             .collect();
         let names: Vec<_> = page.iter().map(|(.., node)| text::clean(&node.hostname)).collect();
-        let names: Vec<&str> = names.iter().map(|name| &**name).collect();
+        let names: Vec<&str> =
+            names.iter().map(|name| self.cluster.model.names.node(name)).collect();
         let (width, _) = self.grid.node_size();
         let longest = names.iter().map(|name| text::width(name)).max().unwrap_or(0);
         let name_width = match self.grid.has_boxes {
@@ -133,7 +135,7 @@ impl MapView<'_> {
             false if width >= MIN_NAMED_LINE_WIDTH => longest.min(usize::from(width / 2)),
             false => 0,
         };
-        let names = text::shorten_names(&names, name_width.max(1));
+        let names = self.cluster.model.names.fit_all(NameKind::Node, &names, name_width.max(1));
         let (mut cell_areas, mut label_areas) = (Vec::new(), Vec::new());
         for (position, (index, census, node)) in page.iter().enumerate() {
             let area = self.grid.node_area(index - self.first);
@@ -166,7 +168,8 @@ impl MapView<'_> {
                 }
                 let indent = heading.width() as u16;
                 if self.selected == Some(*index) {
-                    frame.buffer_mut().set_style(area, self.cluster.style(Slot::Selected));
+                    // The bar ends before the cells, whose colors show the states of the tasks.
+                    heading = cursor::highlight(heading, self.cluster.theme()).style(Style::new());
                 }
                 frame.render_widget(heading, area);
                 Rect { x: area.x + indent, width: area.width.saturating_sub(indent), ..area }
@@ -186,7 +189,8 @@ impl MapView<'_> {
     /// Draws the meters inside a box. Returns the area that is left for tasks.
     fn draw_above_tasks(&self, node: &Node, frame: &mut Frame<'_>, inner: Rect) -> Rect {
         let padded = Rect { x: inner.x + 1, width: inner.width.saturating_sub(1), ..inner };
-        let height = self.grid.meter_rows();
+        let has_readings = meters::has_readings(node, &self.cluster.model);
+        let height = if has_readings { self.grid.meter_rows() } else { 0 };
         if height > 0 {
             let width = padded.width - u16::from(height > 1);
             let reads_host = self.reads_hosts && !node.is_embedded();

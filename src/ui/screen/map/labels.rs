@@ -15,9 +15,10 @@ use crate::{
     sort::SharedSort,
     ui::{
         app::{cluster::Cluster, model::Model},
+        names::NameKind,
         screen::usage::columns::color,
         table::order::natural_cmp,
-        widget::text,
+        widget::{cursor, text},
     },
 };
 
@@ -148,7 +149,13 @@ impl LabelView<'_> {
 
     /// Returns the number of labels that fit in `area` and are still recognizable.
     pub fn capacity(&self, area: Rect) -> usize {
-        let min_width = self.longest().min(MIN_NAME_WIDTH) + LABEL_OVERHEAD;
+        let names = &self.cluster.model.names;
+        let widths =
+            self.labels.iter().map(|label| names.min_width(NameKind::Object, &label.text()));
+        // A name is cut only if it is too long for a box with a single column.
+        let single_column = usize::from(area.width).saturating_sub(LABEL_OVERHEAD);
+        let name_width = widths.max().unwrap_or(0).min(single_column.max(MIN_NAME_WIDTH));
+        let min_width = name_width + LABEL_OVERHEAD;
         usize::from(area.width) / min_width * usize::from(area.height)
     }
 
@@ -162,7 +169,7 @@ impl LabelView<'_> {
         let detail_width = width.saturating_sub(name_width + LABEL_OVERHEAD + 1);
         let texts: Vec<String> = self.labels.iter().map(Label::text).collect();
         let texts: Vec<&str> = texts.iter().map(String::as_str).collect();
-        let names = text::shorten_names(&texts, name_width);
+        let names = self.cluster.model.names.fit_all(NameKind::Object, &texts, name_width);
         let mut areas = Vec::new();
         for (index, (label, name)) in self.labels.iter().zip(names).enumerate() {
             let (x, y) = (area.x + (index / rows * width) as u16, area.y + (index % rows) as u16);
@@ -198,7 +205,7 @@ impl LabelView<'_> {
             Span::styled(format!("{glyph} "), cluster.style(glyph_slot)),
             Span::styled(name, cluster.style(name_slot)),
         ]);
-        if is_selected { line.style(cluster.style(Slot::Selected)) } else { line }
+        if is_selected { cursor::highlight(line, cluster.theme()) } else { line }
     }
 
     /// Returns the CPU and memory of a running task, and the error or state of any other.

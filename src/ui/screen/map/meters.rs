@@ -117,6 +117,14 @@ pub(super) fn height(width: u16, height: u16) -> u16 {
     }
 }
 
+/// Returns false if the meters would be empty, because skep has access only to the manager.
+pub(super) fn has_readings(node: &Node, model: &Model) -> bool {
+    let store = model.store();
+    store.has_cluster_usage()
+        || store.usage().has_sampled(&node.id)
+        || store.usage().host(&node.id).is_some()
+}
+
 /// Draws the meters in `area`, which must have [`height`] rows. An unknown disk is omitted unless
 /// `reads_host` is true.
 pub(super) fn draw(

@@ -193,8 +193,8 @@ impl Map {
         let nodes: HashSet<&NodeId> = running.filter_map(|task| task.node.as_ref()).collect();
         format!(
             " {}{}: {}; the service runs on {}",
-            text::name(&text::clean(&store.task_name(task)), 40),
-            task.node.as_ref().map(|id| format!(" on {}", store.hostname(id))).unwrap_or_default(),
+            model.names.title(&text::clean(&store.task_name(task)), 40),
+            task.node.as_ref().map(|id| format!(" on {}", model.node_name(id))).unwrap_or_default(),
             labels::status(task, model),
             pluralize(nodes.len(), "node", "nodes"),
         )
@@ -213,7 +213,11 @@ impl Map {
                 parts.push(format!("{} {}", census.count(state), state.appearance().2));
             }
         }
-        Some(format!(" {}: {}", text::truncate(&node.hostname, 40), parts.join(", ")))
+        Some(format!(
+            " {}: {}",
+            cluster.model.names.title(&text::clean(&node.hostname), 40),
+            parts.join(", ")
+        ))
     }
 }
 
@@ -276,7 +280,7 @@ impl Screen for Map {
         frame.render_widget(summary, Rect { y: body.bottom(), height: 1, ..inner });
         let width = inner.width.min(page.legend.width() as u16);
         frame.render_widget(page.legend, Rect { y: inner.bottom(), height: 1, width, ..inner });
-        let notice = cluster.sampling.notice(cluster.model.store());
+        let notice = cluster.sampling.notice(&cluster.model);
         let notice =
             notice.or_else(|| nodes::access_notice(cluster, "disk usage", &self.metered_nodes()));
         draw_notice(

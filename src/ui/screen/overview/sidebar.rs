@@ -1,4 +1,4 @@
-//! The Overview's sidebar, which shows the current problems above charts of CPU and memory.
+//! The Overview's panes that take no focus: the current problems, and charts of CPU and memory.
 
 use ratatui::{
     Frame,
@@ -12,7 +12,7 @@ use crate::{
     triage::Problem,
     ui::{
         app::{cluster::Cluster, sampling::is_small_swarm},
-        chrome::{draw_border, draw_empty},
+        chrome::draw_border,
         input::actions::ActionKind,
         screen::{
             kinds::View,
@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// The maximum number of lines of one problem's message.
-const MAX_MESSAGE_LINES: usize = 2;
+const MAX_MESSAGE_LINES: usize = 4;
 /// The columns in front of a message, which hold its glyph.
 const INDENT: usize = 3;
 
@@ -41,32 +41,11 @@ pub(super) fn subject(cluster: &Cluster, selection: Option<&Subject>) -> Option<
     }
 }
 
-/// Draws the sidebar. Returns true if it has room for the charts.
-pub(super) fn draw(
-    cluster: &Cluster,
-    selection: Option<&Subject>,
-    frame: &mut Frame<'_>,
-    area: Rect,
-) -> bool {
-    if area.height < 3 {
-        return false;
-    }
-    let has_charts = area.height >= charts::MIN_HEIGHT + 4;
-    let max_height = if has_charts {
-        (area.height / 2).min(area.height - charts::MIN_HEIGHT)
-    } else {
-        area.height
-    };
-    let lines = problem_lines(cluster, usize::from(area.width - 2), usize::from(max_height - 2));
-    let height = if has_charts { lines.len() as u16 + 2 } else { area.height };
-    let title = title(cluster, "Problems", View::Problems);
-    let inner = draw_border(cluster, frame, Rect { height, ..area }, title, false);
+pub(super) fn draw_problems(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
+    let inner =
+        draw_border(cluster, frame, area, title(cluster, "Problems", View::Problems), false);
+    let lines = problem_lines(cluster, inner.width.into(), inner.height.into());
     frame.render_widget(Text::from(lines), inner);
-    if has_charts {
-        let below = Rect { y: area.y + height, height: area.height - height, ..area };
-        draw_usage(cluster, selection, frame, below);
-    }
-    has_charts
 }
 
 /// Returns a title with the key that opens the full view.
@@ -80,18 +59,10 @@ fn title(cluster: &Cluster, name: &str, view: View) -> Line<'static> {
     ])
 }
 
-fn draw_usage(cluster: &Cluster, selection: Option<&Subject>, frame: &mut Frame<'_>, area: Rect) {
-    let Some(subject) = subject(cluster, selection) else {
-        let inner = draw_border(cluster, frame, area, title(cluster, "Usage", View::Usage), false);
-        let message = match cluster.sampling.is_idle(cluster.now()) {
-            true => "Sampling is paused while skep is idle. Press any key.",
-            false => "no tasks to chart yet",
-        };
-        return draw_empty(cluster, frame, inner, None, message);
-    };
-    charts::draw(cluster, &subject, frame, area);
+pub(super) fn draw_usage(cluster: &Cluster, subject: &Subject, frame: &mut Frame<'_>, area: Rect) {
+    charts::draw(cluster, subject, frame, area);
     let inner = Rect { x: area.x + 1, width: area.width - 2, height: area.height - 1, ..area };
-    draw_notice(cluster, frame, inner, cluster.sampling.notice(cluster.model.store()));
+    draw_notice(cluster, frame, inner, cluster.sampling.notice(&cluster.model));
 }
 
 /// Returns at most `height` lines for the problems that need attention, worst first.
@@ -132,21 +103,35 @@ fn describe(
 ) -> Vec<Line<'static>> {
     let width = width.saturating_sub(INDENT + 1);
     let style = cluster.style(format::slot(problem.severity));
-    let mut parts = vec![format::fit_message(problem, width)];
-    let full = text::clean(&problem.message);
-    let wrapped: Vec<&str> = text::wrap_words(&full, width).take(MAX_MESSAGE_LINES + 1).collect();
-    if wrapped.len() <= MAX_MESSAGE_LINES.min(height) {
-        parts = wrapped.into_iter().map(str::to_owned).collect();
-    }
+    let names = &cluster.model.names;
+    let message_height = MAX_MESSAGE_LINES.min(height);
+    let full = format::message(problem, names);
+    let has_room = text::wrap_words(&full, width).nth(message_height).is_none();
+    // Wrapping leaves the ends of the lines unused.
+    let capacity = width * (message_height + 1) / 2;
+    let message = if has_room { full } else { format::fit_message(problem, names, capacity) };
+    let parts = wrap_into(&message, width, message_height);
     let line = |(index, part): (usize, &String)| {
         let glyph = if index == 0 { format::glyph(problem.severity) } else { " " };
-        Line::styled(format!(" {glyph} {}", text::truncate(part, width)), style)
+        Line::styled(format!(" {glyph} {part}"), style)
     };
     let mut lines: Vec<Line<'static>> = parts.iter().enumerate().map(line).collect();
-    let cause = text::clean(&problem.explanation);
-    if lines.len() < height && !cause.is_empty() {
-        let cause = format!("{:INDENT$}{}", "", text::truncate(&cause, width));
-        lines.push(Line::styled(cause, cluster.style(Slot::Dim)));
+    let cause = format::with_short_names(problem, &problem.explanation, names);
+    if !cause.is_empty() {
+        let parts = wrap_into(&cause, width, height - lines.len()).into_iter();
+        let dim = cluster.style(Slot::Dim);
+        lines.extend(parts.map(|part| Line::styled(format!("{:INDENT$}{part}", ""), dim)));
+    }
+    lines
+}
+
+/// Wraps `message` into at most `height` lines. The last ends with an ellipsis if text is missing.
+fn wrap_into(message: &str, width: usize, height: usize) -> Vec<String> {
+    let whole_lines = text::wrap_words(message, width).take(height.saturating_sub(1));
+    let mut lines: Vec<String> = whole_lines.map(str::to_owned).collect();
+    let rest = &message[lines.iter().map(String::len).sum()..];
+    if height > 0 && !rest.is_empty() {
+        lines.push(text::truncate_words(rest, width).into_owned());
     }
     lines
 }

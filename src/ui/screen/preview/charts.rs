@@ -39,6 +39,7 @@ struct Series {
     history: Vec<Option<f64>>,
     /// The value at the top of the chart.
     scale: f64,
+    scale_label: String,
     slot: Slot,
 }
 
@@ -66,22 +67,30 @@ fn request_series(traffic: &SiteTraffic, service: &Service, now: Timestamp) -> V
     let lifetime = service.created.map_or(USAGE_HISTORY_LEN, |at| steps_in(at.age(now)) + 1);
     spans[..USAGE_HISTORY_LEN.saturating_sub(lifetime)].fill(None);
     let current = Figures::cells(traffic.stale_age(now).is_none().then_some(&traffic.figures));
-    let series = |cell: usize, name, slot, min_scale: f64, value: fn(&Figures) -> Option<f64>| {
+    let series = |cell: usize,
+                  name,
+                  slot,
+                  [min_scale, max_scale]: [f64; 2],
+                  value: fn(&Figures) -> Option<f64>| {
         let values = spans.iter().flatten().filter_map(|span| Some((value(span)?, span)));
         let (peak, highest) = values.max_by(|a, b| a.0.total_cmp(&b.0))?;
+        let scale = (peak * 1.3).clamp(min_scale, max_scale);
+        let p95 = Duration::try_from_secs_f64(scale).ok();
+        let top = Figures { per_second: scale, failed_share: Some(scale), p95, is_sample: false };
         Some(Series {
             name,
             current: current[cell].clone(),
             peak: Figures::cells(Some(highest))[cell].clone(),
             history: spans.iter().map(|span| value(span.as_ref()?)).collect(),
-            scale: (peak * 1.3).max(min_scale),
+            scale,
+            scale_label: Figures::cells(Some(&top))[cell].clone(),
             slot,
         })
     };
     let all = [
-        series(0, "Req/s", Slot::Info, 1.0, |figures| Some(figures.per_second)),
-        series(1, "Failed", Slot::Critical, 0.1, |figures| figures.failed_share),
-        series(2, "p95", Slot::Busy, 0.01, |figures| Some(figures.p95?.as_secs_f64())),
+        series(0, "Req/s", Slot::Info, [1.0, f64::MAX], |figures| Some(figures.per_second)),
+        series(1, "Failed", Slot::Critical, [0.1, 1.0], |figures| figures.failed_share),
+        series(2, "p95", Slot::Busy, [0.01, f64::MAX], |figures| Some(figures.p95?.as_secs_f64())),
     ];
     all.into_iter().flatten().collect()
 }
@@ -92,11 +101,13 @@ fn usage_series(store: &Store, subject: &Subject, now: Timestamp) -> Vec<Series>
             store.usage().history(store.usage_tasks(subject), metric, USAGE_HISTORY_LEN, now);
         let peak = metric.format(history.iter().flatten().copied().reduce(f64::max)?);
         let current = store.usage_of(subject, metric, now).measurement.format(metric);
+        let scale = usage_chart::axis_scale(metric, &history, None);
         Some(Series {
             name,
             current,
             peak,
-            scale: usage_chart::scale(metric, &history, None),
+            scale,
+            scale_label: metric.format(scale),
             history,
             slot,
         })
@@ -139,7 +150,8 @@ pub(in crate::ui) fn draw(
     let usage = usage_series(store, &subject, now);
     let usage_hint = cluster
         .sampling
-        .notice(store)
+        .notice(&cluster.model)
+        .map(|notice| notice.fit(area.width.saturating_sub(1).into()))
         .or_else(|| usage.is_empty().then(|| "CPU and memory have no samples yet.".into()));
     all.extend(usage);
     let hints =
@@ -169,9 +181,12 @@ impl Series {
         let columns =
             usage_chart::resample(&self.history[USAGE_HISTORY_LEN - steps..], plot.width.into());
         let buffer = frame.buffer_mut();
-        for (y, line) in
-            (plot.y..).zip(usage_chart::area_chart(&columns, self.scale, plot.height.into()))
-        {
+        for (y, line) in (plot.y..).zip(usage_chart::chart(
+            &columns,
+            self.scale,
+            columns.len(),
+            plot.height.into(),
+        )) {
             for (x, (symbol, value)) in (plot.x..).zip(line.chars().zip(&columns)) {
                 let slot = if *value == Some(0.0) { Slot::Border } else { self.slot };
                 buffer[(x, y)].set_char(symbol).set_style(cluster.style(slot));
@@ -181,6 +196,10 @@ impl Series {
             (self.name, &self.current, Slot::Title, Slot::Text),
             ("peak", &self.peak, Slot::Dim, Slot::Dim),
         ];
+        if plot.height > 2 {
+            let label = format!("{:>15}", self.scale_label);
+            buffer.set_string(plot.x - LABEL_WIDTH, plot.y, label, cluster.style(Slot::Dim));
+        }
         let first_row = plot.bottom() - plot.height.min(2);
         for (y, (name, value, name_slot, value_slot)) in (first_row..plot.bottom()).zip(labels) {
             let label = [

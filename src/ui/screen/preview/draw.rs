@@ -79,9 +79,11 @@ impl Preview {
         let name = cluster.model.name_of(subject);
         let name = text::clean(&name);
         if !self.has_tabs() {
+            let name = cluster.model.names.title(&name, usize::from(area.width) * 2 / 3);
             return Line::styled(format!(" Log of {name} "), cluster.style(Slot::Title));
         }
-        let name = text::name(&name, usize::from(area.width).saturating_sub(TABS_WIDTH));
+        let name =
+            cluster.model.names.title(&name, usize::from(area.width).saturating_sub(TABS_WIDTH));
         let mut title = Line::from(Span::styled(format!(" {name} "), cluster.style(Slot::Title)));
         self.tab_areas.set(Tab::ALL.map(|tab| {
             let label = match tab == self.tab() {

@@ -13,6 +13,8 @@ use crate::{
 
 /// The rows of a list's borders and column headings.
 const LIST_CHROME_HEIGHT: usize = 3;
+/// The share of the height that a long list takes.
+const MAX_LIST_PERCENT: usize = 55;
 /// The smallest area that has room for a list and the preview.
 const MIN_SHARED_HEIGHT: u16 = 12;
 
@@ -47,7 +49,8 @@ impl Preview {
         if !self.has_subject() || area.height < MIN_SHARED_HEIGHT {
             return (area, None);
         }
-        let height = (rows + LIST_CHROME_HEIGHT).min(usize::from(area.height / 2)) as u16;
+        let height = (rows + LIST_CHROME_HEIGHT)
+            .min(usize::from(area.height) * MAX_LIST_PERCENT / 100) as u16;
         (
             Rect { height, ..area },
             Some(Rect { y: area.y + height, height: area.height - height, ..area }),

@@ -16,8 +16,8 @@ use crate::{
         sites::{Figures, SiteTraffic},
     },
     ui::{
-        app::cluster::Cluster, operate::releases::WATCH_AFTER_END, screen::logs::LogPane,
-        widget::text,
+        app::cluster::Cluster, names::image::short_version, operate::releases::WATCH_AFTER_END,
+        screen::logs::LogPane, widget::text,
     },
 };
 
@@ -256,7 +256,7 @@ fn versions_of(service: &Service, store: &Store) -> Vec<Version> {
 /// Returns the tag of a task's image, or its name if it has no tag.
 fn short_tag(task: &Task) -> String {
     let tag = task.image_tag().rsplit([':', '/']).next().unwrap_or_default();
-    text::truncate(&text::clean(tag), MAX_NAME_WIDTH).into_owned()
+    text::truncate(&text::clean(short_version(tag)), MAX_NAME_WIDTH).into_owned()
 }
 
 /// Counts the requests that the running tasks of `version` have logged themselves.

@@ -23,7 +23,7 @@ use crate::{
             },
         },
         table::rows::Navigable,
-        widget::text,
+        widget::{cursor, text},
     },
 };
 
@@ -192,7 +192,7 @@ impl DetailBuilder<'_> {
             && let Some(label) = line.spans.first_mut()
         {
             label.content.to_mut().replace_range(..1, "›");
-            line.style = self.cluster.style(Slot::Selected);
+            *line = cursor::highlight(std::mem::take(line), self.cluster.theme());
         }
     }
 

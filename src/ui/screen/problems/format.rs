@@ -4,7 +4,11 @@ use crate::{
     cluster::{Subject, Timestamp},
     config::Slot,
     triage::{Problem, Quiet, RuleId, Severity},
-    ui::{app::cluster::Cluster, widget::text},
+    ui::{
+        app::cluster::Cluster,
+        names::{NameKind, Names},
+        widget::text,
+    },
 };
 
 pub(in crate::ui) fn glyph(severity: Severity) -> &'static str {
@@ -91,46 +95,50 @@ pub(super) fn recurrence(problem: &Problem) -> &'static str {
     if problem.occurrences > 1 { "again: " } else { "" }
 }
 
-/// Returns the short form of a problem: its object name, truncated if necessary, and a summary.
-pub(in crate::ui) fn short_message(problem: &Problem, width: usize) -> String {
-    let times = recurrence(problem);
-    let remaining = width.saturating_sub(text::width(times));
-    format!(
-        "{times}{}",
-        join_name_and_summary(&problem.object, &problem.brief, &problem.message, remaining)
-    )
+/// Sanitizes a text about `problem`, and shortens the names of nodes and images in it.
+pub(in crate::ui) fn with_short_names(problem: &Problem, message: &str, names: &Names) -> String {
+    let message = text::clean(message);
+    // A site can have the same name as a node, and must keep its domain.
+    if problem.is_about_requests() { message.into_owned() } else { names.in_message(&message) }
 }
 
-/// Joins an object name and a summary to fit `width` columns. Returns `message` if there is no
-/// summary.
+/// Returns a problem's whole message.
+pub(in crate::ui) fn message(problem: &Problem, names: &Names) -> String {
+    with_short_names(problem, &problem.message, names)
+}
+
+/// Returns the short form of a problem, with a prefix if it has come back.
+pub(in crate::ui) fn short_message(problem: &Problem, names: &Names, width: usize) -> String {
+    let times = recurrence(problem);
+    format!("{times}{}", summary(problem, names, width.saturating_sub(text::width(times))))
+}
+
+/// Returns a problem's object and its summary, or its message if it has no summary.
+fn summary(problem: &Problem, names: &Names, width: usize) -> String {
+    if problem.brief.is_empty() {
+        return message(problem, names);
+    }
+    let brief = with_short_names(problem, &problem.brief, names);
+    join_name_and_summary(&problem.object, &brief, names, width)
+}
+
+/// Joins an object's name and a summary. The name gives up its stack's prefix if both don't fit in
+/// `width` columns, but the rest of it only if it would take most of the line.
 pub(in crate::ui) fn join_name_and_summary(
     object: &str,
     brief: &str,
-    message: &str,
+    names: &Names,
     width: usize,
 ) -> String {
-    if brief.is_empty() {
-        return message.to_owned();
-    }
-    let remaining = width.saturating_sub(text::width(brief));
-    format!("{}{brief}", text::name(object, remaining.max(MIN_NAME_WIDTH)))
+    let object = text::clean(object);
+    let short = names.short(NameKind::Object, &object);
+    let min_width = names.min_width(NameKind::Object, &short).min(width / 5 * 3);
+    let name_width = width.saturating_sub(text::width(brief)).max(min_width);
+    format!("{}{brief}", names.title(&object, name_width))
 }
 
-/// The width below which an object name is not truncated to make room for the summary.
-const MIN_NAME_WIDTH: usize = 20;
-
-/// Returns a problem's full message if it fits in `width` columns, and its short form otherwise.
-pub(in crate::ui) fn fit_message(problem: &Problem, width: usize) -> String {
-    let message = text::clean(&problem.message).into_owned();
-    if text::width(&message) <= width {
-        message
-    } else {
-        text::clean(&join_name_and_summary(
-            &problem.object,
-            &problem.brief,
-            &problem.message,
-            width,
-        ))
-        .into_owned()
-    }
+/// Returns a problem's whole message if it fits in `width` columns, and its summary otherwise.
+pub(in crate::ui) fn fit_message(problem: &Problem, names: &Names, width: usize) -> String {
+    let message = message(problem, names);
+    if text::width(&message) <= width { message } else { summary(problem, names, width) }
 }

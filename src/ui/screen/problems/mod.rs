@@ -89,13 +89,14 @@ const COLUMNS: &[Column<Problem>] = &[
         max: 300,
         drop_priority: 0,
         align_right: false,
-        cell: |p, _| {
+        cell: |p, c| {
             let times = format::recurrence(p);
             let quiet =
                 p.resolved_at.is_some() || p.is_suppressed() || p.severity == Severity::Advice;
-            let message = format!("{times}{}", p.message_with_log_line());
+            let message = format::with_short_names(p, &p.message_with_log_line(), &c.names);
+            let message = format!("{times}{message}");
             let cell = if quiet { Cell::dim(message) } else { Cell::text(message) };
-            cell.with_short_form(|available| format::short_message(p, available))
+            cell.with_short_form(|available| format::short_message(p, &c.names, available))
         },
         key: |p, _| Key::text(&*p.message),
     },

@@ -130,8 +130,27 @@ fn state_cell<'a>(task: &'a Task, model: &'a Model) -> Cell<'a> {
     Cell::new(task.state.as_str(), slot)
 }
 
+fn older_task_cell(task: &Task) -> Cell<'static> {
+    Cell::name(format!("  └ {}", task.id.short()), Slot::Dim)
+}
+
+/// Returns a cell such as `.2`, for a pane whose title names the service.
+fn slot_cell<'a>(row: &'a TaskRow, model: &'a Model) -> Cell<'a> {
+    let Some(task) = task_for_row(row, model) else { return Cell::dim("") };
+    if row.nested {
+        return older_task_cell(task);
+    }
+    let name = model.store().task_name(task);
+    let service = model.store().service(&task.service);
+    let slot = service.and_then(|service| name.strip_prefix(&*service.name));
+    Cell::name(slot.unwrap_or(&name).to_owned(), Slot::Text)
+}
+
 /// The index of the column that sorts by name and slot, which is the order rows are built in.
 pub const NAME_COLUMN: usize = 1;
+const NODE_COLUMN: usize = 2;
+/// The width of the title without the name of the service or the node.
+const TITLE_OVERHEAD: usize = 19;
 
 impl HasUsage for TaskRow {
     fn usage_subject(&self, model: &Model) -> Subject {
@@ -173,7 +192,7 @@ pub const COLUMNS: &[Column<TaskRow>] = &[
         drop_priority: 0,
         align_right: false,
         cell: |r, c| match task_for_row(r, c) {
-            Some(t) if r.nested => Cell::dim(format!("  └ {}", t.id.short())),
+            Some(t) if r.nested => older_task_cell(t),
             Some(t) => Cell::name(c.store().task_name(t), Slot::Text),
             None => Cell::dim(""),
         },
@@ -183,12 +202,12 @@ pub const COLUMNS: &[Column<TaskRow>] = &[
         title: "NODE",
         min: 10,
         max: 24,
-        drop_priority: 3,
+        drop_priority: 0,
         align_right: false,
         cell: |r, c| {
             let node = task_for_row(r, c).and_then(|t| t.node.as_ref());
             let host = node.map_or("", |n| c.store().hostname(n));
-            Cell::text(host).with_short_form(|width| text::host(host, width).into_owned())
+            Cell::node(host, Slot::Text)
         },
         key: |r, c| {
             let node = task_for_row(r, c).and_then(|t| t.node.as_ref());
@@ -219,7 +238,7 @@ pub const COLUMNS: &[Column<TaskRow>] = &[
         title: "AGE",
         min: 3,
         max: 4,
-        drop_priority: 2,
+        drop_priority: 3,
         align_right: true,
         cell: |r, c| Cell::dim(task_for_row(r, c).map_or(String::new(), |t| c.age(t.since))),
         key: |r, c| Key::newest_first(task_for_row(r, c).and_then(|t| t.since)),
@@ -228,7 +247,7 @@ pub const COLUMNS: &[Column<TaskRow>] = &[
         title: "EXIT",
         min: 3,
         max: 4,
-        drop_priority: 4,
+        drop_priority: 3,
         align_right: true,
         cell: |r, c| match reported_task(r, c).and_then(|t| t.exit_code) {
             Some(0) => Cell::dim("0"),
@@ -243,18 +262,14 @@ pub const COLUMNS: &[Column<TaskRow>] = &[
         max: 30,
         drop_priority: 7,
         align_right: false,
-        cell: |r, c| {
-            let image = task_for_row(r, c).map_or("", Task::image_tag);
-            Cell::dim(image)
-                .with_short_form(|width| crate::ui::widget::image::shorten(image, width))
-        },
+        cell: |r, c| Cell::image(task_for_row(r, c).map_or("", |t| &t.spec.image), Slot::Dim),
         key: |r, c| Key::text(task_for_row(r, c).map_or("", |t| &*t.spec.image)),
     },
     Column {
         title: "ERROR",
         min: 20,
         max: 120,
-        drop_priority: 1,
+        drop_priority: 0,
         align_right: false,
         cell: |r, c| {
             if let Some(failed) = recent_failure(r, c) {
@@ -420,12 +435,15 @@ impl Screen for Tasks {
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
         let (cluster, table) = (cx.cluster, &self.table);
         let store = cluster.model.store();
-        let name = match self.scope(cx) {
+        let scope = self.scope(cx);
+        let short_name = |name: &str| {
+            let width = usize::from(area.width).saturating_sub(TITLE_OVERHEAD);
+            cluster.model.names.title(&text::clean(name), width)
+        };
+        let name = match &scope {
             TaskScope::All => "Tasks".to_owned(),
-            TaskScope::Service(id) => {
-                format!("Tasks of {}", text::clean(&cluster.service_name(&id)))
-            }
-            TaskScope::Node(id) => format!("Tasks on {}", text::clean(store.hostname(&id))),
+            TaskScope::Service(id) => format!("Tasks of {}", short_name(&cluster.service_name(id))),
+            TaskScope::Node(id) => format!("Tasks on {}", short_name(store.hostname(id))),
         };
         // A filter also searches folded tasks, so include them in the total.
         let total = if table.filter.is_empty() { table.rows().len() } else { table.total };
@@ -443,7 +461,13 @@ impl Screen for Tasks {
             let hidden = table.hidden_rows("tasks", SEARCH_FIELDS);
             return draw_empty(cluster, frame, inner, hidden, &empty_message);
         }
-        draw_rows_with_usage(cx, frame, inner, (table, COLUMNS), Some);
+        let mut columns = Vec::from_iter(COLUMNS.iter().map(|column| Column { ..*column }));
+        match scope {
+            TaskScope::Service(_) => columns[NAME_COLUMN].cell = slot_cell,
+            TaskScope::Node(_) => columns[NODE_COLUMN] = columns[NODE_COLUMN].on_request(),
+            TaskScope::All => {}
+        }
+        draw_rows_with_usage(cx, frame, inner, (table, &columns), Some);
     }
 
     fn sampled_subjects(&self, cx: Cx<'_>) -> Vec<Subject> {

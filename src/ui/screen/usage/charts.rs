@@ -85,7 +85,7 @@ pub(in crate::ui) fn draw(cluster: &Cluster, subject: &Subject, frame: &mut Fram
     let marks = marks(store, subject);
     let name = match subject {
         Subject::Other => "all tasks".to_owned(),
-        _ => text::clean(&store.name_of(subject)).into_owned(),
+        _ => cluster.model.names.in_message(&text::clean(&store.name_of(subject))),
     };
     for (metric, area) in arrange(area) {
         let (total, capacity) =
@@ -210,7 +210,7 @@ impl Chart<'_> {
         let limits = usage_chart::resample(&self.limits, plot.width.into());
         let max_limit = limits.iter().flatten().copied().reduce(f64::max);
         let scale = usage_chart::axis_scale(self.metric, &columns, max_limit);
-        let lines = usage_chart::area_chart(&columns, scale, plot.height.into());
+        let lines = usage_chart::chart(&columns, scale, columns.len(), plot.height.into());
         let row_of = |limit: f64| {
             let rows_above = (1.0 - limit / scale) * f64::from(plot.height);
             plot.y + (rows_above as u16).min(plot.height - 1)

@@ -6,7 +6,7 @@ use crate::{
     cluster::{Measurement, Metric, Subject, UsageTotal},
     config::Slot,
     ui::{
-        app::{cluster::Cluster, model::Model},
+        app::{cluster::Cluster, model::Model, sampling::Notice},
         chrome,
         screen::Cx,
         table::{
@@ -18,7 +18,7 @@ use crate::{
 };
 
 const CPU: &str = "CPU";
-pub(in crate::ui) const MEMORY: &str = "MEM";
+const MEMORY: &str = "MEM";
 /// The width of a value such as `≥123M`.
 const VALUE_WIDTH: usize = 5;
 /// The width of a limit such as `/128M`.
@@ -28,8 +28,6 @@ const SPARKLINE_STEPS: usize = 6;
 /// The number of rows that determine the scale of the sparklines, which is more than fit on screen.
 const MAX_SCALED_ROWS: usize = 100;
 const MIN_SPARKLINE_STEPS: usize = 3;
-/// The minimum width to which long text columns yield, so that usage displaces fewer columns.
-const MIN_TEXT_WIDTH: usize = 20;
 
 /// A table row whose tasks can be sampled.
 pub(in crate::ui) trait HasUsage {
@@ -42,7 +40,7 @@ pub(in crate::ui) const fn cpu_column<R: HasUsage>() -> Column<R> {
 }
 
 pub(in crate::ui) const fn memory_column<R: HasUsage>() -> Column<R> {
-    usage_column(MEMORY, 1, |r, m| cell(r, m, Metric::Memory), |r, m| key(r, m, Metric::Memory))
+    usage_column(MEMORY, 2, |r, m| cell(r, m, Metric::Memory), |r, m| key(r, m, Metric::Memory))
 }
 
 const fn usage_column<R>(
@@ -157,8 +155,8 @@ pub(in crate::ui) fn sampled_rows<'t, T: Row, R>(
     visible.iter().chain(all)
 }
 
-/// Draws a table that may have usage columns. They are left out until the first sample arrives. The
-/// reason for missing samples is drawn on the border below `inner`.
+/// Draws a table that may have usage columns. They are left out while they would be mostly unknown.
+/// The reason for missing samples is drawn on the border below `inner`.
 pub(in crate::ui) fn draw_rows_with_usage<'a, T: Row, R: 'a>(
     cx: Cx<'a>,
     frame: &mut Frame<'_>,
@@ -168,16 +166,18 @@ pub(in crate::ui) fn draw_rows_with_usage<'a, T: Row, R: 'a>(
 ) {
     let cluster = cx.cluster;
     let is_shown = shows_usage(cx, table, columns);
-    let has_values = is_shown && cluster.model.store().usage().has_samples();
-    let adjust = |column: &Column<R>| match (has_values, is_usage_column(column)) {
-        (true, _) => Column { min: column.min.min(MIN_TEXT_WIDTH), ..*column },
-        (false, true) => column.hidden(),
-        (false, false) => Column { ..*column },
+    let store = cluster.model.store();
+    let has_values = is_shown && store.usage().has_samples();
+    let adjust = |column: &Column<R>| match column.drop_priority {
+        _ if !is_usage_column(column) => Column { ..*column },
+        _ if !has_values => column.hidden(),
+        1.. if !store.has_cluster_usage() => column.on_request(),
+        _ => Column { ..*column },
     };
     let columns: Vec<Column<R>> = columns.iter().map(adjust).collect();
     chrome::draw_rows(cluster, frame, inner, (table, &columns, cx.focused), object);
     if is_shown {
-        draw_notice(cluster, frame, inner, cluster.sampling.notice(cluster.model.store()));
+        draw_notice(cluster, frame, inner, cluster.sampling.notice(&cluster.model));
     }
 }
 
@@ -186,12 +186,12 @@ pub(in crate::ui) fn draw_notice(
     cluster: &Cluster,
     frame: &mut Frame<'_>,
     inner: Rect,
-    notice: Option<String>,
+    notice: Option<Notice>,
 ) {
     let Some(notice) = notice else { return };
     let width = usize::from(inner.width.saturating_sub(2));
-    let notice = format!(" {} ", text::truncate(&text::clean(&notice), width));
+    let label = format!(" {} ", notice.fit(width));
     let area = Rect { y: inner.bottom(), height: 1, ..inner }.intersection(frame.area());
-    let area = Rect { width: area.width.min(text::width(&notice) as u16), ..area };
-    frame.render_widget(Line::styled(notice, cluster.style(Slot::Warn)), area);
+    let area = Rect { width: area.width.min(text::width(&label) as u16), ..area };
+    frame.render_widget(Line::styled(label, cluster.style(notice.slot)), area);
 }

@@ -64,7 +64,7 @@ fn tasks_cell(row: &UsageRow, model: &Model) -> Cell<'static> {
     let total = total(row, model, Metric::Memory);
     match total.sampled == total.running {
         true => Cell::text(total.running.to_string()),
-        false => Cell::new(format!("{}/{}", total.sampled, total.running), Slot::Warn),
+        false => Cell::dim(format!("{}/{}", total.sampled, total.running)),
     }
 }
 
@@ -94,7 +94,9 @@ fn reserved_key(row: &UsageRow, model: &Model, metric: Metric) -> Key<'static> {
 }
 
 fn rate_cell(row: &UsageRow, model: &Model, metric: Metric) -> Cell<'static> {
-    Cell::dim(total(row, model, metric).measurement.format(metric))
+    let measurement = total(row, model, metric).measurement;
+    let value = measurement.format(metric);
+    if measurement.current().is_some() { Cell::dim(value) } else { Cell::routine(value) }
 }
 
 /// Defines a right-aligned column whose cell and sort key depend on a metric.
@@ -166,7 +168,9 @@ impl ListKind for UsageKind {
         let rows = u16::try_from(cx.cluster.model.store().services().len()).unwrap_or(u16::MAX);
         let height = rows.saturating_add(TABLE_CHROME_HEIGHT).min(area.height * 3 / 5);
         let below = Rect { y: area.y + height, height: area.height - height, ..area };
-        let Some(row) = table.current().filter(|_| below.height >= charts::MIN_HEIGHT) else {
+        let has_charts =
+            below.height >= charts::MIN_HEIGHT && cx.cluster.model.store().usage().has_samples();
+        let Some(row) = table.current().filter(|_| has_charts) else {
             return area;
         };
         charts::draw(cx.cluster, &Self::subject(row), frame, below);

@@ -14,6 +14,7 @@ use crate::{
     triage::{Problem, RuleId},
     ui::{
         app::cluster::Cluster,
+        names::Names,
         screen::problems::format,
         widget::{big_text::BigText, text},
     },
@@ -58,7 +59,7 @@ pub(super) fn draw(all: &[Assessment<'_>], max_rows: u16, area: Rect, buf: &mut 
     if let Some((text, scale)) = large_named.or(large) {
         text.draw(scale, Rect { height: y - banner.y, ..banner }, buf, style);
     }
-    let caption = Line::raw(text::name(&caption, area.width.into())).centered();
+    let caption = Line::raw(text::truncate_words(&caption, area.width.into())).centered();
     caption.render(Rect { y, height: 1, ..area }.intersection(banner), buf);
 }
 
@@ -73,6 +74,18 @@ fn data_notice(assessment: &Assessment<'_>) -> Option<String> {
         (_, Some((list, age))) => Some(format!("{list} silent for {}", text::format_age(age))),
         _ if assessment.status == Status::Paused => Some("the display is paused".to_owned()),
         _ => cluster.model.live().unavailable().essential_summary(),
+    }
+}
+
+/// Returns a problem's text for one line. Unlike elsewhere, its object keeps the stack's prefix,
+/// unless the name would fill the line.
+fn summary(problem: &Problem, names: &Names, width: usize) -> String {
+    let object = names.in_message(&text::clean(&problem.object));
+    let has_long_message = text::width(&format::message(problem, names)) > width;
+    if has_long_message && !problem.brief.is_empty() && text::width(&object) < width {
+        object + &format::with_short_names(problem, &problem.brief, names)
+    } else {
+        format::fit_message(problem, names, width)
     }
 }
 
@@ -106,10 +119,16 @@ fn problem_lines(all: &[Assessment<'_>], width: usize, max_rows: usize) -> Vec<L
     items.extend(problems.into_iter().take(max_rows).map(|(cluster, problem)| {
         let now = cluster.model.now;
         let prefix = prefix(cluster);
-        let short = format::fit_message(problem, available.saturating_sub(text::width(&prefix)));
+        let names = &cluster.model.names;
+        let short = summary(problem, names, available.saturating_sub(text::width(&prefix)));
         let lead =
             format!("{} {:>4}", format::glyph(problem.severity), problem.since.format_age(now));
-        (format::slot(problem.severity), lead, prefix.clone() + &problem.message, prefix + &short)
+        (
+            format::slot(problem.severity),
+            lead,
+            prefix.clone() + &format::message(problem, names),
+            prefix + &short,
+        )
     }));
     let mut spare_rows = max_rows.saturating_sub(total);
     let mut lines = Vec::new();
@@ -124,7 +143,7 @@ fn problem_lines(all: &[Assessment<'_>], width: usize, max_rows: usize) -> Vec<L
             let short = text::clean(short);
             parts = vec![format!(
                 "{}{more}",
-                text::truncate(&short, available.saturating_sub(more.len()))
+                text::truncate_words(&short, available.saturating_sub(more.len()))
             )];
         }
         spare_rows -= parts.len().saturating_sub(1);

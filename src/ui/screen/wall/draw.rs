@@ -12,7 +12,7 @@ use ratatui::{
 use super::{
     Wall, banner, map, section,
     status::{Assessment, Status},
-    tiles::{Grid, Tile},
+    tiles::{Grid, Group, Tile},
     usage,
 };
 use crate::{
@@ -20,7 +20,7 @@ use crate::{
     triage::sites::site_tally,
     ui::{
         app::cluster::Cluster,
-        chrome::{draw_tiny, nodes_ready, tasks_running},
+        chrome::{draw_tiny, nodes_ready, services_healthy, tasks_running},
         screen::Cx,
         widget::text,
     },
@@ -109,7 +109,7 @@ fn draw_sections(
         let tiles =
             all.iter().map(|each| Tile::new(&each.cluster.settings.name, each.status, vec![]));
         let grid = Grid { appearance, area: strip, label_width: 0, is_outdated: false };
-        grid.draw_folded("", tiles.collect(), buf);
+        grid.draw_folded(&Group::new("", tiles.collect()), buf);
         area = rest;
     }
     let per_page = capacity(area).min(all.len());
@@ -140,7 +140,7 @@ fn draw_sections(
 
 /// Returns the name of a cluster, which is its manager's if the cluster is unnamed and alone.
 pub(super) fn cluster_name(cluster: &Cluster, open_clusters: usize) -> String {
-    let manager = &cluster.model.live().info().manager;
+    let manager = cluster.model.names.node(&cluster.model.live().info().manager);
     let is_named = open_clusters > 1 || cluster.settings.has_custom_name || manager.is_empty();
     text::clean(if is_named { &cluster.settings.name } else { manager }).into_owned()
 }
@@ -170,7 +170,10 @@ fn draw_heading(
     };
     let name = cluster_name(cluster, open_clusters);
     let line = Line::from(vec![
-        Span::styled(text::name(&name, (area.width / 3).into()), cluster.style(Slot::Title)),
+        Span::styled(
+            cluster.model.names.title(&name, (area.width * 2 / 3).into()),
+            cluster.style(Slot::Title),
+        ),
         Span::styled(format!("  {state}"), cluster.style(slot)),
     ]);
     let free = usize::from(area.width).saturating_sub(line.width() + 2);
@@ -183,7 +186,7 @@ fn draw_heading(
         .ratio()
         .map(|ratio| format!("sites {ratio}  "))
         .unwrap_or_default();
-    let (nodes, services) = (nodes_ready(store), assessment.healthy_services());
+    let (nodes, services) = (nodes_ready(store), services_healthy(cluster, store));
     let start = format!("{when}{sites}");
     let counts = format!("{start}nodes {nodes}  services {services}");
     let variants = [

@@ -1,6 +1,7 @@
 //! The wall: a read-only board for an unattended display, on which color and area show the state.
 
 mod alarm;
+mod bands;
 mod banner;
 mod draw;
 mod map;

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use ratatui::{
     buffer::Buffer,
     layout::{Constraint, Layout, Rect},
-    text::Line,
+    text::{Line, Span},
     widgets::Widget,
 };
 
 use super::{
+    bands::{Bands, LABEL_WIDTH, Stack, Tiles},
     status::{Assessment, Status},
     tiles::{Grid, Group, Tile},
 };
@@ -30,8 +31,6 @@ use crate::{
     },
 };
 
-/// The width of the labels at the left, including their gap. Long stack names can widen it.
-const LABEL_WIDTH: u16 = 10;
 const HOUR_NANOS: i64 = 3_600_000_000_000;
 /// The chart's scale never gets finer than this, so that a single failure is a small bar.
 const MIN_CHART_MAX: u32 = 4;
@@ -42,67 +41,49 @@ pub(super) fn draw(assessment: &Assessment<'_>, area: Rect, buf: &mut Buffer) {
     if cluster.connection().last_update.is_none() {
         return draw_notice(cluster, "no data yet", area, buf);
     }
-    let longest_stack = store.services().filter_map(|s| s.stack.as_deref()).map(text::width).max();
-    let max_label_width = usize::from((area.width / 10).max(LABEL_WIDTH));
-    let label_width = (longest_stack.unwrap_or(0) + 1).clamp(LABEL_WIDTH.into(), max_label_width);
-    let grid = |area| Grid {
+    let chart_height = match area.height {
+        ..12 => 1,
+        12..20 => 2,
+        20..36 => 3,
+        _ => 4,
+    };
+    let [body, chart] =
+        Layout::vertical([Constraint::Fill(1), Constraint::Length(chart_height)]).areas(area);
+    // A wall of gray tiles would say no more than their number.
+    let has_tested_site = assessment.sites.iter().any(|(_, state)| *state != SiteState::Untested);
+    let tested_sites = assessment.sites.iter().filter(|_| has_tested_site);
+    let site_tiles = tested_sites.map(|(site, state)| site_tile(assessment, site, *state));
+    let nodes_message = unavailable_message(cluster, StatePart::Nodes);
+    let node_tiles = if nodes_message.is_some() { Vec::new() } else { node_tiles(assessment) };
+    let tiles = Tiles {
+        sites: (!assessment.sites.is_empty()).then(|| Group::new("sites", site_tiles.collect())),
+        stacks: stacks(assessment),
+        nodes: Group::new("nodes", node_tiles),
+    };
+    let grid = Grid {
         appearance: &cluster.settings.appearance,
-        area,
-        label_width: label_width as u16,
+        area: body,
+        label_width: LABEL_WIDTH,
         is_outdated: assessment.status.is_outdated(),
     };
-    let (node_height, chart_height) = match area.height {
-        ..10 => (1, 1),
-        10..12 => (2, 1),
-        12..20 => (2, 2),
-        20..36 => (3, 3),
-        _ => (4, 4),
-    };
-    let node_rows = store.nodes().len().div_ceil((area.width / 20).max(1).into());
-    let node_height = node_rows.min((area.height / 5).into()).max(node_height) as u16;
-    let site_height = match area.height {
-        _ if assessment.sites.is_empty() => 0,
-        ..5 => 0,
-        5..12 => 1,
-        12..20 => 3,
-        20..36 => 4,
-        _ => 6,
-    };
-    let heights = [
-        site_height.into(),
-        Constraint::Fill(1),
-        node_height.into(),
-        Constraint::Length(chart_height),
-    ];
-    let [sites, services, nodes, chart] = Layout::vertical(heights).areas(area);
-    if !sites.is_empty() {
-        let tiles =
-            assessment.sites.iter().map(|(site, state)| site_tile(assessment, site, *state));
-        grid(sites).draw_folded("sites", tiles.collect(), buf);
-    }
+    let bands = Bands::new(&tiles, grid);
+    bands.draw(&tiles, buf);
 
-    let unavailable = |part| unavailable_message(cluster, part);
-    if store.services().len() > 0 {
-        draw_services(assessment, &grid(services), buf);
-    } else {
-        let message = unavailable(StatePart::Services).unwrap_or("no services".into());
-        draw_notice(cluster, &message, services, buf);
+    if !has_tested_site {
+        let label = format!("{:>1$} ", "sites", usize::from(bands.label_width()) - 1);
+        let count = format!(" {} not tested", assessment.sites.len());
+        let label = Span::styled(label, cluster.style(Slot::Title));
+        Line::from(vec![label, Span::styled(count, cluster.style(Slot::Dim))])
+            .render(bands.sites_area, buf);
     }
-    if let Some(message) = unavailable(StatePart::Nodes) {
-        draw_notice(cluster, &format!("nodes {message}"), nodes, buf);
-    } else {
-        let mut all: Vec<&Node> = store.nodes().collect();
-        all.shared_sort_by(|a, b| natural_cmp(&a.hostname, &b.hostname));
-        let mut shares = Vec::from_iter(all.iter().map(|node| shares_of(cluster, node)));
-        drop_idle_meters(&mut shares);
-        let tiles = all
-            .into_iter()
-            .zip(shares)
-            .map(|(node, shares)| node_tile(assessment, node, shares))
-            .collect();
-        grid(nodes).draw_folded("nodes", tiles, buf);
+    if store.services().len() == 0 {
+        let message = unavailable_message(cluster, StatePart::Services);
+        draw_notice(cluster, &message.unwrap_or("no services".into()), bands.services_area, buf);
     }
-    draw_last_hour(cluster, label_width as u16, chart, buf);
+    if let Some(message) = nodes_message {
+        draw_notice(cluster, &format!("nodes {message}"), bands.nodes_area, buf);
+    }
+    draw_last_hour(cluster, bands.label_width(), chart, buf);
 }
 
 fn draw_notice(cluster: &Cluster, message: &str, area: Rect, buf: &mut Buffer) {
@@ -110,50 +91,30 @@ fn draw_notice(cluster: &Cluster, message: &str, area: Rect, buf: &mut Buffer) {
     Line::styled(message, cluster.style(Slot::Dim)).centered().render(middle, buf);
 }
 
-/// Draws the services in the most detailed arrangement that fits.
-fn draw_services(assessment: &Assessment<'_>, grid: &Grid<'_>, buf: &mut Buffer) {
+/// Returns the tiles of the services by stack. The services without a stack come last.
+fn stacks(assessment: &Assessment<'_>) -> Vec<Stack> {
     let mut all: Vec<&Service> = assessment.cluster.model.live().services().collect();
     all.shared_sort_by(|a, b| natural_cmp(&a.name, &b.name));
-    let mut by_stack: BTreeMap<_, Vec<Tile>> = BTreeMap::new();
+    let mut by_stack: BTreeMap<String, Vec<Tile>> = BTreeMap::new();
     for service in all {
-        let key = text::clean(service.stack.as_deref().unwrap_or(""));
-        by_stack.entry(key).or_default().push(service_tile(assessment, service));
+        let name = text::clean(service.stack.as_deref().unwrap_or("")).into_owned();
+        by_stack.entry(name).or_default().push(service_tile(assessment, service));
     }
-    let mut stacks: Vec<(&str, &Vec<Tile>)> =
-        (by_stack.iter()).map(|(stack, tiles)| (&**stack, tiles)).collect();
-    stacks.shared_sort_by(|(a, _), (b, _)| a.is_empty().cmp(&b.is_empty()).then(natural_cmp(a, b)));
-    let no_stack = if stacks.len() > 1 { "no stack" } else { "services" };
-    let label = |stack: &str| if stack.is_empty() { no_stack } else { stack }.to_owned();
-    let expand = |(stack, tiles): &(&str, &Vec<Tile>)| {
-        let prefix = format!("{stack}_");
-        let shorten = |tile: &Tile| {
-            let name = tile.name.strip_prefix(&prefix).filter(|_| !stack.is_empty());
-            Tile { name: name.unwrap_or(&tile.name).to_owned(), ..tile.clone() }
-        };
-        Group { label: label(stack), tiles: tiles.iter().map(shorten).collect() }
-    };
-    let collapse = |(stack, tiles): &(&str, &Vec<Tile>)| Tile::summary(&label(stack), tiles.iter());
-    let group = |label: &str, tiles| Group { label: label.to_owned(), tiles };
-    let services = || stacks.iter().flat_map(|(_, tiles)| tiles.iter());
-    if grid.draw(&stacks.iter().map(expand).collect::<Vec<_>>(), buf)
-        || grid.draw(&[group("services", services().cloned().collect())], buf)
-    {
-        return;
-    }
-    let (unhealthy, healthy): (Vec<_>, Vec<_>) =
-        stacks.iter().partition(|(_, tiles)| tiles.iter().any(Tile::is_unhealthy));
-    let mut groups: Vec<Group> = unhealthy.iter().map(expand).collect();
-    groups.push(group("stacks", healthy.iter().map(collapse).collect()));
-    if grid.draw(&groups, buf) {
-        return;
-    }
-    let groups = [
-        group("services", services().filter(|tile| tile.is_unhealthy()).cloned().collect()),
-        group("stacks", stacks.iter().map(collapse).collect()),
-    ];
-    if !grid.draw(&groups, buf) {
-        grid.draw_folded("services", services().cloned().collect(), buf);
-    }
+    let mut stacks =
+        Vec::from_iter(by_stack.into_iter().map(|(name, tiles)| Stack { name, tiles }));
+    stacks.shared_sort_by(|a, b| {
+        a.name.is_empty().cmp(&b.name.is_empty()).then_with(|| natural_cmp(&a.name, &b.name))
+    });
+    stacks
+}
+
+fn node_tiles(assessment: &Assessment<'_>) -> Vec<Tile> {
+    let cluster = assessment.cluster;
+    let mut all: Vec<&Node> = cluster.model.live().nodes().collect();
+    all.shared_sort_by(|a, b| natural_cmp(&a.hostname, &b.hostname));
+    let mut shares = Vec::from_iter(all.iter().map(|node| shares_of(cluster, node)));
+    drop_idle_meters(&mut shares);
+    all.into_iter().zip(shares).map(|(node, shares)| node_tile(assessment, node, shares)).collect()
 }
 
 fn site_tile(assessment: &Assessment<'_>, site: &Site, state: SiteState) -> Tile {
@@ -174,7 +135,7 @@ fn site_tile(assessment: &Assessment<'_>, site: &Site, state: SiteState) -> Tile
     };
     let label =
         if state <= SiteState::Slow { state.id().to_uppercase() } else { state.id().to_owned() };
-    Tile { state: label, ..Tile::new(&site.address, assessment.site(site, state), details) }
+    Tile::new(&site.address, assessment.site(site, state), details).with_state(label)
 }
 
 fn service_tile(assessment: &Assessment<'_>, service: &Service) -> Tile {
@@ -231,9 +192,13 @@ fn node_tile(assessment: &Assessment<'_>, node: &Node, shares: Shares) -> Tile {
         details.extend(shares[1].1.map(|memory| format!("mem {:.0}%", memory * 100.0)));
         details.push(pluralize(store.node_tally(&node.id).running, "task", "tasks"));
     }
-    let tile = Tile::new(&node.hostname, assessment.node(node), details);
+    let tile = Tile::new(
+        assessment.cluster.model.names.node(&node.hostname),
+        assessment.node(node),
+        details,
+    );
     match condition(node).filter(|_| tile.status == Status::Inactive) {
-        Some(availability) => Tile { state: text::clean(availability).to_uppercase(), ..tile },
+        Some(availability) => tile.with_state(text::clean(availability).to_uppercase()),
         None => tile.marked(assessment.causes.contains(&Subject::Node(node.id.clone()))),
     }
 }
@@ -298,6 +263,8 @@ fn draw_last_hour(cluster: &Cluster, label_width: u16, area: Rect, buf: &mut Buf
         let age = text::format_age(change.at.age(now));
         parts.push(format!("▲ {age} ago: {} {}", change.name, change.description()));
     }
-    let summary = text::truncate(&text::clean(&parts.join("  ")), legend.width.into()).into_owned();
+    let summary =
+        cluster.model.names.fit_message(&text::clean(&parts.join("  ")), legend.width.into());
+    let summary = text::truncate_words(&summary, legend.width.into());
     Line::styled(summary, cluster.style(Slot::Dim)).render(legend, buf);
 }

@@ -291,16 +291,6 @@ impl<'a> Assessment<'a> {
         }
     }
 
-    /// Formats the number of services whose tiles are healthy, and the number of all services.
-    pub fn healthy_services(&self) -> String {
-        let store = self.cluster.model.live();
-        let healthy = store.services().filter(|s| self.service(s).level() <= Level::Busy);
-        match store.services_known() && store.tasks_known() {
-            true => format!("{}/{}", healthy.count(), store.services().len()),
-            false => "?".into(),
-        }
-    }
-
     pub fn node(&self, node: &Node) -> Status {
         match self.subjects.get(&Subject::Node(node.id.clone())) {
             Some(status) => *status,

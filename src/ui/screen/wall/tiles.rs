@@ -1,4 +1,5 @@
-//! Filled tiles, arranged in labeled groups that grow to fill an area.
+//! Filled tiles, arranged in labeled groups that grow to fill an area. A layout fits only
+//! if every name is whole.
 
 use std::cmp::Reverse;
 
@@ -16,6 +17,7 @@ use crate::{
     sort::SharedSort,
     ui::{
         app::Appearance,
+        names::{NameKind, Names},
         widget::{big_text::BigText, text},
     },
 };
@@ -26,8 +28,8 @@ const MIN_WIDTH: u16 = 17;
 const MIN_TALL_WIDTH: u16 = 13;
 /// From this height on, including the gap, a tile has its state below its name.
 const TALL: u16 = 3;
-/// The width of a label such as `CRASHING`, with its glyph and the gaps around it.
-const STATE_WIDTH: u16 = 10;
+/// The width of a tile's padding and of the gap after it.
+const TILE_OVERHEAD: usize = 3;
 const MAX_NAME_SCALE: u16 = 2;
 
 /// A service, a node, a cluster, or a summary of several.
@@ -40,26 +42,47 @@ pub(super) struct Tile {
     pub state: String,
     /// Further facts such as task counts, longest first. The first one that fits is shown.
     pub details: Vec<String>,
+    /// Whether the tile stands for several objects. Its state then has a count, and is always shown.
+    is_summary: bool,
 }
 
 impl Tile {
     pub fn new(name: &str, status: Status, details: Vec<String>) -> Self {
         let state = if status == Status::Ok { "" } else { status.label() };
-        Self { name: text::clean(name).into_owned(), status, state: state.into(), details }
+        let name = text::clean(name).into_owned();
+        Self { name, status, state: state.into(), details, is_summary: false }
     }
 
-    /// Creates one tile for all of `tiles`, with their worst status.
-    pub fn summary<'t>(name: &str, tiles: impl Iterator<Item = &'t Self> + Clone) -> Self {
-        let statuses = tiles.map(|tile| tile.status);
-        let worst = statuses.clone().max_by_key(|status| status.rank()).unwrap_or(Status::Ok);
-        let count = statuses.filter(|status| status.label() == worst.label()).count();
-        match worst {
-            Status::Ok => Self::new(name, worst, vec![format!("{count} ok")]),
-            _ => Self {
-                state: format!("{count} {}", worst.label()),
-                ..Self::new(name, worst, vec![])
-            },
-        }
+    fn worst<'t>(tiles: &[&'t Self]) -> Option<&'t Self> {
+        tiles.iter().copied().max_by_key(|tile| tile.status.rank())
+    }
+
+    /// Creates the tile of a stack, which has the worst status of its services and counts those
+    /// without a problem.
+    pub fn of_stack(name: &str, services: &[&Self]) -> Self {
+        let status = Self::worst(services).map_or(Status::Ok, |tile| tile.status);
+        let healthy = services.iter().filter(|tile| !tile.is_unhealthy()).count();
+        let state = if healthy == services.len() {
+            healthy.to_string()
+        } else {
+            format!("{healthy}/{}", services.len())
+        };
+        Self { state, is_summary: true, ..Self::new(name, status, Vec::new()) }
+    }
+
+    /// Creates one tile in place of `tiles`, which counts those that have the worst status.
+    fn in_place_of(name: &str, tiles: &[&Self]) -> Self {
+        let status = Self::worst(tiles).map_or(Status::Ok, |tile| tile.status);
+        let count = tiles.iter().filter(|tile| tile.status.label() == status.label()).count();
+        let state = match status {
+            Status::Ok => "ok".to_owned(),
+            _ => format!("{count} {}", status.label()),
+        };
+        Self { state, is_summary: true, ..Self::new(name, status, Vec::new()) }
+    }
+
+    pub fn with_state(self, state: String) -> Self {
+        Self { state, ..self }
     }
 
     /// Marks the tile as the cause of an outage, if `is_cause` is true.
@@ -71,11 +94,35 @@ impl Tile {
         self.status.level() > Level::Busy
     }
 
-    /// Returns the glyph, the state and as much detail as fits in `width`.
+    /// Returns true if the object keeps a tile of its own when others are only counted.
+    pub fn is_notable(&self) -> bool {
+        self.status != Status::Ok
+    }
+
+    /// Returns the width of the glyph and the state.
+    fn state_width(&self) -> usize {
+        if self.state.is_empty() { 1 } else { text::width(&self.state) + 2 }
+    }
+
+    /// Returns the width that the tile needs on one line, including its gap. The state can be left
+    /// out, because the color and the glyph remain.
+    fn line_width(&self, has_state: bool) -> usize {
+        let caption = if has_state || self.is_summary { self.state_width() } else { 1 };
+        text::width(&self.name) + 1 + caption + TILE_OVERHEAD
+    }
+
+    /// Returns the width that the tile needs with its state below its name, including its gap.
+    fn tall_width(&self) -> usize {
+        // A long state, such as `SITE DOWN`, may use the padding.
+        (text::width(&self.name) + TILE_OVERHEAD).max(self.state_width() + 1)
+    }
+
+    /// Returns the glyph, and as much of the state and the details as fits in `width`.
     fn caption(&self, glyph: &str, width: usize) -> String {
         let state = format!("{glyph} {}", self.state).trim_end().to_owned();
-        let mut captions = self.details.iter().map(|detail| format!("{state} {detail}"));
-        captions.find(|caption| text::width(caption) <= width).unwrap_or(state)
+        let detailed = self.details.iter().map(|detail| format!("{state} {detail}"));
+        let mut captions = detailed.chain([state.clone()]);
+        captions.find(|caption| text::width(caption) <= width).unwrap_or(glyph.to_owned())
     }
 }
 
@@ -85,10 +132,17 @@ pub(super) struct Group {
     pub tiles: Vec<Tile>,
 }
 
+impl Group {
+    pub fn new(label: &str, tiles: Vec<Tile>) -> Self {
+        Self { label: label.to_owned(), tiles }
+    }
+}
+
 /// The parts of groups that share a row, each with its label.
 type Row<'g> = Vec<(&'g str, &'g [Tile])>;
 
 /// Where and how tiles are drawn.
+#[derive(Clone, Copy)]
 pub(super) struct Grid<'a> {
     pub appearance: &'a Appearance,
     /// The area, including the labels.
@@ -104,8 +158,19 @@ impl Grid<'_> {
         (self.area.width + 1).saturating_sub(self.label_width)
     }
 
-    /// Breaks `groups` into rows of at most `columns` tiles. Small groups share a row.
-    fn rows<'g>(&self, groups: &'g [Group], columns: usize) -> Vec<Row<'g>> {
+    /// Breaks `groups` into rows of at most `columns` tiles, which line up like a table.
+    fn dense_rows<'g>(&self, groups: &'g [Group], columns: usize) -> Vec<Row<'g>> {
+        let mut rows = Vec::new();
+        for Group { label, tiles } in groups {
+            let labels = std::iter::once(label.as_str()).chain(std::iter::repeat(""));
+            rows.extend(labels.zip(tiles.chunks(columns)).map(|part| vec![part]));
+        }
+        rows
+    }
+
+    /// Like [`Self::dense_rows`], for tall tiles. A group's rows have about the same number of
+    /// tiles, and small groups share a row.
+    fn balanced_rows<'g>(&self, groups: &'g [Group], columns: usize) -> Vec<Row<'g>> {
         let mut rows: Vec<Row<'g>> = Vec::new();
         let mut free = 0;
         for Group { label, tiles } in groups.iter().filter(|group| !group.tiles.is_empty()) {
@@ -135,18 +200,39 @@ impl Grid<'_> {
         widths.min().unwrap_or(0) as u16
     }
 
+    /// Returns the width that `measure` gives the widest tile, but no more than a whole row.
+    fn widest(&self, groups: &[Group], measure: fn(&Tile) -> usize) -> u16 {
+        let widths = groups.iter().flat_map(|group| &group.tiles).map(measure);
+        widths.max().unwrap_or(0).min(self.width().into()) as u16
+    }
+
+    /// Returns the fewest rows in which every tile of `groups` has its whole name.
+    pub fn min_height(&self, groups: &[Group]) -> u16 {
+        let needed = self.widest(groups, |tile| tile.line_width(false)).max(MIN_WIDTH);
+        let layouts = (1..=self.width() / needed).rev().map(|n| self.dense_rows(groups, n.into()));
+        let mut fitting = layouts.filter(|rows| rows.is_empty() || self.tile_width(rows) >= needed);
+        fitting.next().map_or(u16::MAX, |rows| u16::try_from(rows.len()).unwrap_or(u16::MAX))
+    }
+
     /// Returns the rows that give the tiles the best shape, and the scale of the names. All names
     /// have the same scale, so that none seems more important. Returns `None` if no layout fits.
     fn arrange<'g>(&self, groups: &'g [Group]) -> Option<(Vec<Row<'g>>, u16)> {
         let names = || groups.iter().flat_map(|group| &group.tiles).map(|tile| &tile.name);
         let longest = names().map(|name| text::width(name)).max().unwrap_or(0).clamp(6, 30) as u16;
+        let tall_width = self.widest(groups, Tile::tall_width).max(MIN_TALL_WIDTH);
+        let line_width = self.widest(groups, |tile| tile.line_width(false)).max(MIN_WIDTH);
+        let width_with_states = self.widest(groups, |tile| tile.line_width(true));
         let layouts = (1..=self.width() / MIN_TALL_WIDTH).rev().filter_map(|columns| {
-            let rows = self.rows(groups, columns.into());
-            let height = (usize::from(self.area.height) / rows.len().max(1)) as u16;
+            let height_of =
+                |rows: &[Row<'_>]| (usize::from(self.area.height) / rows.len().max(1)) as u16;
+            let mut rows = self.balanced_rows(groups, columns.into());
+            if height_of(&rows) < TALL || self.tile_width(&rows) < tall_width {
+                rows = self.dense_rows(groups, columns.into());
+            }
+            let height = height_of(&rows);
             let width = self.tile_width(&rows);
-            let (min_width, extra) =
-                if height < TALL { (MIN_WIDTH, STATE_WIDTH) } else { (MIN_TALL_WIDTH, 3) };
-            if height == 0 || width < min_width {
+            let is_tall = height >= TALL;
+            if height == 0 || width < line_width && !(is_tall && width >= tall_width) {
                 return None;
             }
             let shrink = |scale: u16, name: &String| {
@@ -156,30 +242,45 @@ impl Grid<'_> {
             };
             let scale = names().try_fold(MAX_NAME_SCALE, shrink).unwrap_or(0);
             let shape = (width * 4 / longest).min(height * 4);
-            Some(((width >= longest + extra, scale, shape, height), rows))
+            let has_states = is_tall || width >= width_with_states;
+            Some(((has_states, scale, shape, height), rows))
         });
         layouts.max_by_key(|(score, _)| *score).map(|((_, scale, ..), rows)| (rows, scale))
     }
 
-    /// Draws one group. If its tiles don't fit, the healthiest are merged into one.
-    pub fn draw_folded(&self, label: &str, mut tiles: Vec<Tile>, buf: &mut Buffer) {
-        let capacity = usize::from(self.width() / MIN_WIDTH) * usize::from(self.area.height);
-        if tiles.len() > capacity {
-            let mut order: Vec<_> = tiles.into_iter().enumerate().collect();
-            order.shared_sort_by_key(|(_, tile)| {
-                Reverse(tile.is_unhealthy().then(|| tile.status.rank()))
-            });
-            let rest = order.split_off(capacity.saturating_sub(1));
-            order.shared_sort_by_key(|(index, _)| *index);
-            let rest = Tile::summary(&format!("+{}", rest.len()), rest.iter().map(|(_, t)| t));
-            tiles = order.into_iter().map(|(_, tile)| tile).chain([rest]).collect();
+    /// Returns `group` if it fits in `height` rows. Otherwise, as many of its notable tiles as fit
+    /// remain, and one tile counts the others.
+    pub fn fold(&self, group: &Group, height: u16) -> Group {
+        let fits = |group: &Group| self.min_height(std::slice::from_ref(group)) <= height;
+        if fits(group) {
+            return Group::new(&group.label, group.tiles.clone());
         }
-        self.draw(&[Group { label: label.to_owned(), tiles }], buf);
+        let mut worst_first: Vec<(usize, &Tile)> = group.tiles.iter().enumerate().collect();
+        worst_first.shared_sort_by_key(|(_, tile)| Reverse(tile.status.rank()));
+        let keeping = |count: usize| {
+            let mut kept = worst_first[..count].to_vec();
+            kept.shared_sort_by_key(|(index, _)| *index);
+            let others: Vec<&Tile> = worst_first[count..].iter().map(|(_, tile)| *tile).collect();
+            let name = format!("{} {}", if count == 0 { "all" } else { "other" }, others.len());
+            let tiles = kept.into_iter().map(|(_, tile)| tile.clone());
+            Group::new(&group.label, tiles.chain([Tile::in_place_of(&name, &others)]).collect())
+        };
+        let capacity = usize::from(self.width() / MIN_WIDTH) * usize::from(height);
+        let notable = group.tiles.iter().filter(|tile| tile.is_notable()).count();
+        let counts: Vec<usize> = (1..=notable.min(capacity).min(group.tiles.len() - 1)).collect();
+        keeping(counts.partition_point(|count| fits(&keeping(*count))))
     }
 
-    /// Draws `groups`. Returns false, and draws nothing, if they don't fit.
-    pub fn draw(&self, groups: &[Group], buf: &mut Buffer) -> bool {
-        let Some((rows, scale)) = self.arrange(groups) else { return false };
+    /// Draws one group, folded as far as necessary.
+    pub fn draw_folded(&self, group: &Group, buf: &mut Buffer) {
+        if !group.tiles.is_empty() {
+            self.draw(&[self.fold(group, self.area.height)], buf);
+        }
+    }
+
+    /// Draws `groups`, unless they don't fit.
+    pub fn draw(&self, groups: &[Group], buf: &mut Buffer) {
+        let Some((rows, scale)) = self.arrange(groups) else { return };
         // All tiles have the same size, so that none seems more important.
         let (tile_width, height) = (self.tile_width(&rows), self.area.height / rows.len() as u16);
         let mut places = Vec::new();
@@ -187,9 +288,8 @@ impl Grid<'_> {
             let (mut x, y) = (self.area.x, self.area.y + index as u16 * height);
             for (label, tiles) in row {
                 let width = self.label_width.saturating_sub(1);
-                let label = text::name(label, width.into());
                 let place = Rect::new(x, y + height.saturating_sub(2) / 2, width, 1);
-                Line::styled(label, self.appearance.theme.style(Slot::Title))
+                Line::styled(*label, self.appearance.theme.style(Slot::Title))
                     .right_aligned()
                     .render(place, buf);
                 x += self.label_width;
@@ -200,17 +300,18 @@ impl Grid<'_> {
                 x += 1;
             }
         }
+        // Only a name that is wider than a whole row is cut.
         let names: Vec<&str> = places.iter().map(|(tile, _)| &*tile.name).collect();
-        let reserved = if height < TALL { 7 } else { 2 };
-        let names = text::shorten_names(&names, tile_width.saturating_sub(reserved + 1).into());
+        let reserved = TILE_OVERHEAD + if height < TALL { 2 } else { 0 };
+        let name_width = usize::from(tile_width).saturating_sub(reserved);
+        let names = Names::default().fit_all(NameKind::Object, &names, name_width);
         for ((tile, area), name) in places.iter().zip(&names) {
             self.draw_tile(tile, name, scale, *area, buf);
         }
-        true
     }
 
     /// Draws a tile in `area`, whose last row is mostly a gap unless it is the only one.
-    fn draw_tile(&self, tile: &Tile, short_name: &str, scale: u16, area: Rect, buf: &mut Buffer) {
+    fn draw_tile(&self, tile: &Tile, name: &str, scale: u16, area: Rect, buf: &mut Buffer) {
         let (theme, level) = (&self.appearance.theme, tile.status.level());
         let level = if self.is_outdated { Level::Unknown } else { level };
         let (fill, glyph) = (level.fill(theme), level.glyph());
@@ -229,15 +330,9 @@ impl Grid<'_> {
         let bold = bold.add_modifier(Modifier::BOLD);
         let inner = Rect { x: body.x + 1, width: body.width - 2, ..body };
         let width = usize::from(inner.width);
-        let fit = |max| if text::width(&tile.name) <= max { &tile.name } else { short_name };
         if area.height < TALL {
-            let caption = tile.caption(glyph, width.saturating_sub(text::width(short_name) + 1));
-            let max = width.saturating_sub(text::width(&caption) + 1);
-            // The name matters more than the word, because the color and the glyph remain.
-            let is_cramped = max < text::width(short_name).min(8);
-            let (caption, max) =
-                if is_cramped { (glyph.into(), width - 2) } else { (caption, max) };
-            Line::styled(text::name(fit(max), max), bold).render(Rect { height: 1, ..inner }, buf);
+            let caption = tile.caption(glyph, width.saturating_sub(text::width(name) + 1));
+            Line::styled(name, bold).render(Rect { height: 1, ..inner }, buf);
             return Line::raw(caption).right_aligned().render(inner, buf);
         }
         let name_rows = BigText::rows(scale).max(1);
@@ -246,10 +341,11 @@ impl Grid<'_> {
         let name_area = Rect { y, height: name_rows, ..inner };
         match BigText::new(&tile.name).filter(|_| scale > 0) {
             Some(name) => name.draw(scale, name_area, buf, bold),
-            None => Line::styled(fit(width), bold).centered().render(name_area, buf),
+            None => Line::styled(name, bold).centered().render(name_area, buf),
         }
         let y = name_area.bottom().min(inner.bottom() - 1);
-        // A long state, such as `SITE DOWN`, may need the padding of a narrow tile.
-        Line::raw(tile.caption(glyph, width)).centered().render(Rect { y, height: 1, ..body }, buf);
+        Line::raw(tile.caption(glyph, width.max(tile.state_width())))
+            .centered()
+            .render(Rect { y, height: 1, ..body }, buf);
     }
 }

@@ -12,24 +12,38 @@ use crate::{
     cluster::{Measurement, Metric, Subject, UsageTotal},
     config::Slot,
     sort::SharedSort,
-    ui::{app::cluster::Cluster, screen::usage::columns::color, widget::text},
+    ui::{app::cluster::Cluster, names::NameKind, screen::usage::columns::color, widget::text},
 };
 
 const ONE_CORE_PERCENT: f64 = 100.0;
 const VALUE_WIDTH: usize = 7;
-const MAX_NAME_WIDTH: usize = 28;
+const MIN_BAR_WIDTH: usize = 6;
+const GAP: u16 = 3;
 
 pub(super) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
-    let notice = cluster.sampling.notice(cluster.model.store());
+    let notice = cluster.sampling.notice(&cluster.model);
     let notice_height = Constraint::Length(u16::from(notice.is_some()));
     let [body, footer] = Layout::vertical([Constraint::Fill(1), notice_height]).areas(area);
-    let [left, right] = Layout::horizontal([Constraint::Fill(1); 2]).spacing(3).areas(body);
+    let services = cluster.model.store().services();
+    let longest = services.map(|service| text::width(&service.name)).max().unwrap_or(0);
+    let half = usize::from(body.width.saturating_sub(GAP) / 2);
+    let halves = [Constraint::Fill(1); 2];
+    // The rankings are side by side only if the names are whole there.
+    let [left, right] = if longest <= max_name_width(half) {
+        Layout::horizontal(halves).spacing(GAP).areas(body)
+    } else {
+        Layout::vertical(halves).spacing(1).areas(body)
+    };
     draw_ranking(cluster, frame, left, "Memory", Metric::Memory);
     draw_ranking(cluster, frame, right, "CPU", Metric::Cpu);
     if let Some(notice) = notice {
-        let notice = text::truncate(&text::clean(&notice), footer.width.into()).into_owned();
-        frame.render_widget(Line::styled(notice, cluster.style(Slot::Warn)), footer);
+        let line = Line::styled(notice.fit(footer.width.into()), cluster.style(notice.slot));
+        frame.render_widget(line, footer);
     }
+}
+
+fn max_name_width(ranking_width: usize) -> usize {
+    ranking_width.saturating_sub(VALUE_WIDTH + 1 + MIN_BAR_WIDTH)
 }
 
 /// Draws the services with the highest value of `metric`, each with a bar relative to the first.
@@ -49,16 +63,18 @@ fn draw_ranking(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect, title: &st
     let names: Vec<_> = ranking.iter().map(|(name, _)| text::clean(name)).collect();
     let names: Vec<&str> = names.iter().map(|name| &**name).collect();
     let longest = names.iter().map(|name| text::width(name)).max().unwrap_or(0);
-    let name_width = longest.min(MAX_NAME_WIDTH).min(usize::from(area.width) / 2);
+    let name_width = longest.min(max_name_width(area.width.into()));
     let bar_width = usize::from(area.width).saturating_sub(name_width + VALUE_WIDTH + 1);
     let mut lines = vec![Line::styled(title, cluster.style(Slot::Title)), Line::default()];
-    for (name, (_, total)) in text::shorten_names(&names, name_width).iter().zip(&ranking) {
+    for (name, (_, total)) in
+        cluster.model.names.fit_all(NameKind::Object, &names, name_width).iter().zip(&ranking)
+    {
         let share = total.measurement.current().filter(|_| max > 0.0).map_or(0.0, |n| n / max);
         let value = format!("{:>VALUE_WIDTH$} ", total.measurement.format(metric));
         let slot = color(total);
         let bar_slot = if slot == Slot::Text { Slot::Info } else { slot };
         lines.push(Line::from(vec![
-            Span::styled(pad(name, name_width), cluster.style(slot)),
+            Span::styled(text::pad(name, name_width), cluster.style(slot)),
             Span::styled(value, cluster.style(slot).add_modifier(Modifier::BOLD)),
             Span::styled(
                 "▇".repeat((share * bar_width as f64).round() as usize),
@@ -71,8 +87,4 @@ fn draw_ranking(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect, title: &st
         }
     }
     draw_lines(frame.buffer_mut(), area, lines);
-}
-
-fn pad(name: &str, width: usize) -> String {
-    format!("{name}{}", " ".repeat(width.saturating_sub(text::width(name))))
 }

@@ -66,20 +66,20 @@ impl PageBuilder<'_> {
             let can_move = store
                 .nodes()
                 .any(|other| other.id != loss.node && crate::cluster::is_eligible(s, other));
-            let until = if can_move { "Swarm reschedules the rest" } else { "that node returns" };
-            self.field(
-                "redundancy",
-                format!(
-                    "{node} runs {} of {} tasks. If it fails, {} left until {until}.",
-                    loss.lost,
-                    loss.lost + loss.remaining,
-                    if loss.remaining == 1 {
-                        "1 is".into()
-                    } else {
-                        format!("{} are", loss.remaining)
-                    }
+            let remaining = pluralize(loss.remaining, "task is", "tasks are");
+            let until = if can_move { "Swarm starts replacements" } else { "that node returns" };
+            let total = loss.lost + loss.remaining;
+            let sentence = match (total, loss.remaining) {
+                (1, _) => format!("{node} runs the only task. If it fails, the service is down"),
+                (_, 0) => {
+                    format!("{node} runs all {total} tasks. If it fails, the service is down")
+                }
+                _ => format!(
+                    "{node} runs {} of {total} tasks. If it fails, {remaining} left",
+                    loss.lost
                 ),
-            );
+            };
+            self.field("redundancy", format!("{sentence} until {until}."));
         }
         self.networking(s);
         self.container_spec(s);

@@ -26,7 +26,7 @@ impl PageBuilder<'_> {
             store.usage().history(store.usage_tasks(subject), metric, USAGE_HISTORY_LEN, now)
         };
         let first_step = history(Metric::Memory).iter().position(Option::is_some);
-        let notice = self.cluster.sampling.notice(store);
+        let notice = self.cluster.sampling.notice(&self.cluster.model);
         match first_step {
             Some(first) => {
                 let span = USAGE_HISTORY_STEP * (USAGE_HISTORY_LEN - first) as u32;
@@ -39,7 +39,7 @@ impl PageBuilder<'_> {
             None => return,
         }
         if let Some(notice) = notice {
-            self.styled_field("missing", notice, Slot::Warn);
+            self.styled_field("missing", notice.text, notice.slot);
             let nodes = store.usage_tasks(subject).filter_map(|task| store.sample_target(task));
             let mut errors = nodes.filter_map(|t| store.usage().error(&SampleSource::Node(t.node)));
             self.styled_field("", errors.next().map_or("", |error| &error.reason), Slot::Dim);

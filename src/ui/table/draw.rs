@@ -1,0 +1,345 @@
+//! Draws a table. Only the visible rows are formatted in every frame.
+
+use std::{borrow::Cow, cell::RefCell, ops::Range};
+
+use ratatui::{buffer::Buffer, layout::Rect, style::Style};
+
+use super::{
+    Row, Table,
+    columns::{Cell, Column},
+    layout::ChosenColumn,
+    widths::{self, CellWidths, Content, Demand, LONG_TEXT_WIDTH, Placement},
+};
+use crate::{
+    config::{Slot, Theme},
+    ui::{
+        app::model::Model,
+        names::{FittedName, Names},
+        widget::{cursor, scrollbar, text},
+    },
+};
+
+const HIDDEN: u8 = Column::<()>::HIDDEN;
+const ON_REQUEST: u8 = Column::<()>::ON_REQUEST;
+const SECOND_LINE: u8 = Column::<()>::SECOND_LINE;
+const SECOND_LINE_INDENT: usize = 2;
+/// The range of widths of a column that shows a label.
+const LABEL_WIDTHS: (usize, usize) = (8, 40);
+/// The columns are measured on all rows, so that they stay in place while the table scrolls. A
+/// longer table is measured on a sample, and keeps its blank columns.
+const MAX_MEASURED_ROWS: usize = 500;
+const SAMPLE_SIZE: usize = 40;
+
+/// The content of each column that has been measured since the rows were built.
+#[derive(Debug, Default)]
+pub(super) struct Measurements(RefCell<Vec<Option<Content>>>);
+
+/// How a table is drawn.
+#[derive(Clone, Copy)]
+pub struct TableStyle<'a> {
+    pub theme: &'a Theme,
+    /// Only a focused table shows its cursor.
+    pub is_focused: bool,
+    /// Whether the data is out of date, which dims every cell.
+    pub is_stale: bool,
+}
+
+impl<T: Row> Table<T> {
+    /// Draws the header and the visible rows in `area`, and a scrollbar on the border to its right.
+    /// `object` returns what the columns describe for a row.
+    pub fn draw<'a, R: 'a>(
+        &'a self,
+        columns: &[Column<R>],
+        object: &dyn Fn(&'a T) -> Option<&'a R>,
+        model: &'a Model,
+        style: TableStyle<'_>,
+        area: Rect,
+        buf: &mut Buffer,
+    ) {
+        let row_height = Column::row_height(columns);
+        let (window, _) = self.window((area.height.saturating_sub(1) / row_height).into());
+        self.set_row_height(row_height);
+        self.set_first_line(area.y + 1);
+
+        let defaults: Vec<ChosenColumn> = (0..columns.len()).map(ChosenColumn::Builtin).collect();
+        let default_sort = self.sort_column().map(|(index, _)| index);
+        let (chosen, sorted) = self.layout().unwrap_or((&defaults, default_sort));
+        let shapes = chosen.iter().map(|chosen| match chosen {
+            ChosenColumn::Builtin(index) => ColumnShape::of(&columns[*index]),
+            ChosenColumn::Label { title, .. } => ColumnShape::of_label(title),
+        });
+        let cell = |row: usize, column: usize| {
+            let row = &self.rows[row];
+            match &chosen[column] {
+                ChosenColumn::Builtin(index) => object(row)
+                    .map_or(Cell::dim(""), |object| (columns[*index].cell)(object, model)),
+                ChosenColumn::Label { key, .. } => {
+                    Cell::text(row.label(key, model.store()).unwrap_or_default())
+                }
+            }
+        };
+        let grid = Grid {
+            columns: shapes.collect(),
+            are_columns_chosen: self.layout.is_some(),
+            cell: &cell,
+            is_marked: &|row| self.marked.contains(&self.rows[row].id()),
+            row_count: self.rows.len(),
+            visible: self.offset.get()..self.offset.get() + window.len(),
+            row_height,
+            cursor: style.is_focused.then_some(self.index),
+            sort: sorted.map(|position| (position, self.reverse)),
+            measurements: &self.measurements,
+            names: &model.names,
+            style,
+        };
+        grid.draw(area.intersection(buf.area), buf);
+    }
+}
+
+/// The parts of a [`Column`] that don't depend on the type of the rows.
+struct ColumnShape<'t> {
+    title: &'t str,
+    min: usize,
+    max: usize,
+    drop_priority: u8,
+    align_right: bool,
+}
+
+impl<'t> ColumnShape<'t> {
+    fn of<R>(column: &Column<R>) -> Self {
+        let &Column { title, min, max, drop_priority, align_right, .. } = column;
+        Self { title, min, max, drop_priority, align_right }
+    }
+
+    fn of_label(title: &'t str) -> Self {
+        let (min, max) = LABEL_WIDTHS;
+        Self { title, min, max, drop_priority: 0, align_right: false }
+    }
+}
+
+/// A table without the type of its rows, so that this code is compiled only once.
+struct Grid<'t, 'a> {
+    columns: Vec<ColumnShape<'t>>,
+    /// Whether the user has chosen the columns. They are then dropped from the right.
+    are_columns_chosen: bool,
+    /// Builds the cell of a row and a column.
+    cell: &'t dyn Fn(usize, usize) -> Cell<'a>,
+    is_marked: &'t dyn Fn(usize) -> bool,
+    row_count: usize,
+    visible: Range<usize>,
+    row_height: u16,
+    cursor: Option<usize>,
+    /// The sort column and whether the order is reversed.
+    sort: Option<(usize, bool)>,
+    measurements: &'t Measurements,
+    names: &'t Names,
+    style: TableStyle<'t>,
+}
+
+impl<'a> Grid<'_, 'a> {
+    fn draw(&self, area: Rect, buf: &mut Buffer) {
+        if area.is_empty() {
+            return;
+        }
+        let mut cells = Vec::new();
+        let mut demands = Vec::new();
+        for column in 0..self.columns.len() {
+            let priority = self.drop_priority(column);
+            let rows = self.visible.clone().filter(|_| priority.is_some());
+            let visible: Vec<Cell<'a>> = rows.map(|row| self.short_cell(row, column)).collect();
+            let priority = priority.filter(|priority| *priority != SECOND_LINE);
+            demands.push(priority.and_then(|priority| self.demand(column, priority, &visible)));
+            cells.push(visible);
+        }
+        // The first column of the area is for the cursor and the marks.
+        let content = Rect { x: area.x + 1, width: area.width - 1, ..area };
+        let placements = widths::place(&demands, content.width.into());
+        for (column, cells) in cells.iter().enumerate() {
+            if let Some(placement) = placements[column] {
+                self.draw_title(column, placement, content, buf);
+                self.draw_cells(column, cells, placement, below(content, 1), buf);
+            } else if self.columns[column].drop_priority == SECOND_LINE {
+                let width = usize::from(content.width).saturating_sub(SECOND_LINE_INDENT);
+                let placement =
+                    Placement { offset: SECOND_LINE_INDENT, width, has_only_tags: false };
+                self.draw_cells(column, cells, placement, below(content, 2), buf);
+            }
+        }
+        let body = below(area, 1);
+        self.draw_cursor_and_marks(&cells, body, buf);
+        scrollbar::draw(buf, body, self.visible.clone(), self.row_count);
+    }
+
+    fn is_sorted_by(&self, column: usize) -> bool {
+        self.sort.is_some_and(|(sorted, _)| sorted == column)
+    }
+
+    /// Returns the drop priority that applies to a column, or `None` if it is left out.
+    fn drop_priority(&self, column: usize) -> Option<u8> {
+        match self.columns[column].drop_priority {
+            SECOND_LINE => Some(SECOND_LINE),
+            _ if self.is_sorted_by(column) => Some(0),
+            HIDDEN => None,
+            // The status column and the one after it are never dropped.
+            _ if self.are_columns_chosen => Some(column.saturating_sub(1).min(100) as u8),
+            ON_REQUEST => None,
+            priority => Some(priority),
+        }
+    }
+
+    /// Builds a cell whose text is sanitized and, if it is a name, in its short form.
+    fn short_cell(&self, row: usize, column: usize) -> Cell<'a> {
+        let mut cell = (self.cell)(row, column);
+        if let Cow::Owned(sanitized) = text::clean(&cell.text) {
+            cell.text = sanitized.into();
+        }
+        if let Some(kind) = cell.name {
+            let short = self.names.short(kind, &cell.text);
+            if short != cell.text {
+                cell.text = short.into_owned().into();
+            }
+        }
+        cell
+    }
+
+    fn widths_of(&self, cell: &Cell<'_>) -> CellWidths {
+        let whole = text::width(&cell.text);
+        let min = cell.name.map_or(whole, |kind| self.names.min_width(kind, &cell.text));
+        CellWidths { whole, min, name: cell.name, is_blank: cell.is_blank() }
+    }
+
+    /// Returns the space that a column asks for, or `None` if it has nothing to show.
+    fn demand(&self, column: usize, priority: u8, visible: &[Cell<'_>]) -> Option<Demand> {
+        let is_sampled = self.row_count > MAX_MEASURED_ROWS;
+        let mut measurements = self.measurements.0.borrow_mut();
+        measurements.resize(self.columns.len(), None);
+        let content = measurements[column].get_or_insert_with(|| {
+            let step = if is_sampled { self.row_count / SAMPLE_SIZE } else { 1 };
+            let rows = (0..self.row_count).step_by(step);
+            let cells = rows.map(|row| self.widths_of(&self.short_cell(row, column)));
+            Content::of(&cells.collect::<Vec<_>>())
+        });
+        // A visible cell may be missing from the sample, or have changed without a rebuild.
+        visible.iter().for_each(|cell| content.include(self.widths_of(cell)));
+        let shape = &self.columns[column];
+        // A column of long text is never worth its title alone, even if it is never dropped.
+        let is_optional =
+            priority > 0 || shape.max >= LONG_TEXT_WIDTH && !self.is_sorted_by(column);
+        if is_optional && content.is_blank && !is_sampled && !self.are_columns_chosen {
+            return None;
+        }
+        Some(Demand::new(
+            *content,
+            text::width(&self.title(column)),
+            shape.min,
+            shape.max,
+            priority,
+        ))
+    }
+
+    fn title(&self, column: usize) -> String {
+        let arrow = match self.sort {
+            Some((sorted, true)) if sorted == column => "▾",
+            Some((sorted, false)) if sorted == column => "▴",
+            _ => "",
+        };
+        format!("{}{arrow}", self.columns[column].title)
+    }
+
+    fn draw_title(&self, column: usize, placement: Placement, area: Rect, buf: &mut Buffer) {
+        let title = text::truncate(&self.title(column), placement.width).into_owned();
+        let area = self.text_area(column, &title, placement, area);
+        draw_text(&title, self.style.theme.style(Slot::Dim), area, buf);
+    }
+
+    /// Returns the part of the first line of `line` in which `content` is drawn.
+    fn text_area(&self, column: usize, content: &str, placement: Placement, line: Rect) -> Rect {
+        let mut padding = 0;
+        if self.columns[column].align_right {
+            padding = placement.width.saturating_sub(text::width(content));
+        }
+        let x = line.x + (placement.offset + padding) as u16;
+        Rect::new(x, line.y, (placement.width - padding) as u16, 1).intersection(line)
+    }
+
+    /// Returns the text of a cell for the width of its column. `neighbors` are the visible names.
+    fn fit(&self, cell: &Cell<'_>, neighbors: &[&str], placement: Placement) -> FittedName {
+        let width = placement.width;
+        let text = match (cell.name, &cell.shorten) {
+            (Some(_), _) if placement.has_only_tags => {
+                return Names::fit_version(&cell.text, width);
+            }
+            (Some(kind), _) => return self.names.fit(kind, &cell.text, neighbors, width),
+            (None, Some(shorten)) if text::width(&cell.text) > width => {
+                text::truncate(&text::clean(&shorten(width)), width).into_owned()
+            }
+            (None, _) => text::truncate(&cell.text, width).into_owned(),
+        };
+        FittedName { text, dimmed_len: 0 }
+    }
+
+    fn draw_cells(
+        &self,
+        column: usize,
+        cells: &[Cell<'_>],
+        placement: Placement,
+        body: Rect,
+        buf: &mut Buffer,
+    ) {
+        let theme = self.style.theme;
+        let names = cells.iter().filter(|cell| cell.name.is_some());
+        let neighbors: Vec<&str> = names.map(|cell| &*cell.text).collect();
+        let lines = body.rows().step_by(self.row_height.into());
+        for ((row, cell), line) in self.visible.clone().zip(cells).zip(lines) {
+            let slot = match cell.slot {
+                _ if self.style.is_stale => Slot::Dim,
+                Slot::Text if (self.is_marked)(row) => Slot::Marked,
+                slot => slot,
+            };
+            let fitted = self.fit(cell, &neighbors, placement);
+            let area = self.text_area(column, &fitted.text, placement, line);
+            let (dimmed, rest) = fitted.text.split_at(fitted.dimmed_len);
+            let rest_area = draw_text(dimmed, theme.style(Slot::Dim), area, buf);
+            draw_text(rest, theme.style(slot), rest_area, buf);
+            if cell.alarms != 0 {
+                let alarms = (0..u32::BITS).zip(area.columns());
+                for (_, place) in alarms.filter(|(bit, _)| cell.alarms >> bit & 1 == 1) {
+                    buf.set_style(place, theme.style(Slot::Critical));
+                }
+            }
+        }
+    }
+
+    fn draw_cursor_and_marks(&self, cells: &[Vec<Cell<'_>>], body: Rect, buf: &mut Buffer) {
+        let theme = self.style.theme;
+        let lines = body.rows().step_by(self.row_height.into());
+        for (position, (row, line)) in self.visible.clone().zip(lines).enumerate() {
+            let has_cursor = self.cursor == Some(row);
+            if (self.is_marked)(row) {
+                draw_text("▌", theme.style(Slot::Marked), line, buf);
+            } else if has_cursor {
+                draw_text("›", theme.style(Slot::Focus), line, buf);
+            }
+            if has_cursor {
+                let first_cell = cells.first().and_then(|column| column.get(position));
+                let status = first_cell.filter(|_| !self.style.is_stale).map(|cell| cell.slot);
+                let bar = Rect { height: self.row_height, ..line }.intersection(body);
+                buf.set_style(bar, cursor::style(theme, status.unwrap_or(Slot::Text)));
+            }
+        }
+    }
+}
+
+/// Returns what remains of `area` below its first `rows` rows.
+fn below(area: Rect, rows: u16) -> Rect {
+    Rect { y: area.y + rows, height: area.height.saturating_sub(rows), ..area }
+}
+
+/// Draws `content` at the start of `line`, and returns the rest of the line.
+fn draw_text(content: &str, style: Style, line: Rect, buf: &mut Buffer) -> Rect {
+    if line.is_empty() || content.is_empty() {
+        return line;
+    }
+    let (x, _) = buf.set_stringn(line.x, line.y, content, line.width.into(), style);
+    Rect { x, width: line.right() - x, ..line }
+}
