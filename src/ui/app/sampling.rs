@@ -141,9 +141,9 @@ impl Notice {
         Self { text: text::clean(message).into_owned(), brief: None, slot }
     }
 
-    /// Returns a line such as `No usage from node3 +2: HINT`, given the nodes that failed and a hint
-    /// for each. It is a warning only if a node has been readable, because many users connect to
-    /// nothing but a manager.
+    /// Returns a line such as `No usage from node3 +2: HINT`, given the nodes that failed and a
+    /// hint for each. It is a warning only if a node has been readable, because many users connect
+    /// to nothing but a manager.
     pub fn of_unread_nodes(
         data: &str,
         failed: Vec<(&NodeId, &str)>,

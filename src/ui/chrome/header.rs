@@ -1,5 +1,5 @@
-//! The header line and the status strip below the tabs, which shows a connection error or the most severe
-//! problem.
+//! The header line and the status strip below the tabs, which shows a connection error or the most
+//! severe problem.
 
 use ratatui::{
     Frame,

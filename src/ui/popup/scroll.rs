@@ -56,8 +56,8 @@ pub(in crate::ui) fn scroll_keys(cluster: &Cluster, context: KeyContext) -> Stri
     keys.collect::<Vec<_>>().join(" ")
 }
 
-/// Draws the lines that are visible at the scroll position, and a scrollbar on the nearest border to
-/// the right of `area`.
+/// Draws the lines that are visible at the scroll position, and a scrollbar on the nearest border
+/// to the right of `area`.
 pub(in crate::ui) fn draw_scrolled(
     frame: &mut Frame<'_>,
     area: Rect,

@@ -279,3 +279,26 @@ fn pack(items: &[String], width: usize, max_lines: usize) -> Vec<String> {
     }
     lines
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn table_has_whole_names_and_every_changed_part_of_an_image() {
+        let spec = |image: &str| json!({ "TaskTemplate": { "ContainerSpec": { "Image": image } } });
+        let before = spec("old.example/logistics/backend/tracking:1.8@sha256:1111111111");
+        let after = spec("new.example/logistics/backend/tracking:1.9@sha256:2222222222");
+        let name = "freightline_production_billing-reconciliation-scheduler";
+        // With this many rows, other changes get only one line each.
+        let rows = vec![ServiceRow::of_specs(name, [&before, &after], &[]); CHANGE_LINES];
+        let lines = Vec::from_iter(table_lines(&rows, 72).iter().map(|line| line.cells.concat()));
+        assert!(lines.iter().all(|line| line.trim_end().chars().count() <= 72), "{lines:#?}");
+        let text = lines.concat();
+        for part in [name, "old.example/", "new.example/", ":1.9", "11111111", "22222222"] {
+            assert_eq!(text.matches(part).count(), rows.len(), "{part}: {lines:#?}");
+        }
+    }
+}

@@ -49,7 +49,7 @@ pub(super) fn draw(assessment: &Assessment<'_>, area: Rect, buf: &mut Buffer) {
     };
     let [body, chart] =
         Layout::vertical([Constraint::Fill(1), Constraint::Length(chart_height)]).areas(area);
-    // A wall of gray tiles would say no more than their number.
+    // A wall of gray tiles would show nothing but their number.
     let has_tested_site = assessment.sites.iter().any(|(_, state)| *state != SiteState::Untested);
     let tested_sites = assessment.sites.iter().filter(|_| has_tested_site);
     let site_tiles = tested_sites.map(|(site, state)| site_tile(assessment, site, *state));
