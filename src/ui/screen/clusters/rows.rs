@@ -8,7 +8,12 @@ use crate::{
     sort::SharedSort,
     text::format_elapsed,
     triage::{RuleId, Severity, Urgency},
-    ui::{app::cluster::Cluster, screen::problems::format, table::Row, widget::text},
+    ui::{
+        app::cluster::Cluster,
+        screen::problems::format,
+        table::{Row, order::natural_cmp},
+        widget::text,
+    },
     watcher::{ClusterHealth, ConnectionState},
 };
 
@@ -204,7 +209,9 @@ pub(super) fn manager_rows(cluster: &Cluster) -> Vec<ManagerRow> {
         cluster.connection().managers.iter().any(|m| m.node.as_deref() == Some(id.as_str()))
     };
     let unconfigured = store.nodes().filter(|n| n.manager.is_some() && !is_configured(&n.id));
-    rows.extend(unconfigured.map(|node| {
+    let mut unconfigured = Vec::from_iter(unconfigured);
+    unconfigured.shared_sort_by(|a, b| natural_cmp(&a.hostname, &b.hostname));
+    rows.extend(unconfigured.into_iter().map(|node| {
         let host = node.manager.as_ref().map_or("", |m| &*m.addr);
         let host = host.rsplit_once(':').map_or(host, |(host, _)| host);
         // An endpoint that has not responded yet may refer to this same manager.
