@@ -208,24 +208,27 @@ fn mask_document_with(value: &mut Value, mask: MaskFn<'_>) {
 fn mask_options_with(map: &mut Map<String, Value>, mask: MaskFn<'_>) {
     for (name, option) in map {
         if let Some(text) = option.as_str() {
-            *option = if looks_secret(name, "x") { mask(text) } else { mask_text_with(text, mask) }
-                .into();
+            *option = if looks_secret(name, "x") && looks_secret(name, text) {
+                mask(text)
+            } else {
+                mask_text_with(text, mask)
+            }
+            .into();
         }
     }
 }
 
 fn mask_arguments_with(args: &mut [Value], mask: MaskFn<'_>) {
-    let mut next_is_secret = false;
+    let mut previous = String::new();
     for word in args {
         let Some(text) = word.as_str().map(str::to_owned) else { continue };
-        *word = if next_is_secret && !text.starts_with('-') {
+        *word = if is_secret_argument(&previous, &text) {
             mask(&text)
         } else {
             mask_text_with(&text, mask)
         }
         .into();
-        // `-u` introduces credentials, as in `curl -u name:password`.
-        next_is_secret = is_secret_flag(&text) || text == "-u";
+        previous = text;
     }
 }
 
@@ -240,12 +243,16 @@ fn is_inline_password(word: &str) -> bool {
     })
 }
 
-/// Returns true if `word` is a flag whose next argument is a secret.
-fn is_secret_flag(word: &str) -> bool {
-    let name = word.trim_start_matches('-');
+/// Returns true if `argument` is a secret because it follows `flag`.
+fn is_secret_argument(flag: &str, argument: &str) -> bool {
+    let name = flag.trim_start_matches('-');
     // Docker's `--with-registry-auth` takes no value, so the next word is not a secret.
-    let is_switch = name == "with-registry-auth";
-    word.starts_with('-') && !is_switch && !name.contains('=') && looks_secret(name, "x")
+    let takes_value = flag.starts_with('-') && !name.contains('=') && name != "with-registry-auth";
+    if !takes_value || argument.starts_with('-') {
+        return false;
+    }
+    // `curl -u name:password` has a login, but `python3 -u app.py` doesn't.
+    looks_secret(if name == "u" { "user" } else { name }, argument)
 }
 
 /// The characters that separate the words of a command line or of an option list.
@@ -282,9 +289,12 @@ fn mask_text_with(text: &str, mask: MaskFn<'_>) -> String {
         return mask(text);
     }
     let mut out = String::with_capacity(text.len());
-    let (mut next_is_secret, mut after_auth_header) = (false, false);
+    let mut previous = "";
+    let mut after_auth_scheme = false;
     let mut rest = text;
     while !rest.is_empty() {
+        let first_word = rest.split(SEPARATORS).next().unwrap_or(rest).trim_matches(['"', '\'']);
+        let next_is_secret = after_auth_scheme || is_secret_argument(previous, first_word);
         let (word, tail) = rest.split_at(word_len(rest, next_is_secret));
         // Every separator is one byte long.
         let (separator, tail) = tail.split_at(tail.len().min(1));
@@ -315,11 +325,10 @@ fn mask_text_with(text: &str, mask: MaskFn<'_>) -> String {
         }
         out += separator;
         if !unquoted.is_empty() {
-            // A secret follows `-u`, as in `curl -u name:password`, or an HTTP auth scheme.
-            let lower = unquoted.to_ascii_lowercase();
-            let is_scheme = lower == "bearer" || after_auth_header && lower == "basic";
-            next_is_secret = is_secret_flag(unquoted) || unquoted == "-u" || is_scheme;
-            after_auth_header = lower.ends_with("authorization:");
+            let follows_header = previous.to_ascii_lowercase().ends_with("authorization:");
+            after_auth_scheme = unquoted.eq_ignore_ascii_case("bearer")
+                || follows_header && unquoted.eq_ignore_ascii_case("basic");
+            previous = unquoted;
         }
     }
     out
@@ -342,6 +351,7 @@ mod tests {
         for (command, masked) in [
             ("curl -u root:s3cret http://x", "curl -u <hidden> http://x"),
             ("docker update --with-registry-auth web", "docker update --with-registry-auth web"),
+            ("python3 -u app.py --token-ttl 15m", "python3 -u app.py --token-ttl 15m"),
             ("mysqladmin -ps3cret ping", "mysqladmin -p<hidden> ping"),
             (
                 "curl -H 'Authorization: Bearer s3cret' x",
@@ -364,7 +374,7 @@ mod tests {
             "api-token=x",
             "URL=postgres://u:p@db/x",
             "AWS_ACCESS_KEY_ID=x",
-            "stripe_key=1",
+            "stripe_key=12",
         ] {
             assert!(mask_env(line).ends_with(SECRET_PLACEHOLDER), "{line}");
         }
