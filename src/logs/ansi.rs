@@ -1,5 +1,11 @@
 //! Parses ANSI colors and text styles in log lines and strips all other escape sequences.
 
+use std::borrow::Cow;
+
+/// The sequences that move the cursor to the start of its row.
+const ROW_STARTS: [&str; 4] = ["\r", "\x1b[G", "\x1b[0G", "\x1b[1G"];
+const BACKSPACE: char = '\x08';
+
 /// A color set by an SGR escape sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AnsiColor {
@@ -54,13 +60,58 @@ pub fn styled_spans(line: &str) -> Vec<(TextStyle, &str)> {
     spans
 }
 
-/// Decodes a raw log line, removing escape sequences and trailing whitespace.
+/// Decodes a raw log line into its [`visible_text`], without trailing whitespace.
 pub fn plain_text(line: &[u8]) -> String {
-    strip_escapes(String::from_utf8_lossy(line).trim_end()).into_owned()
+    visible_text(String::from_utf8_lossy(line).trim_end()).into_owned()
+}
+
+/// Returns the [`last_state`] of `line` without its escape sequences.
+pub fn visible_text(line: &str) -> Cow<'_, str> {
+    match last_state(line) {
+        Cow::Borrowed(state) => strip_escapes(state),
+        Cow::Owned(state) => state.into(),
+    }
+}
+
+/// Returns what was drawn last in a line that redraws itself, such as a progress bar.
+///
+/// Unlike in a terminal, the end of a longer earlier state doesn't remain, because it would read as
+/// a part of the last one. A line with backspaces also loses its escape sequences.
+pub fn last_state(line: &str) -> Cow<'_, str> {
+    if memchr::memchr3(b'\r', 0x1b, BACKSPACE as u8, line.as_bytes()).is_none() {
+        return line.into();
+    }
+    let mut state = line;
+    for row_start in ROW_STARTS {
+        if state.contains(row_start) {
+            // A program may return to the start of the row after drawing, or clear the row.
+            let is_drawn = |state: &&str| !strip_escapes(state).trim().is_empty();
+            state = state.rsplit(row_start).find(is_drawn).unwrap_or("");
+        }
+    }
+    if state.contains(BACKSPACE) { overtype(&strip_escapes(state)).into() } else { state.into() }
+}
+
+/// Applies the backspaces in `text`. Each moves the cursor left, and what follows overwrites.
+fn overtype(text: &str) -> String {
+    let mut row = Vec::new();
+    let mut cursor = 0_usize;
+    for c in text.chars() {
+        if c == BACKSPACE {
+            cursor = cursor.saturating_sub(1);
+            continue;
+        }
+        match row.get_mut(cursor) {
+            Some(overwritten) => *overwritten = c,
+            None => row.push(c),
+        }
+        cursor += 1;
+    }
+    String::from_iter(row)
 }
 
 /// Returns `line` without its escape sequences.
-pub fn strip_escapes(line: &str) -> std::borrow::Cow<'_, str> {
+pub fn strip_escapes(line: &str) -> Cow<'_, str> {
     if memchr::memchr2(0x1b, 0xc2, line.as_bytes()).is_none() {
         return line.into();
     }
@@ -169,6 +220,21 @@ mod tests {
         assert_eq!(spans[2].0, TextStyle::default());
         assert_eq!(spans[3].0.fg, Some(AnsiColor::Indexed(200)));
         assert_eq!(spans[4].0.bg, Some(AnsiColor::Rgb(1, 2, 3)));
+    }
+
+    #[test]
+    fn redrawn_line_shows_its_last_state() {
+        for (line, text) in [
+            ("\r10% [=  ]\r60% [== ]\rERROR", "ERROR"),
+            ("10%\r60%\r", "60%"),
+            ("10%\r60%\r   \r\x1b[K", "60%"),
+            ("\x1b[2K\x1b[1G1/3\x1b[2K\x1b[1G\x1b[32mdone", "done"),
+            ("copying 10%\x08\x08\x0899%\x08\x08\x08", "copying 99%"),
+            ("\x1b[31mred\x1b[0m", "red"),
+            ("\r", ""),
+        ] {
+            assert_eq!(visible_text(line), text, "{line:?}");
+        }
     }
 
     #[test]

@@ -153,7 +153,7 @@ impl<S: Clone + Eq + Hash> Buffer<S> {
             let stream = usize::from(raw.kind == LineKind::Stderr);
             let text = decode_and_truncate(&raw.text);
             let role =
-                state.traces[stream].0.classify(&ParsedLine::parse(&ansi::strip_escapes(&text)));
+                state.traces[stream].0.classify(&ParsedLine::parse(&ansi::visible_text(&text)));
             let mut line = self.new_line(source, &mut state, (&raw, text), role);
             let previous_passes = &mut state.traces[stream].1;
             line.passes = filter(&line) || role.is_continuation && *previous_passes;

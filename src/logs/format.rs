@@ -6,7 +6,7 @@ use regex::Regex;
 use serde_json::{Map, Value};
 
 use super::{
-    Request,
+    LogLevel, Request,
     request::{METHOD_KEYS, PATH_KEYS},
 };
 use crate::text::filter::Filter;
@@ -71,7 +71,7 @@ pub fn compact(line: &str, keys: &[String]) -> Option<String> {
         keys => keys.iter().any(|key| key == name),
     };
     let mut parts = Vec::new();
-    parts.extend(take(LEVEL_KEYS).map(|(_, level)| value_to_string(&level).to_uppercase()));
+    parts.extend(take(LEVEL_KEYS).map(|(_, level)| level_name(&level, line)));
     // Access logs have so many fields that the status would be off the screen.
     let status =
         Request::parse(line).and_then(|request| Some((request.status_key()?, request.status)));
@@ -88,6 +88,12 @@ pub fn compact(line: &str, keys: &[String]) -> Option<String> {
     parts.extend(others.map(|(name, value)| format!("{name}={}", value_to_string(&value))));
     parts.retain(|part| !part.is_empty());
     Some(parts.join(" "))
+}
+
+/// Returns the value of a level field in capitals, or the word for a number such as Pino's 50.
+fn level_name(value: &Value, line: &str) -> String {
+    let value = value_to_string(value);
+    LogLevel::from_number(&value, line).map_or(&*value, |level| level.as_str()).to_uppercase()
 }
 
 fn value_to_string(value: &Value) -> String {
@@ -178,6 +184,8 @@ mod tests {
             compact(request, &[]).unwrap(),
             "INFO DownstreamStatus=502 RequestPath=/ RequestMethod=GET Host=a"
         );
+        assert_eq!(compact(r#"{"level":50,"msg":"gone"}"#, &[]).unwrap(), "ERROR gone");
+        assert_eq!(compact(r#"{"level":3,"player":"a"}"#, &[]).unwrap(), "3 player=a");
         assert_eq!(compact("{broken}", &[]), None);
         assert_eq!(compact("plain", &[]), None);
         assert_eq!(expand(r#"{"a":1}"#).unwrap(), ["{", "  \"a\": 1", "}"]);

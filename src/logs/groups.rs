@@ -67,7 +67,8 @@ impl ErrorGrouper {
         // Validating is much faster than the lossy conversion.
         let text = str::from_utf8(&raw.text)
             .map_or_else(|_| String::from_utf8_lossy(&raw.text), Into::into);
-        let text = ansi::strip_escapes(prefix_of(text.trim_end(), MAX_EXAMINED_BYTES));
+        let state = ansi::last_state(text.trim_end());
+        let text = ansi::strip_escapes(prefix_of(&state, MAX_EXAMINED_BYTES));
         let (completed, rejected) =
             (self.split_requests.complete(&text), self.split_requests.reject(&text));
         let rewritten = completed.or_else(|| without_request_id(&text));

@@ -186,11 +186,15 @@ impl Selector {
         };
         if criteria.level == LogLevel::None {
             // A node may have dropped the neighboring lines, so judge each line by itself.
-            let level = if has_pattern { LogLevel::detect(&text) } else { LogLevel::None };
+            let level = if has_pattern {
+                LogLevel::detect(&ansi::visible_text(&raw))
+            } else {
+                LogLevel::None
+            };
             return (has_pattern, LineRole { level, is_continuation: false });
         }
         let (tracker, head_matched) = &mut self.traces[usize::from(line.kind == LineKind::Stderr)];
-        let role = tracker.classify(&ParsedLine::parse(&text));
+        let role = tracker.classify(&ParsedLine::parse(&ansi::visible_text(&raw)));
         let is_match = has_pattern && role.level >= criteria.level;
         if !role.is_continuation {
             *head_matched = is_match;
@@ -242,6 +246,15 @@ mod tests {
         let errors = |text| Criteria { level: LogLevel::Error, ..pattern(text) };
         assert_eq!(select(errors(""), lines), "|ERROR pay,\tat a(),ERROR ship,\tat b()");
         assert_eq!(select(errors("pay"), lines), "|ERROR pay,\tat a()");
+    }
+
+    #[test]
+    fn redrawn_line_has_its_last_level_and_matches_its_earlier_text() {
+        let lines = "INFO 10%\rERROR stopped,ERROR retrying\rINFO done";
+        let errors = Criteria { level: LogLevel::Error, ..pattern("10%") };
+        assert_eq!(select(errors, lines), "|INFO 10%\rERROR stopped");
+        let errors = Criteria { level: LogLevel::Error, ..pattern("retrying") };
+        assert_eq!(select(errors, lines), "");
     }
 
     #[test]

@@ -2,7 +2,10 @@
 //! plain text.
 
 use super::{
-    ErrorKind, ParsedLine, fields::top_level_keys, format::after_timestamp, line::prefix_of,
+    ErrorKind, ParsedLine,
+    fields::top_level_keys,
+    format::{after_timestamp, leading_timestamp_len},
+    line::prefix_of,
 };
 
 /// The number of bytes in which the level of a line is looked for, unless the line is JSON.
@@ -74,7 +77,7 @@ impl LogLevel {
     }
 
     /// Parses a numeric level in `line`. Each logger has its own scale.
-    fn from_number(digits: &str, line: &str) -> Option<Self> {
+    pub(super) fn from_number(digits: &str, line: &str) -> Option<Self> {
         Some(match digits.parse::<u32>().ok()? {
             // Monolog
             400.. => Self::Error,
@@ -254,7 +257,8 @@ fn find_keyword(text: &str) -> Option<StatedLevel> {
         let (before, after) = (&text[..offset], &text[offset + word.len()..]);
         // Monolog puts its channel first: `production.ERROR:`.
         let channel_level = word.rsplit_once('.').filter(|_| after.starts_with(':'));
-        let name = channel_level.map_or(word, |(_, name)| name);
+        // npm shouts: `npm ERR!`.
+        let name = channel_level.map_or(word, |(_, name)| name).trim_end_matches('!');
         let level = match name.as_bytes() {
             // PostgreSQL and NestJS use `LOG` for their ordinary lines.
             b"LOG" => LogLevel::Info,
@@ -263,7 +267,8 @@ fn find_keyword(text: &str) -> Option<StatedLevel> {
             }
             _ => LogLevel::from_name(name)?,
         };
-        let is_label = is_label(before, name, after);
+        let is_label =
+            is_label(before, name, after) || index == 1 && follows_program(before, after);
         let introduces_message = channel_level.is_none()
             && (index < 4 && after.starts_with(':') && !is_absent(&after[1..])
                 || offset == 0 && !after.starts_with([' ', ':']));
@@ -284,6 +289,13 @@ fn is_label(before: &str, name: &str, after: &str) -> bool {
         || before.ends_with(" <") && after.starts_with("> ")
         // Apache httpd puts its module first: `[core:error]`.
         || before.ends_with(':') && after.starts_with(']')
+}
+
+/// Returns true if the second word of a line is a label behind a program's name, as in
+/// `bridge:error gone` or `bridge error 2026-05-01 gone`. In `sync: error count 0`, it is not.
+fn follows_program(before: &str, after: &str) -> bool {
+    let Some(message) = after.strip_prefix([' ', '\t']) else { return false };
+    before.ends_with(':') || leading_timestamp_len(message.trim_start()) > 0
 }
 
 /// Returns true if the text after `error:` says that there is no error.
@@ -402,6 +414,13 @@ mod tests {
             (r#"[error] 7#7: FastCGI sent in stderr: "Primary script unknown""#, Error),
             (r#"[error] 7#7: refused, client: ::1, referrer: "PHP message: INFO a""#, Error),
             (r#"::1 - - "GET / HTTP/1.1" 200 1 "-" "PHP message: PHP Fatal error: a""#, None),
+            ("bridge:error 2026-05-01 10:00:01: adapter disconnected", Error),
+            ("bridge:info  2026-05-01 10:00:00: error: none left", Info),
+            ("2026-05-01 10:00:01 worker-2:warn slow", Warning),
+            ("bridge error 2026-05-01 10:00:01 adapter disconnected", Error),
+            ("npm ERR! code ENOENT", Error),
+            ("sync: error count 0", None),
+            ("pulling image app:debug now", None),
             ("sync done errors=0 err=<nil>", None),
             ("2026/12/30 00:34:51 sync done, error: <nil>", None),
             ("Checking config: 0 errors", None),

@@ -154,12 +154,13 @@ pub async fn run(choice: ClusterSelection, args: &LogsArgs) -> Result<u8> {
     Err(anyhow!(reason))
 }
 
-/// Writes a message and a newline. On a terminal, control sequences are removed. In a pipe, the
-/// message is passed through byte for byte.
+/// Writes a message and a newline. On a terminal, control sequences are removed, and a redrawn
+/// line shows its last state. In a pipe, the message is passed through byte for byte.
 pub fn write_message(out: &mut impl Write, text: &[u8], terminal: bool) -> io::Result<()> {
     if terminal {
         let text = String::from_utf8_lossy(text);
-        out.write_all(sanitize_multiline(&ansi::strip_escapes(&text)).as_bytes())?;
+        let rows = Vec::from_iter(text.split('\n').map(ansi::visible_text));
+        out.write_all(sanitize_multiline(&rows.join("\n")).as_bytes())?;
     } else {
         out.write_all(text)?;
     }
