@@ -7,6 +7,7 @@ use std::{
 
 use super::{alert::Alert, command_target::CommandTarget, policy::Policy};
 use crate::{
+    cluster::spec::without_variable_values,
     cluster::{Store, Subject, TaskId, Timestamp},
     config::{AlertFilter, AlertSeverity, CONNECTION_RULE},
     text::{clean, format_age, truncate_middle},
@@ -208,7 +209,7 @@ pub fn stack_of<'a>(store: &'a Store, subject: &'a Subject) -> Option<&'a str> {
 
 /// Sanitizes and truncates one line of text from the cluster.
 pub(super) fn bounded(text: &str) -> String {
-    clean(&truncate_middle(text, MAX_TEXT_BYTES)).into_owned()
+    clean(&truncate_middle(&without_variable_values(text), MAX_TEXT_BYTES)).into_owned()
 }
 
 /// Returns the key that identifies the alert of a problem.

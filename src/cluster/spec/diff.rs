@@ -12,6 +12,7 @@ use super::{
     field::{Fallback, Field, Kind, Topic, field_label},
     normalize::{same_field, with_implied_fields},
     path::{child_path, field_names, items, plain_text},
+    variable_values::{VARIABLE_NOUN, quote_value},
 };
 use crate::{
     cluster::{IMAGE_LABEL, SECRET_PLACEHOLDER, looks_secret},
@@ -58,9 +59,17 @@ pub fn describe_differences(before: &Value, after: &Value) -> Vec<Difference> {
     }
     diff_section("", Field::root(), before, after, &mut found);
     let has_new_image = found.iter().any(|d| matches!(d.topic, Topic::Image | Topic::ImageDigest));
-    if has_new_image && label_repeats_image(after) {
+    if has_new_image {
+        let repeats_image = label_repeats_image(after);
+        let [before, after] = [before, after].map(|spec| {
+            let mut spec = if repeats_image { without_image_label(spec) } else { spec.clone() };
+            // The client copies the platforms from the image's manifest.
+            if let Some(Value::Object(placement)) = spec.pointer_mut("/TaskTemplate/Placement") {
+                placement.shift_remove("Platforms");
+            }
+            spec
+        });
         found.clear();
-        let (before, after) = (without_image_label(before), without_image_label(after));
         diff_section("", Field::root(), &before, &after, &mut found);
     }
     found.shared_sort_by_key(|difference| difference.topic);
@@ -127,6 +136,9 @@ fn diff_section(
             // The payload of a secret or config.
             ("Data", _) => vec!["content changed".into()],
             ("TaskTemplate.ForceUpdate", _) => vec!["forced (all tasks replaced)".into()],
+            ("TaskTemplate.Placement.Platforms", _) => {
+                vec![format!("platforms {} → {}", platforms(old), platforms(new))]
+            }
             ("Mode", _) if mode(old) != mode(new) => {
                 vec![format!("mode {} → {}", mode(old), mode(new))]
             }
@@ -169,6 +181,19 @@ fn mode(value: &Value) -> &'static str {
         [("Global", "global"), ("ReplicatedJob", "replicated job"), ("GlobalJob", "global job")];
     let named = others.into_iter().find(|(key, _)| value.get(key).is_some());
     named.map_or("replicated", |(_, noun)| noun)
+}
+
+/// Lists platforms as Docker does, such as `linux/amd64 or linux/arm64`.
+fn platforms(list: &Value) -> String {
+    let name = |platform: &Value| {
+        let parts = [&platform["OS"], &platform["Architecture"]].map(Value::as_str);
+        Vec::from_iter(parts.into_iter().flatten()).join("/")
+    };
+    let mut names = Vec::from_iter(items(list).iter().map(name));
+    // A manifest lists its attestations with this platform.
+    names.retain(|name| name != "unknown/unknown");
+    names.dedup();
+    if names.is_empty() { "any".to_owned() } else { names.join(" or ") }
 }
 
 fn describe_image(before: &Value, after: &Value) -> Difference {
@@ -229,12 +254,16 @@ fn describe_pairs(
     before: &BTreeMap<String, String>,
     after: &BTreeMap<String, String>,
 ) -> Vec<(String, bool)> {
+    let quote: fn(&str) -> String = if noun == VARIABLE_NOUN { quote_value } else { str::to_owned };
     let mut texts = Vec::new();
     for (key, old) in before {
         texts.push(match after.get(key) {
             None => (format!("{noun} {key} removed"), true),
             Some(new) if new == old => continue,
-            Some(new) => (describe_transition(&format!("{noun} {key}"), key, old, new), false),
+            Some(new) => {
+                let label = format!("{noun} {key}");
+                (describe_transition(&label, key, [old, new], quote), false)
+            }
         });
     }
     for (key, new) in after.iter().filter(|(key, _)| !before.contains_key(*key)) {
@@ -244,7 +273,7 @@ fn describe_pairs(
         if value.is_empty() || value.len() > MAX_VALUE_LEN {
             texts.push((format!("{noun} {key} added"), false));
         } else {
-            texts.push((format!("{noun} {key}={value} added"), false));
+            texts.push((format!("{noun} {key}={} added", quote(value)), false));
         }
     }
     texts
@@ -304,17 +333,27 @@ fn describe_value(label: &str, name: &str, field: &Field, before: &Value, after:
         Value::Null => format_value(field, &field.default_value()),
         value => format_value(field, value),
     };
-    describe_transition(label, name, &display(before, after), &display(after, before))
+    describe_transition(
+        label,
+        name,
+        [&display(before, after), &display(after, before)],
+        str::to_owned,
+    )
 }
 
 /// Formats `label old → new`, but omits values that are long or look like secrets.
-fn describe_transition(label: &str, name: &str, old: &str, new: &str) -> String {
+fn describe_transition(
+    label: &str,
+    name: &str,
+    [old, new]: [&str; 2],
+    quote: fn(&str) -> String,
+) -> String {
     if looks_secret(name, old) || looks_secret(name, new) {
         format!("{label} changed (masked)")
     } else if old.len().max(new.len()) > MAX_VALUE_LEN {
         format!("{label} changed")
     } else {
-        format!("{label} {old} → {new}")
+        format!("{label} {} → {}", quote(old), quote(new))
     }
 }
 
@@ -329,6 +368,19 @@ fn format_value(field: &Field, value: &Value) -> String {
         Value::String(text) if text.is_empty() => "empty".into(),
         // The engine stores ratios as 32-bit floats.
         _ if value.is_f64() => (value.as_f64().unwrap_or_default() as f32).to_string(),
+        _ => as_words(value),
+    }
+}
+
+/// Formats a value without the punctuation of JSON, such as `Kind=gpu Value=2`.
+fn as_words(value: &Value) -> String {
+    let field = |(name, value): (&String, &Value)| match value {
+        Value::Object(_) => as_words(value),
+        _ => format!("{name}={}", as_words(value)),
+    };
+    match value {
+        Value::Array(items) => Vec::from_iter(items.iter().map(as_words)).join(" and "),
+        Value::Object(fields) => Vec::from_iter(fields.iter().map(field)).join(" "),
         _ => plain_text(value),
     }
 }
@@ -372,6 +424,22 @@ mod tests {
         );
         assert_eq!(changes(before, before), Vec::<String>::new());
         assert_eq!(changes("nonsense", after), Vec::<String>::new());
+    }
+
+    #[test]
+    fn platforms_are_left_out_when_they_come_with_an_image() {
+        let spec = |image: &str, architectures: &[&str]| {
+            let platform = |architecture| json!({ "Architecture": architecture, "OS": "linux" });
+            let platforms = Vec::from_iter(architectures.iter().map(platform));
+            json!({ "TaskTemplate": {
+                "ContainerSpec": { "Image": image }, "Placement": { "Platforms": platforms } } })
+        };
+        let before = spec("api:1", &[]);
+        assert_eq!(differences(&before, &spec("api:2", &["amd64"])), ["image api:1 → api:2"]);
+        assert_eq!(
+            differences(&before, &spec("api:1", &["amd64", "arm64"])),
+            ["platforms any → linux/amd64 or linux/arm64"]
+        );
     }
 
     #[test]

@@ -17,6 +17,7 @@ mod stopped;
 mod table;
 mod temporary;
 mod units;
+mod variable_values;
 mod version;
 
 pub use self::{
@@ -42,6 +43,7 @@ pub use self::{
     },
     temporary::without_temporary_changes,
     units::{ParseQuantityError, Quantity, Unit},
+    variable_values::without_variable_values,
     version::{
         AUTO_ROLLBACK_ACTION, CurrentSpec, ROLLBACK_ACTION, SpecStart, SpecVersion,
         detect_identical_deploy, without_scale,

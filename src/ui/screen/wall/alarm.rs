@@ -8,6 +8,7 @@ use std::{
 
 use crate::{
     cluster::Timestamp,
+    cluster::spec::without_variable_values,
     grant::ClusterNo,
     triage::{Problem, RuleId, Severity},
     ui::{
@@ -159,7 +160,7 @@ fn finding(cluster: &Cluster, problem: &Problem, now: Timestamp) -> Finding {
     let is_confirmed = is_confirmed || problem.rule == RuleId::QuorumLost;
     Finding {
         cluster: cluster.settings.name.clone(),
-        message: problem.message.clone(),
+        message: without_variable_values(&problem.message).into_owned(),
         impact: problem.impact,
         is_current: is_confirmed && !cluster.model.is_paused(),
         alert_delay: ALERT_DELAY,

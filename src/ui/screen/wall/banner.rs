@@ -9,6 +9,7 @@ use super::{
     status::{Assessment, Level, Status},
 };
 use crate::{
+    cluster::spec::without_variable_values,
     config::Slot,
     sort::SharedSort,
     triage::{Problem, RuleId},
@@ -126,8 +127,8 @@ fn problem_lines(all: &[Assessment<'_>], width: usize, max_rows: usize) -> Vec<L
         (
             format::slot(problem.severity),
             lead,
-            prefix.clone() + &format::message(problem, names),
-            prefix + &short,
+            prefix.clone() + &without_variable_values(&format::message(problem, names)),
+            prefix + &without_variable_values(&short),
         )
     }));
     let mut spare_rows = max_rows.saturating_sub(total);

@@ -15,6 +15,7 @@ use super::{
     tiles::{Grid, Group, Tile},
 };
 use crate::{
+    cluster::spec::without_variable_values,
     cluster::{
         EntryCategory, Metric, Node, Period, Service, Site, SiteState, StatePart, Subject, failures,
     },
@@ -261,7 +262,12 @@ fn draw_last_hour(cluster: &Cluster, label_width: u16, area: Rect, buf: &mut Buf
     }
     if let Some(change) = changes.first() {
         let age = text::format_age(change.at.age(now));
-        parts.push(format!("▲ {age} ago: {} {}", change.name, change.description()));
+        let description = change.description();
+        parts.push(format!(
+            "▲ {age} ago: {} {}",
+            change.name,
+            without_variable_values(&description)
+        ));
     }
     let summary =
         cluster.model.names.fit_message(&text::clean(&parts.join("  ")), legend.width.into());

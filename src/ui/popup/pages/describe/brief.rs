@@ -48,6 +48,7 @@ pub(in crate::ui) fn changes(
     let mut page =
         PageBuilder { cluster, document: &Value::Null, reveal: false, lines: Vec::new(), width };
     let ago = |at| format!("{} ago", cluster.model.age(at));
+    let names = &cluster.model.names;
     page.heading("Specs");
     for (newer, older) in specs.iter().zip(specs.iter().skip(1)).take(MAX_SPECS) {
         let differences = describe_differences(&older.spec, &newer.spec)
@@ -56,13 +57,13 @@ pub(in crate::ui) fn changes(
         let author =
             newer.who.as_deref().or(newer.action.as_deref()).map(|who| format!(" ({who})"));
         let description = Vec::from_iter(differences).join(", ") + &author.unwrap_or_default();
-        page.field(&ago(newer.exactly.then_some(newer.at)), description);
+        page.field(&ago(newer.exactly.then_some(newer.at)), names.in_message(&description));
     }
     // Without a stored history, the engine still knows the last change.
     if specs.len() < 2 {
         page.field(
             &ago(cluster.model.store().spec_changed_at(service)),
-            service.last_changes().join(", "),
+            names.in_message(&service.last_changes().join(", ")),
         );
     }
     if specs.len() > MAX_SPECS + 1 {
