@@ -6,6 +6,7 @@ use clap::Parser;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use skep::{
     cli::{Cli, disambiguate_demo_flag},
+    cluster::use_system_zone,
     commands::{complete_names, print_usage, run},
     connect::run_ssh_holder,
 };
@@ -21,6 +22,7 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     raise_open_file_limit();
+    use_system_zone();
     ExitCode::from(match Cli::try_parse_from(disambiguate_demo_flag(std::env::args_os())) {
         Ok(cli) => run(cli),
         Err(error) => print_usage(&error),

@@ -43,7 +43,9 @@ mod storage;
 mod store;
 mod stray;
 mod swarm;
+mod task_error;
 mod time;
+mod time_format;
 mod time_input;
 mod traffic;
 mod transfer;
@@ -144,7 +146,9 @@ pub use store::{
 };
 pub use stray::{Repin, Stray, idle_copies, listed_lineage, older_idle_copy};
 pub use swarm::{InvalidUnlockKey, JoinRole, JoinTokens, SwarmSettings, UnlockKey};
+pub use task_error::task_reason;
 pub use time::{Since, Timestamp, describe_clock_skew};
+pub use time_format::{Day, display_zone, use_system_zone, use_zone_on_this_thread};
 pub use traffic::{AccessLog, LogPosition, OwnRequest, RequestGroup};
 pub use transfer::{
     EngineSetup, ImageBuild, NodeSurvey, StaleCopy, Staleness, SurveyQuery, VolumeCopy, VolumeUser,

@@ -47,10 +47,12 @@ impl OutageVerdict {
     /// Describes the verdict in a clause.
     pub fn describe(&self) -> String {
         match self {
-            Self::HostRebooted(at) => format!("the host rebooted at {}", at.format_time()),
+            Self::HostRebooted(at) => {
+                format!("the host rebooted at {}", at.format_time_with_zone())
+            }
             Self::EngineRestarted { at, was_clean } => {
                 let stop = if *was_clean { "was stopped" } else { "crashed or was killed" };
-                format!("the engine {stop}, and restarted at {}", at.format_time())
+                format!("the engine {stop}, and restarted at {}", at.format_time_with_zone())
             }
             Self::NoRestart => {
                 "the engine logged no restart, so suspect the network or overload".into()

@@ -102,32 +102,6 @@ impl Timestamp {
     pub(super) fn jiff(self) -> jiff::Timestamp {
         jiff::Timestamp::from_nanosecond(i128::from(self.nanos())).unwrap_or_default()
     }
-
-    /// Formats the time of day in UTC, such as `14:03:12`.
-    pub fn format_time(self) -> String {
-        self.jiff().strftime("%H:%M:%S").to_string()
-    }
-
-    /// Formats the time of day in the local time zone, such as `15:03:12`.
-    pub fn format_local_time(self) -> String {
-        self.jiff().to_zoned(jiff::tz::TimeZone::system()).strftime("%H:%M:%S").to_string()
-    }
-
-    /// Formats the date and time in `zone`, followed by UTC if that differs.
-    pub fn format_in(self, zone: jiff::tz::TimeZone) -> String {
-        let zoned = self.jiff().to_zoned(zone);
-        let utc = if zoned.offset().is_zero() {
-            String::new()
-        } else {
-            format!(" ({})", self.format_date_time())
-        };
-        format!("{}{utc}", zoned.strftime("%Y-%m-%d %H:%M:%S %Z"))
-    }
-
-    /// Formats the date and time in UTC, such as `2026-11-21 14:03:12Z`.
-    pub fn format_date_time(self) -> String {
-        self.jiff().strftime("%Y-%m-%d %H:%M:%SZ").to_string()
-    }
 }
 
 impl From<i64> for Timestamp {
@@ -166,7 +140,7 @@ mod tests {
         assert_eq!(Timestamp::parse("nonsense"), None);
         let t = Timestamp::parse("2026-11-21T07:48:45.580120475Z").unwrap();
         assert_eq!(t.secs_and_nanos().1, 580_120_475);
-        assert_eq!(t.format_time(), "07:48:45");
+        assert_eq!(t.format_utc(), "2026-11-21 07:48:45Z");
         assert_eq!(Timestamp::parse("2026-11-21T09:48:45.580120475+02:00"), Some(t));
     }
 

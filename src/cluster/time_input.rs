@@ -6,7 +6,7 @@ use jiff::{
     tz::TimeZone,
 };
 
-use super::{Since, Timestamp};
+use super::{Since, Timestamp, time_format::zone_name};
 use crate::text::parse_ago;
 
 /// A shorter number is more likely a duration without its unit than a time before 1973.
@@ -22,6 +22,7 @@ impl Since {
         let now = now.jiff().to_zoned(zone.clone());
         let at = unix_time(text)
             .or_else(|| time_with_offset(text))
+            .or_else(|| time_with_zone_name(text, &now))
             .or_else(|| Some(zone.to_zoned(civil_time(text, &now)?).ok()?.timestamp()))?;
         Some(Self::At(Timestamp::from_nanos(at.as_nanosecond().try_into().ok()?)))
     }
@@ -40,6 +41,16 @@ fn unix_time(text: &str) -> Option<jiff::Timestamp> {
 fn time_with_offset(text: &str) -> Option<jiff::Timestamp> {
     let (date, offset) = text.split_at_checked("2026-12-29".len())?;
     text.parse().or_else(|_| format!("{date}T00:00{offset}").parse()).ok()
+}
+
+/// Parses a time as skep prints it in a sentence, such as `14:03:12 CET`. The name must be `UTC` or
+/// belong to the zone of `now`. It decides which of two times is meant when the clocks go back.
+fn time_with_zone_name(text: &str, now: &Zoned) -> Option<jiff::Timestamp> {
+    let (time, name) = text.rsplit_once(' ')?;
+    let zone = if name == "UTC" { TimeZone::UTC } else { now.time_zone().clone() };
+    let candidates = zone.to_ambiguous_zoned(civil_time(time, &now.with_time_zone(zone.clone()))?);
+    let mut candidates = [candidates.clone().earlier(), candidates.later()].into_iter().flatten();
+    candidates.find(|time| zone_name(time) == name).map(|time| time.timestamp())
 }
 
 /// Parses a time without an offset. A day starts at midnight, and a time of day is its last occurrence.
@@ -62,6 +73,19 @@ fn time_of_day(text: &str) -> Option<Time> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn printed_times_can_be_typed_back() {
+        let zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
+        crate::cluster::use_zone_on_this_thread(zone.clone());
+        let now = Timestamp::parse("2026-10-25T12:00:00Z").unwrap();
+        for time in ["2026-10-25T00:30:00Z", "2026-10-25T01:30:00Z", "2026-10-20T23:30:00Z"] {
+            let time = Timestamp::parse(time).unwrap();
+            assert_eq!(Since::parse(&time.format_moment(now), now, &zone), Some(Since::At(time)));
+        }
+        assert_eq!(Since::parse("12:00 UTC", now, &zone), Some(Since::At(now)));
+        assert_eq!(Since::parse("12:00 PST", now, &zone), None);
+    }
 
     #[test]
     fn times_without_an_offset_are_in_the_given_zone() {

@@ -367,7 +367,7 @@ fn demo_cluster(demo: &demo::Demo) -> ClusterTarget {
 
 /// Parses the value of `flag`. If its meaning depends on the time zone or the date, prints that meaning.
 fn parse_time(flag: &str, text: &str) -> Result<Since> {
-    let zone = jiff::tz::TimeZone::system();
+    let zone = crate::cluster::display_zone();
     let since = Since::parse(text, shared::read_swarms::now(), &zone)
         .with_context(|| {
             format!(
@@ -376,7 +376,7 @@ fn parse_time(flag: &str, text: &str) -> Result<Since> {
         })
         .exit_code(USAGE)?;
     if let (Since::At(at), None) = (since, Timestamp::parse(text)) {
-        print_notices(&[format!("{flag} {text} means {}", at.format_in(zone))]);
+        print_notices(&[format!("{flag} {text} means {}", at.format_local_and_utc())]);
     }
     Ok(since)
 }

@@ -49,7 +49,7 @@ pub use request_log::{
 };
 pub use select::{Criteria, MAX_CONTEXT_LINES, SelectedLine, Selector};
 pub use severity::LogLevel;
-pub use shorten::shorten;
+pub use shorten::{cause_first, shorten};
 pub use split_requests::SplitRequests;
 pub use stated_error::{
     ErrorKind, StatedError, host_in, is_about_dropped_connection, is_about_exhausted_pool,

@@ -36,6 +36,21 @@ pub fn shorten(message: &str, max_chars: usize) -> String {
     }
 }
 
+/// Moves the innermost cause to the front of `message`, where truncation can't remove it. The outer
+/// clauses follow in parentheses, as in `connection refused (can't save: no store)`, except for
+/// those that are noise.
+pub fn cause_first(message: &str, is_noise: impl Fn(&str) -> bool) -> String {
+    let clauses = clauses(message).into_iter().map(|clause| &message[clause]);
+    let informative = clauses.filter(|clause| !is_noise(clause.trim_end_matches(':')));
+    let joined = Vec::from_iter(informative).join(" ");
+    let message = if joined.is_empty() { message } else { joined.trim_end_matches(':') };
+    let (context, cause) = message.split_at(innermost_cause(message, None).start);
+    match context.trim_end_matches([' ', ':', '-']) {
+        "" => cause.to_owned(),
+        context => format!("{cause} ({context})"),
+    }
+}
+
 /// Returns the clause with the `known` reason, or else the last clause that is more than a value.
 fn innermost_cause(message: &str, known: Option<&Range<usize>>) -> Range<usize> {
     let is_word = |word: &&str| {

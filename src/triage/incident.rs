@@ -137,7 +137,7 @@ impl Incident<'_> {
         let mut row = |key: &str, value: String| {
             let _ = writeln!(out, "| {key} | {} |", escape_markdown(&value));
         };
-        let written = self.generated_at().format_date_time();
+        let written = self.generated_at().format_utc();
         row("generated", format!("{written} by skep {}", env!("CARGO_PKG_VERSION")));
         if let Some(offset) = describe_clock_skew(self.skew) {
             row(
@@ -145,7 +145,7 @@ impl Incident<'_> {
                 format!("local clock is {offset}; all other times use the manager's clock"),
             );
         }
-        let [from, to] = [self.since, self.now].map(|at| at.format_date_time());
+        let [from, to] = [self.since, self.now].map(|at| at.format_utc());
         row("period", format!("{from} to {to} ({span})"));
         // Without a leader, the endpoint may be all that is known about the swarm.
         let id = if store.unavailable().reason(StatePart::Info).is_some() {
@@ -211,8 +211,8 @@ impl Incident<'_> {
         );
         for problem in open.iter().take(10) {
             let since = match problem.since {
-                Onset::At(at) => format!(" (since {})", at.format_date_time()),
-                Onset::By(at) => format!(" (since {} or earlier)", at.format_date_time()),
+                Onset::At(at) => format!(" (since {})", at.format_utc()),
+                Onset::By(at) => format!(" (since {} or earlier)", at.format_utc()),
                 Onset::Unknown => String::new(),
             };
             let _ = writeln!(
@@ -245,7 +245,7 @@ impl Incident<'_> {
             let _ = writeln!(out, "- rule `{}`{cause}", problem.rule);
             let since = match problem.since {
                 Onset::At(at) => {
-                    format!("{} ({})", at.format_date_time(), format_duration(at.age(self.now)))
+                    format!("{} ({})", at.format_utc(), format_duration(at.age(self.now)))
                 }
                 _ => describe_inexact_onset(self.store, problem, self.now),
             };
@@ -254,7 +254,7 @@ impl Incident<'_> {
                 let _ = writeln!(out, "- occurred {} times", problem.occurrences);
             }
             if let Some(resolved) = problem.resolved_at {
-                let _ = writeln!(out, "- resolved at {}", resolved.format_date_time());
+                let _ = writeln!(out, "- resolved at {}", resolved.format_utc());
             }
             if !problem.explanation.is_empty() {
                 // The message of a broken route has its cause, which leaves the fix to explain.
@@ -263,7 +263,7 @@ impl Incident<'_> {
                 add_item(out, &format!("{label}: {}", problem.explanation));
             }
             if let Some(before) = &problem.preceding_change {
-                let at = before.at.format_date_time();
+                let at = before.at.format_utc();
                 add_item(out, &format!("preceding change at {at}: {}", before.text));
             }
             for step in super::next_steps(self.store, problem) {
@@ -272,7 +272,8 @@ impl Incident<'_> {
             self.log_tail(out, problem);
             let mut listed = HashSet::new();
             for evidence in problem.evidence.iter().filter(|e| listed.insert(&e.text)) {
-                let at = evidence.at.map_or(String::new(), |at| format!("{} ", at.format_time()));
+                let at =
+                    evidence.at.map_or(String::new(), |at| format!("{} ", format_utc_time(at)));
                 let repeats =
                     match problem.evidence.iter().filter(|e| e.text == evidence.text).count() {
                         1 => String::new(),
@@ -356,7 +357,7 @@ impl Incident<'_> {
             let _ = writeln!(out, "\n## Node outages\n");
         }
         for (hostname, cause) in causes {
-            let at = cause.lost_at.format_date_time();
+            let at = cause.lost_at.format_utc();
             add_item(out, &format!("{at} {hostname} went down: {}", cause.verdict.describe()));
             for (at, quote) in &cause.quotes {
                 add_quote(out, *at, quote);
@@ -369,7 +370,7 @@ impl Incident<'_> {
         let is_action = |e: &&Entry| e.meaning == EntryCategory::Action && e.at >= self.since;
         let actions = Vec::from_iter(self.store.journal().iter().filter(is_action));
         for e in &actions {
-            add_item(out, &format!("{} {}: {}", e.at.format_date_time(), e.name, e.description()));
+            add_item(out, &format!("{} {}: {}", e.at.format_utc(), e.name, e.description()));
         }
         if actions.is_empty() {
             let _ = writeln!(out, "None.");
@@ -387,15 +388,14 @@ impl Incident<'_> {
             "skep was not watching in these periods, or no longer has its record of them. Events may be missing, because the manager retains only its last 256 events and a few tasks.\n"
         );
         if let Some(at) = self.store.observations().oldest_event {
-            let _ =
-                writeln!(out, "The manager's events reach back to {}.\n", at.format_date_time());
+            let _ = writeln!(out, "The manager's events reach back to {}.\n", at.format_utc());
         }
         let omitted = gaps.len().saturating_sub(MAX_GAPS);
         if omitted > 0 {
             let _ = writeln!(out, "- {}", pluralize(omitted, "earlier period", "earlier periods"));
         }
         for gap in &gaps[omitted..] {
-            let (from, to) = (gap.from.format_date_time(), gap.to.format_date_time());
+            let (from, to) = (gap.from.format_utc(), gap.to.format_utc());
             let _ = writeln!(out, "- {from} to {to} ({})", format_duration(gap.duration()));
         }
         out.push('\n');
@@ -438,11 +438,11 @@ impl Incident<'_> {
             let bad = if e.gravity == EntryLevel::Bad { "**!** " } else { "" };
             let repeats = match (row.occurrences, row.is_identical) {
                 (1, _) => String::new(),
-                (n, true) => format!(" ({n} times until {})", e.at.format_time()),
-                (n, false) => format!(" ({n} times until {}, latest shown)", e.at.format_time()),
+                (n, true) => format!(" ({n} times until {})", format_utc_time(e.at)),
+                (n, false) => format!(" ({n} times until {}, latest shown)", format_utc_time(e.at)),
             };
             let (at, kind, name) =
-                (row.first.format_date_time(), escape_markdown(&e.kind), escape_markdown(&e.name));
+                (row.first.format_utc(), escape_markdown(&e.kind), escape_markdown(&e.name));
             let _ = writeln!(
                 out,
                 "| {at} | {kind} | {name} | {bad}{}{repeats} |",
@@ -489,7 +489,7 @@ fn add_item(out: &mut String, text: &str) {
 
 /// Writes a log line below the last list item.
 fn add_quote(out: &mut String, at: Timestamp, line: &str) {
-    let _ = writeln!(out, "  - {} {}", at.format_time(), inline_code(line));
+    let _ = writeln!(out, "  - {} {}", format_utc_time(at), inline_code(line));
 }
 
 /// Removes control characters from untrusted text and escapes Markdown syntax.
@@ -510,4 +510,9 @@ fn escape_markdown(text: &str) -> String {
 /// Formats engine output as inline code, so that it can be searched for verbatim.
 fn inline_code(text: &str) -> String {
     format!("`{}`", clean(text).replace('`', "'"))
+}
+
+/// Formats the time of day. A report is passed on to people in other zones, so it uses UTC.
+fn format_utc_time(at: Timestamp) -> String {
+    format!("{}Z", at.format_time_in(&jiff::tz::TimeZone::UTC))
 }

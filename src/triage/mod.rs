@@ -13,7 +13,7 @@ mod causes;
 mod context;
 mod detection;
 pub mod differences;
-mod error_class;
+pub mod error_class;
 pub mod errors;
 pub mod evidence;
 mod fix;

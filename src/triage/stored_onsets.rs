@@ -76,9 +76,9 @@ pub fn describe_inexact_onset(store: &Store, problem: &Problem, now: Timestamp) 
         Subject::Service(id) | Subject::Task(_, id) => store.service(id).and_then(|s| s.created),
         _ => None,
     };
-    let text = format!("{}, {} ago, or earlier", at.format_time(), format_age(at.age(now)));
+    let text = format!("{}, {} ago, or earlier", at.format_moment(now), format_age(at.age(now)));
     match created.filter(|at| at.age(now) < NEW_SERVICE_AGE) {
-        Some(at) => format!("{text}; the service was created at {}", at.format_time()),
+        Some(at) => format!("{text}; the service was created at {}", at.format_moment(now)),
         None => text,
     }
 }

@@ -49,7 +49,7 @@ fn rollout(old: u64) -> Cluster {
     with_containers(c)
 }
 
-fn open(c: &Cluster, keys: &str) -> Driver {
+pub fn open(c: &Cluster, keys: &str) -> Driver {
     let mut driver = Driver::new(c, false);
     driver.keys(keys);
     driver.advance_secs(1);
@@ -57,7 +57,7 @@ fn open(c: &Cluster, keys: &str) -> Driver {
 }
 
 /// Returns the logs that the session follows for the preview.
-fn streams(driver: &Driver) -> (Token, Vec<FollowedLog>) {
+pub fn streams(driver: &Driver) -> (Token, Vec<FollowedLog>) {
     let mut requests = driver.effects.iter().filter_map(|effect| match effect {
         Effect::Session(_, Command::PreviewLogs(token, logs)) => Some((*token, logs.clone())),
         _ => None,
@@ -66,7 +66,7 @@ fn streams(driver: &Driver) -> (Token, Vec<FollowedLog>) {
 }
 
 /// Sends `lines` on one of the streams. They are a second apart, and end now.
-fn log(driver: &mut Driver, stream: usize, lines: &[&str]) {
+pub fn log(driver: &mut Driver, stream: usize, lines: &[&str]) {
     let (token, logs) = streams(driver);
     let frames = (1 - lines.len() as i64..).zip(lines).map(|(second, text)| LogFrame {
         at: Some(driver.now.add_nanos(second * 1_000_000_000)),

@@ -108,10 +108,7 @@ pub fn rolls_back_missing_image(lab: &Lab) {
         tui.wait_for_text(SHORT_TIMEOUT, "Ctrl-r");
         // The log view explains why the task has no log.
         tui.keys("\x18");
-        tui.wait_for_text(
-            SHORT_TIMEOUT,
-            "never had a container: No such image: lab/app:9.9-missing",
-        );
+        tui.wait_for_text(SHORT_TIMEOUT, "rejected: No such image: lab/app:9.9-missing");
     } else {
         tui.wait_for_line(LONG_TIMEOUT, &["◐", "update image of web", "converging"]);
         tui.wait_for_text(SHORT_TIMEOUT, "failed to resolve");

@@ -17,6 +17,8 @@ use crate::{
 const MIN_GAP: Duration = Duration::from_secs(45);
 /// The maximum number of periods. The oldest are dropped, and then count as unobserved.
 const MAX_PERIODS: usize = 2_000;
+const GAP_KIND: &str = "skep";
+const GAP_NAME: &str = "history";
 
 /// A span of time on the manager's clock. The field names are part of the on-disk format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -52,13 +54,14 @@ impl Period {
 
 /// Returns the entry that marks the end of a gap. It is derived from the periods and never stored.
 fn gap_entry(gap: Period) -> Entry {
-    let (duration, from) = (format_duration(gap.duration()), gap.from.format_date_time());
+    let duration = format_duration(gap.duration());
+    let from = gap.from.format_date_time();
     Entry {
         seq: 0,
         kept: true,
         at: gap.to,
-        kind: "skep".into(),
-        name: "history".into(),
+        kind: GAP_KIND.into(),
+        name: GAP_NAME.into(),
         text: format!("not watching for {duration}, since {from}").into(),
         subject: Subject::Other,
         gravity: EntryLevel::Note,
@@ -68,7 +71,29 @@ fn gap_entry(gap: Period) -> Entry {
     }
 }
 
+impl Entry {
+    /// Returns true if the entry marks the end of a period in which skep was not watching.
+    pub fn is_gap(&self) -> bool {
+        self.subject == Subject::Other && *self.kind == *GAP_KIND && *self.name == *GAP_NAME
+    }
+}
+
 impl Store {
+    /// Returns one entry that stands for the gaps from `first` to `last`, in the place of `last`.
+    pub fn join_gaps(&self, first: &Entry, last: &Entry) -> Entry {
+        let pairs = self.watched().unwrap_or_default().windows(2);
+        let all = pairs.map(|pair| Period { from: pair[0].to, to: pair[1].from });
+        let gaps = Vec::from_iter(all.filter(|gap| gap.to >= first.at && gap.from < last.at));
+        let [oldest, _, ..] = gaps[..] else { return last.clone() };
+        let text = format!(
+            "not watching for {} in {} periods, since {}",
+            format_duration(gaps.iter().map(|gap| gap.duration()).sum()),
+            gaps.len(),
+            oldest.from.format_date_time()
+        );
+        Entry { text: text.into(), ..last.clone() }
+    }
+
     /// Adds periods in which skep was watching, and marks the gaps between them in the journal.
     pub fn add_watched(&mut self, periods: &[Period]) {
         let known = self.observations.watched.take().unwrap_or_default();

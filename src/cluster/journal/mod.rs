@@ -194,6 +194,12 @@ impl Entry {
         }
     }
 
+    /// Splits the text of an entry about a task into the change of state and the engine's error.
+    /// Entries outlive their tasks, so the error exists only in the text.
+    pub fn split_task_error(&self) -> Option<(&str, &str)> {
+        self.text.split_once(": ").filter(|_| matches!(self.state, Some(EnteredState::Task(_))))
+    }
+
     /// Returns true if the entry is about a service, a node or another object, rather than a task.
     pub fn is_change(&self) -> bool {
         self.gravity != EntryLevel::Quiet && !matches!(self.subject, Subject::Task(..))

@@ -5,7 +5,7 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 use super::{
     HealthCheck, Mount, Platform, Resources, RestartCondition, RestartPolicy, open_enum::open_enum,
 };
-use crate::cluster::{NetworkId, NodeId, ServiceId, TaskId, Timestamp};
+use crate::cluster::{NetworkId, NodeId, ServiceId, TaskId, Timestamp, task_reason};
 
 open_enum! {
     /// The states of a task in lifecycle order (swarmkit `api/types.proto`). Every state after
@@ -224,6 +224,11 @@ impl Task {
         self.err.ends_with("unhealthy container")
             || has_check && matches!(self.state, TaskState::Complete | TaskState::Starting)
             || matches!(self.exit_code, Some(1 | 255)) && self.spec.platforms.is_empty()
+    }
+
+    /// Returns the task's error with its innermost reason first.
+    pub fn reason(&self) -> String {
+        task_reason(&self.err)
     }
 
     /// Returns the key of the slot that the task occupies.

@@ -185,7 +185,7 @@ fn print_entries(
 }
 
 fn to_text(entry: &Entry) -> String {
-    let at = entry.at.format_date_time();
+    let at = entry.at.format_utc();
     clean(&format!("{at} {:<7} {}: {}", entry.kind, entry.name, entry.description())).into_owned()
 }
 

@@ -16,8 +16,8 @@ pub(super) fn describe(
     service: Option<&Service>,
     observation: &Observation,
 ) -> String {
-    let [start, end] =
-        [observation.began_at, observation.ended_at].map(|at| at.map(|at| at.format_time()));
+    let [start, end] = [observation.began_at, observation.ended_at]
+        .map(|at| at.map(|at| at.format_time_with_zone()));
     let until = optional(", until ", end.as_ref().filter(|_| end != start));
     let task =
         |id: &TaskId| store.task(id).map_or("a task".to_owned(), |task| task_label(store, task));

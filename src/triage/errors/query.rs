@@ -164,7 +164,7 @@ impl ErrorQuery {
         let tag = service.image.split('@').next();
         let release = match released_at {
             Some(at) if old_tasks.iter().any(|task| Some(task.image_tag()) == tag) => {
-                at.format_time()
+                at.format_time_with_zone()
             }
             _ => service.image_parts().1.to_owned(),
         };

@@ -67,7 +67,7 @@ pub fn network_missing(s: &ServiceContext<'_>) -> Option<Finding> {
 pub fn volume_failed(s: &ServiceContext<'_>) -> Option<Finding> {
     let tasks = s.tasks_with_error(|class| *class == ErrorClass::Missing(ReferenceKind::Volume));
     let newest = tasks.first()?;
-    let detail = newest.err.trim_start_matches("starting container failed: ");
+    let detail = newest.reason();
     Some(
         Finding::cause(format!("volume mount failed on {}: {detail}", s.hosts(&tasks)))
         .explanation("The volume is missing, its plugin is not responding, or its server or path rejected the mount.")
@@ -82,7 +82,7 @@ pub fn volume_failed(s: &ServiceContext<'_>) -> Option<Finding> {
 pub fn address_conflict(s: &ServiceContext<'_>) -> Option<Finding> {
     let tasks = s.tasks_with_error(|class| *class == ErrorClass::AddressConflict);
     let newest = tasks.first()?;
-    let detail = newest.err.trim_start_matches("starting container failed: ");
+    let detail = newest.reason();
     Some(
         Finding::cause(format!("network setup failed on {}: {detail}", s.hosts(&tasks)))
         .explanation("The engine has already assigned this address or subnet. Either two networks overlap, or the node still holds a removed network.")

@@ -307,8 +307,7 @@ pub fn command_failed(s: &ServiceContext<'_>) -> Option<Finding> {
 pub fn start_failed(s: &ServiceContext<'_>) -> Option<Finding> {
     let tasks = s.tasks_with_error(|class| *class == ErrorClass::Start);
     let newest = tasks.first()?;
-    let detail = newest.err.trim_start_matches("starting container failed: ");
-    let detail = detail.rsplit("runc create failed: ").next().unwrap_or(detail);
+    let detail = newest.reason();
     Some(
         Finding::cause(format!("failed to start: {detail}{}", times(s, &tasks)))
         .explanation("The engine could not create or start the container. Its options are incompatible with the image or the node.")
@@ -374,10 +373,7 @@ pub fn unrecognized_error(s: &ServiceContext<'_>) -> Option<Finding> {
     };
     let tasks = s.tasks_with_error(|class| *class == ErrorClass::Other || is_undiagnosed(class));
     let newest = tasks.first()?;
-    let mut detail: String = newest.err.chars().take(MAX_ERROR_CHARS).collect();
-    if detail.len() < newest.err.len() {
-        detail.push('…');
-    }
+    let detail = crate::text::truncate_end(&newest.reason(), MAX_ERROR_CHARS);
     let hosts = if newest.node.is_some() { s.hosts(&tasks) } else { String::new() };
     let location = if hosts.is_empty() { hosts } else { format!(" (on {hosts})") };
     Some(

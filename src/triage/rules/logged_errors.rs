@@ -144,7 +144,8 @@ fn finding(
     let mut finding = Finding::new(severity, predicate(text), Onset::By(logged.recurring_since()))
         .explanation(explanation)
         .remedy(Remedy::Logs, "read the error in its context");
-    let text = format!("logged {} times since {}", logged.count, logged.first.format_time());
+    let text =
+        format!("logged {} times since {}", logged.count, logged.first.format_time_with_zone());
     finding.evidence.push(Evidence {
         at: Some(logged.last),
         text,

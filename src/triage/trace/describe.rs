@@ -13,8 +13,7 @@ use crate::{
     text::{name_list, pluralize},
     triage::{
         Evidence, Fix, Onset, Remedy, Setting, evidence::RECOVERY_TIME, rule::Finding,
-        rules::limits::with_remedy_for, upstream::neighbors, why::format_moment,
-        wording::predicate,
+        rules::limits::with_remedy_for, upstream::neighbors, wording::predicate,
     },
 };
 
@@ -47,7 +46,7 @@ impl Case<'_> {
             (Some(Sign::Limit(limit)), _) => limit.to_string(),
             (Some(Sign::Slow(slowdown)), _) => format!("answers in {slowdown}"),
             (Some(Sign::FileWritten(path, at)), _) => {
-                format!("mounts {path}, which was written at {}", format_moment(*at, self.now))
+                format!("mounts {path}, which was written at {}", at.format_moment(self.now))
             }
             (Some(Sign::Unresponsive(count)), _) => format!(
                 "keeps {} waiting for a reply",
@@ -84,7 +83,7 @@ impl Case<'_> {
     fn describe_error(&self, error: &OnsetError) -> String {
         let times = pluralize(error.count, "time", "times");
         match error.began_at {
-            Some(at) => format!("began to log this at {}, {times}", format_moment(at, self.now)),
+            Some(at) => format!("began to log this at {}, {times}", at.format_moment(self.now)),
             None => format!("has logged this {times}"),
         }
     }
@@ -200,7 +199,7 @@ impl Case<'_> {
             Sign::Removed { name, at } => (
                 name.to_string(),
                 format!("{name} was removed"),
-                format!("was removed at {}", format_moment(*at, self.now)),
+                format!("was removed at {}", at.format_moment(self.now)),
             ),
             Sign::LostPackets { nodes, .. } => {
                 let [from, to] = nodes.each_ref().map(|node| self.store.hostname(node));
@@ -223,7 +222,7 @@ impl Case<'_> {
             let mut text = self.condition(*index, sign);
             if let Sign::Changed(change) = sign {
                 let details = change.describe(service, self.store).text;
-                text += &format!(" at {} ({details})", format_moment(change.at, self.now));
+                text += &format!(" at {} ({details})", change.at.format_moment(self.now));
             }
             let error = match sign {
                 Sign::Logged(error) => Some(error),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Target, format_moment, target::serves_host};
+use super::{Target, target::serves_host};
 use crate::{
     cluster::{Availability, EntryCategory, FailingRequests, Node, Route, ServiceId, Subject},
     logs::StatedError,
@@ -74,7 +74,9 @@ impl ChainText {
                 format!("{}.", root.summary())
             }
             [effect, ..] if !has_cause => format!("{}.", effect.as_cause),
-            [effect, .., cause] => format!("{}, because {}.", effect.as_effect, cause.as_cause),
+            [effect, .., cause] => {
+                format!("{}, because {}.", effect.as_effect, cause.as_cause_of(effect))
+            }
             [only] if has_counts_as_summary(root) => format!("{}.", only.as_effect),
             _ => match root.wording.reason {
                 Some(reason) => format!("{}, because {reason}.", root.summary()),
@@ -200,7 +202,7 @@ fn requests_link(cx: &Context<'_>, symptom: &Problem, target: &Target) -> Option
     let sample = if is_sampled(cx.store, service) { " (in a sample)" } else { "" };
     let FailingRequests { failed, total, status, first, last_success } = requests;
     let since =
-        format_moment(first, cx.now) + if last_success.is_some() { "" } else { " or earlier" };
+        first.format_moment(cx.now) + if last_success.is_some() { "" } else { " or earlier" };
     Some(Link {
         text: format!("{failed} of {total} requests get a {status}, since {since}{sample}"),
         ..link
@@ -291,8 +293,8 @@ fn problem_link(cx: &Context<'_>, problem: &Problem) -> Link {
         None => problem.summary(),
     };
     let since = match problem.since {
-        Onset::At(at) => format!(", since {}", format_moment(at, cx.now)),
-        Onset::By(at) => format!(", since {} or earlier", format_moment(at, cx.now)),
+        Onset::At(at) => format!(", since {}", at.format_moment(cx.now)),
+        Onset::By(at) => format!(", since {} or earlier", at.format_moment(cx.now)),
         Onset::Unknown => String::new(),
     };
     let rest = format!(
@@ -361,12 +363,21 @@ fn inactive_node_link(cx: &Context<'_>, node: &Node) -> Option<Link> {
     let changed_at = changes.rfind(|change| change.category == EntryCategory::Change).map(|c| c.at);
     let text = changed_at.max(node.updated).map_or(condition.to_owned(), |at| {
         let author = attribution(cx.store, &subject, at);
-        format!("{condition}, and was last changed at {}{author}", format_moment(at, cx.now))
+        format!("{condition}, and was last changed at {}{author}", at.format_moment(cx.now))
     });
     Some(Link::new(subject.clone(), &node.hostname, condition, text))
 }
 
 impl Link {
+    /// Returns the clause that follows "because". It doesn't repeat the name that `effect` starts with.
+    fn as_cause_of(&self, effect: &Self) -> String {
+        let name = format!("{} ", effect.object);
+        match self.as_cause.strip_prefix(&name) {
+            Some(predicate) if effect.as_effect.starts_with(&name) => format!("it {predicate}"),
+            _ => self.as_cause.clone(),
+        }
+    }
+
     /// Creates the link of an object without a problem. `condition` follows its name in a headline.
     fn new(subject: Subject, object: &str, condition: &str, text: String) -> Self {
         let clause = format!("{object} {condition}");

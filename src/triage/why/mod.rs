@@ -253,8 +253,3 @@ pub(super) fn last_change(store: &Store, service: &Service) -> Option<LastChange
     let author = attribution(store, &Subject::Service(service.id.clone()), at);
     Some(LastChange { service: service.name.clone(), at, description: description + &author })
 }
-
-/// Formats a time, with its date unless it lies within the last twelve hours.
-pub(super) fn format_moment(at: Timestamp, now: Timestamp) -> String {
-    if at.age(now).as_secs() < 12 * 3_600 { at.format_time() } else { at.format_date_time() }
-}

@@ -2,7 +2,7 @@
 
 use unicode_width::UnicodeWidthStr;
 
-use super::{Chain, format_moment};
+use super::Chain;
 use crate::{
     cluster::Timestamp,
     logs::shorten,
@@ -126,7 +126,7 @@ impl Page {
         }
         if let Some(change) = &root.preceding_change {
             let (at, text) =
-                (format_moment(change.at, self.now), truncate_end(&change.text, MAX_CHANGE_CHARS));
+                (change.at.format_moment(self.now), truncate_end(&change.text, MAX_CHANGE_CHARS));
             self.add(LineStyle::Text, "", &format!("Changed at {at}: {text}"));
         }
     }
@@ -170,7 +170,7 @@ impl Page {
         let width = label_width(shown().map(|(_, row)| &*row.name));
         for (index, row) in shown() {
             let time =
-                row.observation.began_at.map_or("now".into(), |at| format_moment(at, self.now));
+                row.observation.began_at.map_or("now".into(), |at| at.format_moment(self.now));
             let (style, prefix) = (
                 LineStyle::Difference(index),
                 format!("  {time:8}  {:width$}  ", clean(&row.name)),

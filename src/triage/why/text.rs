@@ -1,6 +1,6 @@
 //! Decides which parts of an explanation go on a page, and in which order.
 
-use super::{Explanation, LineStyle, Page, format_moment};
+use super::{Explanation, LineStyle, Page};
 use crate::{
     cluster::{Fact, Period, Timestamp},
     logs::LogLevel,
@@ -126,7 +126,7 @@ impl Explanation {
     pub fn add_list(&self, page: &mut Page, max_lines: Option<usize>) {
         let (list, Period { from, to }) = (&self.differences, self.differences.period);
         let ([start, end], length) =
-            ([from, to].map(|at| format_moment(at, self.now)), from.age(to).as_secs());
+            ([from, to].map(|at| at.format_moment(self.now)), from.age(to).as_secs());
         let heading = match length {
             _ if to < self.now => format!("From {start} to {end}:"),
             120..=3_600 if length % 60 == 0 => format!("In the last {} minutes:", length / 60),
@@ -179,7 +179,7 @@ impl Explanation {
                 && !is_listed(&logged.error.line)
         });
         page.add_rows(of_proxies.map(|(name, logged)| {
-            let text = format!("last logged this at {}", format_moment(logged.last, self.now));
+            let text = format!("last logged this at {}", logged.last.format_moment(self.now));
             (LineStyle::Text, &**name, text, Some(&*logged.error.line))
         }));
         self.add_log_coverage(page);
@@ -189,9 +189,9 @@ impl Explanation {
 
     fn add_log_coverage(&self, page: &mut Page) {
         let (coverage, list, prompt) = (&self.coverage, &self.differences, page.prompt.clone());
-        let time = |at| format_moment(at, self.now);
+        let time = |at: Timestamp| at.format_moment(self.now);
         page.add_footnote(&format!(
-            "Examined {} of {}, and the logs of {} since {} (UTC).",
+            "Examined {} of {}, and the logs of {} since {}.",
             coverage.examined_nodes,
             pluralize(coverage.nodes, "node", "nodes"),
             pluralize(coverage.services, "service", "services"),
@@ -247,7 +247,7 @@ impl Explanation {
             unexplained.any(|chain| chain.root.since.at_latest().is_some_and(|since| since < *at))
         };
         if let Some(at) = coverage.events_since.filter(may_hide_change) {
-            let at = format_moment(at, self.now);
+            let at = at.format_moment(self.now);
             page.add_footnote(&format!("The manager's events reach back to {at}."));
         }
         coverage.gaps.iter().for_each(|gap| page.add(LineStyle::Footnote, "Not examined: ", gap));

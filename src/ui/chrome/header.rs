@@ -305,7 +305,7 @@ fn right_side(cluster: &Cluster, name_width: usize) -> Line<'static> {
     let (mode, slot) =
         if cluster.is_read_only() { (" RO ", Slot::Info) } else { (" RW ", Slot::Dim) };
     spans.push(Span::styled(mode, cluster.style(slot)));
-    spans.push(Span::raw(format!("{} ", cluster.manager_now().format_time())));
+    spans.push(Span::raw(format!("{} ", cluster.manager_now().format_time_with_zone())));
     Line::from(spans)
 }
 

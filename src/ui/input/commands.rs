@@ -348,7 +348,7 @@ fn split_moment(arguments: &str, now: Timestamp) -> Result<(String, Option<Times
             continue;
         };
         let time =
-            Since::parse(value, now, &jiff::tz::TimeZone::system()).map(|time| time.resolve(now));
+            Since::parse(value, now, &crate::cluster::display_zone()).map(|time| time.resolve(now));
         at = Some(
             time.filter(|time| *time <= now)
                 .ok_or("--at needs a time in the past, such as 03:00 or 2h.")?,

@@ -224,8 +224,7 @@ impl Errors {
             return (format!("searching…{}", progress.unwrap_or_default()), Slot::Busy);
         };
         let (from, tasks) = (self.coverage.since.unwrap_or(*at), self.coverage.task_count());
-        let is_long_ago = from.age(*at) > Duration::from_secs(20 * 3_600);
-        let from = if is_long_ago { from.format_date_time() } else { from.format_time() };
+        let from = from.format_time_or_date(*at);
         let slot = if self.coverage.is_complete { Slot::Dim } else { Slot::Warn };
         (format!("searched {from} to {}, {tasks}; :since 1h searches more", at.format_time()), slot)
     }
@@ -262,7 +261,7 @@ impl Errors {
         );
         let summary = format!(
             "{result} {} to {}, {}.",
-            from.format_time(),
+            from.format_time_or_date(*at),
             at.format_time(),
             coverage.task_count()
         );

@@ -520,7 +520,7 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             ActionKind::CycleTimestamps,
             "times",
             &["t"],
-            "cycle timestamps: UTC, local, age, off",
+            "cycle timestamps: local, UTC, age, off",
             &[Log],
             Rows,
         ),

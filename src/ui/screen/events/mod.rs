@@ -2,7 +2,10 @@
 
 pub(in crate::ui) mod filter;
 
-use std::{collections::HashSet, time::Duration};
+use std::{
+    collections::{HashMap, HashSet},
+    time::Duration,
+};
 
 use ratatui::{
     Frame,
@@ -13,6 +16,7 @@ use ratatui::{
 use crate::{
     cluster::{
         Consequence, Entry, EntryLevel, Period, Store, Subject, TaskState, Timestamp, failures,
+        task_reason,
     },
     config::Slot,
     ui::{
@@ -51,10 +55,10 @@ const COLUMNS: &[Column<Entry>] = &[
     Column {
         title: "TIME",
         min: 8,
-        max: 8,
+        max: 12,
         drop_priority: 0,
         align_right: false,
-        cell: |e, _| Cell::dim(e.at.format_time()),
+        cell: |e, c| Cell::dim(e.at.format_time_or_date(c.now)),
         key: |e, _| Key::Number(e.at.nanos()),
     },
     Column {
@@ -97,11 +101,17 @@ const COLUMNS: &[Column<Entry>] = &[
     },
 ];
 
-/// Shortens an entry's description to `width` without losing its author or exit code.
+/// Shortens an entry's description to `width` without losing its author or a task's reason.
 fn short_description(entry: &Entry, names: &Names, width: usize) -> String {
+    if let Some((transition, error)) = entry.split_task_error() {
+        let reason = task_reason(error);
+        let exit_code = reason.strip_prefix("non-zero exit (").and_then(|n| n.strip_suffix(')'));
+        let reason = exit_code.map_or_else(|| reason.clone(), |code| format!("exit {code}"));
+        return names.in_message(&text::clean(&format!("{reason}: {transition}")));
+    }
     let message = text::clean(&entry.text);
     let Some(user) = &entry.who else {
-        return exit_code_first(&names.fit_message(&message, width));
+        return names.fit_message(&message, width);
     };
     let author = format!(" by {}", text::truncate(&text::clean(user), width / 2));
     let width = width.saturating_sub(text::width(&author));
@@ -124,17 +134,6 @@ fn routine_steps(store: &Store) -> HashSet<u64> {
         }
     }
     hidden
-}
-
-/// Moves the exit code in an engine error to the front of `text`, where truncation can't remove it.
-///
-/// The code is read from the engine's message because events outlive their tasks.
-fn exit_code_first(text: &str) -> String {
-    let reordered = text.split_once(": task: non-zero exit (").and_then(|(before, rest)| {
-        let (code, after) = rest.split_once(')')?;
-        Some(format!("exit {code}: {before}{after}"))
-    });
-    reordered.unwrap_or_else(|| text.to_owned())
 }
 
 /// Summarizes the failures that followed an event, such as `12 failures 8s later`.
@@ -178,11 +177,17 @@ impl Row for EventRow {
 pub struct Events {
     pub(in crate::ui) table: Table<EventRow>,
     filter: EventFilter,
+    /// The rows that stand for several consecutive gaps, by sequence number.
+    joined_gaps: HashMap<u64, Entry>,
 }
 
 impl Default for Events {
     fn default() -> Self {
-        Self { table: Table::newest_last(), filter: EventFilter::default() }
+        Self {
+            table: Table::newest_last(),
+            filter: EventFilter::default(),
+            joined_gaps: HashMap::new(),
+        }
     }
 }
 
@@ -220,19 +225,23 @@ impl Screen for Events {
             None => routine_steps(model.store()),
             Some(_) => HashSet::new(),
         };
-        let rows = journal
+        let entries: Vec<&Entry> = journal
             .iter()
             .filter(|e| !hidden.contains(&e.seq))
             .filter(|e| self.filter.passes(e, model.now))
             .filter(|e| text.passes(search_texts(e).into_iter()))
-            .map(|e| EventRow(e.key()))
             .collect();
-        self.table.set_rows(
-            rows,
-            journal.iter().len() - hidden.len(),
-            model.journal_cache_key(),
-            now,
-        );
+        // Each run of skep on a quiet cluster leaves a gap, and nothing else.
+        self.joined_gaps.clear();
+        let mut rows = Vec::new();
+        for run in entries.chunk_by(|earlier, later| earlier.is_gap() && later.is_gap()) {
+            if let [first, .., last] = run {
+                self.joined_gaps.insert(last.seq, model.store().join_gaps(first, last));
+            }
+            rows.extend(run.last().map(|entry| EventRow(entry.key())));
+        }
+        let total = journal.iter().len() - hidden.len() - (entries.len() - rows.len());
+        self.table.set_rows(rows, total, model.journal_cache_key(), now);
     }
 
     fn invalidate(&mut self) {
@@ -278,7 +287,10 @@ impl Screen for Events {
             return draw_empty(cluster, frame, inner, hidden, empty_message);
         }
         let journal = cluster.model.store().journal();
-        draw_rows(cluster, frame, inner, (table, COLUMNS, cx.focused), |row| journal.get(row.0));
+        draw_rows(cluster, frame, inner, (table, COLUMNS, cx.focused), |row| {
+            let (_, seq) = row.0;
+            self.joined_gaps.get(&seq).or_else(|| journal.get(row.0))
+        });
     }
 
     fn rows(&self) -> Option<&dyn Rows> {

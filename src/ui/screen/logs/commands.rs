@@ -2,10 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use jiff::tz::TimeZone;
-
 use crate::{
-    cluster::{NodeId, ServiceId, Since, Subject, Task, Timestamp},
+    cluster::{NodeId, ServiceId, Since, Subject, Task, Timestamp, display_zone},
     logs::LogLevel,
     session::JournalKind,
     sort::SharedSort,
@@ -16,7 +14,7 @@ use crate::{
         input::actions::ActionKind,
         screen::{
             kinds::View,
-            logs::{LogPane, LogSource, TimestampFormat, pane::time_of},
+            logs::{LogPane, LogSource, pane::time_of},
             routes::RequestLines,
         },
         table::filter::Filter,
@@ -178,7 +176,7 @@ impl Workspace<'_> {
     fn set_errors_period(&mut self, when: Option<&str>) -> Result<(), String> {
         let now = self.cluster.manager_now();
         let parse = |when: &str| {
-            Since::parse(when, now, &TimeZone::UTC)
+            Since::parse(when, now, &display_zone())
                 .filter(|since| since.resolve(now) <= now)
                 .ok_or_else(|| invalid_time(when))
         };
@@ -347,11 +345,7 @@ impl Workspace<'_> {
 
 /// Parses a time in the zone that `log` shows.
 fn parse_time_in(log: &LogPane, text: &str, now: Timestamp) -> Result<Timestamp, String> {
-    let zone = if log.timestamp_format == TimestampFormat::Local {
-        TimeZone::system()
-    } else {
-        TimeZone::UTC
-    };
+    let zone = log.timestamp_format.zone();
     Ok(Since::parse(text, now, &zone).ok_or_else(|| invalid_time(text))?.resolve(now))
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use ratatui::text::{Line as Row, Span};
 
 use super::{
-    LogPane, TimestampFormat,
+    LogPane,
     search::{Matches, Scan, Search},
 };
 use crate::{
@@ -17,16 +17,15 @@ use crate::{
     ui::app::cluster::Cluster,
 };
 
-/// The age in seconds from which a time of day alone is ambiguous.
-const MAX_AGE_WITHOUT_DATE: u64 = 20 * 3_600;
-
-/// Formats a time as the pane's timestamps do, or as an age if it is about a day old or more.
+/// Formats a time as the pane's timestamps do, or as an age if it is on another day.
 pub(super) fn clock(cluster: &Cluster, log: &LogPane, at: i64) -> String {
     let at = Timestamp::from_nanos(at);
-    match at.age(cluster.model.now) {
-        age if age.as_secs() >= MAX_AGE_WITHOUT_DATE => format!("{} ago", format_age(age)),
-        _ if log.timestamp_format == TimestampFormat::Local => at.format_local_time(),
-        _ => at.format_time(),
+    let now = cluster.model.now;
+    let zone = log.timestamp_format.zone();
+    if at < now && at.day_in(&zone) != now.day_in(&zone) {
+        format!("{} ago", format_age(at.age(now)))
+    } else {
+        at.format_time_in(&zone)
     }
 }
 

@@ -3,10 +3,12 @@
 pub(in crate::ui) mod commands;
 mod coverage;
 pub(in crate::ui) mod draw;
-pub(in crate::ui) mod pane;
+pub(in crate::ui) mod line;
+mod pane;
 mod sample;
 mod search;
 mod target;
+mod window;
 
 use ratatui::{Frame, layout::Rect};
 
@@ -411,7 +413,7 @@ impl Logs {
         // Pasting a newline into a shell runs the text, so keep newlines only between lines.
         let text: String = match (log.anchor.is_some(), range.as_slice()) {
             (false, [index]) => {
-                let line = ansi::strip_escapes(&log.buffer().lines()[*index].text);
+                let line = ansi::visible_text(&log.buffer().lines()[*index].text);
                 clean(line.trim_end_matches(['\r', '\n'])).into_owned()
             }
             _ => lines.map(|line| log.format_for_export(line)).collect(),

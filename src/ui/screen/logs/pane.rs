@@ -8,6 +8,8 @@ use std::{
     time::Duration,
 };
 
+use jiff::tz::TimeZone;
+
 use super::{
     sample::keep_sample,
     search::{Excerpt, Matches},
@@ -15,6 +17,7 @@ use super::{
 use crate::{
     cluster::{
         ContainerId, NamedServices, NodeId, ServiceId, Since, Store, Task, TaskId, Timestamp,
+        display_zone,
     },
     logs::{
         Buffer, Criteria, Line, LineKind, LogLevel, RawLine, ansi, mask_credentials,
@@ -23,6 +26,7 @@ use crate::{
     session::{FollowedLog, JournalKind, LogFrame, LogSourceId, Token},
     sort::SharedSort,
     text::{clean, sanitize_multiline},
+    triage::error_class::{ErrorClass, classify},
     ui::{
         screen::events::filter::PERIODS,
         table::{
@@ -114,8 +118,8 @@ const FILTER_BATCH_SIZE: usize = 100_000;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TimestampFormat {
     #[default]
-    Utc,
     Local,
+    Utc,
     Relative,
     Off,
 }
@@ -124,11 +128,16 @@ impl TimestampFormat {
     /// Returns the next format in the cycle.
     pub fn next(self) -> Self {
         match self {
-            Self::Utc => Self::Local,
-            Self::Local => Self::Relative,
+            Self::Local => Self::Utc,
+            Self::Utc => Self::Relative,
             Self::Relative => Self::Off,
-            Self::Off => Self::Utc,
+            Self::Off => Self::Local,
         }
+    }
+
+    /// Returns the zone in which the pane shows times and reads typed times.
+    pub fn zone(self) -> TimeZone {
+        if self == Self::Utc { TimeZone::UTC } else { display_zone() }
     }
 
     /// Returns the display name of the format.
@@ -259,8 +268,16 @@ pub struct LogWriter {
     pub node: Option<NodeId>,
     /// An index into the label colors.
     pub color: usize,
-    /// Whether the end-of-task marker has been added to the buffer.
-    ended: bool,
+    /// The ruler that marks the end of the task, once it has been added to the buffer.
+    pub(super) end: Option<EndRuler>,
+}
+
+/// The ruler that marks the end of a task. The buffer has its whole text.
+#[derive(Clone, Debug)]
+pub(super) struct EndRuler {
+    pub at: i64,
+    /// What is shown until the user expands the ruler. The reason comes before any detail.
+    pub summary: String,
 }
 
 impl LogWriter {
@@ -500,7 +517,7 @@ impl LogPane {
     fn register_writer(&mut self, task: &Task, store: &Store) {
         let id = LogSourceId::from(task.id.clone());
         let existing = self.writers.get(&id);
-        if existing.is_some_and(|w| w.ended || !task.state.is_terminal()) {
+        if existing.is_some_and(|w| w.end.is_some() || !task.state.is_terminal()) {
             return;
         }
         // All tasks in a slot share a color.
@@ -528,19 +545,17 @@ impl LogPane {
             template: Some(task.spec.template),
             ..LogWriter::default()
         });
-        if task.state.is_terminal() && !writer.ended {
-            writer.ended = true;
-            let location =
-                task.node.as_ref().map_or(String::new(), |n| format!(" on {}", store.hostname(n)));
-            let exit = task.exit_code.map_or(String::new(), |code| format!(", exit {code}"));
-            let err = if task.err.is_empty() { String::new() } else { format!(": {}", task.err) };
-            let err = if self.is_preview { mask_credentials(&err).to_string() } else { err };
-            let no_container_note =
-                if task.container.is_none() { ", never had a container" } else { "" };
-            let message =
-                format!("{display_name} {}{location}{exit}{no_container_note}{err}", task.state);
+        if task.state.is_terminal() && writer.end.is_none() {
+            let texts = describe_end(task, &display_name, store);
+            let [summary, whole] = if self.is_preview {
+                texts.map(|text| mask_credentials(&text).to_string())
+            } else {
+                texts
+            };
+            let at = task.since.map_or(0, Timestamp::nanos);
+            writer.end = Some(EndRuler { at, summary });
             let severity = if task.state.is_failure() { LogLevel::Error } else { LogLevel::None };
-            self.push_ruler(&id, task.since.map_or(0, Timestamp::nanos), severity, &message);
+            self.push_ruler(&id, at, severity, &whole);
         }
     }
 
@@ -690,7 +705,7 @@ impl LogPane {
     }
 
     /// Returns the index of the closest line before `index` that passes the filter.
-    fn previous_visible(&self, index: usize) -> Option<usize> {
+    pub(super) fn previous_visible(&self, index: usize) -> Option<usize> {
         (0..index.min(self.buffer().lines().len())).rev().find(|i| self.buffer().is_shown(*i))
     }
 
@@ -810,20 +825,16 @@ impl LogPane {
         !self.loading_older.is_empty()
     }
 
-    /// Returns the indexes of the lines that fit in `height` rows, where `line_height` gives the height
-    /// of each line. The result always includes the line under the cursor.
-    pub fn visible_lines(
-        &self,
-        height: usize,
-        line_height: impl Fn(&Line<LogSourceId>) -> usize,
-    ) -> Vec<usize> {
+    /// Returns the indexes of the lines that fit in `height` rows, where `line_height` gives the
+    /// height of the line at an index. The result always includes the line under the cursor.
+    pub fn visible_lines(&self, height: usize, line_height: impl Fn(usize) -> usize) -> Vec<usize> {
         let lines = self.buffer().lines();
         let fill = |bottom: usize| {
             let mut indexes = Vec::new();
             let mut used = 0;
             let mut next = Some(bottom);
             while let Some(index) = next {
-                used += line_height(&lines[index]).max(1);
+                used += line_height(index).max(1);
                 if used > height && !indexes.is_empty() {
                     break;
                 }
@@ -855,9 +866,9 @@ impl LogPane {
                 height / 2
             };
             let mut last = cursor;
-            let mut used = line_height(&lines[cursor]).max(1);
+            let mut used = line_height(cursor).max(1);
             while let Some(next) = self.next_visible(last) {
-                used += line_height(&lines[next]).max(1);
+                used += line_height(next).max(1);
                 if used > rows_below {
                     break;
                 }
@@ -874,6 +885,25 @@ impl LogPane {
         let Some(cursor) = self.cursor_index() else { return Vec::new() };
         let other = self.anchor.and_then(|seq| self.buffer().position(seq)).unwrap_or(cursor);
         (cursor.min(other)..=cursor.max(other)).filter(|i| self.buffer().is_shown(*i)).collect()
+    }
+}
+
+/// Describes how a task has ended: in brief, and with the engine's whole error.
+fn describe_end(task: &Task, name: &str, store: &Store) -> [String; 2] {
+    let state = &task.state;
+    let location =
+        task.node.as_ref().map_or(String::new(), |n| format!(" on {}", store.hostname(n)));
+    let exit = task.exit_code.map_or(String::new(), |code| format!(", exit {code}"));
+    let note = if task.container.is_none() { ", never had a container" } else { "" };
+    let facts = format!("{name} {state}{location}{exit}{note}");
+    if task.err.is_empty() {
+        return [facts.clone(), facts];
+    }
+    let whole = format!("{facts}: {}", task.err);
+    match classify(task) {
+        // The error only repeats the exit code.
+        Some(ErrorClass::Exit(_)) if task.exit_code.is_some() => [facts, whole],
+        _ => [format!("{name} {state}: {}{location}", task.reason()), whole],
     }
 }
 

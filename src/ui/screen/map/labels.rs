@@ -237,6 +237,6 @@ pub(super) fn status(task: &Task, model: &Model) -> String {
     match &*task.err {
         "" if is_lost => "node is down".to_owned(),
         "" => text::clean(task.state.as_str()).into_owned(),
-        error => text::clean(error).into_owned(),
+        _ => text::clean(&task.reason()).into_owned(),
     }
 }

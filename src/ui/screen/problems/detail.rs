@@ -325,7 +325,8 @@ fn push_end(builder: &mut DetailBuilder<'_>, problem: &Problem) {
         (None, Some(seen)) => format!(", after at least {}", lasted(seen)),
         (None, None) => String::new(),
     };
-    let text = format!(" Resolved at {} ({}){duration}.", at.format_time(), builder.ago(at));
+    let time = at.format_time_or_date(builder.cluster.model.now);
+    let text = format!(" Resolved at {time} ({}){duration}.", builder.ago(at));
     builder.lines.push(Line::styled(text, builder.cluster.style(Slot::Ok)));
 }
 
@@ -364,7 +365,10 @@ fn push_details(builder: &mut DetailBuilder<'_>, chain: &Chain) {
     if let Some(Quiet::Muted(until)) = problem.suppression {
         builder.push_field(
             "muted",
-            &format!("until {}, only for this user on this machine", until.format_time()),
+            &format!(
+                "until {}, only for this user on this machine",
+                until.format_time_or_date(builder.cluster.model.now)
+            ),
             Slot::Text,
         );
     }
@@ -506,7 +510,7 @@ fn push_log_lines(
     let width = builder.width.saturating_sub(LABEL_WIDTH + 4);
     for (index, (at, line)) in lines.iter().enumerate().skip(first).take(LOG_LINES) {
         let label = if index == first { "log" } else { "" };
-        let line = format!("{}  {line}", at.format_time());
+        let line = format!("{}  {line}", at.format_time_or_date(builder.cluster.model.now));
         let line = text::clean(&line);
         if index == cause {
             let start = builder.lines.len();

@@ -276,12 +276,12 @@ pub const COLUMNS: &[Column<TaskRow>] = &[
                 let reason = c
                     .store()
                     .crash_reason(failed)
-                    .map_or(failed.err.trim_start_matches("task: "), |error| &error.line);
+                    .map_or_else(|| failed.reason(), |error| error.line.to_string());
                 return Cell::new(format!("last: {reason}"), Slot::Critical);
             }
             let Some(t) = task_for_row(r, c) else { return Cell::dim("") };
             let slot = if t.state.is_failure() { Slot::Critical } else { Slot::Warn };
-            Cell::new(&*t.err, slot)
+            Cell::new(t.reason(), slot)
         },
         key: |r, c| Key::text(reported_task(r, c).map_or("", |t| &*t.err)),
     },

@@ -73,7 +73,7 @@ pub(super) fn draw(wall: &Wall, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
     if wall.is_paused {
         title += "  held";
     }
-    let clock = format!("  {}", cluster.manager_now().format_time());
+    let clock = format!("  {}", cluster.manager_now().format_time_with_zone());
     let right = Line::from(vec![
         Span::styled(title, cluster.style(Slot::Info)),
         Span::styled(clock, cluster.style(Slot::Text).add_modifier(Modifier::BOLD)),

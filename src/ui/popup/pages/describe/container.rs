@@ -156,7 +156,8 @@ impl PageBuilder<'_> {
             let output = crate::text::truncate_middle(json_str(&check["Output"]), 2_000);
             let output = output.split_whitespace().collect::<Vec<_>>().join(" ");
             let slot = if code == 0 { Slot::Dim } else { Slot::Warn };
-            let at = at.map_or_else(String::new, |at| at.format_time());
+            let at =
+                at.map_or_else(String::new, |at| at.format_time_or_date(self.cluster.model.now));
             self.styled_field(&at, format!("exit {code}  {output}"), slot);
         }
     }

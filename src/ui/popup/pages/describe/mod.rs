@@ -282,7 +282,8 @@ impl PageBuilder<'_> {
         let node = task.node.as_ref().map_or("", |n| store.hostname(n));
         let age = self.cluster.model.age(task.since);
         let exit = task.exit_code.map_or(String::new(), |c| format!(" exit {c}"));
-        let message = format!("{:<10} {age:>4}  {node}{exit}  {}", task.state.as_str(), task.err);
+        let message =
+            format!("{:<10} {age:>4}  {node}{exit}  {}", task.state.as_str(), task.reason());
         self.styled_field(&store.task_name(task), message, tasks::slot(task, store));
     }
 
@@ -301,7 +302,12 @@ impl PageBuilder<'_> {
             .rev()
             .filter(|e| is_relevant(&e.subject))
             .take(15)
-            .map(|e| (e.at.format_time(), format!("{} {}", e.name, e.description())))
+            .map(|e| {
+                let model = &self.cluster.model;
+                let description =
+                    model.names.in_message(&format!("{} {}", e.name, e.description()));
+                (e.at.format_time_or_date(model.now), description)
+            })
             .collect();
         if !entries.is_empty() {
             self.heading("Recent events");

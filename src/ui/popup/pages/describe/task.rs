@@ -55,7 +55,10 @@ impl PageBuilder<'_> {
         for (at, description) in steps {
             let elapsed =
                 previous.map_or(String::new(), |b| format!("  +{}", text::format_age(b.age(at))));
-            self.field(&at.format_time(), format!("{description}{elapsed}"));
+            self.field(
+                &at.format_time_or_date(self.cluster.model.now),
+                format!("{description}{elapsed}"),
+            );
             previous = Some(at);
         }
         if let Some(since) = t.since.filter(|_| !t.state.is_terminal()) {
