@@ -23,6 +23,20 @@ use crate::{
     watcher::Watcher,
 };
 
+/// How long the header of a large cluster may show the same counts of services.
+const SERVICE_COUNT_INTERVAL: std::time::Duration = std::time::Duration::from_millis(500);
+
+/// The header's counts of services.
+#[derive(Clone, Copy, Debug)]
+struct ServiceCounts {
+    total: usize,
+    healthy: usize,
+    converging: usize,
+    /// The cache key of the data that was counted, or `None` if the problems have changed since.
+    key: Option<u64>,
+    counted_at: Timestamp,
+}
+
 /// The displayed state of a cluster and the data derived from it.
 pub struct Model {
     /// The latest state of the cluster.
@@ -34,8 +48,7 @@ pub struct Model {
     pub service_severities: HashMap<ServiceId, Severity>,
     /// The services that have a problem, or whose tasks have one. Muted problems count too.
     troubled_services: HashSet<ServiceId>,
-    /// The result of [`Model::converging_service_count`], and the cache key that it belongs to.
-    converging_services: Cell<Option<(u64, usize)>>,
+    service_counts: Cell<Option<ServiceCounts>>,
     /// Containers of the node that is shown in the containers view.
     pub(super) containers: Option<NodeContainers>,
     /// The images and volumes that have been read from nodes.
@@ -71,7 +84,7 @@ impl Model {
             paused: None,
             service_severities: HashMap::new(),
             troubled_services: HashSet::new(),
-            converging_services: Cell::new(None),
+            service_counts: Cell::new(None),
             containers: None,
             storage: Storage::default(),
             majority_versions: [const { None }; 5],
@@ -145,7 +158,7 @@ impl Model {
             let severities = service_severities(self.watcher.problems());
             self.revision += u64::from(self.service_severities != severities);
             self.service_severities = severities;
-            self.converging_services.set(None);
+            self.service_counts.get_mut().iter_mut().for_each(|counts| counts.key = None);
             self.troubled_services.clear();
             for problem in self.watcher.problems().iter().filter(|p| p.resolved_at.is_none()) {
                 add_troubled_services(problem, &mut self.troubled_services);
@@ -159,28 +172,44 @@ impl Model {
         !service.is_unreadable && !self.troubled_services.contains(&service.id)
     }
 
-    /// Counts the services in `store` that have no problem. Returns `None` if that is unknown.
-    pub(in crate::ui) fn healthy_service_count(&self, store: &Store) -> Option<usize> {
-        let is_known = store.services_known() && store.tasks_known();
-        is_known.then(|| store.services().filter(|service| self.is_healthy(service)).count())
+    /// Counts the services that have no problem. Returns `None` if that is unknown.
+    pub(in crate::ui) fn healthy_service_count(&self) -> Option<usize> {
+        let is_known = self.store().services_known() && self.store().tasks_known();
+        is_known.then(|| self.service_counts().healthy)
     }
 
     /// Counts the services that have no problem, but are being updated or still lack tasks.
     pub(in crate::ui) fn converging_service_count(&self) -> usize {
-        let key = self.cache_key(&[DataKind::Services, DataKind::Tasks, DataKind::Nodes]);
-        if let Some((_, count)) =
-            self.converging_services.get().filter(|(cached, _)| *cached == key)
-        {
-            return count;
-        }
+        self.service_counts().converging
+    }
+
+    fn service_counts(&self) -> ServiceCounts {
         let store = self.store();
-        let is_converging = |service: &&Service| {
-            self.is_healthy(service)
-                && (service.is_updating() || !store.service_progress(service).is_satisfied())
+        let key = self.cache_key(&[DataKind::Services, DataKind::Tasks, DataKind::Nodes]);
+        // Tasks change in every frame of a large cluster, where counting would delay each key.
+        let is_current = |counts: &ServiceCounts| {
+            let is_recent = counts.counted_at.age(self.now) < SERVICE_COUNT_INTERVAL;
+            let may_lag = store.is_large() && counts.total == store.services().len();
+            counts.key == Some(key) || may_lag && is_recent
         };
-        let count = store.services().filter(is_converging).count();
-        self.converging_services.set(Some((key, count)));
-        count
+        if let Some(counts) = self.service_counts.get().filter(is_current) {
+            return counts;
+        }
+        let mut counts = ServiceCounts {
+            total: store.services().len(),
+            healthy: 0,
+            converging: 0,
+            key: Some(key),
+            counted_at: self.now,
+        };
+        for service in store.services().filter(|service| self.is_healthy(service)) {
+            let is_converging =
+                service.is_updating() || !store.service_progress(service).is_satisfied();
+            counts.healthy += 1;
+            counts.converging += usize::from(is_converging);
+        }
+        self.service_counts.set(Some(counts));
+        counts
     }
 
     /// Returns the short name of a node. The text is untrusted.

@@ -197,7 +197,7 @@ fn metric_groups(cluster: &Cluster) -> Vec<Vec<Span<'static>>> {
         // A failing site matters more than the services.
         groups.extend(site_group.take_if(|_| sites.failing > 0));
         let total = store.services().len();
-        groups.push(match cluster.model.healthy_service_count(store) {
+        groups.push(match cluster.model.healthy_service_count() {
             Some(healthy) => ratio("  services ", (healthy, total), format::service_count_color),
             None if store.services_known() && !store.tasks_unavailable() => {
                 pair("  services ", format!("…/{total}"), Slot::Text)

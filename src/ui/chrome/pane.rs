@@ -142,7 +142,7 @@ pub(in crate::ui) fn nodes_ready(store: &Store) -> String {
 /// Formats the number of services without a problem and the total, such as `40/42`, or `?` if they
 /// are unknown.
 pub(in crate::ui) fn services_healthy(cluster: &Cluster, store: &Store) -> String {
-    let healthy = cluster.model.healthy_service_count(store);
+    let healthy = cluster.model.healthy_service_count();
     healthy.map_or("?".into(), |healthy| format!("{healthy}/{}", store.services().len()))
 }
 

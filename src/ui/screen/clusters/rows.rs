@@ -151,7 +151,7 @@ pub(super) fn cluster_row(cluster: &Cluster, current: bool) -> ClusterRow {
         nodes: store.nodes_known().then(|| (summary.ready, store.nodes().len())),
         services: cluster
             .model
-            .healthy_service_count(store)
+            .healthy_service_count()
             .map(|healthy| (healthy, store.services().len())),
         running: store.running(),
         critical,
