@@ -252,7 +252,11 @@ fn is_secret_argument(flag: &str, argument: &str) -> bool {
         return false;
     }
     // `curl -u name:password` has a login, but `python3 -u app.py` doesn't.
-    looks_secret(if name == "u" { "user" } else { name }, argument)
+    if name == "u" {
+        return looks_secret("user", argument);
+    }
+    // If only the argument's content is secret, as in `-c SCRIPT`, just that part of it is masked.
+    looks_secret(name, "x") && looks_secret(name, argument)
 }
 
 /// The characters that separate the words of a command line or of an option list.
