@@ -118,7 +118,7 @@ fn finding_includes_its_remedy_and_last_log_lines() {
     let output = render(&snapshot);
     assert!(
         output.contains(
-            "- last log lines of web.1:\n  - 14:03:01 `no ␛[31mdatabase'`\n  - 14:03:02 `bye`"
+            "- last log lines of web.1:\n  - 14:03:01Z `no ␛[31mdatabase'`\n  - 14:03:02Z `bye`"
         ),
         "{output}"
     );

@@ -310,6 +310,7 @@ pub fn start_failed(s: &ServiceContext<'_>) -> Option<Finding> {
     let detail = newest.reason();
     Some(
         Finding::cause(format!("failed to start: {detail}{}", times(s, &tasks)))
+        .brief(detail)
         .explanation("The engine could not create or start the container. Its options are incompatible with the image or the node.")
         .remedy(Remedy::Edit, "fix the spec")
             .tasks(s.cx, tasks),

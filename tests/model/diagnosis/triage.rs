@@ -165,7 +165,7 @@ fn start_time_survives_a_restart_of_skep() {
     let problem = &later.problems()[0];
     assert_eq!(problem.since, Onset::By(ago(8)), "the manager has pruned the older tasks");
     assert_eq!(problem.since.format_age(NOW), ">8s");
-    let (by, created) = (ago(8).format_time(), ago(90).format_time());
+    let (by, created) = (ago(8).format_moment(NOW), ago(90).format_moment(NOW));
     let expected = format!("{by}, 8s ago, or earlier; the service was created at {created}");
     assert_eq!(describe_inexact_onset(&store, problem, NOW), expected);
     assert_eq!(
