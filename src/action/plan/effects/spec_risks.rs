@@ -32,6 +32,7 @@ pub(super) fn collect(
         risks.push(Risk::RollbackTargetReplaced);
     }
     risks.extend(dropped_digest(update));
+    risks.extend(kept_build(update));
     risks.extend(unpinned_image(update, service, store));
     risks.extend(service.and_then(|service| pinned_image_failure(update, service, store)));
     if update.is_rollback() {
@@ -70,6 +71,15 @@ fn unfinished_update(update: SpecUpdate<'_>, service: &Service, store: &Store) -
 
 fn new_image(update: SpecUpdate<'_>) -> Option<&str> {
     image_of(update.after).filter(|new| image_of(&update.document.spec) != Some(new))
+}
+
+/// Returns a note if a forced update leaves the image pinned to the same digest.
+fn kept_build(update: SpecUpdate<'_>) -> Option<Risk> {
+    let counter =
+        |spec: &serde_json::Value| spec["TaskTemplate"]["ForceUpdate"].as_u64().unwrap_or(0);
+    let is_forced = counter(update.after) > counter(&update.document.spec);
+    let is_pinned = image_of(update.after).is_some_and(|image| image.contains('@'));
+    (is_forced && is_pinned && new_image(update).is_none()).then_some(Risk::ForceKeepsBuild)
 }
 
 /// Returns a warning if the user typed a new tag in front of the old digest.

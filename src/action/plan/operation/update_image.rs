@@ -30,8 +30,13 @@ impl Operation for UpdateImage<'_> {
         let container = container.and_then(Value::as_object_mut).ok_or(Refusal::NoContainer)?;
         let current = image_of(&document.spec).unwrap_or_default();
         if current == self.0 {
-            let message =
-                format!("already has the image {current}. Force an update to redeploy it");
+            // Nodes pull a tag again for each new task, but a digest always names the same build.
+            let advice = if current.contains('@') {
+                "For the newest build, enter a tag without the digest"
+            } else {
+                "Force an update to redeploy it"
+            };
+            let message = format!("already has the image {current}. {advice}");
             return Err(Refusal::NoEffect(message));
         }
         container.insert("Image".into(), image::normalize(current, self.0)?.into());

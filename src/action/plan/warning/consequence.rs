@@ -106,6 +106,7 @@ impl Risk {
             | Self::ScheduledRunStartsEarly { .. }
             | Self::EarlyExitFailsUpdate { .. }
             | Self::OldDigestDropped { .. }
+            | Self::ForceKeepsBuild
             | Self::ImageNotPinned { .. }
             | Self::ImageUnresolved { .. }
             | Self::LoginUnreadable { .. }

@@ -268,6 +268,10 @@ impl Risk {
                     OnFailure::Pause => "pauses the update and the other tasks may not run",
                 }
             ),
+            Self::ForceKeepsBuild => {
+                "The image is pinned, so this keeps its build. For a newer one, update the image."
+                    .into()
+            }
             Self::OldDigestDropped { digest } => {
                 format!("The digest {digest}… is removed because it would keep the old image.")
             }

@@ -329,6 +329,8 @@ pub enum Risk {
     OldDigestDropped {
         digest: String,
     },
+    /// A forced update starts the pinned build again, even if its tag has been pushed since.
+    ForceKeepsBuild,
     ImageNotPinned {
         image: String,
     },
@@ -530,6 +532,7 @@ impl Risk {
             | Self::ScheduledRunStartsEarly { .. }
             | Self::EarlyExitFailsUpdate { .. }
             | Self::OldDigestDropped { .. }
+            | Self::ForceKeepsBuild
             | Self::ImageNotPinned { .. }
             | Self::ImageUnresolved { .. }
             | Self::LoginUnreadable { .. }

@@ -89,6 +89,7 @@ impl Risk {
             | Self::RollbackTargetReplaced
             | Self::RollbackKeepsFailingTasks { .. }
             | Self::OldDigestDropped { .. }
+            | Self::ForceKeepsBuild
             | Self::ImageNotPinned { .. }
             | Self::LoginStored { .. }
             | Self::DeployRecreatesService { .. }
