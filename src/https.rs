@@ -1,4 +1,4 @@
-//! TLS, credentials and proxies for requests to Prometheus and to notification receivers.
+//! TLS, credentials and proxies for requests to Prometheus, registries and notification receivers.
 
 use std::{net::IpAddr, sync::Arc};
 

@@ -113,7 +113,7 @@ pub use overlay::{
 };
 pub use proxies::{ForwardedRequests, ProxyFileQuery};
 pub use quorum::{Quorum, VoteLoss, Voter};
-pub use registry::{Manifest, PullFailure, RegistryError};
+pub use registry::{Manifest, PullFailure, RegistryError, TagError, TagList};
 pub use relations::{Publisher, Relations};
 pub use scheduling::{
     Balancer, CapacityLimit, Constraint, EvictionImpact, Hindrance, NoRestart, NodeLossImpact,

@@ -158,3 +158,42 @@ const NO_RESPONSE_PHRASES: &[&str] = &[
     "context deadline exceeded",
     "http response to https client",
 ];
+
+/// The tags of a repository, in the registry's order. Each is valid in an image reference.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TagList {
+    pub tags: Vec<String>,
+    /// The reason why the registry may have more tags.
+    pub cut_short: Option<TagError>,
+}
+
+/// The reason why tags can't be listed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TagError {
+    #[error("{0}")]
+    Unreachable(String),
+    #[error("the registry didn't respond in time")]
+    TimedOut,
+    #[error("the registry requires docker login, or has no such repository")]
+    LoginRequired,
+    #[error("the registry rejected your login")]
+    LoginRejected,
+    #[error("can't read your login: {0}")]
+    LoginUnreadable(String),
+    #[error("the registry has no such repository")]
+    NotFound,
+    #[error("the registry limits the rate of requests")]
+    RateLimited,
+    #[error("the registry responded with status {0}")]
+    Status(u16),
+    #[error("the registry's response is not valid")]
+    InvalidResponse,
+    #[error("the list is too long")]
+    TooLong,
+    #[error("the registry redirects to another host")]
+    OtherHost,
+    #[error("the registry names a token service that is on loopback or lacks HTTPS")]
+    UnsafeTokenService,
+    #[error("a registry on the manager's loopback needs SSH or a local socket")]
+    RemoteLoopback,
+}

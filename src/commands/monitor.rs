@@ -66,6 +66,7 @@ pub(super) fn watching_session(
     budget: Budget,
 ) -> SessionConfig {
     SessionConfig {
+        tag_source: Default::default(),
         credentials: CredentialStore::default(),
         managers: cluster.endpoints.into_iter().map(Connector::new).collect(),
         // Alerts are stored under the cluster's name, and an unexpected second Swarm has none.

@@ -27,6 +27,7 @@ use crate::{
     demo,
     grant::ClusterNo,
     job::{self, JobEvent},
+    session::TagSource,
     session::{Budget, LOGIN_TIMEOUT, SessionConfig, Sessions, try_logins},
     session::{Event, SessionEvent},
     terminal,
@@ -179,6 +180,8 @@ pub(super) async fn run(
             budget,
             nodes: cluster.nodes.clone(),
             credentials: credential_store(demo),
+            tag_source: demo
+                .map_or(TagSource::Registry, |_| TagSource::Simulated(crate::demo::tags)),
         };
         let open = OpenCluster {
             endpoint: cluster.endpoints[0].to_string(),
@@ -292,6 +295,7 @@ pub(super) async fn run(
         help_marker: Some(state_dir().join("help-used")).filter(|path| !path.exists()),
         is_demo: demo.is_some(),
         view,
+        lists_tags: !file.no_tag_list,
         hides_preview: file.no_preview || low_bandwidth,
         start_in_clusters_view: show_clusters,
         log_keys,

@@ -72,6 +72,8 @@ pub struct ConfigFile {
     pub no_mouse: bool,
     /// Starts with the preview hidden.
     pub no_preview: bool,
+    /// Keeps skep from asking a registry for its tags.
+    pub no_tag_list: bool,
     /// The keys of JSON log lines to show in addition to the level and message. Empty means all.
     pub log_keys: Vec<String>,
 }

@@ -58,6 +58,27 @@ impl RegistryAuth {
     pub fn header(&self) -> &str {
         &self.0
     }
+
+    /// Returns the secret in the form that skep sends to the registry itself.
+    pub fn secret(&self) -> Option<RegistrySecret> {
+        let login: Login = serde_json::from_slice(&URL_SAFE.decode(&self.0).ok()?).ok()?;
+        Some(if !login.registrytoken.is_empty() {
+            RegistrySecret::AccessToken(login.registrytoken)
+        } else if !login.identitytoken.is_empty() {
+            RegistrySecret::RefreshToken(login.identitytoken)
+        } else {
+            RegistrySecret::Basic(STANDARD.encode(format!("{}:{}", login.username, login.password)))
+        })
+    }
+}
+
+/// What proves a login to a registry or to its token service.
+pub enum RegistrySecret {
+    /// The Base64 encoding of `username:password`.
+    Basic(String),
+    /// A token that the token service exchanges for an access token.
+    RefreshToken(String),
+    AccessToken(String),
 }
 
 impl fmt::Debug for RegistryAuth {

@@ -31,7 +31,9 @@ mod transport;
 
 pub use connector::{Connector, Stream};
 pub use context::{ContextError, DockerContext, DockerDir};
-pub use credentials::{CredentialError, CredentialStore, RegistryAuth, registry_of};
+pub use credentials::{
+    CredentialError, CredentialStore, RegistryAuth, RegistrySecret, registry_of,
+};
 pub use deadline::{evidence_deadline, read_timeout};
 pub use endpoint::{Endpoint, EndpointError, SshTarget};
 pub use node_endpoint::{NodeAddress, NodeRoute, NodeSettings, RouteError, node_route};

@@ -35,6 +35,7 @@ use std::{
 };
 
 pub use faults::{FaultError, Faults};
+pub use registry::tags;
 use sim::{Sim, SimState};
 
 /// Interval between simulation steps.

@@ -22,6 +22,12 @@ const REPOSITORIES: [(&str, &[&str]); 9] = [
 /// The images that were pushed again after the nodes pulled them.
 const REBUILT: [&str; 2] = ["edge/proxy:1.27", "mon/agent:0.9"];
 
+/// Returns the tags of a repository, or `None` if the registry doesn't have it.
+pub fn tags(repository: &str) -> Option<Vec<String>> {
+    let (_, tags) = REPOSITORIES.iter().find(|(known, _)| *known == repository)?;
+    Some(tags.iter().map(|tag| (*tag).to_owned()).collect())
+}
+
 /// Handles `GET /distribution/{name}/json`. Other repositories are in an unreachable registry.
 pub(super) fn inspect(segments: &[&str]) -> ApiResult {
     let encoded = segments.join("/");

@@ -31,6 +31,7 @@ mod sessions;
 mod sites;
 mod stacks;
 pub(crate) mod swarm_claims;
+mod tags;
 mod watch;
 
 pub use crate::state::Record;
@@ -73,6 +74,7 @@ pub use registry::{read_image_facts, read_login, resolve_image};
 pub use sampler::SampleSources;
 pub use sessions::Sessions;
 pub use stacks::{StackRequest, with_sent_credentials};
+pub use tags::{TagSource, list_tags};
 pub use watch::{
     budget::Budget,
     usage::{RequestStats, Usage},

@@ -25,7 +25,7 @@ use crate::{
         Container, ContainerId, Delta, DiskScope, DiskUsage, Drift, EngineEvent, Entry, Leaderless,
         NetworkId, NodeFacts, NodeId, NodeQuery, Period, ProblemOnset, SampleBatch, SampleTarget,
         Service, ServiceId, SocketCheck, SocketQuery, Stay, StoredImage, StoredVolume,
-        SwarmSettings, TaskId, Timestamp,
+        SwarmSettings, TagError, TagList, TaskId, Timestamp,
     },
     connect::Transport,
     engine::{DecodedList, JournalKind, LogFrame},
@@ -175,6 +175,8 @@ pub enum Command {
     ResolveImage(Token, String),
     /// Reads what tags point to, and which images the containers on nodes run.
     CheckTags(Token, ImageQuery),
+    /// Lists the tags of a repository in its registry.
+    ListTags(Token, String),
     /// Reads the settings of the Swarm itself.
     ReadSwarm,
     /// Rotates a join token or unlocks a manager.
@@ -385,6 +387,8 @@ pub enum Event {
     ImageResolved(Token, Box<ResolvedImage>),
     /// The response to [`Command::CheckTags`].
     TagsChecked(Token, Result<Box<ImageFacts>, String>),
+    /// The response to [`Command::ListTags`].
+    TagsListed(Token, Result<TagList, TagError>),
     /// The settings of the Swarm itself.
     Swarm(Result<Box<SwarmSettings>, String>),
     /// The result of [`Command::ChangeSwarm`].

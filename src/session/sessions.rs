@@ -286,6 +286,7 @@ mod tests {
         };
         SessionConfig {
             credentials: Default::default(),
+            tag_source: Default::default(),
             managers: endpoints.iter().map(connector).collect(),
             allow_multiple_swarms: false,
             grant: None,

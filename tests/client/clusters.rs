@@ -71,6 +71,7 @@ async fn merging_a_read_only_endpoint_blocks_writes() {
     let (second, _b) = serve("calm", &[]);
     let config = |index, demo: &Demo, read_only| SessionConfig {
         credentials: Default::default(),
+        tag_source: Default::default(),
         managers: vec![Connector::new(Endpoint::Unix(demo.socket().to_owned()))],
         shell: None,
         allow_multiple_swarms: false,
@@ -398,6 +399,7 @@ async fn manual_retry_skips_the_backoff() {
     let dir = tempfile::tempdir().unwrap();
     let config = SessionConfig {
         credentials: Default::default(),
+        tag_source: Default::default(),
         managers: vec![Connector::new(Endpoint::Unix(dir.path().join("none.sock")))],
         shell: None,
         allow_multiple_swarms: false,

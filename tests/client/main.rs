@@ -54,6 +54,7 @@ mod stack_command_line;
 mod stacks;
 mod swapped_swarm;
 mod swarm;
+mod tags;
 mod tasks;
 mod terminals;
 mod usage;

@@ -160,6 +160,7 @@ fn a_program_that_aborts() {
         let demo = Demo::start(&PathBuf::from(socket), options).unwrap();
         let config = SessionConfig {
             credentials: Default::default(),
+            tag_source: Default::default(),
             budget: Budget::default(),
             nodes: NodeSettings::default(),
             managers: vec![Connector::new(Endpoint::Unix(demo.socket().to_owned()))],

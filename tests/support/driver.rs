@@ -43,7 +43,12 @@ pub struct Driver {
 
 impl Driver {
     pub fn new(cluster: &Cluster, read_only: bool) -> Self {
-        let mut driver = Self::unconnected(read_only);
+        Self::unconnected(read_only).loaded_with(cluster)
+    }
+
+    /// Connects, and delivers the whole state of `cluster`.
+    pub fn loaded_with(self, cluster: &Cluster) -> Self {
+        let mut driver = self;
         driver.connect(0);
         let mut deltas = vec![Delta::Cluster(cluster.info())];
         deltas.extend(cluster.deltas(1));

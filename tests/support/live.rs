@@ -87,6 +87,7 @@ impl HeadlessUi {
             });
             sessions.push(SessionConfig {
                 credentials: Default::default(),
+                tag_source: Default::default(),
                 budget,
                 nodes: NodeSettings::default(),
                 managers: endpoints.into_iter().map(Connector::new).collect(),

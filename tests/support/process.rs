@@ -66,6 +66,9 @@ pub fn isolated_in_terminal(program: &str) -> CommandBuilder {
     let mut command = CommandBuilder::new(program);
     command.env_clear();
     command.env("TERM", "xterm-256color");
+    // The prompt for an image would otherwise ask Docker Hub for the tags of a test's image.
+    command.env("HTTPS_PROXY", "http://127.0.0.1:9");
+    command.env("NO_PROXY", "localhost,127.0.0.0/8,10.0.0.0/8,::1");
     for (name, value) in environment() {
         command.env(name, value);
     }

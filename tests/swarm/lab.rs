@@ -114,9 +114,15 @@ impl Lab {
     /// Runs a command, given as words separated by spaces, in the node's network namespace. Returns
     /// true if it succeeds.
     pub fn run_in_network(&self, node: u32, command: &str) -> bool {
-        let netns = format!("--net=/run/netns/{}n{node}", self.bridge);
-        let status = Command::new("nsenter").arg(netns).args(command.split(' ')).status();
+        let status = self.command_in_network(node).args(command.split(' ')).status();
         status.is_ok_and(|status| status.success())
+    }
+
+    /// Returns a command that runs its arguments in the node's network namespace.
+    pub fn command_in_network(&self, node: u32) -> Command {
+        let mut command = Command::new("nsenter");
+        command.arg(format!("--net=/run/netns/{}n{node}", self.bridge));
+        command
     }
 
     /// Starts a lab and assigns `engines` to its nodes round-robin.

@@ -276,6 +276,7 @@ impl HeadlessSession {
         let audit = state_home().join("objects.jsonl");
         let config = SessionConfig {
             credentials: Default::default(),
+            tag_source: Default::default(),
             budget: Budget::default(),
             nodes: NodeSettings::default(),
             managers: vec![connector(lab, node)],

@@ -1,4 +1,4 @@
-//! Updates a private image from a registry that requires TLS and a password.
+//! Lists tags and updates images with real registries.
 
 use std::{
     fs,
@@ -148,6 +148,7 @@ pub fn updates_private_image(lab: &Lab) {
     let docker_home = tempfile::tempdir().unwrap();
     let mut env = ssh.env();
     env.push(("DOCKER_CONFIG".into(), docker_home.path().display().to_string()));
+    env.push(("SSL_CERT_FILE".into(), format!("{}/ca.crt", registry.config_dir())));
     let mut tui = Tui::start_with_env(80, 24, &args, &env);
     tui.wait_for_text(SHORT_TIMEOUT, "● live");
     tui.select_service("private");
@@ -188,8 +189,73 @@ pub fn updates_private_image(lab: &Lab) {
     tui.wait_for_text(LONG_TIMEOUT, "Plan: update image of private");
     tui.keys("y");
     wait_for_tasks(lab, &format!("{image}@{second}"));
+
+    // The next version is released from the list of tags, which needs the login.
+    let next = format!("{}/team/app:2", registry.address);
+    let third = registry.push(&next, "third");
+    tui.wait_for_line(LONG_TIMEOUT, &["✓", "private"]);
+    tui.keys("u");
+    tui.wait_for_text(LONG_TIMEOUT, "2 tags");
+    tui.keys("\x1b[B\r");
+    tui.wait_for_text(LONG_TIMEOUT, "Plan: update image of private");
+    tui.keys("y");
+    wait_for_tasks(lab, &format!("{next}@{third}"));
     tui.quit();
     let audit = fs::read_to_string(state_home().join("skep/audit.jsonl")).unwrap();
     assert!(audit.contains(&second) && !audit.contains("lab-password"));
+    ssh.assert_no_leftovers();
+}
+
+/// A registry without TLS or a login listens on the manager's loopback, and skep connects over SSH.
+pub fn lists_tags_on_the_managers_loopback(lab: &Lab) {
+    struct Running(Child);
+    impl Drop for Running {
+        fn drop(&mut self) {
+            let _ = self.0.kill();
+            let _ = self.0.wait();
+        }
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let settings = json!({
+        "version": "0.1",
+        "storage": { "filesystem": { "rootdirectory": dir.path().join("data") } },
+        "http": { "addr": "127.0.0.1:5055" },
+    });
+    fs::write(dir.path().join("registry.yml"), settings.to_string()).unwrap();
+    let mut command = lab.command_in_network(1);
+    command.arg(crate::tools::program("docker-registry")).arg("serve");
+    command.arg(dir.path().join("registry.yml")).stdout(Stdio::null()).stderr(Stdio::null());
+    let _registry = Running(command.spawn().expect("failed to start docker-registry"));
+    let push = |tag: &str, build: &str| {
+        let image = format!("127.0.0.1:5055/team/app:{tag}");
+        import(lab, &image, build);
+        wait(SHORT_TIMEOUT, "the push succeeds", || {
+            lab.try_docker(1, &["push", &image]).status.success()
+        });
+        lab.docker(1, &["image", "inspect", "--format", "{{index .RepoDigests 0}}", &image])
+    };
+    let digest = |reference: &str| reference.trim().split_once('@').unwrap().1.to_owned();
+    push("1.10", "newer");
+    let first = digest(&push("1.9", "first"));
+    let image = format!("127.0.0.1:5055/team/app:1.9@{first}");
+    create(lab, "local", "--constraint node.hostname==node1", &image);
+    lab.wait_for_replicas("local", "1");
+    let second = digest(&push("1.9", "second"));
+
+    let ssh = Ssh::new(&[lab]);
+    let mut tui = ssh.open(&["-H", &lab.ssh_endpoint(1)]);
+    tui.wait_for_text(LONG_TIMEOUT, "● live");
+    tui.select_service("local");
+    tui.keys("u");
+    tui.wait_for_line(LONG_TIMEOUT, &["1.9", "running"]);
+    assert!(tui.screen().contains("1.10"), "{}", tui.screen());
+    // The unchanged tag stands for the build that was pushed again.
+    tui.keys("\r");
+    tui.wait_for_text(LONG_TIMEOUT, "Plan: update image of local");
+    tui.keys("y");
+    wait(LONG_TIMEOUT, "the service has the new build", || {
+        lab.inspect("local", "{{.Spec.TaskTemplate.ContainerSpec.Image}}").contains(&second)
+    });
+    tui.quit();
     ssh.assert_no_leftovers();
 }

@@ -146,6 +146,10 @@ pub const REGULAR: &[Scenario] = &[
     shared("read-only mode rejects all changes", basics::read_only_rejects_changes),
     shared("registry: pins and updates a private image", registry::updates_private_image),
     shared(
+        "registry: lists tags on the manager's loopback",
+        registry::lists_tags_on_the_managers_loopback,
+    ),
+    shared(
         "chains: a site shows the bad release and the hang of its server",
         chains::bad_release_and_hang_of_a_server_are_found_by_its_site,
     ),

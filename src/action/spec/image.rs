@@ -169,7 +169,7 @@ fn is_hex(byte: u8) -> bool {
 }
 
 /// Returns true if `tag` is valid in Docker's reference grammar (distribution/reference).
-fn is_tag(tag: &str) -> bool {
+pub fn is_tag(tag: &str) -> bool {
     let is_word_char = |c: char| c.is_ascii_alphanumeric() || c == '_';
     tag.len() <= 128
         && tag.starts_with(is_word_char)

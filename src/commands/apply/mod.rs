@@ -301,6 +301,7 @@ impl PlanApplier {
     /// Returns the settings of a session that writes with this command's grant.
     pub fn session_config(&self) -> SessionConfig {
         SessionConfig {
+            tag_source: Default::default(),
             credentials: CredentialStore::default(),
             managers: self.cluster.endpoints.iter().cloned().map(Connector::new).collect(),
             allow_multiple_swarms: false,

@@ -8,6 +8,7 @@ use crate::{
     action::{audit::Audit, follow::ResolvedOutcome, plan::ReadBack},
     background,
     cluster::NodeId,
+    cluster::TagError,
     engine::Engine,
     forward::{ForwardError, ForwardEvent},
     job::{JobEvent, JobOutcome},
@@ -73,6 +74,7 @@ impl Actor {
                 operations::fetch_documents(engine, &self.out, token, ids)
             }
             Command::ResolveImage(token, image) => self.resolve_image(token, image, engine),
+            Command::ListTags(token, repository) => self.list_tags(token, repository, engine),
             Command::CheckTags(token, query) => self.check_tags(token, query, engine),
             Command::ReadSwarm => self.read_swarm(engine),
             Command::ChangeSwarm(approved) => self.change_swarm(*approved, Some(engine)),
@@ -246,6 +248,10 @@ impl Actor {
                         self.out.send(Event::Documents(token, Err(reason.to_owned()))).await?;
                     }
                     Command::ResolveImage(token, image) => self.out.send(unresolved(token, image, reason)).await?,
+                    Command::ListTags(token, _) => {
+                        let error = TagError::Unreachable(reason.to_owned());
+                        self.out.send(Event::TagsListed(token, Err(error))).await?;
+                    }
                     Command::CheckTags(token, _) => {
                         self.out.send(Event::TagsChecked(token, Err(reason.to_owned()))).await?;
                     }

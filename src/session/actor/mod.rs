@@ -92,6 +92,7 @@ pub struct SessionConfig {
     pub nodes: NodeSettings,
     /// The user's registry credentials.
     pub credentials: CredentialStore,
+    pub tag_source: super::TagSource,
 }
 
 pub(super) struct Actor {

@@ -10,6 +10,7 @@ use crate::{
     session::{
         protocol::{Event, Token},
         registry::{read_image_facts, resolve_image},
+        tags::list_tags,
     },
 };
 
@@ -25,6 +26,18 @@ impl Actor {
                 Err(error) => unresolved(token, image, &error.to_string()),
             };
             out.send(event).await
+        });
+    }
+
+    /// Lists the tags of `repository` in the background.
+    pub(super) fn list_tags(&self, token: Token, repository: String, engine: &Engine) {
+        let manager = engine.connector().clone();
+        let source = self.config.tag_source;
+        let credentials = self.config.credentials.clone();
+        let out = self.out.clone();
+        background::spawn(async move {
+            let tags = list_tags(source, &manager, &credentials, &repository).await;
+            out.send(Event::TagsListed(token, tags)).await
         });
     }
 

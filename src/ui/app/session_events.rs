@@ -80,6 +80,7 @@ impl Workspace<'_> {
             Event::ImageResolved(token, image) => {
                 self.operator().handle_resolved_image(token, *image)
             }
+            Event::TagsListed(token, tags) => self.operator().handle_tags(token, tags),
             Event::TagsChecked(token, facts) => self.operator().handle_image_facts(token, facts),
             Event::Swarm(settings) => self.operator().handle_swarm(settings),
             Event::SwarmChanged(report) => self.operator().handle_swarm_report(*report),

@@ -43,6 +43,8 @@ pub struct Settings {
     pub show_help_hint: bool,
     /// True for `--demo`, which suggests keys and starts the charts with a simulated history.
     pub is_demo: bool,
+    /// Whether the prompt for an image lists the tags in its registry.
+    pub lists_tags: bool,
     /// Thresholds for problem detection.
     pub thresholds: Thresholds,
     /// How long a canary rollout monitors each new task.

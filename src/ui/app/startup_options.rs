@@ -28,6 +28,8 @@ pub struct StartupOptions {
     /// The initial view.
     pub view: View,
     pub hides_preview: bool,
+    /// Whether the prompt for an image lists the tags in its registry.
+    pub lists_tags: bool,
     /// Whether to start in the Clusters view.
     pub start_in_clusters_view: bool,
     /// The fields to show from JSON log lines. If empty, all fields are shown.
@@ -59,6 +61,7 @@ impl Default for StartupOptions {
             wall: WallSettings::default(),
             view: View::Overview,
             hides_preview: false,
+            lists_tags: false,
             start_in_clusters_view: false,
             log_keys: Vec::new(),
             thresholds: Thresholds::default(),

@@ -154,6 +154,7 @@ impl Operator<'_> {
     /// Prompts for the image of the selected services.
     fn prompt_for_image(&mut self, selection: &[Subject]) {
         self.prompt_for_services(PromptKind::Image, "Update image of", selection);
+        self.request_tags();
     }
 
     fn prompt_for_services(&mut self, kind: PromptKind, verb: &str, selection: &[Subject]) {
@@ -193,6 +194,7 @@ impl Operator<'_> {
             input,
             error: None,
             pending_request: None,
+            tags: None,
         }));
     }
 

@@ -1,4 +1,5 @@
-//! Resolves the image of a plan before it is shown, and checks the services for newer images.
+//! Lists the tags to choose from, resolves the image of a plan before it is shown, and checks the
+//! services for newer images.
 
 use super::{Operator, operations::PendingOperation};
 use crate::{
@@ -6,12 +7,42 @@ use crate::{
         plan::{ImageFacts, ImageQuery, Plan, ResolvedImage, TagCheck},
         spec::registry_name,
     },
+    cluster::{TagError, TagList, image_parts, is_image_id},
     session::{Command, Token},
     text::pluralize,
-    ui::popup::{ImageUpdates, Popup},
+    ui::popup::{ImageUpdates, Popup, prompts::tag_choices::TagChoices},
 };
 
 impl Operator<'_> {
+    /// Requests the tags for the prompt that has just opened, if its services share an image.
+    pub(super) fn request_tags(&mut self) {
+        let token = self.cluster.new_token();
+        let Some(Popup::ValuePrompt(prompt)) = self.popups.last_mut() else { return };
+        let image = &prompt.initial_value;
+        if !self.cluster.settings.lists_tags || image.is_empty() || is_image_id(image) {
+            return;
+        }
+        let (repository, _) = image_parts(image);
+        prompt.tags = Some(TagChoices::new(token, repository));
+        self.cluster.send_command(Command::ListTags(token, repository.to_owned()));
+    }
+
+    pub(in crate::ui) fn handle_tags(&mut self, token: Token, result: Result<TagList, TagError>) {
+        // A plan or the form may already cover the prompt.
+        let prompt = self.popups.iter_mut().find_map(|popup| match popup {
+            Popup::ValuePrompt(prompt) => Some(prompt),
+            _ => None,
+        });
+        let Some(prompt) = prompt else { return };
+        let store = self.cluster.model.live();
+        let service = prompt.targets.first().and_then(|target| store.service(target.service()?));
+        if let Some(tags) = prompt.tags.as_mut().filter(|tags| tags.token == token)
+            && let Some(service) = service
+        {
+            tags.set_result(result, service, store);
+        }
+    }
+
     /// Requests the digest of `image`, and then shows `plan` with the result.
     pub(super) fn resolve_image(&mut self, image: String, plan: Plan, notice: Option<String>) {
         let description = format!("the image in {}", registry_name(&image));

@@ -6,6 +6,8 @@ pub(crate) mod line_prompt;
 pub(crate) mod new_network;
 pub(crate) mod new_service;
 pub(crate) mod silence;
+pub(crate) mod tag_choices;
+mod tag_order;
 pub(crate) mod task;
 pub(crate) mod text_prompt;
 pub(crate) mod transfer;

@@ -9,10 +9,11 @@ use ratatui::{
     text::{Line, Span},
 };
 
+use super::tag_choices::TagChoices;
 use crate::{
     action::{
         plan::{Change, NodeChange, ScaleTo, Target, diff_labels, parse_labels},
-        spec::strip_stale_digest,
+        spec::{image::tagged_name, strip_stale_digest},
     },
     cluster::{Mode, Service, Store, Subject},
     config::Slot,
@@ -58,10 +59,16 @@ pub struct ValuePrompt {
     pub error: Option<String>,
     /// Identifies the pending request for the targets' specs.
     pub pending_request: Option<Token>,
+    /// The tags to choose an image from.
+    pub tags: Option<TagChoices>,
 }
 
 /// Maximum number of rows for an error message.
 const MAX_ERROR_ROWS: usize = 4;
+const WIDTH: usize = 72;
+const MAX_WIDTH: usize = 120;
+/// The width of the borders and the label, and of some room for a longer tag.
+const IMAGE_MARGIN: usize = 16;
 
 impl ValuePrompt {
     /// Parses the input into a change.
@@ -76,6 +83,12 @@ impl ValuePrompt {
                 let labels = diff_labels(&initial_value, parse_labels(text)?);
                 Ok(Change::Node(NodeChange::Labels(labels)))
             }
+        }
+    }
+
+    fn filter_tags(&mut self) {
+        if let Some(tags) = &mut self.tags {
+            tags.set_typed(self.input.text());
         }
     }
 
@@ -98,7 +111,11 @@ pub(in crate::ui) fn current_value<'s>(
 ) -> String {
     let mut values: Vec<String> = services
         .map(|service| match (kind, &service.mode) {
-            (PromptKind::Image | PromptKind::Labels, _) => service.image.to_string(),
+            // Without its digest, the reference stands for the newest build of the tag.
+            (PromptKind::Image | PromptKind::Labels, _) => match service.image.split_once('@') {
+                Some(_) => tagged_name(&service.image).unwrap_or_else(|| service.image.to_string()),
+                None => service.image.to_string(),
+            },
             (PromptKind::Scale, Mode::Replicated(n)) => n.to_string(),
             (PromptKind::Scale, Mode::ReplicatedJob { total, .. }) => total.to_string(),
             (PromptKind::Scale, _) => String::new(),
@@ -120,6 +137,16 @@ impl PopupBehavior for ValuePrompt {
                     return Reaction::stay_and(move |host| host.operator().edit(&[service]));
                 }
                 self.error = Some("You can edit only one service at a time.".into());
+            }
+            KeyCode::Up | KeyCode::Down
+                if self.tags.as_ref().is_some_and(TagChoices::takes_arrows) =>
+            {
+                let image =
+                    self.tags.as_mut().and_then(|tags| tags.step(key.code == KeyCode::Down));
+                if let Some(image) = image {
+                    self.input = LineEditor::with_text(&image);
+                    self.error = None;
+                }
             }
             KeyCode::Tab | KeyCode::Down
                 if self.kind == PromptKind::Image && self.pending_request.is_none() =>
@@ -156,8 +183,12 @@ impl PopupBehavior for ValuePrompt {
                 }
             },
             _ => {
+                let before = self.input.text().to_owned();
                 if self.input.handle_key(key) {
                     self.error = None;
+                }
+                if self.input.text() != before {
+                    self.filter_tags();
                 }
             }
         }
@@ -166,6 +197,7 @@ impl PopupBehavior for ValuePrompt {
 
     fn paste(&mut self, text: &str) -> Reaction {
         self.input.insert(text);
+        self.filter_tags();
         Reaction::Stay
     }
 
@@ -175,7 +207,11 @@ impl PopupBehavior for ValuePrompt {
 
     fn draw(&self, below: ScreenState<'_>, frame: &mut Frame<'_>, _: Rect) {
         let cluster = below.cluster;
-        let width = 72.min(frame.area().width);
+        // The registry and the path of an image are often longer than a narrow prompt.
+        let needed = text::width(&self.initial_value) + IMAGE_MARGIN;
+        let is_image = self.kind == PromptKind::Image;
+        let width = if is_image { needed.clamp(WIDTH, MAX_WIDTH) } else { WIDTH };
+        let width = frame.area().width.min(width as u16);
         let names = match self.targets.as_slice() {
             [] | [_] => Vec::new(),
             many => wrap(&text::clean(&cluster.target_names(many)), width.saturating_sub(4).into()),
@@ -190,6 +226,11 @@ impl PopupBehavior for ValuePrompt {
                 .collect()
         });
         let height = 4 + rows as u16 + error_lines.len().max(1) as u16;
+        let spare_rows = frame.area().height.saturating_sub(height).into();
+        let tags = self.tags.as_ref().filter(|_| spare_rows > 0);
+        let tags = tags.map(|tags| tags.lines(cluster, width.saturating_sub(2).into(), spare_rows));
+        let tags = tags.unwrap_or_default();
+        let height = height + tags.len() as u16;
         let inner = popup(cluster, frame, width, height, title(cluster, &self.title));
         let names = names.into_iter().take(rows);
         let names = names.map(|line| Line::styled(format!(" {line}"), cluster.style(Slot::Text)));
@@ -222,14 +263,11 @@ impl PopupBehavior for ValuePrompt {
                 key_hints(cluster, &keys)
             }
         };
-        let keys = Line::from(vec![
-            Span::styled(" Enter ", cluster.style(Slot::Key)),
-            Span::styled("show plan  ", cluster.style(Slot::Dim)),
-            Span::styled("Esc ", cluster.style(Slot::Key)),
-            Span::styled("back", cluster.style(Slot::Dim)),
-        ]);
+        let has_choices = tags.len() > 1;
+        let keys = [("↑↓", "choose"), ("Enter", "show plan"), ("Esc", "back")];
+        let keys = key_hints(cluster, &keys[usize::from(!has_choices)..]);
         let below = if error_lines.is_empty() { vec![below] } else { error_lines };
-        let lines = names.chain([Line::from(line)]).chain(below).chain([keys]);
+        let lines = names.chain([Line::from(line)]).chain(tags).chain(below).chain([keys]);
         draw_lines(frame, inner, lines.collect());
     }
 }
