@@ -191,7 +191,7 @@ fn palette_accepts_node_names() {
     driver.keys(":drain no");
     let screen = driver.screen(120, 40);
     assert!(screen.contains("drain node-4") && !screen.contains("drain mgr-1"), "{screen}");
-    driver.keys("<enter>");
+    driver.keys("<down><enter>");
     assert!(driver.screen(120, 40).contains("drain node-4 …"), "{}", driver.screen(120, 40));
     driver.keys("<esc>:blast mgr-1<enter>");
     assert!(driver.screen(120, 40).contains("What if mgr-1 fails?"));

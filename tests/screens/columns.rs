@@ -59,7 +59,7 @@ fn key_values_are_not_truncated_at_80_columns() {
         .service("observability_prometheus", 1)
         .service("shop_api", 3)
         .service("shop_mailer", 0)
-        .task(1, TaskState::Failed, "task: non-zero exit (137)", 3)
+        .task(1, TaskState::Failed, "non-zero exit (137)", 3)
         .network("ingress", "10.0.0.0/24")
         .network("observability_metrics", "172.20.100.0/24")
         .network("shop_frontend", "192.168.100.0/24")
@@ -84,7 +84,7 @@ fn key_values_are_not_truncated_at_80_columns() {
     }
     for (view, expected) in [
         ("3", &["swarm-manager-1", "swarm-worker-01", "manager"][..]),
-        ("4", &["er-01 ", "er-02 ", "137", "task: non-zero"]),
+        ("4", &["er-01 ", "er-02 ", "137", "non-zero"]),
         (
             ":networks<enter>",
             &[
@@ -116,5 +116,5 @@ fn error_column_takes_priority_over_desired_state_and_image() {
     let headers = column_headers(&driver, 80, 24);
     assert!(headers.contains(&"ERROR".to_owned()), "{screen}");
     assert!(!headers.contains(&"DESIRED".to_owned()) && !headers.contains(&"IMAGE".to_owned()));
-    assert!(screen.contains("task: non-zero exit"), "{screen}");
+    assert!(screen.contains("non-zero exit"), "{screen}");
 }

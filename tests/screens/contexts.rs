@@ -73,6 +73,11 @@ fn contexts_are_probed_when_listed_and_opened_with_enter() {
     driver.keys("gg<enter>");
     assert_eq!(take_opened_and_probed(&mut driver).0, [1]);
     assert!(header(&driver).contains("staging"), "{}", header(&driver));
+    for (name, is_known) in [("nowhere", false), ("staging", true)] {
+        driver.keys(&format!("[:ctx {name}<enter>"));
+        assert_eq!(header(&driver).contains("staging"), is_known, "{}", header(&driver));
+        driver.keys(if is_known { "" } else { "<esc>]" });
+    }
     // A context is opened only once. After that, it behaves like any other open cluster.
     driver.keys(":ctx<enter>");
     assert_eq!(

@@ -267,7 +267,7 @@ fn copied_line_contains_no_line_endings() {
         Effect::Copy(text) => Some(text.clone()),
         _ => None,
     });
-    assert_eq!(copied.as_deref(), Some("reboot␍halt"));
+    assert_eq!(copied.as_deref(), Some("halt"));
 }
 
 #[test]

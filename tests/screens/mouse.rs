@@ -11,7 +11,7 @@ use crate::{
 };
 
 impl Driver {
-    fn mouse(&mut self, kind: MouseEventKind, (column, row): (u16, u16), size: (u16, u16)) {
+    pub fn mouse(&mut self, kind: MouseEventKind, (column, row): (u16, u16), size: (u16, u16)) {
         // Draw first, as the real UI has always done by the time a user clicks.
         self.buffer(size.0, size.1);
         let event = MouseEvent { kind, column, row, modifiers: KeyModifiers::NONE };

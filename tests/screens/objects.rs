@@ -185,7 +185,7 @@ fn service_short_name_ranks_above_objects_named_after_it() {
         ("cache", "shop_cache config"),
         ("shop", "shop stack"),
         ("web-1", "web-1 node"),
-        ("logs web", "logs shop_web view a service's logs"),
+        ("logs web", "logs shop_web view the logs"),
     ] {
         let mut driver = Driver::new(&cluster, false);
         driver.keys(&format!(":{typed}"));

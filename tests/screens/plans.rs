@@ -234,9 +234,11 @@ fn long_image_scrolls_in_the_prompt_and_the_diff_shows_the_changed_part() {
     let mut driver = Driver::new(&cluster, false);
     driver.keys("2<home>u");
     let screen = driver.screen(80, 24);
+    assert!(screen.contains("api:1.8▏"), "the digest should be left out: {screen}");
+    driver.keys(&format!("<end>@{DIGEST}"));
+    let screen = driver.screen(80, 24);
     assert!(screen.contains("89abcdef▏"), "the end of the image should be visible: {screen}");
     // Move left over the digest to the tag. The cursor stays visible.
-    driver.keys("<end>");
     for _ in 0..=DIGEST.len() {
         driver.press(KeyEvent::new(KeyCode::Left, KeyModifiers::NONE));
     }

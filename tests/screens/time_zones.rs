@@ -96,10 +96,10 @@ fn end_of_daylight_saving_time_separates_the_repeated_hour() {
 fn typed_time_is_in_the_displayed_zone() {
     use_zone("IST-5:30");
     let mut driver = open(&calm(), "2l");
-    driver.keys(":since 19:00\r");
+    driver.keys(":since 19:00<enter>");
     assert!(driver.screen(120, 24).contains("since 19:00:00"));
     driver.keys("t");
     assert!(driver.screen(120, 24).contains("since 13:30:00"));
-    driver.keys(":since 14:00\rttt");
+    driver.keys(":since 14:00<enter>ttt");
     assert!(driver.screen(120, 24).contains("since 19:30:00"));
 }

@@ -346,7 +346,7 @@ fn incident_report_is_written_to_a_new_file() {
         "# Incident report",
         "### critical: shop\\_api's update is paused (2/3 running)",
         "- next step: ",
-        "- last log lines of shop\\_api.1:\n  - 14:03:00 `out of memory`",
+        "- last log lines of shop\\_api.1:\n  - 14:03:00Z `out of memory`",
         "## Timeline",
     ] {
         assert!(text.contains(expected_text), "{expected_text}:\n{text}");

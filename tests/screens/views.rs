@@ -652,7 +652,9 @@ fn incremental_filter_matches_a_fresh_filter() {
             fresh.now = typed.now;
             fresh.keys(&format!("4H/{prefix}"));
             fresh.advance_secs(0);
-            assert_eq!(rows(&typed), rows(&fresh), "{prefix}");
+            // The cursor stays on its task, so it may be on another row.
+            let unselected = |driver| rows(driver).join("\n").replace('›', " ");
+            assert_eq!(unselected(&typed), unselected(&fresh), "{prefix}");
             max_rows = max_rows.max(rows(&typed).len());
         }
         typed.keys("<enter>");

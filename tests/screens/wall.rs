@@ -609,3 +609,14 @@ fn last_hour_marks_a_node_outage_that_has_ended() {
     }
     insta::assert_snapshot!("wall_past_outage_80x24", driver.screen(80, 24));
 }
+
+#[test]
+fn changed_variable_is_named_without_its_values() {
+    let c = cluster().manager("m1").service("web", 1).variable("GREETING=plum");
+    let mut driver = open_wall(&c, WallSettings::default());
+    driver.send_deltas(c.variable("GREETING=pear").deltas(2));
+    run_for(&mut driver, 5);
+    let screen = driver.screen(160, 40);
+    assert!(screen.contains("GREETING"), "{screen}");
+    assert!(!screen.contains("plum") && !screen.contains("pear"), "{screen}");
+}

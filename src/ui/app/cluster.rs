@@ -72,6 +72,15 @@ pub(in crate::ui) struct OtherClusters {
     pub failed_stack: Option<String>,
 }
 
+impl OtherClusters {
+    /// Returns the names of the open clusters, and then those of the others that can be opened.
+    pub fn switchable_names(&self) -> Vec<&str> {
+        let available = self.available_clusters.iter().filter(|entry| entry.cluster_no.is_some());
+        let others = available.map(|entry| &entry.name).filter(|name| !self.names.contains(name));
+        self.names.iter().chain(others).map(String::as_str).collect()
+    }
+}
+
 /// The UI state of one cluster.
 pub struct Cluster {
     pub(in crate::ui) no: ClusterNo,

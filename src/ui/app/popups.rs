@@ -104,6 +104,8 @@ impl Host for Workspace<'_> {
     fn search_page(&mut self, text: &str) {
         if let Some(Popup::Page(page)) = self.popups.iter_mut().rfind(|popup| popup.is_page()) {
             page.search = PageSearch::new(text);
+        } else {
+            self.screens.preview.search = PageSearch::new(text);
         }
     }
 

@@ -224,7 +224,11 @@ impl Workspace<'_> {
         self.refresh_plans();
         self.refresh_evidence(is_shown);
         self.cluster.update_releases(is_shown);
-        let previewed = self.screens.preview_subject(self.cluster).filter(|_| is_shown);
+        let mut previewed = Vec::new();
+        if is_shown {
+            self.track_selection();
+            previewed = self.screens.preview_subjects(self.cluster);
+        }
         self.screens.preview.update(previewed, self.cluster);
         // The preview stops its streams first, because the full log may need their SSH sessions.
         self.refresh_logs();

@@ -51,6 +51,8 @@ pub(in crate::ui) fn draw_tiny(
 
 const TITLE: &str = " skep ";
 const MAX_MANAGER_WIDTH: usize = 24;
+/// The width that the manager's role, the counts of nodes and services and the clock need.
+const WIDTH_BESIDE_MANAGER: usize = 72;
 
 /// Fits the untrusted name of a manager or a cluster into `width` columns.
 fn fit_name(cluster: &Cluster, kind: NameKind, name: &str, width: usize) -> String {
@@ -77,7 +79,9 @@ pub(in crate::ui) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) 
     };
     let (title, own_width, other_width) =
         HEADER_LAYOUTS.into_iter().find(fits).unwrap_or(HEADER_LAYOUTS[0]);
-    let left = leading_groups(cluster, title, own_width).into_iter().chain(metric_groups(cluster));
+    let left = leading_groups(cluster, title, own_width)
+        .into_iter()
+        .chain(metric_groups(cluster, available));
     let right_width = right_side(cluster, other_width).width();
     // Drop whole groups from the end of the left side, so that a label never appears without its
     // value. The mode and the clock on the right always stay.
@@ -112,7 +116,7 @@ fn leading_groups(
 }
 
 /// Returns the header's metrics as groups of spans, most important first.
-fn metric_groups(cluster: &Cluster) -> Vec<Vec<Span<'static>>> {
+fn metric_groups(cluster: &Cluster, width: usize) -> Vec<Vec<Span<'static>>> {
     let dim = cluster.style(Slot::Dim);
     let store = cluster.model.store();
     let health = store.health();
@@ -138,15 +142,14 @@ fn metric_groups(cluster: &Cluster) -> Vec<Vec<Span<'static>>> {
         }
         let is_leader =
             health.leader.as_ref().is_some_and(|id| id.as_str() == &*store.info().manager_id);
-        let role = match (has_info, is_leader && leaderless.is_none()) {
+        let name = fit_name(cluster, NameKind::Node, &name, MAX_MANAGER_WIDTH);
+        let has_room_for_role = text::width(&name) + WIDTH_BESIDE_MANAGER <= width;
+        let role = match (has_info && has_room_for_role, is_leader && leaderless.is_none()) {
             (false, _) => "",
             (true, true) => " leader",
             (true, false) => " manager",
         };
-        groups.push(vec![
-            Span::raw(format!(" {}", fit_name(cluster, NameKind::Node, &name, MAX_MANAGER_WIDTH))),
-            Span::styled(role, dim),
-        ]);
+        groups.push(vec![Span::raw(format!(" {name}")), Span::styled(role, dim)]);
         let ratio = |label: &'static str,
                      (ok, total): (usize, usize),
                      severity_slot: fn(&Cluster) -> Slot| {

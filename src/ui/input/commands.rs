@@ -7,6 +7,7 @@ use crate::{
     cluster::{ConfigId, NodeId, ServiceId, Since, Store, Subject, Timestamp},
     session::JournalKind,
     sort::SharedSort,
+    text::filter::MIN_ID_PREFIX_LEN,
     triage::{
         reach::{QueryError, ReachQuery},
         why,
@@ -53,17 +54,8 @@ impl Workspace<'_> {
         if verb == "plugin" {
             return self.plugin_command(name.ok_or("Usage: plugin NAME")?);
         }
-        if verb == "cluster" {
-            let name = name.unwrap_or("");
-            if !self.cluster.others.names.iter().any(|n| n == name) {
-                return Err(format!(
-                    "No such cluster: {name}. Open clusters: {}",
-                    self.cluster.others.names.join(", ")
-                ));
-            }
-            self.cluster.requests.push(Request::SwitchTo(name.to_owned()));
-            self.popups.pop();
-            return Ok(());
+        if let ("cluster", _) | ("ctx", Some(_)) = (verb, name) {
+            return self.switch_cluster(name.unwrap_or(""));
         }
         if matches!(verb, "q" | "q!" | "exit") {
             self.popups.pop();
@@ -141,10 +133,6 @@ impl Workspace<'_> {
         {
             return result;
         }
-        let lookup = |name: &str| {
-            let service = self.cluster.model.store().service_by_name(name).map(|s| s.id.clone());
-            service.ok_or_else(|| format!("No such service: {name}"))
-        };
         if verb == "compare" {
             let configs: Result<Vec<ConfigId>, String> = name
                 .split_whitespace()
@@ -187,9 +175,51 @@ impl Workspace<'_> {
             )
             .ok_or_else(|| format!("Unknown command: {verb}"))?,
         };
-        let id = lookup(name)?;
+        let subject = find_service_or_stack(self.cluster.model.store(), name)?;
+        if matches!(subject, Subject::Stack(_)) && !applies_to_stack(verb) {
+            return Err(format!("{name} is a stack, but {verb} needs one of its services."));
+        }
         self.popups.pop();
-        self.act_on_service(act, id);
+        match subject {
+            Subject::Service(id) => self.act_on_service(act, id),
+            _ if actions::action(act).writes && self.cluster.is_read_only() => {
+                self.cluster.show_toast("Read-only: changes are disabled.");
+            }
+            stack => self.act_on_subject(act, stack),
+        }
+        Ok(())
+    }
+
+    /// Switches to an open cluster, or opens a configured cluster or a Docker context.
+    fn switch_cluster(&mut self, name: &str) -> Result<(), String> {
+        let others = &self.cluster.others;
+        let entries = Vec::from_iter(others.available_clusters.iter().filter(|e| e.name == name));
+        let request = match entries[..] {
+            _ if others.names.iter().any(|open| open == name) => Request::SwitchTo(name.to_owned()),
+            [] => {
+                let names = others.switchable_names().join(", ");
+                return Err(format!("No such cluster: {name}. Choose from: {names}"));
+            }
+            [entry] => {
+                let is_open = entry.cluster_no.is_some_and(|no| others.open.contains(&no));
+                match (entry.cluster_no, &entry.probe_result) {
+                    (_, Some(Err(reason))) if !is_open => {
+                        return Err(format!(
+                            "Can't open {name}: {reason}. To check again, use :ctx."
+                        ));
+                    }
+                    (Some(no), _) => Request::Open(no, None),
+                    (None, _) => {
+                        return Err(format!("Can't open {name}. For the reason, use :ctx."));
+                    }
+                }
+            }
+            _ => {
+                return Err(format!("Several contexts are named {name}. To choose one, use :ctx."));
+            }
+        };
+        self.cluster.requests.push(request);
+        self.popups.pop();
         Ok(())
     }
 
@@ -250,11 +280,15 @@ impl Workspace<'_> {
         if self.cluster.is_read_only() {
             return Some(Err("Read-only: changes are disabled.".into()));
         }
+        if name.is_none() && self.rejects_selection(Some(ActionKind::Scale)) {
+            self.popups.pop();
+            return Some(Ok(()));
+        }
         let selection = match name {
             None => self.view_state().action_targets(),
-            Some(name) => match self.cluster.model.store().service_by_name(name) {
-                Some(service) => vec![Subject::Service(service.id.clone())],
-                None => return Some(Err(format!("No such service: {name}"))),
+            Some(name) => match find_service_or_stack(self.cluster.model.store(), name) {
+                Ok(subject) => vec![subject],
+                Err(error) => return Some(Err(error)),
             },
         };
         self.popups.pop();
@@ -307,6 +341,39 @@ impl Workspace<'_> {
 fn operation_named(id: &str, requirements: &[Requirement]) -> Option<ActionKind> {
     let action = actions::ACTIONS.iter().find(|action| action.id == id)?;
     (action.writes && requirements.contains(&action.requires)).then_some(action.kind)
+}
+
+/// Returns true if a command that takes a service's name also takes a stack's.
+pub(in crate::ui) fn applies_to_stack(verb: &str) -> bool {
+    const VERBS: [&str; 14] = [
+        "tasks", "logs", "errors", "describe", "yaml", "why", "scale", "update", "rollback",
+        "force", "remove", "stop", "start", "export",
+    ];
+    VERBS.contains(&verb)
+}
+
+/// Looks up a service or a stack. If both have the name, `service/` or `stack/` must precede it.
+pub(in crate::ui) fn find_service_or_stack(store: &Store, name: &str) -> Result<Subject, String> {
+    let service = |name: &str| {
+        // A letter or two would match the ID of some service by accident.
+        let by_id = || store.resolve_service(name).filter(|_| name.len() >= MIN_ID_PREFIX_LEN);
+        Some(Subject::Service(store.service_by_name(name).or_else(by_id)?.id.clone()))
+    };
+    let stack = |name: &str| {
+        let stack = store.relations().stack(name).filter(|_| !name.is_empty())?;
+        Some(Subject::Stack(stack.name.clone()))
+    };
+    let found = match name.split_once('/') {
+        Some(("service", name)) => service(name),
+        Some(("stack", name)) => stack(name),
+        _ if stack(name).is_some() && store.service_by_name(name).is_some() => {
+            return Err(format!(
+                "A service and a stack have this name. Use service/{name} or stack/{name}."
+            ));
+        }
+        _ => stack(name).or_else(|| service(name)),
+    };
+    found.ok_or_else(|| format!("No such service or stack: {name}"))
 }
 
 /// Looks up a config by name.

@@ -31,6 +31,7 @@ use crate::{
             problems::detail::action_for,
             tasks::TaskScope,
         },
+        table::rows::Navigable,
     },
 };
 
@@ -56,6 +57,7 @@ impl Workspace<'_> {
     /// Handles user input. Derived state is recomputed afterward by the caller.
     pub(in crate::ui) fn handle_input(&mut self, input: Input, now: Timestamp) {
         self.cluster.set_now(now);
+        self.note_input();
         match input {
             Input::Key(key) => {
                 self.cluster.notify_activity(now);
@@ -133,7 +135,10 @@ impl Workspace<'_> {
                 let chord = Some(Chord::from_event(key));
                 let plugin = self.view_state().plugins().find(|p| p.key == chord).cloned();
                 if let Some(plugin) = plugin {
-                    return self.request_plugin(&plugin);
+                    if !self.rejects_selection(None) {
+                        self.request_plugin(&plugin);
+                    }
+                    return;
                 }
                 if self.view_state().context() == KeyContext::Log {
                     match key.code {
@@ -157,26 +162,18 @@ impl Workspace<'_> {
     /// Performs an action, whether it came from a key, the mouse or the palette.
     pub(in crate::ui) fn act(&mut self, act: ActionKind) {
         let action = actions::action(act);
-        let object_requirements = [
-            Requirement::Service,
-            Requirement::Object,
-            Requirement::Problem,
-            Requirement::Node,
-            Requirement::Removable,
-            Requirement::Task,
-        ];
-        if self.view_state().context() != KeyContext::Log
-            && object_requirements.contains(&action.requires)
-        {
-            // Pin the cursor to the selected object in case rows are inserted above it.
-            if let Some(rows) = self.screen_mut().rows_mut() {
-                rows.step(0);
-            }
+        let needs_object = !matches!(action.requires, Requirement::Nothing | Requirement::Rows);
+        if needs_object && self.view_state().context() == KeyContext::Events {
+            // Stop following, so that the cursor stays on the event that the action is about.
+            self.screens.events.table.step(0);
         }
         if action.writes && self.cluster.is_read_only() {
             return self.cluster.show_toast("Read-only: changes are disabled.");
         }
-        if self.screens.page_subject.is_some() && object_requirements.contains(&action.requires) {
+        if needs_object && self.rejects_selection(Some(act)) {
+            return;
+        }
+        if needs_object && self.screens.page_subject.is_some() {
             return self.act_on(act, &self.view_state().action_targets());
         }
         let screen = match self.multi_cluster.screen_mut() {
@@ -305,6 +302,7 @@ impl Workspace<'_> {
                     self.screens.preview.navigable_mut().navigate(act);
                 } else if let Some(scrollable) = self.screen_mut().navigable_mut() {
                     scrollable.navigate(act);
+                    self.screens.selection.confirm();
                 }
                 self.screens.logs.load_older_if_requested(self.cluster);
             }
@@ -314,15 +312,7 @@ impl Workspace<'_> {
             }
             ActionKind::Back => self.popups.extend(self.screens.go_back(self.cluster)),
             ActionKind::LastView => self.screens.go_to_last_view(self.cluster),
-            ActionKind::Filter => {
-                // The preview has only the latest lines, so a search continues in the whole log.
-                if self.screens.preview.is_zoomed && self.screens.preview.tab() == Tab::Logs {
-                    self.open_logs();
-                }
-                self.screens.preview.unzoom();
-                let prompt = LinePrompt::filter(self.filter_text());
-                self.popups.push(Popup::Line(prompt));
-            }
+            ActionKind::Filter => self.prompt_for_search(),
             ActionKind::Palette => self.popups.push(Popup::Palette(Palette::default())),
             ActionKind::Help => self.open_help(Help::default()),
             ActionKind::Scale => self.operator().prompt_for_scale(selection),
@@ -514,6 +504,27 @@ impl Workspace<'_> {
             | ActionKind::Apply
             | ActionKind::ToggleDiff => {}
         }
+    }
+
+    /// Opens the prompt that searches the zoomed preview, or else filters the focused list.
+    fn prompt_for_search(&mut self) {
+        let preview = &self.screens.preview;
+        let prompt = match preview.tab() {
+            _ if !preview.is_zoomed => LinePrompt::filter(self.filter_text()),
+            Tab::Charts => return self.cluster.show_toast("Charts have no text to search."),
+            Tab::Errors | Tab::Settings | Tab::Changes => {
+                LinePrompt::page_search(&preview.search.filter.text)
+            }
+            // The preview has only the latest lines, so a search continues in the whole log.
+            Tab::Logs => {
+                self.open_logs();
+                if self.screens.view != View::Logs {
+                    return;
+                }
+                LinePrompt::filter(self.filter_text())
+            }
+        };
+        self.popups.push(Popup::Line(prompt));
     }
 
     /// Switches the preview's tab, or shows the preview if it is hidden.

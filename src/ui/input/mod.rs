@@ -13,4 +13,5 @@ pub(in crate::ui) mod mouse;
 pub(in crate::ui) mod plugin;
 mod presets;
 pub(in crate::ui) mod search;
+pub(in crate::ui) mod selection;
 pub(in crate::ui) mod synonyms;

@@ -42,6 +42,7 @@ impl MouseState {
             _ => 0,
         };
         let now = workspace.cluster.now();
+        workspace.note_input();
         if !workspace.popups.is_empty() {
             let code = if wheel > 0 { KeyCode::Down } else { KeyCode::Up };
             for _ in 0..wheel.abs() {
@@ -67,7 +68,9 @@ impl MouseState {
         // Terminals can report coordinates outside the screen.
         let (x, y) = (event.column.min(area.right()), event.row.min(area.bottom()));
         if wheel != 0 {
-            if workspace.screens.preview.is_zoomed || workspace.focus_pane_at(area, x, y) {
+            if workspace.screens.preview.contains(x, y) {
+                workspace.screens.preview.navigable_mut().step(wheel);
+            } else if workspace.focus_pane_at(area, x, y) {
                 workspace.move_cursor(wheel);
             }
             return;
@@ -91,6 +94,7 @@ impl MouseState {
                     && workspace.focus_pane_at(area, x, y)
                     && workspace.screens.focused_mut().click_at((x, y).into());
                 if hit {
+                    workspace.screens.selection.confirm();
                     if is_double_click {
                         workspace.act(ActionKind::Enter);
                     } else {

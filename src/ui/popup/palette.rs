@@ -1,6 +1,6 @@
 //! The command palette, which finds actions, views and objects by name.
 
-use std::{cell::RefCell, time::Duration};
+use std::{borrow::Cow, cell::RefCell, time::Duration};
 
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::{
@@ -18,6 +18,7 @@ use crate::{
         input::{
             actions::{ACTIONS, Action, ActionKind, KeyContext},
             aliases::Aliases,
+            commands::applies_to_stack,
             keymap::Keymap,
             line_editor::LineEditor,
             plugin::Plugin,
@@ -48,6 +49,8 @@ pub struct Palette {
     pub input: LineEditor,
     /// Index of the highlighted suggestion.
     pub selected: usize,
+    /// Whether the user has moved the highlight since the input changed.
+    has_chosen: bool,
     /// The error from the last command that was entered.
     pub error: Option<String>,
     /// The theme to restore when a theme preview ends.
@@ -91,7 +94,7 @@ const SEARCH_INTERVAL: Duration = Duration::from_millis(500);
 pub struct CompletionSources<'a> {
     store: &'a Store,
     now: Timestamp,
-    clusters: &'a [String],
+    clusters: Vec<&'a str>,
     themes: &'a Themes,
     keymap: &'a Keymap,
     aliases: &'a Aliases,
@@ -108,7 +111,7 @@ impl<'a> CompletionSources<'a> {
         Self {
             store: cluster.model.store(),
             now: cluster.now(),
-            clusters: &cluster.others.names,
+            clusters: cluster.others.switchable_names(),
             themes: &settings.appearance.themes,
             keymap: view_state.keymap(),
             aliases: &settings.customization.aliases,
@@ -131,21 +134,24 @@ pub struct Suggestion {
     pub target: Option<Subject>,
 }
 
-/// Commands that take a service name, with their descriptions.
-const SERVICE_COMMANDS: [(&str, &str); 15] = [
-    ("tasks", "list a service's tasks"),
-    ("logs", "view a service's logs"),
-    ("describe", "describe a service"),
-    ("scale", "scale a service"),
-    ("update", "update a service"),
+/// Commands that take the name of a service, and in most cases that of a stack, with their descriptions.
+const SERVICE_COMMANDS: [(&str, &str); 18] = [
+    ("tasks", "list the tasks"),
+    ("logs", "view the logs"),
+    ("describe", "describe a service or stack"),
+    ("scale", "scale a service or stack"),
+    ("update", "update a service or stack"),
     ("edit", "edit a service's spec"),
-    ("rollback", "roll back a service"),
-    ("force", "replace a service's tasks"),
-    ("remove", "remove a service"),
+    ("rollback", "roll back a service or stack"),
+    ("force", "replace the tasks"),
+    ("remove", "remove a service or stack"),
+    ("stop", "stop a service or stack"),
+    ("start", "start a service or stack"),
+    ("errors", "list the errors in the logs"),
     ("shell", "open a shell in a service's only task"),
     ("run", "run a command once"),
     ("exec-all", "run a command in all tasks"),
-    ("yaml", "view a service as YAML"),
+    ("yaml", "view as YAML"),
     ("reach", "test FROM TO[:PORT], or a URL"),
     ("why", "investigate a service, stack, node or site"),
 ];
@@ -192,6 +198,7 @@ impl Palette {
     pub fn set_input(&mut self, command: &str) {
         self.input = LineEditor::with_text(command);
         self.selected = 0;
+        self.has_chosen = false;
     }
 
     /// Returns the suggestions for the current input, best match first.
@@ -229,7 +236,8 @@ impl Palette {
         literal: &str,
         sources: &CompletionSources<'_>,
     ) -> Vec<Suggestion> {
-        let &CompletionSources { store, clusters, themes, keymap, recent, context, .. } = sources;
+        let &CompletionSources { store, ref clusters, themes, keymap, recent, context, .. } =
+            sources;
         let expanded = synonyms::expand(literal);
         let typed = expanded.as_str();
         let (verb, rest) = match typed.split_once(' ') {
@@ -242,14 +250,14 @@ impl Palette {
                 for name in themes.completions(rest) {
                     results.push(suggestion(format!("theme {name}"), "theme", ""));
                 }
-            } else if verb == "cluster" {
-                for name in clusters.iter().filter(|n| n.contains(rest)) {
-                    results.push(suggestion(
-                        format!("cluster {name}"),
-                        "switch to this cluster",
-                        "",
-                    ));
-                }
+            } else if matches!(verb, "cluster" | "ctx") {
+                let command = (verb, "switch to this cluster");
+                results.extend(complete_names(
+                    command,
+                    typed,
+                    clusters.iter().copied(),
+                    Arity::One,
+                ));
             } else if let Some((verb, description)) = NODE_COMMANDS.iter().find(|(v, _)| *v == verb)
             {
                 let matching = |n: &&Node| n.hostname.contains(rest) || n.id.as_str() == rest;
@@ -280,19 +288,8 @@ impl Palette {
             } else if let Some((verb, description)) =
                 SERVICE_COMMANDS.iter().find(|(v, _)| *v == verb)
             {
-                let mut names: Vec<&str> = store.services().map(|service| &*service.name).collect();
-                if *verb == "why" {
-                    names.extend(store.nodes().map(|node| &*node.hostname));
-                    names.extend(
-                        store
-                            .relations()
-                            .stacks()
-                            .iter()
-                            .map(|stack| &*stack.name)
-                            .filter(|name| !name.is_empty()),
-                    );
-                }
-                let names = names.into_iter();
+                let names = object_names(verb, store);
+                let names = names.iter().map(|name| &**name);
                 let arity = if *verb == "reach" { Arity::Two } else { Arity::One };
                 results.extend(complete_names((verb, description), typed, names, arity));
             } else if let Some(name) = rest.strip_prefix("rm ").filter(|_| verb == "stack") {
@@ -399,6 +396,25 @@ impl Palette {
 }
 
 impl Palette {
+    /// Returns true if the typed name fits several objects, and the user has not chosen one. No
+    /// suggestion is highlighted then.
+    fn is_ambiguous(&self, results: &[Suggestion]) -> bool {
+        let typed = synonyms::expand(self.input.text().trim_start());
+        let Some((start, name)) = typed.rsplit_once(' ') else { return false };
+        let is_exact = results.iter().any(|s| s.command.trim() == typed.trim());
+        // A theme is previewed, and a suggestion that ends in a space only completes the input.
+        let runs = results.first().is_some_and(|s| !s.command.ends_with(' '));
+        if self.has_chosen || is_exact || !runs || start == "theme" || results.len() == 1 {
+            return false;
+        }
+        // `web` means `shop_web` rather than `blog_webhook`, and a node's name needs no domain.
+        let has_short_name = |suggestion: &Suggestion| {
+            let full = suggestion.command.rsplit(' ').next().unwrap_or_default();
+            full.ends_with(&format!("_{name}")) || full.starts_with(&format!("{name}."))
+        };
+        !has_short_name(&results[0]) || results[1..].iter().any(has_short_name)
+    }
+
     /// Returns the command that Enter would run, and its keyboard shortcut.
     fn command_to_run(&self, results: &[Suggestion]) -> (String, String) {
         let typed = self.input.text().trim().to_owned();
@@ -422,7 +438,11 @@ impl PopupBehavior for Palette {
         match key.code {
             KeyCode::Esc => return Reaction::Cancel,
             KeyCode::Down => {
-                self.selected = (self.selected + 1).min(results().len().saturating_sub(1))
+                let results = results();
+                let step = usize::from(!self.is_ambiguous(&results));
+                self.selected = (self.selected + step).min(results.len().saturating_sub(1));
+                self.has_chosen = true;
+                self.error = None;
             }
             KeyCode::Up => self.selected = self.selected.saturating_sub(1),
             KeyCode::Tab => {
@@ -432,6 +452,11 @@ impl PopupBehavior for Palette {
             }
             KeyCode::Enter => {
                 let results = results();
+                if self.is_ambiguous(&results) {
+                    self.error =
+                        Some("Several names match. Choose one with ↓, or type more.".into());
+                    return Reaction::Stay;
+                }
                 let (command, key) = self.command_to_run(&results);
                 let is_command = results.iter().any(|s| s.target.is_none() && s.command == command);
                 if let Some(subject) = results.get(self.selected).and_then(|s| s.target.clone())
@@ -447,6 +472,7 @@ impl PopupBehavior for Palette {
             }
             _ if self.input.handle_key(key) => {
                 self.selected = 0;
+                self.has_chosen = false;
                 self.error = None;
             }
             _ => return Reaction::Stay,
@@ -456,6 +482,8 @@ impl PopupBehavior for Palette {
 
     fn paste(&mut self, text: &str) -> Reaction {
         self.input.insert(text);
+        self.selected = 0;
+        self.has_chosen = false;
         Reaction::Stay
     }
 
@@ -506,10 +534,11 @@ impl PopupBehavior for Palette {
         let command_width = command_width.max(21).min(available_width);
         let description_width = available_width.saturating_sub(command_width + 1).min(36);
         let commands = cluster.model.names.fit_all(NameKind::Object, &commands, command_width);
+        let highlighted = (!self.is_ambiguous(&results)).then_some(self.selected);
         for (row, (results, command)) in (from..).zip(visible.iter().zip(commands)) {
             let y = inner.y + header_rows + (row - from) as u16;
             let row_area = Rect { y, height: 1, ..inner };
-            let marker = if row == self.selected { "›" } else { " " };
+            let marker = if Some(row) == highlighted { "›" } else { " " };
             let padded = |label: &str, width: usize| {
                 format!("{label}{}", " ".repeat(width.saturating_sub(text::width(label))))
             };
@@ -525,11 +554,31 @@ impl PopupBehavior for Palette {
                 Span::styled(format!(" {}", results.key), cluster.style(Slot::Key)),
             ]);
             frame.render_widget(line, row_area);
-            if row == self.selected {
+            if Some(row) == highlighted {
                 frame.buffer_mut().set_style(row_area, cursor::style(cluster.theme(), Slot::Text));
             }
         }
     }
+}
+
+/// Returns the names that the command `verb` accepts.
+fn object_names<'s>(verb: &str, store: &'s Store) -> Vec<Cow<'s, str>> {
+    let stacks = store.relations().stacks().iter().map(|stack| &*stack.name);
+    let stacks = stacks.filter(|name| !name.is_empty() && applies_to_stack(verb));
+    let mut names: Vec<Cow<'_, str>> = store.services().map(|s| Cow::from(&*s.name)).collect();
+    for stack in stacks {
+        // `why` explains all that has a name.
+        if verb != "why" && store.service_by_name(stack).is_some() {
+            names.retain(|name| name != stack);
+            names.extend(["service", "stack"].map(|kind| format!("{kind}/{stack}").into()));
+        } else {
+            names.push(stack.into());
+        }
+    }
+    if verb == "why" {
+        names.extend(store.nodes().map(|node| Cow::from(&*node.hostname)));
+    }
+    names
 }
 
 /// The number of names that a command accepts.

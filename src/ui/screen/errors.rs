@@ -287,6 +287,10 @@ impl Errors {
 }
 
 impl Screen for Errors {
+    fn is_filling(&self, _: &Cluster) -> bool {
+        self.results.is_none()
+    }
+
     fn refresh(&mut self, cx: Cx<'_>) {
         if self.table.is_built() {
             return;

@@ -141,6 +141,11 @@ pub(in crate::ui) trait Screen {
         Vec::new()
     }
 
+    /// Returns true while the rows are still arriving, and their order is preliminary.
+    fn is_filling(&self, cluster: &Cluster) -> bool {
+        !cluster.model.store().is_loaded()
+    }
+
     /// Forces the next refresh to rebuild the rows.
     fn invalidate(&mut self) {}
 

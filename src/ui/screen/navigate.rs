@@ -269,8 +269,6 @@ impl Screens {
             self.preview.unzoom();
         } else if self.previews_focus() {
             self.preview.is_zoomed = true;
-            // A cursor that has never moved would stay on the top row when the order changes.
-            self.focused_mut().rows_mut().into_iter().for_each(|rows| rows.step(0));
         } else if self.view == View::Overview {
             self.overview.zoomed = !self.overview.zoomed;
         } else if self.can_zoom() {

@@ -401,8 +401,9 @@ impl Screens {
         }
         let preview = preview.map(clip).filter(|area| area.height > 2);
         self.preview.lacks_room.set(self.preview.has_subject() && preview.is_none());
+        self.preview.area.set(preview.unwrap_or_default());
         if let Some(area) = preview {
-            self.preview.draw(cluster, frame, area);
+            self.preview.draw(cluster, self.preview_role(), frame, area);
         }
         self.overview.pane_links.take();
         if self.has_hidden_panes(area) {

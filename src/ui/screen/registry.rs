@@ -23,6 +23,7 @@ macro_rules! screens {
             /// Set while a command from a page runs. The page's object then replaces the cursor and
             /// the marks, which the page hides. A page without an object has `Subject::Other`.
             pub page_subject: Option<crate::cluster::Subject>,
+            pub selection: crate::ui::input::selection::Selection,
             pub overview: Overview,
             pub preview: Preview,
             $($(#[$attr])* pub $module: crate::ui::screen::$module::$view,)*
@@ -37,6 +38,7 @@ macro_rules! screens {
                     departures: 0,
                     last: None,
                     page_subject: None,
+                    selection: Default::default(),
                     overview: Overview::default(),
                     preview: Preview::default(),
                     $($(#[$attr])* $module: crate::ui::screen::$module::$view::default(),)*

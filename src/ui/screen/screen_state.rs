@@ -56,10 +56,25 @@ impl<'a> ScreenState<'a> {
         self.plugins().filter(move |plugin| plugin.config.safe || !is_read_only)
     }
 
-    /// Returns the object under the cursor.
+    /// Returns the object that stands for the selection. That is the one under the cursor, unless
+    /// other rows are marked.
     pub fn subject(&self) -> Option<Subject> {
+        let under_cursor = self.under_cursor();
+        if !self.has_marks() {
+            return under_cursor;
+        }
+        let targets = self.action_targets();
+        under_cursor.filter(|subject| targets.contains(subject)).or(targets.into_iter().next())
+    }
+
+    fn under_cursor(&self) -> Option<Subject> {
         let subject = self.screens.page_subject.clone();
         subject.or_else(|| self.screen().subject(self.cluster)).filter(|s| *s != Subject::Other)
+    }
+
+    /// Returns true if the focused list has marks.
+    pub fn has_marks(&self) -> bool {
+        self.screen().rows().is_some_and(|rows| rows.has_marks())
     }
 
     /// Returns the objects that an action applies to: the marked rows of the focused list, or the
@@ -83,7 +98,7 @@ impl<'a> ScreenState<'a> {
     /// # Errors
     /// Returns a message for the user if there is no target or the target is ambiguous.
     pub fn single_target(&self) -> Result<Subject, String> {
-        match (self.action_targets().as_slice(), self.subject()) {
+        match (self.action_targets().as_slice(), self.under_cursor()) {
             ([target], _) => Ok(target.clone()),
             (marked, Some(current)) if marked.contains(&current) => Ok(current),
             ([], _) => Err("Nothing is selected.".into()),

@@ -114,8 +114,8 @@ pub struct Table<R: Row> {
     follow: bool,
     /// The row that was last when following stopped.
     stopped_at: Option<R::Id>,
-    /// Whether the user has moved the cursor. Until then it stays on the top row, the most severe.
-    cursor_moved: bool,
+    /// Whether the cursor stays on its object. Otherwise it stays on the top row, the most severe.
+    is_pinned: bool,
     /// Whether a rebuild sorts and filters all rows instead of merging presorted groups.
     pub needs_full_rebuild: bool,
     /// Whether the filter has changed since the cursor was last moved to a matching name.
@@ -159,7 +159,7 @@ impl<R: Row> Default for Table<R> {
             newest_last: false,
             follow: false,
             stopped_at: None,
-            cursor_moved: false,
+            is_pinned: false,
             needs_full_rebuild: true,
             needs_jump_to_match: false,
             built_version: None,
@@ -234,7 +234,7 @@ impl<R: Row> Table<R> {
         self.built_version = Some(version);
         if self.follow {
             self.index = self.rows.len().saturating_sub(1);
-        } else if !self.cursor_moved {
+        } else if !self.is_pinned {
             self.index = 0;
         } else if let Some(id) = &self.selected {
             // Usually the selected row hasn't moved, so avoid the search.
@@ -273,7 +273,7 @@ impl<R: Row> Table<R> {
 
     /// Moves the cursor to `index`, clamped to the last row.
     pub fn move_to(&mut self, index: usize) {
-        self.cursor_moved = true;
+        self.is_pinned = true;
         self.index = index.min(self.rows.len().saturating_sub(1));
         self.selected = self.current().map(Row::id);
         // The next key must act on this row, even if it is the newest one.
@@ -299,7 +299,7 @@ impl<R: Row> Table<R> {
 
     /// Moves the cursor to the row with the given ID. The row may first appear in the next rebuild.
     pub fn select(&mut self, id: R::Id) {
-        self.cursor_moved = true;
+        self.is_pinned = true;
         self.set_follow(false);
         if let Some(at) = self.rows.iter().position(|row| row.id() == id) {
             self.index = at;
@@ -308,9 +308,9 @@ impl<R: Row> Table<R> {
         self.built_version = None;
     }
 
-    /// Returns the cursor to the top row, where it stays until the user moves it again.
+    /// Returns the cursor to the top row of the next rebuild.
     pub fn reset(&mut self) {
-        self.cursor_moved = false;
+        self.is_pinned = false;
         self.index = 0;
         self.built_version = None;
     }
@@ -343,8 +343,8 @@ impl<R: Row> Table<R> {
     /// Returns the rows that an action applies to: the marked rows in display order, or the current
     /// row if none are marked. Marks on hidden rows are ignored.
     pub fn action_targets(&self) -> Vec<R::Id> {
-        let marked: Vec<R::Id> =
-            self.rows.iter().map(Row::id).filter(|id| self.marked.contains(id)).collect();
+        let ids = self.rows.iter().map(Row::id).filter(|id| self.marked.contains(id));
+        let marked: Vec<R::Id> = ids.take(self.marked.len()).collect();
         if marked.is_empty() { self.current().map(Row::id).into_iter().collect() } else { marked }
     }
 

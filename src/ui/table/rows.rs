@@ -43,6 +43,9 @@ pub(in crate::ui) trait Rows: Navigable {
     /// Returns the number of rows that pass the filter.
     fn row_count(&self) -> usize;
 
+    /// Keeps the cursor on its object when the order changes.
+    fn pin(&mut self) {}
+
     /// Returns the filter as the user typed it.
     fn filter_text(&self) -> &str;
 
@@ -112,6 +115,11 @@ impl<R: Row> Navigable for Table<R> {
 impl<R: Row> Rows for Table<R> {
     fn row_count(&self) -> usize {
         self.rows().len()
+    }
+
+    fn pin(&mut self) {
+        // Rows that are about to be rebuilt may belong to another scope.
+        self.is_pinned |= self.is_built() && !self.rows.is_empty();
     }
 
     fn filter_text(&self) -> &str {

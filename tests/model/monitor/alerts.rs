@@ -592,3 +592,17 @@ fn docker_commands_use_the_connected_manager() {
     let command = &observation.conditions[0].alert.commands[0];
     assert_eq!(command, "docker -H m2 node rm w1");
 }
+
+#[test]
+fn alert_names_a_changed_variable_without_its_values() {
+    let mut simulation = Simulation::new("webhook", "");
+    let working = healthy().service("web", 1).variable("GREETING=plum");
+    simulation.load(&working);
+    assert!(simulation.notices(1).is_empty());
+    let mut broken = working.variable("GREETING=pear");
+    broken.tasks.clear();
+    simulation.load(&broken.task(1, TaskState::Failed, "task: non-zero exit (3)", -2));
+    let sent = serde_json::to_string(&simulation.notices(300)).unwrap();
+    assert!(sent.contains("GREETING"), "{sent}");
+    assert!(!sent.contains("plum") && !sent.contains("pear"), "{sent}");
+}

@@ -199,6 +199,9 @@ impl<K: ListKind> Screen for List<K> {
     }
 
     fn action_targets(&self, _: &Cluster) -> Vec<Subject> {
+        if self.table.marked.is_empty() {
+            return self.table.current().map(K::subject).into_iter().collect();
+        }
         let chosen = self.table.action_targets();
         let rows = self.table.rows().iter().filter(|row| chosen.contains(&row.id()));
         // Several rows may stand for one object.

@@ -11,11 +11,12 @@ use crate::{
     triage::{Family, RuleId},
     ui::{
         app::{Effect, workspace::Workspace},
-        input::actions::ActionKind,
+        input::{actions::ActionKind, commands::find_service_or_stack},
         screen::{
             kinds::View,
             logs::{LogPane, LogSource, pane::time_of},
             routes::RequestLines,
+            screen_state::services_in,
         },
         table::filter::Filter,
     },
@@ -163,10 +164,8 @@ impl Workspace<'_> {
 
     /// Opens the Errors screen for a service or a stack.
     fn open_errors_of(&mut self, name: &str) -> Result<(), String> {
-        let services = self.cluster.model.store().services_named(name);
-        if services.is_empty() {
-            return Err(format!("No such service or stack: {name}"));
-        }
+        let store = self.cluster.model.store();
+        let services = services_in(&[find_service_or_stack(store, name)?], store);
         self.screens.errors.set_scope(services);
         self.go_to(View::Errors);
         Ok(())
@@ -221,16 +220,13 @@ impl Workspace<'_> {
 
     /// Opens one log for the services and stacks in `names`, which are separated by spaces.
     fn open_logs_named(&mut self, names: &str) -> Result<(), String> {
-        let (store, names) = (self.cluster.model.store(), Vec::from_iter(names.split_whitespace()));
-        if let Some(name) = names.iter().find(|name| store.services_named(name).is_empty()) {
-            return Err(format!("No such service or stack: {name}"));
-        }
-        let ids = BTreeSet::from_iter(names.iter().flat_map(|name| store.services_named(name)));
-        let stacks = names
-            .iter()
-            .filter(|name| store.resolve_service(name).is_none())
-            .map(ToString::to_string)
-            .collect();
+        let store = self.cluster.model.store();
+        let found = names.split_whitespace().map(|name| find_service_or_stack(store, name));
+        let subjects = found.collect::<Result<Vec<_>, _>>()?;
+        let ids = BTreeSet::from_iter(services_in(&subjects, store));
+        let names = Vec::from_iter(subjects.iter().map(|subject| store.name_of(subject)));
+        let stacks = subjects.iter().filter(|subject| matches!(subject, Subject::Stack(_)));
+        let stacks = stacks.map(|stack| store.name_of(stack)).collect();
         self.follow_log(LogSource::Services(Vec::from_iter(ids)), names.join(", "));
         if let Some(log) = &mut self.screens.logs.log {
             log.names.stacks = stacks;

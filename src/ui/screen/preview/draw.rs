@@ -6,16 +6,16 @@ use ratatui::{
     text::{Line, Span},
 };
 
-use super::{Preview, Tab, charts, log::PreviewLog};
+use super::{Preview, Tab, charts, layout::Role, log::PreviewLog};
 use crate::{
     cluster::Subject,
     config::Slot,
     text::pluralize,
     ui::{
         app::cluster::Cluster,
-        chrome::{draw_border, paused_badge},
+        chrome::{draw_border, pane::dim, paused_badge},
         input::actions::ActionKind,
-        popup::{behavior::draw_lines, pages::describe::brief, scroll::draw_scrolled},
+        popup::{behavior::draw_lines, pages::describe::brief},
         screen::logs,
         widget::text,
     },
@@ -23,13 +23,20 @@ use crate::{
 
 /// The width of the borders and of all tabs in the title.
 const TABS_WIDTH: usize = 46;
+/// The width that a name keeps in the title, even if a tab is cut off for it.
+const MIN_NAME_WIDTH: usize = 16;
 /// How long the status mentions that lines were skipped.
 const SKIP_NOTICE_TIME: std::time::Duration = std::time::Duration::from_secs(30);
 
 impl Preview {
-    pub(in crate::ui) fn draw(&self, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
-        let Some(subject) = &self.subject else { return };
-        let title = self.title(cluster, subject, area);
+    pub(in crate::ui) fn draw(
+        &self,
+        cluster: &Cluster,
+        role: Role,
+        frame: &mut Frame<'_>,
+        area: Rect,
+    ) {
+        let title = self.title(cluster, role, area);
         let title_width = title.width() as u16;
         let mut inner = draw_border(cluster, frame, area, title, self.is_zoomed);
         let margin = Margin::new(1, 0);
@@ -69,22 +76,43 @@ impl Preview {
                 if cluster.model.is_paused() { " PAUSED " } else { " PAUSED: press any key " };
             status = Line::styled(label, cluster.style(Slot::Banner));
         }
+        if let Some(pane) = role.other_focus {
+            dim(cluster, frame, area);
+            let label = format!(" keys act on {} ", pane.name().to_lowercase());
+            status = Line::styled(label, cluster.style(Slot::Info));
+        }
         // The status goes beside the title if it fits there, and on the bottom border otherwise.
         let width = (status.width() as u16).min(inner.width);
         let y = if title_width + width <= inner.width { area.y } else { area.bottom() - 1 };
         frame.render_widget(status, Rect::new(inner.right() - width, y, width, 1));
     }
 
-    fn title(&self, cluster: &Cluster, subject: &Subject, area: Rect) -> Line<'static> {
-        let name = cluster.model.name_of(subject);
-        let name = text::clean(&name);
+    fn title(&self, cluster: &Cluster, role: Role, area: Rect) -> Line<'static> {
+        let name_within = |width: usize| match &self.subjects[..] {
+            [subject] => {
+                cluster.model.names.title(&text::clean(&cluster.model.name_of(subject)), width)
+            }
+            several => format!("{}s", several.first().map_or("", Subject::kind)),
+        };
+        let [count, hidden] =
+            describe_marks(role).map(|text| Span::styled(text, cluster.style(Slot::Marked)));
+        let marks_width = count.width() + hidden.width();
+        let (start, name_width) = if self.has_tabs() {
+            (
+                " ",
+                usize::from(area.width)
+                    .saturating_sub(TABS_WIDTH + marks_width)
+                    .max(MIN_NAME_WIDTH),
+            )
+        } else {
+            (" Log of ", usize::from(area.width) * 2 / 3)
+        };
+        let style = cluster.style(Slot::Title);
+        let name = Span::styled(format!("{} ", name_within(name_width)), style);
+        let mut title = Line::from(vec![Span::styled(start, style), count, name, hidden]);
         if !self.has_tabs() {
-            let name = cluster.model.names.title(&name, usize::from(area.width) * 2 / 3);
-            return Line::styled(format!(" Log of {name} "), cluster.style(Slot::Title));
+            return title;
         }
-        let name =
-            cluster.model.names.title(&name, usize::from(area.width).saturating_sub(TABS_WIDTH));
-        let mut title = Line::from(Span::styled(format!(" {name} "), cluster.style(Slot::Title)));
         self.tab_areas.set(Tab::ALL.map(|tab| {
             let label = match tab == self.tab() {
                 true => Span::styled(format!("[{}]", tab.name()), cluster.style(Slot::Focus)),
@@ -128,7 +156,10 @@ impl Preview {
     ) -> Line<'static> {
         let height = area.height.into();
         let hidden = lines.len().saturating_sub(self.scroll.clamp(lines.len(), height) + height);
-        draw_scrolled(frame, area, lines, &self.scroll);
+        if let Some(matches) = self.search.draw(frame, area, lines, &self.scroll) {
+            let status = format!(" /{}: {matches} ", text::clean(&self.search.filter.text));
+            return Line::styled(status, cluster.style(Slot::Info));
+        }
         let (act, label) =
             if self.is_zoomed { (ActionKind::Down, "scroll") } else { (ActionKind::Zoom, "zoom") };
         let status = format!(
@@ -137,5 +168,17 @@ impl Preview {
             cluster.key_hint(act)
         );
         if hidden == 0 { Line::default() } else { Line::styled(status, cluster.style(Slot::Dim)) }
+    }
+}
+
+/// Returns the texts before and after the name in a title such as `3 marked services (1 hidden)`.
+fn describe_marks(Role { marked, hidden_marks, .. }: Role) -> [String; 2] {
+    let count = format!("{} marked ", marked + hidden_marks);
+    match (marked, hidden_marks) {
+        (0, 0) => [String::new(), String::new()],
+        (_, 0) => [count, String::new()],
+        (0, _) => [String::new(), format!("({hidden_marks} marked, hidden) ")],
+        (1, _) => ["1 marked ".to_owned(), format!("(+{hidden_marks} hidden) ")],
+        _ => [count, format!("({hidden_marks} hidden, ignored) ")],
     }
 }

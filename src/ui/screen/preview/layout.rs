@@ -18,6 +18,17 @@ const MAX_LIST_PERCENT: usize = 55;
 /// The smallest area that has room for a list and the preview.
 const MIN_SHARED_HEIGHT: u16 = 12;
 
+/// How the objects in the preview relate to the keys.
+#[derive(Clone, Copy)]
+pub struct Role {
+    /// The number of marked rows that keys act on.
+    pub marked: usize,
+    /// The number of marked rows that a filter hides. Keys ignore them.
+    pub hidden_marks: usize,
+    /// The pane that keys act on instead, if the preview's list doesn't have the focus.
+    pub other_focus: Option<View>,
+}
+
 impl Screens {
     /// Returns the list whose cursor the preview follows, even if the preview is hidden.
     pub fn previewed_list(&self) -> Option<View> {
@@ -28,9 +39,17 @@ impl Screens {
         }
     }
 
-    /// Returns the object that the preview should show.
-    pub fn preview_subject(&self, cluster: &Cluster) -> Option<Subject> {
-        self.get(self.previewed_list().filter(|_| !self.preview.is_hidden)?).subject(cluster)
+    /// Returns the objects that the preview should show, which are those that a key would act on.
+    pub fn preview_subjects(&self, cluster: &Cluster) -> Vec<Subject> {
+        let list = self.previewed_list().filter(|_| !self.preview.is_hidden);
+        list.map(|list| self.get(list).action_targets(cluster)).unwrap_or_default()
+    }
+
+    /// Returns how the preview's objects relate to the keys.
+    pub fn preview_role(&self) -> Role {
+        let rows = self.previewed_list().and_then(|list| self.get(list).rows());
+        let (marked, hidden_marks) = rows.map_or((0, 0), |rows| rows.mark_counts());
+        Role { marked, hidden_marks, other_focus: (!self.previews_focus()).then(|| self.focus()) }
     }
 
     /// Returns true if the preview shows the selection of the focused list.
@@ -41,7 +60,7 @@ impl Screens {
 
 impl Preview {
     pub fn has_subject(&self) -> bool {
-        self.subject.is_some()
+        !self.subjects.is_empty()
     }
 
     /// Splits `area` between a list with `rows` rows and the preview, if the preview is shown.

@@ -9,7 +9,10 @@ use crate::{
     sort::SharedSort,
     ui::{
         app::cluster::Cluster,
-        screen::logs::{LogPane, LogSource},
+        screen::{
+            logs::{LogPane, LogSource},
+            screen_state::services_in,
+        },
     },
 };
 
@@ -24,17 +27,19 @@ pub(super) struct PreviewLog {
 }
 
 impl PreviewLog {
-    pub fn new(subject: &Subject, cluster: &mut Cluster) -> Self {
-        let (token, store) = (cluster.new_token(), cluster.model.live());
-        let source = match subject {
-            Subject::Service(id) => LogSource::Services(vec![id.clone()]),
-            Subject::Task(id, _) => LogSource::of_task(id, store),
-            stack => LogSource::Services(store.users_of(stack).to_vec()),
+    pub fn new(subjects: &[Subject], cluster: &mut Cluster) -> Self {
+        let token = cluster.new_token();
+        let store = cluster.model.live();
+        let source = match subjects {
+            [Subject::Task(id, _)] => LogSource::of_task(id, store),
+            _ => LogSource::Services(services_in(subjects, store)),
         };
         let mut pane = LogPane::for_preview(token, source);
         pane.record_names(store);
-        if let Subject::Stack(name) = subject {
-            pane.names.stacks.push(name.to_string());
+        for subject in subjects {
+            if let Subject::Stack(name) = subject {
+                pane.names.stacks.push(name.to_string());
+            }
         }
         pane.json_keys.clone_from(&cluster.settings.log_keys);
         Self { pane, skipped_at: None, is_streaming: false, secrets: Vec::new() }

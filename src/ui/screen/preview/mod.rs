@@ -1,4 +1,4 @@
-//! The preview, which shows the selected service, task or stack below its list.
+//! The preview, which shows the selected services, task or stacks below their list.
 //!
 //! The preview never has the focus, so all keys of the list keep working. It appears unasked, and
 //! therefore masks credentials and limits what it reads.
@@ -18,9 +18,12 @@ use crate::{
     cluster::{Service, SpecVersion, Subject, Timestamp},
     logs::SourceError,
     session::{Command, Event, Token},
+    sort::SharedSort,
     triage::sites::SiteTraffic,
     ui::{
-        app::cluster::Cluster, popup::scroll::Scroll, screen::errors::Errors,
+        app::cluster::Cluster,
+        popup::{pages::search::PageSearch, scroll::Scroll},
+        screen::{errors::Errors, screen_state::services_in},
         table::rows::Navigable,
     },
 };
@@ -60,7 +63,8 @@ pub(in crate::ui) struct Preview {
     pub is_zoomed: bool,
     /// The tab for services. Tasks and stacks have only a log.
     service_tab: Tab,
-    subject: Option<Subject>,
+    /// The object under the cursor, or the marked objects.
+    subjects: Vec<Subject>,
     /// When the subject or the tab will have been shown for long enough to read its data.
     pub settles_at: Option<Timestamp>,
     /// Whether the last frame had no room for the preview.
@@ -69,7 +73,11 @@ pub(in crate::ui) struct Preview {
     is_paused: bool,
     /// The area of each tab's name in the last frame.
     tab_areas: Cell<[Rect; Tab::ALL.len()]>,
+    /// The area of the preview in the last frame.
+    pub area: Cell<Rect>,
     scroll: Scroll,
+    /// The search in a tab with text.
+    pub search: PageSearch,
     log: Option<PreviewLog>,
     rollout: Option<Rollout>,
     errors: Errors,
@@ -82,7 +90,11 @@ pub(in crate::ui) struct Preview {
 
 impl Preview {
     pub fn has_tabs(&self) -> bool {
-        matches!(self.subject, Some(Subject::Service(_)))
+        matches!(self.subjects[..], [Subject::Service(_)])
+    }
+
+    pub fn contains(&self, x: u16, y: u16) -> bool {
+        self.has_subject() && self.area.get().contains((x, y).into())
     }
 
     pub fn tab(&self) -> Tab {
@@ -92,7 +104,8 @@ impl Preview {
     /// Moves by `delta` tabs, wrapping around.
     pub fn step_tab(&mut self, delta: isize, now: Timestamp) {
         let index = (self.service_tab as isize + delta).rem_euclid(Tab::ALL.len() as isize);
-        (self.service_tab, self.scroll) = (Tab::ALL[index as usize], Scroll::default());
+        self.service_tab = Tab::ALL[index as usize];
+        self.reset_position();
         self.settles_at = Some(now.saturating_add(SETTLE_TIME));
     }
 
@@ -105,7 +118,7 @@ impl Preview {
             .is_some()
     }
 
-    /// Returns the widget that the navigation keys control while the preview is zoomed.
+    /// Returns the widget that the wheel scrolls, as do the keys while the preview is zoomed.
     pub fn navigable_mut(&mut self) -> &mut dyn Navigable {
         match (self.tab(), &mut self.log) {
             (Tab::Logs, Some(log)) => &mut log.pane,
@@ -113,9 +126,15 @@ impl Preview {
         }
     }
 
-    /// Shows the list again. The preview can't be scrolled there, so it returns to its initial position.
+    /// Shows the list again. Keys can't scroll the preview there, so it returns to its initial position.
     pub fn unzoom(&mut self) {
-        (self.is_zoomed, self.scroll) = (false, Scroll::default());
+        self.is_zoomed = false;
+        self.reset_position();
+    }
+
+    fn reset_position(&mut self) {
+        self.scroll = Scroll::default();
+        self.search = PageSearch::default();
         self.log.iter_mut().for_each(|log| log.pane.follow());
     }
 
@@ -140,38 +159,36 @@ impl Preview {
     /// Returns the object whose usage the preview charts.
     pub fn sampled_subject(&self) -> Option<Subject> {
         let is_charted = self.tab() == Tab::Charts && self.settles_at.is_none() && !self.is_paused;
-        self.subject.clone().filter(|_| is_charted)
+        self.subjects.first().filter(|_| is_charted).cloned()
     }
 
     fn service<'c>(&self, cluster: &'c Cluster) -> Option<&'c Service> {
-        let Some(Subject::Service(id)) = &self.subject else { return None };
+        let [Subject::Service(id)] = &self.subjects[..] else { return None };
         cluster.model.store().service(id)
     }
 
-    /// Follows the cursor to `subject`, and has the session read what the current tab needs.
-    pub fn update(&mut self, subject: Option<Subject>, cluster: &mut Cluster) {
-        if subject != self.subject {
-            self.switch_to(subject, cluster);
+    /// Follows the selection to `subjects`, and has the session read what the current tab needs.
+    pub fn update(&mut self, mut subjects: Vec<Subject>, cluster: &mut Cluster) {
+        // Marked rows change their order when one of them gets a problem.
+        subjects.shared_sort_by_cached_key(|subject| cluster.model.name_of(subject));
+        if subjects != self.subjects {
+            self.switch_to(subjects, cluster);
         }
         self.settles_at.take_if(|at| *at <= cluster.now());
-        let services = self.subject.as_ref().map(|subject| {
-            super::screen_state::services_in(std::slice::from_ref(subject), cluster.model.live())
-        });
         let is_rolling_out = || {
-            services
+            services_in(&self.subjects, cluster.model.live())
                 .iter()
-                .flatten()
                 .filter_map(|id| cluster.model.live().service(id))
                 .any(|service| rollout::is_active(service, cluster))
         };
         self.is_paused = cluster.model.is_paused()
             || cluster.sampling.is_idle(cluster.now()) && !is_rolling_out();
-        let may_read = self.subject.is_some() && !self.is_paused && !self.lacks_room.get();
+        let may_read = self.has_subject() && !self.is_paused && !self.lacks_room.get();
         let may_start = may_read && self.settles_at.is_none();
 
         self.errors.update_requests(cluster, may_start && self.tab() == Tab::Errors);
         if may_start && self.tab() == Tab::Logs && self.log.is_none() {
-            self.log = self.subject.as_ref().map(|subject| PreviewLog::new(subject, cluster));
+            self.log = Some(PreviewLog::new(&self.subjects, cluster));
         }
         let follows_log = may_read && self.tab() == Tab::Logs;
         if let Some(log) = &mut self.log {
@@ -182,7 +199,7 @@ impl Preview {
         }
     }
 
-    fn switch_to(&mut self, subject: Option<Subject>, cluster: &mut Cluster) {
+    fn switch_to(&mut self, subjects: Vec<Subject>, cluster: &mut Cluster) {
         if let Some(mut log) = self.log.take() {
             log.update(false, cluster);
         }
@@ -190,14 +207,14 @@ impl Preview {
             rollout.stop(cluster);
         }
         // Keys must not act on another object that has slipped under the hidden cursor.
-        let is_same_list =
-            subject.as_ref().map(Subject::kind) == self.subject.as_ref().map(Subject::kind);
+        let subject = subjects.first();
+        let is_same_list = subject.map(Subject::kind) == self.subjects.first().map(Subject::kind);
         self.is_zoomed &= subject.is_some() && !is_same_list;
-        self.scroll = Scroll::default();
-        self.errors.set_scope(Vec::from_iter(subject.as_ref().and_then(Subject::service).cloned()));
+        self.reset_position();
+        self.errors.set_scope(Vec::from_iter(subject.and_then(Subject::service).cloned()));
         (self.traffic, self.specs, self.specs_request) = (None, Vec::new(), None);
         self.settles_at = subject.is_some().then(|| cluster.now().saturating_add(SETTLE_TIME));
-        self.subject = subject;
+        self.subjects = subjects;
     }
 
     /// Updates the data that only a service has.
