@@ -626,7 +626,9 @@ fn incremental_filter_matches_a_fresh_filter() {
     let mut cluster = shop();
     let rows = |d: &Driver| {
         let screen = d.screen(160, 60);
-        let named = screen.lines().skip(3).filter(|l| l.contains("shop_") || l.contains("edge_"));
+        let is_row = |l: &&str| l.starts_with('│') || l.starts_with('╭');
+        let named =
+            screen.lines().filter(is_row).filter(|l| l.contains("shop_") || l.contains("edge_"));
         named.map(str::to_owned).collect::<Vec<_>>()
     };
     let mut typed = Driver::new(&cluster, true);
