@@ -170,7 +170,8 @@ fn has_url_password(rest: &str, is_web: bool) -> bool {
     // In `https://host:8443/@scope`, the colon starts a port.
     let starts_with_port =
         password.split_once('/').is_some_and(|(port, _)| port.parse::<u16>().is_ok());
-    !user.contains('/') && !(is_web && starts_with_port)
+    let is_path = user.contains('/') || is_web && starts_with_port;
+    !is_path
 }
 
 /// Returns the runs of letters and digits in `text`.
