@@ -90,7 +90,7 @@ impl TagChoices {
         self.chosen = None;
     }
 
-    fn all(&self) -> &[String] {
+    pub fn all(&self) -> &[String] {
         self.list.iter().flatten().next().map_or(&[], |list| &list.tags)
     }
 

@@ -15,7 +15,7 @@ use crate::{
         plan::{Change, NodeChange, ScaleTo, Target, diff_labels, parse_labels},
         spec::{image::tagged_name, strip_stale_digest},
     },
-    cluster::{Mode, Service, Store, Subject},
+    cluster::{Mode, Service, Store, Subject, image_parts},
     config::Slot,
     session::Token,
     ui::{
@@ -77,12 +77,33 @@ impl ValuePrompt {
         match self.kind {
             PromptKind::Scale => Ok(Change::Scale(ScaleTo::parse(text)?)),
             PromptKind::Image if text.is_empty() => Err("Enter an image, such as api:1.9".into()),
-            PromptKind::Image => Ok(Change::Image(text.to_owned())),
+            PromptKind::Image => Ok(Change::Image(self.image(text)?)),
             PromptKind::Labels => {
                 let initial_value = parse_labels(&self.initial_value)?;
                 let labels = diff_labels(&initial_value, parse_labels(text)?);
                 Ok(Change::Node(NodeChange::Labels(labels)))
             }
+        }
+    }
+
+    /// Returns the image that `text` stands for. Docker would take a bare tag such as `1.9` for the
+    /// name of an image on Docker Hub.
+    fn image(&self, text: &str) -> Result<String, Box<dyn Error>> {
+        if text.contains(['/', ':', '@']) || self.initial_value.is_empty() {
+            return Ok(text.to_owned());
+        }
+        let (repository, _) = image_parts(&self.initial_value);
+        let listed = self.tags.as_ref().map_or(&[][..], TagChoices::all);
+        let is_version = text.trim_start_matches('v').starts_with(|c: char| c.is_ascii_digit());
+        if listed.iter().any(|tag| tag == text) {
+            Ok(format!("{repository}:{text}"))
+        } else if text != repository && listed.iter().any(|tag| tag.contains(text)) {
+            Err(format!("{text} is only part of a tag. Choose one with ↓, or type IMAGE:TAG.")
+                .into())
+        } else if is_version && text != repository {
+            Ok(format!("{repository}:{text}"))
+        } else {
+            Ok(text.to_owned())
         }
     }
 
