@@ -2,8 +2,8 @@
 
 use serde_json::json;
 use skep::{
-    action::plan::Document,
-    cluster::{TagError, TagList},
+    action::plan::{Change, Document, Refusal, ResolvedImage},
+    cluster::{RegistryError, TagError, TagList},
     commands::write_grant,
     grant::ClusterNo,
     session::{Command, Event, Token},
@@ -75,6 +75,9 @@ fn enter_takes_what_the_field_says() {
         ("<up>", "1.10.0"),
         ("1.8<down><down>", "1.8.3"),
         ("<end>-rc", "1.9.0-rc"),
+        ("latest", "latest"),
+        ("2.0", "2.0"),
+        ("1.10<enter><down>", "1.10.1"),
     ] {
         let mut driver = open_prompt(true);
         respond(&mut driver, Ok(None));
@@ -104,4 +107,21 @@ fn down_opens_the_form_if_there_is_no_list() {
         driver.keys("<down>");
         assert!(driver.documents_request().is_some());
     }
+}
+
+#[test]
+fn unchanged_field_keeps_the_digest_while_the_registry_is_down() {
+    let mut driver = open_prompt(false);
+    let image = submit(&mut driver);
+    let id = "id-of-ledger_production_invoice-mailer";
+    let service = json!({ "ID": id, "Version": { "Index": 7 }, "Spec": spec("1.9.0") });
+    let resolved = ResolvedImage {
+        image: image.clone(),
+        manifest: Some(Err(RegistryError::LoginRejected)),
+        login: Ok(None),
+        renews_login: false,
+    };
+    let change = Change::Resolved(Box::new(Change::Image(image)), Box::new(resolved));
+    let result = change.apply(&Document::from_service(&service).unwrap());
+    assert!(matches!(result, Err(Refusal::NoEffect(_))), "{result:?}");
 }

@@ -4,7 +4,7 @@ use serde_json::{Map, Value};
 
 use super::{Credentials, Refusal, Risk, document::set_field};
 use crate::{
-    action::spec::image::{image_of, registry_name, with_digest},
+    action::spec::image::{drops_only_digest, image_of, registry_name, with_digest},
     cluster::{Manifest, Platform, RegistryError},
 };
 
@@ -48,6 +48,18 @@ impl ResolvedImage {
             Some(Err(error)) => format!("already has {image}, which may be outdated: {error}"),
             None => "nothing was changed".into(),
         }))
+    }
+
+    /// Refuses to replace the pinned image in the spec `before` with its own tag, if the registry
+    /// has no digest for that. The tag alone may name an older build that a node still has.
+    pub(super) fn require_digest_for_same_tag(&self, before: &Value) -> Result<(), Refusal> {
+        let is_same_tag = image_of(before).is_some_and(|old| drops_only_digest(old, &self.image));
+        match &self.manifest {
+            Some(Err(error)) if is_same_tag => {
+                Err(Refusal::NoEffect(format!("keeps its current build, because {error}")))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Pins the image in the spec `after`, and restricts it to the image's platforms.

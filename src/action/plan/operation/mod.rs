@@ -176,6 +176,9 @@ impl Change {
     /// # Errors
     /// Fails if the change does not apply to this object or would have no effect.
     pub fn apply(&self, document: &Document) -> Result<Value, Refusal> {
+        if let (Self::Image(_), Some(resolved)) = (self.unmodified(), self.resolved_image()) {
+            resolved.require_digest_for_same_tag(&document.spec)?;
+        }
         let result = self.operation().apply(document);
         let mut spec = match self.resolved_image() {
             Some(resolved) => resolved.apply(&document.spec, result)?,
