@@ -80,7 +80,7 @@ fn field_around(line: &str, offset: usize) -> Option<Field<'_>> {
 }
 
 /// Returns the offset of the first quote that is not escaped.
-fn quoted_len(text: &str) -> usize {
+pub(super) fn quoted_len(text: &str) -> usize {
     let mut quotes = memchr::memchr_iter(b'"', text.as_bytes());
     let backslashes =
         |end: usize| text.as_bytes()[..end].iter().rev().take_while(|b| **b == b'\\').count();

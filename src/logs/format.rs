@@ -1,4 +1,4 @@
-//! Shortens log lines for display: formats JSON and finds an application's own timestamp.
+//! Shortens log lines for display: formats JSON and logfmt, and finds an application's own timestamp.
 
 use std::{borrow::Cow, sync::LazyLock};
 
@@ -7,6 +7,7 @@ use serde_json::{Map, Value};
 
 use super::{
     LogLevel, Request,
+    fields::quoted_len,
     request::{METHOD_KEYS, PATH_KEYS},
 };
 use crate::text::filter::Filter;
@@ -58,13 +59,42 @@ pub(super) fn parse_object(line: &str) -> Option<Map<String, Value>> {
     serde_json::from_str(trimmed).ok()
 }
 
-/// Formats a JSON object on one line: the level, the status of a request, the message, the error,
+/// Parses a line that consists only of `key=value` pairs, and has a level and a message.
+fn parse_logfmt(line: &str) -> Option<Map<String, Value>> {
+    if line.len() >= MAX_COMPACTED_BYTES || !line.contains("msg=") || line.contains('\u{1b}') {
+        return None;
+    }
+    let is_key_char = |c: char| c.is_ascii_alphanumeric() || "_.-".contains(c);
+    let mut fields = Map::new();
+    let mut rest = line.trim();
+    while !rest.is_empty() {
+        let (key, after_key) = rest.split_once('=')?;
+        let (value, after_value) = match after_key.strip_prefix('"') {
+            Some(quoted) => {
+                let (escaped, after_quote) = quoted.split_at(quoted_len(quoted));
+                (escaped.replace("\\\"", "\""), after_quote.strip_prefix('"')?)
+            }
+            None => {
+                let (word, after_word) = after_key.split_once(' ').unwrap_or((after_key, ""));
+                (word.to_owned(), after_word)
+            }
+        };
+        // A map would lose the first value of a repeated key.
+        if !key.chars().all(is_key_char) || fields.insert(key.to_owned(), value.into()).is_some() {
+            return None;
+        }
+        rest = after_value.trim_start();
+    }
+    LEVEL_KEYS.iter().any(|key| fields.contains_key(*key)).then_some(fields)
+}
+
+/// Formats a JSON object or a logfmt line on one line: the level, the status of a request, the message, the error,
 /// and then other fields as `key=value`.
 ///
-/// If `keys` is not empty, only those fields accompany the message. Returns `None` if `line` is not
-/// a JSON object of a moderate size.
+/// If `keys` is not empty, only those fields accompany the message. Returns `None` if `line` has
+/// another format, or is very long.
 pub fn compact(line: &str, keys: &[String]) -> Option<String> {
-    let mut fields = parse_object(line)?;
+    let mut fields = parse_object(line).or_else(|| parse_logfmt(line))?;
     let mut take = |names: &[&str]| names.iter().find_map(|name| fields.shift_remove_entry(*name));
     let is_shown = |name: &str| match keys {
         [] => !HIDDEN_KEYS.contains(&name),
@@ -169,6 +199,18 @@ mod tests {
         let passes = |filter: &str| passes_as_shown(&Filter::new(filter), line);
         assert!(passes("status=502") && passes("café \"A\"") && passes("\"status\":502"));
         assert!(!passes("status=200") && !passes("!status=502"));
+    }
+
+    #[test]
+    fn logfmt_line_starts_with_its_level_message_and_error() {
+        let line =
+            r#"ts=2026-11-21T14:03:12Z caller=main.go:469 level=error msg="no \"a\"" err="EOF""#;
+        assert_eq!(compact(line, &[]).unwrap(), r#"ERROR no "a" err=EOF caller=main.go:469"#);
+        for other in
+            ["sent msg=1 level=2", "msg=hello", r#"level=info msg="cut"#, "level=a msg=b msg=c"]
+        {
+            assert_eq!(compact(other, &[]), None, "{other}");
+        }
     }
 
     #[test]
