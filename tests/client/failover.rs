@@ -195,3 +195,41 @@ async fn commands_fail_over_to_the_manager_that_serves_every_list() {
     let (code, _, err) = skep(&[&hosts[..], &["exec", "shop_db", "--", "true"]].concat()).await;
     assert!(code == 125 && err.contains("GET /tasks is denied"), "{code}: {err}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn followed_log_moves_to_another_manager_without_repeating_a_line() {
+    use tokio::io::{AsyncBufReadExt, BufReader};
+    let managers = Managers::new();
+    managers.override_path(1, "", forbidden());
+    let mut command = tokio::process::Command::from(crate::support::skep_command());
+    for proxy in &managers.proxies[..2] {
+        command.args(["-H", &proxy.endpoint().to_string()]);
+    }
+    command.args(["logs", "shop_web", "--follow", "--tail", "1", "--json"]);
+    let mut child =
+        command.stdout(std::process::Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    let mut seen = std::collections::HashSet::from([lines.next_line().await.unwrap().unwrap()]);
+
+    let (sender, mut resumed) = tokio::sync::mpsc::unbounded_channel();
+    let engine = managers.demo.socket().to_owned();
+    managers.proxies[1].handler(move |line| {
+        if line.contains("/logs?") {
+            let _ = sender.send(());
+        }
+        ProxyAction::Forward(engine.clone())
+    });
+    managers.override_path(0, "", ProxyAction::Hang);
+    tokio::time::timeout(LONG_TIMEOUT, resumed.recv())
+        .await
+        .expect("a stream on the other manager");
+    let switched_at = crate::live::now().to_string();
+    loop {
+        let line = lines.next_line().await.unwrap().unwrap();
+        let entry: serde_json::Value = serde_json::from_str(&line).unwrap();
+        assert!(seen.insert(line), "{entry}");
+        if entry["at"].as_str().unwrap() > switched_at.as_str() {
+            break;
+        }
+    }
+}

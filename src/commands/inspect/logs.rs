@@ -83,6 +83,7 @@ pub async fn run(choice: ClusterSelection, args: &LogsArgs) -> Result<u8> {
     let managers =
         choice.clusters.iter().flat_map(|c| c.endpoints.iter().map(|e| (e.clone(), &c.nodes)));
     let (mut endpoints, mut node_settings): (Vec<_>, Vec<_>) = managers.unzip();
+    let all_managers: Vec<Connector> = endpoints.iter().cloned().map(Connector::new).collect();
     let mut reason = choice.notices.join("; ");
     check_write(flush_stdout())?;
     let mut has_failed = false;
@@ -97,7 +98,8 @@ pub async fn run(choice: ClusterSelection, args: &LogsArgs) -> Result<u8> {
         let (event, mut lines) = tokio::sync::mpsc::channel(256);
         let (connector, nodes) =
             (Connector::new(endpoints.remove(index)), node_settings.remove(index));
-        let reader = background::spawn(read_logs(connector, nodes.clone(), query.clone(), event));
+        let read = read_logs(connector, all_managers.clone(), nodes.clone(), query.clone(), event);
+        let reader = background::spawn(read);
         let mut out = std::io::BufWriter::new(std::io::stdout().lock());
         let started_at = now();
         // When following, buffer lines briefly so that different tasks can be sorted by time.

@@ -29,6 +29,12 @@ impl LogAccess {
         Self { manager, nodes, settings: Arc::new(settings), own_requests: OwnRequests::default() }
     }
 
+    /// Switches to another `manager`, which runs on `manager_node`.
+    pub(super) fn use_manager(&mut self, manager: Engine, manager_node: NodeId) {
+        self.nodes.use_manager(manager.clone(), manager_node);
+        self.manager = manager;
+    }
+
     /// Returns the manager's endpoint.
     pub fn endpoint(&self) -> String {
         self.manager.endpoint().to_string()

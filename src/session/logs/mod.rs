@@ -29,6 +29,7 @@ use crate::{
     engine::{Engine, EngineError, LogRequest, ServiceReader},
     logs::{Criteria, SelectedLine, Selector, entry_count},
     session::{
+        connection::one_shot::wait_for_replacement,
         logs::{
             access::LogAccess,
             follow::{NODE_NOT_RESPONDING, StartPosition, Tails},
@@ -129,19 +130,22 @@ pub enum ReadLogsError {
 }
 
 /// Reads logs and sends them to `output` until they end or, with `follow`, until the receiver is
-/// dropped. Returns the number of tasks whose logs could not be read in full.
+/// dropped. Returns the number of tasks whose logs could not be read in full. If the manager behind
+/// `connector` is lost while following, another of `managers` takes over.
 ///
 /// # Errors
 /// Returns an error if the engine is unusable or a service does not exist.
 pub async fn read_logs(
     connector: Connector,
+    managers: Vec<Connector>,
     nodes: NodeSettings,
     query: LogQuery,
     output: mpsc::Sender<LogEvent>,
 ) -> Result<usize, ReadLogsError> {
     let mut engine = Engine::new(connector);
     let probe = engine.probe(wall_clock).await?;
-    let access = LogAccess::new(engine.clone(), (&*probe.info.manager_id).into(), nodes);
+    let mut access = LogAccess::new(engine.clone(), (&*probe.info.manager_id).into(), nodes);
+    let swarm = probe.info.id.to_string();
     let mut context =
         LogContext { engine, store: Store::default(), services: NamedServices::default(), list: 0 };
     context.store.apply(Delta::Cluster(probe.info), wall_clock());
@@ -170,6 +174,9 @@ pub async fn read_logs(
     let mut refresh = tokio::time::interval(TASK_REFRESH_INTERVAL);
     refresh.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut lists = WorkSet::new(context.engine.endpoint().to_string());
+    let replace =
+        |current: Engine| Box::pin(wait_for_replacement(current, managers.clone(), swarm.clone()));
+    let mut replacement = replace(context.engine.clone());
     let mut is_listing = false;
     let mut is_first_list = true;
     let mut has_list_failed = false;
@@ -213,6 +220,21 @@ pub async fn read_logs(
                         is_first_list = false;
                     }
                 }
+            }
+            manager = &mut replacement, if query.follow => {
+                pending.push(LogEvent::Warning(format!(
+                    "{} is not responding. Continuing with {}.",
+                    access.endpoint(),
+                    manager.engine.endpoint()
+                )));
+                access.use_manager(manager.engine.clone(), (&*manager.probe.info.manager_id).into());
+                replacement = replace(manager.engine.clone());
+                context.engine = manager.engine;
+                // The next task list resumes each log after its last line.
+                tails.pause();
+                lists = WorkSet::new(access.endpoint());
+                is_listing = false;
+                refresh.reset_immediately();
             }
             Some(has_older) = older_checks.next() => {
                 pending_checks -= 1;
