@@ -456,6 +456,8 @@ pub enum Event {
     /// The lines between these two times are missing. The engine no longer has them, or a preview has
     /// skipped them.
     LogGap(Token, LogSourceId, Timestamp, Timestamp),
+    /// One of a preview's logs has exceeded its bandwidth, and is not read for this long.
+    LogPause(Token, Duration),
     /// The reason that a log cannot be read, or `None` once it is readable again.
     LogError(Token, LogSourceId, Option<SourceError>),
 }

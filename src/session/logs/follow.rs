@@ -38,6 +38,8 @@ const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
 /// Idle time after which a stream is checked for a stall. See moby#41733 and docker/cli#4678.
 const STALL_CHECK_DELAY: Duration = Duration::from_secs(10);
+/// A busy log pauses for a few seconds all the time, and still looks current.
+const MAX_UNREPORTED_PAUSE: Duration = Duration::from_secs(5);
 /// Timeout for a one-off log read, such as a stall check.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -332,12 +334,17 @@ impl Tail {
             match end {
                 StreamEnd::UiClosed => return,
                 StreamEnd::Throttled(pause) => {
+                    let event = Event::LogPause(self.view, pause);
+                    if pause > MAX_UNREPORTED_PAUSE && self.out.send(event).await.is_err() {
+                        return;
+                    }
                     tokio::time::sleep(pause).await;
                     continue;
                 }
                 // The task has stopped, so its log is complete.
                 StreamEnd::Clean if !alive => {
                     self.state.delivered.lock().await.close();
+                    let _ = self.clear_error().await;
                     let _ = self.out.send(Event::LogEnd(self.view, self.source.clone())).await;
                     return;
                 }
@@ -365,6 +372,14 @@ impl Tail {
 
     async fn report_error(&self, reason: Option<SourceError>) -> Result<(), UiClosed> {
         self.out.send(Event::LogError(self.view, self.source.clone(), reason)).await
+    }
+
+    /// Reports that the log is readable again, if an error was reported.
+    async fn clear_error(&self) -> Result<(), UiClosed> {
+        if self.state.error_reported.swap(false, Ordering::Relaxed) {
+            self.report_error(None).await?;
+        }
+        Ok(())
     }
 
     /// Reads one stream to the end. Also returns whether it delivered any new lines.
@@ -412,9 +427,7 @@ impl Tail {
                 continue;
             }
             received_any = true;
-            if self.state.error_reported.swap(false, Ordering::Relaxed)
-                && self.report_error(None).await.is_err()
-            {
+            if self.clear_error().await.is_err() {
                 return (StreamEnd::UiClosed, received_any);
             }
             let entries: Vec<_> =

@@ -174,6 +174,19 @@ async fn log_resumes_after_its_last_line_and_reports_gaps() {
 }
 
 #[tokio::test]
+async fn error_ends_once_a_finished_log_is_readable_without_new_lines() {
+    let mut engine = ScriptedEngine::new(vec![
+        (vec![(1, "a")], ResponseEnd::Truncated),
+        (vec![(1, "a")], ResponseEnd::Clean),
+    ]);
+    let mut tails = Tails::default();
+    tails.set(&engine.access(), &engine.out, Token(1), &task(false));
+    for expected in ["1: a", "trouble true", "trouble false", "end"] {
+        assert_eq!(engine.events().await, expected);
+    }
+}
+
+#[tokio::test]
 async fn older_lines_are_those_before_the_oldest_loaded_line() {
     let lines = vec![(1, "a"), (2, "b"), (3, "c"), (4, "d")];
     let mut engine = ScriptedEngine::new(vec![

@@ -164,7 +164,7 @@ impl Workspace<'_> {
                 self.screens.errors.record(*result, self.cluster.manager_now());
             }
             Event::Errors(token, result) => self.cluster.record_release_errors(token, *result),
-            Event::LogEnd(..) => {}
+            Event::LogEnd(..) | Event::LogPause(..) => {}
             Event::LogGap(token, task, from, to) => {
                 if let Some(log) = self.screens.logs.log.as_mut().filter(|l| l.token == token) {
                     log.push_gap(&task, from, to);

@@ -155,7 +155,9 @@ fn read_errors(cluster: &Cluster, log: &LogPane) -> Vec<(String, String)> {
     let troubles = log.followed.errors().filter(|(task, error)| {
         // "Not found" is expected for a task that the Swarm has removed.
         let is_gone = task.task().is_some_and(|id| store.task(id).is_none());
-        !(is_gone && matches!(error, SourceError::NotFound(_)))
+        // Nothing clears the error of a log that is no longer read.
+        let is_followed = log.tasks.iter().any(|followed| followed.source == **task);
+        is_followed && !(is_gone && matches!(error, SourceError::NotFound(_)))
     });
     errors.extend(troubles.map(|(task, error)| (name(log, task), error.to_string())));
     errors.shared_sort_by(|a, b| a.0.cmp(&b.0));

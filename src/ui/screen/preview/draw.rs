@@ -128,13 +128,15 @@ impl Preview {
 
     /// Draws the log, and returns a status that says what it leaves out.
     fn draw_log(&self, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) -> Line<'static> {
-        let Some(PreviewLog { pane: log, skipped_at, .. }) = &self.log else {
+        let Some(PreviewLog { pane: log, skipped_at, paused_until, .. }) = &self.log else {
             return Line::default();
         };
         logs::draw::draw_body(cluster, log, self.is_zoomed, frame, area);
         let live = log.tasks.iter().filter(|task| task.alive).count();
         let has_skipped = skipped_at.is_some_and(|at| at.age(cluster.model.now) < SKIP_NOTICE_TIME);
+        let pause = paused_until.map(|end| cluster.model.now.age(end)).unwrap_or_default();
         let coverage = match log.unfollowed.len() {
+            _ if !pause.is_zero() => format!("high volume, paused for {}", text::format_age(pause)),
             0 if has_skipped => "lines skipped".to_owned(),
             others if has_skipped => format!("{live} of {} tasks, lines skipped", live + others),
             0 => "tail".to_owned(),

@@ -20,6 +20,8 @@ pub(super) struct PreviewLog {
     pub pane: LogPane,
     /// When a stream last skipped lines. Its marker soon scrolls off the screen.
     pub skipped_at: Option<Timestamp>,
+    /// When the last stream that has exceeded its bandwidth continues.
+    pub paused_until: Option<Timestamp>,
     /// Whether the session follows the pane's tasks.
     is_streaming: bool,
     /// The secret values in the environments of the followed services, longest first.
@@ -42,7 +44,13 @@ impl PreviewLog {
             }
         }
         pane.json_keys.clone_from(&cluster.settings.log_keys);
-        Self { pane, skipped_at: None, is_streaming: false, secrets: Vec::new() }
+        Self {
+            pane,
+            skipped_at: None,
+            paused_until: None,
+            is_streaming: false,
+            secrets: Vec::new(),
+        }
     }
 
     /// Has the session follow the current tasks, or none unless `should_stream` is true.

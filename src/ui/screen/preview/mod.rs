@@ -262,6 +262,10 @@ impl Preview {
                 log.pane.push_gap(&task, from, to);
                 log.skipped_at = Some(now);
             }
+            Event::LogPause(token, pause) if is_for_log(token) => {
+                let log = self.log.as_mut()?;
+                log.paused_until = log.paused_until.max(Some(now.saturating_add(pause)));
+            }
             Event::LogError(token, task, reason) if is_for_log(token) => {
                 self.log.as_mut()?.pane.followed.set_error(task, reason)
             }
