@@ -75,7 +75,46 @@ pub fn real(scenario: Scenario) {
         measure("real", scenario, TaskLocation::OtherNode, &manager, || {
             kill_container(Path::new(&worker), &mut killed)
         });
+        if matches!(scenario, Scenario::Quiet) {
+            measure_repeated_crash(&manager, Path::new(&worker));
+        }
     }
+}
+
+/// Kills the task of one service on `worker` again and again, until it counts as flapping, and
+/// measures how soon skep shows the later kills.
+fn measure_repeated_crash(manager: &Path, worker: &Path) {
+    const NAME: &str = "crashing";
+    const WARM_UP_KILLS: usize = 3;
+    const TARGET: Duration = Duration::from_millis(1_300);
+    let node = docker(worker, &["info", "--format", "{{.Swarm.NodeID}}"]).expect("a worker");
+    let constraint = format!("--constraint=node.id=={}", node.trim());
+    let create = ["service", "create", "--quiet", "--no-resolve-image", "--name", NAME];
+    let create = [&create[..], &[&constraint, "lab/app:1.0", "sleep", "9999"]].concat();
+    docker(manager, &create).expect("the service starts");
+    let skep = Skep::start(manager, &["--view", "services"]);
+    let is_complete = |screen: &str| screen.contains(NAME) && !shows_missing_task(screen, NAME);
+    let mut times = Vec::new();
+    for _ in 0..WARM_UP_KILLS + TRIALS {
+        skep.wait_for(Instant::now(), "a running task", is_complete);
+        std::thread::sleep(Duration::from_millis(fastrand::u64(7_000..10_000)));
+        let filter = format!("--filter=name={NAME}");
+        let container = docker(worker, &["ps", "--quiet", &filter]).expect("docker ps succeeds");
+        let killed_at = Instant::now();
+        docker(worker, &["kill", container.trim()]).expect("docker kill succeeds");
+        times.push(detection_time(NAME, killed_at, Duration::from_millis(5), || skep.screen()));
+    }
+    docker(manager, &["service", "rm", NAME]).expect("the service is removed");
+    let times = &mut times[WARM_UP_KILLS..];
+    times.sort();
+    let median = times[TRIALS / 2];
+    let detail = format!(
+        "{:.2} s (median of {TRIALS}); slowest {:.2} s",
+        median.as_secs_f64(),
+        times[TRIALS - 1].as_secs_f64()
+    );
+    let label = "real: time to show a repeated crash on another node / 1.3 s";
+    print_row(label, ratio(median, TARGET), &detail);
 }
 
 /// Runs `docker` and returns its output, or `None` if it is missing or fails.

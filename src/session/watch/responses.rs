@@ -83,10 +83,11 @@ impl Watch {
         self.react_to_change(surprise, now);
     }
 
-    /// Fetches the tasks of changed services immediately, unless the change was expected.
+    /// Fetches the tasks of changed services immediately. An expected change, as in a crash loop,
+    /// gets such a request only if a replica count on screen would otherwise be wrong.
     fn react_to_change(&mut self, surprise: Surprise, now: Instant) {
         self.record_activity(surprise, now);
-        if surprise > Surprise::NONE {
+        if surprise > Surprise::NONE || self.hot_services.has_outdated_tasks() {
             self.expedite(&[RequestKind::InView, RequestKind::Hot], now);
         }
     }

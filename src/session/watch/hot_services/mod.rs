@@ -108,6 +108,8 @@ struct TrackedService {
     /// Whether the tasks have not been fetched since the last change. This keeps the service hot
     /// even if the fetch is delayed beyond [`HOT_DURATION`].
     needs_fetch: bool,
+    /// Whether the service list has shown another running count since the tasks were last fetched.
+    has_new_count: bool,
     /// When the tasks were last fetched.
     fetched_at: Option<Instant>,
     /// The time of the last external change.
@@ -134,6 +136,7 @@ impl TrackedService {
         }
         (self.needs_fetch, self.fetched_at, self.task_counts) =
             (false, Some(now), Some(task_counts));
+        self.has_new_count = false;
         self.had_count_mismatch &= self.has_count_mismatch();
         self.stopping.clear();
     }
@@ -142,6 +145,11 @@ impl TrackedService {
     /// is stale. A task that is replaced between two polls leaves the count unchanged.
     fn has_count_mismatch(&self) -> bool {
         self.task_counts.is_some_and(|task_counts| task_counts.running != self.snapshot.running)
+    }
+
+    /// Returns true if the fetched tasks are known to be behind the service list.
+    fn is_behind(&self) -> bool {
+        self.has_new_count && self.has_count_mismatch()
     }
 
     fn is_large(&self) -> bool {
@@ -160,7 +168,7 @@ impl TrackedService {
 
     /// Returns true if the tasks should be included in the next request. Requests are frequent
     /// while the cluster is active, so pending and crash-looping services are only included
-    /// periodically.
+    /// periodically, and when their count changes.
     fn is_due(&self, is_user_active: bool, now: Instant) -> bool {
         let recent = |at: Option<Instant>, within| at.is_some_and(|at| now - at < within);
         let is_flapping = self.spontaneous_changes.0 > FLAPPING_THRESHOLD
@@ -176,7 +184,7 @@ impl TrackedService {
         } else {
             IDLE_POLL_INTERVAL
         };
-        has_changed && !is_flapping || !recent(self.fetched_at, interval)
+        self.is_behind() || has_changed && !is_flapping || !recent(self.fetched_at, interval)
     }
 
     /// Records an external change to the service or to a node.
@@ -234,6 +242,8 @@ impl HotServices {
             if before.version != service.version {
                 known.last_external_change = Some(now);
             }
+            // Listing a large service takes seconds, so it keeps its regular interval.
+            known.has_new_count |= before.running != known.snapshot.running && !known.is_large();
             if before != known.snapshot {
                 surprise = surprise.max(known.record_change(now));
             }
@@ -256,6 +266,11 @@ impl HotServices {
             }
         }
         surprise
+    }
+
+    /// Returns true if the service list has shown a count that the fetched tasks don't have yet.
+    pub fn has_outdated_tasks(&self) -> bool {
+        self.known.values().any(TrackedService::is_behind)
     }
 
     /// Returns the services that have starting tasks on their first fetch. The event that caused

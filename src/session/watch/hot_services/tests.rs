@@ -252,7 +252,7 @@ fn crash_looping_service_is_polled_even_while_all_replicas_run() {
         services.update_services(&service_list(0, 1), start + MIN_POLL_INTERVAL),
         Surprise::NONE
     );
-    assert_eq!(services.hot(start + MIN_POLL_INTERVAL), service_ids(&[]));
+    assert_eq!(services.hot(start + MIN_POLL_INTERVAL), service_ids(&["s000"]), "a new count");
 }
 
 #[test]
@@ -344,4 +344,32 @@ fn large_pending_service_is_polled_rarely_until_a_task_starts() {
     services.update_tasks(running(0), true, at(60));
     services.update_services(&list(1), at(61));
     assert_eq!(services.hot(at(61)), service_ids(&["web"]));
+}
+
+#[test]
+fn flapping_service_is_fetched_once_for_each_change_of_its_count() {
+    let mut services = HotServices::default();
+    let start = Instant::now();
+    let at = |secs| start + Duration::from_secs(secs);
+    let tasks = |running| TaskListSummary {
+        fingerprints: vec![("web".into(), running)],
+        counts: [("web".into(), ServiceTaskCounts { running, ..Default::default() })].into(),
+        ..TaskListSummary::default()
+    };
+    services.update_services(&list(1, 2), at(0));
+    services.update_tasks(tasks(2), false, at(0));
+    for step in 1..20 {
+        let now = at(step * 3);
+        let running = 2 - step % 2;
+        services.update_services(&list(1, running), now);
+        assert!(services.has_outdated_tasks());
+        assert_eq!(services.hot(now), service_ids(&["web"]), "step {step}");
+        services.update_tasks(tasks(running), false, now);
+        assert!(!services.has_outdated_tasks());
+    }
+    // A task on a node that is down can keep the two counts apart for good.
+    services.update_services(&list(1, 2), at(60));
+    services.update_tasks(tasks(1), false, at(60));
+    services.update_services(&list(1, 2), at(61));
+    assert_eq!(services.hot(at(61)), service_ids(&[]));
 }
