@@ -1,6 +1,10 @@
 //! The responses to skep's requests to sites.
 
-use std::{fmt, time::Duration};
+use std::{
+    fmt,
+    hash::{DefaultHasher, Hash, Hasher},
+    time::Duration,
+};
 
 use super::{
     DataKind, Node, NodeState, Port, PublishMode, Service, ServiceId, Site, Store, Task, Timestamp,
@@ -72,6 +76,8 @@ pub struct SiteCheck {
     /// The path of a URL that the user has asked about, if only that request has failed. It may
     /// contain a token, so it is never shown.
     pub failed_path: Option<String>,
+    /// A fingerprint of the tasks that were running behind the site at the time of the request.
+    pub tasks: u64,
 }
 
 impl SiteCheck {
@@ -87,6 +93,7 @@ impl SiteCheck {
             failing_since: None,
             is_always_declined,
             failed_path: None,
+            tasks: 0,
         }
     }
 
@@ -144,6 +151,33 @@ impl Store {
     /// Returns the latest result for `site`, however old it is.
     pub fn site_check(&self, site: &Site) -> Option<&SiteCheck> {
         self.site_checks.get(&site.address)
+    }
+
+    /// Returns true if a task of the site or of its proxy has started or stopped since `check`.
+    pub fn have_tasks_changed(&self, site: &Site, check: &SiteCheck) -> bool {
+        check.tasks != self.running_tasks_fingerprint(site)
+    }
+
+    /// Returns the service behind `site` whose last task has stopped since skep's latest request.
+    /// The response says nothing about the site then, and no node may be left to send another to.
+    pub fn stopped_since_check<'s>(&self, site: &'s Site) -> Option<&'s ServiceId> {
+        let check = self.site_check(site)?;
+        let has_no_task = |id: &&ServiceId| {
+            self.service(id).is_some() && self.tasks_known() && self.tally(id).running == 0
+        };
+        let stopped = services_behind(site).find(has_no_task)?;
+        self.have_tasks_changed(site, check).then_some(stopped)
+    }
+
+    fn running_tasks_fingerprint(&self, site: &Site) -> u64 {
+        let tasks = services_behind(site).flat_map(|id| self.tasks_of(id));
+        let hashes = tasks.filter(|task| self.is_running(task)).map(|task| {
+            let mut hasher = DefaultHasher::new();
+            task.id.hash(&mut hasher);
+            hasher.finish()
+        });
+        // A sum doesn't depend on the order of the tasks.
+        hashes.fold(0, u64::wrapping_add)
     }
 
     /// Returns the text that follows the address of an untested site.
@@ -220,6 +254,7 @@ impl Store {
             failing_since,
             is_always_declined,
             failed_path,
+            tasks: self.running_tasks_fingerprint(&site),
         };
         let has_certificate =
             last.into_iter().chain([&check]).any(|check| check.certificate_expires_at().is_some());
@@ -245,11 +280,16 @@ impl Store {
             true => is_recent(task.since) || !task.is_wanted(),
             false => is_recent(task.since) && !task.failed(),
         };
-        let front = site.entry.as_ref().map(|entry| &entry.front);
-        front.into_iter().chain([&site.service]).filter_map(|id| self.service(id)).any(|service| {
+        services_behind(site).filter_map(|id| self.service(id)).any(|service| {
             is_recent(self.spec_changed_at(service)) || self.tasks_of(&service.id).any(is_changing)
         })
     }
+}
+
+/// Returns the service that accepts the connections to `site`, and the one that serves its requests.
+fn services_behind(site: &Site) -> impl Iterator<Item = &ServiceId> {
+    let front = site.entry.as_ref().map(|entry| &entry.front);
+    front.into_iter().chain([&site.service])
 }
 
 impl Store {

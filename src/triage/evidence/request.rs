@@ -217,17 +217,19 @@ fn host_pause(id: &NodeId, login: Login, cx: &Situation<'_>) -> Duration {
 }
 
 fn site_pause(address: &str, cx: &Situation<'_>) -> Duration {
-    let check = cx.store.wiring().site(address).and_then(|site| cx.store.site_check(site));
-    let has_outage = cx.store.watched_site(address).is_some_and(|status| status.state.is_outage());
-    let route = cx.store.wiring().site(address).and_then(|site| cx.store.wiring().route_of(site));
+    let store = cx.store;
+    let Some(site) = store.wiring().site(address) else { return Duration::from_secs(60) };
+    let has_outage = store.watched_site(address).is_some_and(|status| status.state.is_outage());
+    let route = store.wiring().route_of(site);
     let has_logged_failures = route
-        .and_then(|route| cx.store.route_failures(route))
+        .and_then(|route| store.route_failures(route))
         .is_some_and(|failures| failures.status >= crate::logs::ABANDONED);
-    let is_settling =
-        || cx.store.wiring().site(address).is_some_and(|site| cx.store.is_settling(site, cx.now));
-    Duration::from_secs(match check {
+    let is_settling = || store.is_settling(site, cx.now);
+    Duration::from_secs(match store.site_check(site) {
         // A user is probably waiting to see whether a change has ended the outage.
         _ if has_outage && is_settling() => 5,
+        // A request in the middle of a rollout would only show that tasks are being replaced.
+        Some(check) if store.have_tasks_changed(site, check) && !is_settling() => 5,
         Some(check) if has_outage || has_logged_failures || is_failure(&check.result) => 15,
         // Such a request proves little, and may add an error to the application's log.
         Some(check) if check.is_always_declined => 300,

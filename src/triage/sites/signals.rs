@@ -23,7 +23,8 @@ pub(super) struct Signals<'s> {
     pub log: Option<LogSignal>,
     /// True until the first reading of the log that may have those requests.
     pub is_log_unread: bool,
-    /// The service whose spec, tasks or sockets explain why skep's request has not succeeded.
+    /// The service whose spec, tasks or sockets explain why skep's request has not succeeded, or
+    /// whose last task has stopped since that request.
     pub faulty_service: Option<&'s ServiceId>,
 }
 
@@ -62,13 +63,14 @@ impl<'s> Signals<'s> {
         let is_unsuccessful = request.is_some_and(|(outcome, check)| {
             outcome != RequestOutcome::Succeeded && !was_served(&check)
         });
+        let failure_cause = is_unsuccessful.then(|| faulty_service(store, site)).flatten();
         Self {
             request,
             log: route.and_then(|route| LogSignal::read(store, site, route, now)),
             is_log_unread: route
                 .and_then(|route| store.traffic_source(route))
                 .is_some_and(|source| store.access_log(&source.id).is_none()),
-            faulty_service: is_unsuccessful.then(|| faulty_service(store, site)).flatten(),
+            faulty_service: failure_cause.or_else(|| store.stopped_since_check(site)),
         }
     }
 

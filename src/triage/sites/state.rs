@@ -87,6 +87,9 @@ fn add_signals(mut outage: SiteOutage, signals: &Signals<'_>, now: Timestamp) ->
     {
         outage.last_seen = outage.last_seen.max(check.at);
     }
+    if signals.faulty_service.is_some() && has_only_earlier_success(&outage, signals) {
+        outage.last_seen = now;
+    }
     if let Some(log) = signals.log {
         add_log(&mut outage, log);
     }
@@ -134,11 +137,23 @@ fn continues(outage: &SiteOutage, signals: &Signals<'_>, now: Timestamp) -> bool
         .zip(outage.logged_failures)
         .is_some_and(|(log, failures)| log.served_at < Some(failures.first))
         && outage.last_seen.age(now) < MAX_LOG_WAIT;
+    // A new task doesn't prove that the site is back.
+    let awaits_request = outage.logged_failures.is_none()
+        && has_only_earlier_success(outage, signals)
+        && !has_served_since
+        && outage.last_seen.age(now) < MAX_LOG_WAIT;
     request_fails
+        || awaits_request
         || log_shows_failures
         || awaits_log
         || awaits_visitor
         || signals.faulty_service.is_some()
+}
+
+/// Returns true if skep's latest request has succeeded, but was sent before the outage began.
+fn has_only_earlier_success(outage: &SiteOutage, signals: &Signals<'_>) -> bool {
+    let success = signals.request_that(RequestOutcome::Succeeded);
+    success.is_some_and(|check| check.at < outage.started_at)
 }
 
 fn state_in_outage(last: SiteState, outage: &SiteOutage, signals: &Signals<'_>) -> SiteState {
