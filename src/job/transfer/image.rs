@@ -34,6 +34,7 @@ impl Run<'_> {
                 }
             }
         }
+        failed.extend(copy.missed.iter().map(|site| site.name.as_str()));
         if !failed.is_empty() {
             bail!("{} was not copied to {}", copy.image, name_list(failed));
         }

@@ -34,15 +34,27 @@ pub(super) fn plan(
     let (source, build) = find_source(draft, &image, from, &sites)?;
 
     let mut targets = Vec::new();
+    let mut missed = Vec::new();
     for site in sites.into_iter().filter(|site| named.is_empty() || named.contains(site)) {
         match needs_copy(draft, (image.as_str(), build), &site, !named.is_empty()) {
             Ok(is_needed) => targets.extend(is_needed.then_some(site)),
             Err(refusal) if named.is_empty() => {
+                // Another platform or another build is skipped on purpose.
+                if matches!(
+                    refusal,
+                    TransferRefusal::Unreadable { .. } | TransferRefusal::NoSpace { .. }
+                ) {
+                    missed.push((site, refusal.clone()));
+                }
                 draft.warnings.push(TransferWarning::NodeSkipped(refusal));
             }
             Err(refusal) => return Err(refusal),
         }
     }
+    if let Some((_, refusal)) = missed.first().filter(|_| targets.is_empty()) {
+        return Err(refusal.clone());
+    }
+    let missed = missed.into_iter().map(|(site, _)| site).collect();
     draft.summary = match targets.len() {
         0 => "No node needs the image.".to_owned(),
         count => format!("The image is copied to {}.", pluralize(count, "node", "nodes")),
@@ -51,7 +63,7 @@ pub(super) fn plan(
     draft.details.push(("from", source.name.clone()));
     draft.details.extend(targets.iter().map(|site| ("to", site.name.clone())));
     draft.command = format!("docker save {} | docker -H NODE load", shell_quote(&image));
-    Ok(Transfer::CopyImage(ImageCopy { image, build: build.clone(), source, targets }))
+    Ok(Transfer::CopyImage(ImageCopy { image, build: build.clone(), source, targets, missed }))
 }
 
 /// Returns the named node, or else a node that has the image if all such nodes agree on the build.

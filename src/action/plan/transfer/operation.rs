@@ -179,4 +179,6 @@ pub struct ImageCopy {
     pub build: ImageBuild,
     pub source: Site,
     pub targets: Vec<Site>,
+    /// The nodes that may need the image, but can't be reached or have no room for it.
+    pub missed: Vec<Site>,
 }
