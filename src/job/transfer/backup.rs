@@ -169,7 +169,9 @@ impl Run<'_> {
                 let archive = MultiGzDecoder::new(BufReader::with_capacity(CHUNK_LEN, file));
                 expected.verify(pipes.meter.count(archive), Root::CONTENTS)
             };
-            let verified = self.stream((None, None), Some(manifest.bytes), verify).await;
+            // The downtime has been spent, so an interruption must not discard the archive.
+            let run = self.uncancelable();
+            let verified = run.stream((None, None), Some(manifest.bytes), verify).await;
             verified.context("the backup has failed")?;
             // Another backup may have written the file in the meantime.
             second = find_second_file(backup, manifest.has_files()).await?;
@@ -214,7 +216,9 @@ impl Run<'_> {
             archive.finish()?.flush().map(|()| manifest)
         };
         let manifest = self.stream((Some(&helper), None), backup.size, compress).await?;
-        self.require_complete(&helper, &manifest).await?;
+        // The whole volume has been read, so the checks finish even after an interruption.
+        let run = self.uncancelable();
+        run.require_complete(&helper, &manifest).await?;
         let is_doubtful = backup.may_omit_directories && manifest.is_empty();
         if let Some(path) = backup.output.as_ref().filter(|path| is_doubtful && path.exists()) {
             bail!(
@@ -228,7 +232,7 @@ impl Run<'_> {
             helper.require_unused(&before).await?;
         }
         for (hold, held) in backup.holds.iter().zip(&held) {
-            self.require_held(hold, held).await?;
+            run.require_held(hold, held).await?;
         }
         Ok(manifest)
     }
