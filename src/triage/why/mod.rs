@@ -242,7 +242,8 @@ fn proxy_errors(store: &Store, service: &Service) -> Vec<(Arc<str>, RunningError
         .collect()
 }
 
-pub(super) fn last_change(store: &Store, service: &Service) -> Option<LastChange> {
+/// Returns the last change to the spec of `service`, if the service still shows it.
+pub fn last_change(store: &Store, service: &Service) -> Option<LastChange> {
     let (at, changes) = (store.spec_changed_at(service)?, service.last_changes());
     let description = match service.previous {
         None if service.update.is_none() => "created".to_owned(),

@@ -1,6 +1,6 @@
 //! One cluster's section of the board: its services, its nodes and its last hour.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use ratatui::{
     buffer::Buffer,
@@ -17,12 +17,16 @@ use super::{
 use crate::{
     cluster::spec::without_variable_values,
     cluster::{
-        EntryCategory, Metric, Node, Period, Service, Site, SiteState, StatePart, Subject, failures,
+        Entry, EntryCategory, Metric, Node, Period, Service, Site, SiteState, StatePart, Store,
+        Subject, Timestamp, failures,
     },
     config::Slot,
     sort::SharedSort,
     text::pluralize,
-    triage::sites::Figures,
+    triage::{
+        sites::Figures,
+        why::{LastChange, last_change},
+    },
     ui::{
         app::cluster::Cluster,
         chrome::unavailable_message,
@@ -33,6 +37,8 @@ use crate::{
 };
 
 const HOUR_NANOS: i64 = 3_600_000_000_000;
+/// The most by which the journal and a service can differ about the time of the same change.
+const SAME_CHANGE_MARGIN: Duration = Duration::from_secs(2);
 /// The chart's scale never gets finer than this, so that a single failure is a small bar.
 const MIN_CHART_MAX: u32 = 4;
 const BARS: [&str; 9] = [" ", "▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"];
@@ -260,17 +266,41 @@ fn draw_last_hour(cluster: &Cluster, label_width: u16, area: Rect, buf: &mut Buf
     if !site_outages.is_empty() {
         parts.push(format!("✗ {}", pluralize(site_outages.len(), "site outage", "site outages")));
     }
-    if let Some(change) = changes.first() {
-        let age = text::format_age(change.at.age(now));
-        let description = change.description();
+    if let Some(change) = latest_change(store, changes.first().copied(), from) {
+        // A removal, for example, leaves no trace if no skep was watching.
+        let may_be_superseded = gaps.iter().any(|gap| gap.to > change.at);
+        let qualifier = if may_be_superseded { "last seen " } else { "" };
         parts.push(format!(
-            "▲ {age} ago: {} {}",
-            change.name,
-            without_variable_values(&description)
+            "▲ {qualifier}{} ago: {} {}",
+            text::format_age(change.at.age(now)),
+            change.service,
+            without_variable_values(&change.description)
         ));
     }
     let summary =
         cluster.model.names.fit_message(&text::clean(&parts.join("  ")), legend.width.into());
     let summary = text::truncate_words(&summary, legend.width.into());
     Line::styled(summary, cluster.style(Slot::Dim)).render(legend, buf);
+}
+
+/// Returns the latest change since `from`. That is the journal's `recorded` one, unless a service
+/// shows a later change that was made while skep was not connected.
+fn latest_change(store: &Store, recorded: Option<&Entry>, from: Timestamp) -> Option<LastChange> {
+    let after = recorded.map_or(from, |entry| entry.at);
+    let changed =
+        store.services().filter_map(|service| Some((service.spec_changed_at()?, service)));
+    let newest = changed.filter(|(at, _)| *at > after).max_by_key(|(at, _)| *at);
+    let was_missed = |(at, service): &(Timestamp, &Service)| {
+        let subject = Subject::Service(service.id.clone());
+        let recent = store.journal().iter().rev().take_while(|entry| entry.at >= from);
+        // The journal dates a change slightly differently than the service does.
+        let mut own = recent.filter(|entry| entry.subject == subject);
+        !own.any(|entry| entry.at.age(*at) < SAME_CHANGE_MARGIN)
+    };
+    let missed = newest.filter(was_missed).and_then(|(_, service)| last_change(store, service));
+    missed.or_else(|| {
+        let entry = recorded?;
+        let description = entry.description().to_string();
+        Some(LastChange { service: entry.name.clone(), at: entry.at, description })
+    })
 }
