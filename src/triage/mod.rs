@@ -62,7 +62,7 @@ pub use wording::{Statement, Wording};
 use std::sync::Arc;
 
 use crate::{
-    cluster::{NodeId, Silence, Store, Subject, Timestamp},
+    cluster::{NodeId, Service, Silence, Store, Subject, Timestamp},
     logs::StatedError,
 };
 
@@ -242,6 +242,20 @@ impl Problem {
     /// Returns true if the problem has started from failing or slow requests.
     pub fn is_about_requests(&self) -> bool {
         matches!(self.rule, RuleId::SiteFailing | RuleId::RequestsFailing | RuleId::SiteSlow)
+    }
+
+    /// Returns true if the problem is of a kind that reports the outage of its service's sites.
+    pub fn can_take_sites_down(&self) -> bool {
+        self.is_about_requests() || self.is_service_down() || self.rule == RuleId::RouteBroken
+    }
+
+    /// Returns the services that the problem reports as stopped, although its subject is the Swarm.
+    pub fn stopped_services<'s>(&self, store: &'s Store) -> Vec<&'s Service> {
+        if self.rule == RuleId::TransferUnfinished {
+            rules::transfer::held_services(store)
+        } else {
+            Vec::new()
+        }
     }
 
     /// Returns this problem, followed by the grouped problems of the same object.

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use crate::{
-    cluster::{Service, SplitVolume, Subject, Timestamp, split_volumes},
+    cluster::{Service, SplitVolume, Store, Subject, Timestamp, split_volumes},
+    sort::SharedSort,
     text::name_list,
     triage::{Context, Remedy, ServiceContext, rule::Finding, wording::predicate},
 };
@@ -59,11 +60,18 @@ pub fn split_volume(cx: &Context<'_>) -> Vec<Finding> {
     split_volumes(cx.store.services(), cx.store).into_iter().map(to_finding).collect()
 }
 
-/// Reports the service that a backup, a restore or a move has kept stopped for the longest time.
-/// Rules for services don't run on stopped ones.
+/// Returns the services that a backup, a restore or a move keeps stopped, the earliest first.
+pub fn held_services(store: &Store) -> Vec<&Service> {
+    let mut held: Vec<&Service> = store.services().filter(|s| s.transfer().is_some()).collect();
+    held.shared_sort_by_key(|service| (service.updated, &service.name));
+    held
+}
+
+/// Reports the services that transfers keep stopped, once one has been stopped for too long. Rules
+/// for services don't run on stopped ones.
 pub fn unfinished(cx: &Context<'_>) -> Option<Finding> {
-    let held = cx.store.services().filter(|service| service.transfer().is_some());
-    let service = held.min_by_key(|service| (service.updated, &service.name))?;
+    let held = held_services(cx.store);
+    let (service, others) = held.split_first()?;
     if !cx.has_elapsed(service.updated, MAX_DOWNTIME) {
         return None;
     }
@@ -76,9 +84,12 @@ pub fn unfinished(cx: &Context<'_>) -> Option<Finding> {
         }
         None => ("a volume transfer".into(), "run the command again, or start the service".into()),
     };
-    let finding =
-        Finding::warning(format!("{name} is still stopped for {purpose}"), service.updated);
-    Some(finding.explanation(format!(
+    let mut message = format!("{name} is still stopped for {purpose}");
+    if !others.is_empty() {
+        let names = name_list(others.iter().map(|other| &*other.name));
+        message += &format!(" (also stopped for a transfer: {names})");
+    }
+    Some(Finding::warning(message, service.updated).explanation(format!(
         "The skep that stopped it is still copying, or was interrupted. In that case, {advice}."
     )))
 }

@@ -147,12 +147,14 @@ impl Target {
                 let server = problem.caused_by.as_ref().and_then(CauseEdge::service);
                 let hops =
                     problem.trace.iter().flat_map(|trace| &trace.hops).map(|hop| &hop.service);
+                let stopped = problem.stopped_services(store).into_iter().map(|held| &held.id);
                 problem
                     .subject
                     .service()
                     .into_iter()
                     .chain(server)
                     .chain(hops)
+                    .chain(stopped)
                     .any(|id| services.contains(id))
                     || problem.rule == RuleId::ProxyStopped
                         && routes.any(|route| store.stopped_proxy_of(route).is_some())

@@ -273,6 +273,27 @@ fn image_copy_replaces_another_build_only_on_a_named_node() {
 }
 
 #[test]
+fn image_copy_fails_if_the_only_node_that_may_need_it_cannot_take_it() {
+    let image = Some(ImageBuild { size: 5_000, ..ImageBuild::default() });
+    let store = store_with(&swarm(), [NodeSurvey { image, ..idle() }, idle()]);
+    let request = TransferRequest::CopyImage { image: "app".into(), from: None, to: Vec::new() };
+    assert!(matches!(plan(&store, request), Err(TransferRefusal::NoSpace { .. })));
+}
+
+#[test]
+fn why_reports_a_service_that_a_transfer_has_left_stopped() {
+    use skep::triage::{Severity, why::Target};
+    let store = interrupted().service("web", 0).store();
+    let severity = |name: &str| {
+        let services = vec![format!("id-of-{name}").as_str().into()];
+        let target = Target::Services { name: name.into(), services };
+        crate::diagnosis::sites::why(&store, &target).severity()
+    };
+    assert_eq!(severity("db"), Some(Severity::Warning));
+    assert_eq!(severity("web"), None);
+}
+
+#[test]
 fn rollback_to_a_superseded_copy_is_refused() {
     let refusal = |swarm: &Cluster, previous: Value| {
         let raw = json!({

@@ -224,8 +224,12 @@ impl<'a> Assessment<'a> {
         };
         let service = problem.subject.service().cloned().map(Subject::Service);
         let subject = service.unwrap_or_else(|| problem.subject.clone());
-        let worst = self.subjects.entry(subject).or_insert(status);
-        *worst = worst.combine(status);
+        let stopped = problem.stopped_services(self.cluster.model.live());
+        let stopped = stopped.into_iter().map(|service| Subject::Service(service.id.clone()));
+        for subject in stopped.chain([subject]) {
+            let worst = self.subjects.entry(subject).or_insert(status);
+            *worst = worst.combine(status);
+        }
         problem.related.iter().for_each(|related| self.add(related, is_muted));
     }
 
@@ -251,9 +255,7 @@ impl<'a> Assessment<'a> {
         );
         let is_outage = |problem: &Problem| {
             problem.subject.service().is_some_and(|id| affected.contains(id))
-                && (problem.is_about_requests()
-                    || problem.is_service_down()
-                    || problem.rule == RuleId::RouteBroken)
+                && problem.can_take_sites_down()
         };
         let explained =
             self.cluster.active_problems().filter(|root| root.certainty() == Certainty::Cause);
@@ -286,6 +288,8 @@ impl<'a> Assessment<'a> {
             Some(status) => *status,
             None if service.is_unreadable || !store.tasks_known() => Status::Unknown,
             None if service.is_updating() => Status::Updating,
+            // A transfer has scaled the service to 0, but it is meant to run.
+            None if service.transfer().is_some() => Status::Converging,
             None if !store.service_progress(service).is_satisfied() => Status::Converging,
             None => Status::Ok,
         }
