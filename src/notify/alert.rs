@@ -37,6 +37,9 @@ pub struct Alert {
     pub commands: Vec<String>,
     /// The messages of the worst problems that are grouped under this one.
     pub related: Vec<String>,
+    /// The other services and the sites that are down, with those first that are news to the target.
+    #[serde(default)]
+    pub down: Vec<String>,
     /// The last log lines of a failed task.
     pub logs: Vec<String>,
 }

@@ -9,6 +9,8 @@ use crate::{
 
 /// The number of alerts that the text of a message describes.
 const MAX_DESCRIBED: usize = 5;
+/// The number of names in each row of the list of services and sites that are down.
+const NAMES_PER_ROW: usize = 5;
 /// The maximum length of the marker that [`truncate_middle`] adds.
 const TRUNCATION_MARKER_BYTES: usize = 30;
 
@@ -81,7 +83,20 @@ fn parts(notice: &Notice) -> Vec<(Priority, String)> {
         }
         return parts;
     }
-    if let Some(previous) = &notice.previous {
+    for (index, names) in alert.down.chunks(NAMES_PER_ROW).enumerate() {
+        let names = names.join(", ");
+        // The count shows if later rows have been left out.
+        parts.push(match index {
+            0 => (Essential, format!("Down ({}): {names}", alert.down.len())),
+            _ => (Cause, format!("  {names}")),
+        });
+    }
+    // An update that only names further objects has the same message as before.
+    if let Some(previous) = notice
+        .previous
+        .as_ref()
+        .filter(|previous| previous.message != alert.message || previous.severity != alert.severity)
+    {
         let severity = previous.severity.as_str();
         parts.push((Cause, format!("Previously ({severity}): {}", previous.message)));
     }

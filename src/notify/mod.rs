@@ -7,6 +7,7 @@
 mod alert;
 mod command_target;
 mod description;
+mod down_objects;
 pub mod hook;
 mod observation;
 mod open_alert;

@@ -8,13 +8,14 @@ use std::{
 use super::{alert::Alert, command_target::CommandTarget, policy::Policy};
 use crate::{
     cluster::spec::without_variable_values,
-    cluster::{Store, Subject, TaskId, Timestamp},
+    cluster::{Site, SiteState, Store, Subject, TaskId, Timestamp},
     config::{AlertFilter, AlertSeverity, CONNECTION_RULE},
     text::{clean, format_age, truncate_middle},
     triage::{
         Problem, Quiet, Role, RuleId, Severity, SuppressedProblem,
         evidence::{EvidenceKey, evidence_task},
         next_steps,
+        sites::responsible_services,
     },
     watcher::Watcher,
 };
@@ -23,6 +24,8 @@ use crate::{
 const FAILOVER_TIME: Duration = Duration::from_secs(20);
 const MAX_TEXT_BYTES: usize = 600;
 const MAX_RELATED: usize = 5;
+/// The number of services and sites that are down that one notice lists.
+const MAX_DOWN: usize = 1_000;
 
 /// A problem or a lost connection that is present in an [`Observation`].
 #[derive(Clone, Debug)]
@@ -32,6 +35,8 @@ pub struct Condition {
     members: Vec<Member>,
     /// The grouped problems that have their own key. They update their alerts, but open none.
     pub(super) grouped: Vec<Condition>,
+    /// The services and sites that the problem itself reports as down.
+    down: Vec<String>,
     /// True if the problem is muted or silenced.
     is_muted: bool,
     /// True while routine work explains the problem, so that it opens no alert yet.
@@ -81,10 +86,31 @@ impl Condition {
 
     /// Returns the content for a target, or `None` while it is waiting for log lines.
     pub(super) fn alert_for(&self, policy: &Policy) -> Option<Alert> {
-        match policy.includes_logs {
-            true => (!self.awaits_logs).then(|| self.alert.clone()),
-            false => Some(Alert { logs: Vec::new(), ..self.alert.clone() }),
+        if policy.includes_logs && self.awaits_logs {
+            return None;
         }
+        let mut alert = self.alert.clone();
+        alert.down = self.down_for(policy).into_iter().take(MAX_DOWN).map(str::to_owned).collect();
+        if !policy.includes_logs {
+            alert.logs.clear();
+        }
+        Some(alert)
+    }
+
+    /// Returns the services and sites in the target's stacks that are down, other than the alert's
+    /// own object.
+    pub(super) fn down_for(&self, policy: &Policy) -> Vec<&str> {
+        let stacks = &policy.filter.stacks;
+        let is_of_interest = |condition: &&Self| {
+            let stack = condition.alert.stack.as_ref();
+            let is_subscribed = stacks.is_empty() || stack.is_some_and(|own| stacks.contains(own));
+            let is_silenced = condition.members.iter().all(|member| member.is_silenced);
+            is_subscribed && !is_silenced && !condition.is_routine
+        };
+        let conditions = std::iter::once(self).chain(self.grouped.iter().filter(is_of_interest));
+        let names = conditions.flat_map(|condition| &condition.down).map(String::as_str);
+        let mut listed = HashSet::from([self.alert.object.as_str()]);
+        names.filter(|name| listed.insert(name)).collect()
     }
 }
 
@@ -111,8 +137,14 @@ impl Observation {
         let problems = watcher.problems().iter().filter(|problem| {
             problem.resolved_at.is_none() && (is_current || problem.rule == RuleId::QuorumLost)
         });
+        let store = watcher.store();
+        let is_down = |site: &&Site| {
+            store.watched_site(&site.address).is_some_and(|status| status.state == SiteState::Down)
+        };
+        let down_sites: Vec<&Site> = store.wiring().sites().iter().filter(is_down).collect();
+        let to_condition = |problem| problem_condition(watcher, problem, mutes, &down_sites);
         let mut conditions: Vec<Condition> =
-            problems.filter_map(|problem| problem_condition(watcher, problem, mutes)).collect();
+            problems.map(|problem| &**problem).filter_map(to_condition).collect();
         let connection = connection_condition(watcher);
         let is_complete = is_current && connection.is_none();
         if let Some(connection) = connection {
@@ -244,6 +276,7 @@ fn problem_condition(
     watcher: &Watcher,
     problem: &Problem,
     mutes: &[SuppressedProblem],
+    down_sites: &[&Site],
 ) -> Option<Condition> {
     let store = watcher.store();
     let alert = problem_alert(store, problem)?;
@@ -263,7 +296,7 @@ fn problem_condition(
         let is_cause = related.rule.rule().role == Role::Cause;
         if is_cause || alert_key(related) == alert.key {
             members.extend(member(related));
-        } else if let Some(mut condition) = problem_condition(watcher, related, mutes) {
+        } else if let Some(mut condition) = problem_condition(watcher, related, mutes, down_sites) {
             members.extend(condition.members.iter().cloned());
             condition.is_muted |= is_muted;
             grouped.append(&mut condition.grouped);
@@ -277,6 +310,7 @@ fn problem_condition(
         alert,
         members,
         grouped,
+        down: down_objects(store, problem, down_sites),
         is_muted,
         is_routine,
         extra_delay,
@@ -308,8 +342,22 @@ fn problem_alert(store: &Store, problem: &Problem) -> Option<Alert> {
         next_steps,
         commands,
         related: related.take(MAX_RELATED).map(|related| bounded(&related.message)).collect(),
+        // These two depend on the target.
+        down: Vec::new(),
         logs: Vec::new(),
     })
+}
+
+/// Returns the name of the problem's service if that is down, and those of `down_sites` whose outage
+/// the problem reports.
+fn down_objects(store: &Store, problem: &Problem, down_sites: &[&Site]) -> Vec<String> {
+    let Some(service) = problem.subject.service() else { return Vec::new() };
+    let is_affected = |site: &&&Site| {
+        problem.can_take_sites_down() && responsible_services(store, site).any(|id| id == service)
+    };
+    let sites = down_sites.iter().filter(is_affected).map(|site| bounded(&site.address));
+    let own = problem.is_service_down().then(|| bounded(&problem.object));
+    own.into_iter().chain(sites).collect()
 }
 
 /// Returns a condition if the Swarm is unreachable, or if its nodes, services or tasks are.
@@ -343,6 +391,7 @@ fn connection_condition(watcher: &Watcher) -> Option<Condition> {
         alert,
         members: vec![member],
         grouped: Vec::new(),
+        down: Vec::new(),
         is_muted: is_silenced,
         is_routine: false,
         extra_delay: FAILOVER_TIME,

@@ -3,12 +3,13 @@
 //! A change is reported once it has lasted for a while. Only a change for the better is ever held
 //! back for long, so limiting the number of messages can't hide an outage.
 
-use std::time::Duration;
+use std::{collections::HashSet, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
 use super::{
     alert::{Alert, Notice},
+    down_objects::DownObjects,
     policy::Policy,
 };
 use crate::cluster::Timestamp;
@@ -23,7 +24,7 @@ const FLAPPING_HOLD: Duration = Duration::from_secs(15 * 60);
 /// A change that is due to be reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Change {
-    /// The problem has become worse or better, or it has a different cause.
+    /// The problem has become worse or better, has a different cause, or has taken more objects down.
     Updated,
     /// The problem has been gone since the given time.
     Resolved(Timestamp),
@@ -56,6 +57,9 @@ pub(super) struct OpenAlert {
     new_causes: Vec<Timestamp>,
     #[serde(skip)]
     differences: Differences,
+    /// `None` until the first observation, also after a restart.
+    #[serde(skip)]
+    down_objects: Option<DownObjects>,
 }
 
 impl OpenAlert {
@@ -69,7 +73,15 @@ impl OpenAlert {
             improvements: Vec::new(),
             new_causes: Vec::new(),
             differences: Differences::default(),
+            down_objects: None,
         }
+    }
+
+    /// Records the objects that are `down`. Those in `reported` have an open alert of their own.
+    pub fn observe_down(&mut self, down: &[&str], reported: &HashSet<String>, now: Timestamp) {
+        let sent = &self.notice.alert;
+        let objects = self.down_objects.get_or_insert_with(|| DownObjects::named_by(sent, now));
+        objects.observe(down, reported, now);
     }
 
     /// Records the current state, which is `None` if the problem is gone or no longer passes the
@@ -104,7 +116,9 @@ impl OpenAlert {
         if let Some(since) = seen.gone {
             return has_settled(since, self.notice.is_flapping).then_some(Change::Resolved(since));
         }
+        let down_objects = self.down_objects.as_ref();
         let is_due = seen.worse.is_some_and(|since| since.age(now) >= policy.open_after)
+            || down_objects.is_some_and(|objects| objects.is_update_due(policy.open_after, now))
             || seen.better.is_some_and(|since| {
                 has_settled(since, self.improvements.len() >= FLAPPING_MESSAGES)
             })
@@ -116,7 +130,10 @@ impl OpenAlert {
     }
 
     /// Replaces the content of the alert, and returns the notice that reports this.
-    pub fn replace(&mut self, alert: Alert, now: Timestamp) -> Notice {
+    pub fn replace(&mut self, mut alert: Alert, now: Timestamp) -> Notice {
+        if let Some(objects) = &mut self.down_objects {
+            objects.record_update(&mut alert, now);
+        }
         let differences = std::mem::take(&mut self.differences);
         self.improvements.extend(differences.better.map(|_| now));
         self.new_causes.extend(differences.diagnosis.map(|_| now));

@@ -181,6 +181,7 @@ fn notice_json(notice: &Notice) -> Value {
         "next_steps": steps.collect::<Vec<_>>(),
         "commands": alert.steps().filter_map(|(_, command)| command).collect::<Vec<_>>(),
         "related": alert.related,
+        "down": alert.down,
         "logs": alert.logs,
         "previous_severity": notice.previous.as_ref().map(|previous| previous.severity.as_str()),
         "remaining": notice.remaining,

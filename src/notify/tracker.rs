@@ -8,7 +8,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    alert::Notice,
+    alert::{Level, Notice},
     observation::{Condition, Observation},
     open_alert::{Change, OpenAlert, RECURRENCE_WINDOW},
     policy::Policy,
@@ -102,6 +102,9 @@ impl AlertTracker {
         let unreported = seen.conditions.iter().filter(is_unreported);
         let recovering: HashSet<&String> =
             unreported.filter_map(|c| Some(&self.grouped_at.get(&c.alert.key)?.1)).collect();
+        let alerts = self.open.values().map(|open| &open.notice.alert);
+        let outages = alerts.filter(|alert| alert.level() == Level::Outage);
+        let reported: HashSet<String> = outages.map(|alert| alert.object.clone()).collect();
         self.open.retain(|key, open| {
             let condition = present.get(key.as_str()).copied();
             if let Some(is_muted) = condition.map(|condition| condition.is_muted_for(policy)) {
@@ -114,6 +117,8 @@ impl AlertTracker {
             if looks_better && !seen.has_checked(key) {
                 return true;
             }
+            let down = subscribed.map(|condition| condition.down_for(policy)).unwrap_or_default();
+            open.observe_down(&down, &reported, now);
             match (open.observe(current, policy, now), subscribed) {
                 (Some(Change::Resolved(_)), _) if recovering.contains(key) => {}
                 (Some(Change::Resolved(at)), _) => {

@@ -186,6 +186,43 @@ fn dead_node_is_one_alert_even_if_its_services_recover_slowly() {
     assert_eq!((opened.len(), resolved), (50, one(RESOLVED, "lost id-of-w1")));
 }
 
+/// Loses `w1` while the first `on_worker` of 50 services have their only task there.
+fn worker_down_with(on_worker: usize) -> Cluster {
+    let mut c = with_services_on_worker(worker_down());
+    c.tasks[on_worker..].iter_mut().for_each(|task| task.node = Some("id-of-w2".into()));
+    c
+}
+
+#[test]
+fn services_that_go_down_under_an_open_alert_are_all_named_in_a_few_updates() {
+    let mut sim = webhook();
+    assert_eq!(sim.run(&worker_down_with(0), 60), one(OPEN, "lost id-of-w1"));
+    let mut notices = Vec::new();
+    for on_worker in 1..=50 {
+        sim.load(&worker_down_with(on_worker));
+        notices.extend(sim.notices(3));
+    }
+    notices.extend(sim.notices(1_800));
+    assert!((1..=3).contains(&notices.len()), "{}", notices.len());
+    let mut text = String::new();
+    for notice in notices {
+        assert_eq!(notice.alert.key, "lost id-of-w1");
+        text += &Message { cluster: "prod".into(), notices: vec![notice], sent_at: NOW }.body();
+    }
+    let words: Vec<&str> = text.split([' ', ',', '\n']).collect();
+    assert!((0..50).all(|index| words.contains(&&*format!("shop_s{index}"))), "{text}");
+    sim.restart();
+    assert_eq!(sim.run(&worker_down_with(50), 600), []);
+}
+
+#[test]
+fn service_that_is_rescheduled_at_once_does_not_update_the_alert() {
+    let mut sim = webhook();
+    assert_eq!(sim.run(&worker_down_with(0), 60), one(OPEN, "lost id-of-w1"));
+    assert_eq!(sim.run(&worker_down_with(5), 5), []);
+    assert_eq!(sim.run(&worker_down_with(0), 600), []);
+}
+
 #[test]
 fn missing_replicas_are_sent_at_once_even_if_the_cause_is_flapping() {
     let mut sim = webhook();
