@@ -45,6 +45,8 @@ pub enum ErrorClass {
     Unhealthy(i64),
     /// The command cannot be executed: exit 126 or 127, or `OCI runtime create failed: … exec:`.
     Command(i64),
+    /// `failed to initialize logging driver: …`
+    LogDriver,
     /// `starting container failed: …` for any other reason.
     Start,
     /// `No such image: …`. The pull failed, and engines before version 29 do not report why.
@@ -190,6 +192,7 @@ pub fn classify(task: &Task) -> Option<ErrorClass> {
     Some(match PullFailure::from_message(err) {
         Some(PullFailure::Unexplained) => ErrorClass::PullFailed,
         // Log drivers and plugins make HTTP requests too.
+        _ if contains_any(&["failed to initialize logging driver"]) => ErrorClass::LogDriver,
         _ if contains_any(START_PHRASES) => ErrorClass::Start,
         Some(PullFailure::Denied) => ErrorClass::RegistryAuth,
         Some(PullFailure::RateLimited) => ErrorClass::RateLimit,
@@ -298,7 +301,7 @@ mod tests {
             // A connection error that does not involve a registry.
             (
                 "starting container failed: failed to create task for container: failed to initialize logging driver: dial tcp 10.0.0.9:24224: connect: connection refused",
-                ErrorClass::Start,
+                ErrorClass::LogDriver,
             ),
             (
                 "failed to resolve reference \"docker.io/no/such:1\": failed to do request: Head \"https://registry-1.docker.io/v2/no/such/manifests/1\": dial tcp: lookup registry-1.docker.io: no such host",

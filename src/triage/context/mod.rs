@@ -359,7 +359,8 @@ impl<'a> ServiceContext<'a> {
         }
     }
 
-    /// Returns true if the service was never updated and none of its retained tasks ever ran.
+    /// Returns true if the service was never updated, and its whole task history is known and has no
+    /// task that ran.
     pub fn never_ran(&self) -> bool {
         let ran = |t: &&Task| match t.state {
             TaskState::Running | TaskState::Complete | TaskState::Orphaned => true,
@@ -376,7 +377,10 @@ impl<'a> ServiceContext<'a> {
             _ => false,
         };
         let is_first = self.service.update.is_none() && self.service.previous.is_none();
-        is_first && !self.tasks().is_empty() && !self.tasks().iter().any(ran)
+        is_first
+            && !self.tasks().is_empty()
+            && !self.tasks().iter().any(ran)
+            && !self.history_is_full()
     }
 
     /// Returns when the service started missing replicas or crash-looping.

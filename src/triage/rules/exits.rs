@@ -305,16 +305,24 @@ pub fn command_failed(s: &ServiceContext<'_>) -> Option<Finding> {
 
 /// Explains other `starting container failed: …` errors, such as a bad user, sysctl or device.
 pub fn start_failed(s: &ServiceContext<'_>) -> Option<Finding> {
-    let tasks = s.tasks_with_error(|class| *class == ErrorClass::Start);
+    let tasks =
+        s.tasks_with_error(|class| matches!(class, ErrorClass::Start | ErrorClass::LogDriver));
     let newest = tasks.first()?;
     let detail = newest.reason();
-    Some(
-        Finding::cause(format!("failed to start: {detail}{}", times(s, &tasks)))
-        .brief(detail)
-        .explanation("The engine could not create or start the container. Its options are incompatible with the image or the node.")
-        .remedy(Remedy::Edit, "fix the spec")
-            .tasks(s.cx, tasks),
-    )
+    let finding =
+        Finding::cause(format!("failed to start: {detail}{}", times(s, &tasks))).brief(detail);
+    let finding = if classify(newest) == Some(ErrorClass::LogDriver) {
+        let check =
+            format!("check that the log collector accepts connections from {}", s.hosts(&tasks));
+        finding
+            .explanation("The engine starts no container without its log driver. The driver fails if its collector is down, or if a log option is wrong.")
+            .remedy(Remedy::Manual, check)
+    } else {
+        finding
+            .explanation("The engine could not create or start the container. The cause can be in the spec, in the image or on the node.")
+            .remedy(Remedy::Edit, "check the spec against the error")
+    };
+    Some(finding.tasks(s.cx, tasks))
 }
 
 /// Explains tasks that complete although the service is meant to keep running, with restart

@@ -80,8 +80,7 @@ const NEVER_RAN_IMPACT: u8 = 72;
 
 fn add_context(s: &ServiceContext<'_>, mut finding: Finding) -> Finding {
     if s.never_ran() {
-        let caveat = if s.history_is_full() { ", according to its task history" } else { "" };
-        finding = finding.explanation(format!("The service has never run{caveat}."));
+        finding = finding.explanation("The service has never run.");
         finding.impact = Some(NEVER_RAN_IMPACT);
     }
     // Blame a lost node only if the tasks are not failing on their own.

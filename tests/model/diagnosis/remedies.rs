@@ -112,12 +112,8 @@ fn problem_of_a_service_that_never_ran_starts_at_its_creation() {
         c = c.task(1, TaskState::Rejected, "No such image: api:1.9", age);
     }
     let full = most_urgent_problem(&c);
-    assert_eq!(full.since, Onset::At(ago(1_440)), "even when the task history is full");
-    assert!(
-        full.explanation.starts_with("The service has never run, according to"),
-        "{}",
-        full.explanation
-    );
+    assert_eq!(full.since.exact(), None, "a task that ran may have been pruned");
+    assert!(!full.explanation.contains("never run"), "{}", full.explanation);
     // This no longer applies once a task has run.
     let ran = c.clone().task(1, TaskState::Failed, "task: non-zero exit (1)", 30);
     assert_ne!(most_urgent_problem(&ran).since, Onset::At(ago(1_440)));
