@@ -45,6 +45,8 @@ pub enum Setting {
     PidsLimit(u64),
     StartPeriod(Duration),
     Constraints(Repin),
+    /// The fields of the update policy that a canary rollout overrides, as flags with their values.
+    UpdatePolicy(Vec<(&'static str, String)>),
 }
 
 impl Setting {
@@ -59,6 +61,7 @@ impl Setting {
             Self::CpuLimit(nanos) => ("limit-cpu", notation(nanos, Unit::NanoCpus)),
             Self::PidsLimit(count) => ("limit-pids", count.to_string()),
             Self::StartPeriod(period) => ("health-start-period", format!("{}s", period.as_secs())),
+            Self::UpdatePolicy(flags) => return flags.clone(),
             Self::Constraints(Repin { remove, add }) => {
                 let removals = remove.iter().map(|old| ("constraint-rm", old.to_string()));
                 return removals.chain([("constraint-add", add.clone())]).collect();
@@ -89,6 +92,7 @@ impl Setting {
                 format!("extend the start period of {service} to {}", format_duration(*period))
             }
             Self::Constraints(repin) => format!("constrain {service} to {}", repin.add),
+            Self::UpdatePolicy(_) => format!("restore the update policy of {service}"),
         }
     }
 }

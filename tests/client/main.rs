@@ -30,6 +30,7 @@ mod forward;
 mod habits;
 mod hostile;
 mod installer;
+mod interruptions;
 mod jobs;
 mod keyboard;
 mod log_driver;

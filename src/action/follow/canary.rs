@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::{
-    action::plan::{Change, RolloutRole, Step, has_canary_policy, is_canary, update_policy},
+    action::plan::{Change, RolloutRole, Step, has_canary_policy, update_policy},
     cluster::{Service, Store, Task, TaskId, Timestamp, UpdateState},
 };
 
@@ -95,7 +95,7 @@ impl CanaryStatus {
     /// Returns the state of the service's canary rollout, if one is in progress.
     pub fn from_service(service: &Service, store: &Store) -> Option<Self> {
         let update = service.update.as_ref()?;
-        if update.state != UpdateState::Updating || !is_canary(&service.update_config) {
+        if update.state != UpdateState::Updating || !service.update_config.is_canary() {
             return None;
         }
         let is_new = |task: &&Task| store.is_up_to_date(task, service);
@@ -138,7 +138,7 @@ impl CanaryStatus {
 /// rollout is recognized by its update policy and the previous spec.
 pub(super) fn step_of_running_canary(service: &Service) -> Option<Step> {
     let update = service.update.as_ref()?;
-    if update.state != UpdateState::Updating || !is_canary(&service.update_config) {
+    if update.state != UpdateState::Updating || !service.update_config.is_canary() {
         return None;
     }
     let parse = |spec: &str| serde_json::from_str::<Value>(spec).ok();

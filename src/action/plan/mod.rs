@@ -68,7 +68,7 @@ pub use refusal::{MissingData, NoPreviousSpec, Refusal, Skipped};
 pub use resolved_image::ResolvedImage;
 pub use rollout::{
     CanaryError, OriginalPolicy,
-    policy::{has_canary_policy, is_canary, overrides_original, update_policy},
+    policy::{has_canary_policy, overrides_original, update_policy},
 };
 pub use shell::{ApprovedShell, ShellPlan, ShellRefusal, TaskContainer};
 pub use shortage::Shortage;

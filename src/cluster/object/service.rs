@@ -153,6 +153,16 @@ pub struct UpdateConfig {
     pub order: Arc<str>,
 }
 
+impl UpdateConfig {
+    /// Returns true if the policy replaces one task at a time, monitors each, and rolls back on failure.
+    pub fn is_canary(&self) -> bool {
+        self.parallelism == 1
+            && !self.delay.is_zero()
+            && self.delay == self.monitor
+            && self.on_failure == FailureAction::Rollback
+    }
+}
+
 impl Default for UpdateConfig {
     /// Returns the engine's defaults (swarmkit `api/defaults/service.go`).
     fn default() -> Self {
@@ -505,6 +515,22 @@ impl Service {
             (None, Some(previous)) if *previous == self.spec => None,
             _ => self.updated,
         }
+    }
+
+    /// Returns the update policy of the previous spec, if the last update has both replaced the tasks
+    /// and set a canary policy, as a canary rollout does. Null stands for the engine's default.
+    pub fn policy_before_canary(&self) -> Option<serde_json::Value> {
+        let has_replaced_tasks = self.previous_template.is_some_and(|old| old != self.template);
+        if !self.update_config.is_canary() || !has_replaced_tasks || self.was_rolled_back() {
+            return None;
+        }
+        let previous: serde_json::Value = serde_json::from_str(self.previous.as_ref()?).ok()?;
+        let policy = &previous["UpdateConfig"];
+        let delay = Duration::from_nanos(policy["Delay"].as_u64().unwrap_or_default());
+        // A service can have such a policy of its own.
+        let is_unchanged =
+            delay == self.update_config.delay && policy["FailureAction"] == "rollback";
+        (!is_unchanged).then(|| policy.clone())
     }
 
     /// Returns the replica count in the previous spec, if there is one.

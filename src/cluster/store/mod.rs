@@ -24,6 +24,7 @@ use super::{
     NodeId, Observations, Relations, Resources, Secret, SecretId, Service, ServiceId, StatePart,
     Subject, Task, TaskId, TaskState, Timestamp, UnavailableParts, UpdateStatus, UsageSamples,
 };
+use crate::cluster::{IdleState, RestartCondition, classify_idle_slots};
 
 pub use counts::{ServiceProgress, SwarmHealth, Tally};
 pub use objects::StackProgress;
@@ -459,6 +460,15 @@ impl Store {
             Mode::GlobalJob => (remaining, Some((done, done + remaining))),
         };
         ServiceProgress { running, desired, job, idle }
+    }
+
+    /// Returns true if the service is a one-shot whose tasks have ended. A task that may not restart
+    /// counts even if it failed, because it may have done part of its work.
+    pub fn has_finished(&self, service: &Service) -> bool {
+        let runs_once = service.restart.condition == RestartCondition::None;
+        let idle = classify_idle_slots(self.tasks_of(&service.id));
+        !self.tasks_of(&service.id).any(|task| self.is_running(task) && task.is_wanted())
+            && idle.values().any(|slot| runs_once || matches!(slot, IdleState::Done))
     }
 
     /// Returns true if all desired tasks are running and no update is unfinished.

@@ -25,6 +25,7 @@ pub mod spread;
 mod stated_errors;
 pub mod stuck;
 pub mod transfer;
+pub mod unfinished;
 pub mod update;
 pub mod usage;
 pub mod wiring;
@@ -190,6 +191,8 @@ rules! {
     StackVersions = "stack-versions", Image, Advice, Advice, 12, Shared(objects::stack_versions), "stacks that run multiple versions of one image";
     StackDrift = "stack-drift", Spec, Advice, Advice, 13, Shared(objects::stack_drift), "stacks that have changed since their last deploy";
     DeployUnfinished = "deploy-unfinished", Spec, Advice, Advice, 14, Shared(objects::deploy_unfinished), "skep deploys that were interrupted or failed partway";
+    RotationUnfinished = "rotation-unfinished", Dependency, Advice, Advice, 14, Shared(unfinished::rotation), "rotated secrets or configs of which services use different versions";
+    CanaryUnfinished = "canary-unfinished", Spec, Advice, Advice, 14, Service(unfinished::canary), "services that still have the update policy of a canary rollout";
     SingleReplica = "single-replica", Spread, Advice, Advice, 11, Service(spread::single_replica), "services with only one replica";
     SecretUnused = "secret-unused", Dependency, Advice, Advice, 7, Swarm(objects::secret_unused), "unused secrets that are more than a day old";
     ConfigUnused = "config-unused", Dependency, Advice, Advice, 7, Swarm(objects::config_unused), "unused configs that are more than a day old";

@@ -34,7 +34,8 @@ mod traces;
 mod traefik;
 pub mod traffic;
 pub mod triage;
-pub mod updates;
+pub mod unfinished;
+mod updates;
 pub mod usage;
 pub mod wall;
 pub mod why;
@@ -42,4 +43,5 @@ pub mod wiring;
 
 mod site_figures;
 mod site_stories;
+mod site_tasks;
 mod site_traffic;

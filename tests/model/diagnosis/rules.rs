@@ -319,6 +319,8 @@ pub fn cases() -> Vec<(RuleId, Scenario, &'static str)> {
         (RuleId::StackVersions, with(healthy_cluster().service("shop_web", 2).service("shop_api", 2), |c| c.last().image = "shop/api:1.9".into()).into(), "stack shop runs multiple versions of shop/api: 1.8 (shop_web) and 1.9 (shop_api)"),
         (RuleId::StackDrift, with(healthy_cluster().service("shop_web", 2), |c| c.drifts.push(drift("TaskTemplate.ContainerSpec.Image", ago(120)))).into(), "shop has drifted: web: image web:1 → web:2 (ann: update image)"),
         (RuleId::DeployUnfinished, with(healthy_cluster().service("shop_web", 2), |c| c.drifts.push(unfinished(ago(120)))).into(), "shop: the deploy by ann stopped after 1 of 2 changes; possibly not applied: update shop_web"),
+        (RuleId::RotationUnfinished, super::unfinished::half_rotated().into(), "different versions of the secret pw: pw (worker), pw-0a1b2c3d (api)"),
+        (RuleId::CanaryUnfinished, super::unfinished::after_canary().into(), "web still has the canary update policy"),
         (RuleId::SubnetCoversNodes, healthy_cluster().network("back", "10.0.0.0/24").into(), "tasks on network back can't reach m1 or other hosts in 10.0.0.0/24"),
         (RuleId::SecretUnused, healthy_cluster().secret("db_password").secret("old-1").secret("old-2").into(), "2 secrets are not used by any service: old-1, old-2"),
         (RuleId::ConfigUnused, healthy_cluster().config("nginx").into(), "1 config is not used by any service: nginx"),

@@ -7,10 +7,7 @@ use serde_json::Value;
 
 use crate::{
     action::plan::{OnFailure, Risk},
-    cluster::{
-        IdleState, Mode, RestartCondition, Service, Store, UpdateConfig, UpdateState,
-        classify_idle_slots,
-    },
+    cluster::{IdleState, Mode, Service, Store, UpdateConfig, UpdateState},
     text::pluralize,
 };
 
@@ -19,15 +16,6 @@ use crate::{
 pub(super) struct Reruns {
     pub summary: Option<String>,
     pub risks: Vec<Risk>,
-}
-
-/// Returns true if the service is a one-shot whose tasks have ended. A task that may not restart
-/// counts even if it failed, because it may have done part of its work.
-pub(in crate::action::plan) fn has_finished(service: &Service, store: &Store) -> bool {
-    let runs_once = service.restart.condition == RestartCondition::None;
-    let idle = classify_idle_slots(store.tasks_of(&service.id));
-    !store.tasks_of(&service.id).any(|task| store.is_running(task) && task.is_wanted())
-        && idle.values().any(|slot| runs_once || matches!(slot, IdleState::Done))
 }
 
 /// Predicts the rerun of a job, or returns `None` if the service is not a job.

@@ -8,9 +8,7 @@ use super::{
 use crate::{
     action::{
         plan::{
-            Request, Risk, RolloutRole,
-            rollout::policy::{canary_risks, is_canary},
-            warning::SHORT_DIGEST_LEN,
+            Request, Risk, RolloutRole, rollout::policy::canary_risks, warning::SHORT_DIGEST_LEN,
         },
         spec::image::image_of,
     },
@@ -62,7 +60,7 @@ fn unfinished_update(update: SpecUpdate<'_>, service: &Service, store: &Store) -
         }),
         // A policy change is meant to be applied during a rollout.
         _ if !status.is_running() || changes_policy(update) => None,
-        _ if is_canary(&service.update_config) && !update.replaces_tasks() => {
+        _ if service.update_config.is_canary() && !update.replaces_tasks() => {
             Some(Risk::CanaryAdvances)
         }
         _ => Some(Risk::UpdateInProgress(state)),

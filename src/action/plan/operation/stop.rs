@@ -10,9 +10,7 @@ use crate::{
             command::update_command,
             document::set_field,
             effects::{
-                Prediction, SpecUpdate, Starts, Turnover, predict_update,
-                reruns::has_finished,
-                running_tasks,
+                Prediction, SpecUpdate, Starts, Turnover, predict_update, running_tasks,
                 scaling::running,
                 volumes::{allowed_nodes, movable_volumes, pin_constraint},
             },
@@ -44,7 +42,7 @@ impl Operation for Stop {
             Err(Refusal::NoEffect("already stopped".into()))
         } else if mode.get("ReplicatedJob").or(mode.get("GlobalJob")).is_some() {
             Err(Refusal::StartWouldRerunJob)
-        } else if service_of(document, store).is_some_and(|service| has_finished(service, store)) {
+        } else if service_of(document, store).is_some_and(|service| store.has_finished(service)) {
             Err(Refusal::StartWouldRerunTask)
         } else {
             Ok(())

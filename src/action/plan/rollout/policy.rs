@@ -4,10 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::{
-    action::plan::Risk,
-    cluster::{FailureAction, UpdateConfig},
-};
+use crate::{action::plan::Risk, cluster::UpdateConfig};
 
 /// The spec field that holds the update policy.
 const UPDATE_CONFIG: &str = "UpdateConfig";
@@ -17,22 +14,14 @@ pub fn update_policy(spec: &Value) -> &Value {
     &spec[UPDATE_CONFIG]
 }
 
-/// Returns true if a policy replaces one task at a time, monitors each, and rolls back on failure.
-pub fn is_canary(policy: &UpdateConfig) -> bool {
-    policy.parallelism == 1
-        && !policy.delay.is_zero()
-        && policy.delay == policy.monitor
-        && policy.on_failure == FailureAction::Rollback
-}
-
 /// Returns true if a canary policy has replaced the original policy `original`, which may itself be a
 /// canary policy with a different delay.
 pub fn overrides_original(current: &UpdateConfig, original: &Value) -> bool {
-    is_canary(current)
+    current.is_canary()
         && original["Delay"].as_u64().map(Duration::from_nanos) != Some(current.delay)
 }
 
-/// Returns true if the update policy of a spec is a canary policy. See [`is_canary`].
+/// Returns true if the update policy of a spec is a canary policy. See [`UpdateConfig::is_canary`].
 pub fn has_canary_policy(spec: &Value) -> bool {
     let policy = update_policy(spec);
     let delay = policy["Delay"].as_u64().map(Duration::from_nanos).filter(|delay| !delay.is_zero());

@@ -14,12 +14,9 @@ use super::{
     },
 };
 use crate::{
-    action::{
-        plan::effects::reruns::has_finished,
-        spec::{
-            DiffLine, StackObject, mask_text, text_diff,
-            validate::{CONFIG_LIMIT, SECRET_LIMIT},
-        },
+    action::spec::{
+        DiffLine, StackObject, mask_text, text_diff,
+        validate::{CONFIG_LIMIT, SECRET_LIMIT},
     },
     cluster::{
         ConfigId, ONE_OFF_LABEL, STACK_LABEL, Store, Subject,
@@ -296,7 +293,7 @@ pub(super) fn skipped_rerun(write: &RecordedWrite, store: &Store) -> Option<Stac
         return None;
     };
     let service = store.service(&id.as_str().into())?;
-    (service.mode.is_job() || has_finished(service, store))
+    (service.mode.is_job() || store.has_finished(service))
         .then(|| StackWarning::RotationSkipsRerun { service: service.name.to_string() })
 }
 

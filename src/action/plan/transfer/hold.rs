@@ -16,9 +16,7 @@ use crate::{
         DocumentError, Starts,
         document::{replicas, set_field},
         effects::{
-            Turnover,
-            reruns::has_finished,
-            running_tasks,
+            Turnover, running_tasks,
             volumes::{allowed_nodes, may_stay_behind, pin_constraint},
         },
         fix::add_constraint,
@@ -163,7 +161,7 @@ impl Draft<'_> {
             && !service.mounts.iter().any(|mount| may_stay_behind(mount, service, store));
         let needs_pin =
             !is_roaming && !service.mode.is_global() && allowed_nodes(service, store) > 1;
-        if service.mode.is_job() || service.is_one_off() || has_finished(service, store) {
+        if service.mode.is_job() || service.is_one_off() || store.has_finished(service) {
             return refuse("it runs to completion");
         } else if service.is_updating() || service.handover_marker().is_some() {
             return refuse("an update, a drain or a rebalance is in progress");

@@ -17,8 +17,9 @@ use crate::{
         },
     },
     cli::{RolloutArgs, UpdateArgs},
-    cluster::Store,
+    cluster::{Service, Store},
     cluster::{
+        differences,
         spec::{HANDOVER_LABEL, TEMPORARY_PIN_LABEL, TRANSFER_LABEL},
         without_temporary_changes,
     },
@@ -116,6 +117,7 @@ pub(super) async fn update(
         queries_registry: !args.no_resolve_image,
     });
     let mut original_policy = None;
+    let mut resumes_canary = false;
     let input = async |loaded: &LoadedCluster| {
         let document = read_service(&args.service, loaded).await?;
         let change = args.flags.change(&document, &loaded.store).or_else(|error| {
@@ -125,7 +127,14 @@ pub(super) async fn update(
             );
             Err(error).context(NOT_APPLIED).exit_code(if is_refused { FAILED } else { USAGE })
         })?;
-        let policy = update_policy(change.edited_spec().unwrap_or(&document.spec)).clone();
+        let requested = update_policy(change.edited_spec().unwrap_or(&document.spec));
+        // An interrupted run of this command has left the canary policy in the spec.
+        let service = document.target.service().and_then(|id| loaded.store.service(id));
+        let left_over = service
+            .filter(|_| args.canary && requested == update_policy(&document.spec))
+            .and_then(Service::policy_before_canary);
+        resumes_canary = left_over.is_some();
+        let policy = left_over.unwrap_or_else(|| requested.clone());
         original_policy = Some((document.target.clone(), Change::Policy(policy.into())));
         Ok(PlanInput { registry, canary, ..PlanInput::new(document, change) })
     };
@@ -137,16 +146,16 @@ pub(super) async fn update(
         applier.print_failed_logs().await;
         return roll_back_failed_update(&mut applier).await;
     }
-    if let Some((target, restore)) = original_policy.filter(|_| applier.runner.tracker.is_canary())
-    {
-        if matches!(outcome, Ok(ApplyOutcome::Converged)) {
+    let must_restore =
+        applier.runner.tracker.is_canary() || resumes_canary && !applier.is_dry_run();
+    if let Some((target, restore)) = original_policy.filter(|_| must_restore) {
+        if matches!(outcome, Ok(ApplyOutcome::Converged | ApplyOutcome::NoChanges)) {
             print_notices(&["The canary rollout succeeded. Restoring the update policy.".into()]);
             applier.reviewer.fail_on = FailOn::Never;
             outcome = applier.apply_change(|_| Ok(vec![target]), &restore).await;
         } else if matches!(outcome, Err(_) | Ok(ApplyOutcome::Unverified)) {
             print_notices(&[format!(
-                "{} keeps the canary update policy. To restore its own after the rollout, use the \
-                 --update-* flags, or press e on it in the UI.",
+                "{} keeps the canary update policy. To restore its own, run this command again.",
                 args.service
             )]);
         }
@@ -205,6 +214,25 @@ fn rollback_change(document: &Document, history: &SpecHistory, store: &Store) ->
              'skep service update' instead."
         );
     }
+    let service = document.target.service().and_then(|id| store.service(id));
+    let mut versions = service
+        .and_then(|service| history.load(&store.info().id, &service.id).ok())
+        .unwrap_or_default();
+    versions.reverse();
+    // The previous spec is now the one that was rolled back, so a retry would bring that back.
+    let was_restored = versions.first().is_some_and(|latest| {
+        latest.action.as_deref() == Some(Change::Rollback.profile().names.history)
+            && differences(&latest.spec, &document.spec).is_empty()
+    });
+    if service.is_some_and(Service::was_rolled_back) || was_restored && document.previous.is_some()
+    {
+        print_notices(&[format!(
+            "The last change to {} was a rollback. To undo that, use 'skep service update', or \
+             press r in the UI.",
+            document.name
+        )]);
+        return Ok(Change::Restore(Box::new(document.spec.clone())));
+    }
     let is_temporary = |spec: &Value| {
         has_canary_policy(spec)
             || [TRANSFER_LABEL, TEMPORARY_PIN_LABEL, HANDOVER_LABEL]
@@ -214,11 +242,9 @@ fn rollback_change(document: &Document, history: &SpecHistory, store: &Store) ->
     // An operation that is still unfinished must be finished or undone first.
     let is_finished = without_temporary_changes(&document.spec) == document.spec;
     let needs_history = is_finished && document.previous.as_ref().is_some_and(is_temporary);
-    let Some(id) = document.target.service().filter(|_| needs_history) else {
+    if !needs_history {
         return Ok(Change::Rollback);
-    };
-    let mut versions = history.load(&store.info().id, id).unwrap_or_default();
-    versions.reverse();
+    }
     let history = ServiceHistory { document: document.clone(), versions, incomplete_reason: None };
     match history.last_update_undo(store) {
         Some(change) => Ok(change),
