@@ -26,8 +26,8 @@ use tokio_rustls::TlsConnector;
 use super::{
     Endpoint, NodeRoute, Process, SessionUse, SshError, SshSessions, Transport,
     prompts::PendingLogin,
+    ssh::login::Destination,
     ssh::{HEARTBEAT, Ssh},
-    ssh_login::Destination,
     tls::{ErrorRecordingStream, LastTlsError, TlsError},
 };
 

@@ -12,7 +12,7 @@ use tokio::{
     runtime::Handle,
 };
 
-use super::{SshError, ssh_error::ssh_error};
+use super::{SshError, ssh::error::ssh_error};
 
 /// How long a remote command has to exit after its pipes have closed.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(10);

@@ -11,7 +11,7 @@ use std::{
 use rustix::process::{Signal, kill_current_process_group};
 use tokio::sync::{mpsc, oneshot};
 
-use super::{Connector, SshErrorKind, ssh_login::lock, ssh_master::SshPrompts};
+use super::{Connector, SshErrorKind, ssh::login::lock, ssh::master::SshPrompts};
 use crate::text::clean;
 
 static FRONT_END: OnceLock<FrontEnd> = OnceLock::new();

@@ -17,7 +17,7 @@ use tokio::{
     net::UnixStream,
 };
 
-use super::node_network::Tunnel;
+use crate::connect::node_network::Tunnel;
 
 const HELLO: u32 = 0x0000_0001;
 const PROTOCOL_VERSION: u32 = 4;
@@ -27,7 +27,7 @@ const SESSION_OPENED: u32 = 0x8000_0006;
 const MAX_MESSAGE_BYTES: u32 = 64 << 10;
 
 /// Connects to `address` through the master that listens on the socket `control`.
-pub(super) async fn open(control: &Path, address: SocketAddr) -> io::Result<Tunnel> {
+pub(in crate::connect) async fn open(control: &Path, address: SocketAddr) -> io::Result<Tunnel> {
     let mut master = UnixStream::connect(control).await?;
     send(&mut master, &[&HELLO.to_be_bytes(), &PROTOCOL_VERSION.to_be_bytes()]).await?;
     if receive_type(&mut master).await? != HELLO {

@@ -1,5 +1,16 @@
 //! Reaches an engine and its host through the system's `ssh`.
 
+mod attempts;
+mod config;
+pub(super) mod error;
+mod foreground;
+pub(super) mod holder;
+pub(super) mod login;
+pub(super) mod master;
+pub(super) mod session_pool;
+pub(super) mod sessions;
+pub(super) mod tunnel;
+
 use std::{
     sync::{Arc, Mutex},
     time::{Duration, Instant},
@@ -12,12 +23,12 @@ use tokio::{
     time::timeout,
 };
 
-use super::{
+use crate::connect::{
     Process, SessionUse, SshError, SshSessions, Stream, Transport,
-    ssh_error::{engine_error, ssh_error},
-    ssh_login::{Destination, Host, lock},
-    ssh_master::{Master, SshPrompts},
-    ssh_sessions::{SessionBudget, count_sessions},
+    ssh::error::{engine_error, ssh_error},
+    ssh::login::{Destination, Host, lock},
+    ssh::master::{Master, SshPrompts},
+    ssh::sessions::{SessionBudget, count_sessions},
 };
 use crate::{background, text::format_duration_exact};
 
@@ -30,11 +41,11 @@ const MAX_OUTPUT_BYTES: u64 = 64 << 10;
 /// Limits concurrent remote commands. Each costs one local process and several remote ones.
 static COMMAND_PERMITS: Semaphore = Semaphore::const_new(8);
 /// Makes the remote host send data regularly.
-pub(super) const HEARTBEAT: &str = "while echo; do sleep 2; done";
+pub(in crate::connect) const HEARTBEAT: &str = "while echo; do sleep 2; done";
 
 /// How a channel reaches the engine on the remote host.
 #[derive(Debug)]
-pub(super) enum Route {
+pub(in crate::connect) enum Route {
     /// sshd forwards the engine's Unix socket.
     Forward,
     /// Runs `docker system dial-stdio` on the remote host, for when sshd won't forward sockets.
@@ -43,7 +54,7 @@ pub(super) enum Route {
 
 /// One connector's use of the SSH connection to a host.
 #[derive(Clone, Debug)]
-pub(super) struct Ssh {
+pub(in crate::connect) struct Ssh {
     pub host: Arc<Host>,
     /// A node's identity is verified after login, so its connection is never replaced.
     is_node: bool,
@@ -148,7 +159,7 @@ impl Ssh {
 }
 
 /// Returns the stdout of the command that `start` starts.
-pub(super) async fn read_output(
+pub(in crate::connect) async fn read_output(
     start: impl Future<Output = Result<Process, SshError>>,
 ) -> Result<String, SshError> {
     let read = async {
@@ -156,7 +167,7 @@ pub(super) async fn read_output(
         process.stdin = None;
         Ok(tokio::join!(read_text(Some(&mut process.stdout)), read_text(process.stderr.as_mut())))
     };
-    let limit = super::read_timeout(COMMAND_TIMEOUT);
+    let limit = crate::connect::read_timeout(COMMAND_TIMEOUT);
     let (output, errors) = timeout(limit, read).await.unwrap_or_else(|_| {
         Err(ssh_error(format!("the command timed out after {}", format_duration_exact(limit))))
     })?;
@@ -196,7 +207,7 @@ async fn detect_route(master: &Master) -> Result<Route, SshError> {
     Err(engine_error(&master.target, &response, &errors.unwrap_or_default()))
 }
 
-pub(super) async fn ping_process(process: &mut Process) -> String {
+pub(in crate::connect) async fn ping_process(process: &mut Process) -> String {
     let Some(stdin) = &mut process.stdin else { return String::new() };
     ping(tokio::io::join(&mut process.stdout, stdin)).await
 }

@@ -2,7 +2,7 @@
 
 use std::{io, time::Instant};
 
-use super::SshTarget;
+use crate::connect::SshTarget;
 
 /// What an [`SshError`] means for the next attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,14 +23,14 @@ pub enum SshErrorKind {
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct SshError {
-    pub(super) message: String,
+    pub(in crate::connect) message: String,
     pub kind: SshErrorKind,
     /// When the failure happened. The same error is returned until another attempt is due.
     pub at: Instant,
 }
 
 impl SshError {
-    pub(super) fn new(kind: SshErrorKind, message: impl Into<String>) -> Self {
+    pub(in crate::connect) fn new(kind: SshErrorKind, message: impl Into<String>) -> Self {
         Self { message: message.into(), kind, at: Instant::now() }
     }
 
@@ -46,12 +46,12 @@ impl From<SshError> for io::Error {
     }
 }
 
-pub(super) fn ssh_error(message: impl Into<String>) -> SshError {
+pub(in crate::connect) fn ssh_error(message: impl Into<String>) -> SshError {
     SshError::new(SshErrorKind::Other, message)
 }
 
 /// Turns ssh's stderr into a one-line error with a hint.
-pub(super) fn error_from_stderr(
+pub(in crate::connect) fn error_from_stderr(
     stderr_lines: &[String],
     target: &SshTarget,
     login: &str,
@@ -92,7 +92,7 @@ pub(super) fn error_from_stderr(
 }
 
 /// Explains why `docker system dial-stdio` printed `stdout` and `stderr` instead of a response.
-pub(super) fn engine_error(target: &SshTarget, stdout: &str, stderr: &str) -> SshError {
+pub(in crate::connect) fn engine_error(target: &SshTarget, stdout: &str, stderr: &str) -> SshError {
     if !stdout.is_empty() {
         let text = stdout.trim().lines().next().unwrap_or_default();
         return ssh_error(format!(

@@ -4,7 +4,7 @@ use std::{process::Stdio, time::Duration};
 
 use tokio::process::Command;
 
-use super::{Endpoint, SshTarget};
+use crate::connect::{Endpoint, SshTarget};
 use crate::text::shell_quote;
 
 /// Evaluating the config can run `Match exec` commands and DNS lookups, which may hang.
@@ -17,7 +17,7 @@ const KEY_SETTINGS: [&str; 4] =
 
 /// The settings that a node inherits from the manager for one login.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct LoginOptions {
+pub(in crate::connect) struct LoginOptions {
     pub port: Option<u16>,
     /// The ssh options that select the user and the keys.
     identity: Vec<String>,
@@ -32,7 +32,7 @@ impl LoginOptions {
 
 /// The effective settings for one destination, as `ssh -G` prints them.
 #[derive(Debug)]
-pub(super) struct SshConfig(String);
+pub(in crate::connect) struct SshConfig(String);
 
 impl SshConfig {
     /// Evaluates the config without connecting. Returns `None` if that fails.

@@ -1,6 +1,6 @@
 //! One SSH connection: a ControlMaster, and the sessions and forwards that use it.
 //!
-//! A small helper process ([`super::ssh_holder`]) supervises the master. It stops the master and
+//! A small helper process ([`super::holder`]) supervises the master. It stops the master and
 //! removes its directory when skep exits, even if skep crashes or is killed.
 
 use std::{
@@ -17,15 +17,15 @@ use tokio::{
     sync::oneshot,
 };
 
-use super::{
+use crate::connect::{
     Process, SshError, SshErrorKind,
     endpoint::{DEFAULT_SOCKET, SshTarget},
     socket_dir::current_executable,
     ssh::Route,
-    ssh_attempts::Attempts,
-    ssh_error::{error_from_stderr, ssh_error},
-    ssh_holder::{CANCELED, CONTROL_SOCKET, HOLDER_SUBCOMMAND, START_FAILED, read_socket_dir},
-    ssh_login::lock,
+    ssh::attempts::Attempts,
+    ssh::error::{error_from_stderr, ssh_error},
+    ssh::holder::{CANCELED, CONTROL_SOCKET, HOLDER_SUBCOMMAND, START_FAILED, read_socket_dir},
+    ssh::login::lock,
 };
 use crate::{
     background,
@@ -55,7 +55,7 @@ const MULTIPLEX_OPTIONS: [&str; 10] = [
 
 /// Whether ssh may prompt the user. Prompts use the terminal, so the UI must release it first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum SshPrompts {
+pub(in crate::connect) enum SshPrompts {
     /// Prompt for passphrases, passwords and unknown host keys.
     Terminal,
     /// Fail instead of prompting.
@@ -64,7 +64,7 @@ pub(super) enum SshPrompts {
 
 /// A connection that has logged in. Dropping the value closes it.
 #[derive(Debug)]
-pub(super) struct Master {
+pub(in crate::connect) struct Master {
     pub target: SshTarget,
     /// The connection that carries this one.
     pub jump: Option<Arc<Self>>,

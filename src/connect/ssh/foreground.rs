@@ -10,7 +10,7 @@ use rustix::{
 };
 
 /// The controlling terminal. Dropping the value returns the terminal to skep.
-pub(super) struct Foreground {
+pub(in crate::connect) struct Foreground {
     terminal: File,
     settings: Termios,
     skep_group: Pid,

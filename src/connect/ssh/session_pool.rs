@@ -18,15 +18,15 @@ use hyper::{
 use hyper_util::rt::TokioIo;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
-use super::{SshError, Stream, ssh_error::ssh_error, ssh_master::Master};
 use crate::background;
+use crate::connect::{SshError, Stream, ssh::error::ssh_error, ssh::master::Master};
 
 /// Idle connections are given up before a proxy closes them. HAProxy's keep-alive is typically 10s.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(8);
 pub const MAX_IDLE_CONNECTIONS: usize = 4;
 
 #[derive(Debug)]
-pub(super) struct SessionPool {
+pub(in crate::connect) struct SessionPool {
     /// One permit for each session that is not open.
     free: Arc<Semaphore>,
     /// The lock makes callers wait in order.
@@ -42,7 +42,7 @@ pub struct EngineSession {
     ended: oneshot::Receiver<()>,
     pool: mpsc::Sender<(Self, Instant)>,
     /// The share of the budget that the current request holds.
-    pub(super) permit: Option<OwnedSemaphorePermit>,
+    pub(in crate::connect) permit: Option<OwnedSemaphorePermit>,
 }
 
 impl SessionPool {

@@ -6,11 +6,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{
+use crate::connect::{
     SshError, SshErrorKind, SshTarget,
-    ssh_attempts::Attempts,
-    ssh_config::{LoginOptions, SshConfig},
-    ssh_master::{Master, SshPrompts},
+    ssh::attempts::Attempts,
+    ssh::config::{LoginOptions, SshConfig},
+    ssh::master::{Master, SshPrompts},
 };
 use crate::{sort::SharedSort, text::shell_quote};
 
@@ -18,7 +18,7 @@ static HOSTS: LazyLock<Mutex<HashMap<Destination, Arc<Host>>>> = LazyLock::new(M
 
 /// A host and the way to log in to it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Destination {
+pub(in crate::connect) struct Destination {
     pub target: SshTarget,
     /// The manager to use as a jump host, or `None` to connect directly.
     pub jump: Option<SshTarget>,
@@ -27,7 +27,7 @@ pub(super) struct Destination {
 }
 
 #[derive(Debug)]
-pub(super) struct Host {
+pub(in crate::connect) struct Host {
     pub destination: Destination,
     /// Held during a login, so that concurrent callers share its result.
     turn: tokio::sync::Mutex<()>,
@@ -44,7 +44,7 @@ struct State {
     accepted: Option<LoginOptions>,
 }
 
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(in crate::connect) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

@@ -13,15 +13,15 @@ use tokio::{
     time::timeout,
 };
 
-use super::{
-    EngineSession, Process, SshError, SshErrorKind,
-    ssh::{HEARTBEAT, Route, ping_process, read_output},
-    ssh_error::ssh_error,
-    ssh_login::Host,
-    ssh_master::{Master, SshPrompts},
-    ssh_session_pool::SessionPool,
-};
 use crate::background;
+use crate::connect::{
+    EngineSession, Process, SshError, SshErrorKind,
+    ssh::error::ssh_error,
+    ssh::login::Host,
+    ssh::master::{Master, SshPrompts},
+    ssh::session_pool::SessionPool,
+    ssh::{HEARTBEAT, Route, ping_process, read_output},
+};
 
 /// The maximum number of further connections to one host.
 const MAX_EXTRA_LOGINS: usize = 8;
@@ -55,7 +55,7 @@ pub enum SessionUse {
 
 /// The division of one connection's sessions.
 #[derive(Debug)]
-pub(super) struct SessionBudget {
+pub(in crate::connect) struct SessionBudget {
     limit: usize,
     pool: SessionPool,
     /// One permit for each session outside the reserve.
@@ -108,13 +108,13 @@ type Admission = (SshSessions, Option<OwnedSemaphorePermit>);
 
 impl SshSessions {
     /// Returns `None` unless `master` reaches the engine through sessions.
-    pub(super) fn of(host: &Arc<Host>, master: &Arc<Master>) -> Option<Self> {
+    pub(in crate::connect) fn of(host: &Arc<Host>, master: &Arc<Master>) -> Option<Self> {
         let Route::Stdio(budget) = master.route.get()? else { return None };
         Some(Self { host: host.clone(), master: master.clone(), budget: budget.clone() })
     }
 
     /// Returns the number of sessions that streams can get without another login.
-    pub(super) fn free_streams(&self) -> usize {
+    pub(in crate::connect) fn free_streams(&self) -> usize {
         self.budget.streams.available_permits()
     }
 
@@ -129,7 +129,7 @@ impl SshSessions {
         Ok(session)
     }
 
-    pub(super) async fn shell(
+    pub(in crate::connect) async fn shell(
         &self,
         command: &str,
         usage: SessionUse,
@@ -140,7 +140,7 @@ impl SshSessions {
     }
 
     /// Opens an unpooled channel to the engine, with a heartbeat on its connection if there is room.
-    pub(super) async fn dial_for_upload(&self) -> Result<Process, SshError> {
+    pub(in crate::connect) async fn dial_for_upload(&self) -> Result<Process, SshError> {
         let (Self { master, budget, .. }, permit) = self.admit(SessionUse::Operation).await?;
         let session = budget.pool.reserve().await;
         let channel = master.dial_stdio()?.holding((session, permit));
@@ -238,7 +238,7 @@ impl SshSessions {
 }
 
 /// Returns how many sessions can be open at once, including `first`, and closes them all.
-pub(super) async fn count_sessions(master: &Master, first: Process) -> usize {
+pub(in crate::connect) async fn count_sessions(master: &Master, first: Process) -> usize {
     // `cat` echoes the ping. If the key forces `dial-stdio` instead, the engine responds.
     let open_session = |_| async {
         let mut session = master.shell("exec cat").ok()?;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::SshError;
+use crate::connect::SshError;
 
 /// By default, fail2ban bans an address after five rejections in ten minutes.
 const MAX_REJECTIONS: usize = 3;
@@ -15,7 +15,7 @@ const MAX_DELAY: Duration = Duration::from_secs(5);
 
 /// The recent failures of one host.
 #[derive(Debug, Default)]
-pub(super) struct Attempts {
+pub(in crate::connect) struct Attempts {
     /// When sshd rejected a connection. A successful login doesn't clear these.
     rejections: Vec<Instant>,
     /// The error of the last attempt, unless that attempt succeeded.

@@ -24,17 +24,17 @@ use tokio::{
     signal::unix::{SignalKind, signal},
 };
 
-use super::{socket_dir::create_private_dir, ssh_foreground::Foreground};
+use crate::connect::{socket_dir::create_private_dir, ssh::foreground::Foreground};
 
 /// The hidden subcommand that starts the helper: `hold-ssh [--terminal] -- SSH_ARGS...`. The helper
 /// creates the directory for the control socket. After the login, it prints that path and a NUL byte.
-pub(super) const HOLDER_SUBCOMMAND: &str = "hold-ssh";
+pub(in crate::connect) const HOLDER_SUBCOMMAND: &str = "hold-ssh";
 /// The name of the master's control socket in that directory.
-pub(super) const CONTROL_SOCKET: &str = "ctl";
+pub(in crate::connect) const CONTROL_SOCKET: &str = "ctl";
 /// The helper's exit code if it could not start ssh. Its stderr then has the reason.
-pub(super) const START_FAILED: u8 = 127;
+pub(in crate::connect) const START_FAILED: u8 = 127;
 /// The helper's exit code after a signal from the keyboard.
-pub(super) const CANCELED: u8 = 130;
+pub(in crate::connect) const CANCELED: u8 = 130;
 
 /// How long ssh has to exit after SIGTERM before it is killed.
 const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_millis(500);
@@ -56,7 +56,7 @@ pub fn run_ssh_holder(args: impl Iterator<Item = OsString>) -> Option<u8> {
 }
 
 /// Waits for the login, and returns the master's directory. Returns `None` if the helper exits first.
-pub(super) async fn read_socket_dir(stdout: ChildStdout) -> Option<PathBuf> {
+pub(in crate::connect) async fn read_socket_dir(stdout: ChildStdout) -> Option<PathBuf> {
     let mut path = Vec::new();
     BufReader::new(stdout).read_until(0, &mut path).await.ok()?;
     (path.pop() == Some(0)).then(|| OsString::from_vec(path).into())
