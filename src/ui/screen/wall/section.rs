@@ -286,18 +286,10 @@ fn draw_last_hour(cluster: &Cluster, label_width: u16, area: Rect, buf: &mut Buf
 /// Returns the latest change since `from`. That is the journal's `recorded` one, unless a service
 /// shows a later change that was made while skep was not connected.
 fn latest_change(store: &Store, recorded: Option<&Entry>, from: Timestamp) -> Option<LastChange> {
-    let after = recorded.map_or(from, |entry| entry.at);
-    let changed =
-        store.services().filter_map(|service| Some((service.spec_changed_at()?, service)));
-    let newest = changed.filter(|(at, _)| *at > after).max_by_key(|(at, _)| *at);
-    let was_missed = |(at, service): &(Timestamp, &Service)| {
-        let subject = Subject::Service(service.id.clone());
-        let recent = store.journal().iter().rev().take_while(|entry| entry.at >= from);
-        // The journal dates a change slightly differently than the service does.
-        let mut own = recent.filter(|entry| entry.subject == subject);
-        !own.any(|entry| entry.at.age(*at) < SAME_CHANGE_MARGIN)
-    };
-    let missed = newest.filter(was_missed).and_then(|(_, service)| last_change(store, service));
+    let after = recorded.map_or(from, |entry| entry.at.saturating_add(SAME_CHANGE_MARGIN));
+    let newest = store.services().max_by_key(|service| store.spec_changed_at(service));
+    let newer = newest.filter(|service| store.spec_changed_at(service) > Some(after));
+    let missed = newer.and_then(|service| last_change(store, service));
     missed.or_else(|| {
         let entry = recorded?;
         let description = entry.description().to_string();
