@@ -107,6 +107,14 @@ impl Connector {
         }
     }
 
+    /// Awaits `response`. If it is late because the SSH connection has died, that is closed.
+    pub async fn watching<T>(&self, response: impl Future<Output = T>) -> T {
+        match self.ssh() {
+            Some(ssh) => ssh.watching(response).await,
+            None => response.await,
+        }
+    }
+
     /// Returns true if the SSH connection is up, or if the endpoint doesn't use SSH.
     pub fn is_logged_in(&self) -> bool {
         self.ssh().is_none_or(|ssh| ssh.last_master().is_some_and(|master| master.is_alive()))

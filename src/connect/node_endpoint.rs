@@ -76,8 +76,9 @@ pub fn node_route(
     }
     let (template, login_of) = match (&config.ssh, manager) {
         (Some(template), _) => (template.clone(), None),
+        // The login inherits the manager's user and port, unless the node has an SSH config entry.
         (None, Endpoint::Ssh(target)) => {
-            (template_from_manager(target, node), Some(target.clone()))
+            (address_placeholder(node).to_owned(), Some(target.clone()))
         }
         (None, _) => (address_placeholder(node).to_owned(), None),
     };
@@ -92,13 +93,6 @@ pub fn node_route(
 
 fn is_ssh(endpoint: &Endpoint) -> bool {
     matches!(endpoint, Endpoint::Ssh(_))
-}
-
-/// Returns an SSH template that reuses the manager's user and port.
-fn template_from_manager(manager: &SshTarget, node: &NodeAddress) -> String {
-    let user = manager.user.as_ref().map(|user| format!("{user}@")).unwrap_or_default();
-    let port = manager.port.map(|port| format!(":{port}")).unwrap_or_default();
-    format!("{user}{}{port}", address_placeholder(node))
 }
 
 fn address_placeholder(node: &NodeAddress) -> &'static str {
@@ -150,18 +144,13 @@ mod tests {
     fn config_overrides_route_derived_from_manager() {
         let ssh = "ssh://root@m1:2222/x.sock";
         for (config, manager, endpoint, jump) in [
-            ("", ssh, "ssh://root@10.0.0.3:2222", true),
-            ("jump = false", ssh, "ssh://root@10.0.0.3:2222", false),
+            ("", ssh, "ssh://10.0.0.3", true),
+            ("jump = false", ssh, "ssh://10.0.0.3", false),
             ("", "unix:///d.sock", "ssh://10.0.0.3", false),
             ("jump = true", "unix:///d.sock", "ssh://10.0.0.3", false),
             ("ssh = \"ops@{hostname}.lan:22\"", ssh, "ssh://ops@node3.lan:22", false),
             ("ssh = \"ssh://ops@{id}\"\njump = true", ssh, "ssh://ops@abc1", true),
-            (
-                "socket = \"/run/{hostname}.sock\"",
-                ssh,
-                "ssh://root@10.0.0.3:2222/run/node3.sock",
-                true,
-            ),
+            ("socket = \"/run/{hostname}.sock\"", ssh, "ssh://10.0.0.3/run/node3.sock", true),
             ("[node3]\nssh = \"x/y.sock\"\nsocket = \"/z\"", ssh, "ssh://x/y.sock", false),
             ("ssh = \"a\"\n[node3]\nendpoint = \"tcp://n:2376\"", ssh, "tcp://n:2376", false),
             ("[abc1]\nendpoint = \"ssh://n\"\njump = true", ssh, "ssh://n", true),

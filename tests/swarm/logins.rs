@@ -1,6 +1,10 @@
 //! The daily loop over each kind of SSH login, against a second sshd with ordinary users.
 
-use std::{fs, os::unix::fs::PermissionsExt};
+use std::{
+    fs,
+    os::unix::fs::PermissionsExt,
+    process::{Command, Stdio},
+};
 
 use super::{
     lab::Lab,
@@ -61,7 +65,12 @@ impl<'a> Sshd<'a> {
     }
 
     fn drop_connections(&self) {
-        self.run("for p in $(pgrep -P $(cat pid)); do kill $(pgrep -P $p) $p; done 2>/dev/null");
+        self.signal_connections("TERM");
+    }
+
+    fn signal_connections(&self, signal: &str) {
+        let kill = format!("kill -{signal} $(pgrep -P $p) $p");
+        self.run(&format!("for p in $(pgrep -P $(cat pid)); do {kill}; done 2>/dev/null"));
     }
 }
 
@@ -166,6 +175,10 @@ fn password(lab: &Lab) {
     tui.keys(":containers node4\r");
     answer_prompt(&mut tui, "node4");
     tui.wait_for_line(LONG_TIMEOUT, &["chatty.1", "Up "]);
+    // This connection has no keepalives, so skep itself has to notice that it has died.
+    sshd.signal_connections("STOP");
+    tui.wait_for_text(LONG_TIMEOUT, "press C to log in");
+    sshd.signal_connections("CONT");
     tui.quit();
 
     let mut command =
@@ -195,10 +208,55 @@ fn jump_host(lab: &Lab) {
 
     // Without a terminal, a jump host that needs a password must not be sent an empty one.
     let bastion = Sshd::start(lab, 2, "");
-    let ssh = client(lab, &format!("ProxyJump ops@{}:2222", lab.address(2)));
-    let (code, text) = ssh.skep(&["-H", "ssh://prod", "check"]);
-    assert!(code == 3 && text.contains("Permission denied"), "{text}");
-    assert!(bastion.run("! grep Failed log"));
+    let hop = format!("ops@{}:2222", lab.address(2));
+    for proxy in [
+        format!("ProxyJump {hop}"),
+        format!("ProxyJump {hop},bastion"),
+        format!("ProxyCommand ssh -W %h:%p ssh://{hop}"),
+    ] {
+        let (code, text) = client(lab, &proxy).skep(&["-H", "ssh://prod", "check"]);
+        assert!(code == 3 && text.contains("Permission denied"), "{text}");
+        assert!(bastion.run("! grep Failed log"), "{proxy}");
+    }
+
+    // Nothing listens on this port behind the jump host.
+    let (_, text) = client(lab, "ProxyJump bastion").skep(&["-H", "ssh://prod:2", "check"]);
+    assert!(text.contains("Connection refused"), "{text}");
+}
+
+/// The bastion's prompt and the manager's approval both outlast the limits of an unattended login.
+fn slow_user(lab: &Lab) {
+    let approve = "AuthorizedKeysFile none\nAuthorizedKeysCommandUser root\n\
+                   AuthorizedKeysCommand /bin/sh -c 'mkdir %h/waited && sleep 9; cat %h/keys'";
+    let _manager = Sshd::start(lab, 1, approve);
+    let _bastion = Sshd::start(lab, 2, "");
+    let login = key_login(lab, "ops");
+    let ssh =
+        client(lab, &format!("{login}\nLogLevel QUIET\nProxyJump ops@{}:2222", lab.address(2)));
+    let mut command = ssh.open(&["-H", "ssh://prod", "service", "ls"]);
+    wait_for_prompt(&command, "prod");
+    std::thread::sleep(std::time::Duration::from_secs(11));
+    answer_prompt(&mut command, "prod");
+    assert_eq!(command.wait_for_exit(LONG_TIMEOUT), 0, "{}", command.screen());
+    assert!(command.screen().contains("chatty"), "{}", command.screen());
+}
+
+/// The user's own master stands in for a login that skep could not repeat.
+fn open_control_master(lab: &Lab) {
+    let sshd = Sshd::start(lab, 1, "");
+    let socket = sshd.dir.path().join("master");
+    let ssh = client(lab, &format!("{PASSWORD_LOGIN}\nControlPath {}", socket.display()));
+    let run = |args: &[&str]| {
+        let mut command = Command::new(ssh.path("ssh"));
+        command.args(args).arg("prod").stdout(Stdio::null()).stderr(Stdio::null());
+        command.status().unwrap().success()
+    };
+    let key = lab.path("key").display().to_string();
+    assert!(run(&["-fNM", "-oPubkeyAuthentication=yes", "-i", &key]));
+    let (code, text) = ssh.skep(&["-H", "ssh://prod", "service", "ls"]);
+    let is_still_open = run(&["-O", "exit"]);
+    assert!(code == 0 && text.contains("chatty"), "{text}");
+    assert!(is_still_open);
 }
 
 fn few_sessions(lab: &Lab) {
@@ -239,7 +297,9 @@ pub fn daily_loop_works_with_every_login(lab: &Lab) {
     create_logging_service(lab, "chatty", REPLICAS, script, &options);
     create_logging_service(lab, "idle", 0, "sleep 999", &[]);
     lab.wait_for_replicas("chatty", &REPLICAS.to_string());
-    for login in [password, passphrase, jump_host, few_sessions, sudo] {
+    for login in
+        [password, passphrase, jump_host, slow_user, open_control_master, few_sessions, sudo]
+    {
         login(lab);
     }
 }

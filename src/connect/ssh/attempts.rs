@@ -2,13 +2,16 @@
 
 use std::time::{Duration, Instant};
 
-use crate::connect::SshError;
+use crate::connect::{SshError, SshErrorKind};
 
-/// By default, fail2ban bans an address after five rejections in ten minutes.
+/// By default, fail2ban bans an address after five rejections in ten minutes. OpenSSH 9.8 adds a
+/// penalty of 5 seconds for each, and refuses connections once more than 15 have accumulated.
 const MAX_REJECTIONS: usize = 3;
 const REJECTION_WINDOW: Duration = Duration::from_secs(600);
 /// The pause after a single rejection, which a host that is still booting may cause.
 const FIRST_REJECTION_DELAY: Duration = Duration::from_secs(15);
+/// The pause after a login that may have sent a request for approval to the user's phone.
+const APPROVAL_DELAY: Duration = Duration::from_secs(60);
 /// The pauses after other failures stay below those of a session, so they don't delay a failover.
 const MIN_DELAY: Duration = Duration::from_millis(125);
 const MAX_DELAY: Duration = Duration::from_secs(5);
@@ -48,6 +51,7 @@ impl Attempts {
         let Some(failure) = &self.failure else { return Ok(()) };
         let delay = match self.rejections.len() {
             _ if !failure.needs_prompt() => self.delay,
+            _ if failure.kind == SshErrorKind::Waiting => APPROVAL_DELAY,
             _ if !self.may_connect(now) => Duration::MAX,
             0 | 1 => FIRST_REJECTION_DELAY,
             // Spreading the attempts lets an unattended skep recover sooner than a burst would.
@@ -60,7 +64,6 @@ impl Attempts {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::connect::SshErrorKind;
 
     /// Returns the seconds within an hour at which a caller that never gives up may connect.
     fn connections(kind: SshErrorKind, logins_per_attempt: usize) -> Vec<u64> {

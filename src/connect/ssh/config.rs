@@ -1,11 +1,10 @@
 //! Reads settings from the user's SSH configuration.
 
-use std::{process::Stdio, time::Duration};
+use std::{path::Path, process::Stdio, time::Duration};
 
 use tokio::process::Command;
 
-use crate::connect::{Endpoint, SshTarget};
-use crate::text::shell_quote;
+use crate::connect::SshTarget;
 
 /// Evaluating the config can run `Match exec` commands and DNS lookups, which may hang.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -24,6 +23,12 @@ pub(in crate::connect) struct LoginOptions {
 }
 
 impl LoginOptions {
+    /// Returns the user and the port in the URL of `manager`, for when the config can't be read.
+    pub fn from_url(manager: &SshTarget) -> Self {
+        let identity = manager.user.iter().flat_map(|user| ["-l".to_owned(), user.clone()]);
+        Self { port: manager.port, identity: identity.collect() }
+    }
+
     pub fn args(&self) -> Vec<String> {
         let port = self.port.iter().flat_map(|port| ["-p".to_owned(), port.to_string()]);
         port.chain(self.identity.clone()).collect()
@@ -59,14 +64,14 @@ impl SshConfig {
     /// The fallbacks are needed because a `Host` entry that repeats the defaults can't be detected.
     pub async fn node_logins(&self, node: &SshTarget, manager: &SshTarget) -> Vec<LoginOptions> {
         let unlisted = SshTarget { host: UNLISTED_HOST.into(), ..node.clone() };
-        let (Some(manager), Some(defaults)) =
+        let (Some(inherited), Some(defaults)) =
             tokio::join!(Self::read(manager), Self::read(&unlisted))
         else {
-            return vec![LoginOptions::default()];
+            return vec![LoginOptions::from_url(manager)];
         };
-        let identity = self.options_from(&manager, &defaults);
-        let inherits_port = self.port() == defaults.port() && self.port() != manager.port();
-        let port = manager.port().filter(|_| inherits_port);
+        let identity = self.options_from(&inherited, &defaults);
+        let inherits_port = self.port() == defaults.port() && self.port() != inherited.port();
+        let port = inherited.port().filter(|_| inherits_port);
         let mut logins = vec![
             LoginOptions { port, identity: identity.clone() },
             LoginOptions { port: None, identity },
@@ -76,14 +81,14 @@ impl SshConfig {
         logins
     }
 
-    /// Returns the option that replaces a `ProxyJump` to a single host with one that never prompts.
-    ///
-    /// A jump doesn't inherit `BatchMode`. Without a terminal, it would try three empty passwords.
-    pub fn jump_without_prompts(&self) -> Option<String> {
-        let jump: Endpoint = format!("ssh://{}", self.values("proxyjump").first()?).parse().ok()?;
-        let args = jump.ssh_target()?.ssh_args();
-        let args = Vec::from_iter(args.iter().map(|arg| shell_quote(arg))).join(" ");
-        Some(format!("ProxyCommand=ssh -o BatchMode=yes -W '[%h]:%p' {args}"))
+    /// Returns the socket on which the user's own ControlMaster would listen.
+    pub fn control_path(&self) -> Option<&Path> {
+        self.values("controlpath").into_iter().map(Path::new).find(|path| path.exists())
+    }
+
+    /// Returns false if the user has turned off logins with a key.
+    pub fn uses_keys(&self) -> bool {
+        !matches!(self.values("pubkeyauthentication")[..], ["no" | "false"])
     }
 
     fn port(&self) -> Option<u16> {

@@ -2,7 +2,7 @@
 
 use std::{io, time::Instant};
 
-use crate::connect::SshTarget;
+use crate::{connect::SshTarget, text::shell_quote};
 
 /// What an [`SshError`] means for the next attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -10,6 +10,8 @@ pub enum SshErrorKind {
     /// sshd rejected the user or the keys.
     Denied,
     UnknownHostKey,
+    /// The server held the login until it timed out, as it does while it waits for an approval.
+    Waiting,
     /// sshd dropped the connection because of too many concurrent logins.
     Throttled,
     /// The user pressed Ctrl-c at a prompt.
@@ -36,7 +38,8 @@ impl SshError {
 
     /// Returns true if an interactive login might succeed.
     pub fn needs_prompt(&self) -> bool {
-        matches!(self.kind, SshErrorKind::Denied | SshErrorKind::UnknownHostKey)
+        use SshErrorKind::{Denied, UnknownHostKey, Waiting};
+        matches!(self.kind, Denied | UnknownHostKey | Waiting)
     }
 }
 
@@ -50,19 +53,41 @@ pub(in crate::connect) fn ssh_error(message: impl Into<String>) -> SshError {
     SshError::new(SshErrorKind::Other, message)
 }
 
+/// What an error can suggest to the user.
+#[derive(Debug)]
+pub(in crate::connect) struct LoginAdvice {
+    /// A command with which the user can try the same login.
+    pub command: String,
+    /// False if the login is known not to use a key from the agent.
+    pub may_lack_key: bool,
+}
+
+/// Returns true if a line of ssh's output asks the user to open a URL or to touch a security key.
+pub(in crate::connect) fn is_request_to_user(line: &str) -> bool {
+    line.contains("https://") || line.starts_with("Confirm user presence")
+}
+
+/// Returns the error for a login that the server has held until it timed out.
+pub(in crate::connect) fn waiting_error(advice: &LoginAdvice) -> SshError {
+    let message = format!(
+        "the login timed out, and may be waiting for an approval. Try '{}'",
+        advice.command
+    );
+    SshError::new(SshErrorKind::Waiting, message)
+}
+
 /// Turns ssh's stderr into a one-line error with a hint.
 pub(in crate::connect) fn error_from_stderr(
     stderr_lines: &[String],
     target: &SshTarget,
-    login: &str,
+    advice: &LoginAdvice,
 ) -> SshError {
-    let has = |needle: &str| stderr_lines.iter().any(|w| w.contains(needle));
-    let find = |needle: &str| {
-        stderr_lines.iter().find(|w| w.contains(needle)).map(|w| w.trim().to_owned())
-    };
+    let login = &advice.command;
+    let lines = || stderr_lines.iter().map(|line| line.trim()).filter(|line| !line.is_empty());
+    let find = |needle: &str| lines().find(|line| line.contains(needle));
+    let has = |needle: &str| find(needle).is_some();
     if has("REMOTE HOST IDENTIFICATION HAS CHANGED") {
-        let fix =
-            find("ssh-keygen -f").unwrap_or_else(|| format!("ssh-keygen -R '{}'", target.host));
+        let fix = host_key_removal(stderr_lines, target);
         return ssh_error(format!(
             "the host key HAS CHANGED. Someone may be intercepting the connection. If you expected this, run {fix}, then {login}"
         ));
@@ -77,18 +102,62 @@ pub(in crate::connect) fn error_from_stderr(
         return SshError::new(SshErrorKind::UnknownHostKey, message);
     }
     if let Some(reason) = find("Permission denied (").or_else(|| find("authentication failures")) {
-        let hint = format!("load the key with ssh-add, or try '{login}'");
+        // The parentheses list the methods that the server accepts.
+        let accepts_keys = reason.contains("publickey") || !reason.contains("Permission denied (");
+        let hint = if advice.may_lack_key && accepts_keys {
+            format!("load the key with ssh-add, or try '{login}'")
+        } else {
+            format!("try '{login}'")
+        };
         let message = format!("{}: {hint}", reason.trim_end_matches('.'));
         return SshError::new(SshErrorKind::Denied, message);
     }
-    // The last line holds the error. Earlier lines only report progress.
-    match stderr_lines.iter().rev().map(|w| w.trim()).find(|w| !w.is_empty()) {
+    // A host that is down times out before it has sent its version.
+    let is_timeout =
+        |line: &str| line.starts_with("Connection to ") && line.ends_with(" timed out");
+    let has_server_responded = !has("during banner exchange") || lines().any(is_request_to_user);
+    if lines().any(is_timeout) && has_server_responded {
+        return waiting_error(advice);
+    }
+    if let Some((_, cause)) =
+        find("open failed: ").and_then(|line| line.split_once("open failed: "))
+    {
+        return ssh_error(format!("the jump host can't connect to {}: {cause}", target.host));
+    }
+    // The last line holds the error, and earlier lines only report progress. Behind a jump host,
+    // every failure ends with the same lines, so the cause comes before those.
+    let is_proxied = has("UNKNOWN port 65535");
+    let is_generic = |line: &&str| {
+        is_proxied
+            && (line.contains("UNKNOWN port") || line.contains("kex_exchange_identification"))
+    };
+    match lines().rfind(|line| !is_generic(line)) {
         Some(line) if line.contains("kex_exchange_identification") => {
             SshError::new(SshErrorKind::Throttled, line)
         }
         Some(line) => ssh_error(line),
+        None if is_proxied => ssh_error(format!(
+            "the jump host or {} closed the connection. Try '{login}'",
+            target.host
+        )),
         None => ssh_error(format!("ssh exited without output. Try '{login}'")),
     }
+}
+
+/// Returns the command that removes a changed host key. ssh looks a key up by the real host name,
+/// the port and `HostKeyAlias`, so the entry can differ from the name that the user typed.
+fn host_key_removal(stderr_lines: &[String], target: &SshTarget) -> String {
+    let entry = stderr_lines.iter().find_map(|line| {
+        let (_, rest) = line.split_once("ost key for ")?;
+        Some(rest.split_once(" has changed")?.0)
+    });
+    // "Offending ED25519 key in /home/ops/.ssh/known_hosts:3"
+    let file = stderr_lines.iter().find_map(|line| {
+        let (_, location) = line.strip_prefix("Offending ")?.split_once(" key in ")?;
+        Some(location.rsplit_once(':')?.0)
+    });
+    let file = file.map(|file| format!(" -f {}", shell_quote(file))).unwrap_or_default();
+    format!("ssh-keygen{file} -R {}", shell_quote(entry.unwrap_or(&target.host)))
 }
 
 /// Explains why `docker system dial-stdio` printed `stdout` and `stderr` instead of a response.
@@ -115,4 +184,47 @@ pub(in crate::connect) fn engine_error(target: &SshTarget, stdout: &str, stderr:
         false => lines.join("; "),
     };
     ssh_error(format!("logged in, but the engine did not respond: {reason}. {hint}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::connect::Endpoint;
+
+    fn error(stderr: &str) -> SshError {
+        let Ok(Endpoint::Ssh(target)) = "ssh://prod".parse() else { panic!() };
+        let advice = LoginAdvice { command: "ssh prod".into(), may_lack_key: true };
+        error_from_stderr(&Vec::from_iter(stderr.lines().map(str::to_owned)), &target, &advice)
+    }
+
+    #[test]
+    fn only_a_timeout_after_the_server_has_responded_needs_the_user() {
+        let timeout = "Connection to 10.0.0.1 port 22 timed out";
+        let early = format!("Connection timed out during banner exchange\n{timeout}");
+        assert_eq!(error(timeout).kind, SshErrorKind::Waiting);
+        assert_eq!(error(&format!("Visit https://a.invalid\n{early}")).kind, SshErrorKind::Waiting);
+        assert_eq!(error(&early).kind, SshErrorKind::Other);
+        let down = "ssh: connect to host prod port 22: Connection timed out";
+        assert_eq!(error(down).kind, SshErrorKind::Other);
+    }
+
+    #[test]
+    fn failure_of_a_jump_host_is_named_instead_of_the_closed_pipe() {
+        let cause = "ssh: connect to host bastion port 22: No route to host";
+        let closed = "kex_exchange_identification: Connection closed by remote host\n\
+                      Connection closed by UNKNOWN port 65535";
+        assert_eq!(error(&format!("{cause}\n{closed}")).to_string(), cause);
+    }
+
+    #[test]
+    fn changed_host_key_is_removed_under_the_name_that_ssh_looked_up() {
+        let stderr = "@ WARNING: REMOTE HOST IDENTIFICATION HAS CHANGED! @\n\
+                      Offending ED25519 key in /home/ops/known:3\n\
+                      Host key for [10.0.0.1]:2222 has changed and you have requested strict checking.";
+        let message = error(stderr).to_string();
+        assert!(
+            message.contains("ssh-keygen -f /home/ops/known -R '[10.0.0.1]:2222'"),
+            "{message}"
+        );
+    }
 }

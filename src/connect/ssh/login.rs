@@ -6,13 +6,18 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::connect::{
-    SshError, SshErrorKind, SshTarget,
-    ssh::attempts::Attempts,
-    ssh::config::{LoginOptions, SshConfig},
-    ssh::master::{Master, SshPrompts},
+use super::{
+    attempts::Attempts,
+    borrowed,
+    config::{LoginOptions, SshConfig},
+    error::LoginAdvice,
+    master::{Master, SshOutput, SshPrompts},
 };
-use crate::{sort::SharedSort, text::shell_quote};
+use crate::{
+    connect::{SshError, SshErrorKind, SshTarget},
+    sort::SharedSort,
+    text::shell_quote,
+};
 
 static HOSTS: LazyLock<Mutex<HashMap<Destination, Arc<Host>>>> = LazyLock::new(Mutex::default);
 
@@ -42,6 +47,11 @@ struct State {
     attempts: Attempts,
     /// The options of the last successful login, which are tried first.
     accepted: Option<LoginOptions>,
+    /// The options of the last login that needed the user. A login with prompts starts with them,
+    /// because it has no short timeout for a port that a firewall drops.
+    prompting: Option<LoginOptions>,
+    /// The output of the unattended attempt that is in progress.
+    attempt_output: Option<Arc<SshOutput>>,
 }
 
 pub(in crate::connect) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -64,9 +74,11 @@ impl Host {
         lock(&self.state).master.upgrade().filter(|master| master.is_alive())
     }
 
-    /// Returns true if the last login failed, and an interactive login might succeed.
+    /// Returns true if the last login has failed or is held up, and an interactive login might succeed.
     pub fn needs_prompt(&self) -> bool {
-        lock(&self.state).attempts.failure.as_ref().is_some_and(SshError::needs_prompt)
+        let state = lock(&self.state);
+        state.attempts.failure.as_ref().is_some_and(SshError::needs_prompt)
+            || state.attempt_output.as_ref().is_some_and(|output| output.has_request_to_user())
     }
 
     /// Returns the shared connection, after logging in through `jump` if necessary.
@@ -86,7 +98,17 @@ impl Host {
             return Ok(master);
         }
         check_backoff()?;
-        let result = self.log_in(jump, prompts).await.map(Arc::new);
+        let config = SshConfig::read(&self.destination.target).await;
+        // Behind the manager, a private address can be another machine than in the user's config.
+        let borrowed = match (&config, &jump) {
+            (Some(config), None) => self.borrow_master(config).await,
+            _ => None,
+        };
+        let result = match borrowed {
+            Some(master) => Ok(master),
+            None => self.log_in_with(config, jump, prompts).await,
+        };
+        let result = result.map(Arc::new);
         let mut state = lock(&self.state);
         if !result.as_ref().is_err_and(|error| error.kind == SshErrorKind::Canceled) {
             state.attempts.finish(result.as_ref().err());
@@ -100,28 +122,50 @@ impl Host {
         Ok(master)
     }
 
+    /// Returns the user's own ControlMaster for the host, if it is open and responds.
+    async fn borrow_master(&self, config: &SshConfig) -> Option<Master> {
+        let target = &self.destination.target;
+        let control = config.control_path()?;
+        if !borrowed::is_usable(control, target).await {
+            return None;
+        }
+        Master::borrow(target, control).await
+    }
+
     /// Opens a new connection, with the first of the host's login options that works.
     pub async fn log_in(
         &self,
         jump: Option<Arc<Master>>,
         prompts: SshPrompts,
     ) -> Result<Master, SshError> {
+        let config = SshConfig::read(&self.destination.target).await;
+        self.log_in_with(config, jump, prompts).await
+    }
+
+    async fn log_in_with(
+        &self,
+        config: Option<SshConfig>,
+        jump: Option<Arc<Master>>,
+        prompts: SshPrompts,
+    ) -> Result<Master, SshError> {
         let Destination { target, login_of, .. } = &self.destination;
-        let config = SshConfig::read(target).await;
         let host_key_checking = match prompts {
             _ if config.as_ref().is_some_and(SshConfig::accepts_new_host_keys) => "accept-new",
             SshPrompts::Terminal => "ask",
             SshPrompts::Never => "yes",
         };
         let is_unasked = prompts == SshPrompts::Never;
-        let proxy =
-            config.as_ref().filter(|_| is_unasked).and_then(SshConfig::jump_without_prompts);
-        let mut candidates = match config.zip(login_of.as_ref()) {
-            Some((config, manager)) => config.node_logins(target, manager).await,
-            None => vec![LoginOptions::default()],
+        let has_needed_prompt = lock(&self.state).prompted_master.is_some();
+        let may_lack_key = !has_needed_prompt && config.as_ref().is_none_or(SshConfig::uses_keys);
+        let mut candidates = match (config, login_of) {
+            (Some(config), Some(manager)) => config.node_logins(target, manager).await,
+            (None, Some(manager)) => vec![LoginOptions::from_url(manager)],
+            (_, None) => vec![LoginOptions::default()],
         };
         let accepted = lock(&self.state).accepted.clone();
-        candidates.shared_sort_by_key(|options| Some(options) != accepted.as_ref());
+        let prompting = lock(&self.state).prompting.clone().filter(|_| !is_unasked);
+        let preferred = accepted.clone().or(prompting);
+        candidates.shared_sort_by_key(|options| Some(options) != preferred.as_ref());
         let is_first_attempt = accepted.is_none() && lock(&self.state).attempts.failure.is_none();
         let (mut errors, mut failed_ports) = (Vec::new(), HashSet::new());
         for options in candidates {
@@ -129,14 +173,21 @@ impl Host {
             if is_limited || failed_ports.contains(&options.port) {
                 continue;
             }
-            // A firewall may drop the inherited port, which must not hold up the node's own port.
-            let timeout = if options.port.is_some() && is_first_attempt { 2 } else { 10 };
             let mut args = options.args();
-            let command = self.destination.login_command(&args);
-            args.extend(["-o".into(), format!("ConnectTimeout={timeout}")]);
+            let advice =
+                LoginAdvice { command: self.destination.login_command(&args), may_lack_key };
             args.extend(["-o".into(), format!("StrictHostKeyChecking={host_key_checking}")]);
-            args.extend(proxy.iter().flat_map(|proxy| ["-o".into(), proxy.clone()]));
-            let error = match Master::start(target, jump.clone(), prompts, &args, &command).await {
+            let output = Arc::<SshOutput>::default();
+            // The timeout keeps running while a jump host prompts, so a user's login has none.
+            if is_unasked {
+                // A firewall may drop the inherited port, which must not hold up the node's own port.
+                let timeout = if options.port.is_some() && is_first_attempt { 2 } else { 10 };
+                args.extend(["-o".into(), format!("ConnectTimeout={timeout}")]);
+                lock(&self.state).attempt_output = Some(Arc::clone(&output));
+            }
+            let result = Master::start(target, jump.clone(), prompts, &args, &advice, output).await;
+            lock(&self.state).attempt_output = None;
+            let error = match result {
                 Ok(master) => {
                     lock(&self.state).accepted = Some(options);
                     return Ok(master);
@@ -144,7 +195,10 @@ impl Host {
                 Err(error) if error.kind == SshErrorKind::Canceled => return Err(error),
                 Err(error) => error,
             };
-            if is_unasked && error.needs_prompt() {
+            if error.needs_prompt() && !errors.iter().any(SshError::needs_prompt) {
+                lock(&self.state).prompting = Some(options.clone());
+            }
+            if is_unasked && error.needs_prompt() && error.kind != SshErrorKind::Waiting {
                 lock(&self.state).attempts.record_rejection(error.at);
             }
             // Another user or key helps only if sshd has rejected this one.

@@ -1,6 +1,8 @@
 //! Reaches an engine and its host through the system's `ssh`.
 
+mod askpass;
 mod attempts;
+mod borrowed;
 mod config;
 pub(super) mod error;
 mod foreground;
@@ -36,6 +38,8 @@ use crate::{background, text::format_duration_exact};
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for a remote command.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(6);
+/// A response that takes longer is a reason to check the connection.
+const LATE_RESPONSE: Duration = Duration::from_secs(2);
 /// Maximum number of bytes read from each output stream of a remote command.
 const MAX_OUTPUT_BYTES: u64 = 64 << 10;
 /// Limits concurrent remote commands. Each costs one local process and several remote ones.
@@ -154,7 +158,22 @@ impl Ssh {
         // A slow login must not hold a permit.
         self.master().await?;
         let _turn = COMMAND_PERMITS.acquire().await;
-        read_output(self.shell(command, SessionUse::Request)).await
+        self.watching(read_output(self.shell(command, SessionUse::Request))).await
+    }
+
+    /// Awaits `response`. If it is late, checks whether the connection has died.
+    pub async fn watching<T>(&self, response: impl Future<Output = T>) -> T {
+        let check = async {
+            tokio::time::sleep(LATE_RESPONSE).await;
+            if let Some(master) = self.last_master() {
+                background::spawn(master.close_if_dead());
+            }
+            std::future::pending().await
+        };
+        tokio::select! {
+            response = response => response,
+            never = check => never,
+        }
     }
 }
 

@@ -1,0 +1,37 @@
+//! Uses a ControlMaster that the user has opened, for example with a one-time code.
+//!
+//! skep never closes that master. The holder process only links to its socket, and cancels skep's
+//! forward when skep exits.
+
+use std::{io, path::Path, process::Stdio, time::Duration};
+
+use tokio::{net::UnixStream, process::Command, time::timeout};
+
+use super::master::{forward_request, multiplexed_ssh};
+use crate::connect::SshTarget;
+
+/// How long the master has to run a command. After a change of network, it can hang for hours.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
+const CANCEL_TIMEOUT: Duration = Duration::from_secs(2);
+/// The exit code of ssh for its own errors.
+const SSH_FAILED: i32 = 255;
+
+/// Returns true if the master on the socket `control` can open a session on `target`.
+pub(super) async fn is_usable(control: &Path, target: &SshTarget) -> bool {
+    let mut ssh = multiplexed_ssh(control, target);
+    ssh.arg("true").stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    let status = timeout(CHECK_TIMEOUT, ssh.kill_on_drop(true).status()).await;
+    matches!(status, Ok(Ok(status)) if status.code() != Some(SSH_FAILED))
+}
+
+/// Waits until the master on the socket `control` exits. Meanwhile, `ControlPersist` doesn't expire.
+pub(super) async fn wait_for_exit(control: &Path) -> io::Result<()> {
+    let mut master = UnixStream::connect(control).await?;
+    tokio::io::copy(&mut master, &mut tokio::io::sink()).await.map(drop)
+}
+
+/// Cancels the forward of the `remote` socket that skep may have requested for `dir`.
+pub(super) async fn cancel_forward(dir: &Path, remote: &str) {
+    let mut request: Command = forward_request("cancel", dir, remote);
+    let _ = timeout(CANCEL_TIMEOUT, request.kill_on_drop(true).status()).await;
+}
