@@ -18,7 +18,7 @@ pub mod widget;
 
 pub use app::{
     App, Appearance, AvailableCluster, Effect, Msg, OpenCluster, StartupOptions, cluster::Cluster,
-    draw::draw, message::PluginRun, message::ShellExit, model::Model,
+    copying::CopyOutcome, draw::draw, message::PluginRun, message::ShellExit, model::Model,
     startup_options::Customization,
 };
 pub use customize::customize;

@@ -67,3 +67,21 @@ fn copy_goes_to_tmux_or_names_the_setting_that_it_needs() {
     tui.keys("cn");
     tui.wait_for_text(LONG_TIMEOUT, "set-clipboard");
 }
+
+#[test]
+fn copy_uses_the_desktops_clipboard_unless_skep_runs_over_ssh() {
+    let dir = tempfile::tempdir().unwrap();
+    let xclip = dir.path().join("xclip");
+    let clipboard = dir.path().join("xclip.text");
+    fs::write(&xclip, "#!/bin/sh\n/bin/cat >\"$0.text\"\n").unwrap();
+    fs::set_permissions(&xclip, fs::Permissions::from_mode(0o755)).unwrap();
+    for (ssh_tty, message) in [("/dev/pts/1", "Asked the terminal"), ("", "Copied shop_web")] {
+        let path = dir.path().to_str().unwrap();
+        let mut tui = start(&[("DISPLAY", ":77"), ("SSH_TTY", ssh_tty), ("PATH", path)]);
+        tui.select_service("shop_web");
+        tui.keys("cn");
+        tui.wait_for_text(LONG_TIMEOUT, message);
+        let expected = ssh_tty.is_empty().then_some("shop_web");
+        assert_eq!(fs::read_to_string(&clipboard).ok().as_deref(), expected);
+    }
+}

@@ -125,7 +125,11 @@ impl Driver {
             }
             _ => None,
         });
+        let has_copied = effects.iter().any(|effect| matches!(effect, Effect::Copy(_)));
         self.effects.extend(effects);
+        if has_copied {
+            self.update(Msg::Copied(skep::ui::CopyOutcome::Copied));
+        }
         if let Some((cluster, token)) = lookup {
             self.send_to(
                 cluster,

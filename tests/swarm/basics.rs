@@ -31,7 +31,7 @@ pub fn shows_nodes_and_services(lab: &Lab) {
         tui.keys("\x1b");
         // The name is copied to the terminal's clipboard with OSC 52.
         tui.keys("cn");
-        tui.wait_for_text(SHORT_TIMEOUT, "Copied web");
+        tui.wait_for_text(SHORT_TIMEOUT, "Asked the terminal to copy web");
         let copy_sequence = b"\x1b]52;c;d2Vi";
         // The escape sequence may arrive after the frame that shows the toast.
         tui.wait_until(SHORT_TIMEOUT, "the name is sent to the clipboard", |_| {

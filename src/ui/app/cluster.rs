@@ -110,6 +110,7 @@ pub struct Cluster {
     /// skep's own performance metrics.
     pub(in crate::ui) performance: Option<Performance>,
     pub(in crate::ui) toasts: Toasts,
+    pub(super) pending_copy: Option<super::copying::PendingCopy>,
     pub(in crate::ui) requests: Vec<Request>,
     pub(in crate::ui) effects: Vec<Effect>,
     next_token: u64,
@@ -147,6 +148,7 @@ impl Cluster {
             others: OtherClusters::default(),
             performance: None,
             toasts: Toasts::default(),
+            pending_copy: None,
             requests: Vec::new(),
             effects: Vec::new(),
             next_token: 1,

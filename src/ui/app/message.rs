@@ -36,10 +36,8 @@ pub enum Msg {
     Edited(ClusterNo, EditResult),
     /// The status of a file write that the user requested.
     File(FileEvent),
-    /// Text has been sent to the clipboard. The warning explains why it may not have arrived.
-    Copied {
-        warning: Option<&'static str>,
-    },
+    /// Text has been sent to the clipboard.
+    Copied(super::copying::CopyOutcome),
     /// ssh has returned the terminal, whether or not it has logged in.
     LoginFinished,
     /// The periodic timer fired.

@@ -3,6 +3,7 @@
 
 pub(in crate::ui) mod cluster;
 pub(in crate::ui) mod containers;
+pub(in crate::ui) mod copying;
 mod demo_history;
 pub(in crate::ui) mod draw;
 mod investigations;
@@ -223,8 +224,7 @@ impl App {
                     format!("Still writing {}. The disk is not responding.", path.display());
                 self.clusters[self.current].show_toast(message);
             }
-            Msg::Copied { warning: None } => {}
-            Msg::Copied { warning: Some(text) } => self.clusters[self.current].show_toast(text),
+            Msg::Copied(outcome) => self.clusters[self.current].report_copy(outcome),
             Msg::LoginFinished => {
                 for cluster in &mut self.clusters {
                     cluster.model.storage.expire();

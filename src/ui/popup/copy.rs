@@ -10,7 +10,6 @@ use ratatui::{
 use crate::{
     config::Slot,
     ui::{
-        app::Effect,
         chrome::popup,
         popup::behavior::{PopupBehavior, Reaction, draw_lines, title},
         screen::screen_state::ScreenState,
@@ -33,8 +32,7 @@ impl PopupBehavior for CopyMenu {
             _ => return Reaction::Cancel,
         };
         Reaction::close_and(move |host| {
-            host.cluster_mut().show_toast(format!("Copied {chosen}"));
-            host.cluster_mut().effects.push(Effect::Copy(chosen));
+            host.cluster_mut().copy(chosen.clone(), chosen, "");
         })
     }
 

@@ -28,7 +28,7 @@ use crate::{
         draw,
         input::actions::ActionKind,
         terminal::{
-            clipboard::copy_in_multiplexer,
+            clipboard::{copy_with_programs, is_safe_for_terminal},
             foreground::ForegroundProgram,
             handover::TerminalHandover,
             keyboard::Keyboard,
@@ -354,9 +354,10 @@ pub async fn run(
                         .map_or_else(ExitReason::WriteFailed, |()| ExitReason::Quit));
                 }
                 Effect::Copy(text) => {
-                    screen.copy(&text)?;
-                    programs
-                        .spawn(async { Msg::Copied { warning: copy_in_multiplexer(text).await } });
+                    if is_safe_for_terminal(&text) {
+                        screen.copy(&text)?;
+                    }
+                    programs.spawn(async { Msg::Copied(copy_with_programs(text).await) });
                 }
                 Effect::Bell => screen.ring_bell()?,
                 Effect::Redraw => {

@@ -10,7 +10,7 @@ use crate::{
     config::Slot,
     session::{Command, Token},
     ui::{
-        app::{Effect, cluster::Cluster, workspace::Workspace},
+        app::{cluster::Cluster, workspace::Workspace},
         popup::{ArgumentForm, Popup, Reaction},
         widget::{diff, text},
     },
@@ -44,10 +44,9 @@ impl ExportPage {
     pub(in crate::ui) fn copy(&self, reveal: bool) -> Reaction {
         let Content::File { texts, .. } = &self.content else { return Reaction::Stay };
         let text = texts[usize::from(reveal)].clone();
-        let note = if text == texts[1] { "" } else { " Sensitive values are masked." };
+        let note = if text == texts[1] { "" } else { "Sensitive values are masked." };
         Reaction::stay_and(move |host| {
-            host.cluster_mut().show_toast(format!("Copied the Compose file.{note}"));
-            host.cluster_mut().effects.push(Effect::Copy(text));
+            host.cluster_mut().copy(text, "the Compose file".into(), note);
         })
     }
 

@@ -17,7 +17,7 @@ use crate::{
     session::Token,
     triage::reach::ReachReport,
     ui::{
-        app::{Effect, cluster::Cluster},
+        app::cluster::Cluster,
         chrome::{clear, draw_border},
         input::{
             actions::{ACTIONS, Action, ActionKind, KeyContext, Requirement},
@@ -210,9 +210,11 @@ impl PopupBehavior for Page {
                 if let Some(drift) = self.drift(cluster).filter(|_| act == ActionKind::CopyPage) {
                     let text = DriftOverride::new(drift, cluster.model.store(), false).text;
                     return Reaction::stay_and(move |host| {
-                        host.cluster_mut()
-                            .show_toast("Copied the drift, with sensitive values masked.");
-                        host.cluster_mut().effects.push(Effect::Copy(text));
+                        host.cluster_mut().copy(
+                            text,
+                            "the drift".into(),
+                            "Sensitive values are masked.",
+                        );
                     });
                 }
                 return match &self.kind {

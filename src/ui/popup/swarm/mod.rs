@@ -16,7 +16,7 @@ use crate::{
     cluster::{JoinRole, SwarmSettings},
     config::Slot,
     ui::{
-        app::{Effect, cluster::Cluster},
+        app::cluster::Cluster,
         input::actions::{ActionKind, KeyContext},
         popup::{
             behavior::{PopupBehavior, Reaction, redraw},
@@ -100,8 +100,7 @@ impl SwarmPopup {
             return toast("The join tokens have not been read.".into());
         };
         Reaction::stay_and(move |host| {
-            host.cluster_mut().show_toast(format!("Copied the {} join command.", role.as_str()));
-            host.cluster_mut().effects.push(Effect::Copy(command));
+            host.cluster_mut().copy(command, format!("the {} join command", role.as_str()), "");
         })
     }
 

@@ -18,7 +18,7 @@ use crate::{
     session::{Command, Token},
     text::clean,
     ui::{
-        app::{Effect, cluster::Cluster},
+        app::cluster::Cluster,
         input::actions::{ActionKind, KeyContext},
         screen::{Cx, FollowUp, Handled, Screen},
         table::rows::Rows,
@@ -422,12 +422,9 @@ impl Logs {
         log.anchor = None;
         match range.len() {
             0 => cluster.show_toast("No line to copy."),
+            1 => cluster.copy(text, "1 line".into(), ""),
             n => {
-                cluster.effects.push(Effect::Copy(text));
-                cluster.show_toast(match n {
-                    1 => "Copied 1 line.".to_owned(),
-                    n => format!("Copied {n} lines. Pasting them into a shell may run them."),
-                });
+                cluster.copy(text, format!("{n} lines"), "Pasting them into a shell may run them.")
             }
         }
     }
