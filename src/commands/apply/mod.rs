@@ -167,7 +167,16 @@ impl PlanApplier {
         };
         let waits = self.is_all_or_nothing && !self.is_dry_run() && !self.runner.options.detach;
         let unconverged = documents.iter().filter(|_| waits).filter(is_unconverged);
-        let unconverged = unconverged.map(Step::unchanged).collect();
+        let to_step = |document: &Document| {
+            let service = document.target.service().and_then(|id| store.service(id));
+            // A rollback that is still running leads to the requested spec, and is no failure.
+            if service.is_some_and(|service| service.was_rolled_back()) {
+                Step { change: Change::Rollback, ..Step::unchanged(document) }
+            } else {
+                Step::unchanged(document)
+            }
+        };
+        let unconverged = unconverged.map(to_step).collect();
         self.apply_and_wait_for(plan, unconverged, &store).await
     }
 
