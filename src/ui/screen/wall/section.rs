@@ -279,7 +279,8 @@ fn draw_last_hour(cluster: &Cluster, label_width: u16, area: Rect, buf: &mut Buf
     }
     let summary =
         cluster.model.names.fit_message(&text::clean(&parts.join("  ")), legend.width.into());
-    let summary = text::truncate_words(&summary, legend.width.into());
+    // Cutting between words would drop a long name altogether.
+    let summary = text::truncate(&summary, legend.width.into()).into_owned();
     Line::styled(summary, cluster.style(Slot::Dim)).render(legend, buf);
 }
 
