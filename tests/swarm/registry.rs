@@ -247,8 +247,8 @@ pub fn lists_tags_on_the_managers_loopback(lab: &Lab) {
     tui.wait_for_text(LONG_TIMEOUT, "● live");
     tui.select_service("local");
     tui.keys("u");
-    tui.wait_for_line(LONG_TIMEOUT, &["1.9", "running"]);
-    assert!(tui.screen().contains("1.10"), "{}", tui.screen());
+    tui.wait_for_text(LONG_TIMEOUT, "2 tags");
+    tui.wait_for_text(LONG_TIMEOUT, "1.10");
     // The unchanged tag stands for the build that was pushed again.
     tui.keys("\r");
     tui.wait_for_text(LONG_TIMEOUT, "Plan: update image of local");
