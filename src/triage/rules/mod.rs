@@ -120,6 +120,7 @@ rules! {
     DrainUnfinished = "drain-unfinished", Node, Warning, Standalone, 34, Node(maintenance::drain_unfinished), "a graceful drain has paused a node and made no progress for five minutes";
     MoveUnfinished = "move-unfinished", Tasks, Warning, Standalone, 34, Service(maintenance::move_unfinished), "a service has had the temporary spec of a rebalance or drain for five minutes";
     TransferUnfinished = "transfer-unfinished", Tasks, Warning, Standalone, 34, Swarm(transfer::unfinished), "a backup, a restore or a move has kept a service stopped for five minutes";
+    RotationUnfinished = "rotation-unfinished", Dependency, Warning, Standalone, 34, Shared(unfinished::rotation), "services use different versions of a rotated secret or config";
     TaskOnDrained = "task-on-drained", Node, Warning, Standalone, 34, Node(nodes::task_on_drained), "tasks remain on a drained node";
     ContainerFailed = "container-failed", Container, Warning, Standalone, 33, Shared(containers::failed), "a standalone container on an overlay network has a restart policy, but failed to start";
     OrphanedTasks = "orphaned-tasks", Tasks, Warning, Standalone, 32, Service(service::orphaned), "tasks were orphaned on a lost node and may still be running there";
@@ -191,7 +192,6 @@ rules! {
     StackVersions = "stack-versions", Image, Advice, Advice, 12, Shared(objects::stack_versions), "stacks that run multiple versions of one image";
     StackDrift = "stack-drift", Spec, Advice, Advice, 13, Shared(objects::stack_drift), "stacks that have changed since their last deploy";
     DeployUnfinished = "deploy-unfinished", Spec, Advice, Advice, 14, Shared(objects::deploy_unfinished), "skep deploys that were interrupted or failed partway";
-    RotationUnfinished = "rotation-unfinished", Dependency, Advice, Advice, 14, Shared(unfinished::rotation), "rotated secrets or configs of which services use different versions";
     CanaryUnfinished = "canary-unfinished", Spec, Advice, Advice, 14, Service(unfinished::canary), "services that still have the update policy of a canary rollout";
     SingleReplica = "single-replica", Spread, Advice, Advice, 11, Service(spread::single_replica), "services with only one replica";
     SecretUnused = "secret-unused", Dependency, Advice, Advice, 7, Swarm(objects::secret_unused), "unused secrets that are more than a day old";

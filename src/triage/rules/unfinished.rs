@@ -107,7 +107,7 @@ fn mixed_versions(
         "A rotation was interrupted, or has failed partway. To finish it, run 'skep {kind} rotate {} FILE' with the new content.",
         shell_quote(family)
     );
-    let finding = Finding::new(Severity::Advice, message, last_write);
+    let finding = Finding::warning(message, last_write);
     Some(finding.about(oldest.subject.clone()).explanation(explanation))
 }
 
