@@ -60,9 +60,8 @@ fn copy_goes_to_tmux_or_names_the_setting_that_it_needs() {
     let mut tui = start(&[("TMUX", "test"), ("PATH", dir.path().to_str().unwrap())]);
     tui.select_service("shop_web");
     tui.keys("cn");
-    tui.wait_until(LONG_TIMEOUT, "the buffer", |_| {
-        fs::read(&buffer).is_ok_and(|text| text == b"shop_web")
-    });
+    tui.wait_for_text(LONG_TIMEOUT, "Copied shop_web");
+    assert_eq!(fs::read(buffer).unwrap(), b"shop_web");
     fs::remove_file(tmux).unwrap();
     tui.keys("cn");
     tui.wait_for_text(LONG_TIMEOUT, "set-clipboard");
