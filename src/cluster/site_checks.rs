@@ -159,7 +159,7 @@ impl Store {
     }
 
     /// Returns the service behind `site` whose last task has stopped since skep's latest request.
-    /// The response says nothing about the site then, and no node may be left to send another to.
+    /// That response is outdated, and there may be no node left that accepts a new request.
     pub fn stopped_since_check<'s>(&self, site: &'s Site) -> Option<&'s ServiceId> {
         let check = self.site_check(site)?;
         let has_no_task = |id: &&ServiceId| {

@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn repeated_hour_is_told_apart_by_its_zone() {
+    fn repeated_hour_is_distinguished_by_its_zone() {
         let zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
         use_zone_on_this_thread(zone.clone());
         let summer = at("2026-10-25T00:30:00Z");

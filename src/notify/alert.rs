@@ -37,7 +37,7 @@ pub struct Alert {
     pub commands: Vec<String>,
     /// The messages of the worst problems that are grouped under this one.
     pub related: Vec<String>,
-    /// The other services and the sites that are down, with those first that are news to the target.
+    /// The other services and the sites that are down, starting with the newly reported ones.
     #[serde(default)]
     pub down: Vec<String>,
     /// The last log lines of a failed task.

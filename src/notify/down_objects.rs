@@ -33,7 +33,7 @@ impl DownObjects {
 
     /// Records the objects that are `down`. Those in `reported` have an open alert of their own.
     pub fn observe(&mut self, down: &[&str], reported: &HashSet<String>, now: Timestamp) {
-        // An object that has recovered for good is news again when it goes down.
+        // An object that has been up for this long is reported again if it goes down.
         self.named.retain(|_, seen_at| seen_at.age(now) < RECURRENCE_WINDOW);
         self.updates.retain(|at| at.age(now) < RECURRENCE_WINDOW);
         let earlier = std::mem::take(&mut self.unnamed);

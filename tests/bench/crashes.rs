@@ -81,7 +81,7 @@ pub fn real(scenario: Scenario) {
     }
 }
 
-/// Kills the task of one service on `worker` again and again, until it counts as flapping, and
+/// Kills the task of one service on `worker` repeatedly, until it counts as flapping, and
 /// measures how soon skep shows the later kills.
 fn measure_repeated_crash(manager: &Path, worker: &Path) {
     const NAME: &str = "crashing";

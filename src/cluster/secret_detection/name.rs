@@ -37,7 +37,7 @@ const IDENTIFIERS: &[&str] = &[
 /// Last words whose value may be a user name together with its password.
 const LOGINS: [&str; 6] = ["LOGIN", "USER", "USERS", "ACCOUNT", "ACCOUNTS", "ADMIN"];
 
-/// What a name says about its value.
+/// The kind of value that a name implies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Meaning {
     /// The name ends in a word such as `PASSWORD`.
