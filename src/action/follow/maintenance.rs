@@ -40,7 +40,7 @@ pub enum MaintenanceStatus {
     Done,
     /// The operation failed and has been undone.
     Undone(Failure),
-    /// No temporary change remains, but services are missing tasks.
+    /// No temporary change remains, but services have too few or too many tasks.
     Degraded(Failure),
     /// The operation could be neither finished nor undone, so temporary changes may remain.
     Interrupted(Failure),
@@ -255,6 +255,9 @@ impl MaintenanceTracker {
                 let mut services = self.affected.iter().filter_map(|id| store.service(id));
                 self.is_predicted = self.failure.is_none() && services.all(is_predicted);
             }
+        } else if let Some(oversized) = names(|state| state.is_changing) {
+            // No service is short, so each of these has more tasks than desired.
+            self.status = MaintenanceStatus::Degraded(Failure::ExtraTasksRunning(oversized));
         } else {
             self.status =
                 self.failure.clone().map_or(MaintenanceStatus::Done, MaintenanceStatus::Undone);

@@ -72,6 +72,8 @@ struct Swarm {
     now: Timestamp,
     /// Whether new tasks stay in the state `starting`.
     is_stuck: bool,
+    /// Whether tasks keep running after the number of replicas was reduced.
+    ignores_scale_down: bool,
     min_running: usize,
     first_tasks: Vec<Task>,
     /// The number of tasks of another service on node a.
@@ -87,6 +89,7 @@ impl Swarm {
             c,
             now: NOW,
             is_stuck,
+            ignores_scale_down: false,
             min_running: hosts.len(),
         }
     }
@@ -197,7 +200,9 @@ impl Swarm {
             ranked.push((rank.unwrap_or(usize::MAX), tasks));
         }
         ranked.sort_by_key(|(rank, _)| *rank);
-        self.c.tasks = ranked.into_iter().take(replicas).flat_map(|(_, tasks)| tasks).collect();
+        if !self.ignores_scale_down {
+            self.c.tasks = ranked.into_iter().take(replicas).flat_map(|(_, tasks)| tasks).collect();
+        }
         while self.slots().len() < replicas {
             self.add_task((1..).find(|slot| !self.slots().contains_key(slot)).unwrap());
         }
@@ -426,6 +431,14 @@ fn concurrent_deploy_stops_the_operation_and_the_result_has_the_real_counts() {
         let states = tracker.service_states(&swarm.store());
         assert_eq!((states[0].running, states[0].desired), (running, 3));
     }
+}
+
+#[test]
+fn operation_is_no_success_while_extra_tasks_keep_running() {
+    let mut swarm = Swarm::new("aaa", false);
+    swarm.ignores_scale_down = true;
+    let status = swarm.run(swarm.plan(&Maintenance::Rebalance), 1_000);
+    assert_eq!(status, MaintenanceStatus::Degraded(Failure::ExtraTasksRunning("web".into())));
 }
 
 #[test]

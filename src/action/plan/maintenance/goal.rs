@@ -111,6 +111,9 @@ pub enum Failure {
     /// Holds the names of the services.
     #[error("tasks of {0} are not running")]
     TasksMissing(String),
+    /// Holds the names of the services.
+    #[error("Swarm has not stopped the extra tasks of {0}")]
+    ExtraTasksRunning(String),
     #[error("timed out waiting for {0}")]
     TimedOut(String),
     #[error("{0}")]
