@@ -15,6 +15,7 @@ use skep::{
 use tokio::sync::mpsc;
 
 use crate::{
+    docker_cli::have_docker,
     host,
     mock_proxy::{MockProxy, ProxyAction},
     serve,
@@ -43,8 +44,31 @@ impl Swarm {
     }
 
     async fn run(&self, line: &str) {
+        self.assert_exit(line, 0).await;
+    }
+
+    async fn assert_exit(&self, line: &str, expected: i32) {
         let (code, stdout, stderr) = Box::pin(output(self.command(&host(&self.demo), line))).await;
-        assert_eq!(code, 0, "{line}: {stdout}{stderr}");
+        assert_eq!(code, expected, "{line}: {stdout}{stderr}");
+    }
+
+    /// Writes the Compose file `name`, which has the services `api` and `web` with these images.
+    fn write_compose_file(&self, name: &str, [api, web]: [&str; 2]) {
+        let policy = "deploy: { update_config: { monitor: 500ms, parallelism: 2 } }";
+        let text = format!(
+            "services:\n  api: {{ image: '{api}', {policy} }}\n  web: {{ image: '{web}', {policy} }}\n"
+        );
+        std::fs::write(self.home.path().join(name), text).unwrap();
+    }
+
+    /// Returns true if `skep stack drift` reports the stack `new`.
+    async fn has_drift(&self) -> bool {
+        let mut command = skep_command();
+        command.env("XDG_STATE_HOME", self.home.path());
+        command.args(["-H", &host(&self.demo), "stack", "drift", "new"]);
+        let (code, stdout, stderr) = Box::pin(output(command)).await;
+        assert!(code == 0 || code == 2, "{stdout}{stderr}");
+        code == 2
     }
 
     /// Runs `line`, and kills skep when it attempts a write after the first `writes`.
@@ -79,6 +103,13 @@ impl Swarm {
 
     async fn spec(&self, service: &str) -> Value {
         serde_json::from_str(&self.store().await.service_by_name(service).unwrap().spec).unwrap()
+    }
+
+    /// Returns the tag of the image that `service` uses.
+    async fn tag(&self, service: &str) -> String {
+        let spec = self.spec(service).await;
+        let image = spec["TaskTemplate"]["ContainerSpec"]["Image"].as_str().unwrap();
+        image.split([':', '@']).nth(1).unwrap().to_owned()
     }
 
     /// Returns the commands that `rule` suggests after its grace period, or `None` if it is quiet.
@@ -166,4 +197,60 @@ async fn repeated_rollback_does_not_undo_itself() {
     };
     // After a canary, the rollback is an ordinary update to a spec from skep's history.
     join_all(["--quiet", "--canary"].map(|flags| Box::pin(repeat(flags)))).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn killed_canary_of_a_stack_is_reported_and_a_repeat_restores_the_policies() {
+    if !have_docker().await {
+        return;
+    }
+    let line = "stack deploy new -c second.yml --canary";
+    let interrupt = async |writes| {
+        let swarm = Swarm::new();
+        swarm.write_compose_file("first.yml", ["lab/app:1.0", "lab/app:1.0"]);
+        swarm.write_compose_file("second.yml", ["lab/app:1.1", "lab/app:1.1"]);
+        swarm.run("stack deploy new -c first.yml").await;
+        let own_policy = swarm.spec("new_api").await["UpdateConfig"].take();
+        swarm.kill_after(writes, line).await;
+        let has_finding = swarm.finding(RuleId::CanaryUnfinished).await.is_some();
+        assert!(has_finding || swarm.has_drift().await, "after {writes} writes");
+        swarm.run(line).await;
+        for service in ["new_api", "new_web"] {
+            let spec = swarm.spec(service).await;
+            assert_eq!(spec["UpdateConfig"], own_policy, "{service} after {writes} writes");
+            assert_eq!(swarm.tag(service).await, "1.1", "{service} after {writes} writes");
+        }
+        assert_eq!(swarm.finding(RuleId::CanaryUnfinished).await, None);
+        assert!(!swarm.has_drift().await, "after {writes} writes");
+    };
+    // Two writes update the services, and two restore their policies.
+    join_all([1, 2, 3].map(|writes| Box::pin(interrupt(writes)))).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn killed_rollback_of_a_stack_is_reported_and_a_repeat_does_not_undo_it() {
+    if !have_docker().await {
+        return;
+    }
+    let line = "stack deploy new -c second.yml --rollback-on-failure";
+    let interrupt = async |writes| {
+        let swarm = Swarm::new();
+        swarm.write_compose_file("first.yml", ["lab/app:1.0", "lab/app:1.0"]);
+        swarm.write_compose_file("second.yml", ["lab/app:1.1", "shop/web:missing"]);
+        swarm.run("stack deploy new -c first.yml").await;
+        swarm.kill_after(writes, line).await;
+        let has_finding = swarm.finding(RuleId::UpdatePaused).await.is_some();
+        assert!(has_finding || swarm.has_drift().await, "after {writes} writes");
+        let is_web_restored = swarm.tag("new_web").await == "1.0";
+        swarm.assert_exit(line, 1).await;
+        if !is_web_restored {
+            swarm.run("service rollback new_web").await;
+        }
+        assert_eq!(swarm.tag("new_web").await, "1.0", "after {writes} writes");
+        swarm.run("stack deploy new -c first.yml").await;
+        assert_eq!(swarm.tag("new_api").await, "1.0", "after {writes} writes");
+        assert!(!swarm.has_drift().await, "after {writes} writes");
+    };
+    // Two writes update the services, and two roll them back.
+    join_all([1, 2, 3].map(|writes| Box::pin(interrupt(writes)))).await;
 }
