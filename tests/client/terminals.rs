@@ -84,3 +84,21 @@ fn copy_uses_the_desktops_clipboard_unless_skep_runs_over_ssh() {
         assert_eq!(fs::read_to_string(&clipboard).ok().as_deref(), expected);
     }
 }
+
+/// GNU screen prints whatever follows the first 767 bytes of an OSC sequence.
+#[test]
+fn copy_in_gnu_screen_sends_no_sequence_that_would_be_printed() {
+    for (terminal, is_sent) in [("xterm-256color", true), ("screen.xterm-256color", false)] {
+        let mut tui = start(&[("TERM", terminal)]);
+        tui.select_service("shop_web");
+        tui.keys("l");
+        tui.wait_until(LONG_TIMEOUT, "many log lines", |screen| screen.matches("GET").count() > 9);
+        // Select the last 30 lines.
+        tui.keys(&format!("k {}c", "k".repeat(30)));
+        tui.wait_for_text(LONG_TIMEOUT, if is_sent { "Asked the terminal" } else { "GNU screen" });
+        let output = String::from_utf8_lossy(&tui.raw()).into_owned();
+        let mut sequences = output.split("\x1b]52;").skip(1);
+        let is_long = |rest: &str| rest.find(['\x07', '\x1b']).is_some_and(|length| length > 767);
+        assert_eq!(sequences.any(is_long), is_sent, "{terminal}");
+    }
+}
