@@ -7,15 +7,14 @@ use std::{
 
 use super::{alert::Alert, command_target::CommandTarget, policy::Policy};
 use crate::{
-    cluster::spec::without_variable_values,
-    cluster::{Site, SiteState, Store, Subject, TaskId, Timestamp},
+    cluster::{Site, SiteState, Store, Subject, TaskId, Timestamp, spec::without_variable_values},
     config::{AlertFilter, AlertSeverity, CONNECTION_RULE},
     text::{clean, format_age, truncate_middle},
     triage::{
         Problem, Quiet, Role, RuleId, Severity, SuppressedProblem,
         evidence::{EvidenceKey, evidence_task},
+        facts::sites::responsible_services,
         next_steps,
-        sites::responsible_services,
     },
     watcher::Watcher,
 };

@@ -42,10 +42,12 @@ use crate::{
     state::{DeployedFiles, Record},
     triage::{
         SuppressedProblem,
-        errors::{ErrorQuery, ServiceErrors},
+        checks::{
+            network_check::NetworkReport,
+            reach::{ReachQuery, ReachReport},
+        },
         evidence::EvidenceRequest,
-        network_check::NetworkReport,
-        reach::{ReachQuery, ReachReport},
+        facts::errors::{ErrorQuery, ServiceErrors},
     },
 };
 

@@ -18,7 +18,7 @@ use crate::{
     engine::{Engine, LogRequest},
     logs::{ABANDONED, Fingerprint},
     state::SentRequest,
-    triage::{evidence::SiteQuery, reach::TargetUrl},
+    triage::{checks::reach::TargetUrl, evidence::SiteQuery},
 };
 
 /// The pause before a server error is confirmed, so that a single hiccup can pass.

@@ -8,56 +8,40 @@
 //!
 //! This module has no clock and does no I/O. Parsing of engine errors belongs in `error_class`.
 
-mod blast_radius;
-mod causes;
-mod context;
-mod detection;
-pub mod differences;
-pub mod error_class;
-pub mod errors;
+mod cause;
+pub mod checks;
 pub mod evidence;
-mod fix;
-mod grouping;
-pub mod incident;
-pub mod network_check;
-mod next_steps;
-mod onset;
-mod preceding_change;
-pub mod reach;
-mod rollback;
-mod routine;
-mod rule;
+pub mod explain;
+pub mod facts;
+mod problem;
+pub mod release;
 mod rules;
-mod silences;
-pub mod sites;
-mod stored_onsets;
-mod thresholds;
-mod trace;
-mod tracked_problem;
 mod tracker;
-mod upstream;
-mod urgency;
-pub mod why;
-mod wiring_fixes;
-mod wording;
 
 pub use crate::text::pluralize;
-pub use blast_radius::{BlastRadius, ServiceImpact, blast_radius};
-pub use causes::{CauseEdge, ServerFault};
-pub use context::{Context, ServiceContext};
-pub use fix::{Caution, Fix, Setting};
-pub use next_steps::{NextStep, next_steps};
-pub use onset::Onset;
-pub use rule::{Evidence, Family, Role, Rule};
+pub use cause::{
+    edges::{CauseEdge, ServerFault},
+    trace::{Certainty, Hop, Lead, OutsideCause, Trace, TraceEnd},
+};
+pub use explain::next_steps::{NextStep, next_steps};
+pub use facts::{
+    blast_radius::{BlastRadius, ServiceImpact, blast_radius},
+    context::{Context, ServiceContext},
+};
+pub(crate) use problem::urgency::rank;
+pub use problem::{
+    fix::{Caution, Fix, Setting},
+    onset::Onset,
+    rule::{Evidence, Family, Role, Rule},
+    thresholds::{GRACE, SiteRequests, Thresholds},
+    urgency::Urgency,
+    wording::{Statement, Wording},
+};
 pub use rules::{RULES, RuleId, health::HealthFailure, rule};
-pub use silences::ActiveSilences;
-pub use stored_onsets::describe_inexact_onset;
-pub use thresholds::{GRACE, SiteRequests, Thresholds};
-pub use trace::{Certainty, Hop, Lead, OutsideCause, Trace, TraceEnd};
-pub use tracker::{Quiet, SuppressedProblem, Triage};
-pub use urgency::Urgency;
-pub(crate) use urgency::rank;
-pub use wording::{Statement, Wording};
+pub use tracker::{
+    Quiet, SuppressedProblem, Triage, silences::ActiveSilences,
+    stored_onsets::describe_inexact_onset,
+};
 
 use std::sync::Arc;
 
@@ -194,7 +178,7 @@ pub struct Problem {
     /// When the problem was resolved, or `None` while it is open.
     pub resolved_at: Option<Timestamp>,
     /// The chain of a resolved problem, which the current state could no longer produce.
-    pub record: Option<Arc<why::ChainText>>,
+    pub record: Option<Arc<explain::why::ChainText>>,
     /// The number of occurrences, including the current one.
     pub occurrences: u32,
     /// Set if a user has acknowledged or muted the problem.

@@ -5,7 +5,7 @@ use skep::{
     action::plan::{Change, Document},
     cluster::UpdateState,
     session::{Command, Event, Outcome, Token},
-    triage::errors::{ErrorQuery, TaskLog},
+    triage::facts::errors::{ErrorQuery, TaskLog},
     ui::Effect,
 };
 

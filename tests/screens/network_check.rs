@@ -2,7 +2,7 @@
 
 use skep::{
     session::{Command, Event, Token},
-    triage::network_check::Survey,
+    triage::checks::network_check::Survey,
     ui::Effect,
 };
 

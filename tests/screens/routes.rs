@@ -5,8 +5,8 @@ use skep::{
     cluster::{ContainerWiring, Delta, NetworkId, Reading, SocketCheck},
     session::{Command, Event},
     triage::{
+        checks::reach::{Exchange, ReachQuery, Response, UrlTrace},
         evidence::EvidenceRequest,
-        reach::{Exchange, ReachQuery, Response, UrlTrace},
     },
     ui::Effect,
 };

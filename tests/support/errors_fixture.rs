@@ -5,7 +5,7 @@ use std::sync::Arc;
 use skep::{
     cluster::{TaskState, Timestamp},
     logs::{ErrorGrouper, LineKind, RawLine},
-    triage::errors::{ErrorQuery, ErrorTally, LogScan, ServiceErrors, TaskLog},
+    triage::facts::errors::{ErrorQuery, ErrorTally, LogScan, ServiceErrors, TaskLog},
 };
 
 use super::cluster_fixture::{Cluster, NOW, ago};

@@ -122,7 +122,7 @@ fn source_has_no_todo_or_debug_macros() {
 /// different spec after a rollback.
 #[test]
 fn failure_rules_read_the_task_spec_not_the_service_spec() {
-    let rules = root().join("src/triage/rules");
+    let triage = root().join("src/triage");
     let fields = [
         "image",
         "limits",
@@ -136,10 +136,16 @@ fn failure_rules_read_the_task_spec_not_the_service_spec() {
         "health_check",
         "networks",
     ];
-    for file in
-        ["exits", "image", "jobs", "dependencies", "placement", "placement_diagnosis", "stuck"]
-    {
-        let source = fs::read_to_string(rules.join(file).with_extension("rs")).unwrap();
+    for file in [
+        "rules/exits",
+        "rules/image",
+        "rules/jobs",
+        "rules/dependencies",
+        "rules/placement",
+        "rules/stuck",
+        "facts/placement_diagnosis",
+    ] {
+        let source = fs::read_to_string(triage.join(file).with_extension("rs")).unwrap();
         for field in fields {
             assert!(!source.contains(&format!("service.{field}")), "{file} reads service.{field}");
         }

@@ -9,9 +9,9 @@ use crate::{
     state::History,
     triage::{
         Context, Thresholds,
-        errors::has_outside_cause,
         evidence::{Depth, Scope},
-        why::{Explanation, LineStyle, Target},
+        explain::why::{Explanation, LineStyle, Target},
+        release::has_outside_cause,
     },
 };
 

@@ -17,8 +17,9 @@ use crate::{
     text::{format_duration_exact, name_list, pluralize},
     triage::{
         Thresholds,
-        errors::{ReleaseCheck, ReleaseFault, ReleaseWatch, RequestFault, RequestWatch, Trigger},
         evidence::{BACKGROUND_TIME_LIMIT, Depth, Investigation, Situation},
+        facts::errors::Trigger,
+        release::{ReleaseCheck, ReleaseFault, ReleaseWatch, RequestFault, RequestWatch},
     },
 };
 

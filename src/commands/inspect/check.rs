@@ -22,8 +22,8 @@ use crate::{
     triage::{
         Problem, Severity, SiteRequests, Thresholds,
         evidence::Depth,
+        facts::sites::{site_state, site_tally},
         rule,
-        sites::{site_state, site_tally},
     },
 };
 

@@ -23,7 +23,7 @@ use crate::{
     logs::GroupKind,
     session::{LogAccess, read_errors, resolve_log_services},
     text::{clean, format_age, pluralize},
-    triage::errors::{
+    triage::facts::errors::{
         Coverage, ErrorQuery, LoggedError, MAX_LISTED_PATHS, MIN_MESSAGE_COLUMNS, Novelty,
         ServiceErrors, ranked,
     },

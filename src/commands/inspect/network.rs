@@ -25,7 +25,7 @@ use crate::{
     session::{ProbeResults, add_standalone_containers, check_networks, run_probes},
     state::History,
     terminal::ExitSignals,
-    triage::network_check::{LineStyle, NetworkReport, NetworkResult, NetworkStatus},
+    triage::checks::network_check::{LineStyle, NetworkReport, NetworkResult, NetworkStatus},
 };
 
 /// The exit code if a network has an issue.

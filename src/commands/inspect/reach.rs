@@ -21,8 +21,8 @@ use crate::{
     terminal::ExitSignals,
     text::clean,
     triage::{
+        checks::reach::{ReachQuery, ReachReport, Step, Verdict},
         evidence::Depth,
-        reach::{ReachQuery, ReachReport, Step, Verdict},
     },
 };
 

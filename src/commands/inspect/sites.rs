@@ -23,7 +23,7 @@ use crate::{
     triage::{
         SiteRequests, Thresholds,
         evidence::{Depth, RECENT_PERIOD},
-        sites::{FIGURES_PERIOD, Figures, PartKind, SiteRow},
+        facts::sites::{FIGURES_PERIOD, Figures, PartKind, SiteRow},
     },
 };
 

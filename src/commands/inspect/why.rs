@@ -30,9 +30,11 @@ use crate::{
     state::History,
     triage::{
         Context, Severity,
-        differences::Difference,
         evidence::Depth,
-        why::{Chain, Explanation, Link, Target, TargetError},
+        explain::{
+            differences::Difference,
+            why::{Chain, Explanation, Link, Target, TargetError},
+        },
     },
 };
 

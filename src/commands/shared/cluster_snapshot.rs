@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use crate::{
     cluster::{Since, StatePart, Store, Timestamp},
     notify::CommandTarget,
-    triage::{Problem, RuleId, Thresholds, incident::Incident, rank},
+    triage::{Problem, RuleId, Thresholds, explain::incident::Incident, rank},
     watcher::Watcher,
 };
 

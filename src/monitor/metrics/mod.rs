@@ -13,7 +13,7 @@ use crate::{
     config::MonitorConfig,
     notify::{is_muted, stack_of},
     session::Reachability,
-    triage::{RuleId, Severity, SuppressedProblem, sites::site_state},
+    triage::{RuleId, Severity, SuppressedProblem, facts::sites::site_state},
     watcher::Watcher,
 };
 

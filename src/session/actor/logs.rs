@@ -14,7 +14,7 @@ use crate::{
         logs::{access::LogAccess, errors::read_errors, search::LogSearch},
         protocol::{Event, Token},
     },
-    triage::{errors::ErrorQuery, evidence::EvidenceRequest},
+    triage::{evidence::EvidenceRequest, facts::errors::ErrorQuery},
 };
 
 impl Actor {

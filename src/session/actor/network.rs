@@ -15,8 +15,7 @@ use crate::{
         network::{check_networks, missing_lists, run_probes},
         protocol::{Event, Token},
     },
-    triage::evidence::Depth,
-    triage::reach::ReachQuery,
+    triage::{checks::reach::ReachQuery, evidence::Depth},
 };
 
 impl Actor {

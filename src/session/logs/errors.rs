@@ -26,7 +26,7 @@ use crate::{
     },
     sort::SharedSort,
     state::SentRequest,
-    triage::{
+    triage::facts::{
         errors::{ErrorQuery, ErrorTally, LogScan, ServiceErrors, TaskLog},
         sites::AccessLogQuery,
     },

@@ -32,7 +32,7 @@ use crate::{
         outbox::EventSender,
         protocol::{Event, LogSourceId, Token},
     },
-    triage::errors::TaskLog,
+    triage::facts::errors::TaskLog,
 };
 
 /// The status with which an engine rejects a read from a log driver that only sends.

@@ -24,7 +24,7 @@ use crate::{
     },
     cluster::{NetworkId, Node, NodeId, StatePart, Store},
     engine::{Engine, EngineError},
-    triage::network_check::{Discrepancy, NetworkReport, NodeViews, Survey},
+    triage::checks::network_check::{Discrepancy, NetworkReport, NodeViews, Survey},
 };
 
 /// The maximum number of nodes whose views are read.

@@ -16,7 +16,7 @@ use crate::{
     cluster::{Node, ProbeOutput, Service, SocketCheck, Store, Task, Timestamp, is_failure},
     connect::Connector,
     engine::LogRequest,
-    triage::reach::{
+    triage::checks::reach::{
         ConnectionTest, ReachQuery, ReachReport, ServiceTrace, TargetUrl, UrlTrace, Verdict,
     },
 };

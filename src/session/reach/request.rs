@@ -35,7 +35,7 @@ use crate::{
     connect::{Connector, Endpoint, TlsFiles, Transport, Tunnel},
     logs::{Quote, mask_credentials},
     text::truncate_end,
-    triage::reach::{Destination, Exchange, RequestError, Response, TargetUrl},
+    triage::checks::reach::{Destination, Exchange, RequestError, Response, TargetUrl},
 };
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);

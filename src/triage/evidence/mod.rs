@@ -4,6 +4,7 @@
 //! the store, and runs the rules again. The new problems may need more evidence, such as the sockets
 //! of a server that a log has named.
 
+pub(super) mod focus;
 mod hosts;
 mod investigation;
 mod needs;

@@ -18,7 +18,11 @@ use crate::{
         TaskState, Timestamp,
     },
     sort::SharedSort,
-    triage::{Problem, RuleId, Severity, errors::ErrorQuery, upstream::servers_of},
+    triage::{
+        Problem, Severity,
+        facts::{errors::ErrorQuery, upstream::servers_of},
+        rules::RuleId,
+    },
 };
 
 /// The maximum number of logs that one round searches for errors.

@@ -8,7 +8,7 @@ use crate::{
         HostQuery, HostReading, Liveness, Login, NodeId, Outage, Period, ProxyFileQuery,
         ProxyFiles, ServiceId, SocketQuery, Task, TaskId, Timestamp, is_failure,
     },
-    triage::{errors::ErrorQuery, sites::AccessLogQuery},
+    triage::facts::{errors::ErrorQuery, sites::AccessLogQuery},
 };
 
 /// The maximum number of tasks whose last lines are read. The worst problems take priority.

@@ -10,12 +10,12 @@ use crate::{
     sort::SharedSort,
     triage::{
         Problem, Severity,
-        differences::Focus,
-        trace::{
+        cause::trace::{
             MAX_TRACES,
-            suspects::{competing_clients, suspects_of},
             symptom::{QUIET_PERIOD, Symptom, is_slow},
         },
+        evidence::focus::Focus,
+        facts::suspects::{competing_clients, suspects_of},
     },
 };
 

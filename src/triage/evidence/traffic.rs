@@ -9,7 +9,7 @@ use super::{EvidenceKey, EvidenceRequest, Situation, investigation::Plan};
 use crate::{
     cluster::{Probe, Service, Site, Store, Timestamp},
     sort::SharedSort,
-    triage::sites::AccessLogQuery,
+    triage::facts::sites::AccessLogQuery,
 };
 
 /// The pauses between two readings: usually, during an incident, and of a log without requests.

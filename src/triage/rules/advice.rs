@@ -3,7 +3,11 @@
 use crate::{
     cluster::{Overlap, Service},
     text::format_duration,
-    triage::{Remedy, ServiceContext, rule::Finding, wording::predicate},
+    triage::{
+        Remedy,
+        facts::context::ServiceContext,
+        problem::{rule::Finding, wording::predicate},
+    },
 };
 
 /// Returns true if the service publishes a port or has a router.

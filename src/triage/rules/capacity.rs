@@ -6,7 +6,11 @@ use crate::{
     cluster::{Node, Resource, Resources, format_resource},
     sort::SharedSort,
     text::{format_bytes, format_cpus, pluralize},
-    triage::{Context, Onset, Remedy, Severity, rule::Finding},
+    triage::{
+        Remedy, Severity,
+        facts::context::Context,
+        problem::{onset::Onset, rule::Finding},
+    },
 };
 
 /// Reports that reservations use almost all capacity of the available nodes, so new tasks may stay

@@ -9,10 +9,12 @@ use crate::{
     },
     text::{name_list, pluralize, shell_quote},
     triage::{
-        Context, Onset, Remedy, Severity,
-        error_class::{ErrorClass, classify},
-        rule::Finding,
-        wording::predicate,
+        Remedy, Severity,
+        facts::{
+            context::Context,
+            error_class::{ErrorClass, classify},
+        },
+        problem::{onset::Onset, rule::Finding, wording::predicate},
     },
 };
 

@@ -10,9 +10,13 @@ use crate::{
     cluster::{Task, TaskState},
     text::pluralize,
     triage::{
-        CauseEdge, Remedy, ServiceContext,
-        error_class::{ErrorClass, ReferenceKind},
-        rule::Finding,
+        Remedy,
+        cause::edges::CauseEdge,
+        facts::{
+            context::ServiceContext,
+            error_class::{ErrorClass, ReferenceKind},
+        },
+        problem::rule::Finding,
     },
 };
 

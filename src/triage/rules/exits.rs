@@ -10,10 +10,17 @@ use crate::{
     cluster::{Crash, OBSERVATION_PERIOD, Task, TaskHealthCheck},
     text::{format_bytes, format_duration, pluralize},
     triage::{
-        Fix, Onset, Remedy, ServiceContext, Setting, Severity,
-        error_class::{ErrorClass, classify},
-        rule::Finding,
-        wording::predicate,
+        Remedy, Severity,
+        facts::{
+            context::ServiceContext,
+            error_class::{ErrorClass, classify},
+        },
+        problem::{
+            fix::{Fix, Setting},
+            onset::Onset,
+            rule::Finding,
+            wording::predicate,
+        },
     },
 };
 

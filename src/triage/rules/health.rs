@@ -12,8 +12,13 @@ use crate::{
     },
     sort::SharedSort,
     triage::{
-        CauseEdge, Fix, Remedy, ServerFault, ServiceContext, Setting, error_class::ErrorClass,
-        rule::Finding,
+        Remedy,
+        cause::edges::{CauseEdge, ServerFault},
+        facts::{context::ServiceContext, error_class::ErrorClass},
+        problem::{
+            fix::{Fix, Setting},
+            rule::Finding,
+        },
     },
 };
 

@@ -6,7 +6,9 @@ use crate::{
     cluster::{Platform, PullFailure, Task, supports_platform},
     text::{pluralize, truncate_end},
     triage::{
-        Onset, Remedy, ServiceContext, error_class::ErrorClass, rule::Finding, wording::predicate,
+        Remedy,
+        facts::{context::ServiceContext, error_class::ErrorClass},
+        problem::{onset::Onset, rule::Finding, wording::predicate},
     },
 };
 

@@ -4,11 +4,13 @@ use crate::{
     cluster::{Availability, IdleState, Mode, RestartCondition, Task, TaskState},
     text::pluralize,
     triage::{
-        Remedy, ServiceContext,
-        error_class::{ErrorClass, classify},
-        rule::Finding,
-        upstream::obstacle,
-        wording::predicate,
+        Remedy,
+        facts::{
+            context::ServiceContext,
+            error_class::{ErrorClass, classify},
+            upstream::obstacle,
+        },
+        problem::{rule::Finding, wording::predicate},
     },
 };
 

@@ -6,7 +6,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::{
     cluster::{ReachedLimit, Service, VITALS_VALIDITY},
     text::name_list,
-    triage::{Fix, Onset, Remedy, ServiceContext, Setting, rule::Finding, wording::predicate},
+    triage::{
+        Remedy,
+        facts::context::ServiceContext,
+        problem::{
+            fix::{Fix, Setting},
+            onset::Onset,
+            rule::Finding,
+            wording::predicate,
+        },
+    },
 };
 
 /// Reports a task that has reached a limit. `cpu-throttled` covers the CPU limit.

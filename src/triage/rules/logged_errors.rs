@@ -8,11 +8,19 @@ use crate::{
     cluster::{EVIDENCE_VALIDITY, Observation, RunningError},
     logs::ErrorKind,
     triage::{
-        Evidence, Onset, Remedy, ServiceContext, Severity,
-        rule::Finding,
-        trace::{MAX_TRACES, onset::began_with_release, suspects::suspects_of},
-        upstream::{Obstacle, obstacle, servers_of},
-        wording::predicate,
+        Remedy, Severity,
+        cause::trace::MAX_TRACES,
+        facts::{
+            context::ServiceContext,
+            onset_window::began_with_release,
+            suspects::suspects_of,
+            upstream::{Obstacle, obstacle, servers_of},
+        },
+        problem::{
+            onset::Onset,
+            rule::{Evidence, Finding},
+            wording::predicate,
+        },
     },
 };
 

@@ -4,7 +4,11 @@ use std::time::Duration;
 
 use crate::{
     cluster::Node,
-    triage::{Context, Remedy, ServiceContext, rule::Finding, wording::predicate},
+    triage::{
+        Remedy,
+        facts::context::{Context, ServiceContext},
+        problem::{rule::Finding, wording::predicate},
+    },
 };
 
 /// How long an operation may go without a write before it is reported. A replacement can take

@@ -10,10 +10,9 @@ use crate::{
     sort::SharedSort,
     text::{format_duration, pluralize},
     triage::{
-        Context, Remedy,
-        context::{format_names, nanos},
-        rule::Finding,
-        wording::predicate,
+        Remedy,
+        facts::context::{Context, format_names, nanos},
+        problem::{rule::Finding, wording::predicate},
     },
 };
 

@@ -16,7 +16,6 @@ pub mod nodes;
 pub mod objects;
 pub mod overlay;
 pub mod placement;
-pub mod placement_diagnosis;
 pub mod quorum;
 pub mod service;
 pub mod sites;
@@ -34,9 +33,9 @@ use std::fmt;
 
 use serde::{Serialize, Serializer};
 
-use super::{
+use crate::triage::{
     Severity,
-    rule::{Check, Family, Role, Rule},
+    problem::rule::{Check, Family, Role, Rule},
 };
 
 macro_rules! rules {

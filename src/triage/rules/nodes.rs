@@ -10,14 +10,17 @@ use crate::{
     sort::SharedSort,
     text::{format_duration, pluralize},
     triage::{
-        Context, Evidence, Onset, Remedy,
-        context::{
-            RECENT_WINDOW,
+        Remedy,
+        facts::context::{
+            Context, RECENT_WINDOW,
             expected_delays::{has_disk_full_error, has_space_again},
             nanos,
         },
-        rule::Finding,
-        wording::predicate,
+        problem::{
+            onset::Onset,
+            rule::{Evidence, Finding},
+            wording::predicate,
+        },
     },
 };
 

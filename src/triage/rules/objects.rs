@@ -13,8 +13,9 @@ use crate::{
     sort::SharedSort,
     text::pluralize,
     triage::{
-        Context, Onset, Remedy, ServiceContext, Severity, context::format_names, rule::Finding,
-        wording::predicate,
+        Remedy, Severity,
+        facts::context::{Context, ServiceContext, format_names},
+        problem::{onset::Onset, rule::Finding, wording::predicate},
     },
 };
 

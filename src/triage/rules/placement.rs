@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use super::placement_diagnosis::{PlacementDiagnosis, host_ports, is_available};
 use crate::{
     cluster::{
         Availability, Node, NodeState, Resource, blocked_replacement, constraint_key_and_value,
@@ -11,8 +10,14 @@ use crate::{
     sort::SharedSort,
     text::pluralize,
     triage::{
-        CauseEdge, Remedy, ServiceContext, context::format_names, error_class::PlacementFailure,
-        rule::Finding,
+        Remedy,
+        cause::edges::CauseEdge,
+        facts::{
+            context::{ServiceContext, format_names},
+            error_class::PlacementFailure,
+            placement_diagnosis::{PlacementDiagnosis, host_ports, is_available},
+        },
+        problem::rule::Finding,
     },
 };
 

@@ -12,7 +12,10 @@ use crate::{
     },
     text::format_duration,
     triage::{
-        CauseEdge, Context, Onset, Remedy, context::format_names, rule::Finding, wording::predicate,
+        Remedy,
+        cause::edges::CauseEdge,
+        facts::context::{Context, format_names},
+        problem::{onset::Onset, rule::Finding, wording::predicate},
     },
 };
 

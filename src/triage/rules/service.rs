@@ -9,11 +9,17 @@ use crate::{
     sort::SharedSort,
     text::pluralize,
     triage::{
-        CauseEdge, Onset, Remedy, ServiceContext, Severity, Statement,
-        context::format_names,
-        error_class::{ErrorClass, classify},
-        rule::Finding,
-        wording::predicate,
+        Remedy, Severity,
+        cause::edges::CauseEdge,
+        facts::{
+            context::{ServiceContext, format_names},
+            error_class::{ErrorClass, classify},
+        },
+        problem::{
+            onset::Onset,
+            rule::Finding,
+            wording::{Statement, predicate},
+        },
     },
 };
 

@@ -16,15 +16,17 @@ use crate::{
     sort::SharedSort,
     text::name_list,
     triage::{
-        Context, Onset, Remedy, ServiceContext, Severity,
-        rule::Finding,
-        sites::{
-            signals::{affect_everyone, slow_requests},
-            site_state, site_status,
-            state::MAX_EXACT_ONSET,
+        Remedy, Severity,
+        facts::{
+            context::{Context, ServiceContext},
+            sites::{
+                signals::{affect_everyone, slow_requests},
+                site_state, site_status,
+                state::MAX_EXACT_ONSET,
+            },
+            wiring_fixes::rejected_route_fix,
         },
-        wiring_fixes::rejected_route_fix,
-        wording::predicate,
+        problem::{onset::Onset, rule::Finding, wording::predicate},
     },
 };
 

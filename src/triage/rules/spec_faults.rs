@@ -7,7 +7,7 @@ use crate::{
         Task,
         spec::{QuotedVariables, SpecFault},
     },
-    triage::{Remedy, ServiceContext, rule::Finding},
+    triage::{Remedy, facts::context::ServiceContext, problem::rule::Finding},
 };
 
 /// How a task failed, which decides the faults that can explain it.

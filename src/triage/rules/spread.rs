@@ -12,10 +12,13 @@ use crate::{
     sort::SharedSort,
     text::{format_duration, pluralize},
     triage::{
-        Context, Fix, Remedy, ServiceContext, Setting,
-        context::{RECENT_WINDOW, format_names},
-        rule::Finding,
-        wording::predicate,
+        Remedy,
+        facts::context::{Context, RECENT_WINDOW, ServiceContext, format_names},
+        problem::{
+            fix::{Fix, Setting},
+            rule::Finding,
+            wording::predicate,
+        },
     },
 };
 

@@ -11,12 +11,15 @@ use crate::{
     logs::{ErrorKind, StatedError},
     text::{name_list, shell_quote},
     triage::{
-        Fix, Remedy, ServerFault, ServiceContext,
-        network_check::IssueKind,
-        rule::Finding,
-        upstream::{Obstacle, obstacle, servers_of},
-        wiring_fixes::fault_fix,
-        wording::predicate,
+        Remedy,
+        cause::edges::ServerFault,
+        checks::network_check::IssueKind,
+        facts::{
+            context::ServiceContext,
+            upstream::{Obstacle, obstacle, servers_of},
+            wiring_fixes::fault_fix,
+        },
+        problem::{fix::Fix, rule::Finding, wording::predicate},
     },
 };
 

@@ -7,7 +7,12 @@ use super::health::with_check_diagnosis;
 use crate::{
     cluster::{Node, NodeState, Task, TaskHealthCheck, TaskState},
     text::{name_list, pluralize},
-    triage::{CauseEdge, Context, Remedy, ServiceContext, rule::Finding, wording::predicate},
+    triage::{
+        Remedy,
+        cause::edges::CauseEdge,
+        facts::context::{Context, ServiceContext},
+        problem::{rule::Finding, wording::predicate},
+    },
 };
 
 /// Returns the tasks without an error that have been in one of `states` for too long.

@@ -6,7 +6,11 @@ use crate::{
     cluster::{Service, SplitVolume, Store, Subject, Timestamp, split_volumes},
     sort::SharedSort,
     text::name_list,
-    triage::{Context, Remedy, ServiceContext, rule::Finding, wording::predicate},
+    triage::{
+        Remedy,
+        facts::context::{Context, ServiceContext},
+        problem::{rule::Finding, wording::predicate},
+    },
 };
 
 /// How long a transfer may keep a service stopped before that is reported.

@@ -11,7 +11,15 @@ use crate::{
     },
     sort::SharedSort,
     text::{name_list, shell_quote},
-    triage::{Context, Fix, ServiceContext, Setting, Severity, rule::Finding, wording::predicate},
+    triage::{
+        Severity,
+        facts::context::{Context, ServiceContext},
+        problem::{
+            fix::{Fix, Setting},
+            rule::Finding,
+            wording::predicate,
+        },
+    },
 };
 
 /// How long a rotation may take to move on to the next service.

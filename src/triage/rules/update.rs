@@ -9,8 +9,12 @@ use crate::{
     },
     text::{format_duration, pluralize},
     triage::{
-        Remedy, ServiceContext, Severity, Statement, context::RECENT_WINDOW, rule::Finding,
-        wording::predicate,
+        Remedy, Severity,
+        facts::context::{RECENT_WINDOW, ServiceContext},
+        problem::{
+            rule::Finding,
+            wording::{Statement, predicate},
+        },
     },
 };
 

@@ -7,7 +7,14 @@ use crate::{
     cluster::{HostUsage, Metric, Node, ReachedLimit, Task, TaskUsage, VITALS_VALIDITY},
     text::{format_bytes, format_cpus, format_duration},
     triage::{
-        Context, Fix, Onset, Remedy, ServiceContext, Setting, rule::Finding, wording::predicate,
+        Remedy,
+        facts::context::{Context, ServiceContext},
+        problem::{
+            fix::{Fix, Setting},
+            onset::Onset,
+            rule::Finding,
+            wording::predicate,
+        },
     },
 };
 

@@ -10,11 +10,14 @@ use crate::{
     },
     text::name_list,
     triage::{
-        Context, Fix, Onset, Remedy, ServiceContext, Severity,
-        preceding_change::last_change_kept_tasks,
-        rule::Finding,
-        upstream::{Obstacle, obstacle},
-        wiring_fixes::{fault_fix, port_fix, previous_open_port},
+        Remedy, Severity,
+        facts::{
+            context::{Context, ServiceContext},
+            preceding_change::last_change_kept_tasks,
+            upstream::{Obstacle, obstacle},
+            wiring_fixes::{fault_fix, port_fix, previous_open_port},
+        },
+        problem::{fix::Fix, onset::Onset, rule::Finding},
     },
 };
 

@@ -4,7 +4,7 @@ use std::{collections::HashMap, hash::Hash, time::Duration};
 
 use crate::{
     cluster::{DataKind, ServiceId, Site, Store, Timestamp},
-    triage::sites::{FIGURES_PERIOD, SiteTraffic},
+    triage::facts::sites::{FIGURES_PERIOD, SiteTraffic},
 };
 
 /// Older figures are not shown, because a list or a tile has no room for their age.

@@ -13,7 +13,7 @@ use crate::{
     config::Slot,
     session::{Reachability, Transport},
     text::pluralize,
-    triage::sites::site_tally,
+    triage::facts::sites::site_tally,
     ui::{
         app::cluster::Cluster,
         input::actions::ActionKind,

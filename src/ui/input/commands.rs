@@ -9,8 +9,8 @@ use crate::{
     sort::SharedSort,
     text::filter::MIN_ID_PREFIX_LEN,
     triage::{
-        reach::{QueryError, ReachQuery},
-        why,
+        checks::reach::{QueryError, ReachQuery},
+        explain::why,
     },
     ui::{
         app::{settings::Request, workspace::Workspace},

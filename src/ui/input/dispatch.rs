@@ -7,7 +7,7 @@ use crate::{
     action::plan::{Change, ContentKind, NodeChange},
     cluster::{Availability, ContainerId, NodeId, Role, Subject, Timestamp},
     session::Command,
-    triage::{NextStep, reach::ReachQuery, why},
+    triage::{NextStep, checks::reach::ReachQuery, explain::why},
     ui::{
         app::{
             Effect,

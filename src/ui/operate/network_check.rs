@@ -5,7 +5,7 @@ use crate::{
     action::plan::ApprovedProbes,
     cluster::Subject,
     session::Token,
-    triage::network_check::NetworkReport,
+    triage::checks::network_check::NetworkReport,
     ui::popup::{NetworkCheckPopup, Popup},
 };
 

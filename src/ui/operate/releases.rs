@@ -12,8 +12,9 @@ use crate::{
     session::{Command, Token},
     text::pluralize,
     triage::{
-        errors::{ReleaseWatch, RequestWatch, ServiceErrors, has_outside_cause},
         evidence::BACKGROUND_TIME_LIMIT,
+        facts::errors::ServiceErrors,
+        release::{ReleaseWatch, RequestWatch, has_outside_cause},
     },
     ui::{app::cluster::Cluster, operate::operations::Operations},
 };

@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use crate::{
     cluster::Since,
-    triage::{evidence::Scope, incident::Incident, rank},
+    triage::{evidence::Scope, explain::incident::Incident, rank},
     ui::app::{Effect, cluster::Cluster},
     watcher::ConnectionState,
 };

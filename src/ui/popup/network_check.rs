@@ -8,7 +8,7 @@ use crate::{
     cluster::{Network, NetworkId},
     config::Slot,
     session::{Command, Token},
-    triage::network_check::{LineStyle, NetworkReport, NetworkStatus},
+    triage::checks::network_check::{LineStyle, NetworkReport, NetworkStatus},
     ui::{
         app::cluster::Cluster,
         input::actions::{ActionKind, KeyContext},

@@ -14,7 +14,7 @@ use crate::{
     session::{Command, Token},
     sort::SharedSort,
     text::{format_age, format_duration_exact, name_list},
-    triage::errors::{
+    triage::facts::errors::{
         Coverage, ErrorQuery, LoggedError, MIN_MESSAGE_COLUMNS, ServiceErrors, ranked,
     },
     ui::{

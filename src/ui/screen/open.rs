@@ -6,7 +6,7 @@ use crate::{
     session::{Command, RawKind, Token},
     sort::SharedSort,
     text::clean,
-    triage::{evidence::Scope, reach::ReachQuery, why},
+    triage::{checks::reach::ReachQuery, evidence::Scope, explain::why},
     ui::{
         app::workspace::Workspace,
         input::actions::ActionKind,

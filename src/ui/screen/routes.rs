@@ -13,7 +13,7 @@ use crate::{
     config::Slot,
     triage::{
         evidence::RECENT_PERIOD,
-        sites::{FIGURES_PERIOD, Figures, PartKind, SiteRow, SiteTraffic, TrafficPart},
+        facts::sites::{FIGURES_PERIOD, Figures, PartKind, SiteRow, SiteTraffic, TrafficPart},
     },
     ui::{
         app::{cluster::Cluster, model::Model},

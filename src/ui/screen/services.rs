@@ -10,7 +10,7 @@ use crate::{
         StatePart, Subject, Timestamp, UpdateState, worst_node_loss,
     },
     config::Slot,
-    triage::{Severity, sites::Figures},
+    triage::{Severity, facts::sites::Figures},
     ui::{
         app::{cluster::Cluster, model::Model},
         chrome::{draw_border, draw_empty, title, unavailable_message},

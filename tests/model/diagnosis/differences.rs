@@ -4,8 +4,8 @@ use skep::{
     cluster::{Confinement, Delta, Fact, Reading, Vitals},
     triage::{
         Remedy,
-        errors::ErrorQuery,
-        why::{Explanation, Target},
+        explain::why::{Explanation, Target},
+        facts::errors::ErrorQuery,
     },
 };
 

@@ -9,7 +9,9 @@ use skep::{
         Attachment, Connections, Delta, Disk, LimitUsage, Mode, MountSpace, Reading, RecentErrors,
         Service, SocketTable, Store, TaskState, UpdateState, Vitals,
     },
-    triage::{Certainty, RULES, RuleId, Thresholds, errors::ErrorQuery, next_steps, problems},
+    triage::{
+        Certainty, RULES, RuleId, Thresholds, facts::errors::ErrorQuery, next_steps, problems,
+    },
 };
 
 use super::{

@@ -3,9 +3,11 @@
 use skep::{
     cluster::{ServiceId, SocketCheck, Store, TaskState, Timestamp},
     logs::{GroupKind, MAX_GROUPS},
-    triage::errors::{
-        BaselineGap, Coverage, ErrorQuery, Novelty, ReleaseCheck, ReleaseFault, ReleaseWatch,
-        ServiceErrors, TaskLog, ranked,
+    triage::{
+        facts::errors::{
+            BaselineGap, Coverage, ErrorQuery, Novelty, ServiceErrors, TaskLog, ranked,
+        },
+        release::{ReleaseCheck, ReleaseFault, ReleaseWatch},
     },
 };
 

@@ -12,7 +12,7 @@ use skep::{
     grant::ClusterNo,
     triage::{
         RuleId, Thresholds,
-        network_check::{IssueKind, NetworkResult, NetworkStatus, PathState, Survey},
+        checks::network_check::{IssueKind, NetworkResult, NetworkStatus, PathState, Survey},
         problems,
     },
 };

@@ -7,9 +7,11 @@ use skep::{
     },
     triage::{
         RuleId,
-        errors::{ErrorQuery, ServiceErrors},
-        sites::site_state,
-        why::Target,
+        explain::why::Target,
+        facts::{
+            errors::{ErrorQuery, ServiceErrors},
+            sites::site_state,
+        },
     },
 };
 

@@ -2,7 +2,7 @@
 
 use skep::{
     cluster::{PortRun, PortTargets, ProbeOutput, PublishMode},
-    triage::network_check::{IssueKind, NetworkResult, PortState, Survey},
+    triage::checks::network_check::{IssueKind, NetworkResult, PortState, Survey},
 };
 
 use crate::{

@@ -6,8 +6,8 @@ use skep::{
     cluster::{Delta, Reading, Response, Store},
     triage::{
         SiteRequests,
-        errors::{RequestFault, RequestFaultKind, RequestWatch, SiteVerdict},
         evidence::EvidenceRequest,
+        release::{RequestFault, RequestFaultKind, RequestWatch, SiteVerdict},
     },
 };
 

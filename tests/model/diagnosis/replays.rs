@@ -19,10 +19,10 @@ use skep::{
     logs::{CRASH_LOG_LINES, ErrorGrouper, RawLine},
     triage::{
         Context, Thresholds,
-        errors::{ErrorQuery, ErrorTally, LogScan, TaskLog},
         evidence::{Depth, EvidenceRequest, Scope},
+        explain::why::{Explanation, Target},
+        facts::errors::{ErrorQuery, ErrorTally, LogScan, TaskLog},
         problems,
-        why::{Explanation, Target},
     },
 };
 

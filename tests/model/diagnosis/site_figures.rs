@@ -8,10 +8,12 @@ use skep::{
     logs::Fingerprint,
     triage::{
         RuleId, Thresholds,
-        errors::{ErrorQuery, LogScan, TaskLog},
         evidence::RECENT_PERIOD,
+        facts::{
+            errors::{ErrorQuery, LogScan, TaskLog},
+            sites::{AccessLogQuery, FIGURES_PERIOD, SiteRow},
+        },
         problems,
-        sites::{AccessLogQuery, FIGURES_PERIOD, SiteRow},
     },
 };
 

@@ -10,9 +10,11 @@ use skep::{
     session::{Command, Event},
     triage::{
         Problem, RuleId,
-        errors::{ErrorQuery, ErrorTally, LogScan, TaskLog},
         evidence::EvidenceRequest,
-        sites::{FIGURES_PERIOD, SiteRow, site_state},
+        facts::{
+            errors::{ErrorQuery, ErrorTally, LogScan, TaskLog},
+            sites::{FIGURES_PERIOD, SiteRow, site_state},
+        },
     },
     ui::Effect,
 };

@@ -3,7 +3,7 @@
 use skep::{
     cluster::{Delta, Reading, Response, SiteState, TaskState},
     session::{Command, Event},
-    triage::{evidence::EvidenceRequest, sites::site_state},
+    triage::{evidence::EvidenceRequest, facts::sites::site_state},
     ui::Effect,
 };
 

@@ -6,11 +6,13 @@ use skep::{
     cluster::{Delta, Reading, RequestError, Response, SITE_ENTRY, SiteState, Store, Timestamp},
     triage::{
         RuleId, Severity, Thresholds, Triage,
-        errors::LogScan,
+        checks::reach::{ReachReport, Verdict},
         evidence::RECENT_PERIOD,
+        facts::{
+            errors::LogScan,
+            sites::{AccessLogQuery, FIGURES_PERIOD, SiteRow},
+        },
         problems,
-        reach::{ReachReport, Verdict},
-        sites::{AccessLogQuery, FIGURES_PERIOD, SiteRow},
     },
 };
 

@@ -12,9 +12,9 @@ use skep::{
     triage::{
         Context, Remedy, RuleId, Severity, Thresholds,
         evidence::{Depth, EvidenceRequest, Investigation, Scope, Situation, Watchlist},
+        explain::why::{Explanation, LineStyle, Target},
+        facts::sites::{FIGURES_PERIOD, SiteRow, site_state},
         problems,
-        sites::{FIGURES_PERIOD, SiteRow, site_state},
-        why::{Explanation, LineStyle, Target},
     },
 };
 

@@ -11,10 +11,10 @@ use skep::{
     },
     triage::{
         Certainty, Context, Fix, Remedy, RuleId, Setting, Severity, Thresholds, TraceEnd, Triage,
-        errors::has_outside_cause,
         evidence::{Depth, EvidenceRequest, Scope},
+        explain::why::{Chain, Explanation, LineStyle, Target},
         problems,
-        why::{Chain, Explanation, LineStyle, Target},
+        release::has_outside_cause,
     },
 };
 

@@ -12,7 +12,7 @@ use skep::{
     grant::ClusterNo,
     triage::{
         RuleId,
-        reach::{Exchange, ReachQuery, ReachReport, Response, StepKind, UrlTrace, Verdict},
+        checks::reach::{Exchange, ReachQuery, ReachReport, Response, StepKind, UrlTrace, Verdict},
     },
 };
 

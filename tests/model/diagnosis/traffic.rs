@@ -4,8 +4,8 @@ use skep::{
     cluster::{Delta, FailingRequests, Reading, Store, Timestamp},
     triage::{
         RuleId, Severity, Thresholds,
-        errors::{ErrorQuery, ErrorTally, Trigger, ranked},
         evidence::{Depth, EvidenceRequest, Investigation, Scope, Situation},
+        facts::errors::{ErrorQuery, ErrorTally, Trigger, ranked},
         problems,
     },
 };

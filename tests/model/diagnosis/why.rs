@@ -13,8 +13,8 @@ use skep::{
     triage::{
         Context, Fix, RuleId, Severity, Thresholds,
         evidence::{Depth, EvidenceRequest, Scope},
+        explain::why::{Explanation, Target, TargetError},
         problems,
-        why::{Explanation, Target, TargetError},
     },
 };
 

@@ -19,11 +19,12 @@ use skep::{
     engine::decode_service,
     grant::ClusterNo,
     triage::{
-        RuleId, Thresholds, blast_radius, problems,
-        reach::{
+        RuleId, Thresholds, blast_radius,
+        checks::reach::{
             Exchange, QueryError, ReachQuery, RequestError, Response, ServiceTrace, StepKind,
             UrlTrace, Verdict,
         },
+        problems,
     },
 };
 

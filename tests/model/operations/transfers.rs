@@ -22,8 +22,8 @@ use skep::{
     triage::{
         Context, RuleId, Severity, Thresholds,
         evidence::Scope,
+        explain::why::{self, Explanation},
         problems,
-        why::{self, Explanation},
     },
 };
 
@@ -282,7 +282,7 @@ fn image_copy_fails_if_the_only_node_that_may_need_it_cannot_take_it() {
 
 #[test]
 fn why_reports_a_service_that_a_transfer_has_left_stopped() {
-    use skep::triage::{Severity, why::Target};
+    use skep::triage::{Severity, explain::why::Target};
     let store = interrupted().service("web", 0).store();
     let severity = |name: &str| {
         let services = vec![format!("id-of-{name}").as_str().into()];

@@ -14,8 +14,7 @@ use crate::{
     engine::{Engine, EngineError},
     session::{LogAccess, add_route_evidence, connect_and_probe},
     text::{format_elapsed, name_list, pluralize},
-    triage::evidence::Depth,
-    triage::{RuleId, network_check::IssueKind, problems},
+    triage::{RuleId, checks::network_check::IssueKind, evidence::Depth, problems},
 };
 
 /// How long an endpoint or a node gets to respond, including the SSH login.

@@ -15,7 +15,7 @@ use crate::{
     cluster::{Drift, NodeId, Subject},
     config::Slot,
     session::Token,
-    triage::reach::ReachReport,
+    triage::checks::reach::ReachReport,
     ui::{
         app::cluster::Cluster,
         chrome::{clear, draw_border},

@@ -26,7 +26,7 @@ use crate::{
     session::{FollowedLog, JournalKind, LogFrame, LogSourceId, Token},
     sort::SharedSort,
     text::{clean, sanitize_multiline},
-    triage::error_class::{ErrorClass, classify},
+    triage::facts::error_class::{ErrorClass, classify},
     ui::{
         screen::events::filter::PERIODS,
         table::{

@@ -15,7 +15,7 @@ use crate::{
         USAGE_HISTORY_STEP,
     },
     config::Slot,
-    triage::sites::{Figures, SiteTraffic},
+    triage::facts::sites::{Figures, SiteTraffic},
     ui::{
         app::cluster::Cluster,
         chrome::draw_notes,

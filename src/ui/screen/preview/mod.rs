@@ -19,7 +19,7 @@ use crate::{
     logs::SourceError,
     session::{Command, Event, Token},
     sort::SharedSort,
-    triage::sites::SiteTraffic,
+    triage::facts::sites::SiteTraffic,
     ui::{
         app::cluster::Cluster,
         popup::{pages::search::PageSearch, scroll::Scroll},

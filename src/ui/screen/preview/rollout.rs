@@ -12,8 +12,11 @@ use crate::{
     sort::SharedSort,
     text::pluralize,
     triage::{
-        errors::{ReleaseWatch, health_paths},
-        sites::{Figures, SiteTraffic},
+        facts::{
+            errors::health_paths,
+            sites::{Figures, SiteTraffic},
+        },
+        release::ReleaseWatch,
     },
     ui::{
         app::cluster::Cluster, names::image::short_version, operate::releases::WATCH_AFTER_END,

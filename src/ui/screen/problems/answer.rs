@@ -7,10 +7,12 @@ use crate::{
     session::Token,
     triage::{
         Context, NextStep, Problem, Severity,
-        differences::Difference,
+        checks::reach::ReachReport,
         evidence::Scope,
-        reach::ReachReport,
-        why::{Chain, Explanation, Target},
+        explain::{
+            differences::Difference,
+            why::{Chain, Explanation, Target},
+        },
     },
     ui::app::cluster::Cluster,
 };

@@ -10,7 +10,7 @@ use crate::{
         Evidence, Family, NextStep, Onset, Problem, Quiet, Remedy, Severity,
         describe_inexact_onset,
         evidence::evidence_task,
-        why::{Chain, LineStyle, Page},
+        explain::why::{Chain, LineStyle, Page},
     },
     ui::{
         app::cluster::Cluster,

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     config::{Slot, WallPage},
-    triage::sites::site_tally,
+    triage::facts::sites::site_tally,
     ui::{
         app::cluster::Cluster,
         chrome::{draw_tiny, nodes_ready, services_healthy, tasks_running},

@@ -15,17 +15,16 @@ use super::{
     tiles::{Grid, Group, Tile},
 };
 use crate::{
-    cluster::spec::without_variable_values,
     cluster::{
         Entry, EntryCategory, Metric, Node, Period, Service, Site, SiteState, StatePart, Store,
-        Subject, Timestamp, failures,
+        Subject, Timestamp, failures, spec::without_variable_values,
     },
     config::Slot,
     sort::SharedSort,
     text::pluralize,
     triage::{
-        sites::Figures,
-        why::{LastChange, last_change},
+        explain::why::{LastChange, last_change},
+        facts::sites::Figures,
     },
     ui::{
         app::cluster::Cluster,

@@ -13,7 +13,7 @@ use crate::{
     sort::SharedSort,
     triage::{
         Certainty, Problem, RuleId, Severity,
-        sites::{responsible_services, site_state},
+        facts::sites::{responsible_services, site_state},
     },
     ui::app::cluster::Cluster,
 };

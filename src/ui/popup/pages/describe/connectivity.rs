@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::{
     cluster::{Service, Topology},
     config::Slot,
-    triage::reach::{ReachReport, StepState, Verdict},
+    triage::checks::reach::{ReachReport, StepState, Verdict},
     ui::{
         app::cluster::Cluster, popup::pages::describe::PageBuilder, screen::routes::state_slot,
         widget::text,

@@ -1,0 +1,259 @@
+//! Lists the observations about a service, from its logs, its connections and its changes.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use super::Difference;
+use crate::{
+    cluster::{
+        Confinement, EntryCategory, Fact, NodeId, Observation, QuotedLine, Service, ServiceId,
+        Store, Subject, Task, Timestamp,
+    },
+    sort::SharedSort,
+    triage::{
+        explain::why::last_change,
+        facts::{onset_window::SpecChange, suspects::connections_of},
+    },
+};
+
+const MAX_TASKS: usize = 500;
+const MAX_EVENTS: usize = 1_000;
+/// Crashes that are at most this far apart are one incident.
+const CRASH_GAP: Duration = Duration::from_secs(180);
+/// How long after a change or a crash its new tasks and its events can appear.
+const SETTLE_TIME: Duration = Duration::from_secs(15);
+
+pub(super) fn of_service(store: &Store, service: &Service, now: Timestamp) -> Vec<Observation> {
+    let mut all = Vec::from_iter(in_logs(store, service).cloned());
+    all.extend(in_vitals(store, service, now));
+    all.extend(spec_changes(store, service));
+    all.extend(crashes(store, service));
+    all.extend(restarts(store, service));
+    all
+}
+
+pub(super) fn tasks_of<'s>(
+    store: &'s Store,
+    service: &'s Service,
+) -> impl Iterator<Item = &'s Task> {
+    store.tasks_of(&service.id).take(MAX_TASKS)
+}
+
+/// Returns what the service's own logs show, and what its proxy's log shows about its requests.
+pub(crate) fn in_logs<'s>(
+    store: &'s Store,
+    service: &'s Service,
+) -> impl Iterator<Item = &'s Observation> {
+    let mut routes = store.wiring().routes_involving(&service.id);
+    let is_proxy = routes.any(|route| {
+        route.service != service.id && store.forwarded_requests(route).next().is_some()
+    });
+    let own = store.recent_errors(&service.id).into_iter().flat_map(|log| &log.observations);
+    let is_about_backend = move |o: &Observation| is_proxy && o.fact.is_about_requests();
+    let forwarded =
+        store.wiring().routes_to(&service.id).flat_map(|route| store.forwarded_requests(route));
+    own.filter(move |o| !is_about_backend(o))
+        .chain(forwarded.flat_map(|requests| &requests.observations))
+}
+
+/// Returns true if the log of `service` or that of its proxy was too busy to be read in full.
+pub(in crate::triage) fn is_sampled(store: &Store, service: &ServiceId) -> bool {
+    let proxies =
+        store.wiring().routes_to(service).filter_map(|route| route.router()?.proxy.as_ref());
+    proxies
+        .chain([service])
+        .any(|id| store.logged_requests(id).is_some_and(|log| log.sampled_since.is_some()))
+}
+
+/// Returns the task that `confinement` stands for.
+pub(in crate::triage) fn task_of<'s>(
+    store: &'s Store,
+    service: &'s Service,
+    confinement: &Confinement,
+) -> Option<&'s Task> {
+    match confinement {
+        Confinement::Task(id) => store.task(id),
+        Confinement::Upstream(upstream) => {
+            task_at(store, service, upstream.split(':').next()?.parse().ok()?)
+        }
+        _ => None,
+    }
+}
+
+fn task_at<'s>(
+    store: &'s Store,
+    service: &'s Service,
+    address: std::net::IpAddr,
+) -> Option<&'s Task> {
+    let holders = tasks_of(store, service)
+        .filter(|task| task.attachments.iter().any(|a| a.address == address));
+    holders.max_by_key(|task| task.created)
+}
+
+/// Returns the one replica that returns 5xx responses or hangs, if a restart could help.
+pub(in crate::triage) fn failing_replica<'s>(
+    store: &'s Store,
+    service: &'s Service,
+) -> Option<&'s Task> {
+    let task = in_logs(store, service).find_map(|observation| match &observation.fact {
+        // A proxy logs 499 when the client has given up.
+        Fact::OddReplica { replica, status: 499.., usual: ..400, .. } => {
+            task_of(store, service, replica)
+        }
+        _ => None,
+    })?;
+    // During a rollout, the difference may be the version, which a restart would keep.
+    let mut running = tasks_of(store, service).filter(|other| store.is_running(other));
+    (store.is_running(task) && running.all(|other| other.spec.template == task.spec.template))
+        .then_some(task)
+}
+
+fn in_vitals(store: &Store, service: &Service, now: Timestamp) -> Vec<Observation> {
+    let mut all = Vec::new();
+    for (task, vitals) in store.vitals(&service.id, now) {
+        let node = task.node.as_ref().map(|node| store.node_label(node)).unwrap_or_default();
+        // The service has never run with another version of an older file.
+        let files = vitals.files.iter().filter(|(_, at)| Some(*at) > service.created);
+        all.extend(files.map(|(path, at)| {
+            Observation::event(Fact::FileWritten { path: path.clone(), node: node.clone() }, *at)
+        }));
+        let task = task.id.clone();
+        // The connections in the accept queue have unread data too.
+        all.extend(vitals.sockets.as_ref().and_then(|table| {
+            match (table.queued, table.unattended) {
+                (0, 0) => None,
+                (0, count) => Some(Observation::state(Fact::UnreadData { task, count })),
+                (count, _) => Some(Observation::state(Fact::AcceptQueue { task, count })),
+            }
+        }));
+    }
+    for (server, connections) in
+        connections_of(store, service, now).filter(|(_, to)| to.unacknowledged > 0)
+    {
+        let task =
+            task_at(store, server, connections.server.ip()).filter(|task| store.is_running(task));
+        let node = task.and_then(|task| Some(store.node_label(task.node.as_ref()?)));
+        all.push(Observation::state(Fact::Unacknowledged {
+            server: server.name.clone(),
+            node,
+            count: connections.unacknowledged,
+        }));
+    }
+    all
+}
+
+/// Returns the first restart of `service` after one of its files was written.
+pub(in crate::triage) fn loaded_at(
+    store: &Store,
+    service: &Service,
+    written_at: Timestamp,
+) -> Option<Timestamp> {
+    let starts = || tasks_of(store, service).filter_map(|task| task.created);
+    starts().filter(|at| *at >= written_at).min().filter(|_| starts().any(|at| at < written_at))
+}
+
+fn spec_changes(store: &Store, service: &Service) -> Vec<Observation> {
+    let mut all = Vec::from_iter(service.created.map(|at| Observation::event(Fact::Created, at)));
+    let last = last_change(store, service)
+        .filter(|_| service.previous.is_some() || service.update.is_some());
+    all.extend(last.map(|change| Observation::event(Fact::Changed(change.description), change.at)));
+    // Scaling a service overwrites the record of its release.
+    all.extend(SpecChange::hidden_release(service, store).map(|release| {
+        Observation::event(Fact::Changed(release.describe(service, store).text), release.at)
+    }));
+    let line = store.recent_errors(&service.id).and_then(|log| log.release_line.clone());
+    let current = tasks_of(store, service).filter(|task| task.spec.template == service.template);
+    let released_at = current.filter_map(|task| task.created).min();
+    let is_release = |o: &&mut Observation| {
+        o.began_at.zip(released_at).is_some_and(|(a, b)| super::distance(a, b) <= SETTLE_TIME)
+    };
+    if let Some(release) = all.iter_mut().rfind(is_release) {
+        release.line = line;
+    }
+    // The manager keeps only one earlier spec, but the timeline may know of more changes.
+    for entry in store.journal().iter().rev().take(MAX_EVENTS) {
+        let is_change = matches!(&entry.subject, Subject::Service(id) if *id == service.id)
+            && matches!(entry.meaning, EntryCategory::Change | EntryCategory::Other);
+        if is_change
+            && all
+                .iter()
+                .filter_map(|known| known.began_at)
+                .all(|at| super::distance(at, entry.at) > SETTLE_TIME)
+        {
+            all.push(Observation::event(Fact::Changed(entry.text.to_string()), entry.at));
+        }
+    }
+    all
+}
+
+pub(crate) fn crashes(store: &Store, service: &Service) -> Vec<Observation> {
+    let failed = tasks_of(store, service).filter(|task| task.failed() && !task.never_started());
+    let mut failed = Vec::from_iter(failed.filter_map(|task| Some((task.since?, task))));
+    failed.shared_sort_by_key(|(at, _)| *at);
+    let series = failed.chunk_by(|(earlier, _), (later, _)| earlier.age(*later) <= CRASH_GAP);
+    let observations = series.map(|series| {
+        let (ended_at, last) = series[series.len() - 1];
+        let fact = Fact::Crashed { count: series.len(), exit_code: last.exit_code };
+        Observation {
+            fact,
+            began_at: Some(series[0].0),
+            ended_at: Some(ended_at),
+            line: crash_line(store, last),
+        }
+    });
+    observations.collect()
+}
+
+fn crash_line(store: &Store, task: &Task) -> Option<QuotedLine> {
+    let output = store.task_output(task)?;
+    let tail = output.tail.as_ref().ok()?;
+    let (at, _) = tail.lines.get(tail.reason.as_ref()?.0)?;
+    Some(QuotedLine {
+        text: store.crash_reason(task)?.line.clone(),
+        task: output.task.id.clone(),
+        at: *at,
+    })
+}
+
+/// Returns the starts of running tasks that neither an update nor a crash explains.
+fn restarts(store: &Store, service: &Service) -> Vec<Observation> {
+    if service.mode.is_job() || service.is_cron_job() || service.is_updating() {
+        return Vec::new();
+    }
+    let rolled_out_at = store
+        .spec_changed_at(service)
+        .max(service.update.as_ref().and_then(|update| update.completed));
+    let crashes = Vec::from_iter(
+        tasks_of(store, service).filter(|task| task.failed()).filter_map(|task| task.since),
+    );
+    let starts = tasks_of(store, service)
+        .filter(|task| store.is_running(task))
+        .filter_map(|task| Some((task, task.created?)));
+    starts
+        .filter(|(_, at)| rolled_out_at.is_some_and(|end| end.age(*at) > SETTLE_TIME))
+        .filter(|(_, at)| crashes.iter().all(|crash| super::distance(*crash, *at) > SETTLE_TIME))
+        .map(|(task, at)| Observation::event(Fact::Restarted(task.id.clone()), at))
+        .collect()
+}
+
+/// Returns the changes of `nodes`, and those of the services that have been removed.
+pub(super) fn outside_services<'s>(
+    store: &'s Store,
+    nodes: &'s BTreeSet<&NodeId>,
+) -> impl Iterator<Item = Difference> {
+    let entries =
+        store.journal().iter().rev().take(MAX_EVENTS).filter(move |entry| match &entry.subject {
+            _ if entry.meaning == EntryCategory::Action => false,
+            Subject::Node(id) => nodes.contains(id),
+            Subject::Service(id) => store.service(id).is_none(),
+            _ => false,
+        });
+    entries.map(|entry| {
+        // The first event of a node has only its ID.
+        let name = match &entry.subject {
+            Subject::Node(id) => store.node_label(id).into(),
+            _ => entry.name.clone(),
+        };
+        let observation = Observation::event(Fact::Changed(entry.text.to_string()), entry.at);
+        Difference::new(store, (entry.subject.clone(), name), observation)
+    })
+}

@@ -1,0 +1,240 @@
+//! Finds the kinds of line that have appeared or stopped within the period that was read.
+
+use std::{cmp::Reverse, collections::HashMap, time::Duration};
+
+use super::{Baseline, LogScan, LoggedError, Novelty, ServiceErrors, TaskLog, Trigger};
+use crate::{
+    cluster::{Fact, Observation, QuotedLine, Timestamp},
+    logs::{GroupKind, LogLevel, Recurrence, Run, host_in, variant_key},
+    sort::SharedSort,
+    triage::cause::trace::symptom::QUIET_PERIOD,
+};
+
+const MAX_NEW_LINES: usize = 60;
+const MAX_STOPPED_LINES: usize = 10;
+const MINUTE: i64 = 60_000_000_000;
+/// A line is absent once it has been missing for this many of its usual intervals.
+const MISSED_INTERVALS: i64 = 8;
+/// The number of occurrences, over at least a minute, that make a line steady.
+const MIN_STEADY_COUNT: u64 = 10;
+
+/// The part of the period that the logs of a service cover.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct LogReach {
+    /// The start of the oldest log that could be read.
+    pub start: Option<Timestamp>,
+    pub sampled_since: Option<Timestamp>,
+    pub skipped_after: Option<Timestamp>,
+    pub moment: Option<Timestamp>,
+}
+
+impl LogReach {
+    pub fn add(&mut self, log: &TaskLog, scan: &LogScan) {
+        // A manager responds with an empty log for a container that has been removed.
+        if scan.failure.is_none() && (log.is_running || scan.oldest.is_some()) {
+            self.start = self.start.into_iter().chain(log.since.max(Some(log.created_at))).min();
+        }
+        self.sampled_since = self.sampled_since.max(scan.oldest.filter(|_| scan.is_sample));
+        self.skipped_after = self.skipped_after.into_iter().chain(scan.skipped_after).min();
+    }
+
+    fn first_line(&self) -> Option<Timestamp> {
+        self.start.map(|start| self.sampled_since.unwrap_or(start))
+    }
+
+    /// Returns the time from which a line can be called new. A busy log shows its usual lines sooner.
+    pub fn comparable_since(&self) -> Option<Timestamp> {
+        let baseline = if self.sampled_since.is_some() { 2 } else { 30 };
+        Some(self.first_line()?.saturating_add(Duration::from_secs(baseline)))
+    }
+}
+
+impl ServiceErrors {
+    fn lines(&self) -> impl Iterator<Item = &LoggedError> {
+        let all = self.errors.iter().chain(&self.warnings).chain(&self.infos);
+        all.filter(|line| !line.kind.is_request() && line.trigger == Trigger::Unknown)
+    }
+
+    pub(super) fn release_line(&self) -> Option<QuotedLine> {
+        // A line that first appears much later may have nothing to do with the release.
+        let first_by = self.released_at.or(self.reach.start)?.add_nanos(MINUTE);
+        let own = self.lines().filter(|line| line.is_only_in_release && line.first <= first_by);
+        own.max_by_key(|line| (line.level(), line.last)).map(LoggedError::quoted)
+    }
+
+    /// Joins the `lines` that differ only in a path, a URL or an ID.
+    pub(super) fn merge_variants(&self, lines: &[LoggedError]) -> Vec<LoggedError> {
+        let (mut merged, mut positions) = (Vec::<LoggedError>::new(), HashMap::new());
+        for line in lines {
+            // The rules need to know which path, router or server has failed.
+            let is_distinct = line.kind.is_request() || line.proxy_object().is_some();
+            let key =
+                if is_distinct { line.pattern.to_string() } else { variant_key(&line.pattern) };
+            // A usual error must not hide a variant that has begun to recur.
+            let is_new_series = line.count >= 3 && self.new_run(line).is_some();
+            let key = (key, line.stated().host, is_new_series, line.is_harmless());
+            let position = *positions.entry(key).or_insert(merged.len());
+            match merged.get_mut(position) {
+                Some(known) => known.add_variant(line),
+                None => merged.push(line.clone()),
+            }
+        }
+        merged
+    }
+
+    pub(super) fn line_changes(&self) -> Vec<Observation> {
+        let moment = self.reach.moment.unwrap_or(*self.period.end()).nanos();
+        let mut new =
+            Vec::from_iter(self.lines().filter_map(|line| Some((line, self.new_run(line)?))));
+        new.shared_sort_by_key(|(line, run)| {
+            (
+                run.first.abs_diff(moment) > 15 * MINUTE as u64,
+                Reverse(line.level()),
+                run.first.abs_diff(moment),
+            )
+        });
+        new.truncate(MAX_NEW_LINES);
+        let usual = self
+            .lines()
+            .filter(|line| self.new_run(line).is_none())
+            .map(|line| line.pattern.to_string());
+        let usual = Baseline::of_patterns(usual.collect());
+        new.retain(|(line, _)| !usual.contains(&line.pattern));
+        let others =
+            self.lines().filter(|line| new.iter().all(|(known, _)| !std::ptr::eq(*known, *line)));
+        let recurring = others.filter_map(|line| self.describe_recurring(line)).take(MAX_NEW_LINES);
+        let new = new.iter().map(|(line, run)| self.describe_new(line, *run));
+        new.chain(recurring).chain(self.stopped_lines()).collect()
+    }
+
+    /// Describes an error that isn't new, unless it may be one that the service always logs.
+    fn describe_recurring(&self, line: &LoggedError) -> Option<Observation> {
+        let is_current = line.count > 1 && !line.recurrence.has_ceased(self.period.end().nanos());
+        let resumed_at = Timestamp::from_nanos(line.recurrence.resumed_at()?);
+        let read_from = self.reach.sampled_since.unwrap_or(*self.period.start());
+        let stands_out =
+            || read_from.age(resumed_at) >= QUIET_PERIOD || line.stated().kind.is_some();
+        (line.kind != GroupKind::Info && is_current && stands_out()).then(|| Observation {
+            line: Some(line.quoted()),
+            ..Observation::state(Fact::RecurringLine { level: line.level(), count: line.count })
+        })
+    }
+
+    fn continues(&self, line: &LoggedError, run: Run) -> bool {
+        // Count seconds instead of lines, so that a single burst doesn't look like a recurrence.
+        let seconds = line.recurrence.times().iter().filter(|at| **at >= run.first).count();
+        seconds >= 3 && !line.recurrence.has_ceased(self.period.end().nanos())
+    }
+
+    /// Returns the occurrences of `line`, if the log shows that it was absent before them.
+    fn new_run(&self, line: &LoggedError) -> Option<Run> {
+        let (runs, is_error) = (line.recurrence.runs(), line.kind == GroupKind::Error);
+        let all = runs.iter().copied().reduce(Run::join)?;
+        // An earlier outage doesn't make an error usual, but regular bursts do.
+        let latest = line.recurrence.resumed_at().and_then(|at| line.recurrence.run_from(at));
+        let has_returned = |run: &Run| {
+            is_error
+                && self.continues(line, *run)
+                && runs.iter().filter(|old| old.first < run.first).count() <= 2
+        };
+        let run = latest.filter(has_returned).unwrap_or(all);
+        let absence = run.first - self.reach.first_line()?.nanos();
+        let was_absent = run.first >= self.reach.comparable_since()?.nanos()
+            && absence >= (MISSED_INTERVALS * run.mean_interval()).min(10 * MINUTE);
+        let is_routine = line.is_part_of_restart
+            && !(is_error && (line.novelty == Novelty::New || self.continues(line, run)));
+        (was_absent && !is_routine).then_some(run)
+    }
+
+    fn describe_new(&self, line: &LoggedError, run: Run) -> Observation {
+        let peer = host_in(&line.message).or_else(|| line.stated().host);
+        // The host in an ordinary line is usually a client, and not a server that has failed.
+        let peer = peer.filter(|_| line.kind != GroupKind::Info);
+        Observation {
+            fact: Fact::NewLine {
+                level: line.level(),
+                count: run.count,
+                peer,
+                has_returned: run.count < line.count,
+            },
+            began_at: Some(Timestamp::from_nanos(run.first)),
+            ended_at: (!self.continues(line, run)).then_some(line.last),
+            line: Some(line.quoted()),
+        }
+    }
+
+    fn stopped_lines(&self) -> Vec<Observation> {
+        // The lines may be in a log that could not be read.
+        if !self.unread.is_empty() {
+            return Vec::new();
+        }
+        let requests =
+            Recurrence::from_iter(self.traffic.requests.iter().map(|request| request.at));
+        let no_requests = self.pause(&requests, |per_minute| Fact::StoppedRequests { per_minute });
+        // An error that has stopped doesn't explain an incident.
+        let mut steady = Vec::from_iter(self.lines().filter(|line| line.kind == GroupKind::Info));
+        steady.shared_sort_by_key(|line| Reverse(line.count));
+        let stopped = steady.into_iter().filter_map(|line| {
+            let pause =
+                self.pause(&line.recurrence, |per_minute| Fact::StoppedLine { per_minute })?;
+            Some(Observation { line: Some(line.quoted()), ..pause })
+        });
+        no_requests.into_iter().chain(stopped).take(MAX_STOPPED_LINES).collect()
+    }
+
+    /// Returns the pause in a steady `event` that is closest to the moment, or else the last one.
+    fn pause(&self, event: &Recurrence, fact: fn(u64) -> Fact) -> Option<Observation> {
+        let (runs, end) = (event.runs(), self.reach.skipped_after.unwrap_or(*self.period.end()));
+        let (mut steady, mut pauses) = (None, Vec::new());
+        for (index, run) in runs.iter().enumerate() {
+            let so_far = steady.map_or(*run, |steady: Run| steady.join(*run));
+            let resumed_at = runs.get(index + 1).map(|next| next.first);
+            let length = resumed_at.unwrap_or(i64::MAX).min(end.nanos()) - run.last;
+            let is_pause = so_far.count >= 3
+                && length > (MISSED_INTERVALS * so_far.mean_interval()).max(MINUTE / 2);
+            steady = (!is_pause).then_some(so_far);
+            if is_pause && so_far.count >= MIN_STEADY_COUNT && so_far.last - so_far.first >= MINUTE
+            {
+                pauses.push((so_far, resumed_at));
+            }
+        }
+        let moment = self.reach.moment.unwrap_or(end).nanos();
+        let (run, resumed_at) =
+            pauses.into_iter().min_by_key(|(run, _)| run.last.abs_diff(moment))?;
+        Some(Observation {
+            fact: fact((MINUTE / run.mean_interval().max(1)).unsigned_abs()),
+            began_at: Some(Timestamp::from_nanos(run.last + run.mean_interval())),
+            ended_at: resumed_at.map(Timestamp::from_nanos),
+            line: None,
+        })
+    }
+}
+
+impl LoggedError {
+    fn add_variant(&mut self, other: &Self) {
+        self.count += other.count;
+        (self.first, self.last) = (self.first.min(other.first), self.last.max(other.last));
+        self.recurrence.merge(&other.recurrence);
+        self.is_part_of_restart &= other.is_part_of_restart;
+        self.only_on.take_if(|node| other.only_on.as_ref() != Some(node));
+        if other.novelty == Novelty::Old {
+            self.novelty = Novelty::Old;
+        }
+    }
+
+    fn level(&self) -> LogLevel {
+        match self.kind {
+            GroupKind::Info => LogLevel::Info,
+            GroupKind::Warning => LogLevel::Warning,
+            _ => LogLevel::Error,
+        }
+    }
+
+    fn quoted(&self) -> QuotedLine {
+        QuotedLine {
+            text: self.stated().line,
+            task: self.example_task.clone(),
+            at: self.example_at,
+        }
+    }
+}
