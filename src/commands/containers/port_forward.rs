@@ -87,16 +87,8 @@ async fn print_events(
     cluster: &ClusterTarget,
     nodes: &NodeEngines,
 ) -> Result<u8> {
-    let mut needs_manager = false;
     loop {
-        let event = tokio::select! {
-            event = events.recv() => event.context("the forward ended unexpectedly")?,
-            () = fail_over(cluster, nodes), if needs_manager => {
-                needs_manager = false;
-                continue;
-            }
-        };
-        match event {
+        match next_event(&mut events).await? {
             ForwardEvent::Listening(ports) => {
                 for port in ports {
                     let (local, name, remote) = (port.local, clean(name), port.remote);
@@ -108,10 +100,31 @@ async fn print_events(
             }
             ForwardEvent::Traffic(_) => {}
             ForwardEvent::Failed(error) => {
-                needs_manager |= matches!(error, ForwardError::Manager(_));
                 print_notices(&[error.to_string()]);
+                if matches!(error, ForwardError::Manager(_)) {
+                    tokio::select! {
+                        () = fail_over(cluster, nodes) => {}
+                        error = skip_events(&mut events) => return Err(error),
+                    }
+                }
             }
             ForwardEvent::Ended(error) => return Err(Error::new(error)),
+        }
+    }
+}
+
+async fn next_event(events: &mut mpsc::Receiver<ForwardEvent>) -> Result<ForwardEvent> {
+    events.recv().await.context("the forward ended unexpectedly")
+}
+
+/// Discards events until the forward ends. Without a manager, each client that retries reports the
+/// same failure, which must neither restart the failover nor print over its password prompt.
+async fn skip_events(events: &mut mpsc::Receiver<ForwardEvent>) -> Error {
+    loop {
+        match next_event(events).await {
+            Ok(ForwardEvent::Ended(error)) => return Error::new(error),
+            Ok(_) => {}
+            Err(error) => return error,
         }
     }
 }
