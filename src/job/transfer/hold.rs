@@ -19,6 +19,7 @@ use crate::{
             start_pin,
         },
     },
+    connect::prompts::prompt_for_manager,
     engine::{EngineError, TaskExitStream},
     job::stability::Start,
     text::{format_duration_exact, shell_quote},
@@ -36,6 +37,8 @@ const MAX_CONFLICTS: usize = 5;
 impl Run<'_> {
     async fn read_service(self, hold: &Hold) -> Result<Document> {
         let (target, started_at) = (Target::from(hold.id.clone()), Instant::now());
+        let manager = self.context.manager.connector();
+        let mut has_prompted = false;
         loop {
             match read(&self.context.manager, &target).await {
                 Ok(document) => return Ok(document),
@@ -44,6 +47,11 @@ impl Run<'_> {
                         || started_at.elapsed() > READ_TIMEOUT =>
                 {
                     return Err(error).with_context(|| format!("can't read {}", hold.name));
+                }
+                // Without a new login, a service that the transfer has stopped would stay down.
+                Err(_) if !has_prompted && manager.pending_login().is_some() => {
+                    has_prompted = true;
+                    prompt_for_manager(std::slice::from_ref(manager)).await;
                 }
                 Err(_) => self.pause().await?,
             }
