@@ -102,3 +102,13 @@ fn copy_in_gnu_screen_sends_no_sequence_that_would_be_printed() {
         assert_eq!(sequences.any(is_long), is_sent, "{terminal}");
     }
 }
+
+#[test]
+fn verdict_of_a_printed_plan_is_styled_without_visible_escape_codes() {
+    let env = [("TERM".to_owned(), "xterm-256color".to_owned())];
+    let args = ["--demo", "calm", "service", "scale", "shop_web=1", "--dry-run"];
+    let mut command = Tui::start_with_env(100, 30, &args, &env);
+    assert_eq!(command.wait_for_exit(LONG_TIMEOUT), 0);
+    assert!(!command.screen().contains("[1m"), "{}", command.screen());
+    assert!(String::from_utf8_lossy(&command.raw()).contains("\x1b[1m"));
+}

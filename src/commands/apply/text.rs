@@ -7,7 +7,7 @@ use crate::{
         plan::{Level, Preview, PreviewLine, Severity, table_lines},
         spec::{DiffLine, Mark},
     },
-    commands::shared::output::print_wrapped,
+    commands::shared::output::print_styled,
     config::ColorDepth,
     text::clean,
 };
@@ -31,7 +31,11 @@ pub fn print_plan(plan: &Preview) -> anyhow::Result<()> {
     let mut parts = text.splitn(3, '\n');
     let [title, verdict, rest] = [(); 3].map(|()| parts.next().unwrap_or_default());
     let (symbol, verdict) = verdict.split_once(' ').unwrap_or_default();
-    print_wrapped(&format!("{title}\n{symbol} {style}{verdict}{style:#}\n{rest}"))
+    print_styled(&[
+        (Style::new(), &format!("{title}\n{symbol} ")),
+        (style, verdict),
+        (Style::new(), &format!("\n{rest}")),
+    ])
 }
 
 /// Formats a plan: its verdict, blockers and warnings, then its changes, details, notes and commands.

@@ -7,6 +7,7 @@ use std::{
     path::Path,
 };
 
+use anstyle::Style;
 use anyhow::{Context, Result};
 use clap::{CommandFactory, Parser, error::ErrorKind};
 use rustix::fs::{OFlags, fcntl_getfl};
@@ -32,23 +33,40 @@ use crate::{
 
 /// Prints a command's output to stdout. Fails if the output can't be written.
 pub fn print(text: &str) -> Result<()> {
-    let mut out = io::stdout();
     // Sanitize again as a last line of defense, although callers have already done so. Piped output
     // is left unchanged, so that paths stay exact.
-    let result = if out.is_terminal() {
-        out.write_all(sanitize_multiline(text).as_bytes())
+    if io::stdout().is_terminal() {
+        write_stdout(&sanitize_multiline(text))
     } else {
-        out.write_all(text.as_bytes())
-    };
-    check_write(result.and_then(|()| flush_stdout()))
+        write_stdout(text)
+    }
 }
 
 /// Prints prose. On a terminal, long lines are word-wrapped with a hanging indent.
 pub fn print_wrapped(text: &str) -> Result<()> {
+    print(&wrap_for_terminal(text))
+}
+
+/// Like [`print_wrapped`] for the concatenation of `parts`, each of which is printed in its style.
+pub fn print_styled(parts: &[(Style, &str)]) -> Result<()> {
+    if !io::stdout().is_terminal() {
+        return print(&String::from_iter(parts.iter().map(|(_, text)| *text)));
+    }
+    // The text is sanitized first, because that would also disable the styles.
+    let styled =
+        |(style, text): &(Style, &str)| format!("{style}{}{style:#}", sanitize_multiline(text));
+    write_stdout(&wrap_for_terminal(&String::from_iter(parts.iter().map(styled))))
+}
+
+fn write_stdout(text: &str) -> Result<()> {
+    check_write(io::stdout().write_all(text.as_bytes()).and_then(|()| flush_stdout()))
+}
+
+fn wrap_for_terminal(text: &str) -> String {
     let width = if io::stdout().is_terminal() { crossterm::terminal::size().ok() } else { None };
     // A terminal with an unknown size reports 0 columns.
     let width = width.filter(|(columns, _)| *columns > 0);
-    print(&width.map_or_else(|| text.to_owned(), |(columns, _)| wrap(text, columns.into())))
+    width.map_or_else(|| text.to_owned(), |(columns, _)| wrap(text, columns.into()))
 }
 
 fn wrap(text: &str, columns: usize) -> String {
