@@ -135,6 +135,9 @@ fn login_error(
                 _ => "set up an SSH key, or test a password with 'skep nodes --login'",
             })
             .to_owned(),
+        _ if error.kind == SshErrorKind::ChangedHostKey => {
+            "verify the new fingerprint on the node first".to_owned()
+        }
         _ if !node.is_up() => "the Swarm also reports this node as down".to_owned(),
         _ if route.jump => {
             format!("{}, with jump = false if the manager forbids TCP forwarding", hint(settings))

@@ -16,12 +16,23 @@ const CANCEL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The exit code of ssh for its own errors.
 const SSH_FAILED: i32 = 255;
 
-/// Returns true if the master on the socket `control` can open a session on `target`.
-pub(super) async fn is_usable(control: &Path, target: &SshTarget) -> bool {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum MasterState {
+    Usable,
+    /// No master is running, or it can't open a session.
+    Unavailable,
+    Hung,
+}
+
+/// Tests whether the master on the socket `control` can open a session on `target`.
+pub(super) async fn check(control: &Path, target: &SshTarget) -> MasterState {
     let mut ssh = multiplexed_ssh(control, target);
     ssh.arg("true").stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    let status = timeout(CHECK_TIMEOUT, ssh.kill_on_drop(true).status()).await;
-    matches!(status, Ok(Ok(status)) if status.code() != Some(SSH_FAILED))
+    match timeout(CHECK_TIMEOUT, ssh.kill_on_drop(true).status()).await {
+        Ok(Ok(status)) if status.code() != Some(SSH_FAILED) => MasterState::Usable,
+        Ok(_) => MasterState::Unavailable,
+        Err(_) => MasterState::Hung,
+    }
 }
 
 /// Waits until the master on the socket `control` exits. Meanwhile, `ControlPersist` doesn't expire.

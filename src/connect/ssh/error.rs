@@ -10,6 +10,7 @@ pub enum SshErrorKind {
     /// sshd rejected the user or the keys.
     Denied,
     UnknownHostKey,
+    ChangedHostKey,
     /// The server held the login until it timed out, as it does while it waits for an approval.
     Waiting,
     /// sshd dropped the connection because of too many concurrent logins.
@@ -60,6 +61,8 @@ pub(in crate::connect) struct LoginAdvice {
     pub command: String,
     /// False if the login is known not to use a key from the agent.
     pub may_lack_key: bool,
+    /// True if the manager is the jump host.
+    pub is_behind_manager: bool,
 }
 
 /// Returns true if a line of ssh's output asks the user to open a URL or to touch a security key.
@@ -87,10 +90,12 @@ pub(in crate::connect) fn error_from_stderr(
     let find = |needle: &str| lines().find(|line| line.contains(needle));
     let has = |needle: &str| find(needle).is_some();
     if has("REMOTE HOST IDENTIFICATION HAS CHANGED") {
-        let fix = host_key_removal(stderr_lines, target);
-        return ssh_error(format!(
-            "the host key HAS CHANGED. Someone may be intercepting the connection. If you expected this, run {fix}, then {login}"
-        ));
+        let fix = host_key_removal(stderr_lines);
+        let message = format!(
+            "the host key HAS CHANGED. Someone may be intercepting the connection. If you expected \
+             this, {fix}, then run {login}"
+        );
+        return SshError::new(SshErrorKind::ChangedHostKey, message);
     }
     if has("Host key verification failed") || has("host key is known for") {
         // "No ED25519 host key is known for n2 and you have requested strict checking."
@@ -122,7 +127,13 @@ pub(in crate::connect) fn error_from_stderr(
     if let Some((_, cause)) =
         find("open failed: ").and_then(|line| line.split_once("open failed: "))
     {
-        return ssh_error(format!("the jump host can't connect to {}: {cause}", target.host));
+        let host = &target.host;
+        return ssh_error(if advice.is_behind_manager {
+            format!("the jump host can't connect to {host}: {cause}")
+        } else {
+            // ssh names neither end, and the user's config can have several jump hosts.
+            format!("a jump host can't connect to {host} or to the next jump host: {cause}")
+        });
     }
     // The last line holds the error, and earlier lines only report progress. Behind a jump host,
     // every failure ends with the same lines, so the cause comes before those.
@@ -144,20 +155,26 @@ pub(in crate::connect) fn error_from_stderr(
     }
 }
 
-/// Returns the command that removes a changed host key. ssh looks a key up by the real host name,
-/// the port and `HostKeyAlias`, so the entry can differ from the name that the user typed.
-fn host_key_removal(stderr_lines: &[String], target: &SshTarget) -> String {
+/// Returns the step that removes a changed host key. Only ssh knows the entry: it looks a key up by
+/// the real host name, the port and `HostKeyAlias`, and the key may be that of a jump host.
+fn host_key_removal(stderr_lines: &[String]) -> String {
     let entry = stderr_lines.iter().find_map(|line| {
         let (_, rest) = line.split_once("ost key for ")?;
         Some(rest.split_once(" has changed")?.0)
     });
     // "Offending ED25519 key in /home/ops/.ssh/known_hosts:3"
-    let file = stderr_lines.iter().find_map(|line| {
+    let location = stderr_lines.iter().find_map(|line| {
         let (_, location) = line.strip_prefix("Offending ")?.split_once(" key in ")?;
-        Some(location.rsplit_once(':')?.0)
+        location.rsplit_once(':')
     });
-    let file = file.map(|file| format!(" -f {}", shell_quote(file))).unwrap_or_default();
-    format!("ssh-keygen{file} -R {}", shell_quote(entry.unwrap_or(&target.host)))
+    match (entry, location) {
+        (Some(entry), Some((file, _))) => {
+            format!("run ssh-keygen -f {} -R {}", shell_quote(file), shell_quote(entry))
+        }
+        (Some(entry), None) => format!("run ssh-keygen -R {}", shell_quote(entry)),
+        (None, Some((file, line))) => format!("delete line {line} of {file}"),
+        (None, None) => "remove the old key from known_hosts".to_owned(),
+    }
 }
 
 /// Explains why `docker system dial-stdio` printed `stdout` and `stderr` instead of a response.
@@ -193,7 +210,11 @@ mod tests {
 
     fn error(stderr: &str) -> SshError {
         let Ok(Endpoint::Ssh(target)) = "ssh://prod".parse() else { panic!() };
-        let advice = LoginAdvice { command: "ssh prod".into(), may_lack_key: true };
+        let advice = LoginAdvice {
+            command: "ssh prod".into(),
+            may_lack_key: true,
+            is_behind_manager: false,
+        };
         error_from_stderr(&Vec::from_iter(stderr.lines().map(str::to_owned)), &target, &advice)
     }
 
@@ -214,6 +235,14 @@ mod tests {
         let closed = "kex_exchange_identification: Connection closed by remote host\n\
                       Connection closed by UNKNOWN port 65535";
         assert_eq!(error(&format!("{cause}\n{closed}")).to_string(), cause);
+    }
+
+    #[test]
+    fn changed_host_key_without_an_entry_is_not_attributed_to_the_target() {
+        let stderr = "@ WARNING: REMOTE HOST IDENTIFICATION HAS CHANGED! @\n\
+                      Offending ED25519 key in /home/ops/known:3";
+        let message = error(stderr).to_string();
+        assert!(message.contains("line 3 of /home/ops/known"), "{message}");
     }
 
     #[test]

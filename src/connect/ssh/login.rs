@@ -2,13 +2,14 @@
 
 use std::{
     collections::{HashMap, HashSet},
+    path::Path,
     sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError, Weak},
     time::{Duration, Instant},
 };
 
 use super::{
     attempts::Attempts,
-    borrowed,
+    borrowed::{self, MasterState},
     config::{LoginOptions, SshConfig},
     error::LoginAdvice,
     master::{Master, SshOutput, SshPrompts},
@@ -99,15 +100,7 @@ impl Host {
         }
         check_backoff()?;
         let config = SshConfig::read(&self.destination.target).await;
-        // Behind the manager, a private address can be another machine than in the user's config.
-        let borrowed = match (&config, &jump) {
-            (Some(config), None) => self.borrow_master(config).await,
-            _ => None,
-        };
-        let result = match borrowed {
-            Some(master) => Ok(master),
-            None => self.log_in_with(config, jump, prompts).await,
-        };
+        let result = self.borrow_or_log_in(config, jump, prompts).await;
         let result = result.map(Arc::new);
         let mut state = lock(&self.state);
         if !result.as_ref().is_err_and(|error| error.kind == SshErrorKind::Canceled) {
@@ -122,14 +115,33 @@ impl Host {
         Ok(master)
     }
 
-    /// Returns the user's own ControlMaster for the host, if it is open and responds.
-    async fn borrow_master(&self, config: &SshConfig) -> Option<Master> {
+    /// Uses the user's own ControlMaster for the host if it responds, or else logs in.
+    async fn borrow_or_log_in(
+        &self,
+        config: Option<SshConfig>,
+        jump: Option<Arc<Master>>,
+        prompts: SshPrompts,
+    ) -> Result<Master, SshError> {
         let target = &self.destination.target;
-        let control = config.control_path()?;
-        if !borrowed::is_usable(control, target).await {
-            return None;
+        // Behind the manager, a private address can be another machine than in the user's config.
+        let control = config.as_ref().and_then(SshConfig::control_path).filter(|_| jump.is_none());
+        let Some(control) = control.map(Path::to_owned) else {
+            return self.log_in_with(config, jump, prompts).await;
+        };
+        let state = borrowed::check(&control, target).await;
+        if state == MasterState::Usable
+            && let Some(master) = Master::borrow(target, &control).await
+        {
+            return Ok(master);
         }
-        Master::borrow(target, control).await
+        let mut result = self.log_in_with(config, jump, prompts).await;
+        if let (MasterState::Hung, Err(error)) = (state, &mut result) {
+            error.message = format!(
+                "your ControlMaster at {} doesn't respond, and a new login has failed: {error}",
+                control.display()
+            );
+        }
+        result
     }
 
     /// Opens a new connection, with the first of the host's login options that works.
@@ -174,8 +186,11 @@ impl Host {
                 continue;
             }
             let mut args = options.args();
-            let advice =
-                LoginAdvice { command: self.destination.login_command(&args), may_lack_key };
+            let advice = LoginAdvice {
+                command: self.destination.login_command(&args),
+                may_lack_key,
+                is_behind_manager: jump.is_some(),
+            };
             args.extend(["-o".into(), format!("StrictHostKeyChecking={host_key_checking}")]);
             let output = Arc::<SshOutput>::default();
             // The timeout keeps running while a jump host prompts, so a user's login has none.
@@ -207,8 +222,11 @@ impl Host {
             }
             errors.push(error);
         }
-        let rejection = errors.iter().find(|error| error.needs_prompt()).cloned();
-        Err(rejection.or(errors.pop()).unwrap_or_else(|| {
+        // An offer to accept the key of a fallback port must not hide a changed key.
+        let changed_key = errors.iter().find(|error| error.kind == SshErrorKind::ChangedHostKey);
+        let rejection = errors.iter().find(|error| error.needs_prompt());
+        let most_important = changed_key.or(rejection).or(errors.last()).cloned();
+        Err(most_important.unwrap_or_else(|| {
             SshError::new(SshErrorKind::Denied, "logins are paused after repeated rejections")
         }))
     }
