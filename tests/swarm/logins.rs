@@ -10,6 +10,7 @@ use super::{
     lab::Lab,
     logs::create_logging_service,
     reach::{Ssh, keygen},
+    report_time,
     tui::{LONG_TIMEOUT, Tui},
 };
 
@@ -177,7 +178,8 @@ fn password(lab: &Lab) {
     tui.wait_for_line(LONG_TIMEOUT, &["chatty.1", "Up "]);
     // This connection has no keepalives, so skep itself has to notice that it has died.
     sshd.signal_connections("STOP");
-    tui.wait_for_text(LONG_TIMEOUT, "press C to log in");
+    let elapsed = tui.wait_for_text(LONG_TIMEOUT, "press C to log in");
+    report_time("dead password connection", elapsed);
     sshd.signal_connections("CONT");
     tui.quit();
 
@@ -241,6 +243,101 @@ fn slow_user(lab: &Lab) {
     assert!(command.screen().contains("chatty"), "{}", command.screen());
 }
 
+/// The server prints a URL and holds the login until the user has opened it.
+fn login_url(lab: &Lab) {
+    const URL: &str = "https://login.invalid/a/4711";
+    let dir = tempfile::tempdir().unwrap();
+    let banner = dir.path().join("banner");
+    fs::write(&banner, format!("To authenticate, visit: {URL}\n")).unwrap();
+    let settings = format!(
+        "Banner {}\nAuthorizedKeysFile none\nAuthorizedKeysCommandUser root\n\
+         AuthorizedKeysCommand /bin/sh -c \
+         'while [ -d %h -a ! -e %h/approved ]; do sleep .2; done; cat %h/keys'",
+        banner.display()
+    );
+    let sshd = Sshd::start(lab, 1, &settings);
+    let ssh = client(lab, &key_login(lab, "ops"));
+    let mut command = ssh.open(&["-H", "ssh://prod", "service", "ls"]);
+    command.wait_for_text(LONG_TIMEOUT, URL);
+    fs::write(sshd.dir.path().join("approved"), "").unwrap();
+    assert_eq!(command.wait_for_exit(LONG_TIMEOUT), 0, "{}", command.screen());
+    assert!(command.screen().contains("chatty"), "{}", command.screen());
+}
+
+/// The manager's URL has a user whom the worker rejects, and the worker has an entry with another.
+fn entry_for_a_node(lab: &Lab) {
+    let _manager = Sshd::start(lab, 1, "");
+    let _worker = Sshd::start(lab, 4, "AllowUsers root");
+    let identity = format!("IdentityFile {}", lab.path("key").display());
+    let entry = format!("Host {}\nUser root\nPort 2222\n{identity}", lab.address(4));
+    let ssh = client(lab, &format!("{identity}\n{entry}"));
+    let exec = ["-H", "ssh://ops@prod:2222", "exec", "chatty.1", "--", "sh", "-c", "exit 7"];
+    let (code, text) = ssh.skep(&exec);
+    assert_eq!(code, 7, "{text}");
+}
+
+/// The worker has a changed key on the manager's port, and an unknown one on the default port.
+fn changed_key_of_a_node(lab: &Lab) {
+    let _manager = Sshd::start(lab, 1, "");
+    let _worker = Sshd::start(lab, 4, "");
+    let ssh = client(lab, &key_login(lab, "ops"));
+    let [host_key, other_key] =
+        ["hostkey.pub", "key.pub"].map(|name| fs::read_to_string(lab.path(name)).unwrap());
+    let known =
+        format!("[{}]:2222 {host_key}[{}]:2222 {other_key}", lab.address(1), lab.address(4));
+    fs::write(ssh.path("known"), known).unwrap();
+    let (code, text) = ssh.skep(&["-H", "ssh://prod", "exec", "chatty.1", "--", "true"]);
+    assert!(code == 125 && text.contains("HAS CHANGED"), "{text}");
+}
+
+/// Commands that outlive their password connection prompt once, and then finish their work.
+fn dropped_password_connection(lab: &Lab) {
+    let sshd = Sshd::start(lab, 1, "");
+    let ssh = client(lab, PASSWORD_LOGIN);
+    // The shell ignores SIGTERM, so the connection can be dropped while the service stops.
+    let options = [
+        "--constraint=node.hostname==node1",
+        "--mount=source=kept,target=/data",
+        "--stop-grace-period=5s",
+    ];
+    create_logging_service(lab, "store", 1, "httpd -h /data; while :; do sleep 1; done", &options);
+    lab.wait_for_replicas("store", "1");
+
+    let mut forward = ssh.open(&["-H", "ssh://prod", "port-forward", "store", ":80"]);
+    answer_prompt(&mut forward, "prod");
+    forward.wait_for_text(LONG_TIMEOUT, "Forwarding 127.0.0.1:");
+    let screen = forward.screen();
+    let address = screen.split_whitespace().find(|word| word.starts_with("127.0.0.1:")).unwrap();
+    let is_answered = || {
+        let curl = Command::new("curl").args(["-s", "-m", "2", address]).output().unwrap();
+        curl.status.success()
+    };
+    let logins = |tui: &Tui| String::from_utf8_lossy(&tui.raw()).matches("logging in to").count();
+    sshd.drop_connections();
+    forward.wait_until(LONG_TIMEOUT, "a second login", |_| !is_answered() && logins(&forward) > 1);
+    wait_for_prompt(&forward, "prod");
+    // A connection pool keeps retrying while the user types.
+    for character in format!("{SECRET}\r").chars() {
+        is_answered();
+        forward.keys(&character.to_string());
+    }
+    forward.wait_until(LONG_TIMEOUT, "a response", |_| is_answered());
+    assert_eq!(logins(&forward), 2, "{}", forward.screen());
+    drop(forward);
+
+    let archive = ssh.path("kept.tgz").display().to_string();
+    let mut backup =
+        ssh.open(&["-H", "ssh://prod", "volume", "backup", "kept", "--stop", "-y", "-o", &archive]);
+    answer_prompt(&mut backup, "prod");
+    let replicas = || lab.inspect("store", "{{.Spec.Mode.Replicated.Replicas}}");
+    backup.wait_until(LONG_TIMEOUT, "a stopped service", |_| replicas() == "0");
+    sshd.drop_connections();
+    backup.wait_until(LONG_TIMEOUT, "a second login", |_| logins(&backup) > 1);
+    answer_prompt(&mut backup, "prod");
+    backup.wait_for_exit(LONG_TIMEOUT);
+    assert_eq!(replicas(), "1", "{}", backup.screen());
+}
+
 /// The user's own master stands in for a login that skep could not repeat.
 fn open_control_master(lab: &Lab) {
     let sshd = Sshd::start(lab, 1, "");
@@ -297,9 +394,19 @@ pub fn daily_loop_works_with_every_login(lab: &Lab) {
     create_logging_service(lab, "chatty", REPLICAS, script, &options);
     create_logging_service(lab, "idle", 0, "sleep 999", &[]);
     lab.wait_for_replicas("chatty", &REPLICAS.to_string());
-    for login in
-        [password, passphrase, jump_host, slow_user, open_control_master, few_sessions, sudo]
-    {
+    for login in [
+        password,
+        passphrase,
+        jump_host,
+        slow_user,
+        login_url,
+        entry_for_a_node,
+        changed_key_of_a_node,
+        dropped_password_connection,
+        open_control_master,
+        few_sessions,
+        sudo,
+    ] {
         login(lab);
     }
 }
