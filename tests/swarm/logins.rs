@@ -293,7 +293,9 @@ fn changed_key_of_a_node(lab: &Lab) {
 /// Commands that outlive their password connection prompt once, and then finish their work.
 fn dropped_password_connection(lab: &Lab) {
     let sshd = Sshd::start(lab, 1, "");
-    let ssh = client(lab, PASSWORD_LOGIN);
+    // Only the manager has a password. A backup also logs in to the other nodes.
+    let nodes = [2, 3, 4, 5].map(|node| lab.address(node)).join(" ");
+    let ssh = client(lab, &format!("{PASSWORD_LOGIN}\nHost {nodes}\n{}", key_login(lab, "root")));
     // The shell ignores SIGTERM, so the connection can be dropped while the service stops.
     let options = [
         "--constraint=node.hostname==node1",
@@ -326,8 +328,8 @@ fn dropped_password_connection(lab: &Lab) {
     drop(forward);
 
     let archive = ssh.path("kept.tgz").display().to_string();
-    let mut backup =
-        ssh.open(&["-H", "ssh://prod", "volume", "backup", "kept", "--stop", "-y", "-o", &archive]);
+    let line = format!("-H ssh://prod volume backup kept --node node1 --stop -y -o {archive}");
+    let mut backup = ssh.open(&Vec::from_iter(line.split(' ')));
     answer_prompt(&mut backup, "prod");
     let replicas = || lab.inspect("store", "{{.Spec.Mode.Replicated.Replicas}}");
     backup.wait_until(LONG_TIMEOUT, "a stopped service", |_| replicas() == "0");
