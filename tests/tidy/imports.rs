@@ -7,7 +7,7 @@ use std::{
 
 use syn::visit::Visit;
 
-use crate::{SOURCES, root, source_files};
+use crate::{SOURCES, module_of, root, source_files};
 
 /// Each layer and the modules that it may import. `main`, `cli` and `commands` connect the layers
 /// and may import anything. Every layer may import `background` and `sort`.
@@ -310,6 +310,33 @@ fn layers_import_only_allowed_modules() {
     let unused: Vec<_> =
         ALLOWED_IMPORTS.iter().filter(|(layer, _)| !used.contains(layer)).collect();
     assert!(unused.is_empty(), "these rules match no file: {unused:?}");
+}
+
+/// The stages of a diagnosis, lowest first.
+const TRIAGE_STAGES: [&str; 9] =
+    ["problem", "checks", "facts", "rules", "cause", "evidence", "release", "explain", "tracker"];
+
+#[test]
+fn triage_stages_import_only_lower_stages() {
+    let rank = |path: &[String]| {
+        let stage = path.get(1)?;
+        TRIAGE_STAGES.iter().position(|known| known == stage)
+    };
+    let mut violations = Vec::new();
+    for (file, source) in &*SOURCES {
+        let module = module_of(file);
+        if module.len() < 2 || module[0] != "triage" {
+            continue;
+        }
+        let own_rank = rank(&module).unwrap_or_else(|| panic!("{file:?} belongs to no stage"));
+        for path in source.paths.found.iter().filter(|path| path[0] == "triage") {
+            // A re-export of `triage` itself has no rank, and would hide the stage of its item.
+            if rank(path).is_none_or(|rank| rank > own_rank) {
+                violations.push(format!("{} imports {}", module.join("::"), path.join("::")));
+            }
+        }
+    }
+    assert_eq!(violations, Vec::<String>::new());
 }
 
 #[test]

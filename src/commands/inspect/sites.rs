@@ -22,8 +22,11 @@ use crate::{
     text::{clean, format_duration},
     triage::{
         SiteRequests, Thresholds,
-        evidence::{Depth, RECENT_PERIOD},
-        facts::sites::{FIGURES_PERIOD, Figures, PartKind, SiteRow},
+        evidence::Depth,
+        facts::{
+            periods::RECENT_PERIOD,
+            sites::{FIGURES_PERIOD, Figures, PartKind, SiteRow},
+        },
     },
 };
 

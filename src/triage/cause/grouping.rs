@@ -8,27 +8,22 @@ use std::{
 };
 
 use super::{
-    edges::{CauseEdge, group_by_cause},
+    edges::group_by_cause,
     trace::{KnownCauses, trace_symptoms},
 };
 use crate::{
     cluster::{Disruption, DisruptionKind, Mode, Service, ServiceId, Store, Subject, Timestamp},
     sort::SharedSort,
+    text::name_list,
     triage::{
-        PrecedingChange, Problem, Remedy,
-        facts::{
-            context::format_names,
-            preceding_change::{
-                annotate_with_changes, attribution, describe_disruption, running_again_at,
-            },
+        facts::preceding_change::{
+            annotate_with_changes, attribution, describe_disruption, running_again_at,
         },
         problem::{
-            fix::Fix,
-            onset::Onset,
-            rule::{Family, Finding, Role},
-            wording::{Statement, predicate},
+            CauseEdge, Family, Fix, Onset, PrecedingChange, Problem, RULES, Remedy, Role, RuleId,
+            Statement, wording::predicate,
         },
-        rules::{RULES, RuleId, nodes::has_other_active_node, transfer::is_planned_stop},
+        rules::{finding::Finding, nodes::has_other_active_node, transfer::is_planned_stop},
     },
 };
 
@@ -381,7 +376,7 @@ fn merge_advice(rule_index: usize, mut problems: Vec<Arc<Problem>>) -> Arc<Probl
     let mut merged = Problem::clone(&problems[0]);
     merged.subject = Subject::Other;
     merged.object = format!("{} objects", problems.len());
-    let all = format_names(problems.iter().map(|p| &*p.object));
+    let all = name_list(problems.iter().map(|p| &*p.object));
     let text = format!("{} {}: {all}", problems.len(), RULES[rule_index].description);
     merged.wording = Statement::from(text).into();
     merged.evidence.clear();

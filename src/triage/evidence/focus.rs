@@ -6,11 +6,10 @@ use std::{collections::HashSet, time::Duration};
 use crate::{
     cluster::{Fact, NetworkId, Observation, Service, ServiceId, Store, Timestamp},
     triage::{
-        Problem,
         cause::trace::symptom::Symptom,
         evidence::Scope,
-        explain::differences::{Difference, observe},
-        facts::{suspects::suspects_of, upstream::neighbors},
+        facts::{observations, suspects::suspects_of, upstream::neighbors},
+        problem::Problem,
     },
 };
 
@@ -19,7 +18,7 @@ const MAX_TRACED_SERVICES: usize = 8;
 /// The time between the first signs of one incident. A timeout delays the first error.
 pub(crate) const INCIDENT_SPREAD: Duration = Duration::from_secs(60);
 
-pub(in crate::triage) struct Focus<'s> {
+pub(crate) struct Focus<'s> {
     /// The time in `--at`, the onset of the problem, or else the start of the latest trouble.
     pub moment: Option<Timestamp>,
     /// True if that problem or trouble continues.
@@ -74,15 +73,6 @@ impl<'s> Focus<'s> {
         };
         Self { moment, ..focus }
     }
-
-    pub(crate) fn names(&self, row: &Difference) -> bool {
-        row.subject.service().is_some_and(|id| self.named.contains(id))
-    }
-
-    pub(crate) fn suspects(&self, row: &Difference) -> bool {
-        let is_its_service = |service: &&Service| row.subject.service() == Some(&service.id);
-        self.names(row) || self.is_current && self.suspects.iter().any(is_its_service)
-    }
 }
 
 /// Returns the first sign of the newest trouble that continues, or else of the last outage or crash.
@@ -97,7 +87,9 @@ fn latest_trouble<'s>(
     };
     let mut all = Vec::new();
     for service in services.iter().filter(|service| store.recent_errors(&service.id).is_some()) {
-        let own = observe::in_logs(store, service).cloned().chain(observe::crashes(store, service));
+        let own = observations::in_logs(store, service)
+            .cloned()
+            .chain(observations::crashes(store, service));
         let signs = own.filter(|o| o.is_recurring_error() || o.is_incident() || is_silence(o));
         all.extend(
             signs.filter(|o| o.began_at.max(o.ended_at) >= Some(since)).map(|o| (*service, o)),

@@ -12,9 +12,9 @@ use super::{EvidenceKey, EvidenceRequest, Situation, investigation::Plan, needs:
 use crate::{
     cluster::{HostQuery, Login, NodeId, Since, Subject},
     sort::SharedSort,
-    triage::rules::{
-        RuleId,
-        containers::{has_faulty_container, taken_port},
+    triage::{
+        problem::RuleId,
+        rules::containers::{has_faulty_container, taken_port},
     },
 };
 

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     cluster::{Login, NodeId, Store, Timestamp},
-    triage::Problem,
+    triage::problem::Problem,
 };
 
 /// The time limit for the requests that a watcher sends by itself. Nobody waits for them.

@@ -22,13 +22,10 @@ pub use self::{
     request::{EvidenceKey, EvidenceRequest, MAX_TASK_OUTPUTS},
     sites::SiteQuery,
 };
-use crate::cluster::{Service, ServiceId, Since, Store, Timestamp};
-
-/// The period in which errors are searched by default.
-pub const RECENT_PERIOD: Duration = Duration::from_secs(15 * 60);
-
-/// How long a fix may take to show in the logs and the responses.
-pub const RECOVERY_TIME: Duration = Duration::from_secs(60);
+use crate::{
+    cluster::{Service, ServiceId, Since, Store, Timestamp},
+    triage::facts::periods::RECENT_PERIOD,
+};
 
 /// How much evidence one round of an investigation collects.
 #[derive(Clone, Debug, PartialEq, Eq)]

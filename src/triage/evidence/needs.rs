@@ -19,9 +19,8 @@ use crate::{
     },
     sort::SharedSort,
     triage::{
-        Problem, Severity,
         facts::{errors::ErrorQuery, upstream::servers_of},
-        rules::RuleId,
+        problem::{Problem, RuleId, Severity},
     },
 };
 
@@ -339,7 +338,10 @@ fn read_crash_reasons(plan: &mut Plan<'_>, scope: &Scope, suspects: &Suspects<'_
     let crashed = ended
         .filter(|task| task.exited_with_error() && store.is_up(task.node.as_ref()))
         .filter(|task| {
-            scope.at.zip(task.since).is_none_or(|(at, end)| at.age(end) < super::RECENT_PERIOD)
+            scope
+                .at
+                .zip(task.since)
+                .is_none_or(|(at, end)| at.age(end) < crate::triage::facts::periods::RECENT_PERIOD)
         })
         .filter(|task| {
             (scope.includes(&task.service) || suspects.logs.contains_key(&task.service))

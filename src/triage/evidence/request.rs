@@ -186,7 +186,8 @@ fn search_pause(service: &ServiceId, cx: &Situation<'_>) -> Duration {
     let is_failing =
         cx.store.recent_errors(service).is_some_and(|recent| recent.has_failing_requests());
     let mut changes = cx.store.services().filter_map(|other| cx.store.spec_changed_at(other));
-    let awaits_recovery = is_failing && changes.any(|at| at.age(cx.now) < super::RECOVERY_TIME);
+    let awaits_recovery = is_failing
+        && changes.any(|at| at.age(cx.now) < crate::triage::facts::periods::RECOVERY_TIME);
     Duration::from_secs(if awaits_recovery { 5 } else { 20 })
 }
 

@@ -6,7 +6,7 @@ use super::{EvidenceKey, EvidenceRequest, Situation, investigation::Plan, needs:
 use crate::{
     cluster::{Node, PublishMode, Response, ServiceId, Site, SiteCheck, Store, is_failure},
     sort::SharedSort,
-    triage::Severity,
+    triage::problem::Severity,
 };
 
 /// One request to a site, through a published port of `node`.
@@ -36,7 +36,9 @@ impl SiteQuery {
         let routers = router.into_iter().flat_map(|router| router.logged_names());
         // A watcher repeats a failed path for a few minutes, so that it notices a fix.
         let is_recent = |check: &&SiteCheck| {
-            check.failing_since.is_some_and(|at| at.age(check.at) < 5 * super::RECOVERY_TIME)
+            check.failing_since.is_some_and(|at| {
+                at.age(check.at) < 5 * crate::triage::facts::periods::RECOVERY_TIME
+            })
         };
         Some(Self {
             asked_path: store

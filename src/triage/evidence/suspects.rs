@@ -9,13 +9,13 @@ use crate::{
     cluster::{Host, Period, Service, ServiceId, Since, Site, Task, Timestamp},
     sort::SharedSort,
     triage::{
-        Problem, Severity,
-        cause::trace::{
-            MAX_TRACES,
-            symptom::{QUIET_PERIOD, Symptom, is_slow},
-        },
+        cause::trace::symptom::{Symptom, is_slow},
         evidence::focus::Focus,
-        facts::suspects::{competing_clients, suspects_of},
+        facts::{
+            periods::QUIET_PERIOD,
+            suspects::{MAX_TRACES, competing_clients, suspects_of},
+        },
+        problem::{Problem, Severity},
     },
 };
 

@@ -15,11 +15,9 @@ use crate::{
     sort::SharedSort,
     text::{clean, format_duration, pluralize, truncate_message},
     triage::{
-        Problem, Severity,
         evidence::evidence_task,
         facts::{context::Context, sites::site_tally},
-        problem::{onset::Onset, rule::Family, thresholds::Thresholds},
-        tracker::stored_onsets::describe_inexact_onset,
+        problem::{Family, Onset, Problem, Severity, Thresholds, describe_inexact_onset},
     },
 };
 

@@ -2,23 +2,16 @@
 
 use serde_json::Value;
 
-use super::differences::observe::failing_replica;
 use crate::{
-    cluster::{
-        Availability, Service, ServiceId, Store, Subject, differences, without_temporary_changes,
-    },
+    cluster::{Availability, Service, ServiceId, Store, Subject, differences},
     sort::SharedSort,
     triage::{
-        Problem, Remedy,
-        cause::{
-            edges::CauseEdge,
-            trace::{Certainty, Lead},
-        },
+        facts::{observations::failing_replica, rollback::has_temporary_previous_spec},
         problem::{
-            fix::{Caution, Fix, Setting, command_name},
-            rule::Family,
+            CauseEdge, Caution, Certainty, Family, Fix, Lead, Problem, Remedy, RuleId, Setting,
+            fix::command_name,
         },
-        rules::{RuleId, sites::may_fail_only_for_skep},
+        rules::sites::may_fail_only_for_skep,
     },
 };
 
@@ -272,11 +265,4 @@ fn command(store: &Store, subject: &Subject, remedy: Remedy) -> Option<String> {
         _ => return None,
     };
     Some(format!("{start} {}", command_name(store, subject)?))
-}
-
-/// Returns true if a rollback would stop the service or bring back a drain's spec.
-pub(crate) fn has_temporary_previous_spec(service: &Service) -> bool {
-    let previous = service.previous.as_deref().and_then(|spec| serde_json::from_str(spec).ok());
-    previous.is_some_and(|spec| without_temporary_changes(&spec) != spec)
-        || service.previous_replicas() == Some(0)
 }

@@ -2,13 +2,12 @@
 
 use std::{collections::HashSet, sync::Arc};
 
-use super::context::format_names;
-use crate::text::pluralize;
 use crate::{
     cluster::{
         Affected, Node, ServiceId, Store, TaskState, services_at_risk_on, simulate_eviction,
     },
     sort::SharedSort,
+    text::{name_list, pluralize},
 };
 
 /// How the loss of a node affects one service.
@@ -168,24 +167,18 @@ impl BlastRadius {
         let down = names_where(|h| h.is_unschedulable && h.goes_down());
         if !down.is_empty() {
             let (verb, pronoun) = if down.len() == 1 { ("goes", "it") } else { ("go", "them") };
-            lines.push(format!(
-                "{} {verb} down: no other node can run {pronoun}",
-                format_names(down)
-            ));
+            lines.push(format!("{} {verb} down: no other node can run {pronoun}", name_list(down)));
         }
         let fewer = names_where(|h| h.is_unschedulable && !h.goes_down() && h.lost_tasks > 0);
         if !fewer.is_empty() {
-            lines.push(format!(
-                "no other node can run the lost replicas of {}",
-                format_names(fewer)
-            ));
+            lines.push(format!("no other node can run the lost replicas of {}", name_list(fewer)));
         }
         let bound = names_where(|h| h.is_unschedulable && h.lost_tasks == 0);
         if !bound.is_empty() {
             let pronoun = if bound.len() == 1 { "it" } else { "they" };
             lines.push(format!(
                 "only this node can run {}, so {pronoun} can't be rescheduled",
-                format_names(bound)
+                name_list(bound)
             ));
         }
         for impact in self.services.iter().filter(|h| h.replacements_fail()) {
@@ -196,7 +189,7 @@ impl BlastRadius {
             names_where(|h| h.global && h.lost_tasks > 0 && h.lost_tasks >= h.running_tasks);
         if !global.is_empty() {
             let verb = if global.len() == 1 { "runs" } else { "run" };
-            lines.push(format!("{} {verb} only on this node", format_names(global)));
+            lines.push(format!("{} {verb} only on this node", name_list(global)));
         }
         let interrupted =
             names_where(|h| h.goes_down() && !h.is_unschedulable && !h.replacements_fail());
@@ -205,7 +198,7 @@ impl BlastRadius {
             lines.push(format!(
                 "{} until {recovery}: {}",
                 pluralize(interrupted.len(), "service is down", "services are down"),
-                format_names(interrupted)
+                name_list(interrupted)
             ));
         }
         for impact in self
@@ -232,7 +225,7 @@ impl BlastRadius {
                     "service drops below half of its replicas",
                     "services drop below half of their replicas"
                 ),
-                format_names(halved)
+                name_list(halved)
             ));
         }
         let short = names_where(|h| {
@@ -251,7 +244,7 @@ impl BlastRadius {
                     "service loses replicas but stays up",
                     "services lose replicas but stay up"
                 ),
-                format_names(short)
+                name_list(short)
             ));
         }
         if self.unschedulable_tasks > 0 {

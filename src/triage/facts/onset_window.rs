@@ -8,7 +8,10 @@ use crate::{
     cluster::{Mode, RunningError, Service, Since, Store, Timestamp, differences},
     logs::ErrorKind,
     sort::SharedSort,
-    triage::{PrecedingChange, evidence::RECOVERY_TIME, facts::preceding_change::attribution},
+    triage::{
+        facts::{periods::RECOVERY_TIME, preceding_change::attribution},
+        problem::PrecedingChange,
+    },
 };
 
 /// How long requests may keep succeeding after their cause has appeared. A proxy needs that long to

@@ -9,11 +9,9 @@ use crate::{
         Disruption, DisruptionKind, EntryCategory, Mode, PastChange, Service, ServiceId, Store,
         Subject, Task, Timestamp, unmet_constraint,
     },
-    triage::{
-        PrecedingChange, Problem, Remedy, Severity,
-        cause::{edges::CauseEdge, trace::Lead},
-        problem::{fix::Fix, onset::Onset, rule::Family, thresholds::GRACE},
-        rules::RuleId,
+    triage::problem::{
+        CauseEdge, Family, Fix, GRACE, Lead, Onset, PrecedingChange, Problem, Remedy, RuleId,
+        Severity, urgency::may_be_caused_by_dependency,
     },
 };
 
@@ -29,10 +27,6 @@ const CLOCK_TOLERANCE: i64 = 5 * 1_000_000_000;
 
 /// A task must run at least this long to count as having been healthy.
 const MIN_HEALTHY_TIME: Duration = Duration::from_secs(30);
-
-/// Causes that may originate in another service, because the process starts and then fails.
-const DEPENDENCY_CAUSES: [RuleId; 4] =
-    [RuleId::ExitCode, RuleId::ExitZero, RuleId::Unhealthy, RuleId::StuckStarting];
 
 /// Returns true if `change` happened after the problem started, allowing for clock skew.
 pub(crate) fn is_after(change: Timestamp, since: Onset) -> bool {
@@ -150,14 +144,6 @@ fn own_change(
         );
     }
     changes.into_iter().max_by_key(|(at, ..)| *at)
-}
-
-/// Returns true if the problem may be caused by another service.
-pub(crate) fn may_be_caused_by_dependency(problem: &Problem) -> bool {
-    let kind = problem.logged_error.as_ref().and_then(|error| error.kind);
-    let is_local = kind.is_some_and(|kind| !kind.involves_server());
-    problem.rule == RuleId::DependencyFailing
-        || !is_local && problem.cause.is_some_and(|cause| DEPENDENCY_CAUSES.contains(&cause))
 }
 
 /// Returns true if `service` was still failing well after the stopped service was scaled back up,

@@ -5,13 +5,11 @@ use std::time::Duration;
 
 use super::preceding_change::{append_explanation, is_after, last_change_kept_tasks};
 use crate::{
-    cluster::{Service, Store, Timestamp, UpdateStatus, task_predating_previous_spec},
-    triage::{
-        Problem, Remedy,
-        cause::edges::{CauseEdge, ServerFault},
-        problem::{onset::Onset, rule::Family},
-        rules::RuleId,
+    cluster::{
+        Service, Store, Timestamp, UpdateStatus, task_predating_previous_spec,
+        without_temporary_changes,
     },
+    triage::problem::{CauseEdge, Family, Onset, Problem, Remedy, RuleId, ServerFault},
 };
 
 /// A problem younger than this may be a single failure followed by the wait for a new task.
@@ -162,4 +160,11 @@ fn note_earlier_update(store: &Store, problem: &mut Problem, since: Onset) {
         let remedy_entry = format!("go back to {}, which is still running", task.image_tag());
         problem.remedies.insert(0, (Remedy::Update, remedy_entry));
     }
+}
+
+/// Returns true if a rollback would stop the service or bring back a drain's spec.
+pub(crate) fn has_temporary_previous_spec(service: &Service) -> bool {
+    let previous = service.previous.as_deref().and_then(|spec| serde_json::from_str(spec).ok());
+    previous.is_some_and(|spec| without_temporary_changes(&spec) != spec)
+        || service.previous_replicas() == Some(0)
 }

@@ -9,6 +9,9 @@ use crate::{
     triage::facts::upstream::{neighbors, services_at},
 };
 
+/// The maximum number of symptoms that are traced. The worst ones take priority.
+pub(crate) const MAX_TRACES: usize = 20;
+
 /// The maximum number of suspects for one symptom. The closest ones take priority.
 const MAX_SUSPECTS: usize = 24;
 

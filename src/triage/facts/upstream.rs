@@ -8,7 +8,7 @@ use crate::{
         EVIDENCE_VALIDITY, Fault, FaultStage, HostReference, Origin, Service, Store, Topology,
     },
     logs::{ErrorKind, StatedError},
-    triage::cause::edges::{CauseEdge, ServerFault},
+    triage::problem::{CauseEdge, ServerFault},
 };
 
 /// A service that a client has tried to use.

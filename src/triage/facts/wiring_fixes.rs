@@ -11,8 +11,8 @@ use crate::{
     },
     triage::{
         checks::reach::TargetUrl,
-        explain::next_steps::has_temporary_previous_spec,
-        problem::fix::{Fix, Setting},
+        facts::rollback::has_temporary_previous_spec,
+        problem::{Fix, Setting},
     },
 };
 

@@ -8,7 +8,7 @@ use crate::{
         spec::{Quantity, Topic, Unit, describe_differences},
     },
     text::{clean, format_duration, is_valid_host, shell_quote},
-    triage::Remedy,
+    triage::problem::Remedy,
 };
 
 /// Longer names are replaced by IDs, so that a command is never truncated.

@@ -1,8 +1,11 @@
 //! The start time of a problem, which may be exact, an upper bound, or unknown.
 
+use std::time::Duration;
+
+use super::Problem;
 use crate::{
-    cluster::{ProblemOnset, Timestamp},
-    text,
+    cluster::{ProblemOnset, Store, Subject, Timestamp},
+    text::{self, format_age},
 };
 
 /// When a problem started.
@@ -81,6 +84,26 @@ impl Onset {
             _ if other_at < at => other,
             _ => self,
         }
+    }
+}
+
+/// When a start time is inexact, the creation time is shown for services younger than this.
+const NEW_SERVICE_AGE: Duration = Duration::from_secs(24 * 3_600);
+
+/// Describes a start time that is not known exactly.
+pub fn describe_inexact_onset(store: &Store, problem: &Problem, now: Timestamp) -> String {
+    let Some(at) = problem.since.at_latest() else {
+        let needs_tasks = store.tasks_unavailable() && !matches!(problem.subject, Subject::Node(_));
+        return if needs_tasks { "unknown (tasks are unavailable)" } else { "unknown" }.to_owned();
+    };
+    let created = match &problem.subject {
+        Subject::Service(id) | Subject::Task(_, id) => store.service(id).and_then(|s| s.created),
+        _ => None,
+    };
+    let text = format!("{}, {} ago, or earlier", at.format_moment(now), format_age(at.age(now)));
+    match created.filter(|at| at.age(now) < NEW_SERVICE_AGE) {
+        Some(at) => format!("{text}; the service was created at {}", at.format_moment(now)),
+        None => text,
     }
 }
 

@@ -4,9 +4,7 @@ use std::{cmp::Reverse, sync::Arc};
 
 use crate::{
     sort::SharedSort,
-    triage::{
-        Problem, Severity, facts::preceding_change::may_be_caused_by_dependency, rules::RuleId,
-    },
+    triage::problem::{Problem, RuleId, Severity},
 };
 
 /// A sort key that puts the most urgent problem first. It does not depend on observed history, so
@@ -64,4 +62,16 @@ pub(crate) fn rank(problems: &mut [Arc<Problem>]) {
         let (urgency, object, rule) = p.urgency();
         (group, Reverse(p.resolved_at), urgency, object.to_owned(), rule)
     });
+}
+
+/// Causes that may originate in another service, because the process starts and then fails.
+const DEPENDENCY_CAUSES: [RuleId; 4] =
+    [RuleId::ExitCode, RuleId::ExitZero, RuleId::Unhealthy, RuleId::StuckStarting];
+
+/// Returns true if the problem may be caused by another service.
+pub(crate) fn may_be_caused_by_dependency(problem: &Problem) -> bool {
+    let kind = problem.logged_error.as_ref().and_then(|error| error.kind);
+    let is_local = kind.is_some_and(|kind| !kind.involves_server());
+    problem.rule == RuleId::DependencyFailing
+        || !is_local && problem.cause.is_some_and(|cause| DEPENDENCY_CAUSES.contains(&cause))
 }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use crate::{
-    text::pluralize,
-    triage::{Problem, cause::edges::CauseEdge, facts::context::format_names, rules::RuleId},
+    text::{name_list, pluralize},
+    triage::problem::{CauseEdge, Problem, RuleId},
 };
 
 /// What a finding states, with the relevant numbers and without a final period.
@@ -147,7 +147,7 @@ impl Problem {
         let down = objects_with(&[RuleId::ServiceDown]);
         if !down.is_empty() {
             let verb = if down.len() == 1 { "is" } else { "are" };
-            text += &format!("; {} {verb} down", format_names(down.iter().copied()));
+            text += &format!("; {} {verb} down", name_list(down.iter().copied()));
         }
         let short = objects_with(&[RuleId::ServiceBelow, RuleId::GlobalMissing]).len();
         if short > 0 {

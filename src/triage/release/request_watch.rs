@@ -18,14 +18,15 @@ use crate::{
     logs::{Quote, is_about_dropped_connection},
     text::pluralize,
     triage::{
-        evidence::{BACKGROUND_TIME_LIMIT, EvidenceRequest, RECENT_PERIOD, SiteQuery},
+        evidence::{BACKGROUND_TIME_LIMIT, EvidenceRequest, SiteQuery},
         facts::{
             errors::{Baseline, ErrorQuery, LoggedError, ServiceErrors, Trigger},
+            periods::RECENT_PERIOD,
             sites::{RequestCounts, Traffic, site_state},
             suspects::suspects_of,
             upstream::{neighbors, services_at},
         },
-        problem::thresholds::SiteRequests,
+        problem::SiteRequests,
     },
 };
 

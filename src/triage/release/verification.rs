@@ -17,13 +17,11 @@ use crate::{
     logs::Recurrence,
     text::pluralize,
     triage::{
-        Problem,
-        cause::edges::{CauseEdge, ServerFault},
         facts::errors::{
             BaselineGap, LoggedError, Novelty, ServiceErrors, Trigger, query::has_log,
             report::MIN_RECURRENCES,
         },
-        problem::rule::Family,
+        problem::{CauseEdge, Family, Problem, ServerFault},
     },
 };
 

@@ -4,9 +4,9 @@ use crate::{
     cluster::{Overlap, Service},
     text::format_duration,
     triage::{
-        Remedy,
         facts::context::ServiceContext,
-        problem::{rule::Finding, wording::predicate},
+        problem::{Remedy, wording::predicate},
+        rules::finding::Finding,
     },
 };
 

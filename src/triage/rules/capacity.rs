@@ -7,9 +7,9 @@ use crate::{
     sort::SharedSort,
     text::{format_bytes, format_cpus, pluralize},
     triage::{
-        Remedy, Severity,
         facts::context::Context,
-        problem::{onset::Onset, rule::Finding},
+        problem::{Onset, Remedy, Severity},
+        rules::finding::Finding,
     },
 };
 

@@ -9,12 +9,12 @@ use crate::{
     },
     text::{name_list, pluralize, shell_quote},
     triage::{
-        Remedy, Severity,
         facts::{
             context::Context,
             error_class::{ErrorClass, classify},
         },
-        problem::{onset::Onset, rule::Finding, wording::predicate},
+        problem::{Onset, Remedy, Severity, wording::predicate},
+        rules::finding::Finding,
     },
 };
 

@@ -10,13 +10,12 @@ use crate::{
     cluster::{Task, TaskState},
     text::pluralize,
     triage::{
-        Remedy,
-        cause::edges::CauseEdge,
         facts::{
             context::ServiceContext,
             error_class::{ErrorClass, ReferenceKind},
         },
-        problem::rule::Finding,
+        problem::{CauseEdge, Remedy},
+        rules::finding::Finding,
     },
 };
 

@@ -10,17 +10,12 @@ use crate::{
     cluster::{Crash, OBSERVATION_PERIOD, Task, TaskHealthCheck},
     text::{format_bytes, format_duration, pluralize},
     triage::{
-        Remedy, Severity,
         facts::{
             context::ServiceContext,
             error_class::{ErrorClass, classify},
         },
-        problem::{
-            fix::{Fix, Setting},
-            onset::Onset,
-            rule::Finding,
-            wording::predicate,
-        },
+        problem::{Fix, Onset, Remedy, Setting, Severity, wording::predicate},
+        rules::finding::Finding,
     },
 };
 

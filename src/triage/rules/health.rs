@@ -12,13 +12,9 @@ use crate::{
     },
     sort::SharedSort,
     triage::{
-        Remedy,
-        cause::edges::{CauseEdge, ServerFault},
         facts::{context::ServiceContext, error_class::ErrorClass},
-        problem::{
-            fix::{Fix, Setting},
-            rule::Finding,
-        },
+        problem::{CauseEdge, Fix, Remedy, ServerFault, Setting},
+        rules::finding::Finding,
     },
 };
 

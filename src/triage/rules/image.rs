@@ -6,9 +6,9 @@ use crate::{
     cluster::{Platform, PullFailure, Task, supports_platform},
     text::{pluralize, truncate_end},
     triage::{
-        Remedy,
         facts::{context::ServiceContext, error_class::ErrorClass},
-        problem::{onset::Onset, rule::Finding, wording::predicate},
+        problem::{Onset, Remedy, wording::predicate},
+        rules::finding::Finding,
     },
 };
 

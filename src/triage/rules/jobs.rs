@@ -4,13 +4,13 @@ use crate::{
     cluster::{Availability, IdleState, Mode, RestartCondition, Task, TaskState},
     text::pluralize,
     triage::{
-        Remedy,
         facts::{
             context::ServiceContext,
             error_class::{ErrorClass, classify},
             upstream::obstacle,
         },
-        problem::{rule::Finding, wording::predicate},
+        problem::{Remedy, wording::predicate},
+        rules::finding::Finding,
     },
 };
 

@@ -7,14 +7,9 @@ use crate::{
     cluster::{ReachedLimit, Service, VITALS_VALIDITY},
     text::name_list,
     triage::{
-        Remedy,
         facts::context::ServiceContext,
-        problem::{
-            fix::{Fix, Setting},
-            onset::Onset,
-            rule::Finding,
-            wording::predicate,
-        },
+        problem::{Fix, Onset, Remedy, Setting, wording::predicate},
+        rules::finding::Finding,
     },
 };
 

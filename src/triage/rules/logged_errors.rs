@@ -8,19 +8,14 @@ use crate::{
     cluster::{EVIDENCE_VALIDITY, Observation, RunningError},
     logs::ErrorKind,
     triage::{
-        Remedy, Severity,
-        cause::trace::MAX_TRACES,
         facts::{
             context::ServiceContext,
             onset_window::began_with_release,
-            suspects::suspects_of,
+            suspects::{MAX_TRACES, suspects_of},
             upstream::{Obstacle, obstacle, servers_of},
         },
-        problem::{
-            onset::Onset,
-            rule::{Evidence, Finding},
-            wording::predicate,
-        },
+        problem::{Evidence, Onset, Remedy, Severity, wording::predicate},
+        rules::finding::Finding,
     },
 };
 

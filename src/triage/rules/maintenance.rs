@@ -5,9 +5,9 @@ use std::time::Duration;
 use crate::{
     cluster::Node,
     triage::{
-        Remedy,
         facts::context::{Context, ServiceContext},
-        problem::{rule::Finding, wording::predicate},
+        problem::{Remedy, wording::predicate},
+        rules::finding::Finding,
     },
 };
 

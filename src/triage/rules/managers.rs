@@ -8,16 +8,16 @@ use std::{
 use crate::{
     cluster::{Availability, Node, NodeState, Role, Timestamp},
     sort::SharedSort,
-    text::{format_duration, pluralize},
+    text::{format_duration, name_list, pluralize},
     triage::{
-        Remedy,
-        facts::context::{Context, format_names, nanos},
-        problem::{rule::Finding, wording::predicate},
+        facts::context::{Context, nanos},
+        problem::{Remedy, wording::predicate},
+        rules::finding::Finding,
     },
 };
 
 fn hostnames(nodes: &[&Node]) -> String {
-    format_names(nodes.iter().map(|n| &*n.hostname))
+    name_list(nodes.iter().map(|n| &*n.hostname))
 }
 
 /// Reports a promotion or demotion that has not taken effect, so that `Spec.Role` and
@@ -168,7 +168,7 @@ pub fn engine_skew(cx: &Context<'_>) -> Option<Finding> {
         .into_iter()
         .map(|(version, mut hosts)| {
             hosts.sort_unstable();
-            (hosts.len(), format!("{version} on {}", format_names(hosts)))
+            (hosts.len(), format!("{version} on {}", name_list(hosts)))
         })
         .collect();
     groups.shared_sort_by_key(|(n, _)| std::cmp::Reverse(*n));

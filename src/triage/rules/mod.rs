@@ -1,10 +1,12 @@
-//! The rule table. Each rule is a small pure function, and each submodule covers one topic.
+//! Decides what is wrong with one object. Each rule is a small pure function, and each submodule
+//! covers one topic.
 
 pub mod advice;
 pub mod capacity;
 pub mod containers;
 pub mod dependencies;
 pub mod exits;
+pub mod finding;
 pub mod health;
 pub mod image;
 pub mod jobs;
@@ -29,232 +31,147 @@ pub mod update;
 pub mod usage;
 pub mod wiring;
 
-use std::fmt;
+use self::finding::Check;
+use crate::triage::problem::RuleId;
 
-use serde::{Serialize, Serializer};
-
-use crate::triage::{
-    Severity,
-    problem::rule::{Check, Family, Role, Rule},
-};
-
-macro_rules! rules {
-    ($($variant:ident = $id:literal, $family:ident, $severity:ident, $role:ident, $impact:literal, $check:ident($path:path), $description:literal;)*) => {
-        /// Identifies a rule.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-        pub enum RuleId {
-            $($variant),*
-        }
-
-        impl RuleId {
-            /// Returns the public ID. It must never change, because monitoring and config files
-            /// refer to it.
-            pub const fn as_str(self) -> &'static str {
-                match self {
-                    $(Self::$variant => $id),*
-                }
-            }
-        }
-
-        /// All rules. Causes are listed in order of precedence, most specific first.
-        pub const RULES: &[Rule] = &[$(Rule {
-            id: RuleId::$variant,
-            family: Family::$family,
-            severity: Severity::$severity,
-            role: Role::$role,
-            impact: $impact,
-            description: $description,
-            check: Check::$check($path),
-        }),*];
-    };
-}
-
-rules! {
-    QuorumLost = "quorum-lost", Quorum, Critical, Standalone, 100, Swarm(quorum::lost), "too few managers are reachable for quorum, so nothing can be changed or rescheduled";
-    ServiceDown = "service-down", Shortage, Critical, Symptom, 95, Service(service::down), "a service has no running tasks although it should";
-    ProxyBroken = "proxy-broken", Wiring, Critical, Standalone, 94, Shared(wiring::proxy_broken), "Traefik can't list the Swarm's services, for example because it runs on a worker";
-    ProxyStopped = "proxy-stopped", Container, Critical, Standalone, 94, Shared(containers::proxy_stopped), "a standalone Traefik container is not running, and no other proxy serves its routes; only advice unless every node was read";
-    RouteBroken = "route-broken", Wiring, Critical, Standalone, 92, Shared(wiring::route_broken), "a site is down because Traefik drops its router or can't connect to its tasks";
-    SiteFailing = "site-failing", Request, Critical, Standalone, 91, Shared(sites::site_failing), "a site responds to two requests in a row with a 5xx status, or not within eight seconds";
-    RequestsFailing = "requests-failing", Log, Critical, Standalone, 89, Shared(sites::requests_failing), "an access log shows that at least a tenth of the requests keep failing with a 5xx status or are abandoned, or that nearly all have turned into a 4xx; critical from half";
-    StaleVolume = "stale-volume", Dependency, Critical, Standalone, 90, Service(transfer::stale_volume), "a task runs on a copy of a volume that a move has superseded or that a transfer has left incomplete";
-    ContainerPaused = "container-paused", Container, Critical, Standalone, 88, Shared(containers::paused), "a task's container is paused, although Swarm counts it as running";
-    ContainerLeftover = "container-leftover", Container, Critical, Standalone, 86, Shared(containers::leftover), "a container still runs after its task has ended, for example after `docker restart`";
-    RollbackPaused = "rollback-paused", Update, Critical, Symptom, 85, Service(update::rollback_paused), "an update failed, and its rollback failed too";
-    UpdatePaused = "update-paused", Update, Critical, Symptom, 80, Service(update::paused), "an update paused partway because its tasks failed";
-    QuorumRisk = "quorum-risk", Quorum, Critical, Standalone, 75, Swarm(quorum::risk), "losing one more manager would break quorum";
-    NodeDown = "node-down", NodeLoss, Critical, Standalone, 70, Node(nodes::down), "a node is down; the problems it causes are grouped under it";
-    NodeDisconnected = "node-disconnected", NodeLoss, Critical, Standalone, 70, Node(nodes::disconnected), "a node lost its connection to the manager";
-    UpdateEndless = "update-endless", Update, Critical, Symptom, 68, Service(update::continuing_despite_failures), "an update with failure action continue is running or has completed, but all new tasks fail";
-    UpdateStuck = "update-stuck", Update, Warning, Symptom, 62, Service(update::stuck), "an update is stuck because its new task has an error or can't be scheduled, for example next to the old task with start-first";
-    DiskFull = "disk-full", Node, Warning, Standalone, 61, Node(nodes::disk_full), "tasks are failing because their node is out of disk space";
-    NodeStalled = "node-stalled", Log, Warning, Standalone, 61, Node(stuck::node_stalled), "a node is ready, but the new tasks of several services are stuck on it";
-    SiteSlow = "site-slow", Log, Warning, Standalone, 60, Shared(sites::site_slow), "an access log shows that most requests take over a second, and five times as long as before; never in `check` or an alert";
-    SiteCertificate = "site-certificate", Request, Warning, Standalone, 60, Shared(sites::site_certificate), "the certificate for a site's host has expired; advice shortly before";
-    NameAmbiguous = "name-ambiguous", Wiring, Warning, Standalone, 60, Shared(wiring::name_ambiguous), "a host name that a service uses resolves to several services, or to another stack's instead of its own";
-    RouteDegraded = "route-degraded", Wiring, Warning, Standalone, 60, Shared(wiring::route_degraded), "some requests to a site fail or reach another service, or its certificate resolver does not exist";
-    ServiceBelow = "service-below", Shortage, Warning, Symptom, 60, Service(service::below), "a service has fewer running tasks than desired";
-    PeerMissing = "peer-missing", Node, Warning, Standalone, 58, Shared(overlay::peer_missing), "a node runs tasks on overlay networks but is missing from their peers, usually because port 7946 is blocked";
-    GlobalMissing = "global-missing", Tasks, Warning, Symptom, 55, Service(service::global_missing), "a global service has no task on an eligible node";
-    JobFailed = "job-failed", Job, Warning, Symptom, 50, Service(jobs::failed), "a job or a swarm-cronjob run has failing tasks or no attempts left";
-    CrashLoop = "crash-loop", Exit, Warning, Symptom, 50, Service(exits::crash_loop), "tasks fail repeatedly, even if one is running at every check; shows the rate, exit codes and whether the errors match";
-    OomRepeated = "oom-repeated", Exit, Warning, Symptom, 49, Service(exits::oom_repeated), "tasks were killed for lack of memory three times in six hours, even if each was replaced quickly";
-    UpdateRolledBack = "update-rolled-back", Update, Warning, Symptom, 48, Service(update::rolled_back), "an update failed and triggered an automatic rollback";
-    UpdateSlow = "update-slow", Update, Warning, Symptom, 45, Service(update::slow), "an update is taking much longer than its settings suggest";
-    LimitReached = "limit-reached", Log, Warning, Standalone, 47, Service(limits::limit_reached), "a running task is out of disk space, inodes, memory, processes or files, or leaves connections waiting";
-    DependencyFailing = "dependency-failing", Log, Warning, Standalone, 47, Service(logged_errors::dependency_failing), "tasks keep failing because of a service that they use, or can't connect to it";
-    ErrorsNew = "errors-new", Log, Warning, Standalone, 46, Service(logged_errors::errors_new), "running tasks keep logging an error that began with a deploy in the last day, or a new error behind a site that can't be tested and logs no requests";
-    ErrorsOnOneNode = "errors-on-one-node", Log, Warning, Standalone, 45, Service(logged_errors::errors_on_one_node), "the replicas on one node keep logging an error; only advice unless it is about a disk or the network";
-    LeaderChanges = "leader-changes", Manager, Warning, Standalone, 44, Swarm(managers::leader_changes), "the leader keeps changing although no manager went down";
-    NodeFlapping = "node-flapping", Node, Warning, Standalone, 43, Node(nodes::flapping), "a node went down several times in a short period";
-    ManagerUnreachable = "manager-unreachable", Manager, Warning, Standalone, 42, Node(quorum::unreachable), "a manager is unreachable or otherwise unable to vote";
-    RolePending = "role-pending", Manager, Warning, Standalone, 41, Node(managers::role_pending), "a node's promotion or demotion has not taken effect";
-    CertExpiry = "cert-expiry", Node, Warning, Standalone, 40, Node(nodes::cert_expiry), "a node has been offline for so long that its certificate may have expired";
-    ClockSkew = "clock-skew", Node, Warning, Standalone, 38, Node(nodes::clock_skew), "a node's clock differs from the leader's";
-    CaRotation = "ca-rotation", Manager, Warning, Standalone, 36, Swarm(managers::ca_rotation), "a root CA rotation is stuck, so nodes trust different root certificates";
-    MemoryNearLimit = "memory-near-limit", Capacity, Warning, Standalone, 35, Service(usage::memory_near_limit), "a sampled task is close to its memory limit";
-    NodeMemoryLow = "node-memory-low", Node, Warning, Standalone, 35, Node(usage::node_memory_low), "a node's host metrics show little available memory";
-    NodeDiskLow = "node-disk-low", Node, Warning, Standalone, 35, Node(usage::node_disk_low), "a node's host metrics show little free space or few inodes for Docker's data";
-    NodeDiskFilling = "node-disk-filling", Node, Warning, Standalone, 35, Node(usage::node_disk_filling), "at its recent rate of growth, the disk with Docker's data is full within four hours";
-    DrainUnfinished = "drain-unfinished", Node, Warning, Standalone, 34, Node(maintenance::drain_unfinished), "a graceful drain has paused a node and made no progress for five minutes";
-    MoveUnfinished = "move-unfinished", Tasks, Warning, Standalone, 34, Service(maintenance::move_unfinished), "a service has had the temporary spec of a rebalance or drain for five minutes";
-    TransferUnfinished = "transfer-unfinished", Tasks, Warning, Standalone, 34, Swarm(transfer::unfinished), "a backup, a restore or a move has kept a service stopped for five minutes";
-    RotationUnfinished = "rotation-unfinished", Dependency, Warning, Standalone, 34, Shared(unfinished::rotation), "services use different versions of a rotated secret or config";
-    TaskOnDrained = "task-on-drained", Node, Warning, Standalone, 34, Node(nodes::task_on_drained), "tasks remain on a drained node";
-    ContainerFailed = "container-failed", Container, Warning, Standalone, 33, Shared(containers::failed), "a standalone container on an overlay network has a restart policy, but failed to start";
-    OrphanedTasks = "orphaned-tasks", Tasks, Warning, Standalone, 32, Service(service::orphaned), "tasks were orphaned on a lost node and may still be running there";
-    SecretGone = "secret-gone", Dependency, Warning, Standalone, 31, Service(objects::secret_gone), "a service refers to a secret that does not exist";
-    ConfigGone = "config-gone", Dependency, Warning, Standalone, 31, Service(objects::config_gone), "a service refers to a config that does not exist";
-    NetworkGone = "network-gone", Dependency, Warning, Standalone, 31, Service(objects::network_gone), "a service refers to a network that does not exist";
-    NetworkFull = "network-full", Dependency, Warning, Standalone, 31, Shared(objects::network_full), "a network is almost out of addresses";
-    PortTwice = "port-twice", Dependency, Warning, Standalone, 30, Swarm(objects::port_conflict), "several services publish the same routing mesh port";
-    DigestDrift = "digest-drift", Image, Warning, Standalone, 30, Service(image::digest_drift), "a service's tasks run different digests of the same tag";
-    VolumeLeft = "volume-left", Dependency, Warning, Standalone, 29, Service(spread::volume_left), "a single-replica service moved away from the data in its local volume";
-    VolumeSplit = "volume-split", Dependency, Warning, Standalone, 29, Shared(transfer::split_volume), "services share a local volume, but run or may run on different nodes, where each has its own copy";
-    CpuThrottled = "cpu-throttled", Capacity, Warning, Standalone, 28, Service(usage::cpu_throttled), "a sampled task is being slowed down by its CPU limit";
-    CapacityFull = "capacity-full", Capacity, Warning, Standalone, 28, Swarm(capacity::full), "almost all CPU or memory is reserved";
-
-    NoDiskSpace = "no-disk-space", Dependency, Warning, Cause, 0, Service(dependencies::disk_full), "tasks fail because the disk is full";
-    BindMissing = "bind-missing", Dependency, Warning, Cause, 0, Service(dependencies::bind_missing), "a bind mount's source path does not exist on the node";
-    SecretMissing = "secret-missing", Dependency, Warning, Cause, 0, Service(dependencies::secret_missing), "a secret is not available on the node";
-    ConfigMissing = "config-missing", Dependency, Warning, Cause, 0, Service(dependencies::config_missing), "a config is not available on the node";
-    NetworkMissing = "network-missing", Dependency, Warning, Cause, 0, Service(dependencies::network_missing), "a network is not available on the node";
-    VolumeFailed = "volume-failed", Dependency, Warning, Cause, 0, Service(dependencies::volume_failed), "a volume can't be mounted";
-    AddressExhaustion = "address-exhaustion", Address, Warning, Cause, 0, Service(dependencies::address_exhaustion), "a network is out of addresses";
-    AddressConflict = "address-conflict", Address, Warning, Cause, 0, Service(dependencies::address_conflict), "a network's address or subnet conflicts with another on the node";
-    RegistryAuth = "registry-auth", Image, Warning, Cause, 0, Service(image::registry_auth), "the registry rejects the node's credentials";
-    RegistryLimit = "registry-limit", Image, Warning, Cause, 0, Service(image::registry_limit), "the registry's rate limit was reached";
-    RegistryUnreachable = "registry-unreachable", Image, Warning, Cause, 0, Service(image::registry_unreachable), "the node can't reach the registry";
-    ImagePlatform = "image-platform", Image, Warning, Cause, 0, Service(image::platform), "the image was not built for the node's platform";
-    ImageMissing = "image-missing", Image, Warning, Cause, 0, Service(image::missing), "the image was not found on some or all nodes";
-    OomKilled = "oom-killed", Exit, Warning, Cause, 0, Service(exits::oom_killed), "exit 137 with a memory limit, usually an OOM kill";
-    Killed = "killed", Exit, Warning, Cause, 0, Service(exits::killed), "exit 137 without a memory limit";
-    Unhealthy = "unhealthy", Exit, Warning, Cause, 0, Service(health::unhealthy), "the container was stopped because its health check failed";
-    Terminated = "terminated", Exit, Warning, Cause, 0, Service(exits::terminated), "exit 143: the container received SIGTERM";
-    CommandFailed = "command-failed", Exit, Warning, Cause, 0, Service(exits::command_failed), "exit 126 or 127: the command can't be run";
-    StartFailed = "start-failed", Exit, Warning, Cause, 0, Service(exits::start_failed), "the container can't be started";
-    PortTaken = "port-taken", Dependency, Warning, Cause, 0, Service(dependencies::port_taken), "another process on the node is using the port";
-    NoNodeConstraint = "no-node-constraint", Placement, Warning, Cause, 0, Service(placement::constraint), "no node meets the constraints; shows the failing constraint and each node's value";
-    NoNodeResources = "no-node-resources", Placement, Warning, Cause, 0, Service(placement::resources), "no node has enough unreserved resources; shows each node's shortfall";
-    NoNodePort = "no-node-port", Placement, Warning, Cause, 0, Service(placement::port), "a host port is in use on every eligible node";
-    NoNodeMax = "no-node-max", Placement, Warning, Cause, 0, Service(placement::max_per_node), "the service has more replicas than max-replicas-per-node allows";
-    NoNodePlatform = "no-node-platform", Placement, Warning, Cause, 0, Service(placement::platform), "no node matches the image's platform";
-    NoNodePlugin = "no-node-plugin", Placement, Warning, Cause, 0, Service(placement::plugin), "no node has the volume, network or log plugin";
-    NoNodeVolume = "no-node-volume", Placement, Warning, Cause, 0, Service(placement::volume), "no node can reach the CSI volume";
-    NoNodeAvailable = "no-node-available", Placement, Warning, Cause, 0, Service(placement::unavailable), "all eligible nodes are down, paused or drained";
-    AttemptsUsedUp = "attempts-used-up", Job, Warning, Cause, 0, Service(jobs::attempts_used_up), "the restart policy allows no further restarts";
-    DependencyUnreachable = "dependency-unreachable", Exit, Warning, Cause, 0, Service(wiring::dependency_unreachable), "the process exits with an error, and uses the name of a service that it can't resolve";
-    ExitCode = "exit-code", Exit, Warning, Cause, 0, Service(exits::exit_code), "the process exited with any other non-zero code";
-    ExitZero = "exit-zero", Exit, Warning, Cause, 0, Service(exits::exit_zero), "the process keeps exiting with code 0 although its restart policy expects it to keep running";
-    TaskError = "task-error", Exit, Warning, Cause, 0, Service(exits::unrecognized_error), "an engine error that no other rule recognizes, quoted verbatim";
-    StuckNew = "stuck-new", Waiting, Warning, Cause, 0, Service(stuck::new), "tasks are waiting for network addresses";
-    StuckPending = "stuck-pending", Waiting, Warning, Cause, 0, Service(stuck::pending), "tasks are waiting to be scheduled";
-    StuckAllocated = "stuck-allocated", Waiting, Warning, Cause, 0, Service(stuck::allocated), "tasks have addresses but have not reached the scheduler";
-    StuckAssigned = "stuck-assigned", Waiting, Warning, Cause, 0, Service(stuck::assigned), "tasks are waiting for their node to start them";
-    StuckPreparing = "stuck-preparing", Waiting, Warning, Cause, 0, Service(stuck::preparing), "tasks are stuck in `preparing`, usually on an image pull";
-    StuckStarting = "stuck-starting", Waiting, Warning, Cause, 0, Service(stuck::starting), "tasks are stuck in `starting` because the health check has not passed or the container has not started";
-
-    ManagersEven = "managers-even", Manager, Advice, Advice, 20, Swarm(managers::even_count), "an even number of managers, which adds no fault tolerance";
-    NodeNeverJoined = "node-never-joined", Node, Advice, Advice, 20, Node(nodes::never_joined), "node entries left by an interrupted join";
-    ManagerSingle = "manager-single", Manager, Advice, Advice, 19, Swarm(managers::single_manager), "a multi-node Swarm with only one manager";
-    NodeLeftBehind = "node-left-behind", Node, Advice, Advice, 19, Node(quorum::stale_entry), "stale entries of hosts that rejoined the Swarm";
-    CapacitySpare = "capacity-spare", Capacity, Advice, Advice, 18, Swarm(capacity::no_spare_capacity), "not enough spare capacity to lose the node with the most reservations";
-    ManagerLoad = "manager-load", Manager, Advice, Advice, 17, Node(managers::load), "managers that also run heavy workloads";
-    EngineSkew = "engine-skew", Manager, Advice, Advice, 16, Swarm(managers::engine_skew), "nodes run different engine versions";
-    NodePaused = "node-paused", Node, Advice, Advice, 15, Node(nodes::paused), "paused nodes, which keep their tasks but get no new ones";
-    GlobalNowhere = "global-nowhere", Spread, Advice, Advice, 16, Service(spread::global_nowhere), "global services whose constraints no available node meets";
-    AllOnOne = "all-on-one", Spread, Advice, Advice, 14, Service(spread::all_on_one), "services with all replicas on one node";
-    Unbalanced = "unbalanced", Spread, Advice, Advice, 13, Node(spread::unbalanced), "nodes that are nearly empty after coming back";
-    Pinned = "pinned", Spread, Advice, Advice, 12, Service(spread::pinned), "services tied to one node by a local volume or constraints";
-    HalfOnOne = "half-on-one", Spread, Advice, Advice, 12, Service(spread::half_on_one), "services with more than half of their replicas on one node";
-    ImageDiffers = "image-differs", Log, Advice, Advice, 12, Service(limits::image_differs), "services whose tag is a different image on different nodes";
-    StackVersions = "stack-versions", Image, Advice, Advice, 12, Shared(objects::stack_versions), "stacks that run multiple versions of one image";
-    StackDrift = "stack-drift", Spec, Advice, Advice, 13, Shared(objects::stack_drift), "stacks that have changed since their last deploy";
-    DeployUnfinished = "deploy-unfinished", Spec, Advice, Advice, 14, Shared(objects::deploy_unfinished), "skep deploys that were interrupted or failed partway";
-    CanaryUnfinished = "canary-unfinished", Spec, Advice, Advice, 14, Service(unfinished::canary), "services that still have the update policy of a canary rollout";
-    SingleReplica = "single-replica", Spread, Advice, Advice, 11, Service(spread::single_replica), "services with only one replica";
-    SecretUnused = "secret-unused", Dependency, Advice, Advice, 7, Swarm(objects::secret_unused), "unused secrets that are more than a day old";
-    ConfigUnused = "config-unused", Dependency, Advice, Advice, 7, Swarm(objects::config_unused), "unused configs that are more than a day old";
-    NetworkUnused = "network-unused", Dependency, Advice, Advice, 7, Swarm(objects::network_unused), "unused networks that are more than a day old";
-    DependencyUnattached = "dependency-unattached", Wiring, Advice, Advice, 16, Shared(wiring::dependency_unattached), "services that name a service on another network";
-    PortClosed = "port-closed", Wiring, Advice, Advice, 16, Shared(wiring::port_closed), "services that listen on only some of their published ports";
-    RouteDoubtful = "route-doubtful", Wiring, Advice, Advice, 16, Shared(wiring::route_doubtful), "services whose Traefik labels may not work";
-    ProbeInvalid = "probe-invalid", Request, Advice, Advice, 16, Service(sites::probe_invalid), "services with an invalid skep.probe label";
-    NoIpvs = "no-ipvs", Node, Advice, Advice, 21, Node(overlay::no_ipvs), "nodes without IPVS, which virtual IPs and the routing mesh need";
-    UpdateFrequent = "update-frequent", Update, Advice, Advice, 16, Service(advice::frequent_updates), "services that were updated ten times or more in the last hour";
-    SubnetCoversNodes = "subnet-covers-nodes", Dependency, Advice, Advice, 15, Shared(objects::subnet_covers_nodes), "overlay networks whose subnet contains a node's address";
-    StartFirstData = "start-first-data", Spec, Advice, Advice, 15, Service(advice::start_first_with_data), "services whose start-first updates run two copies on the same data";
-    NoHealthCheck = "no-health-check", Spec, Advice, Advice, 10, Service(advice::no_health_check), "published services with no health check in their spec";
-    NoLimits = "no-limits", Spec, Advice, Advice, 9, Service(advice::no_limits), "services without a memory limit";
-    UpdatePausedDone = "update-paused-done", Update, Advice, Advice, 9, Service(update::paused_when_done), "updates that Docker shows as paused although their tasks have completed or recovered";
-    ImageLatest = "image-latest", Image, Advice, Advice, 8, Service(advice::image_latest), "services that have run the latest tag for a long time without an update";
-}
-
-impl RuleId {
-    pub fn rule(self) -> &'static Rule {
-        &RULES[self as usize]
-    }
-}
-
-impl fmt::Display for RuleId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.as_str())
-    }
-}
-
-impl Serialize for RuleId {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(self.as_str())
-    }
-}
-
-/// Looks up a rule by its public ID.
-pub fn rule(id: &str) -> Option<&'static Rule> {
-    RULES.iter().find(|rule| rule.id.as_str() == id)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Catches a new rule that is put in a different family from the rules with the same prefix.
-    #[test]
-    fn rules_with_same_prefix_share_a_family() {
-        for (prefix, family) in [
-            ("quorum-", Family::Quorum),
-            ("no-node-", Family::Placement),
-            ("stuck-", Family::Waiting),
-            ("update-", Family::Update),
-            ("rollback-", Family::Update),
-            ("service-", Family::Shortage),
-            ("address-", Family::Address),
-        ] {
-            let matching: Vec<&Rule> =
-                RULES.iter().filter(|r| r.id.as_str().starts_with(prefix)).collect();
-            assert!(
-                !matching.is_empty() && matching.iter().all(|r| r.family == family),
-                "{prefix}"
-            );
-        }
+/// Returns the function that implements a rule of the catalog.
+pub(super) fn check_of(id: RuleId) -> Check {
+    match id {
+        RuleId::QuorumLost => Check::Swarm(quorum::lost),
+        RuleId::ServiceDown => Check::Service(service::down),
+        RuleId::ProxyBroken => Check::Shared(wiring::proxy_broken),
+        RuleId::ProxyStopped => Check::Shared(containers::proxy_stopped),
+        RuleId::RouteBroken => Check::Shared(wiring::route_broken),
+        RuleId::SiteFailing => Check::Shared(sites::site_failing),
+        RuleId::RequestsFailing => Check::Shared(sites::requests_failing),
+        RuleId::StaleVolume => Check::Service(transfer::stale_volume),
+        RuleId::ContainerPaused => Check::Shared(containers::paused),
+        RuleId::ContainerLeftover => Check::Shared(containers::leftover),
+        RuleId::RollbackPaused => Check::Service(update::rollback_paused),
+        RuleId::UpdatePaused => Check::Service(update::paused),
+        RuleId::QuorumRisk => Check::Swarm(quorum::risk),
+        RuleId::NodeDown => Check::Node(nodes::down),
+        RuleId::NodeDisconnected => Check::Node(nodes::disconnected),
+        RuleId::UpdateEndless => Check::Service(update::continuing_despite_failures),
+        RuleId::UpdateStuck => Check::Service(update::stuck),
+        RuleId::DiskFull => Check::Node(nodes::disk_full),
+        RuleId::NodeStalled => Check::Node(stuck::node_stalled),
+        RuleId::SiteSlow => Check::Shared(sites::site_slow),
+        RuleId::SiteCertificate => Check::Shared(sites::site_certificate),
+        RuleId::NameAmbiguous => Check::Shared(wiring::name_ambiguous),
+        RuleId::RouteDegraded => Check::Shared(wiring::route_degraded),
+        RuleId::ServiceBelow => Check::Service(service::below),
+        RuleId::PeerMissing => Check::Shared(overlay::peer_missing),
+        RuleId::GlobalMissing => Check::Service(service::global_missing),
+        RuleId::JobFailed => Check::Service(jobs::failed),
+        RuleId::CrashLoop => Check::Service(exits::crash_loop),
+        RuleId::OomRepeated => Check::Service(exits::oom_repeated),
+        RuleId::UpdateRolledBack => Check::Service(update::rolled_back),
+        RuleId::UpdateSlow => Check::Service(update::slow),
+        RuleId::LimitReached => Check::Service(limits::limit_reached),
+        RuleId::DependencyFailing => Check::Service(logged_errors::dependency_failing),
+        RuleId::ErrorsNew => Check::Service(logged_errors::errors_new),
+        RuleId::ErrorsOnOneNode => Check::Service(logged_errors::errors_on_one_node),
+        RuleId::LeaderChanges => Check::Swarm(managers::leader_changes),
+        RuleId::NodeFlapping => Check::Node(nodes::flapping),
+        RuleId::ManagerUnreachable => Check::Node(quorum::unreachable),
+        RuleId::RolePending => Check::Node(managers::role_pending),
+        RuleId::CertExpiry => Check::Node(nodes::cert_expiry),
+        RuleId::ClockSkew => Check::Node(nodes::clock_skew),
+        RuleId::CaRotation => Check::Swarm(managers::ca_rotation),
+        RuleId::MemoryNearLimit => Check::Service(usage::memory_near_limit),
+        RuleId::NodeMemoryLow => Check::Node(usage::node_memory_low),
+        RuleId::NodeDiskLow => Check::Node(usage::node_disk_low),
+        RuleId::NodeDiskFilling => Check::Node(usage::node_disk_filling),
+        RuleId::DrainUnfinished => Check::Node(maintenance::drain_unfinished),
+        RuleId::MoveUnfinished => Check::Service(maintenance::move_unfinished),
+        RuleId::TransferUnfinished => Check::Swarm(transfer::unfinished),
+        RuleId::RotationUnfinished => Check::Shared(unfinished::rotation),
+        RuleId::TaskOnDrained => Check::Node(nodes::task_on_drained),
+        RuleId::ContainerFailed => Check::Shared(containers::failed),
+        RuleId::OrphanedTasks => Check::Service(service::orphaned),
+        RuleId::SecretGone => Check::Service(objects::secret_gone),
+        RuleId::ConfigGone => Check::Service(objects::config_gone),
+        RuleId::NetworkGone => Check::Service(objects::network_gone),
+        RuleId::NetworkFull => Check::Shared(objects::network_full),
+        RuleId::PortTwice => Check::Swarm(objects::port_conflict),
+        RuleId::DigestDrift => Check::Service(image::digest_drift),
+        RuleId::VolumeLeft => Check::Service(spread::volume_left),
+        RuleId::VolumeSplit => Check::Shared(transfer::split_volume),
+        RuleId::CpuThrottled => Check::Service(usage::cpu_throttled),
+        RuleId::CapacityFull => Check::Swarm(capacity::full),
+        RuleId::NoDiskSpace => Check::Service(dependencies::disk_full),
+        RuleId::BindMissing => Check::Service(dependencies::bind_missing),
+        RuleId::SecretMissing => Check::Service(dependencies::secret_missing),
+        RuleId::ConfigMissing => Check::Service(dependencies::config_missing),
+        RuleId::NetworkMissing => Check::Service(dependencies::network_missing),
+        RuleId::VolumeFailed => Check::Service(dependencies::volume_failed),
+        RuleId::AddressExhaustion => Check::Service(dependencies::address_exhaustion),
+        RuleId::AddressConflict => Check::Service(dependencies::address_conflict),
+        RuleId::RegistryAuth => Check::Service(image::registry_auth),
+        RuleId::RegistryLimit => Check::Service(image::registry_limit),
+        RuleId::RegistryUnreachable => Check::Service(image::registry_unreachable),
+        RuleId::ImagePlatform => Check::Service(image::platform),
+        RuleId::ImageMissing => Check::Service(image::missing),
+        RuleId::OomKilled => Check::Service(exits::oom_killed),
+        RuleId::Killed => Check::Service(exits::killed),
+        RuleId::Unhealthy => Check::Service(health::unhealthy),
+        RuleId::Terminated => Check::Service(exits::terminated),
+        RuleId::CommandFailed => Check::Service(exits::command_failed),
+        RuleId::StartFailed => Check::Service(exits::start_failed),
+        RuleId::PortTaken => Check::Service(dependencies::port_taken),
+        RuleId::NoNodeConstraint => Check::Service(placement::constraint),
+        RuleId::NoNodeResources => Check::Service(placement::resources),
+        RuleId::NoNodePort => Check::Service(placement::port),
+        RuleId::NoNodeMax => Check::Service(placement::max_per_node),
+        RuleId::NoNodePlatform => Check::Service(placement::platform),
+        RuleId::NoNodePlugin => Check::Service(placement::plugin),
+        RuleId::NoNodeVolume => Check::Service(placement::volume),
+        RuleId::NoNodeAvailable => Check::Service(placement::unavailable),
+        RuleId::AttemptsUsedUp => Check::Service(jobs::attempts_used_up),
+        RuleId::DependencyUnreachable => Check::Service(wiring::dependency_unreachable),
+        RuleId::ExitCode => Check::Service(exits::exit_code),
+        RuleId::ExitZero => Check::Service(exits::exit_zero),
+        RuleId::TaskError => Check::Service(exits::unrecognized_error),
+        RuleId::StuckNew => Check::Service(stuck::new),
+        RuleId::StuckPending => Check::Service(stuck::pending),
+        RuleId::StuckAllocated => Check::Service(stuck::allocated),
+        RuleId::StuckAssigned => Check::Service(stuck::assigned),
+        RuleId::StuckPreparing => Check::Service(stuck::preparing),
+        RuleId::StuckStarting => Check::Service(stuck::starting),
+        RuleId::ManagersEven => Check::Swarm(managers::even_count),
+        RuleId::NodeNeverJoined => Check::Node(nodes::never_joined),
+        RuleId::ManagerSingle => Check::Swarm(managers::single_manager),
+        RuleId::NodeLeftBehind => Check::Node(quorum::stale_entry),
+        RuleId::CapacitySpare => Check::Swarm(capacity::no_spare_capacity),
+        RuleId::ManagerLoad => Check::Node(managers::load),
+        RuleId::EngineSkew => Check::Swarm(managers::engine_skew),
+        RuleId::NodePaused => Check::Node(nodes::paused),
+        RuleId::GlobalNowhere => Check::Service(spread::global_nowhere),
+        RuleId::AllOnOne => Check::Service(spread::all_on_one),
+        RuleId::Unbalanced => Check::Node(spread::unbalanced),
+        RuleId::Pinned => Check::Service(spread::pinned),
+        RuleId::HalfOnOne => Check::Service(spread::half_on_one),
+        RuleId::ImageDiffers => Check::Service(limits::image_differs),
+        RuleId::StackVersions => Check::Shared(objects::stack_versions),
+        RuleId::StackDrift => Check::Shared(objects::stack_drift),
+        RuleId::DeployUnfinished => Check::Shared(objects::deploy_unfinished),
+        RuleId::CanaryUnfinished => Check::Service(unfinished::canary),
+        RuleId::SingleReplica => Check::Service(spread::single_replica),
+        RuleId::SecretUnused => Check::Swarm(objects::secret_unused),
+        RuleId::ConfigUnused => Check::Swarm(objects::config_unused),
+        RuleId::NetworkUnused => Check::Swarm(objects::network_unused),
+        RuleId::DependencyUnattached => Check::Shared(wiring::dependency_unattached),
+        RuleId::PortClosed => Check::Shared(wiring::port_closed),
+        RuleId::RouteDoubtful => Check::Shared(wiring::route_doubtful),
+        RuleId::ProbeInvalid => Check::Service(sites::probe_invalid),
+        RuleId::NoIpvs => Check::Node(overlay::no_ipvs),
+        RuleId::UpdateFrequent => Check::Service(advice::frequent_updates),
+        RuleId::SubnetCoversNodes => Check::Shared(objects::subnet_covers_nodes),
+        RuleId::StartFirstData => Check::Service(advice::start_first_with_data),
+        RuleId::NoHealthCheck => Check::Service(advice::no_health_check),
+        RuleId::NoLimits => Check::Service(advice::no_limits),
+        RuleId::UpdatePausedDone => Check::Service(update::paused_when_done),
+        RuleId::ImageLatest => Check::Service(advice::image_latest),
     }
 }

@@ -10,17 +10,13 @@ use crate::{
     sort::SharedSort,
     text::{format_duration, pluralize},
     triage::{
-        Remedy,
         facts::context::{
             Context, RECENT_WINDOW,
             expected_delays::{has_disk_full_error, has_space_again},
             nanos,
         },
-        problem::{
-            onset::Onset,
-            rule::{Evidence, Finding},
-            wording::predicate,
-        },
+        problem::{Evidence, Onset, Remedy, wording::predicate},
+        rules::finding::Finding,
     },
 };
 

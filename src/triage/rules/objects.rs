@@ -11,11 +11,11 @@ use crate::{
         StatePart, Subject, Timestamp,
     },
     sort::SharedSort,
-    text::pluralize,
+    text::{name_list, pluralize},
     triage::{
-        Remedy, Severity,
-        facts::context::{Context, ServiceContext, format_names},
-        problem::{onset::Onset, rule::Finding, wording::predicate},
+        facts::context::{Context, ServiceContext},
+        problem::{Onset, Remedy, Severity, wording::predicate},
+        rules::finding::Finding,
     },
 };
 
@@ -42,7 +42,7 @@ fn dangling_reference<'n>(
     } else {
         (format!("{kind_name}s"), "do")
     };
-    let missing_names = format_names(absent.iter().map(|(name, _)| *name));
+    let missing_names = name_list(absent.iter().map(|(name, _)| *name));
     Some(
         Finding::warning(
             predicate(format!("refers to {noun} {missing_names}, which {verb} not exist")),
@@ -145,7 +145,7 @@ pub fn port_conflict(cx: &Context<'_>) -> Option<Finding> {
             .collect();
         let has_mesh = publishers.iter().any(|p| p.mode != PublishMode::Host);
         if has_mesh && services.len() > 1 {
-            text.push(format!("{port}/{protocol} is published by {}", format_names(services)));
+            text.push(format!("{port}/{protocol} is published by {}", name_list(services)));
         }
     }
     let (first, others) = text.split_first()?;
@@ -179,7 +179,7 @@ fn versions(cx: &Context<'_>, stack: &Stack) -> Vec<String> {
     };
     images.retain(|_, versions| is_settled(versions));
     let describe_version = |(version, services): &(&str, Vec<&Service>)| {
-        format!("{version} ({})", format_names(services.iter().map(|s| &*s.name)))
+        format!("{version} ({})", name_list(services.iter().map(|s| &*s.name)))
     };
     let describe_image = |(image, versions): (&str, Vec<(&str, Vec<&Service>)>)| {
         let versions: Vec<String> = versions.iter().map(describe_version).collect();
@@ -305,7 +305,7 @@ fn unused_finding(
     (!object_names.is_empty()).then(|| {
         Finding::advice(format!(
             "{how_many} {verb} not used by any service: {}",
-            format_names(object_names)
+            name_list(object_names)
         ))
         .explanation(explanation)
         .remedy(Remedy::Manual, format!("if no longer needed, run {command}"))

@@ -7,10 +7,10 @@ use crate::{
     sort::SharedSort,
     text::name_list,
     triage::{
-        Remedy,
         checks::network_check::{IssueKind, describe_wrong_address},
         facts::context::Context,
-        problem::{onset::Onset, rule::Finding, wording::predicate},
+        problem::{Onset, Remedy, wording::predicate},
+        rules::finding::Finding,
     },
 };
 

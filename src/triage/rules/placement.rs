@@ -8,16 +8,15 @@ use crate::{
         format_resource, supports_platform, unmet_constraint,
     },
     sort::SharedSort,
-    text::pluralize,
+    text::{name_list, pluralize},
     triage::{
-        Remedy,
-        cause::edges::CauseEdge,
         facts::{
-            context::{ServiceContext, format_names},
+            context::ServiceContext,
             error_class::PlacementFailure,
             placement_diagnosis::{PlacementDiagnosis, host_ports, is_available},
         },
-        problem::rule::Finding,
+        problem::{CauseEdge, Remedy},
+        rules::finding::Finding,
     },
 };
 
@@ -63,7 +62,7 @@ fn finding(s: &ServiceContext<'_>, diagnosis: &PlacementDiagnosis<'_>, message: 
         let hosts = if nodes.len() == all && all > 1 {
             "every node".to_owned()
         } else {
-            format_names(nodes.iter().map(|n| &*n.hostname))
+            name_list(nodes.iter().map(|n| &*n.hostname))
         };
         text += &format!("; also, on {hosts}, {}", describe_reason(s, diagnosis, *reason));
     }
@@ -120,7 +119,7 @@ fn not_retried(
     if diagnosis.suitable_nodes.is_empty() || diagnosis.is_unexplained {
         return None;
     }
-    let hosts = format_names(diagnosis.suitable_nodes.iter().map(|node| &*node.hostname));
+    let hosts = name_list(diagnosis.suitable_nodes.iter().map(|node| &*node.hostname));
     let (remedy, description) = match s.service.mode.can_scale() {
         true => (Remedy::Scale, "scale down by one and back up to trigger a retry"),
         false => (Remedy::Force, "trigger a retry (restarts all tasks)"),
@@ -267,7 +266,7 @@ pub fn port(s: &ServiceContext<'_>) -> Option<Finding> {
     let own: Vec<&Node> = own.into_iter().filter(has_one).collect();
     others.sort_unstable();
     others.dedup();
-    let hosts = |nodes: &[&Node]| format_names(nodes.iter().map(|node| &*node.hostname));
+    let hosts = |nodes: &[&Node]| name_list(nodes.iter().map(|node| &*node.hostname));
     let port_users = if others.is_empty() {
         format!(
             "by its own tasks: one per node, {} for {}",
@@ -275,11 +274,11 @@ pub fn port(s: &ServiceContext<'_>) -> Option<Finding> {
             pluralize(s.missing.desired as usize, "replica", "replicas")
         )
     } else if own.is_empty() {
-        format!("by {} on {}", format_names(others.iter().copied()), hosts(&elsewhere))
+        format!("by {} on {}", name_list(others.iter().copied()), hosts(&elsewhere))
     } else {
         format!(
             "by {} on {}, by its own tasks on {}",
-            format_names(others.iter().copied()),
+            name_list(others.iter().copied()),
             hosts(&elsewhere),
             hosts(&own)
         )
@@ -292,7 +291,7 @@ pub fn port(s: &ServiceContext<'_>) -> Option<Finding> {
     let found = if others.is_empty() && !offline.is_empty() {
         found.remedy(
             Remedy::Node,
-            format!("bring {} back so the task can run there", format_names(offline)),
+            format!("bring {} back so the task can run there", name_list(offline)),
         )
     } else if others.is_empty() && s.service.mode.can_scale() {
         found.remedy(Remedy::Scale, "run at most one replica per node")
@@ -409,16 +408,16 @@ pub fn unavailable(s: &ServiceContext<'_>) -> Option<Finding> {
     let message = if failing.is_empty() {
         let text: Vec<String> =
             candidates.iter().map(|n| format!("{} is {}", n.hostname, status_of(n))).collect();
-        format!("no eligible node is available: {}", format_names(text.iter().map(|s| &**s)))
+        format!("no eligible node is available: {}", name_list(text.iter().map(|s| &**s)))
     } else {
         let states: Vec<String> = candidates.iter().map(|n| status_of(n)).collect();
         format!(
             "only {} {} {}, but {} unavailable ({})",
-            format_names(candidates.iter().map(|n| &*n.hostname)),
+            name_list(candidates.iter().map(|n| &*n.hostname)),
             if candidates.len() == 1 { "meets" } else { "meet" },
             failing.join(", "),
             if candidates.len() == 1 { "it is" } else { "they are" },
-            format_names(states.iter().map(|s| &**s)),
+            name_list(states.iter().map(|s| &**s)),
         )
     };
     let all_down = candidates.iter().all(|node| !node.is_up());

@@ -10,12 +10,11 @@ use crate::{
         Leaderless, MAX_ELECTION_TIME, MAX_LEADER_FAILOVER_TIME, Node, NodeState, Quorum, Role,
         Timestamp, VoteLoss, Voter,
     },
-    text::format_duration,
+    text::{format_duration, name_list},
     triage::{
-        Remedy,
-        cause::edges::CauseEdge,
-        facts::context::{Context, format_names},
-        problem::{onset::Onset, rule::Finding, wording::predicate},
+        facts::context::Context,
+        problem::{CauseEdge, Onset, Remedy, wording::predicate},
+        rules::finding::Finding,
     },
 };
 
@@ -74,7 +73,7 @@ fn voter_names(lost: &[&Voter<'_>]) -> String {
         _ => v.node.hostname.to_string(),
     };
     let all: Vec<String> = lost.iter().map(name).collect();
-    format_names(all.iter().map(String::as_str))
+    name_list(all.iter().map(String::as_str))
 }
 
 fn stale_entry_label(node: &Node) -> String {
@@ -121,7 +120,7 @@ fn leader_lost(cx: &Context<'_>, leaderless: &Leaderless) -> Option<Finding> {
     let mut responding: Vec<&str> = responding.collect();
     responding.sort_unstable();
     let others = leaderless.missing_managers(cx.store);
-    let others = format_names(others.iter().map(String::as_str));
+    let others = name_list(others.iter().map(String::as_str));
     let (response_count, total) = (leaderless.responding.len(), leaderless.total());
     // A manager waits up to 30 seconds for the old leader before it reports that there is none.
     let since = Onset::By(leaderless.since);
@@ -132,7 +131,7 @@ fn leader_lost(cx: &Context<'_>, leaderless: &Leaderless) -> Option<Finding> {
     let verb = if response_count == 1 { "responds" } else { "respond" };
     let responder_names = match responding.is_empty() {
         true => String::new(),
-        false => format!(" ({})", format_names(responding.iter().copied())),
+        false => format!(" ({})", name_list(responding.iter().copied())),
     };
     let others_note = match (leaderless.is_quorum_lost(), others.is_empty()) {
         (_, true) => String::new(),

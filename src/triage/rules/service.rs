@@ -7,19 +7,14 @@ use crate::{
         Mode, Node, NodeId, NodeState, RestartCondition, Task, TaskState, Timestamp, is_eligible,
     },
     sort::SharedSort,
-    text::pluralize,
+    text::{name_list, pluralize},
     triage::{
-        Remedy, Severity,
-        cause::edges::CauseEdge,
         facts::{
-            context::{ServiceContext, format_names},
+            context::ServiceContext,
             error_class::{ErrorClass, classify},
         },
-        problem::{
-            onset::Onset,
-            rule::Finding,
-            wording::{Statement, predicate},
-        },
+        problem::{CauseEdge, Onset, Remedy, Severity, Statement, wording::predicate},
+        rules::finding::Finding,
     },
 };
 
@@ -284,7 +279,7 @@ pub fn global_missing(s: &ServiceContext<'_>) -> Option<Finding> {
     if !is_available(s) || only_exits_cleanly(s) {
         return None;
     }
-    let nodes = format_names(lacking.iter().map(|n| &*n.hostname));
+    let nodes = name_list(lacking.iter().map(|n| &*n.hostname));
     let finding =
         Finding::warning(predicate(format!("is missing on {nodes}")), since).condition(IS_SHORT);
     Some(add_context(s, finding))

@@ -16,7 +16,6 @@ use crate::{
     sort::SharedSort,
     text::name_list,
     triage::{
-        Remedy, Severity,
         facts::{
             context::{Context, ServiceContext},
             sites::{
@@ -26,7 +25,8 @@ use crate::{
             },
             wiring_fixes::rejected_route_fix,
         },
-        problem::{onset::Onset, rule::Finding, wording::predicate},
+        problem::{Onset, Remedy, Severity, wording::predicate},
+        rules::finding::Finding,
     },
 };
 

@@ -7,7 +7,7 @@ use crate::{
         Task,
         spec::{QuotedVariables, SpecFault},
     },
-    triage::{Remedy, facts::context::ServiceContext, problem::rule::Finding},
+    triage::{facts::context::ServiceContext, problem::Remedy, rules::finding::Finding},
 };
 
 /// How a task failed, which decides the faults that can explain it.

@@ -10,15 +10,11 @@ use crate::{
         unmet_constraint, worst_node_loss,
     },
     sort::SharedSort,
-    text::{format_duration, pluralize},
+    text::{format_duration, name_list, pluralize},
     triage::{
-        Remedy,
-        facts::context::{Context, RECENT_WINDOW, ServiceContext, format_names},
-        problem::{
-            fix::{Fix, Setting},
-            rule::Finding,
-            wording::predicate,
-        },
+        facts::context::{Context, RECENT_WINDOW, ServiceContext},
+        problem::{Fix, Remedy, Setting, wording::predicate},
+        rules::finding::Finding,
     },
 };
 
@@ -248,7 +244,7 @@ pub fn global_nowhere(s: &ServiceContext<'_>) -> Option<Finding> {
         Some(_) => {
             format!(
                 "no eligible node is available ({})",
-                format_names(eligible_nodes().map(|n| &*n.hostname))
+                name_list(eligible_nodes().map(|n| &*n.hostname))
             )
         }
     };

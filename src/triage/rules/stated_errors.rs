@@ -11,15 +11,14 @@ use crate::{
     logs::{ErrorKind, StatedError},
     text::{name_list, shell_quote},
     triage::{
-        Remedy,
-        cause::edges::ServerFault,
         checks::network_check::IssueKind,
         facts::{
             context::ServiceContext,
             upstream::{Obstacle, obstacle, servers_of},
             wiring_fixes::fault_fix,
         },
-        problem::{fix::Fix, rule::Finding, wording::predicate},
+        problem::{Fix, Remedy, ServerFault, wording::predicate},
+        rules::finding::Finding,
     },
 };
 

@@ -8,10 +8,9 @@ use crate::{
     cluster::{Node, NodeState, Task, TaskHealthCheck, TaskState},
     text::{name_list, pluralize},
     triage::{
-        Remedy,
-        cause::edges::CauseEdge,
         facts::context::{Context, ServiceContext},
-        problem::{rule::Finding, wording::predicate},
+        problem::{CauseEdge, Remedy, wording::predicate},
+        rules::finding::Finding,
     },
 };
 

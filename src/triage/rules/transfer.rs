@@ -7,9 +7,9 @@ use crate::{
     sort::SharedSort,
     text::name_list,
     triage::{
-        Remedy,
         facts::context::{Context, ServiceContext},
-        problem::{rule::Finding, wording::predicate},
+        problem::{Problem, Remedy, RuleId, wording::predicate},
+        rules::finding::Finding,
     },
 };
 
@@ -69,6 +69,13 @@ pub fn held_services(store: &Store) -> Vec<&Service> {
     let mut held: Vec<&Service> = store.services().filter(|s| s.transfer().is_some()).collect();
     held.shared_sort_by_key(|service| (service.updated, &service.name));
     held
+}
+
+impl Problem {
+    /// Returns the services that the problem reports as stopped, although its subject is the Swarm.
+    pub fn stopped_services<'s>(&self, store: &'s Store) -> Vec<&'s Service> {
+        if self.rule == RuleId::TransferUnfinished { held_services(store) } else { Vec::new() }
+    }
 }
 
 /// Reports the services that transfers keep stopped, once one has been stopped for too long. Rules

@@ -12,13 +12,9 @@ use crate::{
     sort::SharedSort,
     text::{name_list, shell_quote},
     triage::{
-        Severity,
         facts::context::{Context, ServiceContext},
-        problem::{
-            fix::{Fix, Setting},
-            rule::Finding,
-            wording::predicate,
-        },
+        problem::{Fix, Setting, Severity, wording::predicate},
+        rules::finding::Finding,
     },
 };
 

@@ -9,12 +9,9 @@ use crate::{
     },
     text::{format_duration, pluralize},
     triage::{
-        Remedy, Severity,
         facts::context::{RECENT_WINDOW, ServiceContext},
-        problem::{
-            rule::Finding,
-            wording::{Statement, predicate},
-        },
+        problem::{Remedy, Severity, Statement, wording::predicate},
+        rules::finding::Finding,
     },
 };
 

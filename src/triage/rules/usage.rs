@@ -7,14 +7,9 @@ use crate::{
     cluster::{HostUsage, Metric, Node, ReachedLimit, Task, TaskUsage, VITALS_VALIDITY},
     text::{format_bytes, format_cpus, format_duration},
     triage::{
-        Remedy,
         facts::context::{Context, ServiceContext},
-        problem::{
-            fix::{Fix, Setting},
-            onset::Onset,
-            rule::Finding,
-            wording::predicate,
-        },
+        problem::{Fix, Onset, Remedy, Setting, wording::predicate},
+        rules::finding::Finding,
     },
 };
 

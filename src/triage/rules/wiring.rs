@@ -10,14 +10,14 @@ use crate::{
     },
     text::name_list,
     triage::{
-        Remedy, Severity,
         facts::{
             context::{Context, ServiceContext},
             preceding_change::last_change_kept_tasks,
             upstream::{Obstacle, obstacle},
             wiring_fixes::{fault_fix, port_fix, previous_open_port},
         },
-        problem::{fix::Fix, onset::Onset, rule::Finding},
+        problem::{Fix, Onset, Remedy, Severity},
+        rules::finding::Finding,
     },
 };
 

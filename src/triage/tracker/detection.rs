@@ -5,7 +5,7 @@ use std::{cmp::Reverse, sync::Arc, time::Duration};
 use crate::{
     cluster::Timestamp,
     sort::SharedSort,
-    triage::{Problem, Severity, problem::urgency::rank, rules::RuleId},
+    triage::problem::{Problem, RuleId, Severity, urgency::rank},
 };
 
 /// How long a problem counts as new.

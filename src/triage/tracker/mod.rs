@@ -24,22 +24,19 @@ use crate::{
     cluster::{DirtySet, EVIDENCE_VALIDITY, ProblemOnset, Store, Subject, Timestamp},
     sort::SharedSort,
     triage::{
-        Problem, Severity,
         cause::{
             grouping::{RuleFindings, SubjectProblems, group_findings},
             trace::KnownCauses,
         },
-        evidence::RECOVERY_TIME,
         facts::{
             context::{Context, ServiceContext},
+            periods::RECOVERY_TIME,
             sites::advance_sites,
         },
         problem::{
-            onset::Onset,
-            rule::{Check, Family},
-            thresholds::Thresholds,
+            Family, Onset, Problem, Quiet, RULES, RuleId, Severity, Thresholds, urgency::rank,
         },
-        rules::{RULES, RuleId},
+        rules::{check_of, finding::Check},
     },
 };
 
@@ -61,17 +58,6 @@ const SWARM_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const RESOLVED_RETENTION: Duration = Duration::from_secs(15 * 60);
 /// A problem that returns within this time counts as a recurrence.
 const RECURRENCE_WINDOW: Duration = Duration::from_secs(30 * 60);
-
-/// How a user has suppressed a problem.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Quiet {
-    /// Suppressed until the problem changes.
-    #[serde(rename = "Acknowledged")]
-    Acknowledged,
-    /// Suppressed until the given time.
-    #[serde(rename = "Muted")]
-    Muted(Timestamp),
-}
 
 /// The persisted form of an acknowledged or muted problem.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -383,7 +369,7 @@ impl Triage {
                 {
                     let service = ServiceContext::new(&context, service);
                     for (at, rule) in enabled_rules() {
-                        if let Check::Service(check) = rule.check {
+                        if let Check::Service(check) = check_of(rule.id) {
                             findings.extend(check(&service).map(|f| (at, f)));
                         }
                     }
@@ -392,7 +378,7 @@ impl Triage {
             Subject::Node(id) => {
                 if let Some(node) = store.node(id) {
                     for (at, rule) in enabled_rules() {
-                        if let Check::Node(check) = rule.check {
+                        if let Check::Node(check) = check_of(rule.id) {
                             findings.extend(check(&context, node).map(|f| (at, f)));
                         }
                     }
@@ -402,7 +388,7 @@ impl Triage {
                 self.swarm_checked_at = Some(now);
                 self.swarm_check_pending = false;
                 for (at, rule) in enabled_rules() {
-                    match rule.check {
+                    match check_of(rule.id) {
                         Check::Swarm(check) => findings.extend(check(&context).map(|f| (at, f))),
                         Check::Shared(check) => {
                             findings.extend(check(&context).into_iter().map(|f| (at, f)));
@@ -680,4 +666,13 @@ fn fingerprint(problem: &Problem) -> String {
 fn needs_judgment(rule: RuleId) -> bool {
     use RuleId::{DependencyFailing, ErrorsNew, ErrorsOnOneNode, LimitReached};
     matches!(rule, ErrorsNew | ErrorsOnOneNode | DependencyFailing | LimitReached)
+}
+
+/// Evaluates all rules once, without history, and returns the problems with the worst first.
+pub fn problems(store: &Store, now: Timestamp, thresholds: &Thresholds) -> Vec<Arc<Problem>> {
+    let mut triage = Triage::new(thresholds.clone());
+    triage.evaluate_all(store, now);
+    let mut problems = triage.into_problems();
+    rank(&mut problems);
+    problems
 }

@@ -6,11 +6,9 @@ use std::time::Duration;
 use crate::{
     cluster::{Availability, Disruption, DisruptionKind, Node, Service, Store, Subject, Timestamp},
     triage::{
-        Problem,
-        cause::edges::CauseEdge,
-        facts::preceding_change::{is_after, may_be_caused_by_dependency},
-        problem::rule::Family,
-        rules::{RuleId, service::STARTUP_GRACE, transfer::is_planned_stop},
+        facts::preceding_change::is_after,
+        problem::{CauseEdge, Family, Problem, RuleId, urgency::may_be_caused_by_dependency},
+        rules::{service::STARTUP_GRACE, transfer::is_planned_stop},
     },
 };
 

@@ -7,7 +7,7 @@ use crate::{
         DataKind, Node, NodeId, Silence, SilenceScope, Store, Subject, Timestamp, is_eligible,
         unmet_constraint,
     },
-    triage::{Problem, Severity, rules::RuleId},
+    triage::problem::{Problem, RuleId, Severity},
 };
 
 /// The silences that are in effect.

@@ -4,18 +4,15 @@
 use std::{sync::Arc, time::Duration};
 
 use crate::{
-    cluster::{ProblemOnset, Store, Subject, Timestamp},
+    cluster::{ProblemOnset, Store, Timestamp},
     sort::SharedSort,
-    text::format_age,
-    triage::{Problem, Severity, problem::onset::Onset, rules::RuleId},
+    triage::problem::{Onset, Problem, RuleId, Severity},
 };
 
 /// The minimum interval between writes while the start times are changing.
 const MIN_WRITE_INTERVAL: Duration = Duration::from_secs(5);
 /// How often unchanged start times are rewritten, so a later session knows they were still open.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
-/// When a start time is inexact, the creation time is shown for services younger than this.
-const NEW_SERVICE_AGE: Duration = Duration::from_secs(24 * 3_600);
 
 /// Decides when start times need to be persisted.
 #[derive(Debug, Default)]
@@ -64,21 +61,4 @@ pub(crate) fn stored_onset(store: &Store, problem: &Problem) -> Onset {
     let rollback = rollback.and_then(|service| service.update.as_ref()?.completed);
     let stored = stored.filter(|stored| rollback.is_none_or(|rollback| stored.since > rollback));
     stored.map_or(Onset::Unknown, Onset::from)
-}
-
-/// Describes a start time that is not known exactly.
-pub fn describe_inexact_onset(store: &Store, problem: &Problem, now: Timestamp) -> String {
-    let Some(at) = problem.since.at_latest() else {
-        let needs_tasks = store.tasks_unavailable() && !matches!(problem.subject, Subject::Node(_));
-        return if needs_tasks { "unknown (tasks are unavailable)" } else { "unknown" }.to_owned();
-    };
-    let created = match &problem.subject {
-        Subject::Service(id) | Subject::Task(_, id) => store.service(id).and_then(|s| s.created),
-        _ => None,
-    };
-    let text = format!("{}, {} ago, or earlier", at.format_moment(now), format_age(at.age(now)));
-    match created.filter(|at| at.age(now) < NEW_SERVICE_AGE) {
-        Some(at) => format!("{text}; the service was created at {}", at.format_moment(now)),
-        None => text,
-    }
 }

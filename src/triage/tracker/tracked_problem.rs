@@ -2,19 +2,16 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{Quiet, detection::Detection, stored_onsets::stored_onset};
+use super::{detection::Detection, stored_onsets::stored_onset};
 use crate::{
     cluster::{Silence, Store, Subject, Task, Timestamp, UpdateState},
     triage::{
-        Problem, Severity,
-        cause::trace::Certainty,
         explain::why::{ChainText, Target},
         facts::{
             context::Context,
             preceding_change::{is_after, preceding_change},
         },
-        problem::{onset::Onset, rule::Family},
-        rules::RuleId,
+        problem::{Certainty, Family, Onset, Problem, Quiet, RuleId, Severity},
     },
 };
 

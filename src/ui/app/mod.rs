@@ -29,8 +29,7 @@ use crate::{
     cluster::{EntryLevel, Timestamp},
     grant::ClusterNo,
     session::{Command, SessionEvent},
-    triage::Severity,
-    triage::{SiteRequests, evidence::Watchlist},
+    triage::{Severity, SiteRequests, evidence::Watchlist},
     ui::{
         app::{
             cluster::Cluster,

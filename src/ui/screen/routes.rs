@@ -11,9 +11,9 @@ use ratatui::{
 use crate::{
     cluster::{DataKind, RouteState, ServiceId, StatePart, Store, Subject, USAGE_HISTORY_LEN},
     config::Slot,
-    triage::{
-        evidence::RECENT_PERIOD,
-        facts::sites::{FIGURES_PERIOD, Figures, PartKind, SiteRow, SiteTraffic, TrafficPart},
+    triage::facts::{
+        periods::RECENT_PERIOD,
+        sites::{FIGURES_PERIOD, Figures, PartKind, SiteRow, SiteTraffic, TrafficPart},
     },
     ui::{
         app::{cluster::Cluster, model::Model},

@@ -8,9 +8,9 @@ use skep::{
     logs::Fingerprint,
     triage::{
         RuleId, Thresholds,
-        evidence::RECENT_PERIOD,
         facts::{
             errors::{ErrorQuery, LogScan, TaskLog},
+            periods::RECENT_PERIOD,
             sites::{AccessLogQuery, FIGURES_PERIOD, SiteRow},
         },
         problems,

@@ -7,9 +7,9 @@ use skep::{
     triage::{
         RuleId, Severity, Thresholds, Triage,
         checks::reach::{ReachReport, Verdict},
-        evidence::RECENT_PERIOD,
         facts::{
             errors::LogScan,
+            periods::RECENT_PERIOD,
             sites::{AccessLogQuery, FIGURES_PERIOD, SiteRow},
         },
         problems,

@@ -11,15 +11,14 @@ use crate::{
     },
     logs::{ErrorKind, is_about_exhausted_pool},
     triage::{
-        Problem,
-        evidence::{RECENT_PERIOD, RECOVERY_TIME},
-        explain::differences::observe::{failing_replica, loaded_at},
         facts::{
+            observations::{failing_replica, loaded_at},
             onset_window::{ChangeKind, OnsetWindow, SpecChange},
+            periods::{RECENT_PERIOD, RECOVERY_TIME},
             sites::signals::slow_requests,
             suspects::{Suspect, connections_of, socket_tables, suspects_of},
         },
-        rules::RuleId,
+        problem::{Problem, RuleId},
     },
 };
 

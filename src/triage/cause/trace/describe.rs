@@ -1,7 +1,6 @@
 //! Turns a verdict into the hops of a chain, and into a finding with the steps that follow from it.
 
 use super::{
-    Hop, Lead, OutsideCause,
     case::{Case, OnsetError, Peer, Sign},
     judge::Verdict,
 };
@@ -10,20 +9,16 @@ use crate::{
     logs::ErrorKind,
     text::{name_list, pluralize},
     triage::{
-        Remedy,
-        evidence::RECOVERY_TIME,
         facts::{
             onset_window::{ChangeKind, SpecChange},
+            periods::RECOVERY_TIME,
             suspects::{connections_of, socket_tables},
             upstream::neighbors,
         },
         problem::{
-            fix::{Fix, Setting},
-            onset::Onset,
-            rule::{Evidence, Finding},
-            wording::predicate,
+            Evidence, Fix, Hop, Lead, Onset, OutsideCause, Remedy, Setting, wording::predicate,
         },
-        rules::limits::with_remedy_for,
+        rules::{finding::Finding, limits::with_remedy_for},
     },
 };
 

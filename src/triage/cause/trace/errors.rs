@@ -2,16 +2,14 @@
 
 use std::{cmp::Reverse, net::IpAddr, sync::Arc, time::Duration};
 
-use super::{
-    case::Case,
-    symptom::{QUIET_PERIOD, onset_of_error},
-};
+use super::{case::Case, symptom::onset_of_error};
 use crate::{
     cluster::{RunningError, Service, TaskId, Timestamp},
     logs::{ErrorKind, Recurrence, StatedError, is_about_dropped_connection},
     sort::SharedSort,
     triage::facts::{
         onset_window::{began_with_release, has_worked_without},
+        periods::QUIET_PERIOD,
         upstream::services_at,
     },
 };

@@ -6,16 +6,16 @@ use crate::{
     cluster::{RequestError, RunningError, Service, Site, SiteCheck, Store, Timestamp},
     logs::{ErrorKind, StatedError},
     triage::{
-        Problem, Remedy, Severity,
-        cause::edges::{CauseEdge, ServerFault},
-        evidence::RECENT_PERIOD,
-        facts::{onset_window::OnsetWindow, suspects::Suspect, upstream::services_at},
-        rules::{RuleId, health::HealthFailure},
+        facts::{
+            onset_window::OnsetWindow,
+            periods::{QUIET_PERIOD, RECENT_PERIOD},
+            suspects::Suspect,
+            upstream::services_at,
+        },
+        problem::{CauseEdge, Problem, Remedy, RuleId, ServerFault, Severity},
+        rules::health::HealthFailure,
     },
 };
-
-/// How much log without an error must precede its first occurrence for that to count as the onset.
-pub(in crate::triage) const QUIET_PERIOD: Duration = Duration::from_secs(3 * 60);
 
 /// A site that takes this long to respond is slow.
 pub(in crate::triage) const SLOW_RESPONSE: Duration = Duration::from_secs(2);

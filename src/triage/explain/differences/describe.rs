@@ -1,11 +1,13 @@
 //! Formats an observation as the text that follows its time and the name of its object.
 
-use super::observe::task_of;
 use crate::{
     cluster::{Confinement, Fact, Observation, Service, Store, Task, TaskId},
     logs::{LogLevel, shorten},
     text::{pluralize, truncate_end},
-    triage::{facts::upstream::services_at, problem::wording::optional},
+    triage::{
+        facts::{observations::task_of, upstream::services_at},
+        problem::wording::optional,
+    },
 };
 
 const MAX_CHANGE_CHARS: usize = 120;

@@ -15,9 +15,9 @@ use crate::{
     logs::Quote,
     sort::SharedSort,
     triage::{
-        cause::trace::{Certainty, symptom::QUIET_PERIOD},
         evidence::{Scope, focus::Focus},
-        rules::RuleId,
+        facts::{observations, periods::QUIET_PERIOD},
+        problem::{Certainty, RuleId},
     },
 };
 
@@ -57,7 +57,7 @@ pub struct Differences {
 impl Difference {
     fn of_service(store: &Store, service: &Service, observation: Observation) -> Self {
         let task = match &observation.fact {
-            Fact::OddReplica { replica, .. } => observe::task_of(store, service, replica),
+            Fact::OddReplica { replica, .. } => observations::task_of(store, service, replica),
             _ => None,
         };
         let subject = match task {
@@ -71,7 +71,8 @@ impl Difference {
         let service = subject.service().and_then(|id| store.service_or_proxy(id));
         let is_counted = observation.fact.is_about_requests()
             || matches!(observation.fact, Fact::NewLine { .. } | Fact::RecurringLine { .. });
-        let is_sample = is_counted && service.is_some_and(|s| observe::is_sampled(store, &s.id));
+        let is_sample =
+            is_counted && service.is_some_and(|s| observations::is_sampled(store, &s.id));
         let text = describe::describe(store, service, &observation)
             + if is_sample { " (in a sample)" } else { "" };
         Self { subject, name, observation, text, is_sample, rank: 0 }
@@ -114,7 +115,7 @@ impl Differences {
         services.shared_sort_by_key(|service| &service.id);
         services.dedup_by_key(|service| &service.id);
 
-        let tasks = services.iter().flat_map(|service| observe::tasks_of(store, service));
+        let tasks = services.iter().flat_map(|service| observations::tasks_of(store, service));
         let nodes = BTreeSet::from_iter(tasks.filter_map(|task| task.node.as_ref()));
         let mut rows = Vec::from_iter(observe::outside_services(store, &nodes));
         for service in services {
@@ -144,7 +145,7 @@ fn is_in_period(store: &Store, row: &Difference, period: Period, now: Timestamp)
     // A file may take effect only at the next restart.
     let loaded_at = match (fact, row.subject.service().and_then(|id| store.service(id)), began_at) {
         (Fact::FileWritten { .. }, Some(service), Some(at)) => {
-            observe::loaded_at(store, service, *at)
+            observations::loaded_at(store, service, *at)
         }
         _ => None,
     };

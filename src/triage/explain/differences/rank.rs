@@ -4,7 +4,7 @@ use std::{cmp::Reverse, collections::HashMap, mem::discriminant, time::Duration}
 
 use super::{Difference, distance};
 use crate::{
-    cluster::{Fact, Observation, Store, Timestamp},
+    cluster::{Fact, Observation, Service, Store, Timestamp},
     logs::{LogLevel, variant_key},
     sort::SharedSort,
     triage::evidence::focus::{Focus, INCIDENT_SPREAD},
@@ -158,4 +158,15 @@ fn repeats(row: &Difference, earlier: &Difference) -> bool {
 
 pub(super) fn is_same_message(a: &str, b: &str) -> bool {
     variant_key(a) == variant_key(b)
+}
+
+impl Focus<'_> {
+    pub(crate) fn names(&self, row: &Difference) -> bool {
+        row.subject.service().is_some_and(|id| self.named.contains(id))
+    }
+
+    pub(crate) fn suspects(&self, row: &Difference) -> bool {
+        let is_its_service = |service: &&Service| row.subject.service() == Some(&service.id);
+        self.names(row) || self.is_current && self.suspects.iter().any(is_its_service)
+    }
 }

@@ -5,24 +5,18 @@ use std::sync::Arc;
 use super::{Target, target::serves_host};
 use crate::{
     cluster::{Availability, EntryCategory, FailingRequests, Node, Route, ServiceId, Subject},
-    logs::StatedError,
     text::pluralize,
     triage::{
-        Problem, Remedy,
-        cause::{
-            edges::CauseEdge,
-            trace::{Hop, Trace, TraceEnd},
+        explain::next_steps::{NextStep, next_steps},
+        facts::{
+            context::Context, observations::is_sampled, preceding_change::attribution,
+            sites::site_state,
         },
-        explain::{
-            differences::observe::is_sampled,
-            next_steps::{NextStep, next_steps},
+        problem::{
+            CauseEdge, ChainText, Family, Fix, Hop, Link, Onset, Problem, Remedy, RuleId, Trace,
+            TraceEnd, wording::optional,
         },
-        facts::{context::Context, preceding_change::attribution, sites::site_state},
-        problem::{fix::Fix, onset::Onset, rule::Family, wording::optional},
-        rules::{
-            RuleId,
-            sites::{failing_requests, failure_quote, outages},
-        },
+        rules::sites::{failing_requests, failure_quote, outages},
     },
 };
 
@@ -40,29 +34,6 @@ pub struct Chain {
     pub next_steps: Vec<NextStep>,
 }
 
-/// The headline and the links of a chain at one time. A resolved problem keeps those of its worst moment.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ChainText {
-    headline: String,
-    links: Vec<Link>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Link {
-    pub object: String,
-    /// The object that actions apply to. For a site, this is the service behind it.
-    pub subject: Subject,
-    /// The object's state, without a final period.
-    pub text: String,
-    pub logged_error: Option<Arc<StatedError>>,
-    /// A clause that describes the object as the start of a chain, such as `shop_db is down`.
-    as_effect: String,
-    /// A clause that describes the object as the end of a chain.
-    as_cause: String,
-    /// The part of `text` that the headline leaves out, if the link is the only one.
-    remainder: String,
-}
-
 impl ChainText {
     pub(in crate::triage) fn new(cx: &Context<'_>, root: &Problem, target: &Target) -> Self {
         let mut links =
@@ -75,7 +46,7 @@ impl ChainText {
             root.trace.as_ref().map_or(!root.is_about_requests(), |t| t.end != TraceEnd::Unknown);
         let headline = match links.as_slice() {
             // A summary of similar advice is not the cause of its members.
-            _ if root.severity == crate::triage::Severity::Advice
+            _ if root.severity == crate::triage::problem::Severity::Advice
                 && root.subject == Subject::Other =>
             {
                 format!("{}.", root.summary())

@@ -12,7 +12,7 @@ mod untested;
 use std::{cmp::Reverse, collections::BTreeSet, sync::Arc};
 
 pub use self::{
-    chain::{Chain, ChainText, Link},
+    chain::Chain,
     coverage::Coverage,
     idle_copies::IdleCopy,
     page::{LineStyle, Page},
@@ -20,20 +20,18 @@ pub use self::{
     untested::UntestedSite,
 };
 use super::{differences::Differences, next_steps::NextStep};
+pub use crate::triage::problem::{ChainText, Link};
 use crate::{
     cluster::{RunningError, Service, Site, SiteTally, Store, Subject, Timestamp},
     sort::SharedSort,
     triage::{
-        Problem, Severity,
-        cause::trace::{TraceEnd, symptom::QUIET_PERIOD},
         checks::reach::{PROXY_ERROR, ReachReport, StepKind, Verdict},
         evidence::Scope,
         facts::{
-            context::Context, preceding_change::attribution, sites::site_state,
-            suspects::suspects_of, wiring_fixes::lost_route_fix,
+            context::Context, periods::QUIET_PERIOD, preceding_change::attribution,
+            sites::site_state, suspects::suspects_of, wiring_fixes::lost_route_fix,
         },
-        problem::{fix::Fix, urgency::rank},
-        rules::RuleId,
+        problem::{Fix, Problem, RuleId, Severity, TraceEnd, urgency::rank},
     },
 };
 

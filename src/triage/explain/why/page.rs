@@ -8,8 +8,8 @@ use crate::{
     logs::shorten,
     text::{clean, name_list, truncate_end, wrap_options},
     triage::{
-        Severity,
         explain::{differences::Difference, next_steps::NextStep},
+        problem::Severity,
     },
 };
 

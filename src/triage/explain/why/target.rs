@@ -5,12 +5,9 @@ use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 use crate::{
     cluster::{Availability, NodeId, Route, ServiceId, Since, Store, Subject},
     triage::{
-        Problem, Severity,
-        cause::edges::CauseEdge,
         checks::reach::{QueryError, ReachQuery, TargetUrl, UrlTrace},
         evidence::Scope,
-        problem::rule::Family,
-        rules::RuleId,
+        problem::{CauseEdge, Family, Problem, RuleId, Severity},
     },
 };
 

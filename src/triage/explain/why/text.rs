@@ -5,7 +5,10 @@ use crate::{
     cluster::{Fact, Period, Timestamp},
     logs::LogLevel,
     text::{name_list, pluralize},
-    triage::{Severity, cause::trace::Certainty, checks::reach::Verdict},
+    triage::{
+        checks::reach::Verdict,
+        problem::{Certainty, Severity},
+    },
 };
 
 /// The maximum number of problems that are described. The JSON output has all of them.

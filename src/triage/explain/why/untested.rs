@@ -7,7 +7,7 @@ use crate::{
     text::name_list,
     triage::{
         facts::{context::Context, sites::site_state},
-        problem::thresholds::SiteRequests,
+        problem::SiteRequests,
     },
 };
 

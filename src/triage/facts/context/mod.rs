@@ -20,7 +20,8 @@ use crate::{
         SlotHistory, SlotKey, Store, Task, TaskState, Timestamp, UpdateState, UpdateStatus,
     },
     sort::SharedSort,
-    triage::problem::{onset::Onset, thresholds::Thresholds},
+    text::name_list,
+    triage::problem::{Onset, Thresholds},
 };
 
 /// The model at one point in time.
@@ -310,7 +311,7 @@ impl<'a> ServiceContext<'a> {
         let failed = tasks.iter().any(|t| t.state.is_failure()) && self.history_is_full();
         let is_lower_bound =
             !hostnames.is_empty() && failed && hostnames.len() < store.nodes().len();
-        format_names(hostnames) + if is_lower_bound { " and possibly others" } else { "" }
+        name_list(hostnames) + if is_lower_bound { " and possibly others" } else { "" }
     }
 
     /// Returns the number of stable tasks, or the engine's running count if tasks are unavailable.
@@ -502,14 +503,4 @@ fn last_change_affected_tasks(service: &Service) -> bool {
     service.update.is_some()
         || service.previous_template != Some(service.template)
         || service.previous_replicas() == Some(0)
-}
-
-/// Formats names in the given order, such as `a, b, c, d and 4 more`.
-pub fn format_names<'n>(all: impl IntoIterator<Item = &'n str>) -> String {
-    let all: Vec<&str> = all.into_iter().collect();
-    let mut text = all.iter().take(4).copied().collect::<Vec<_>>().join(", ");
-    if all.len() > 4 {
-        text += &format!(" and {} more", all.len() - 4);
-    }
-    text
 }

@@ -58,7 +58,7 @@ impl fmt::Display for BaselineGap {
 
 /// What a log must contain for the baseline to be complete.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Requirement {
+pub(crate) struct Requirement {
     /// A log that starts later has lost its startup.
     pub first_line_by: Timestamp,
     pub has_stopped: bool,

@@ -7,7 +7,7 @@ use crate::{
     cluster::{Fact, Observation, QuotedLine, Timestamp},
     logs::{GroupKind, LogLevel, Recurrence, Run, host_in, variant_key},
     sort::SharedSort,
-    triage::cause::trace::symptom::QUIET_PERIOD,
+    triage::facts::periods::QUIET_PERIOD,
 };
 
 const MAX_NEW_LINES: usize = 60;

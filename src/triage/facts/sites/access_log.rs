@@ -13,9 +13,9 @@ use crate::{
     },
     logs::{LoggedRequest, MAX_REQUESTS, RequestLog},
     sort::SharedSort,
-    triage::{
-        evidence::RECENT_PERIOD,
-        facts::errors::{ErrorQuery, LogScan, TaskLog},
+    triage::facts::{
+        errors::{ErrorQuery, LogScan, TaskLog},
+        periods::RECENT_PERIOD,
     },
 };
 

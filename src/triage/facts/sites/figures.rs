@@ -14,7 +14,7 @@ use crate::{
     logs::{LoggedRequest, NameId, RequestLog, mask_credentials, streamed_paths},
     sort::SharedSort,
     text::format_age,
-    triage::{explain::differences::observe::task_of, facts::suspects::suspects_of},
+    triage::facts::{observations::task_of, suspects::suspects_of},
 };
 
 pub const CHART_CELLS: usize = 15;

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     cluster::{ServiceId, Site, SiteEvent, SiteStatus, Store, Timestamp},
-    triage::{Problem, Severity},
+    triage::problem::{Problem, Severity},
 };
 
 /// Advances the state of every site. `problems` are those of the last evaluation.

@@ -17,7 +17,7 @@ use crate::{
     logs::SourceError,
     session::LogSourceId,
     sort::SharedSort,
-    triage::pluralize,
+    text::pluralize,
     ui::{
         app::cluster::Cluster,
         chrome::{draw_border, paused_badge},

@@ -7,8 +7,7 @@ use std::{
 };
 
 use crate::{
-    cluster::Timestamp,
-    cluster::spec::without_variable_values,
+    cluster::{Timestamp, spec::without_variable_values},
     grant::ClusterNo,
     triage::{Problem, RuleId, Severity},
     ui::{
