@@ -5,7 +5,10 @@ use super::{
     plan::cleanup::{ApprovedCleanup, Removal, RemovalOutcome, RemovalReport, StoredObject},
 };
 use crate::{
-    cluster::{AuditResult, StoredImage, StoredVolume},
+    cluster::{
+        AuditResult,
+        hosts::{StoredImage, StoredVolume},
+    },
     engine::{Engine, EngineError},
 };
 

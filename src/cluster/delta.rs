@@ -3,8 +3,11 @@
 use std::{net::IpAddr, sync::Arc};
 
 use super::{
-    Config, Drift, Leaderless, Machine, Network, NetworkId, Node, NodeFacts, NodeId, Reading,
-    SampleBatch, Secret, Service, ServiceId, StatePart, Task, Timestamp,
+    Config, Drift, Leaderless, Network, NetworkId, Node, NodeId, Secret, Service, ServiceId,
+    StatePart, Task, Timestamp,
+    evidence::Reading,
+    hosts::{Machine, NodeFacts},
+    usage::SampleBatch,
 };
 
 /// Identifies one task list request. Later requests have larger IDs.

@@ -10,7 +10,10 @@ use super::{
     gate::Limits,
     lists::{encode_json, percent_encode},
 };
-use crate::cluster::{AttachedContainer, NetworkInUse, StandaloneContainer};
+use crate::cluster::{
+    hosts::{AttachedContainer, NetworkInUse},
+    overlay::StandaloneContainer,
+};
 
 /// Maximum number of containers that are looked up and named for one network.
 const MAX_CONTAINERS: usize = 10;

@@ -15,7 +15,10 @@ use super::{
     logs::LogRequest,
 };
 use crate::{
-    cluster::{NetworkId, NetworkView, ServiceEntry, TaskId},
+    cluster::{
+        NetworkId, TaskId,
+        overlay::{NetworkView, ServiceEntry},
+    },
     text::truncate_message,
 };
 

@@ -18,7 +18,7 @@ use crate::{
         audit::{Audit, AuditRecord, ShellRecord},
         plan::{ForwardTarget, TaskContainer, TaskProbe},
     },
-    cluster::{AuditResult, ListScope, ProbeOutput, Task, TaskId, TaskState},
+    cluster::{AuditResult, ListScope, Task, TaskId, TaskState, overlay::ProbeOutput},
     connect::{Endpoint, Tunnel, prompts::can_prompt},
     engine::{ContainerNetwork, Engine, EngineError, ForwardHelper},
     sort::SharedSort,

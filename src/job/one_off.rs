@@ -22,7 +22,7 @@ use crate::{
         },
         spec::StackObject,
     },
-    cluster::{AuditResult, ServiceId, Task, TaskState, same_spec},
+    cluster::{AuditResult, ServiceId, Task, TaskState, spec::same_spec},
     engine::EngineError,
     job::JobOutcome,
     text::shell_quote,

@@ -8,7 +8,10 @@ use super::{
     metrics::{ClusterMetrics, Exposition, has_current_data},
 };
 use crate::{
-    cluster::{MAX_SAMPLED_TASKS, SampleTarget, Timestamp},
+    cluster::{
+        Timestamp,
+        usage::{MAX_SAMPLED_TASKS, SampleTarget},
+    },
     config::MonitorConfig,
     notify::{CommandTarget, Observation},
     session::{Command, Event},

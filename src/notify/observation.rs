@@ -7,7 +7,10 @@ use std::{
 
 use super::{alert::Alert, command_target::CommandTarget, policy::Policy};
 use crate::{
-    cluster::{Site, SiteState, Store, Subject, TaskId, Timestamp, spec::without_variable_values},
+    cluster::{
+        Store, Subject, TaskId, Timestamp, sites::SiteState, spec::without_variable_values,
+        wiring::Site,
+    },
     config::{AlertFilter, AlertSeverity, CONNECTION_RULE},
     text::{clean, format_age, truncate_middle},
     triage::{

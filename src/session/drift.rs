@@ -17,7 +17,8 @@ use crate::{
     action::plan::{SpecHistorySource, detect_drift},
     background,
     cluster::{
-        Delta, Drift, Service, ServiceId, SpecVersion, Stack, Store, Timestamp, UnfinishedDeploy,
+        Delta, Drift, Service, ServiceId, Stack, Store, Timestamp, UnfinishedDeploy,
+        spec::SpecVersion,
     },
     sort::SharedSort,
     state::SpecHistory,
@@ -225,7 +226,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::cluster::{CurrentSpec, StackDeploy};
+    use crate::cluster::{StackDeploy, spec::CurrentSpec};
 
     fn service(version: u64, image: &str) -> Service {
         let spec = json!({ "TaskTemplate": { "ContainerSpec": { "Image": image } } });

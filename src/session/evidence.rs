@@ -20,8 +20,10 @@ use super::{
 use crate::{
     access::{clock::wall_clock, nodes::sockets::read_sockets, panics::catch_panic},
     cluster::{
-        Delta, HostQuery, HostReading, Liveness, Login, NodeId, Reading, SocketCheck, SocketQuery,
-        Task, TaskOutput,
+        Delta, NodeId, Task,
+        evidence::{Reading, TaskOutput},
+        hosts::{HostQuery, HostReading, Liveness, Login},
+        wiring::{SocketCheck, SocketQuery},
     },
     connect::{Connector, Endpoint},
     engine::Engine,

@@ -7,7 +7,7 @@ use tokio::{sync::watch, task::spawn_blocking};
 
 use crate::{
     access::clock::wall_clock,
-    cluster::{EarlierResponse, ServiceId, Timestamp},
+    cluster::{ServiceId, Timestamp, sites::EarlierResponse},
     state::{DISK, History, SentRequest},
 };
 

@@ -10,7 +10,12 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use super::Collector;
 use crate::{
     action::{execute::read, plan::Target, spec::StackObject},
-    cluster::{ConfigId, Login, MAX_PROXY_FILES, ProxyFileQuery, ProxyFiles},
+    cluster::{
+        ConfigId,
+        hosts::Login,
+        sites::ProxyFileQuery,
+        wiring::{MAX_PROXY_FILES, ProxyFiles},
+    },
 };
 
 impl Collector {

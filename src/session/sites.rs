@@ -14,7 +14,11 @@ use super::{
     reach::request::{address_of, get_unverified},
 };
 use crate::{
-    cluster::{ContainerId, Reading, RequestError, RequestResult, Response, SiteCheck, is_failure},
+    cluster::{
+        ContainerId,
+        evidence::Reading,
+        sites::{RequestError, RequestResult, Response, SiteCheck, is_failure},
+    },
     engine::{Engine, LogRequest},
     logs::{ABANDONED, Fingerprint},
     state::SentRequest,

@@ -10,7 +10,7 @@ use super::{
     timeline::History,
 };
 use crate::{
-    cluster::{OwnRequest, ServiceId, Timestamp},
+    cluster::{ServiceId, Timestamp, sites::OwnRequest},
     logs::Fingerprint,
 };
 

@@ -25,7 +25,8 @@ use super::{
 };
 use crate::{
     cluster::{
-        Entry, EntryCategory, EntryLevel, Journal, Period, ProblemOnset, Stay, Subject, Timestamp,
+        Entry, EntryCategory, EntryLevel, Journal, Period, ProblemOnset, Subject, Timestamp,
+        volumes::Stay,
     },
     sort::SharedSort,
     triage::SuppressedProblem,

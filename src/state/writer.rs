@@ -4,7 +4,9 @@ use std::{collections::BTreeMap, sync::Mutex};
 
 use super::{DeployedFiles, History};
 use crate::{
-    cluster::{CurrentSpec, Entry, Period, ProblemOnset, RolledBackDeploy, Stay, Timestamp},
+    cluster::{
+        Entry, Period, ProblemOnset, RolledBackDeploy, Timestamp, spec::CurrentSpec, volumes::Stay,
+    },
     triage::SuppressedProblem,
 };
 

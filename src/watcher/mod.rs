@@ -20,8 +20,8 @@ pub use self::connection::{Connection, ConnectionState};
 use crate::{
     access::NodeAccessStatus,
     cluster::{
-        Delta, EngineEvent, EntryLevel, Leaderless, MAX_ELECTION_TIME, Machine, NodeId, Period,
-        Store, Timestamp,
+        Delta, EngineEvent, EntryLevel, Leaderless, MAX_ELECTION_TIME, NodeId, Period, Store,
+        Timestamp, hosts::Machine,
     },
     session::{Command, ConnectionStatus, Event, Generation, Record},
     text::format_duration_exact,

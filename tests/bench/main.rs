@@ -35,8 +35,8 @@ use std::{
 use ratatui::{Terminal, backend::CrosstermBackend};
 use skep::{
     cluster::{
-        ContainerWiring, Delta, ListId, ListScope, NodeState, Store, Task, TaskState, Topology,
-        Wiring,
+        Delta, ListId, ListScope, NodeState, Store, Task, TaskState,
+        wiring::{ContainerWiring, Topology, Wiring},
     },
     engine::TaskReader,
     triage::{Thresholds, Triage, problems},

@@ -20,8 +20,8 @@ use skep::{
         plan::{Change, Document, NodeChange, Plan, ScaleTo},
     },
     cluster::{
-        Availability, CurrentSpec, EngineTaskCounts, Entry, EntryCategory, EntryLevel, Mode,
-        StackDeploy, Subject, TaskState, Timestamp, UpdateState,
+        Availability, EngineTaskCounts, Entry, EntryCategory, EntryLevel, Mode, StackDeploy,
+        Subject, TaskState, Timestamp, UpdateState, spec::CurrentSpec,
     },
     commands::{CheckError, ClusterSnapshot, check, keymap, snapshot_json},
     config::ConfigFile,

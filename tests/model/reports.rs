@@ -4,8 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use skep::{
     cluster::{
-        Delta, Entry, EntryCategory, EntryLevel, LogTail, Reading, Since, StatePart, Store,
-        Subject, Task, TaskOutput, TaskState, Timestamp, failures_after,
+        Delta, Entry, EntryCategory, EntryLevel, Since, StatePart, Store, Subject, Task, TaskState,
+        Timestamp,
+        evidence::{LogTail, Reading, TaskOutput},
+        failures_after,
     },
     commands::{ClusterSnapshot, check},
     triage::{
@@ -263,7 +265,7 @@ fn spec_with(image: &str) -> serde_json::Value {
 }
 
 fn template_with(image: &str) -> u64 {
-    skep::cluster::template_fingerprint(&spec_with(image)).unwrap()
+    skep::cluster::spec::template_fingerprint(&spec_with(image)).unwrap()
 }
 
 /// A spec is not to blame for tasks whose node was powered off.

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use skep::{
-    cluster::{Delta, Metric, Sample, SampleBatch, SampleSource, USAGE_HISTORY_LEN},
+    cluster::{
+        Delta,
+        usage::{Metric, Sample, SampleBatch, SampleSource, USAGE_HISTORY_LEN},
+    },
     commands::write_grant,
     grant::ClusterNo,
     session::Event,

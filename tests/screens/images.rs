@@ -3,7 +3,8 @@
 use skep::{
     action::plan::cleanup::{CleanupPlan, RemovalOutcome, RemovalReport},
     cluster::{
-        CacheRecord, DiskScope, DiskUsage, LogOwner, LogUsage, NodeId, StoredImage, StoredVolume,
+        NodeId,
+        hosts::{CacheRecord, DiskScope, DiskUsage, LogOwner, LogUsage, StoredImage, StoredVolume},
     },
     session::{Command, Event, StorageEvent, StorageRequest, Token},
     ui::Effect,

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use skep::{
     access::{NodeAccess, NodeAccessStatus},
-    cluster::{Disk, DiskScope, DiskUsage, Machine, NodeId},
+    cluster::{
+        NodeId,
+        hosts::{Disk, DiskScope, DiskUsage, Machine},
+    },
     grant::ClusterNo,
     session::{Command, Event, StorageEvent, StorageRequest},
     ui::{Effect, OpenCluster},

@@ -6,7 +6,8 @@ use ratatui::{
 };
 use skep::{
     cluster::{
-        Delta, Metric, Mode, Node, Sample, SampleBatch, SampleError, SampleSource, TaskState,
+        Delta, Mode, Node, TaskState,
+        usage::{Metric, Sample, SampleBatch, SampleError, SampleSource},
     },
     config::{ColorDepth, Slot, TerminalColors, Theme, Themes},
     session::Event,

@@ -2,7 +2,11 @@
 
 use serde_json::json;
 use skep::{
-    cluster::{ContainerWiring, Delta, NetworkId, Reading, SocketCheck},
+    cluster::{
+        Delta, NetworkId,
+        evidence::Reading,
+        wiring::{ContainerWiring, SocketCheck},
+    },
     session::{Command, Event},
     triage::{
         checks::reach::{Exchange, ReachQuery, Response, UrlTrace},

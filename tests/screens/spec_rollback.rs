@@ -4,8 +4,9 @@ use serde_json::{Value, json};
 use skep::{
     action::plan::{Change, Document, PastDeploy, PastService, ServiceHistory},
     cluster::{
-        CurrentSpec, Entry, EntryCategory, EntryLevel, SpecVersion, StackDeploy, Subject,
-        TaskState, UpdateState, UpdateStatus,
+        Entry, EntryCategory, EntryLevel, StackDeploy, Subject, TaskState, UpdateState,
+        UpdateStatus,
+        spec::{CurrentSpec, SpecVersion},
     },
     session::{Command, Event},
     state::SpecHistory,
@@ -189,7 +190,7 @@ fn failures_are_attributed_to_the_failed_spec_not_the_restored_one() {
         let task = swarm.tasks.last_mut().unwrap();
         task.created = Some(ago(585));
         std::sync::Arc::make_mut(&mut task.spec).template =
-            skep::cluster::template_fingerprint(&bad).unwrap();
+            skep::cluster::spec::template_fingerprint(&bad).unwrap();
     }
     let versions = version_store.load("swarm1", &"api1".into()).unwrap();
     let versions = versions.into_iter().rev().collect();

@@ -91,9 +91,10 @@ fn scale_key_on_a_problem_targets_the_stopped_dependency() {
     };
     let mut c = cluster().manager("m1").service("shop_db", 0).service("shop_api", 1);
     c = c.network("back", "10.0.1.0/24");
-    c.last().wiring =
-        skep::cluster::ContainerWiring::read(serde_json::json!({ "Env": ["DB_HOST=shop_db"] }))
-            .into();
+    c.last().wiring = skep::cluster::wiring::ContainerWiring::read(
+        serde_json::json!({ "Env": ["DB_HOST=shop_db"] }),
+    )
+    .into();
     let db = &mut c.services[0];
     (db.previous, db.spec, db.updated) = (Some(spec(1)), spec(0), Some(ago(20)));
     let task = &mut c.tasks[0];

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use skep::{
     cluster::{
-        Delta, ListId, ListScope, Metric, NodeState, Sample, SampleBatch, SampleError, SamplePace,
-        SampleSource, SampleTarget, Subject, Task, TaskState,
+        Delta, ListId, ListScope, NodeState, Subject, Task, TaskState,
+        usage::{Metric, Sample, SampleBatch, SampleError, SamplePace, SampleSource, SampleTarget},
     },
     session::{Command, Event},
     ui::Effect,

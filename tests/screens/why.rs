@@ -2,7 +2,7 @@
 
 use skep::{
     action::plan::Target,
-    cluster::{Availability, Delta, Reading, TaskState},
+    cluster::{Availability, Delta, TaskState, evidence::Reading},
     session::{Command, Event},
     triage::evidence::EvidenceRequest,
     ui::Effect,

@@ -9,7 +9,7 @@ use ratatui::{
 };
 use skep::{
     action::plan::{Document, ReadBack, ResolvedImage},
-    cluster::{Delta, NodeFacts, RegistryError, Timestamp},
+    cluster::{Delta, RegistryError, Timestamp, hosts::NodeFacts},
     commands::{cleanup_grant, shell_grant, write_grant},
     grant::ClusterNo,
     session::{

@@ -1,7 +1,11 @@
 //! Answers requests for evidence, as the collector would.
 
 use skep::{
-    cluster::{Delta, HostReading, LogTail, Reading, Store, Task, TaskOutput, Timestamp},
+    cluster::{
+        Delta, Store, Task, Timestamp,
+        evidence::{LogTail, Reading, TaskOutput},
+        hosts::HostReading,
+    },
     session::{Command, Event},
     triage::{
         Thresholds,

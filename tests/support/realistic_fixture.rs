@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use serde_json::json;
-use skep::cluster::{ContainerWiring, Mode, STACK_LABEL, TaskState, UpdateState};
+use skep::cluster::{Mode, STACK_LABEL, TaskState, UpdateState, wiring::ContainerWiring};
 
 use super::cluster_fixture::{Cluster, cluster};
 

@@ -1,7 +1,7 @@
 //! Compares the predicted effect of restart policies on a drain with what the engine does.
 
 use skep::{
-    cluster::{NoRestart, simulate_eviction},
+    cluster::scheduling::{NoRestart, simulate_eviction},
     connect::{Connector, Endpoint},
     session::load_once,
 };

@@ -2,7 +2,7 @@
 
 use fastrand::Rng;
 use serde_json::Value;
-use skep::{action::plan::UpdateFlag, cluster::differences};
+use skep::{action::plan::UpdateFlag, cluster::spec::differences};
 
 use super::{
     lab::{Lab, MONITOR_UNTIL_FAILURE},

@@ -14,7 +14,9 @@ use super::{
 };
 use crate::{
     cluster::{
-        Metric, NodeContents, NodeFacts, NodeId, NodeQuery, Pull, RegistryError, is_image_id,
+        NodeId, RegistryError,
+        hosts::{NodeContents, NodeFacts, NodeQuery, Pull, is_image_id},
+        usage::Metric,
     },
     engine::Engine,
 };

@@ -19,7 +19,7 @@ use tokio::sync::{mpsc, oneshot};
 use self::pool::{NodePool, NodeRequest, PoolTimings};
 use crate::{
     background,
-    cluster::{Machine, NodeId},
+    cluster::{NodeId, hosts::Machine},
     connect::{
         NodeSettings, Transport,
         prompts::{PendingLogin, can_prompt, request_logins},

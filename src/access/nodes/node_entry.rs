@@ -7,7 +7,7 @@ use tokio::{sync::oneshot, time::Instant};
 use super::{NodeAccess, NodeAccessError, NodeAccessStatus};
 use crate::{
     access::{backoff::Backoff, exit_feed::ExitFeed},
-    cluster::Machine,
+    cluster::hosts::Machine,
     connect::prompts::PendingLogin,
     engine::{Engine, NodeInfo},
 };

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     access::{backoff::Backoff, exit_feed::ExitFeed, panics::catch_panic},
-    cluster::{Machine, NodeId},
+    cluster::{NodeId, hosts::Machine},
     connect::prompts::PendingLogin,
     engine::{Engine, EngineError, TaskExit},
     sort::SharedSort,

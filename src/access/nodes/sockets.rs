@@ -9,7 +9,10 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::{
     access::nodes::{NodeEngines, storage::MAX_CONCURRENT_NODES},
     action::plan::host_listeners_command,
-    cluster::{ProbeOutput, SocketCheck, SocketQuery},
+    cluster::{
+        overlay::ProbeOutput,
+        wiring::{SocketCheck, SocketQuery},
+    },
     connect::read_timeout,
 };
 

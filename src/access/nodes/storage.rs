@@ -8,7 +8,10 @@ use super::NodeEngines;
 use crate::{
     access::{clock::wall_clock, panics::catch_panic},
     action::plan::cleanup::RetainedImages,
-    cluster::{DiskScope, DiskUsage, ImageInUse, NodeId, ServiceId, StoredImage, StoredVolume},
+    cluster::{
+        NodeId, ServiceId,
+        hosts::{DiskScope, DiskUsage, ImageInUse, StoredImage, StoredVolume},
+    },
     engine::{Engine, EngineError},
     state::SpecHistory,
 };

@@ -6,7 +6,10 @@ use futures_util::{StreamExt, stream};
 use tokio::time::timeout;
 
 use super::{NodeEngines, storage::MAX_CONCURRENT_NODES};
-use crate::cluster::{NodeId, NodeSurvey, SurveyQuery};
+use crate::cluster::{
+    NodeId,
+    volumes::{NodeSurvey, SurveyQuery},
+};
 
 /// How long a node may take to measure its volumes. Their sizes are unknown after that.
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(20);

@@ -6,9 +6,9 @@ use super::{Phase, TaskCounts};
 use crate::{
     action::plan::explain_shortage,
     cluster::{
-        CrashLoop, IdleState, PublishMode, RestartCondition, Service, Store, Task, TaskHistory,
-        TaskId, TaskState, Timestamp, confirmed_crash_loop, exited_prematurely, may_run,
-        stalled_update, unschedulable_task,
+        PublishMode, RestartCondition, Service, Store, Task, TaskId, TaskState, Timestamp,
+        history::{CrashLoop, IdleState, TaskHistory, confirmed_crash_loop, exited_prematurely},
+        scheduling::{may_run, stalled_update, unschedulable_task},
     },
 };
 

@@ -19,7 +19,8 @@ use crate::{
         },
     },
     cluster::{
-        Availability, Mode, Service, ServiceId, Store, Timestamp, same_spec, simulate_eviction,
+        Availability, Mode, Service, ServiceId, Store, Timestamp, scheduling::simulate_eviction,
+        spec::same_spec,
     },
     sort::SharedSort,
     text::name_list,

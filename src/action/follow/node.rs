@@ -6,8 +6,8 @@ use super::{Phase, phase::later_write_message};
 use crate::{
     action::plan::{NodeChange, NodeChangeState},
     cluster::{
-        Availability, EvictionImpact, Node, NodeId, NodeState, Role, ServiceId, Store, Task,
-        TaskState, Timestamp, running_elsewhere, violates_constraints,
+        Availability, Node, NodeId, NodeState, Role, ServiceId, Store, Task, TaskState, Timestamp,
+        scheduling::{EvictionImpact, running_elsewhere, violates_constraints},
     },
 };
 

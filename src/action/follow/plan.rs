@@ -23,7 +23,7 @@ use crate::{
         plan::{ApprovedStack, Dependency, Document, Gate, Outcome, Step, Target, WrittenObjects},
         spec::StackObject,
     },
-    cluster::{AuditResult, Service, Store, TaskState, Timestamp, confirmed_crash_loop},
+    cluster::{AuditResult, Service, Store, TaskState, Timestamp, history::confirmed_crash_loop},
 };
 
 /// How long a task may stay pending, with nothing else in progress, before the plan fails.

@@ -12,9 +12,10 @@ use super::{
 use crate::{
     action::plan::Step,
     cluster::{
-        Clock, CrashLimits, RestartCondition, Service, ServiceHistory, Store, Task, TaskId,
-        TaskState, Timestamp, UpdateState, UpdateStatus, confirmed_crash_loop, exited_prematurely,
-        same_spec,
+        Clock, RestartCondition, Service, Store, Task, TaskId, TaskState, Timestamp, UpdateState,
+        UpdateStatus,
+        history::{CrashLimits, ServiceHistory, confirmed_crash_loop, exited_prematurely},
+        spec::same_spec,
     },
 };
 

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use crate::{
     cluster::{
-        IdleState, Mode, NodeState, Service, SlotKey, Store, Task, TaskState, Timestamp, may_run,
+        Mode, NodeState, Service, SlotKey, Store, Task, TaskState, Timestamp, history::IdleState,
+        scheduling::may_run,
     },
     sort::SharedSort,
 };

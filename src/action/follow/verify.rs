@@ -10,7 +10,7 @@ use crate::{
         plan::{Step, Target, written_spec},
         spec::StackObject,
     },
-    cluster::{changes, same_field, same_spec, spec::Field},
+    cluster::spec::{Field, changes, same_field, same_spec},
 };
 
 /// Maximum number of differences to list.

@@ -6,7 +6,7 @@ use self::DocumentError::Missing;
 use super::{Target, id_of, name_of};
 use crate::{
     action::spec::StackObject,
-    cluster::{CurrentSpec, NodeId, ServiceId, StackDeploy, StatePart, Store},
+    cluster::{NodeId, ServiceId, StackDeploy, StatePart, Store, spec::CurrentSpec},
 };
 
 /// A freshly read object with its complete spec.

@@ -35,7 +35,12 @@ pub mod task;
 pub mod transfer;
 mod warning;
 
-use crate::{action::spec::rebase::rebase, sort::SharedSort};
+use crate::{
+    action::spec::{Adjustment, DiffLine, StackObject, VolumeChange, diff, rebase::rebase},
+    cluster::{Service, Store, hosts::NodeQuery, scheduling::EvictionImpact, spec::same_spec},
+    grant::{ClusterNo, Grant, WriteGrant},
+    sort::SharedSort,
+};
 pub use document::{Document, DocumentError, ReadBack};
 pub use editable::{from_editable, locate_refusal, to_editable};
 pub(in crate::action) use effects::placement::explain_shortage;
@@ -94,12 +99,6 @@ pub use warning::{Consequence, Impact, OnFailure, Risk, Severity, Warning, Warni
 use std::{cmp::Reverse, collections::HashSet};
 
 use serde_json::Value;
-
-use crate::{
-    action::spec::{Adjustment, DiffLine, StackObject, VolumeChange, diff},
-    cluster::{EvictionImpact, NodeQuery, Service, Store, same_spec},
-    grant::{ClusterNo, Grant, WriteGrant},
-};
 
 /// The planned change to a single object.
 #[derive(Clone, Debug)]
@@ -191,7 +190,7 @@ impl Step {
     /// That is the engine's rollback, unless it would revert a later update instead.
     pub fn reverting_change(&self, previous: Option<&Value>) -> Change {
         let is_last_update =
-            previous.is_some_and(|spec| crate::cluster::same_spec(spec, &self.before));
+            previous.is_some_and(|spec| crate::cluster::spec::same_spec(spec, &self.before));
         if is_last_update || self.after.is_null() || self.before.is_null() {
             Change::Rollback
         } else {

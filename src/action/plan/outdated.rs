@@ -6,7 +6,7 @@ use super::{
     Change, ConfirmMode, Document, Plan, Severity, Skipped, StackAction, StackPlan, Warning,
     WarningKey, stack::StackWarningKey,
 };
-use crate::cluster::EvictionImpact;
+use crate::cluster::scheduling::EvictionImpact;
 
 /// Returns true if any count has more than doubled. Smaller differences are ignored because
 /// failing tasks come and go.

@@ -5,7 +5,7 @@ use std::fmt;
 use super::{DocumentError, transfer::StaleUse};
 use crate::{
     action::spec::{Adjustment, ImageError, Rejection},
-    cluster::Copies,
+    cluster::volumes::Copies,
 };
 
 /// The reason why a change can't be planned for an object.

@@ -4,7 +4,8 @@ use std::fmt;
 
 use crate::{
     cluster::{
-        CapacityLimit, Constraint, PlacementCapacity, Platform, Resource, Service, format_resource,
+        Platform, Resource, Service, format_resource,
+        scheduling::{CapacityLimit, Constraint, PlacementCapacity},
     },
     text::pluralize,
 };

@@ -13,8 +13,8 @@ use super::{Change, command::quote_arg};
 use crate::{
     action::spec::image::{tagged_name, with_digest},
     cluster::{
-        ImageInUse, Manifest, NodeId, NodeListings, RegistryError, Service, ServiceId, Store,
-        StoredImage, Task, reference_key,
+        Manifest, NodeId, RegistryError, Service, ServiceId, Store, Task,
+        hosts::{ImageInUse, NodeListings, StoredImage, reference_key},
     },
     sort::SharedSort,
     text::{name_list, pluralize},

@@ -4,10 +4,7 @@ use serde_json::Value;
 
 use crate::{
     action::spec::diff::masked,
-    cluster::{
-        FieldDiff, same_field,
-        spec::{Field, child_path, field_names},
-    },
+    cluster::spec::{Field, FieldDiff, child_path, field_names, same_field},
 };
 
 /// Returns every field that differs, with secrets masked. Lists are compared as a whole.

@@ -6,9 +6,9 @@ use super::maintenance::{has_same_own_labels, is_move, is_paused_for_drain};
 use crate::{
     cluster::{
         Availability, EngineEvent, EntryLevel, Mode, Node, NodeId, NodeState, Reachability, Role,
-        Service, ServiceId, Store, Subject, Task, TaskState, Timestamp, UpdateState, changes,
-        differences,
+        Service, ServiceId, Store, Subject, Task, TaskState, Timestamp, UpdateState,
         journal::{Disruption, DisruptionKind, EnteredState, Entry, EntryCategory, NewEntry},
+        spec::{changes, differences},
     },
     sort::SharedSort,
 };

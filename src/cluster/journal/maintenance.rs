@@ -4,8 +4,8 @@
 use serde_json::Value;
 
 use crate::cluster::{
-    Availability, Node, Service, differences,
-    spec::{DRAIN_LABEL, HANDOVER_LABEL, undo_handover},
+    Availability, Node, Service,
+    spec::{DRAIN_LABEL, HANDOVER_LABEL, differences, undo_handover},
 };
 
 /// Returns true if two service specs differ only by the temporary changes of a handover.

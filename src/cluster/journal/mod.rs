@@ -418,7 +418,7 @@ impl Journal {
         }
         fresh.extend(std::mem::take(&mut self.entries));
         fresh.shared_sort_by_key(Entry::key);
-        super::site_status::drop_repeated_site_events(&mut fresh);
+        super::sites::status::drop_repeated_site_events(&mut fresh);
         fresh.drain(..fresh.len().saturating_sub(Self::MAX_ENTRIES));
         self.entries = fresh.into();
         true

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Entry, EntryCategory, Period, Subject};
 use crate::cluster::{
-    MAX_LEADER_FAILOVER_TIME, NetworkId, NodeId, Service, ServiceId, StandaloneContainer, Task,
-    Timestamp, UpdateState, endpoint_fingerprint,
+    MAX_LEADER_FAILOVER_TIME, NetworkId, NodeId, Service, ServiceId, Task, Timestamp, UpdateState,
+    overlay::StandaloneContainer, spec::endpoint_fingerprint,
 };
 
 /// The maximum number of items in each history list.

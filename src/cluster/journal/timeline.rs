@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use serde_json::Value;
 
 use crate::cluster::{
-    Entry, EntryCategory, Journal, ServiceId, SpecStart, Store, Subject, TaskId, Timestamp,
-    template_fingerprint,
+    Entry, EntryCategory, Journal, ServiceId, Store, Subject, TaskId, Timestamp,
+    spec::{SpecStart, template_fingerprint},
 };
 
 /// A failure within this many nanoseconds of a change may have been caused by that change.

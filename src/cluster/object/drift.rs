@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    cluster::{FieldDiff, ServiceId, Timestamp},
+    cluster::{ServiceId, Timestamp, spec::FieldDiff},
     text::pluralize,
 };
 

@@ -6,8 +6,9 @@ use super::{
     Resources, Task, open_enum::open_enum, stack::image_parts, volume::is_node_local_filesystem,
 };
 use crate::cluster::{
-    ConfigId, ContainerWiring, NetworkId, NodeId, SecretId, ServiceId, Timestamp, changes,
-    spec::{STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, UNKNOWN_NODE},
+    ConfigId, NetworkId, NodeId, SecretId, ServiceId, Timestamp,
+    spec::{STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, UNKNOWN_NODE, changes},
+    wiring::ContainerWiring,
 };
 
 open_enum! {
@@ -250,7 +251,7 @@ pub struct Mount {
     /// The file system type that the local driver mounts, such as `nfs`. Empty for a plain
     /// directory on the node.
     pub filesystem: Arc<str>,
-    /// The device or the share that the driver mounts. See [`crate::cluster::Storage::device`].
+    /// The device or the share that the driver mounts. See [`crate::cluster::volumes::Storage::device`].
     pub device: Arc<str>,
 }
 

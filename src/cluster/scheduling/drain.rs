@@ -9,7 +9,7 @@ use super::{NoRestart, is_eligible, no_restart, supports_platform, unmet_constra
 use crate::{
     cluster::{
         Availability, Node, NodeId, NodeState, PublishMode, Resources, Service, ServiceId, Store,
-        Task, TaskState, current_spec_failure,
+        Task, TaskState, history::current_spec_failure,
     },
     sort::SharedSort,
 };

@@ -19,12 +19,16 @@ use hashbrown::{HashMap, HashSet};
 use task_slab::TaskSlab;
 
 use super::{
-    ClusterInfo, Config, ConfigId, Container, ContainerExit, Drift, Entry, EntryCategory,
-    IdleSlots, Journal, Leaderless, ListId, ListScope, Membership, Mode, Network, NetworkId, Node,
-    NodeId, Observations, Relations, Resources, Secret, SecretId, Service, ServiceId, StatePart,
-    Subject, Task, TaskId, TaskState, Timestamp, UnavailableParts, UpdateStatus, UsageSamples,
+    ClusterInfo, Config, ConfigId, Container, ContainerExit, Drift, Entry, EntryCategory, Journal,
+    Leaderless, ListId, ListScope, Membership, Mode, Network, NetworkId, Node, NodeId,
+    Observations, Relations, Resources, Secret, SecretId, Service, ServiceId, StatePart, Subject,
+    Task, TaskId, TaskState, Timestamp, UnavailableParts, UpdateStatus, history::IdleSlots,
+    usage::UsageSamples,
 };
-use crate::cluster::{IdleState, RestartCondition, classify_idle_slots};
+use crate::cluster::{
+    RestartCondition,
+    history::{IdleState, classify_idle_slots},
+};
 
 pub use counts::{ServiceProgress, SwarmHealth, Tally};
 pub use objects::StackProgress;
@@ -71,24 +75,24 @@ pub struct Store {
     /// Built from the services on first use.
     pub(super) relations: OnceLock<Relations>,
     /// Built from the specs and the networks on first use.
-    pub(super) wiring: OnceLock<super::Wiring>,
+    pub(super) wiring: OnceLock<super::wiring::Wiring>,
     /// Stacks that have drifted from their last deploy.
     pub(super) drifts: Option<Vec<Drift>>,
     /// The results of the latest plan's lookups on the nodes.
-    pub(super) node_facts: Arc<super::NodeFacts>,
-    pub(super) volumes: super::stays::VolumeEvidence,
+    pub(super) node_facts: Arc<super::hosts::NodeFacts>,
+    pub(super) volumes: super::volumes::stays::VolumeEvidence,
     /// Container exit details, for the tasks whose nodes have been queried.
     pub(super) container_exits: HashMap<TaskId, ContainerExit>,
     /// What the nodes' own logs show about their outages.
-    pub(super) outage_causes: HashMap<NodeId, Vec<super::OutageCause>>,
+    pub(super) outage_causes: HashMap<NodeId, Vec<super::hosts::OutageCause>>,
     pub(super) evidence: super::evidence::EvidenceByService,
     pub(super) evidence_revision: u64,
-    pub(super) hosts: std::collections::BTreeMap<NodeId, super::Host>,
+    pub(super) hosts: std::collections::BTreeMap<NodeId, super::hosts::Host>,
     /// The latest response of each site, by its address.
-    pub(super) site_checks: HashMap<String, super::SiteCheck>,
-    pub(super) site_statuses: std::collections::BTreeMap<String, super::SiteStatus>,
-    pub(super) earlier_responses: Vec<super::EarlierResponse>,
-    pub(super) proxies: super::proxies::ProxyEvidence,
+    pub(super) site_checks: HashMap<String, super::sites::SiteCheck>,
+    pub(super) site_statuses: std::collections::BTreeMap<String, super::sites::SiteStatus>,
+    pub(super) earlier_responses: Vec<super::sites::EarlierResponse>,
+    pub(super) proxies: super::sites::proxies::ProxyEvidence,
     usage: UsageSamples,
     pub(super) dirty: DirtySet,
     pub(super) observations: Observations,

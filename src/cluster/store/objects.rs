@@ -277,7 +277,7 @@ impl Store {
     }
 
     /// Returns the results of the latest plan's lookups on the nodes.
-    pub fn node_facts(&self) -> &crate::cluster::NodeFacts {
+    pub fn node_facts(&self) -> &crate::cluster::hosts::NodeFacts {
         &self.node_facts
     }
 

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use super::{DataKind, Store};
 use crate::cluster::{
-    Machine, Measurement, Metric, Node, NodeId, SampleBatch, SamplePace, SampleTarget, Subject,
-    Task, TaskState, Timestamp, UsageSamples, UsageTotal,
+    Node, NodeId, Subject, Task, TaskState, Timestamp,
+    hosts::Machine,
+    usage::{Measurement, Metric, SampleBatch, SamplePace, SampleTarget, UsageSamples, UsageTotal},
 };
 
 impl Store {

@@ -16,7 +16,7 @@ pub use self::{
     sample::{Metric, Sample},
     total::{Measurement, UsageTotal},
 };
-use super::{Machine, NodeId, Task, TaskId, Timestamp};
+use super::{NodeId, Task, TaskId, Timestamp, hosts::Machine};
 
 /// The age at which a sample no longer counts as current. Samples arrive about every 5 seconds,
 /// or every 15 seconds at the slow pace.

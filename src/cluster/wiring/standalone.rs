@@ -3,8 +3,8 @@
 use super::{ContainerWiring, Route};
 use crate::{
     cluster::{
-        ContainerDetails, ContainerState, Mode, NetworkId, NodeId, Service, ServiceId, Store,
-        Timestamp,
+        ContainerState, Mode, NetworkId, NodeId, Service, ServiceId, Store, Timestamp,
+        hosts::ContainerDetails,
     },
     text::shell_quote,
 };

@@ -5,7 +5,10 @@ use std::time::Duration;
 use futures_util::StreamExt;
 
 use crate::{
-    cluster::{Delta, LogTail, NodeId, Reading, SpecSecrets, Store, Task},
+    cluster::{
+        Delta, NodeId, SpecSecrets, Store, Task,
+        evidence::{LogTail, Reading},
+    },
     commands::shared::{output::print_notices, read_swarms::first_manager},
     connect::{ClusterTarget, evidence_deadline},
     session::{Collector, LogAccess},

@@ -34,7 +34,7 @@ use crate::{
         },
     },
     cli::{ApplyArgs, ConfirmArgs},
-    cluster::{Delta, NodeId, NodeQuery, Service, Store},
+    cluster::{Delta, NodeId, Service, Store, hosts::NodeQuery},
     commands::shared::{
         error::{READ_ONLY, USAGE, WithExitCode},
         output::print_notices,

@@ -17,7 +17,9 @@ use crate::{
     },
     cli::{BackupArgs, ConfirmArgs, MoveArgs, RestoreArgs},
     cluster::{
-        Delta, NodeFacts, NodeId, Staleness, StatePart, Store, SurveyQuery, VolumeCopy, VolumeUse,
+        Delta, NodeId, StatePart, Store,
+        hosts::NodeFacts,
+        volumes::{Staleness, SurveyQuery, VolumeCopy, VolumeUse},
     },
     commands::{
         apply::{Reviewer, grant_for, load},

@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use serde_json::json;
 
 use crate::{
-    cluster::{Site, Store, Timestamp, describe_clock_skew},
+    cluster::{Store, Timestamp, describe_clock_skew, wiring::Site},
     commands::{
         ClusterSnapshot,
         shared::{

@@ -6,7 +6,10 @@ use serde_json::{Value, json};
 use super::images::select_nodes;
 use crate::{
     access::{NodeEngines, read_disk_usage},
-    cluster::{DiskScope, DiskUsage, LogOwner, LogUsage, Machine, NodeDiskUsage, NodeId},
+    cluster::{
+        NodeId,
+        hosts::{DiskScope, DiskUsage, LogOwner, LogUsage, Machine, NodeDiskUsage},
+    },
     commands::shared::{
         error::{UNKNOWN, USAGE, WithExitCode},
         output::{print, print_notices},

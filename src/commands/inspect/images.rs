@@ -7,7 +7,10 @@ use super::df::print_findings;
 use crate::{
     access::{NodeEngines, load_retained_images, read_disk_usage, read_images},
     action::plan::cleanup::{KeepReason, KeepRules, PruneOptions, SwarmImage},
-    cluster::{Disk, DiskUsage, NodeDiskUsage, NodeId, NodeListings, Store, StoredImage},
+    cluster::{
+        NodeId, Store,
+        hosts::{Disk, DiskUsage, NodeDiskUsage, NodeListings, StoredImage},
+    },
     commands::shared::{
         error::{UNKNOWN, USAGE, WithExitCode},
         output::{print, print_notices},

@@ -6,7 +6,7 @@ use anyhow::Result;
 use serde_json::{Value, json};
 
 use crate::{
-    cluster::{Entrance, RouteFault, RouteStatus},
+    cluster::wiring::{Entrance, RouteFault, RouteStatus},
     commands::shared::{
         error::{UNKNOWN, WithExitCode},
         node_session::NodeSession,

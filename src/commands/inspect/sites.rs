@@ -6,7 +6,7 @@ use anyhow::{Result, anyhow};
 use serde_json::{Value, json};
 
 use crate::{
-    cluster::{RouteState, Since, Timestamp},
+    cluster::{Since, Timestamp, wiring::RouteState},
     commands::{
         parse_time,
         shared::{

@@ -6,7 +6,10 @@ use serde_json::{Value, json};
 use crate::{
     access::NodeEngines,
     cli::{TopGroup, TopOrder},
-    cluster::{Delta, Measurement, Metric, NodeId, SampleSource, Store, Subject, Timestamp},
+    cluster::{
+        Delta, NodeId, Store, Subject, Timestamp,
+        usage::{Measurement, Metric, SampleSource},
+    },
     commands::shared::{
         error::{UNKNOWN, WithExitCode},
         output::{print, print_notices},

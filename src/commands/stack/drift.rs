@@ -13,8 +13,8 @@ use crate::{
         plan::{SpecHistorySource, detect_drift},
     },
     cluster::{
-        CurrentSpec, Drift, ServiceDrift, ServiceId, SpecVersion, Stack, Store, Subject, Timestamp,
-        UnfinishedDeploy,
+        Drift, ServiceDrift, ServiceId, Stack, Store, Subject, Timestamp, UnfinishedDeploy,
+        spec::{CurrentSpec, SpecVersion},
     },
     commands::{
         inspect::snapshot::time_json,

@@ -9,8 +9,10 @@ use serde::Deserialize;
 use super::{NodeInfo, host_metrics, storage::DISK_TIMEOUT};
 use crate::{
     cluster::{
-        CacheRecord, DiskScope, DiskUsage, LARGE_LOG_BYTES, LogOwner, LogUsage, Timestamp,
-        sum_bytes,
+        Timestamp,
+        hosts::{
+            CacheRecord, DiskScope, DiskUsage, LARGE_LOG_BYTES, LogOwner, LogUsage, sum_bytes,
+        },
     },
     engine::{
         client::Engine,

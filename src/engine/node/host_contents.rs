@@ -7,8 +7,9 @@ use bollard::models::{ContainerInspectResponse, PortMap, RestartPolicyNameEnum};
 use super::containers::single_line;
 use crate::{
     cluster::{
-        Container, ContainerDetails, ContainerState, HostContents, HostFacts, HostQuery, Node,
-        Port, Proxy, PublishMode, Timestamp,
+        Container, ContainerState, Node, Port, PublishMode, Timestamp,
+        hosts::{ContainerDetails, HostContents, HostFacts, HostQuery},
+        wiring::Proxy,
     },
     connect::Endpoint,
     engine::{Engine, error::Result, probe::PROBE_TIMEOUT},

@@ -4,7 +4,7 @@ use std::{collections::HashMap, fmt::Write, path::Path, process::Stdio, time::Du
 
 use super::NodeInfo;
 use crate::{
-    cluster::{Disk, Inodes, Machine},
+    cluster::hosts::{Disk, Inodes, Machine},
     connect::Endpoint,
     engine::Engine,
 };

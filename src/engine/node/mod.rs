@@ -27,7 +27,7 @@ use super::{
     wire::decode_nodes,
 };
 use crate::{
-    cluster::{EngineSetup, Machine, Node, NodeId, Timestamp},
+    cluster::{Node, NodeId, Timestamp, hosts::Machine, volumes::EngineSetup},
     connect::Endpoint,
     text::truncate_message,
 };

@@ -6,7 +6,10 @@ use std::path::{Component, Path, PathBuf};
 
 use super::command::{HostCommand, HostOutput, host_error};
 use crate::{
-    cluster::{MAX_PROXY_FILE_BYTES, MAX_PROXY_FILES, Node, ProxyFiles},
+    cluster::{
+        Node,
+        wiring::{MAX_PROXY_FILE_BYTES, MAX_PROXY_FILES, ProxyFiles},
+    },
     engine::{Engine, error::Result, probe::PROBE_TIMEOUT},
 };
 

@@ -5,7 +5,11 @@ use std::{collections::HashMap, time::Duration};
 use serde::Deserialize;
 
 use crate::{
-    cluster::{LimitUsage, Metric, Sample, Timestamp},
+    cluster::{
+        Timestamp,
+        evidence::LimitUsage,
+        usage::{Metric, Sample},
+    },
     engine::{
         client::Engine, error::Result, gate::Limits, lists::percent_encode,
         probe::parse_api_version,

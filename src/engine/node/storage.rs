@@ -15,7 +15,10 @@ use bollard::{
 };
 
 use crate::{
-    cluster::{ContainerStorage, ImageInUse, NodeContents, StoredImage, StoredVolume, Timestamp},
+    cluster::{
+        Timestamp,
+        hosts::{ContainerStorage, ImageInUse, NodeContents, StoredImage, StoredVolume},
+    },
     engine::{
         client::Engine,
         error::{EngineError, Result},

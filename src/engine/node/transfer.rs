@@ -10,7 +10,10 @@ use tokio::sync::mpsc;
 
 use super::{WireNodeInfo, archive::ArchiveStream};
 use crate::{
-    cluster::{EngineSetup, ImageBuild, Storage, Timestamp, VolumeCopy, VolumeUser},
+    cluster::{
+        Timestamp,
+        volumes::{EngineSetup, ImageBuild, Storage, VolumeCopy, VolumeUser},
+    },
     engine::{
         client::Engine,
         error::{EngineError, Result},

@@ -5,8 +5,10 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use super::containers::MAX_MOUNTS;
 use crate::{
     cluster::{
-        Connections, Disk, Inodes, LimitUsage, MountSpace, SocketTable, Timestamp, Vitals,
-        parse_socket,
+        Timestamp,
+        evidence::{Connections, LimitUsage, MountSpace, SocketTable, Vitals},
+        hosts::{Disk, Inodes},
+        overlay::parse_socket,
     },
     engine::{Engine, error::Result, probe::PROBE_TIMEOUT},
     text::shell_quote,

@@ -11,8 +11,8 @@ use super::{
 };
 use crate::{
     cluster::{
-        Config, ConfigId, HostReference, Network, NetworkId, Secret, SecretId, Subnet,
-        find_config_references, uses_slot,
+        Config, ConfigId, Network, NetworkId, Secret, SecretId, Subnet, uses_slot,
+        wiring::{HostReference, find_config_references},
     },
     engine::DecodeError,
     text::truncate_message,

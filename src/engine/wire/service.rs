@@ -17,8 +17,9 @@ use super::{
 };
 use crate::{
     cluster::{
-        ContainerWiring, EndpointMode, EngineTaskCounts, FailureAction, Mode, NetworkId, Port,
-        PublishMode, STACK_LABEL, Service, ServiceId, UpdateConfig, UpdateState, UpdateStatus,
+        EndpointMode, EngineTaskCounts, FailureAction, Mode, NetworkId, Port, PublishMode,
+        STACK_LABEL, Service, ServiceId, UpdateConfig, UpdateState, UpdateStatus,
+        wiring::ContainerWiring,
     },
     engine::DecodeError,
     text::truncate_message,

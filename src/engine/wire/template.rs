@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 use super::{Text, WireDriver, WireResourceAmounts, duration_from_nanos, or_default};
 use crate::cluster::{
     ConfigId, HealthCheck, Mount, NetworkId, Platform, Reference, RestartCondition, RestartPolicy,
-    SecretId, Storage, TaskHealthCheck, TaskSpec, TemplateParts,
+    SecretId, TaskHealthCheck, TaskSpec, spec::TemplateParts, volumes::Storage,
 };
 
 #[derive(Deserialize, Default)]

@@ -11,7 +11,7 @@ use std::{
 use ring::digest::{Context, SHA256, digest};
 use tar::{EntryType, Header};
 
-use crate::{action::plan::transfer::ArchiveInfo, cluster::Lineage};
+use crate::{action::plan::transfer::ArchiveInfo, cluster::volumes::Lineage};
 
 const BLOCK_LEN: usize = 512;
 const BUFFER_LEN: usize = 128 << 10;

@@ -13,11 +13,12 @@ use crate::{
         plan::{Document, Target, transfer::Hold},
     },
     cluster::{
-        NodeId, Staleness, Task, same_spec,
+        NodeId, Task,
         spec::{
             TRANSFER_LABEL, TRANSFER_OWNER_LABEL, is_stopped_spec, items, remove_temporary_pin,
-            start_pin,
+            same_spec, start_pin,
         },
+        volumes::Staleness,
     },
     connect::prompts::prompt_for_manager,
     engine::{EngineError, TaskExitStream},

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::{Run, on_site};
 use crate::{
     action::{audit::AuditRecord, plan::transfer::Site},
-    cluster::{StaleCopy, Staleness},
+    cluster::volumes::{StaleCopy, Staleness},
 };
 
 impl Run<'_> {

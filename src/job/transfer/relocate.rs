@@ -13,7 +13,7 @@ use crate::{
         Document,
         transfer::{Existing, Hold, Move, MovedVolume},
     },
-    cluster::{Staleness, spec::TRANSFER_TARGET_LABEL},
+    cluster::{spec::TRANSFER_TARGET_LABEL, volumes::Staleness},
     job::stability::StartError,
     text::name_list,
 };

@@ -22,7 +22,10 @@ use crate::{
     action::plan::transfer::{
         ArchiveInfo, Destination, Existing, Restore, TransferRefusal, TransferWarning,
     },
-    cluster::{StaleCopy, Staleness, Timestamp},
+    cluster::{
+        Timestamp,
+        volumes::{StaleCopy, Staleness},
+    },
     text::{clean, name_list, truncate_message},
 };
 

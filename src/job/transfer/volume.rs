@@ -13,7 +13,7 @@ use crate::{
         audit::AuditRecord,
         plan::transfer::{Destination, Existing, Site},
     },
-    cluster::{Staleness, VolumeCopy, VolumeUser},
+    cluster::volumes::{Staleness, VolumeCopy, VolumeUser},
     engine::{Engine, EngineError, HELPER_MOUNT},
 };
 

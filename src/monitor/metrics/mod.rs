@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, time::Duration};
 pub use self::exposition::{Exposition, Family, MAX_SERIES_PER_FAMILY, labels};
 use self::{nodes::NodeMetrics, services::ServiceMetrics};
 use crate::{
-    cluster::{Entry, EntryCategory, SiteState, Store, Timestamp},
+    cluster::{Entry, EntryCategory, Store, Timestamp, sites::SiteState},
     config::MonitorConfig,
     notify::{is_muted, stack_of},
     session::Reachability,

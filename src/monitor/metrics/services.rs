@@ -4,8 +4,10 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use super::exposition::{Exposition, Family, labels};
 use crate::cluster::{
-    DataKind, Metric, Mode, RestartCondition, Service, ServiceId, Store, Task, TaskState,
-    Timestamp, UpdateState, may_run, supports_platform,
+    DataKind, Mode, RestartCondition, Service, ServiceId, Store, Task, TaskState, Timestamp,
+    UpdateState,
+    scheduling::{may_run, supports_platform},
+    usage::Metric,
 };
 
 /// The task states in the order of [`TaskState::ordinal`], which starts at 1.

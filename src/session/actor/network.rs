@@ -7,7 +7,7 @@ use crate::{
     },
     action::plan::ApprovedProbes,
     background,
-    cluster::{NetworkId, SocketQuery},
+    cluster::{NetworkId, wiring::SocketQuery},
     engine::Engine,
     session::{
         Tracer, add_route_evidence,

@@ -15,7 +15,7 @@ use crate::{
         plan::cleanup::{ApprovedCleanup, RemovalOutcome, RemovalReport},
     },
     background,
-    cluster::{DiskScope, NodeId},
+    cluster::{NodeId, hosts::DiskScope},
     engine::Engine,
     job::cleanup::start_cleanup,
     session::{

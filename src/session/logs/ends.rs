@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use super::follow::NODE_NOT_RESPONDING;
 use crate::{
-    cluster::{LogTail, TaskId, Timestamp},
+    cluster::{TaskId, Timestamp, evidence::LogTail},
     connect::read_timeout,
     engine::{Engine, EngineError, LogRequest, LogStream},
     logs::{CRASH_LOG_LINES, ansi::plain_text},

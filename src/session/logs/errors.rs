@@ -16,7 +16,7 @@ use super::{
     search::{self, LogSearch, SearchUpdate, SearchedLog},
 };
 use crate::{
-    cluster::{AccessLog, Since, Timestamp},
+    cluster::{Since, Timestamp, sites::AccessLog},
     connect::read_timeout,
     logs::{Criteria, ErrorGrouper, RawLine},
     session::{

@@ -5,7 +5,10 @@ use std::time::Duration;
 use super::access::LogAccess;
 use crate::{
     access::panics::catch_panic,
-    cluster::{Outage, OutageCause, OutageVerdict, Period, Timestamp},
+    cluster::{
+        Period, Timestamp,
+        hosts::{Outage, OutageCause, OutageVerdict},
+    },
     engine::{EngineError, JournalKind, LogFrame, LogRequest, Output},
     logs::ansi::plain_text,
     session::protocol::LogSourceId,

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use futures_util::future::join_all;
 
 use crate::{
-    cluster::{Delta, NodeId, Store, Timestamp, peer_networks},
+    cluster::{Delta, NodeId, Store, Timestamp, overlay::peer_networks},
     engine::Engine,
 };
 

@@ -7,7 +7,10 @@ use futures_util::{StreamExt, stream};
 use crate::{
     access::shell::{ShellError, ShellIo, ShellOutcome, ShellOutput, ShellStarter},
     action::plan::{ApprovedProbes, ApprovedShell, ProbeId},
-    cluster::{NodeId, PortRun, ProbeOutput, ProbeRun},
+    cluster::{
+        NodeId,
+        overlay::{PortRun, ProbeOutput, ProbeRun},
+    },
     engine::TerminalSize,
     text::format_duration,
 };

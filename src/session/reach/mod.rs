@@ -13,7 +13,10 @@ use crate::{
         shell::ShellStarter,
     },
     action::plan::{TaskProbe, task::find_task},
-    cluster::{Node, ProbeOutput, Service, SocketCheck, Store, Task, Timestamp, is_failure},
+    cluster::{
+        Node, Service, Store, Task, Timestamp, overlay::ProbeOutput, sites::is_failure,
+        wiring::SocketCheck,
+    },
     connect::Connector,
     engine::LogRequest,
     triage::checks::reach::{

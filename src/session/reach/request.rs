@@ -31,7 +31,11 @@ use tokio_rustls::TlsConnector;
 use super::Tracer;
 use crate::{
     action::plan::host_connection_command,
-    cluster::{ConnectResult, Node, Period, ProbeOutput, RequestResult, Timestamp},
+    cluster::{
+        Node, Period, Timestamp,
+        overlay::{ConnectResult, ProbeOutput},
+        sites::RequestResult,
+    },
     connect::{Connector, Endpoint, TlsFiles, Transport, Tunnel},
     logs::{Quote, mask_credentials},
     text::truncate_end,

@@ -19,8 +19,11 @@ use crate::{
     access::{NodeEngines, panics::catch_panic},
     background,
     cluster::{
-        MAX_SAMPLED_NODES, Sample, SampleBatch, SampleError, SamplePace, SampleSource,
-        SampleTarget, TaskId,
+        TaskId,
+        usage::{
+            MAX_SAMPLED_NODES, Sample, SampleBatch, SampleError, SamplePace, SampleSource,
+            SampleTarget,
+        },
     },
 };
 

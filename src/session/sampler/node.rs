@@ -8,7 +8,10 @@ use tokio::time::Instant;
 use super::{RoundError, RoundResult, SAMPLE_INTERVAL};
 use crate::{
     access::{NodeAccessError, NodeEngines},
-    cluster::{NodeId, SAMPLE_STALE_AFTER, SampleError, SampleTarget, TaskId},
+    cluster::{
+        NodeId, TaskId,
+        usage::{SAMPLE_STALE_AFTER, SampleError, SampleTarget},
+    },
     engine::{ContainerCounters, EngineError},
 };
 

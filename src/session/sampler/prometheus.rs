@@ -11,7 +11,10 @@ use ureq::{Agent, http::HeaderValue};
 
 use super::{RoundError, RoundResult, SAMPLE_INTERVAL};
 use crate::{
-    cluster::{Metric, Sample, SampleError, SampleTarget, TaskId},
+    cluster::{
+        TaskId,
+        usage::{Metric, Sample, SampleError, SampleTarget},
+    },
     https::{NoCertificates, basic_authorization, tls_config},
     text::truncate_message,
 };

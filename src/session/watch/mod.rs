@@ -37,8 +37,8 @@ use tokio::sync::oneshot;
 use crate::{
     access::{clock::wall_clock, panics::WorkSet},
     cluster::{
-        CurrentSpec, Delta, ListId, ListScope, NetworkId, Node, NodeId, Service, ServiceId,
-        StatePart, Timestamp,
+        Delta, ListId, ListScope, NetworkId, Node, NodeId, Service, ServiceId, StatePart,
+        Timestamp, spec::CurrentSpec,
     },
     engine::{DecodedList, Engine, EngineError, Probe, ResponseCost, ServiceReader, TaskExit},
     session::{

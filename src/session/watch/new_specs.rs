@@ -2,7 +2,10 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use crate::cluster::{CurrentSpec, Service, ServiceId, detect_identical_deploy};
+use crate::cluster::{
+    Service, ServiceId,
+    spec::{CurrentSpec, detect_identical_deploy},
+};
 
 /// Collects the specs that have changed between service lists. An unchanged service costs only a
 /// version comparison, so this scales to thousands of services.

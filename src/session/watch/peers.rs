@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use super::{Finished, Payload, Watch, usage::RequestKind};
 use crate::{
-    cluster::{Delta, peer_networks},
+    cluster::{Delta, overlay::peer_networks},
     engine::ResponseCost,
 };
 

@@ -169,7 +169,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::cluster::{CurrentSpec, Timestamp};
+    use crate::cluster::{Timestamp, spec::CurrentSpec};
 
     #[test]
     fn unfinished_deploy_is_reported_with_its_progress() {

@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use super::EXTENSION;
 use crate::{
-    cluster::{SpecVersion, normalize_spec},
+    cluster::spec::{SpecVersion, normalize_spec},
     sort::SharedSort,
     state::format,
 };

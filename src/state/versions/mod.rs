@@ -28,7 +28,10 @@ use super::{
     ensure_private_dir,
     own_file::{open_private, read_bytes, replace},
 };
-use crate::cluster::{CurrentSpec, ServiceId, SpecVersion, StackDeploy, Timestamp, without_scale};
+use crate::cluster::{
+    ServiceId, StackDeploy, Timestamp,
+    spec::{CurrentSpec, SpecVersion, without_scale},
+};
 
 /// Maximum number of versions stored per service.
 const MAX_VERSIONS: usize = 30;

@@ -4,7 +4,10 @@
 use std::{collections::HashSet, time::Duration};
 
 use crate::{
-    cluster::{Fact, NetworkId, Observation, Service, ServiceId, Store, Timestamp},
+    cluster::{
+        NetworkId, Service, ServiceId, Store, Timestamp,
+        evidence::{Fact, Observation},
+    },
     triage::{
         cause::trace::symptom::Symptom,
         evidence::Scope,

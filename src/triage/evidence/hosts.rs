@@ -10,7 +10,10 @@ use std::{
 
 use super::{EvidenceKey, EvidenceRequest, Situation, investigation::Plan, needs::open_problems};
 use crate::{
-    cluster::{HostQuery, Login, NodeId, Since, Subject},
+    cluster::{
+        NodeId, Since, Subject,
+        hosts::{HostQuery, Login},
+    },
     sort::SharedSort,
     triage::{
         problem::RuleId,

@@ -13,7 +13,7 @@ use super::{
     request::{Limit, MAX_OUTAGE_AGE, Quota},
 };
 use crate::{
-    cluster::{Login, NodeId, Store, Timestamp},
+    cluster::{NodeId, Store, Timestamp, hosts::Login},
     triage::problem::Problem,
 };
 

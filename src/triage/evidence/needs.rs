@@ -14,8 +14,10 @@ use super::{
 };
 use crate::{
     cluster::{
-        Host, Login, NodeId, RecentErrors, Service, ServiceId, Since, Site, Store, Subject, Task,
-        TaskState, Timestamp,
+        NodeId, Service, ServiceId, Since, Store, Subject, Task, TaskState, Timestamp,
+        evidence::RecentErrors,
+        hosts::{Host, Login},
+        wiring::Site,
     },
     sort::SharedSort,
     triage::{

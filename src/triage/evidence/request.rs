@@ -5,8 +5,10 @@ use std::time::Duration;
 use super::{SiteQuery, Situation};
 use crate::{
     cluster::{
-        HostQuery, HostReading, Liveness, Login, NodeId, Outage, Period, ProxyFileQuery,
-        ProxyFiles, ServiceId, SocketQuery, Task, TaskId, Timestamp, is_failure,
+        NodeId, Period, ServiceId, Task, TaskId, Timestamp,
+        hosts::{HostQuery, HostReading, Liveness, Login, Outage},
+        sites::{ProxyFileQuery, is_failure},
+        wiring::{ProxyFiles, SocketQuery},
     },
     triage::facts::{errors::ErrorQuery, sites::AccessLogQuery},
 };

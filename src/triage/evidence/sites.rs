@@ -4,7 +4,11 @@ use std::collections::{HashMap, HashSet};
 
 use super::{EvidenceKey, EvidenceRequest, Situation, investigation::Plan, needs::open_problems};
 use crate::{
-    cluster::{Node, PublishMode, Response, ServiceId, Site, SiteCheck, Store, is_failure},
+    cluster::{
+        Node, PublishMode, ServiceId, Store,
+        sites::{Response, SiteCheck, is_failure},
+        wiring::Site,
+    },
     sort::SharedSort,
     triage::problem::Severity,
 };

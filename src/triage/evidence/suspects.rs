@@ -6,7 +6,7 @@ use super::{
     EvidenceKey, EvidenceRequest, Scope, Situation, investigation::Plan, needs::open_problems,
 };
 use crate::{
-    cluster::{Host, Period, Service, ServiceId, Since, Site, Task, Timestamp},
+    cluster::{Period, Service, ServiceId, Since, Task, Timestamp, hosts::Host, wiring::Site},
     sort::SharedSort,
     triage::{
         cause::trace::symptom::{Symptom, is_slow},

@@ -7,7 +7,10 @@ use std::{
 
 use super::{EvidenceKey, EvidenceRequest, Situation, investigation::Plan};
 use crate::{
-    cluster::{Probe, Service, Site, Store, Timestamp},
+    cluster::{
+        Service, Store, Timestamp,
+        wiring::{Probe, Site},
+    },
     sort::SharedSort,
     triage::facts::sites::AccessLogQuery,
 };

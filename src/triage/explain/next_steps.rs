@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::{
-    cluster::{Availability, Service, ServiceId, Store, Subject, differences},
+    cluster::{Availability, Service, ServiceId, Store, Subject, spec::differences},
     sort::SharedSort,
     triage::{
         facts::{observations::failing_replica, rollback::has_temporary_previous_spec},

@@ -4,7 +4,9 @@ use std::{collections::HashSet, sync::Arc};
 
 use crate::{
     cluster::{
-        Affected, Node, ServiceId, Store, TaskState, services_at_risk_on, simulate_eviction,
+        Node, ServiceId, Store, TaskState,
+        scheduling::{services_at_risk_on, simulate_eviction},
+        wiring::Affected,
     },
     sort::SharedSort,
     text::{name_list, pluralize},

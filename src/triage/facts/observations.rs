@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use crate::{
     cluster::{
-        Confinement, Fact, Observation, QuotedLine, Service, ServiceId, Store, Task, Timestamp,
+        Service, ServiceId, Store, Task, Timestamp,
+        evidence::{Confinement, Fact, Observation, QuotedLine},
     },
     sort::SharedSort,
 };

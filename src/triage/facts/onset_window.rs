@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use serde_json::{Value, json};
 
 use crate::{
-    cluster::{Mode, RunningError, Service, Since, Store, Timestamp, differences},
+    cluster::{Mode, Service, Since, Store, Timestamp, evidence::RunningError, spec::differences},
     logs::ErrorKind,
     sort::SharedSort,
     triage::{

@@ -8,7 +8,7 @@
 use crate::{
     cluster::{
         Availability, Node, NodeId, NodeState, PublishMode, Service, Task, TaskSpec, TaskState,
-        supports_platform, unmet_constraint,
+        scheduling::{supports_platform, unmet_constraint},
     },
     sort::SharedSort,
     triage::facts::{

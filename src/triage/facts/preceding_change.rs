@@ -7,7 +7,7 @@ use super::{context::nanos, rollback::offer_rollback};
 use crate::{
     cluster::{
         Disruption, DisruptionKind, EntryCategory, Mode, PastChange, Service, ServiceId, Store,
-        Subject, Task, Timestamp, unmet_constraint,
+        Subject, Task, Timestamp, scheduling::unmet_constraint,
     },
     triage::problem::{
         CauseEdge, Family, Fix, GRACE, Lead, Onset, PrecedingChange, Problem, Remedy, RuleId,

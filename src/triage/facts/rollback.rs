@@ -6,8 +6,8 @@ use std::time::Duration;
 use super::preceding_change::{append_explanation, is_after, last_change_kept_tasks};
 use crate::{
     cluster::{
-        Service, Store, Timestamp, UpdateStatus, task_predating_previous_spec,
-        without_temporary_changes,
+        Service, Store, Timestamp, UpdateStatus, scheduling::task_predating_previous_spec,
+        spec::without_temporary_changes,
     },
     triage::problem::{CauseEdge, Family, Onset, Problem, Remedy, RuleId, ServerFault},
 };

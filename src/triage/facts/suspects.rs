@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    cluster::{Connections, Service, SocketTable, Store, Timestamp},
+    cluster::{
+        Service, Store, Timestamp,
+        evidence::{Connections, SocketTable},
+    },
     logs::{ErrorKind, StatedError},
     sort::SharedSort,
     triage::facts::upstream::{neighbors, services_at},

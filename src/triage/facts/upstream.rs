@@ -5,7 +5,9 @@ use std::{collections::BTreeSet, net::IpAddr};
 use super::context::{Context, ServiceContext};
 use crate::{
     cluster::{
-        EVIDENCE_VALIDITY, Fault, FaultStage, HostReference, Origin, Service, Store, Topology,
+        Service, Store,
+        evidence::EVIDENCE_VALIDITY,
+        wiring::{Fault, FaultStage, HostReference, Origin, Topology},
     },
     logs::{ErrorKind, StatedError},
     triage::problem::{CauseEdge, ServerFault},

@@ -6,8 +6,12 @@ use serde_json::Value;
 use super::onset_window::OnsetWindow;
 use crate::{
     cluster::{
-        ContainerWiring, Fault, FaultKind, ListenFault, Repin, Request, Route, Service, Site,
-        Store, Topology, Wiring, spec::items,
+        Service, Store,
+        spec::items,
+        volumes::Repin,
+        wiring::{
+            ContainerWiring, Fault, FaultKind, ListenFault, Request, Route, Site, Topology, Wiring,
+        },
     },
     triage::{
         checks::reach::TargetUrl,

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::cluster::{ListenFault, NetworkId, NodeId, ServiceId, Subject};
+use crate::cluster::{NetworkId, NodeId, ServiceId, Subject, wiring::ListenFault};
 
 /// The object that causes a finding, and the reason that it does.
 #[derive(Clone, Debug, PartialEq, Eq)]

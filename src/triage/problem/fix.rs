@@ -4,8 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use crate::{
     cluster::{
-        Mount, NodeId, Repin, Service, ServiceId, Store, Subject,
+        Mount, NodeId, Service, ServiceId, Store, Subject,
         spec::{Quantity, Topic, Unit, describe_differences},
+        volumes::Repin,
     },
     text::{clean, format_duration, is_valid_host, shell_quote},
     triage::problem::Remedy,

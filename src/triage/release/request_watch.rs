@@ -13,7 +13,9 @@ use super::{
 };
 use crate::{
     cluster::{
-        RequestError, RouteSource, Service, ServiceId, Since, Site, SiteCheck, Store, Timestamp,
+        Service, ServiceId, Since, Store, Timestamp,
+        sites::{RequestError, SiteCheck},
+        wiring::{RouteSource, Site},
     },
     logs::{Quote, is_about_dropped_connection},
     text::pluralize,

@@ -3,7 +3,10 @@
 use std::{fmt, time::Duration};
 
 use crate::cluster::{
-    RequestError, Response, ServiceId, Site, SiteCheck, Slowdown, Timestamp, is_failure,
+    ServiceId, Timestamp,
+    evidence::Slowdown,
+    sites::{RequestError, Response, SiteCheck, is_failure},
+    wiring::Site,
 };
 
 /// The number of requests whose median is the site's response time.

@@ -11,8 +11,9 @@ use std::{
 use super::ReleaseWatch;
 use crate::{
     cluster::{
-        ListenFault, Service, ServiceId, SocketCheck, SocketQuery, Store, Task, TaskId, Timestamp,
-        exited_prematurely,
+        Service, ServiceId, Store, Task, TaskId, Timestamp,
+        history::exited_prematurely,
+        wiring::{ListenFault, SocketCheck, SocketQuery},
     },
     logs::Recurrence,
     text::pluralize,

@@ -1,7 +1,7 @@
 //! Best-practice recommendations for service specs.
 
 use crate::{
-    cluster::{Overlap, Service},
+    cluster::{Service, scheduling::Overlap},
     text::format_duration,
     triage::{
         facts::context::ServiceContext,

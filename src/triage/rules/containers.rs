@@ -4,8 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     cluster::{
-        Container, ContainerDetails, ContainerState, EVIDENCE_VALIDITY, Host, Membership, Mount,
-        Node, PublishMode, ServiceId, StandaloneProxy, Store, Subject, Task,
+        Container, ContainerState, Membership, Mount, Node, PublishMode, ServiceId, Store, Subject,
+        Task,
+        evidence::EVIDENCE_VALIDITY,
+        hosts::{ContainerDetails, Host},
+        wiring::StandaloneProxy,
     },
     text::{name_list, pluralize, shell_quote},
     triage::{

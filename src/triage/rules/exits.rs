@@ -7,7 +7,10 @@ use super::{
     stated_errors::with_crash_reason,
 };
 use crate::{
-    cluster::{Crash, OBSERVATION_PERIOD, Task, TaskHealthCheck},
+    cluster::{
+        Task, TaskHealthCheck,
+        history::{Crash, OBSERVATION_PERIOD},
+    },
     text::{format_bytes, format_duration, pluralize},
     triage::{
         facts::{

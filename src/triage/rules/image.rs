@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    cluster::{Platform, PullFailure, Task, supports_platform},
+    cluster::{Platform, PullFailure, Task, scheduling::supports_platform},
     text::{pluralize, truncate_end},
     triage::{
         facts::{context::ServiceContext, error_class::ErrorClass},

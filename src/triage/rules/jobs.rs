@@ -1,7 +1,7 @@
 //! Rules for failed jobs and exhausted restart policies.
 
 use crate::{
-    cluster::{Availability, IdleState, Mode, RestartCondition, Task, TaskState},
+    cluster::{Availability, Mode, RestartCondition, Task, TaskState, history::IdleState},
     text::pluralize,
     triage::{
         facts::{

@@ -4,7 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    cluster::{ReachedLimit, Service, VITALS_VALIDITY},
+    cluster::{
+        Service,
+        evidence::{ReachedLimit, VITALS_VALIDITY},
+    },
     text::name_list,
     triage::{
         facts::context::ServiceContext,

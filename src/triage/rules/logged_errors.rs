@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::stated_errors::with_stated_error;
 use crate::{
-    cluster::{EVIDENCE_VALIDITY, Observation, RunningError},
+    cluster::evidence::{EVIDENCE_VALIDITY, Observation, RunningError},
     logs::ErrorKind,
     triage::{
         facts::{

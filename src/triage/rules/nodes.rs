@@ -4,8 +4,8 @@ use std::{cmp::Reverse, time::Duration};
 
 use crate::{
     cluster::{
-        Availability, HostReading, Liveness, Node, NodeId, NodeState, OutageCause, OutageVerdict,
-        Role, Store, Task, TaskState, Timestamp,
+        Availability, Node, NodeId, NodeState, Role, Store, Task, TaskState, Timestamp,
+        hosts::{HostReading, Liveness, OutageCause, OutageVerdict},
     },
     sort::SharedSort,
     text::{format_duration, pluralize},

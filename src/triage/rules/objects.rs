@@ -7,8 +7,8 @@ use std::{
 
 use crate::{
     cluster::{
-        AddressUsage, Network, NetworkId, PublishMode, Service, ServiceDrift, Stack, StaleCopy,
-        StatePart, Subject, Timestamp,
+        AddressUsage, Network, NetworkId, PublishMode, Service, ServiceDrift, Stack, StatePart,
+        Subject, Timestamp, volumes::StaleCopy,
     },
     sort::SharedSort,
     text::{name_list, pluralize},

@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use crate::{
     cluster::{
-        Availability, Node, NodeState, Resource, blocked_replacement, constraint_key_and_value,
-        format_resource, supports_platform, unmet_constraint,
+        Availability, Node, NodeState, Resource, format_resource,
+        scheduling::{
+            blocked_replacement, constraint_key_and_value, supports_platform, unmet_constraint,
+        },
     },
     sort::SharedSort,
     text::{name_list, pluralize},

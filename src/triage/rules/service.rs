@@ -4,7 +4,8 @@ use std::{collections::HashSet, time::Duration};
 
 use crate::{
     cluster::{
-        Mode, Node, NodeId, NodeState, RestartCondition, Task, TaskState, Timestamp, is_eligible,
+        Mode, Node, NodeId, NodeState, RestartCondition, Task, TaskState, Timestamp,
+        scheduling::is_eligible,
     },
     sort::SharedSort,
     text::{name_list, pluralize},

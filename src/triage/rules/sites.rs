@@ -9,8 +9,10 @@ use std::{
 
 use crate::{
     cluster::{
-        EVIDENCE_VALIDITY, FailingRequests, LostRoute, PROBE_LABEL, Probe, Service, ServiceId,
-        Site, SiteCheck, SiteOutage, SiteState, Store, Subject,
+        Service, ServiceId, Store, Subject,
+        evidence::{EVIDENCE_VALIDITY, FailingRequests},
+        sites::{LostRoute, SiteCheck, SiteOutage, SiteState},
+        wiring::{PROBE_LABEL, Probe, Site},
     },
     logs::StatedError,
     sort::SharedSort,

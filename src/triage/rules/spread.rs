@@ -5,9 +5,9 @@ use std::collections::HashMap;
 use super::placement::unmet_constraints;
 use crate::{
     cluster::{
-        Availability, Mode, Node, NodeId, NodeState, PullFailure, Repin, RestartCondition,
-        STRAY_WARNING_PERIOD, Stray, TaskState, is_eligible, may_run, older_idle_copy,
-        unmet_constraint, worst_node_loss,
+        Availability, Mode, Node, NodeId, NodeState, PullFailure, RestartCondition, TaskState,
+        scheduling::{is_eligible, may_run, unmet_constraint, worst_node_loss},
+        volumes::{Repin, STRAY_WARNING_PERIOD, Stray, older_idle_copy},
     },
     sort::SharedSort,
     text::{format_duration, name_list, pluralize},

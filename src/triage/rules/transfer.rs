@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use crate::{
-    cluster::{Service, SplitVolume, Store, Subject, Timestamp, split_volumes},
+    cluster::{
+        Service, Store, Subject, Timestamp,
+        volumes::{SplitVolume, split_volumes},
+    },
     sort::SharedSort,
     text::name_list,
     triage::{

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use crate::{
     cluster::{
-        FailureAction, StartFirstConflict, Task, TaskId, TaskState, Timestamp, UpdateState,
-        UpdateStatus, running_since, stalled_update, unmet_constraint,
+        FailureAction, Task, TaskId, TaskState, Timestamp, UpdateState, UpdateStatus,
+        history::running_since,
+        scheduling::{StartFirstConflict, stalled_update, unmet_constraint},
     },
     text::{format_duration, pluralize},
     triage::{

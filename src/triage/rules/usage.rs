@@ -4,7 +4,11 @@
 use std::time::Duration;
 
 use crate::{
-    cluster::{HostUsage, Metric, Node, ReachedLimit, Task, TaskUsage, VITALS_VALIDITY},
+    cluster::{
+        Node, Task,
+        evidence::{ReachedLimit, VITALS_VALIDITY},
+        usage::{HostUsage, Metric, TaskUsage},
+    },
     text::{format_bytes, format_cpus, format_duration},
     triage::{
         facts::context::{Context, ServiceContext},

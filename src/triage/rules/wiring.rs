@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use super::exits::exit_code;
 use crate::{
     cluster::{
-        EVIDENCE_VALIDITY, Effect, Entrance, Fault, FaultKind, FaultStage, ListenFault, Route,
         Service, ServiceId, Subject,
+        evidence::EVIDENCE_VALIDITY,
+        wiring::{Effect, Entrance, Fault, FaultKind, FaultStage, ListenFault, Route},
     },
     text::name_list,
     triage::{

@@ -21,7 +21,7 @@ use self::{
     tracked_problem::TrackedProblem,
 };
 use crate::{
-    cluster::{DirtySet, EVIDENCE_VALIDITY, ProblemOnset, Store, Subject, Timestamp},
+    cluster::{DirtySet, ProblemOnset, Store, Subject, Timestamp, evidence::EVIDENCE_VALIDITY},
     sort::SharedSort,
     triage::{
         cause::{

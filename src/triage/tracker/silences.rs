@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use crate::{
     cluster::{
-        DataKind, Node, NodeId, Silence, SilenceScope, Store, Subject, Timestamp, is_eligible,
-        unmet_constraint,
+        DataKind, Node, NodeId, Silence, SilenceScope, Store, Subject, Timestamp,
+        scheduling::{is_eligible, unmet_constraint},
     },
     triage::problem::{Problem, RuleId, Severity},
 };

@@ -11,7 +11,7 @@ use crate::{
         follow::{ActionTracker, Phase},
         plan::{NodeChange, Target},
     },
-    cluster::{Availability, EntryLevel, NodeId, ServiceId, SpecVersion, Subject, Timestamp},
+    cluster::{Availability, EntryLevel, NodeId, ServiceId, Subject, Timestamp, spec::SpecVersion},
     config::Slot,
     grant::ClusterNo,
     session::{Command, DeployedFiles, Driver, Token},

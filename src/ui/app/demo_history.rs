@@ -2,7 +2,8 @@
 //! reports current usage, so the simulated Swarm can't serve a history.
 
 use crate::cluster::{
-    Delta, Metric, Sample, SampleBatch, Store, Timestamp, USAGE_HISTORY_LEN, USAGE_HISTORY_STEP,
+    Delta, Store, Timestamp,
+    usage::{Metric, Sample, SampleBatch, USAGE_HISTORY_LEN, USAGE_HISTORY_STEP},
 };
 
 /// Records samples from before `now` for the tasks that have their first CPU rate in `batch`. The

@@ -6,7 +6,10 @@ use std::{
 };
 
 use crate::{
-    cluster::{EVIDENCE_VALIDITY, Service, ServiceId, Subject, Timestamp, endpoint_fingerprint},
+    cluster::{
+        Service, ServiceId, Subject, Timestamp, evidence::EVIDENCE_VALIDITY,
+        spec::endpoint_fingerprint,
+    },
     triage::{Family, Problem, RuleId, evidence::Scope},
     ui::app::cluster::Cluster,
 };

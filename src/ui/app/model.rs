@@ -10,7 +10,7 @@ use crate::{
     access::{NodeAccess, NodeAccessStatus},
     cluster::{
         Consequence, DataKind, Node, NodeId, Service, ServiceId, Store, Subject, Timestamp,
-        consequences, majority_versions,
+        consequences, hosts::majority_versions,
     },
     text::format_age,
     triage::{Problem, Severity},

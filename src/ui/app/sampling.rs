@@ -7,8 +7,8 @@ use std::{collections::HashSet, time::Duration};
 
 use crate::{
     cluster::{
-        MAX_SAMPLED_NODES, MAX_SAMPLED_TASKS, NodeId, SamplePace, SampleSource, SampleTarget,
-        Store, Subject, Timestamp,
+        NodeId, Store, Subject, Timestamp,
+        usage::{MAX_SAMPLED_NODES, MAX_SAMPLED_TASKS, SamplePace, SampleSource, SampleTarget},
     },
     config::Slot,
     session::Command,

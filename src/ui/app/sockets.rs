@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use crate::{
     action::follow::{ActionTracker, Phase},
-    cluster::{Delta, Reading, ServiceId, SocketCheck},
+    cluster::{Delta, ServiceId, evidence::Reading, wiring::SocketCheck},
     session::Command,
     ui::app::cluster::Cluster,
 };

@@ -5,8 +5,8 @@ use std::{collections::HashMap, time::Duration};
 use crate::{
     action::plan::cleanup::{KeepRules, MissingSpecs, PruneOptions, RetainedImages, SwarmImage},
     cluster::{
-        DataKind, DiskUsage, NodeDiskUsage, NodeId, NodeListings, Store, StoredImage, StoredVolume,
-        Timestamp,
+        DataKind, NodeId, Store, Timestamp,
+        hosts::{DiskUsage, NodeDiskUsage, NodeListings, StoredImage, StoredVolume},
     },
     text::pluralize,
 };

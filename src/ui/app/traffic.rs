@@ -3,7 +3,7 @@
 use std::{collections::HashMap, hash::Hash, time::Duration};
 
 use crate::{
-    cluster::{DataKind, ServiceId, Site, Store, Timestamp},
+    cluster::{DataKind, ServiceId, Store, Timestamp, wiring::Site},
     triage::facts::sites::{FIGURES_PERIOD, SiteTraffic},
 };
 

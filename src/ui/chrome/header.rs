@@ -9,7 +9,7 @@ use ratatui::{
 };
 
 use crate::{
-    cluster::{HostReading, StatePart, describe_clock_skew},
+    cluster::{StatePart, describe_clock_skew, hosts::HostReading},
     config::Slot,
     session::{Reachability, Transport},
     text::pluralize,

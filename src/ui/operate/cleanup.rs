@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     action::plan::cleanup::{ApprovedCleanup, CleanupPlan, CleanupProgress, PruneOptions},
-    cluster::{DiskScope, NodeId, Subject},
+    cluster::{NodeId, Subject, hosts::DiskScope},
     session::{Command, StorageEvent, StorageRequest, Token},
     sort::SharedSort,
     text::pluralize,

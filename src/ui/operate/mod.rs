@@ -57,7 +57,7 @@ use crate::{
             Targets, format_labels, maintenance::Direction,
         },
     },
-    cluster::{Availability, DataKind, Delta, NodeFacts, ServiceId, Subject},
+    cluster::{Availability, DataKind, Delta, ServiceId, Subject, hosts::NodeFacts},
     session::{Command, StorageRequest, Token},
     ui::{
         app::cluster::Cluster,

@@ -7,7 +7,7 @@ use crate::{
         plan::{ImageFacts, ImageQuery, Plan, ResolvedImage, TagCheck},
         spec::registry_name,
     },
-    cluster::{TagError, TagList, image_parts, is_image_id},
+    cluster::{TagError, TagList, hosts::is_image_id, image_parts},
     session::{Command, Token},
     text::pluralize,
     ui::popup::{ImageUpdates, Popup, prompts::tag_choices::TagChoices},

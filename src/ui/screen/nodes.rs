@@ -5,7 +5,9 @@ use std::borrow::Cow;
 use ratatui::{Frame, layout::Rect, text::Line};
 
 use crate::{
-    cluster::{Availability, DataKind, Machine, Node, NodeId, NodeState, StatePart, Subject},
+    cluster::{
+        Availability, DataKind, Node, NodeId, NodeState, StatePart, Subject, hosts::Machine,
+    },
     config::Slot,
     text::bar,
     ui::{

@@ -9,7 +9,10 @@ use ratatui::{
 };
 
 use crate::{
-    cluster::{DataKind, RouteState, ServiceId, StatePart, Store, Subject, USAGE_HISTORY_LEN},
+    cluster::{
+        DataKind, ServiceId, StatePart, Store, Subject, usage::USAGE_HISTORY_LEN,
+        wiring::RouteState,
+    },
     config::Slot,
     triage::facts::{
         periods::RECENT_PERIOD,

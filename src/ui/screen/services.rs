@@ -6,8 +6,9 @@ use ratatui::{Frame, layout::Rect, text::Line};
 
 use crate::{
     cluster::{
-        DataKind, Mode, NodeLossImpact, Port, PublishMode, Service, ServiceId, ServiceProgress,
-        StatePart, Subject, Timestamp, UpdateState, worst_node_loss,
+        DataKind, Mode, Port, PublishMode, Service, ServiceId, ServiceProgress, StatePart, Subject,
+        Timestamp, UpdateState,
+        scheduling::{NodeLossImpact, worst_node_loss},
     },
     config::Slot,
     triage::{Severity, facts::sites::Figures},

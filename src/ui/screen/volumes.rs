@@ -8,7 +8,9 @@ use std::{
 };
 
 use crate::{
-    cluster::{DataKind, StaleCopy, StatePart, Store, StoredVolume, Subject, Volume},
+    cluster::{
+        DataKind, StatePart, Store, Subject, Volume, hosts::StoredVolume, volumes::StaleCopy,
+    },
     config::Slot,
     sort::SharedSort,
     text::name_list,

@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 use skep::{
     action::plan::{self, SpecHistorySource},
     cluster::{
-        Drift, ROLLBACK_ACTION, ServiceId, SpecVersion, StackDeploy, Timestamp, UnfinishedDeploy,
-        UpdateState,
+        Drift, ServiceId, StackDeploy, Timestamp, UnfinishedDeploy, UpdateState,
+        spec::{ROLLBACK_ACTION, SpecVersion},
     },
 };
 

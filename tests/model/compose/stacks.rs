@@ -13,7 +13,9 @@ use skep::{
         spec::StackObject,
     },
     cluster::{
-        Delta, NodeContents, NodeFacts, NodeId, PublishMode, StoredImage, template_fingerprint,
+        Delta, NodeId, PublishMode,
+        hosts::{NodeContents, NodeFacts, StoredImage},
+        spec::template_fingerprint,
     },
     commands::{plan_text, stack_plan_json, write_grant},
     grant::ClusterNo,

@@ -7,9 +7,11 @@ use serde_json::{Value, json};
 use skep::{
     action::plan::{Document, ServiceHistory},
     cluster::{
-        ContainerExit, Delta, Entry, EntryCategory, EntryLevel, Leaderless, ManagerReport, Reading,
-        SpecVersion, Store, Subject, TaskState, UpdateState, consequences, failures_after,
-        spec::{HandoverSettings, with_handover},
+        ContainerExit, Delta, Entry, EntryCategory, EntryLevel, Leaderless, ManagerReport, Store,
+        Subject, TaskState, UpdateState, consequences,
+        evidence::Reading,
+        failures_after,
+        spec::{HandoverSettings, SpecVersion, with_handover},
     },
     triage::{Problem, Remedy, RuleId, Thresholds, problems},
 };

@@ -173,7 +173,7 @@ pub fn shop_with(dependents: &[&str]) -> Cluster {
         let service = c.last();
         (service.spec, service.previous) = (spec_with_replicas(1), Some(spec_with_replicas(2)));
         Arc::make_mut(&mut service.wiring).references =
-            skep::cluster::find_config_references("database shop_db:5432;");
+            skep::cluster::wiring::find_config_references("database shop_db:5432;");
     }
     c
 }

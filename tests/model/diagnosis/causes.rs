@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use skep::{
     cluster::{
-        Availability, ContainerExit, Delta, Mode, Node, Platform, Port, PublishMode, Reading,
-        Resources, Service, Task, TaskId, TaskState, UpdateState,
+        Availability, ContainerExit, Delta, Mode, Node, Platform, Port, PublishMode, Resources,
+        Service, Task, TaskId, TaskState, UpdateState, evidence::Reading,
     },
     engine::{TaskReader, decode_nodes, decode_service},
     triage::{Problem, RuleId, Severity, Thresholds, problems},

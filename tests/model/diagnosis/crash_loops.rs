@@ -1,7 +1,10 @@
 //! Tests that triage, progress tracking and plans agree on whether a service is crash-looping.
 
 use skep::{
-    cluster::{ClusterInfo, Delta, Store, TaskState, confirmed_crash_loop, current_spec_failure},
+    cluster::{
+        ClusterInfo, Delta, Store, TaskState,
+        history::{confirmed_crash_loop, current_spec_failure},
+    },
     triage::{Thresholds, problems},
 };
 

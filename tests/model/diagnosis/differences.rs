@@ -1,7 +1,10 @@
 //! Tests what `why` lists for a period, and what it leaves out.
 
 use skep::{
-    cluster::{Confinement, Delta, Fact, Reading, Vitals},
+    cluster::{
+        Delta,
+        evidence::{Confinement, Fact, Reading, Vitals},
+    },
     triage::{
         Remedy,
         explain::why::{Explanation, Target},

@@ -5,9 +5,9 @@ use std::{sync::Arc, time::Duration};
 
 use skep::{
     cluster::{
-        Availability, Delta, HealthCheck, IdleState, ListId, ListScope, Mode, NodeState,
-        RestartCondition, RestartPolicy, Service, Store, TaskHealthCheck, TaskSpec, TaskState,
-        UpdateState, classify_idle_slots,
+        Availability, Delta, HealthCheck, ListId, ListScope, Mode, NodeState, RestartCondition,
+        RestartPolicy, Service, Store, TaskHealthCheck, TaskSpec, TaskState, UpdateState,
+        history::{IdleState, classify_idle_slots},
     },
     triage::{Problem, RuleId, Severity, Thresholds, problems},
 };

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use skep::{
     action::plan::UpdateFlags,
     cli::Cli,
-    cluster::{Repin, TaskState, UpdateState},
+    cluster::{TaskState, UpdateState, volumes::Repin},
     triage::{Caution, Fix, NextStep, Setting},
 };
 

@@ -6,8 +6,11 @@ use fastrand::Rng;
 use serde_json::{Value, json};
 use skep::{
     cluster::{
-        Attachment, Connections, Delta, Disk, LimitUsage, Mode, MountSpace, Reading, RecentErrors,
-        Service, SocketTable, Store, TaskState, UpdateState, Vitals,
+        Attachment, Delta, Mode, Service, Store, TaskState, UpdateState,
+        evidence::{
+            Connections, LimitUsage, MountSpace, Reading, RecentErrors, SocketTable, Vitals,
+        },
+        hosts::Disk,
     },
     triage::{
         Certainty, RULES, RuleId, Thresholds, facts::errors::ErrorQuery, next_steps, problems,

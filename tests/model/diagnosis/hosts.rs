@@ -4,7 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use skep::{
     access::{NodeAccess, NodeAccessStatus},
-    cluster::{Delta, Disk, Machine, NodeId, Store, TaskState, Timestamp, UpdateState},
+    cluster::{
+        Delta, NodeId, Store, TaskState, Timestamp, UpdateState,
+        hosts::{Disk, Machine},
+    },
     monitor::{HostPoller, MAX_CONCURRENT_POLLS},
     triage::{RuleId, Thresholds, problems},
 };

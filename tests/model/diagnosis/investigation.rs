@@ -4,7 +4,11 @@ use std::{collections::HashMap, time::Duration};
 
 use proptest::prelude::*;
 use skep::{
-    cluster::{Delta, HostReading, Login, Reading, Store, TaskState},
+    cluster::{
+        Delta, Store, TaskState,
+        evidence::Reading,
+        hosts::{HostReading, Login},
+    },
     triage::{
         RuleId, Thresholds,
         evidence::{Depth, EvidenceKey, EvidenceRequest, Investigation, Scope, Situation},

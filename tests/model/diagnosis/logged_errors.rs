@@ -1,7 +1,7 @@
 //! The errors in logs: their groups, which of them are new, and the verification of a release.
 
 use skep::{
-    cluster::{ServiceId, SocketCheck, Store, TaskState, Timestamp},
+    cluster::{ServiceId, Store, TaskState, Timestamp, wiring::SocketCheck},
     logs::{GroupKind, MAX_GROUPS},
     triage::{
         facts::errors::{

@@ -5,9 +5,11 @@ use std::sync::Arc;
 use serde_json::json;
 use skep::{
     cluster::{
-        Container, ContainerDetails, ContainerState, Delta, EngineEvent, HostContents, HostFacts,
-        HostReading, Login, Period, Proxy, Reachability, Reading, RouteState, Store, TaskState,
+        Container, ContainerState, Delta, EngineEvent, Period, Reachability, Store, TaskState,
         Timestamp,
+        evidence::Reading,
+        hosts::{ContainerDetails, HostContents, HostFacts, HostReading, Login},
+        wiring::{Proxy, RouteState},
     },
     engine::decode_containers,
     triage::{

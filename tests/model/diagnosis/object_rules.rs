@@ -4,7 +4,8 @@
 use skep::{
     cluster::{
         Attachment, Delta, Drift, Mode, Port, PublishMode, Reference, StatePart, Store, Subject,
-        TaskState, Timestamp, UpdateState, services_at_risk, services_at_risk_on, worst_node_loss,
+        TaskState, Timestamp, UpdateState,
+        scheduling::{services_at_risk, services_at_risk_on, worst_node_loss},
     },
     triage::{RuleId, Severity, Thresholds, Triage, blast_radius, problems},
 };
@@ -335,16 +336,19 @@ fn lack_of_redundancy_is_reported_per_service_and_per_node() {
         });
     }
     let store = c.store();
-    let names =
-        |all: Vec<(skep::cluster::ServiceId, skep::cluster::NodeLossImpact)>| -> Vec<String> {
-            let describe =
-                |(id, loss): (skep::cluster::ServiceId, skep::cluster::NodeLossImpact)| {
-                    let name = &store.service(&id).unwrap().name;
-                    let kind = if loss.is_total() { "last" } else { "half" };
-                    format!("{name} {kind} {}/{}", loss.remaining, loss.desired)
-                };
-            all.into_iter().map(describe).collect()
-        };
+    let names = |all: Vec<(
+        skep::cluster::ServiceId,
+        skep::cluster::scheduling::NodeLossImpact,
+    )>|
+     -> Vec<String> {
+        let describe =
+            |(id, loss): (skep::cluster::ServiceId, skep::cluster::scheduling::NodeLossImpact)| {
+                let name = &store.service(&id).unwrap().name;
+                let kind = if loss.is_total() { "last" } else { "half" };
+                format!("{name} {kind} {}/{}", loss.remaining, loss.desired)
+            };
+        all.into_iter().map(describe).collect()
+    };
     assert_eq!(names(services_at_risk(&store)), ["db last 0/1", "web half 1/4"]);
     assert_eq!(names(services_at_risk_on(&store, &m1)), ["db last 0/1", "web half 1/4"]);
     assert_eq!(

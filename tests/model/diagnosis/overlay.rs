@@ -5,8 +5,8 @@ use std::sync::Arc;
 use skep::{
     action::plan::{Confirmation, ProbeId, ProbePlan},
     cluster::{
-        Delta, NetworkView, NodeState, ProbeOutput, ProbeRun, ProbeTargets, ServiceEntry, Store,
-        Subject, TaskState, Timestamp,
+        Delta, NodeState, Store, Subject, TaskState, Timestamp,
+        overlay::{NetworkView, ProbeOutput, ProbeRun, ProbeTargets, ServiceEntry},
     },
     commands::shell_grant,
     grant::ClusterNo,
@@ -227,9 +227,9 @@ fn network_is_only_partly_tested_until_every_path_was_probed() {
     assert_eq!(verdict(&views, Some(&runs)), (NetworkStatus::Healthy, true));
 }
 
-fn container_on(host: &str, number: u8) -> skep::cluster::StandaloneContainer {
+fn container_on(host: &str, number: u8) -> skep::cluster::overlay::StandaloneContainer {
     let address = [10, 9, 0, number].into();
-    skep::cluster::StandaloneContainer { network: back(), node: node(host), address }
+    skep::cluster::overlay::StandaloneContainer { network: back(), node: node(host), address }
 }
 
 #[test]

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use skep::{
     cluster::{
-        Availability, Mode, Node, Port, PublishMode, TaskState, UpdateState, stalled_update,
+        Availability, Mode, Node, Port, PublishMode, TaskState, UpdateState,
+        scheduling::stalled_update,
     },
     triage::{Problem, Remedy, RuleId, Thresholds, problems},
 };

@@ -3,7 +3,10 @@
 use serde_json::{Value, json};
 use skep::{
     cluster::{
-        Delta, EarlierResponse, ProxyFiles, Reading, Response, SiteState, SocketCheck, Store,
+        Delta, Store,
+        evidence::Reading,
+        sites::{EarlierResponse, Response, SiteState},
+        wiring::{ProxyFiles, SocketCheck},
     },
     triage::{
         RuleId,

@@ -1,7 +1,10 @@
 //! Tests the diagnosis of published ports.
 
 use skep::{
-    cluster::{PortRun, PortTargets, ProbeOutput, PublishMode},
+    cluster::{
+        PublishMode,
+        overlay::{PortRun, PortTargets, ProbeOutput},
+    },
     triage::checks::network_check::{IssueKind, NetworkResult, PortState, Survey},
 };
 

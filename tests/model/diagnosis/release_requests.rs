@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use skep::{
-    cluster::{Delta, Reading, Response, Store},
+    cluster::{Delta, Store, evidence::Reading, sites::Response},
     triage::{
         SiteRequests,
         evidence::EvidenceRequest,

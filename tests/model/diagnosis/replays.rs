@@ -9,8 +9,10 @@ use regex::Regex;
 use serde_json::Value;
 use skep::{
     cluster::{
-        Delta, HostReading, ListId, ListScope, LogTail, Reading, RequestError, Response, Store,
-        TaskId, TaskOutput, Timestamp,
+        Delta, ListId, ListScope, Store, TaskId, Timestamp,
+        evidence::{LogTail, Reading, TaskOutput},
+        hosts::HostReading,
+        sites::{RequestError, Response},
     },
     engine::{
         EventReader, LogReader, ServiceReader, TaskReader, decode_configs, decode_networks,

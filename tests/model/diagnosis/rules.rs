@@ -309,7 +309,7 @@ pub fn cases() -> Vec<(RuleId, Scenario, &'static str)> {
         (RuleId::ConfigGone, with(healthy_cluster(), |c| { c.last().configs = ["a", "b"].map(|n| Reference { id: n.into(), name: n.into() }).into(); c.absent.extend([(StatePart::Configs, "a"), (StatePart::Configs, "b")]); }).into(), "web refers to configs a, b, which do not exist"),
         (RuleId::NetworkGone, with(healthy_cluster(), |c| c.absent.push((StatePart::Networks, "id-of-back"))).into(), "web refers to network id-of-back, which does not exist"),
         (RuleId::DrainUnfinished, with(healthy_cluster(), |c| { c.nodes[3].labels = vec![("skep.drain".into(), "active".into())]; c.nodes[3].updated = Some(ago(400)); }).into(), "the graceful drain of n4 is unfinished"),
-        (RuleId::StaleVolume, crate::operations::transfers::with_record(crate::operations::transfers::swarm(), "n1", skep::cluster::Staleness::Superseded).into(), "db is running on stale data"),
+        (RuleId::StaleVolume, crate::operations::transfers::with_record(crate::operations::transfers::swarm(), "n1", skep::cluster::volumes::Staleness::Superseded).into(), "db is running on stale data"),
         (RuleId::VolumeSplit, crate::operations::transfers::split().into(), "use separate copies of the local volume data"),
         (RuleId::TransferUnfinished, crate::operations::transfers::interrupted().into(), "db is still stopped for a move to n2"),
         (RuleId::MoveUnfinished, with(healthy_cluster(), |c| { c.last().labels = vec![("skep.move".into(), "{}".into())]; c.last().updated = Some(ago(400)); }).into(), "web has a temporary spec"),

@@ -4,7 +4,12 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use skep::{
-    cluster::{Delta, LogGap, OwnRequest, ProxyFiles, Reading, Response, Store},
+    cluster::{
+        Delta, Store,
+        evidence::Reading,
+        sites::{LogGap, OwnRequest, Response},
+        wiring::ProxyFiles,
+    },
     logs::Fingerprint,
     triage::{
         RuleId, Thresholds,

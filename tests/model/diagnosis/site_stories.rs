@@ -5,7 +5,11 @@ use std::{ops::Range, time::Duration};
 
 use fastrand::Rng;
 use skep::{
-    cluster::{Delta, Reading, Response, SITE_ENTRY, SiteState, Store, Timestamp},
+    cluster::{
+        Delta, Store, Timestamp,
+        evidence::Reading,
+        sites::{Response, SITE_ENTRY, SiteState},
+    },
     logs::{ErrorGrouper, LineKind, RawLine},
     session::{Command, Event},
     triage::{

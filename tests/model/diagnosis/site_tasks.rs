@@ -1,7 +1,11 @@
 //! The response of a site counts only while the tasks behind it run.
 
 use skep::{
-    cluster::{Delta, Reading, Response, SiteState, TaskState},
+    cluster::{
+        Delta, TaskState,
+        evidence::Reading,
+        sites::{Response, SiteState},
+    },
     session::{Command, Event},
     triage::{evidence::EvidenceRequest, facts::sites::site_state},
     ui::Effect,

@@ -3,7 +3,11 @@
 use std::time::Duration;
 
 use skep::{
-    cluster::{Delta, Reading, RequestError, Response, SITE_ENTRY, SiteState, Store, Timestamp},
+    cluster::{
+        Delta, Store, Timestamp,
+        evidence::Reading,
+        sites::{RequestError, Response, SITE_ENTRY, SiteState},
+    },
     triage::{
         RuleId, Severity, Thresholds, Triage,
         checks::reach::{ReachReport, Verdict},

@@ -5,8 +5,10 @@ use std::collections::HashMap;
 use serde_json::{Value, json};
 use skep::{
     cluster::{
-        Delta, Reading, RequestError, RequestResult, Response, RouteState, SiteState, Store,
-        TaskState, Timestamp, UpdateState,
+        Delta, Store, TaskState, Timestamp, UpdateState,
+        evidence::Reading,
+        sites::{RequestError, RequestResult, Response, SiteState},
+        wiring::RouteState,
     },
     logs::mask_credentials,
     triage::{

@@ -5,9 +5,11 @@ use std::{collections::HashMap, net::IpAddr, time::Duration};
 use serde_json::{Value, json};
 use skep::{
     cluster::{
-        Attachment, Connections, Delta, Disk, EngineEvent, LimitUsage, Mode, MountSpace, Reading,
-        Reference, RequestError, RequestResult, Response, SocketTable, Store, TaskState, Timestamp,
-        Vitals, find_config_references,
+        Attachment, Delta, EngineEvent, Mode, Reference, Store, TaskState, Timestamp,
+        evidence::{Connections, LimitUsage, MountSpace, Reading, SocketTable, Vitals},
+        hosts::Disk,
+        sites::{RequestError, RequestResult, Response},
+        wiring::find_config_references,
     },
     triage::{
         Certainty, Context, Fix, Remedy, RuleId, Setting, Severity, Thresholds, TraceEnd, Triage,
@@ -185,7 +187,7 @@ impl Shop {
                 }
                 EvidenceRequest::Host(query) => Reading::Host(
                     query.node.id.clone(),
-                    skep::cluster::HostReading::Contents(Default::default()).into(),
+                    skep::cluster::hosts::HostReading::Contents(Default::default()).into(),
                 ),
                 EvidenceRequest::Resources(node, _) => {
                     let kills =

@@ -5,9 +5,13 @@ use serde_json::{Value, json};
 use skep::{
     action::plan::{Change, Document, Plan, Severity},
     cluster::{
-        Delta,
-        Effect::{Degraded, Down, Uncertain},
-        NodeFacts, Reading, RouteState, SocketCheck, Store,
+        Delta, Store,
+        evidence::Reading,
+        hosts::NodeFacts,
+        wiring::{
+            Effect::{Degraded, Down, Uncertain},
+            RouteState, SocketCheck,
+        },
     },
     grant::ClusterNo,
     triage::{

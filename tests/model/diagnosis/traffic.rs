@@ -1,7 +1,10 @@
 //! Tests what the access logs of a service prove.
 
 use skep::{
-    cluster::{Delta, FailingRequests, Reading, Store, Timestamp},
+    cluster::{
+        Delta, Store, Timestamp,
+        evidence::{FailingRequests, Reading},
+    },
     triage::{
         RuleId, Severity, Thresholds,
         evidence::{Depth, EvidenceRequest, Investigation, Scope, Situation},

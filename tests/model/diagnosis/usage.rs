@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use skep::{
     cluster::{
-        Delta, Disk, Machine, Measurement, Metric, NodeState, Sample, SampleBatch, SampleSource,
-        Store, Subject, Task, Timestamp, USAGE_HISTORY_LEN,
+        Delta, NodeState, Store, Subject, Task, Timestamp,
+        hosts::{Disk, Machine},
+        usage::{Measurement, Metric, Sample, SampleBatch, SampleSource, USAGE_HISTORY_LEN},
     },
     triage::{RuleId, Thresholds, Triage, problems},
 };

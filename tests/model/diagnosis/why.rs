@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 use serde_json::json;
 use skep::{
     cluster::{
-        Availability, Delta, HostReading, Mode, Reading, SocketCheck, Store, TaskState, Timestamp,
-        UpdateState,
+        Availability, Delta, Mode, Store, TaskState, Timestamp, UpdateState, evidence::Reading,
+        hosts::HostReading, wiring::SocketCheck,
     },
     commands::{ClusterSnapshot, check},
     logs::ErrorKind,

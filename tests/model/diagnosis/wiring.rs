@@ -13,8 +13,10 @@ use skep::{
         spec::StackObject,
     },
     cluster::{
-        Affected, ConnectResult, Delta, Effect, NodeId, ProbeOutput, Reading, RestartCondition,
-        RouteState, SocketCheck, Store, TaskState,
+        Delta, NodeId, RestartCondition, Store, TaskState,
+        evidence::Reading,
+        overlay::{ConnectResult, ProbeOutput},
+        wiring::{Affected, Effect, RouteState, SocketCheck},
     },
     engine::decode_service,
     grant::ClusterNo,

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use skep::{
-    cluster::{Availability, HostReference, Origin, TaskState, UpdateState},
+    cluster::{
+        Availability, TaskState, UpdateState,
+        wiring::{HostReference, Origin},
+    },
     triage::Severity,
 };
 

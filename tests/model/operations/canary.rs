@@ -8,7 +8,7 @@ use skep::{
         follow::{ActionTracker, NextStep, Phase},
         plan::{Change, Document, Plan, Risk, ScaleTo},
     },
-    cluster::{FailureAction, TaskState, UpdateConfig, UpdateState, template_fingerprint},
+    cluster::{FailureAction, TaskState, UpdateConfig, UpdateState, spec::template_fingerprint},
     grant::ClusterNo,
 };
 

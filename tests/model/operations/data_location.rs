@@ -15,8 +15,10 @@ use skep::{
         transfer::{ArchiveInfo, Backup, BackupMode, Transfer, TransferRequest},
     },
     cluster::{
-        Availability, DataLocation, Delta, Lineage, Mode, NodeFacts, NodeId, NodeState, NodeSurvey,
-        Store, Task, TaskState, VolumeCopy, VolumeUse, locate_data, may_run,
+        Availability, Delta, Mode, NodeId, NodeState, Store, Task, TaskState,
+        hosts::NodeFacts,
+        scheduling::may_run,
+        volumes::{DataLocation, Lineage, NodeSurvey, VolumeCopy, VolumeUse, locate_data},
     },
     grant::ClusterNo,
 };

@@ -7,7 +7,7 @@ use skep::{
         follow::{ActionTracker, Phase},
         plan::{Change, Document, Plan, ReadBack, ScaleTo},
     },
-    cluster::{NodeState, TaskState, UpdateState, template_fingerprint},
+    cluster::{NodeState, TaskState, UpdateState, spec::template_fingerprint},
     grant::ClusterNo,
 };
 

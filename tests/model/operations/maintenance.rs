@@ -16,11 +16,12 @@ use skep::{
         },
     },
     cluster::{
-        Availability, Mode, Mount, NoRestart, NodeId, NodeState, PublishMode, Reachability,
-        Reference, RestartCondition, SpecVersion, Store, Task, TaskState, Timestamp, UpdateState,
-        is_eligible,
-        spec::{HANDOVER_LABEL, HandoverSettings, with_handover},
-        unmet_constraint, without_temporary_changes,
+        Availability, Mode, Mount, NodeId, NodeState, PublishMode, Reachability, Reference,
+        RestartCondition, Store, Task, TaskState, Timestamp, UpdateState,
+        scheduling::{NoRestart, is_eligible, unmet_constraint},
+        spec::{
+            HANDOVER_LABEL, HandoverSettings, SpecVersion, with_handover, without_temporary_changes,
+        },
     },
     commands::{plan_text, write_grant},
     engine::decode_configs,

@@ -13,8 +13,9 @@ use skep::{
         spec::StackObject,
     },
     cluster::{
-        CurrentSpec, Mode, RestartCondition, TaskState, Timestamp, rotation::FAMILY_LABEL,
-        same_spec, without_temporary_changes,
+        Mode, RestartCondition, TaskState, Timestamp,
+        rotation::FAMILY_LABEL,
+        spec::{CurrentSpec, same_spec, without_temporary_changes},
     },
     grant::ClusterNo,
     state::SpecHistory,

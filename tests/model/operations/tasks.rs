@@ -9,7 +9,8 @@ use skep::{
         task::{CopyDirection, TaskOperation, TaskPlan, TaskRefusal, TaskRequest, TaskWarning},
     },
     cluster::{
-        Availability, Mode, Mount, NoRestart, ONE_OFF_LABEL, RestartCondition, TaskState,
+        Availability, Mode, Mount, ONE_OFF_LABEL, RestartCondition, TaskState,
+        scheduling::NoRestart,
         spec::{STOPPED_LABEL, STOPPED_NODE_LABEL},
     },
     grant::ClusterNo,

@@ -14,9 +14,12 @@ use skep::{
         },
     },
     cluster::{
-        Availability, ContainerStorage, CopyState, Delta, EngineSetup, ImageBuild, Lineage, ListId,
-        ListScope, Mode, NodeContents, NodeFacts, NodeId, NodeSurvey, Repin, StaleCopy, Staleness,
-        Storage, Store, StoredVolume, Stray, TaskState, VolumeCopy, VolumeUser,
+        Availability, Delta, ListId, ListScope, Mode, NodeId, Store, TaskState,
+        hosts::{ContainerStorage, NodeContents, NodeFacts, StoredVolume},
+        volumes::{
+            CopyState, EngineSetup, ImageBuild, Lineage, NodeSurvey, Repin, StaleCopy, Staleness,
+            Storage, Stray, VolumeCopy, VolumeUser,
+        },
     },
     grant::ClusterNo,
     triage::{
@@ -630,7 +633,7 @@ fn rule_reports_a_shared_local_volume_only_if_its_services_can_be_apart() {
 #[test]
 fn each_copy_lists_only_the_services_that_use_it() {
     let store = store_with(&split(), [in_use(), idle()]);
-    let usage = skep::cluster::VolumeUse::new("data", &store);
+    let usage = skep::cluster::volumes::VolumeUse::new("data", &store);
     for (host, service) in [("n1", "db"), ("n2", "other")] {
         let users: Vec<&str> = usage.users_on(&node(host)).iter().map(|s| &*s.name).collect();
         assert_eq!((users, usage.staleness(&node(host))), (vec![service], None));
@@ -645,7 +648,9 @@ fn advice_to_copy_an_image_knows_whether_the_service_is_pinned_to_a_digest() {
         let mut store = store_with(&swarm, [in_use(), survey(vec![])]);
         let mut facts = store.node_facts().clone();
         facts.nodes.insert(node("n2"), NodeContents::default());
-        facts.pulls.insert(image.into(), skep::cluster::Pull::Impossible("not found".into()));
+        facts
+            .pulls
+            .insert(image.into(), skep::cluster::hosts::Pull::Impossible("not found".into()));
         store.apply(Delta::NodeFacts(facts.into()), NOW);
         let Err(TransferRefusal::ImageMissing { has_digest, .. }) = plan(&store, move_to_n2())
         else {

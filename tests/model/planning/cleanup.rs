@@ -12,8 +12,12 @@ use skep::{
         },
     },
     cluster::{
-        Availability, CacheRecord, DiskUsage, LogOwner, LogUsage, NodeDiskUsage, NodeId,
-        NodeListings, Service, ServiceId, SpecVersion, StoredImage, StoredVolume, TaskState,
+        Availability, NodeId, Service, ServiceId, TaskState,
+        hosts::{
+            CacheRecord, DiskUsage, LogOwner, LogUsage, NodeDiskUsage, NodeListings, StoredImage,
+            StoredVolume,
+        },
+        spec::SpecVersion,
     },
     commands::cleanup_grant,
     grant::ClusterNo,

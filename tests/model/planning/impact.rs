@@ -18,8 +18,10 @@ use skep::{
         spec::StackObject,
     },
     cluster::{
-        Availability, ContainerStorage, Delta, Mode, Mount, NodeContents, NodeFacts, NodeId,
-        NodeSurvey, Pull, Store, StoredImage, TaskState, VolumeCopy, template_fingerprint,
+        Availability, Delta, Mode, Mount, NodeId, Store, TaskState,
+        hosts::{ContainerStorage, NodeContents, NodeFacts, Pull, StoredImage},
+        spec::template_fingerprint,
+        volumes::{NodeSurvey, VolumeCopy},
     },
     grant::ClusterNo,
 };

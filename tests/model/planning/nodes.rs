@@ -320,7 +320,7 @@ fn ip_constraints_match_addresses_and_subnets() {
     let mut c = cluster().node("w1");
     let mut meets = |address: &str, constraint: &str| {
         c.nodes[0].addr = address.into();
-        skep::cluster::unmet_constraint(&[constraint.into()], &c.nodes[0]).is_none()
+        skep::cluster::scheduling::unmet_constraint(&[constraint.into()], &c.nodes[0]).is_none()
     };
     for (constraint, is_met) in [
         ("node.ip==10.1.2.3", true),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use skep::{
     action::plan::{Risk, StackChange, StackPlan, StackWarning},
-    cluster::{Mode, Port, PublishMode, TaskState, template_fingerprint},
+    cluster::{Mode, Port, PublishMode, TaskState, spec::template_fingerprint},
     grant::ClusterNo,
 };
 

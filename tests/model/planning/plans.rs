@@ -10,7 +10,8 @@ use skep::{
         spec::ImageError,
     },
     cluster::{
-        CapacityLimit, Mode, NodeState, PublishMode, TaskState, UpdateState, template_fingerprint,
+        Mode, NodeState, PublishMode, TaskState, UpdateState, scheduling::CapacityLimit,
+        spec::template_fingerprint,
     },
     commands::write_grant,
     grant::ClusterNo,

@@ -9,8 +9,9 @@ use skep::{
         Severity, Warning,
     },
     cluster::{
-        Availability, Constraint, Mode, NoRestart, RestartCondition, RestartPolicy, TaskState,
-        template_fingerprint,
+        Availability, Mode, RestartCondition, RestartPolicy, TaskState,
+        scheduling::{Constraint, NoRestart},
+        spec::template_fingerprint,
     },
     grant::ClusterNo,
 };

@@ -8,7 +8,10 @@ use skep::{
         Change, CheckGap, Credentials, Document, ImageFacts, ImageQuery, ImageStatus, Plan,
         Refusal, ResolvedImage, Risk, TagCheck,
     },
-    cluster::{ImageInUse, Manifest, Platform, RegistryError, StoredImage, TaskState},
+    cluster::{
+        Manifest, Platform, RegistryError, TaskState,
+        hosts::{ImageInUse, StoredImage},
+    },
     grant::ClusterNo,
 };
 

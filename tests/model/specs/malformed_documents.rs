@@ -11,7 +11,7 @@ use skep::{
         plan::{Change, Document, DocumentError, NodeChange, Plan, ScaleTo, parse_labels},
         spec::from_yaml,
     },
-    cluster::{Availability, Role, Store, changes},
+    cluster::{Availability, Role, Store, spec::changes},
     grant::ClusterNo,
 };
 

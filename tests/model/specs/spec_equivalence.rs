@@ -1,7 +1,7 @@
 //! Tests spec equivalence by comparing fields as they were sent with how engines stored them.
 
 use serde_json::{Map, Value, json};
-use skep::cluster::{align_notation, changes, normalize_spec, same_spec};
+use skep::cluster::spec::{align_notation, changes, normalize_spec, same_spec};
 
 /// Default values, which engines store when they are sent and assume when they are omitted.
 const DEFAULTS: [(&str, &str); 14] = [

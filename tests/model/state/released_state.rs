@@ -19,7 +19,8 @@ use std::{
 use serde_json::Value;
 use skep::{
     cluster::{
-        AuditResult, CurrentSpec, Entry, EntryCategory, EntryLevel, StackDeploy, Subject, Timestamp,
+        AuditResult, Entry, EntryCategory, EntryLevel, StackDeploy, Subject, Timestamp,
+        spec::CurrentSpec,
     },
     commands::keymap,
     config::{Borders, ColorDepth, ConfigFile, NodeConfig, TerminalColors, Themes},

@@ -3,7 +3,11 @@
 use std::time::Duration;
 
 use skep::{
-    cluster::{ClusterInfo, Delta, OutageCause, OutageVerdict, Reading},
+    cluster::{
+        ClusterInfo, Delta,
+        evidence::Reading,
+        hosts::{OutageCause, OutageVerdict},
+    },
     session::{Command, ConnectionStatus, Event, Generation},
     triage::{Quiet, RuleId, Thresholds, evidence::EvidenceRequest},
     watcher::{ClusterHealth, Notification, Watcher},

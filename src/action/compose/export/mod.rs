@@ -31,8 +31,8 @@ use crate::{
         },
     },
     cluster::{
-        IMAGE_LABEL, differences,
-        spec::{items, select},
+        IMAGE_LABEL,
+        spec::{differences, items, select},
     },
     sort::SharedSort,
 };

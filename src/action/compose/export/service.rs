@@ -10,9 +10,8 @@ use crate::{
         spec::StackObject,
     },
     cluster::{
-        IMAGE_LABEL, STACK_LABEL, field_label, normalize_spec,
-        spec::{Field, Unit, plain_text},
-        without_temporary_changes,
+        IMAGE_LABEL, STACK_LABEL,
+        spec::{Field, Unit, field_label, normalize_spec, plain_text, without_temporary_changes},
     },
 };
 

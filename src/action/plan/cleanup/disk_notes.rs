@@ -2,7 +2,7 @@
 
 use crate::{
     action::plan::{Preview, PreviewLine, Severity},
-    cluster::LogUsage,
+    cluster::hosts::LogUsage,
     text::{format_bytes, name_list},
 };
 

@@ -10,8 +10,9 @@ use serde_json::Value;
 
 use crate::{
     cluster::{
-        CacheRecord, DiskScope, NodeId, NodeListings, Service, ServiceId, SpecVersion, Store,
-        StoredImage, Task, Timestamp, reference_key,
+        NodeId, Service, ServiceId, Store, Task, Timestamp,
+        hosts::{CacheRecord, DiskScope, NodeListings, StoredImage, reference_key},
+        spec::SpecVersion,
     },
     sort::SharedSort,
 };

@@ -9,8 +9,9 @@ use super::{
 use crate::{
     action::plan::{ApprovalError, ConfirmMode, Confirmation, Preview, PreviewLine, Severity},
     cluster::{
-        CacheRecord, NodeDiskUsage, NodeId, NodeListings, Staleness, Store, StoredImage,
-        StoredVolume, VolumeUse, sum_bytes,
+        NodeId, Store,
+        hosts::{CacheRecord, NodeDiskUsage, NodeListings, StoredImage, StoredVolume, sum_bytes},
+        volumes::{Staleness, VolumeUse},
     },
     grant::{CleanupGrant, ClusterNo},
     sort::SharedSort,

@@ -8,10 +8,7 @@ use crate::{
         image::image_of,
         mask::{collect_secrets, mask_arguments, mask_known},
     },
-    cluster::{
-        normalize_spec,
-        spec::{Field, items, plain_text, select_mut},
-    },
+    cluster::spec::{Field, items, normalize_spec, plain_text, select_mut},
 };
 
 /// Returns the command that creates a service with `spec`. Settings that have no flag are listed in

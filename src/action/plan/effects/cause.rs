@@ -1,7 +1,7 @@
 //! The reasons why tasks are replaced or moved.
 
 use super::SpecUpdate;
-use crate::cluster::EvictionImpact;
+use crate::cluster::scheduling::EvictionImpact;
 
 /// The reason why a service's tasks are replaced or moved.
 #[derive(Clone, Copy)]

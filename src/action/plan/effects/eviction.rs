@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::Prediction;
 use crate::{
     action::plan::{Impact, Risk},
-    cluster::{EvictionImpact, Service},
+    cluster::{Service, scheduling::EvictionImpact},
 };
 
 pub(super) fn predict(service: &Service, leaving: &EvictionImpact) -> Prediction {

@@ -3,7 +3,7 @@
 use super::{cause::Cause, reruns::count_outdated_in_paused_update};
 use crate::{
     action::plan::Risk,
-    cluster::{Service, Store, Task, current_spec_failure},
+    cluster::{Service, Store, Task, history::current_spec_failure},
 };
 
 /// Returns the task's error, or its state if the engine gave no error.

@@ -6,7 +6,12 @@ use serde_json::Value;
 use super::{Prediction, running_tasks, volumes::pin_constraint};
 use crate::{
     action::plan::Risk,
-    cluster::{Mode, Mount, Node, Overlap, Service, Storage, Store, may_run, spec::items},
+    cluster::{
+        Mode, Mount, Node, Service, Store,
+        scheduling::{Overlap, may_run},
+        spec::items,
+        volumes::Storage,
+    },
 };
 
 /// Predicts the effect of giving `updated` the mounts of the spec `after`. `current` is the service

@@ -10,7 +10,11 @@ use crate::{
         plan::{Risk, document::set_field},
         spec::image::image_of,
     },
-    cluster::{Service, Store, Task, is_image_id, same_spec, template_fingerprint},
+    cluster::{
+        Service, Store, Task,
+        hosts::is_image_id,
+        spec::{same_spec, template_fingerprint},
+    },
 };
 
 const FORCE_UPDATE: [&str; 2] = ["TaskTemplate", "ForceUpdate"];

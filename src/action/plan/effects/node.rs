@@ -7,8 +7,8 @@ use super::{
 use crate::{
     action::plan::{Risk, transfer::is_pin},
     cluster::{
-        EvictionImpact, Mode, Node, NodeId, Service, Store, Task, TaskState, is_eligible,
-        simulate_eviction, violates_constraints,
+        Mode, Node, NodeId, Service, Store, Task, TaskState,
+        scheduling::{EvictionImpact, is_eligible, simulate_eviction, violates_constraints},
     },
     text::pluralize,
 };

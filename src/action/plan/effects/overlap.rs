@@ -5,7 +5,10 @@ use std::time::Duration;
 use super::{SpecUpdate, turnover::running_tasks, volumes::stays_mounted};
 use crate::{
     action::plan::Risk,
-    cluster::{Mount, Overlap, Service, Store, may_run},
+    cluster::{
+        Mount, Service, Store,
+        scheduling::{Overlap, may_run},
+    },
 };
 
 /// How long Swarm waits for a task to stop before it starts the replacement anyway (swarmkit

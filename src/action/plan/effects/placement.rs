@@ -14,9 +14,12 @@ use crate::{
         spec::image::image_of,
     },
     cluster::{
-        EndpointMode, Mode, OldTasks, PlacementCapacity, Platform, Port, PublishMode, Resources,
-        Service, ServiceId, StartFirstConflict, Store, Task, placement_capacity,
-        start_first_conflict, unmet_constraint,
+        EndpointMode, Mode, Platform, Port, PublishMode, Resources, Service, ServiceId, Store,
+        Task,
+        scheduling::{
+            OldTasks, PlacementCapacity, StartFirstConflict, placement_capacity,
+            start_first_conflict, unmet_constraint,
+        },
     },
     text::pluralize,
 };

@@ -2,7 +2,7 @@
 
 use crate::{
     action::plan::{Risk, Severity, Uptime},
-    cluster::{EvictionImpact, NodeQuery},
+    cluster::{hosts::NodeQuery, scheduling::EvictionImpact},
 };
 
 /// The predicted effect of a change on one object.

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::{
     action::plan::{OnFailure, Risk},
-    cluster::{IdleState, Mode, Service, Store, UpdateConfig, UpdateState},
+    cluster::{Mode, Service, Store, UpdateConfig, UpdateState, history::IdleState},
     text::pluralize,
 };
 

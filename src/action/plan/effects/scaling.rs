@@ -5,7 +5,10 @@ use serde_json::Value;
 use super::{placement::with_placement_of, running_tasks};
 use crate::{
     action::plan::{Document, document::replicas},
-    cluster::{Mode, Service, Store, Task, stopped_by_scaling, unmet_constraint},
+    cluster::{
+        Mode, Service, Store, Task,
+        scheduling::{stopped_by_scaling, unmet_constraint},
+    },
     text::pluralize,
 };
 

@@ -12,7 +12,10 @@ use crate::{
         },
         spec::image::image_of,
     },
-    cluster::{Service, Store, Task, UpdateState, is_image_id, task_predating_previous_spec},
+    cluster::{
+        Service, Store, Task, UpdateState, hosts::is_image_id,
+        scheduling::task_predating_previous_spec,
+    },
 };
 
 /// Collects the risks of `update`.
@@ -145,7 +148,7 @@ fn rollback_target(update: SpecUpdate<'_>, service: &Service, store: &Store) -> 
     }
     // After a bad release and then a scale, the rollback undoes only the scale.
     if service.previous_template == Some(service.template)
-        && crate::cluster::current_spec_failure(service, store).is_some()
+        && crate::cluster::history::current_spec_failure(service, store).is_some()
     {
         risks.push(Risk::RollbackKeepsFailingTasks { service: service.name.to_string() });
     }

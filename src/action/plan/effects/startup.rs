@@ -12,9 +12,9 @@ use crate::{
         spec::image::image_of,
     },
     cluster::{
-        Node, Platform, Service, Store, may_run,
+        Node, Platform, Service, Store,
+        scheduling::{may_run, supports_platform},
         spec::{SpecFault, items},
-        supports_platform,
     },
 };
 

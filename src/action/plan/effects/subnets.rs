@@ -7,7 +7,8 @@ use super::placement::new_service;
 use crate::{
     action::plan::Risk,
     cluster::{
-        EndpointMode, Mode, Network, Service, Store, Subnet, may_run,
+        EndpointMode, Mode, Network, Service, Store, Subnet,
+        scheduling::may_run,
         spec::{is_stopped_spec, items},
     },
     sort::SharedSort,

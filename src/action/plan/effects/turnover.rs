@@ -7,7 +7,9 @@ use super::{Prediction, volumes::pin_constraint};
 use crate::{
     action::plan::Risk,
     cluster::{
-        ImageNeed, Node, NodeId, NodeQuery, Pull, Service, Store, Task, may_run, supports_platform,
+        Node, NodeId, Service, Store, Task,
+        hosts::{ImageNeed, NodeQuery, Pull},
+        scheduling::{may_run, supports_platform},
     },
 };
 

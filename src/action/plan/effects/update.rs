@@ -17,7 +17,9 @@ use super::{
 use crate::{
     action::plan::{Document, Profile, Request, Risk, RolloutRole, document::replicas},
     cluster::{
-        Service, Store, Task, endpoint_fingerprint, may_run, template_fingerprint, unmet_constraint,
+        Service, Store, Task,
+        scheduling::{may_run, unmet_constraint},
+        spec::{endpoint_fingerprint, template_fingerprint},
     },
     text::{format_duration_exact, pluralize},
 };

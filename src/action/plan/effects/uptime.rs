@@ -3,7 +3,7 @@
 use super::{Prediction, SpecUpdate, placement::with_spec, scaling::running};
 use crate::{
     action::plan::Risk,
-    cluster::{EndpointMode, EvictionImpact, PublishMode, Service, Store},
+    cluster::{EndpointMode, PublishMode, Service, Store, scheduling::EvictionImpact},
 };
 
 /// What the clients of a service see during a change, worst first.

@@ -10,13 +10,14 @@ use super::{
     placement::{capacity_after, new_service},
     scaling::running,
 };
-pub(in crate::action::plan) use crate::cluster::pin_constraint;
+pub(in crate::action::plan) use crate::cluster::scheduling::pin_constraint;
 use crate::{
     action::plan::Risk,
     cluster::{
-        EvictionImpact, Mode, Mount, Node, NodeId, Overlap, Service, Store, locate_data, may_run,
+        Mode, Mount, Node, NodeId, Service, Store,
+        scheduling::{EvictionImpact, Overlap, may_run, supports_platform, unmet_constraint},
         spec::{is_stopped_spec, start_pin},
-        split_volumes, started_tasks, supports_platform, unmet_constraint,
+        volumes::{locate_data, split_volumes, started_tasks},
     },
 };
 

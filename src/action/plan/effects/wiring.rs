@@ -11,9 +11,15 @@ use super::placement::with_spec;
 use crate::{
     action::plan::{Risk, document::replicas},
     cluster::{
-        ContainerWiring, Effect, Fault, FaultKind, FaultStage, Mode, NetworkFacts, NetworkId, Node,
-        NodeQuery, Port, Protocol, PublishMode, Request, Route, Router, STACK_LABEL, Service,
-        ServiceId, Store, Timestamp, Topology, Wiring, may_run, spec::items,
+        Mode, NetworkId, Node, Port, PublishMode, STACK_LABEL, Service, ServiceId, Store,
+        Timestamp,
+        hosts::NodeQuery,
+        scheduling::may_run,
+        spec::items,
+        wiring::{
+            ContainerWiring, Effect, Fault, FaultKind, FaultStage, NetworkFacts, Protocol, Request,
+            Route, Router, Topology, Wiring,
+        },
     },
     sort::SharedSort,
     text::name_list,

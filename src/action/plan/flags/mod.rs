@@ -9,8 +9,8 @@ use super::{
     Change, Document, DocumentError, Refusal, ScaleTo, document::set_field, editable::names,
 };
 use crate::cluster::{
-    Store, align_notation,
-    spec::{Field, Kind, ParseElementError, ParseQuantityError, items, select},
+    Store,
+    spec::{Field, Kind, ParseElementError, ParseQuantityError, align_notation, items, select},
 };
 
 const LOG_DRIVER: &str = "log-driver";

@@ -9,7 +9,8 @@ use super::{
 };
 use crate::{
     cluster::{
-        Constraint, Node, Store,
+        Node, Store,
+        scheduling::Constraint,
         spec::{Element, Kind, items},
     },
     sort::SharedSort,

@@ -21,9 +21,10 @@ use crate::{
         validate::check_service,
     },
     cluster::{
-        IMAGE_LABEL, ONE_OFF_LABEL, STACK_LABEL, Store, align_notation, same_field, same_spec,
-        spec::{Kind, select_mut},
-        without_temporary_changes,
+        IMAGE_LABEL, ONE_OFF_LABEL, STACK_LABEL, Store,
+        spec::{
+            Kind, align_notation, same_field, same_spec, select_mut, without_temporary_changes,
+        },
     },
 };
 

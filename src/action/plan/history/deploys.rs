@@ -14,8 +14,9 @@ use serde_json::Value;
 
 use crate::{
     cluster::{
-        IMAGE_LABEL, STACK_LABEL, Service, SpecVersion, StackDeploy, Timestamp, UnfinishedDeploy,
-        reference_key, without_scale,
+        IMAGE_LABEL, STACK_LABEL, Service, StackDeploy, Timestamp, UnfinishedDeploy,
+        hosts::reference_key,
+        spec::{SpecVersion, without_scale},
     },
     sort::SharedSort,
 };

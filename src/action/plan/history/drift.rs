@@ -15,9 +15,11 @@ use crate::{
         spec::fields::fields,
     },
     cluster::{
-        Drift, FieldDiff, IMAGE_LABEL, Service, ServiceDrift, SpecVersion, Stack, Store,
-        UnfinishedDeploy, differences, same_spec, spec::remove_start_pin, without_scale,
-        without_temporary_changes,
+        Drift, IMAGE_LABEL, Service, ServiceDrift, Stack, Store, UnfinishedDeploy,
+        spec::{
+            FieldDiff, SpecVersion, differences, remove_start_pin, same_spec, without_scale,
+            without_temporary_changes,
+        },
     },
 };
 

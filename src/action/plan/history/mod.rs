@@ -20,14 +20,16 @@ use super::{
     rollout::policy::{has_canary_policy, set_policy, update_policy},
 };
 use crate::{
-    action::plan::{document::set_field, fix::add_constraint},
-    action::spec::image::image_of,
-    cluster::spec::{PIN_LABEL, start_pin},
+    action::{
+        plan::{document::set_field, fix::add_constraint},
+        spec::image::image_of,
+    },
     cluster::{
-        STACK_LABEL, ServiceId, SpecStart, SpecVersion, StackDeploy, Store, Timestamp,
-        UnfinishedDeploy, differences,
-        spec::{Difference, describe_differences},
-        without_scale, without_temporary_changes,
+        STACK_LABEL, ServiceId, StackDeploy, Store, Timestamp, UnfinishedDeploy,
+        spec::{
+            Difference, PIN_LABEL, SpecStart, SpecVersion, describe_differences, differences,
+            start_pin, without_scale, without_temporary_changes,
+        },
     },
     sort::SharedSort,
 };

@@ -15,8 +15,9 @@ use crate::{
         spec::{StackObject, image::image_of},
     },
     cluster::{
-        ServiceId, Stack, StackDeploy, Store, Timestamp, differences, summarize_change,
-        without_temporary_changes,
+        ServiceId, Stack, StackDeploy, Store, Timestamp,
+        spec::{differences, without_temporary_changes},
+        summarize_change,
     },
     sort::SharedSort,
 };

@@ -6,8 +6,8 @@ use super::Failure;
 use crate::{
     action::plan::MaintenanceWrite,
     cluster::{
-        Availability, Mode, NodeId, Service, Slots, Store, Task, Timestamp, UpdateStatus,
-        is_safe_to_scale_down, occupied_slots,
+        Availability, Mode, NodeId, Service, Store, Task, Timestamp, UpdateStatus,
+        scheduling::{Slots, is_safe_to_scale_down, occupied_slots},
         spec::{ForcedUpdate, HandoverMarker, HandoverSettings},
     },
 };

@@ -8,7 +8,10 @@ use crate::{
         Preview, PreviewLine, ServiceRow, Severity, Suggestion, Uptime, Verdict, Warning,
         preview::sort_rows, warning::notices,
     },
-    cluster::{EvictionImpact, Mode, Rebalancing, Service, Store},
+    cluster::{
+        Mode, Service, Store,
+        scheduling::{EvictionImpact, Rebalancing},
+    },
     sort::SharedSort,
     text::{name_list, pluralize},
 };

@@ -6,8 +6,12 @@ use serde_json::Value;
 
 use crate::{
     cluster::{
-        EvictionImpact, Hindrance, Mode, NoRestart, Node, Overlap, PublishMode, Service, Store,
-        Task, UpdateStatus, current_spec_failure, is_eligible, supports_platform, uses_slot,
+        Mode, Node, PublishMode, Service, Store, Task, UpdateStatus,
+        history::current_spec_failure,
+        scheduling::{
+            EvictionImpact, Hindrance, NoRestart, Overlap, is_eligible, supports_platform,
+        },
+        uses_slot,
     },
     text::name_list,
 };

@@ -9,8 +9,9 @@ use crate::{
         Plan, Risk, Severity, assess_handover, operation::predict_drain,
     },
     cluster::{
-        Availability, Balancer, EvictionImpact, Node, NodeId, NodeQuery, Rebalancing, Service,
-        ServiceId, Store, Task, simulate_eviction,
+        Availability, Node, NodeId, Service, ServiceId, Store, Task,
+        hosts::NodeQuery,
+        scheduling::{Balancer, EvictionImpact, Rebalancing, simulate_eviction},
     },
     grant::{ClusterNo, WriteGrant},
     sort::SharedSort,

@@ -3,7 +3,11 @@
 use super::{MaintenancePlan, Obstacle, PlannedHandover, ServicePreview, Treatment};
 use crate::{
     action::plan::{Risk, assess_handover},
-    cluster::{Balancer, Hindrance, Mode, NodeQuery, Rebalancing, Service, Store},
+    cluster::{
+        Mode, Service, Store,
+        hosts::NodeQuery,
+        scheduling::{Balancer, Hindrance, Rebalancing},
+    },
 };
 
 type Move<'s> = (&'s Service, Rebalancing);

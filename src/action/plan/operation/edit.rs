@@ -15,7 +15,7 @@ use crate::{
             validate::check_edit,
         },
     },
-    cluster::{Store, same_spec},
+    cluster::{Store, spec::same_spec},
 };
 
 pub(super) struct Edit<'a>(pub &'a Value);

@@ -19,12 +19,13 @@ use crate::{
         spec::Adjustment,
     },
     cluster::{
-        Availability, DataLocation, Mount, NodeId, Service, Store, SurveyQuery, VolumeUse,
-        last_task_node, locate_data, may_run,
+        Availability, Mount, NodeId, Service, Store,
+        scheduling::may_run,
         spec::{
             PIN_LABEL, STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, UNKNOWN_NODE,
             is_stopped_spec, remove_start_pin, remove_transfer_labels, start_pin, undo_stop,
         },
+        volumes::{DataLocation, SurveyQuery, VolumeUse, last_task_node, locate_data},
     },
     text::pluralize,
 };

@@ -9,7 +9,8 @@ use crate::{
         spec::{diff::masked, image::image_of},
     },
     cluster::{
-        EvictionImpact, Store,
+        Store,
+        scheduling::EvictionImpact,
         spec::{Difference, Topic, describe_differences},
     },
     sort::SharedSort,

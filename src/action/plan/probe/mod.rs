@@ -13,7 +13,10 @@ use super::{
     ShellPlan,
 };
 use crate::{
-    cluster::{Network, NodeId, PortTargets, ProbeTargets, Store, Task, TaskId},
+    cluster::{
+        Network, NodeId, Store, Task, TaskId,
+        overlay::{PortTargets, ProbeTargets},
+    },
     grant::{ClusterNo, ShellGrant},
     sort::SharedSort,
     text::{name_list, pluralize},

@@ -16,7 +16,9 @@ use crate::{
         spec::StackObject,
     },
     cluster::{
-        IdleState, RestartCondition, Service, Store, classify_idle_slots, normalize_spec, same_spec,
+        RestartCondition, Service, Store,
+        history::{IdleState, classify_idle_slots},
+        spec::{normalize_spec, same_spec},
     },
 };
 

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::{StackAction, StackChange};
 use crate::{
     action::spec::StackObject,
-    cluster::{NodeId, Pull, Store},
+    cluster::{NodeId, Store, hosts::Pull},
     text::name_list,
 };
 

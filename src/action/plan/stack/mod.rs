@@ -58,8 +58,9 @@ use crate::{
         Adjustment, ApiVersion, DiffLine, StackObject, diff, fields::fields, validate::adjust,
     },
     cluster::{
-        FieldDiff, NodeQuery, RolledBackDeploy, Store, align_notation, changes, same_spec,
-        spec::without_image_label,
+        RolledBackDeploy, Store,
+        hosts::NodeQuery,
+        spec::{FieldDiff, align_notation, changes, same_spec, without_image_label},
     },
     grant::ClusterNo,
     sort::SharedSort,

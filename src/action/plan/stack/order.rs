@@ -16,8 +16,9 @@ use crate::{
         spec::StackObject,
     },
     cluster::{
-        IdleState, Mode, RestartCondition, Service, Store, Task, TaskHistory, TaskState, Timestamp,
-        UpdateStatus, confirmed_crash_loop, may_run,
+        Mode, RestartCondition, Service, Store, Task, TaskState, Timestamp, UpdateStatus,
+        history::{IdleState, TaskHistory, confirmed_crash_loop},
+        scheduling::may_run,
     },
 };
 

@@ -19,9 +19,9 @@ use crate::{
         spec::{StackObject, VolumeChange, image::image_of},
     },
     cluster::{
-        Drift, FieldDiff, IMAGE_LABEL, ServiceDrift, Store, field_label,
+        Drift, IMAGE_LABEL, ServiceDrift, Store,
         rotation::{is_truncated_version, rotation_family},
-        spec::{TRANSFER_LABEL, is_stopped_spec, items, variables},
+        spec::{FieldDiff, TRANSFER_LABEL, field_label, is_stopped_spec, items, variables},
     },
 };
 

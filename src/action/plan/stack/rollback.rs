@@ -15,7 +15,7 @@ use crate::{
         },
         spec::StackObject,
     },
-    cluster::{RestartCondition, ServiceId, Store, TaskState, same_spec},
+    cluster::{RestartCondition, ServiceId, Store, TaskState, spec::same_spec},
     text::shell_quote,
 };
 

@@ -19,7 +19,10 @@ use crate::{
         },
         spec::{StackObject, mask_text},
     },
-    cluster::{CurrentSpec, StackDeploy, same_spec},
+    cluster::{
+        StackDeploy,
+        spec::{CurrentSpec, same_spec},
+    },
     grant::WriteGrant,
 };
 

@@ -11,7 +11,10 @@ use crate::{
         },
         spec::StackObject,
     },
-    cluster::{Store, field_label, spec::without_image_label},
+    cluster::{
+        Store,
+        spec::{field_label, without_image_label},
+    },
     sort::SharedSort,
     text::{name_list, pluralize},
 };

@@ -14,7 +14,7 @@ use crate::{
         plan::{Risk, Severity, Warning, WarningKey},
         spec::StackObject,
     },
-    cluster::{NetworkInUse, UnfinishedDeploy, spec::QuotedVariables},
+    cluster::{UnfinishedDeploy, hosts::NetworkInUse, spec::QuotedVariables},
     text::{format_duration_exact, pluralize},
 };
 

@@ -30,7 +30,7 @@ use super::{
 };
 use crate::{
     action::spec::mask::mask_command,
-    cluster::{NodeQuery, Service, Store, Task, Timestamp},
+    cluster::{Service, Store, Task, Timestamp, hosts::NodeQuery},
     grant::{ClusterNo, Grant},
     sort::SharedSort,
     text::{name_list, pluralize},

@@ -16,7 +16,8 @@ use super::{
 use crate::{
     action::{plan::ConfirmMode, spec::mask::mask_command},
     cluster::{
-        Mount, ONE_OFF_LABEL, Service, Store, Timestamp, spec::items, without_temporary_changes,
+        Mount, ONE_OFF_LABEL, Service, Store, Timestamp,
+        spec::{items, without_temporary_changes},
     },
     grant::ClusterNo,
     text::{name_list, shell_quote},

@@ -8,8 +8,8 @@ use serde_json::Value;
 use super::warning::{TaskRefusal, TaskWarning};
 use crate::{
     cluster::{
-        Availability, Mount, Node, NodeState, Service, Store, Task, locate_data, spec::items,
-        unmet_constraint,
+        Availability, Mount, Node, NodeState, Service, Store, Task, scheduling::unmet_constraint,
+        spec::items, volumes::locate_data,
     },
     sort::SharedSort,
 };

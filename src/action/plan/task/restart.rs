@@ -9,11 +9,13 @@ use super::{
 use crate::{
     action::plan::{
         ConfirmMode,
-        effects::volumes::bind_mount_risk,
-        effects::{Prediction, Starts, Turnover},
+        effects::{Prediction, Starts, Turnover, volumes::bind_mount_risk},
         shell::TaskContainer,
     },
-    cluster::{RestartCondition, Service, Store, Task, is_eligible, no_restart_after_exit},
+    cluster::{
+        RestartCondition, Service, Store, Task,
+        scheduling::{is_eligible, no_restart_after_exit},
+    },
     grant::ClusterNo,
     text::{format_duration, shell_quote},
 };

@@ -8,7 +8,7 @@ use crate::{
         Risk, Severity, ShellRefusal,
         transfer::{TransferRefusal, TransferWarning},
     },
-    cluster::NoRestart,
+    cluster::scheduling::NoRestart,
 };
 
 /// The reason why an operation on tasks can't be planned.

@@ -12,8 +12,14 @@ use super::{
 };
 use crate::{
     cluster::{
-        IdleState, Lineage, Mount, Node, STRAY_WARNING_PERIOD, Service, Staleness, Storage, Store,
-        Task, VolumeCopy, VolumeUse, VolumeUser, idle_copies, locate_data, may_run, spec::items,
+        Mount, Node, Service, Store, Task,
+        history::IdleState,
+        scheduling::may_run,
+        spec::items,
+        volumes::{
+            Lineage, STRAY_WARNING_PERIOD, Staleness, Storage, VolumeCopy, VolumeUse, VolumeUser,
+            idle_copies, locate_data,
+        },
     },
     sort::SharedSort,
     text::{name_list, pluralize, shell_quote, truncate_message},

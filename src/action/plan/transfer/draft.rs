@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use super::{Destination, Existing, Site, TransferRefusal, TransferWarning};
 use crate::{
     cluster::{
-        Lineage, Node, NodeId, NodeQuery, NodeSurvey, Staleness, Store, SurveyQuery, Timestamp,
-        VolumeCopy, VolumeUser,
+        Node, NodeId, Store, Timestamp,
+        hosts::NodeQuery,
+        volumes::{Lineage, NodeSurvey, Staleness, SurveyQuery, VolumeCopy, VolumeUser},
     },
     sort::SharedSort,
     text::{format_bytes, name_list},

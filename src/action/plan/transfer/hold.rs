@@ -22,13 +22,15 @@ use crate::{
         fix::add_constraint,
     },
     cluster::{
-        Constraint, Mode, Mount, NodeId, Service, ServiceId, Storage, Stray, may_run,
+        Mode, Mount, NodeId, Service, ServiceId,
+        scheduling::{Constraint, may_run},
         spec::{
             PIN_LABEL, STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, TEMPORARY_PIN_LABEL,
             TRANSFER_LABEL, TRANSFER_OWNER_LABEL, TRANSFER_STAYS_STOPPED_LABEL,
             TRANSFER_TARGET_LABEL, is_stopped_spec, items, remove_start_pin,
             remove_transfer_labels, undo_stop,
         },
+        volumes::{Storage, Stray},
     },
 };
 

@@ -5,7 +5,7 @@ use super::{
     draft::{Draft, Planned, site_names, with_size},
 };
 use crate::{
-    cluster::{ImageBuild, Platform, is_image_id, supports_platform},
+    cluster::{Platform, hosts::is_image_id, scheduling::supports_platform, volumes::ImageBuild},
     text::{pluralize, shell_quote},
 };
 

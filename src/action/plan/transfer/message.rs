@@ -3,7 +3,7 @@
 use super::SecondFile;
 use crate::{
     action::plan::{Risk, Severity, warning::message::unpin_advice},
-    cluster::{Copies, StaleCopy, Staleness},
+    cluster::volumes::{Copies, StaleCopy, Staleness},
     text::format_bytes,
 };
 

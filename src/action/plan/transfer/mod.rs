@@ -29,7 +29,8 @@ pub use self::{
     output::{ArchiveInfo, Protection, Recovery, SecondFile},
 };
 use crate::cluster::{
-    NodeQuery, StatePart, Store, Timestamp,
+    StatePart, Store, Timestamp,
+    hosts::NodeQuery,
     spec::{TEMPORARY_PIN_LABEL, TRANSFER_LABEL},
 };
 

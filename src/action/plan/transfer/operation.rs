@@ -3,7 +3,10 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use super::{ArchiveInfo, Hold, output::RESTORED_FILE_LABEL};
-use crate::cluster::{ImageBuild, Lineage, NodeId, Timestamp};
+use crate::cluster::{
+    NodeId, Timestamp,
+    volumes::{ImageBuild, Lineage},
+};
 
 /// A transfer as the user requested it. A path of `None` stands for a standard stream.
 #[derive(Clone, Debug, PartialEq, Eq)]

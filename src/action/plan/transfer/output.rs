@@ -8,7 +8,10 @@ use std::{
 
 use super::{Backup, Site};
 use crate::{
-    cluster::{Lineage, Source, Timestamp},
+    cluster::{
+        Timestamp,
+        volumes::{Lineage, Source},
+    },
     text::{name_list, shell_quote, truncate_message},
 };
 

@@ -13,8 +13,10 @@ use crate::{
         effects::{Turnover, running_tasks, volumes::pin_constraint},
     },
     cluster::{
-        Availability, DataLocation, Mode, Node, NodeId, Service, Staleness, Store, VolumeUse,
-        locate_data, spec::STOPPED_LABEL, supports_platform, unmet_constraint,
+        Availability, Mode, Node, NodeId, Service, Store,
+        scheduling::{supports_platform, unmet_constraint},
+        spec::STOPPED_LABEL,
+        volumes::{DataLocation, Staleness, VolumeUse, locate_data},
     },
     text::{format_duration, shell_quote},
 };

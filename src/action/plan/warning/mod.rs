@@ -19,8 +19,10 @@ use super::{NewFault, OverlapCause, Shortage, Starts};
 use crate::{
     action::spec::{Adjustment, VolumeChange},
     cluster::{
-        Affected, NoRestart, NodeState, RegistryError, StartFirstConflict, UpdateState,
+        NodeState, RegistryError, UpdateState,
+        scheduling::{NoRestart, StartFirstConflict},
         spec::SpecFault,
+        wiring::Affected,
     },
 };
 

@@ -8,8 +8,10 @@ use super::{ApiVersion, Rejection, network_targets, select, strings, template};
 use crate::{
     action::spec::image::{self, image_of},
     cluster::{
-        Constraint, PROBE_LABEL, Probe, Store,
+        Store,
+        scheduling::Constraint,
         spec::{Field, Kind, Quantity},
+        wiring::{PROBE_LABEL, Probe},
     },
 };
 

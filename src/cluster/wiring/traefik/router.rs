@@ -6,7 +6,7 @@ use super::{
     labels::{Kind, Object, parse_bool},
     logging::ACCESS_LOGS,
 };
-use crate::cluster::{HostReference, ServiceId};
+use crate::cluster::{ServiceId, wiring::HostReference};
 
 const HOST_FUNCTIONS: [&str; 3] = ["host", "hostheader", "hostsni"];
 

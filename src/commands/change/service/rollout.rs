@@ -17,11 +17,12 @@ use crate::{
         },
     },
     cli::{RolloutArgs, UpdateArgs},
-    cluster::{Service, Store},
     cluster::{
-        differences,
-        spec::{HANDOVER_LABEL, TEMPORARY_PIN_LABEL, TRANSFER_LABEL},
-        without_temporary_changes,
+        Service, Store,
+        spec::{
+            HANDOVER_LABEL, TEMPORARY_PIN_LABEL, TRANSFER_LABEL, differences,
+            without_temporary_changes,
+        },
     },
     commands::{
         apply::{ApplyOutcome, NOT_APPLIED, PlanApplier, PlanInput, RegistryOptions, Verifier},

@@ -3,7 +3,7 @@
 use super::NodeRow;
 use crate::{
     access::NodeAccess,
-    cluster::{VERSION_HEADINGS, version_matrix, version_widths},
+    cluster::hosts::{VERSION_HEADINGS, version_matrix, version_widths},
     commands::shared::table::format_columns,
     text::{clean, format_age, format_bytes, format_bytes_ratio},
 };
@@ -91,7 +91,7 @@ mod tests {
     use super::*;
     use crate::{
         access::NodeAccessStatus,
-        cluster::{Disk, Machine},
+        cluster::hosts::{Disk, Machine},
         engine::decode_nodes,
     };
 

@@ -6,8 +6,9 @@ pub(super) use super::errors::{OnsetError, Peer};
 use super::symptom::{Symptom, onset_in_logs};
 use crate::{
     cluster::{
-        ListenFault, NetworkId, NodeId, Origin, ReachedLimit, Service, ServiceId, Slowdown, Store,
-        Task, Timestamp,
+        NetworkId, NodeId, Service, ServiceId, Store, Task, Timestamp,
+        evidence::{ReachedLimit, Slowdown},
+        wiring::{ListenFault, Origin},
     },
     logs::{ErrorKind, is_about_exhausted_pool},
     triage::{

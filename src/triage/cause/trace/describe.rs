@@ -5,7 +5,7 @@ use super::{
     judge::Verdict,
 };
 use crate::{
-    cluster::{ReachedLimit, Service, ServiceId, Subject, Timestamp},
+    cluster::{Service, ServiceId, Subject, Timestamp, evidence::ReachedLimit},
     logs::ErrorKind,
     text::{name_list, pluralize},
     triage::{

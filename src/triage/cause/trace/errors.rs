@@ -4,7 +4,7 @@ use std::{cmp::Reverse, net::IpAddr, sync::Arc, time::Duration};
 
 use super::{case::Case, symptom::onset_of_error};
 use crate::{
-    cluster::{RunningError, Service, TaskId, Timestamp},
+    cluster::{Service, TaskId, Timestamp, evidence::RunningError},
     logs::{ErrorKind, Recurrence, StatedError, is_about_dropped_connection},
     sort::SharedSort,
     triage::facts::{

@@ -4,7 +4,7 @@
 use std::mem::discriminant;
 
 use super::case::{Connection, MIN_WAITING, OnsetError, Peer, Sign, SuspectFacts};
-use crate::{cluster::ReachedLimit, logs::ErrorKind, sort::SharedSort};
+use crate::{cluster::evidence::ReachedLimit, logs::ErrorKind, sort::SharedSort};
 
 const MAX_LEADS: usize = 3;
 

@@ -27,7 +27,7 @@ use super::{
     grouping::{compare_by_impact, problem},
 };
 use crate::{
-    cluster::{ReachedLimit, Service, ServiceId, Store, Subject, Timestamp},
+    cluster::{Service, ServiceId, Store, Subject, Timestamp, evidence::ReachedLimit},
     logs::StatedError,
     sort::SharedSort,
     triage::{

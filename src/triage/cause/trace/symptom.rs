@@ -3,7 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use crate::{
-    cluster::{RequestError, RunningError, Service, Site, SiteCheck, Store, Timestamp},
+    cluster::{
+        Service, Store, Timestamp,
+        evidence::RunningError,
+        sites::{RequestError, SiteCheck},
+        wiring::Site,
+    },
     logs::{ErrorKind, StatedError},
     triage::{
         facts::{

@@ -22,7 +22,10 @@ pub use self::{
     views::Discrepancy,
 };
 use crate::{
-    cluster::{Network, NetworkId, NetworkView, NodeId, PortRun, ProbeRun, Store},
+    cluster::{
+        Network, NetworkId, NodeId, Store,
+        overlay::{NetworkView, PortRun, ProbeRun},
+    },
     sort::SharedSort,
     text::name_list,
 };

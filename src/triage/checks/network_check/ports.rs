@@ -7,7 +7,11 @@ use super::{
     issue::{IssueKind, NetworkIssue},
 };
 use crate::{
-    cluster::{ConnectResult, ListenFault, NodeId, PortRun, PublishedPort, listen_fault},
+    cluster::{
+        NodeId,
+        overlay::{ConnectResult, PortRun, PublishedPort},
+        wiring::{ListenFault, listen_fault},
+    },
     text::pluralize,
 };
 

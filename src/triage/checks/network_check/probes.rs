@@ -6,8 +6,11 @@ use std::{collections::BTreeSet, net::IpAddr};
 use super::{diagnosis::Diagnosis, issue::IssueKind, paths::PathState};
 use crate::{
     cluster::{
-        EndpointMode, NodeId, PingResult, ProbeOutput, ProbeRun, ProbeTargets, Service,
-        ServiceTarget, StandaloneContainer, TaskId, VipResult,
+        EndpointMode, NodeId, Service, TaskId,
+        overlay::{
+            PingResult, ProbeOutput, ProbeRun, ProbeTargets, ServiceTarget, StandaloneContainer,
+            VipResult,
+        },
     },
     sort::SharedSort,
     text::pluralize,

@@ -4,7 +4,10 @@ use std::collections::{BTreeSet, HashSet};
 
 use super::{diagnosis::Diagnosis, issue::IssueKind, paths::PathState};
 use crate::{
-    cluster::{Network, NetworkId, NetworkView, Node, NodeId, ServiceEntry, Store, TaskId},
+    cluster::{
+        Network, NetworkId, Node, NodeId, Store, TaskId,
+        overlay::{NetworkView, ServiceEntry},
+    },
     sort::SharedSort,
 };
 

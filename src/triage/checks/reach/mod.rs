@@ -12,11 +12,12 @@ pub use self::{
     service::{ConnectionTest, ServiceTrace},
     url::{Destination, Exchange, UrlTrace},
 };
-pub use crate::cluster::{RequestError, Response};
+pub use crate::cluster::sites::{RequestError, Response};
 use crate::{
     cluster::{
-        FailingRequests, Fault, FaultStage, ListenFault, Service, SocketCheck, StandaloneProxy,
-        Store,
+        Service, Store,
+        evidence::FailingRequests,
+        wiring::{Fault, FaultStage, ListenFault, SocketCheck, StandaloneProxy},
     },
     text::pluralize,
 };

@@ -5,8 +5,10 @@ use std::net::IpAddr;
 use super::{ReachReport, Step, StepKind, StepState, Verdict};
 use crate::{
     cluster::{
-        ConnectResult, FaultStage, HostReference, Origin, ProbeOutput, Service, SocketCheck, Store,
-        Task, Topology, are_all_tasks_crashing,
+        Service, Store, Task,
+        history::are_all_tasks_crashing,
+        overlay::{ConnectResult, ProbeOutput},
+        wiring::{FaultStage, HostReference, Origin, SocketCheck, Topology},
     },
     sort::SharedSort,
     text::name_list,

@@ -1,7 +1,10 @@
 //! Formats an observation as the text that follows its time and the name of its object.
 
 use crate::{
-    cluster::{Confinement, Fact, Observation, Service, Store, Task, TaskId},
+    cluster::{
+        Service, Store, Task, TaskId,
+        evidence::{Confinement, Fact, Observation},
+    },
     logs::{LogLevel, shorten},
     text::{pluralize, truncate_end},
     triage::{

@@ -11,7 +11,10 @@ use std::{cmp::Reverse, collections::BTreeSet, sync::Arc, time::Duration};
 
 use super::why::Chain;
 use crate::{
-    cluster::{Fact, Observation, Period, Service, ServiceId, Since, Store, Subject, Timestamp},
+    cluster::{
+        Period, Service, ServiceId, Since, Store, Subject, Timestamp,
+        evidence::{Fact, Observation},
+    },
     logs::Quote,
     sort::SharedSort,
     triage::{

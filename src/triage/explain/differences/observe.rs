@@ -4,7 +4,10 @@ use std::{collections::BTreeSet, time::Duration};
 
 use super::Difference;
 use crate::{
-    cluster::{EntryCategory, Fact, NodeId, Observation, Service, Store, Subject, Timestamp},
+    cluster::{
+        EntryCategory, NodeId, Service, Store, Subject, Timestamp,
+        evidence::{Fact, Observation},
+    },
     triage::{
         explain::why::last_change,
         facts::{

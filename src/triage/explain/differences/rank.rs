@@ -4,7 +4,10 @@ use std::{cmp::Reverse, collections::HashMap, mem::discriminant, time::Duration}
 
 use super::{Difference, distance};
 use crate::{
-    cluster::{Fact, Observation, Service, Store, Timestamp},
+    cluster::{
+        Service, Store, Timestamp,
+        evidence::{Fact, Observation},
+    },
     logs::{LogLevel, variant_key},
     sort::SharedSort,
     triage::evidence::focus::{Focus, INCIDENT_SPREAD},

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use super::{Target, target::serves_host};
 use crate::{
-    cluster::{Availability, EntryCategory, FailingRequests, Node, Route, ServiceId, Subject},
+    cluster::{
+        Availability, EntryCategory, Node, ServiceId, Subject, evidence::FailingRequests,
+        wiring::Route,
+    },
     text::pluralize,
     triage::{
         explain::next_steps::{NextStep, next_steps},

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    cluster::{EVIDENCE_VALIDITY, HostReading, Node, NodeId, Service, Store, Timestamp},
+    cluster::{
+        Node, NodeId, Service, Store, Timestamp, evidence::EVIDENCE_VALIDITY, hosts::HostReading,
+    },
     text::name_list,
     triage::{
         evidence::{Scope, has_tcp_route, running_services},

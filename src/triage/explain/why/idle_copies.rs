@@ -6,7 +6,9 @@ use std::sync::Arc;
 use super::{Chain, Target};
 use crate::{
     cluster::{
-        Repin, Service, Store, Timestamp, idle_copies, listed_lineage, locate_data, may_run,
+        Service, Store, Timestamp,
+        scheduling::may_run,
+        volumes::{Repin, idle_copies, listed_lineage, locate_data},
     },
     sort::SharedSort,
 };

@@ -22,7 +22,9 @@ pub use self::{
 use super::{differences::Differences, next_steps::NextStep};
 pub use crate::triage::problem::{ChainText, Link};
 use crate::{
-    cluster::{RunningError, Service, Site, SiteTally, Store, Subject, Timestamp},
+    cluster::{
+        Service, Store, Subject, Timestamp, evidence::RunningError, sites::SiteTally, wiring::Site,
+    },
     sort::SharedSort,
     triage::{
         checks::reach::{PROXY_ERROR, ReachReport, StepKind, Verdict},

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
 use crate::{
-    cluster::{Availability, NodeId, Route, ServiceId, Since, Store, Subject},
+    cluster::{Availability, NodeId, ServiceId, Since, Store, Subject, wiring::Route},
     triage::{
         checks::reach::{QueryError, ReachQuery, TargetUrl, UrlTrace},
         evidence::Scope,

@@ -2,7 +2,7 @@
 
 use super::{Explanation, LineStyle, Page};
 use crate::{
-    cluster::{Fact, Period, Timestamp},
+    cluster::{Period, Timestamp, evidence::Fact},
     logs::LogLevel,
     text::{name_list, pluralize},
     triage::{

@@ -3,7 +3,11 @@
 use std::collections::BTreeSet;
 
 use crate::{
-    cluster::{ProxyFiles, Response, Route, Router, Site, SiteState, Store},
+    cluster::{
+        Store,
+        sites::{Response, SiteState},
+        wiring::{ProxyFiles, Route, Router, Site},
+    },
     text::name_list,
     triage::{
         facts::{context::Context, sites::site_state},

@@ -4,7 +4,10 @@
 use std::time::Duration;
 
 use super::{ServiceContext, expected_delays::has_disk_full_error};
-use crate::cluster::{Task, TaskHealthCheck, TaskState, exited_prematurely, running_since};
+use crate::cluster::{
+    Task, TaskHealthCheck, TaskState,
+    history::{exited_prematurely, running_since},
+};
 
 /// The number of short-lived tasks in a row that fills a slot's history by default. Swarm prunes the
 /// older ones, so such a series never looks old.

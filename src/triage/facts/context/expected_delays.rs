@@ -8,9 +8,10 @@ use hashbrown::HashMap;
 use super::{Context, ServiceContext};
 use crate::{
     cluster::{
-        Availability, IdleState, Node, NodeId, NodeState, Service, ServiceProgress, SlotKey, Store,
-        Task, TaskHealthCheck, TaskHistory, TaskState, Timestamp, supports_platform,
-        unmet_constraint,
+        Availability, Node, NodeId, NodeState, Service, ServiceProgress, SlotKey, Store, Task,
+        TaskHealthCheck, TaskState, Timestamp,
+        history::{IdleState, TaskHistory},
+        scheduling::{supports_platform, unmet_constraint},
     },
     triage::facts::error_class::{ErrorClass, classify},
 };

@@ -13,11 +13,12 @@ use super::{
     error_class::{ErrorClass, classify},
     placement_diagnosis::PlacementDiagnosis,
 };
-pub use crate::cluster::RECENT_WINDOW;
+pub use crate::cluster::history::RECENT_WINDOW;
 use crate::{
     cluster::{
-        Clock, CrashLoop, IdleState, Node, NodeId, Service, ServiceHistory, ServiceProgress,
-        SlotHistory, SlotKey, Store, Task, TaskState, Timestamp, UpdateState, UpdateStatus,
+        Clock, Node, NodeId, Service, ServiceProgress, SlotKey, Store, Task, TaskState, Timestamp,
+        UpdateState, UpdateStatus,
+        history::{CrashLoop, IdleState, ServiceHistory, SlotHistory},
     },
     sort::SharedSort,
     text::name_list,

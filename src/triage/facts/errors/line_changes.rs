@@ -4,7 +4,10 @@ use std::{cmp::Reverse, collections::HashMap, time::Duration};
 
 use super::{Baseline, LogScan, LoggedError, Novelty, ServiceErrors, TaskLog, Trigger};
 use crate::{
-    cluster::{Fact, Observation, QuotedLine, Timestamp},
+    cluster::{
+        Timestamp,
+        evidence::{Fact, Observation, QuotedLine},
+    },
     logs::{GroupKind, LogLevel, Recurrence, Run, host_in, variant_key},
     sort::SharedSort,
     triage::facts::periods::QUIET_PERIOD,

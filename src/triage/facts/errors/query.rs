@@ -10,8 +10,9 @@ use std::{
 use super::{Baseline, BaselineGap, baseline::Requirement};
 use crate::{
     cluster::{
-        NodeId, Service, ServiceId, Since, Site, SpecSecrets, StandaloneProxy, Store, Task, TaskId,
-        Timestamp, running_since,
+        NodeId, Service, ServiceId, Since, SpecSecrets, Store, Task, TaskId, Timestamp,
+        history::running_since,
+        wiring::{Site, StandaloneProxy},
     },
     logs::{ErrorGroup, ErrorGroups},
 };

@@ -4,7 +4,10 @@ use std::{cmp::Reverse, collections::BTreeSet, ops::RangeInclusive, sync::Arc};
 
 use super::{Baseline, BaselineGap, Novelty, Trigger, line_changes::LogReach};
 use crate::{
-    cluster::{RecentErrors, RunningError, ServiceId, TaskId, Timestamp},
+    cluster::{
+        ServiceId, TaskId, Timestamp,
+        evidence::{RecentErrors, RunningError},
+    },
     logs::{
         GroupKind, LabeledObject, ProxyError, Quote, Recurrence, StatedError, TREND_CELLS, host_in,
         package_in,

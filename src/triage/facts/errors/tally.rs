@@ -7,7 +7,7 @@ use super::{
     UnreadLog, line_changes::LogReach,
 };
 use crate::{
-    cluster::{OwnRequest, ServiceId, TaskId, Timestamp},
+    cluster::{ServiceId, TaskId, Timestamp, sites::OwnRequest},
     logs::{ErrorGroup, Group, GroupKind, GroupTable, RequestLog, mask_credentials},
     sort::SharedSort,
     triage::facts::sites::{Traffic, request_changes::Replica, traffic::OwnSeries},

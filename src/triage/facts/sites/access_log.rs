@@ -9,7 +9,8 @@ use std::{
 use super::{Traffic, forwarded::group_of};
 use crate::{
     cluster::{
-        AccessLog, LogPosition, OwnRequest, Period, RequestGroup, Service, Since, Store, Timestamp,
+        Period, Service, Since, Store, Timestamp,
+        sites::{AccessLog, LogPosition, OwnRequest, RequestGroup},
     },
     logs::{LoggedRequest, MAX_REQUESTS, RequestLog},
     sort::SharedSort,

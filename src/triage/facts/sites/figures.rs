@@ -8,8 +8,10 @@ use std::{
 
 use crate::{
     cluster::{
-        AccessLog, Confinement, EntryCategory, Period, RequestGroup, Route, ServiceId, Since,
-        Store, Subject, TaskId, Timestamp,
+        EntryCategory, Period, ServiceId, Since, Store, Subject, TaskId, Timestamp,
+        evidence::Confinement,
+        sites::{AccessLog, RequestGroup},
+        wiring::Route,
     },
     logs::{LoggedRequest, NameId, RequestLog, mask_credentials, streamed_paths},
     sort::SharedSort,

@@ -10,7 +10,11 @@ use super::{
     traffic::{RATE_LIMITED, has_failed, has_succeeded, most_frequent},
 };
 use crate::{
-    cluster::{FailingRequests, ForwardedRequests, RequestGroup, Timestamp},
+    cluster::{
+        Timestamp,
+        evidence::FailingRequests,
+        sites::{ForwardedRequests, RequestGroup},
+    },
     logs::{LoggedRequest, NameId},
     sort::SharedSort,
 };

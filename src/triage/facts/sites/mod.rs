@@ -21,7 +21,11 @@ pub use rows::SiteRow;
 pub use traffic::{RequestCounts, Traffic};
 pub(crate) use watch::advance_sites;
 
-use crate::cluster::{ServiceId, Site, SiteState, SiteStatus, SiteTally, Store, Timestamp};
+use crate::cluster::{
+    ServiceId, Store, Timestamp,
+    sites::{SiteState, SiteStatus, SiteTally},
+    wiring::Site,
+};
 
 /// Returns the status of `site`. A command has no history, so its status follows from the current
 /// evidence alone.

@@ -12,7 +12,10 @@ use super::{
     },
 };
 use crate::{
-    cluster::{Confinement, Fact, Observation, TaskId, Timestamp},
+    cluster::{
+        TaskId, Timestamp,
+        evidence::{Confinement, Fact, Observation},
+    },
     logs::{LoggedRequest, NameId, Recurrence, mask_credentials},
     sort::SharedSort,
 };

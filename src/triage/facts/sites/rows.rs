@@ -4,7 +4,11 @@ use std::{cmp::Reverse, time::Duration};
 
 use super::{CHART_CELLS, Figures, SiteTraffic, figures::format_latency, site_state, site_status};
 use crate::{
-    cluster::{LogGap, RouteState, RouteStatus, Site, SiteState, Store, Timestamp},
+    cluster::{
+        Store, Timestamp,
+        sites::{LogGap, SiteState},
+        wiring::{RouteState, RouteStatus, Site},
+    },
     sort::SharedSort,
     text::{format_age, sparkline},
 };
@@ -16,7 +20,7 @@ pub struct SiteRow {
     pub site_state: Option<SiteState>,
     /// Describes that site's response to skep's request.
     pub response: Option<String>,
-    /// See [`crate::cluster::SiteOutage::traffic`].
+    /// See [`crate::cluster::sites::SiteOutage::traffic`].
     failing_traffic: usize,
     /// `None` if no log shows the requests.
     pub traffic: Option<SiteTraffic>,

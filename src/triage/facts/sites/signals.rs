@@ -5,8 +5,10 @@ use std::time::Duration;
 use super::FIGURES_PERIOD;
 use crate::{
     cluster::{
-        EVIDENCE_VALIDITY, Fact, FailingRequests, Logging, Observation, RecentErrors, RequestError,
-        Response, Route, ServiceId, Site, SiteCheck, Slowdown, Store, Timestamp,
+        ServiceId, Store, Timestamp,
+        evidence::{EVIDENCE_VALIDITY, Fact, FailingRequests, Observation, RecentErrors, Slowdown},
+        sites::{RequestError, Response, SiteCheck},
+        wiring::{Logging, Route, Site},
     },
     logs::ABANDONED,
 };

@@ -9,7 +9,11 @@ use super::{
     FIGURES_PERIOD,
     signals::{LogSignal, RequestOutcome, Signals},
 };
-use crate::cluster::{EVIDENCE_VALIDITY, SiteOutage, SiteState, SiteStatus, Timestamp};
+use crate::cluster::{
+    Timestamp,
+    evidence::EVIDENCE_VALIDITY,
+    sites::{SiteOutage, SiteState, SiteStatus},
+};
 
 /// A failure within this time after a recovery continues the same outage.
 pub(super) const RELAPSE_WINDOW: Duration = Duration::from_secs(30);

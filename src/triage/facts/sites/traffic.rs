@@ -8,7 +8,10 @@ use std::{
 
 use super::request_changes::Replica;
 use crate::{
-    cluster::{FailingRequests, RecentErrors, ServiceId, Timestamp},
+    cluster::{
+        ServiceId, Timestamp,
+        evidence::{FailingRequests, RecentErrors},
+    },
     logs::{
         LoggedRequest, NameId, Names, Quote, Recurrence, RequestLog, mask_credentials,
         streamed_paths,

@@ -7,7 +7,11 @@ use super::{
     state::{RELAPSE_WINDOW, advance},
 };
 use crate::{
-    cluster::{ServiceId, Site, SiteEvent, SiteStatus, Store, Timestamp},
+    cluster::{
+        ServiceId, Store, Timestamp,
+        sites::{SiteEvent, SiteStatus},
+        wiring::Site,
+    },
     triage::problem::{Problem, Severity},
 };
 

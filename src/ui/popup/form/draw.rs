@@ -10,7 +10,7 @@ use ratatui::{
 use super::{ArgumentForm, Purpose, ServiceForm};
 use crate::{
     action::plan::{FORM_SECTIONS, FormRow},
-    cluster::{Availability, Metric, Node, NodeState, Subject, Task},
+    cluster::{Availability, Node, NodeState, Subject, Task, usage::Metric},
     config::Slot,
     text::{name_list, pluralize},
     ui::{

@@ -9,7 +9,7 @@ use crate::{
         task::TaskRequest,
         transfer::{BackupMode, CopyChoice, TransferRequest},
     },
-    cluster::{Availability, Constraint, Node, Service, Store, Timestamp},
+    cluster::{Availability, Node, Service, Store, Timestamp, scheduling::Constraint},
     sort::SharedSort,
     text::shell_quote,
     ui::{

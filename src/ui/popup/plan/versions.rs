@@ -9,7 +9,10 @@ use ratatui::{
 
 use crate::{
     action::plan::{Change, Document, PastDeploy, RollbackTarget},
-    cluster::{SpecVersion, Store, Timestamp, failures_after, spec::Topic},
+    cluster::{
+        Store, Timestamp, failures_after,
+        spec::{SpecVersion, Topic},
+    },
     config::Slot,
     session::StackRequest,
     text::{format_age, pluralize},

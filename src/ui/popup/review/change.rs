@@ -5,7 +5,7 @@ use super::{
 };
 use crate::{
     action::plan::{Change, Confirmation, NodeChange, Plan, Preview},
-    cluster::{DataKind, NodeId, NodeQuery},
+    cluster::{DataKind, NodeId, hosts::NodeQuery},
     ui::{
         app::cluster::Cluster,
         input::actions::ActionKind,

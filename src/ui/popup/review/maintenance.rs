@@ -6,7 +6,7 @@ use crate::{
         Change, Confirmation, NodeChange, Preview,
         maintenance::{Direction, Maintenance, MaintenancePlan},
     },
-    cluster::{Availability, NodeQuery},
+    cluster::{Availability, hosts::NodeQuery},
     ui::{app::cluster::Cluster, input::actions::ActionKind, popup::behavior::Reaction},
 };
 

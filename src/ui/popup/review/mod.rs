@@ -18,7 +18,7 @@ pub(in crate::ui) use self::{
 };
 use crate::{
     action::plan::{ApprovalError, Confirmation, Fix, Preview},
-    cluster::NodeQuery,
+    cluster::hosts::NodeQuery,
     text::format_duration_exact,
     ui::{app::cluster::Cluster, input::actions::ActionKind, popup::behavior::Reaction},
 };

@@ -10,7 +10,7 @@ use crate::{
         cleanup::CleanupPlan,
         task::{TaskOperation, TaskPlan, TaskRequest},
     },
-    cluster::{NodeQuery, Subject},
+    cluster::{Subject, hosts::NodeQuery},
     config::PluginMode,
     ui::{
         app::cluster::Cluster,

@@ -5,7 +5,7 @@ use super::{
 };
 use crate::{
     action::plan::{Confirmation, Preview, Recording, StackPlan},
-    cluster::{DataKind, NodeQuery},
+    cluster::{DataKind, hosts::NodeQuery},
     session::StackRequest,
     ui::{
         app::{cluster::Cluster, settings::StackPlanOptions},

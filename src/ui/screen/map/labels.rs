@@ -10,7 +10,7 @@ use ratatui::{
 
 use super::census::CellState;
 use crate::{
-    cluster::{Metric, NodeId, ServiceId, Subject, Task, TaskId},
+    cluster::{NodeId, ServiceId, Subject, Task, TaskId, usage::Metric},
     config::Slot,
     sort::SharedSort,
     ui::{

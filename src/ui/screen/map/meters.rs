@@ -7,7 +7,10 @@ use ratatui::{
 };
 
 use crate::{
-    cluster::{Measurement, Metric, Node, Subject},
+    cluster::{
+        Node, Subject,
+        usage::{Measurement, Metric},
+    },
     config::Slot,
     ui::{
         app::{cluster::Cluster, model::Model},

@@ -25,7 +25,7 @@ use self::{
     labels::{Grouping, Label, Pending},
 };
 use crate::{
-    cluster::{DataKind, MAX_SAMPLED_NODES, NodeId, Subject, Task, TaskId, Timestamp},
+    cluster::{DataKind, NodeId, Subject, Task, TaskId, Timestamp, usage::MAX_SAMPLED_NODES},
     config::Slot,
     text::pluralize,
     ui::{

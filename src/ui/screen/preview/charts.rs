@@ -11,8 +11,8 @@ use ratatui::{
 use super::rollout::FIGURES_PERIOD;
 use crate::{
     cluster::{
-        Metric, Service, ServiceId, Store, Subject, Timestamp, USAGE_HISTORY_LEN,
-        USAGE_HISTORY_STEP,
+        Service, ServiceId, Store, Subject, Timestamp,
+        usage::{Metric, USAGE_HISTORY_LEN, USAGE_HISTORY_STEP},
     },
     config::Slot,
     triage::facts::sites::{Figures, SiteTraffic},

@@ -15,7 +15,7 @@ use ratatui::layout::Rect;
 
 use self::{log::PreviewLog, rollout::Rollout};
 use crate::{
-    cluster::{Service, SpecVersion, Subject, Timestamp},
+    cluster::{Service, Subject, Timestamp, spec::SpecVersion},
     logs::SourceError,
     session::{Command, Event, Token},
     sort::SharedSort,

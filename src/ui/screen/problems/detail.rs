@@ -3,7 +3,10 @@
 use std::{cell::Cell, ops::Range};
 
 use crate::{
-    cluster::{LogTail, TaskId, TaskOutput, Timestamp},
+    cluster::{
+        TaskId, Timestamp,
+        evidence::{LogTail, TaskOutput},
+    },
     config::Slot,
     text::truncate_middle,
     triage::{

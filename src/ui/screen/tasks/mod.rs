@@ -11,8 +11,8 @@ use ratatui::{Frame, layout::Rect, text::Line};
 
 use crate::{
     cluster::{
-        DataKind, MAX_SAMPLED_TASKS, NodeId, ServiceId, StatePart, Store, Subject, Task, TaskRef,
-        TaskState, running_since,
+        DataKind, NodeId, ServiceId, StatePart, Store, Subject, Task, TaskRef, TaskState,
+        history::running_since, usage::MAX_SAMPLED_TASKS,
     },
     config::Slot,
     ui::{

@@ -9,8 +9,8 @@ use ratatui::{
 use super::columns::color;
 use crate::{
     cluster::{
-        EntryCategory, Measurement, Metric, RestartCondition, Store, Subject, Task, TaskState,
-        Timestamp, USAGE_HISTORY_LEN, USAGE_HISTORY_STEP, UsageTotal,
+        EntryCategory, RestartCondition, Store, Subject, Task, TaskState, Timestamp,
+        usage::{Measurement, Metric, USAGE_HISTORY_LEN, USAGE_HISTORY_STEP, UsageTotal},
     },
     config::Slot,
     text::format_age,

@@ -3,7 +3,10 @@
 use ratatui::{Frame, layout::Rect, text::Line};
 
 use crate::{
-    cluster::{Measurement, Metric, Subject, UsageTotal},
+    cluster::{
+        Subject,
+        usage::{Measurement, Metric, UsageTotal},
+    },
     config::Slot,
     ui::{
         app::{cluster::Cluster, model::Model, sampling::Notice},

@@ -10,7 +10,7 @@ use ratatui::{Frame, layout::Rect};
 
 use self::columns::{HasUsage, cpu_column, key, memory_column, total};
 use crate::{
-    cluster::{DataKind, Metric, ServiceId, StatePart, Store, Subject},
+    cluster::{DataKind, ServiceId, StatePart, Store, Subject, usage::Metric},
     config::Slot,
     ui::{
         app::{cluster::Cluster, model::Model},

@@ -18,7 +18,7 @@ use std::cell::Cell;
 use ratatui::{Frame, layout::Rect};
 
 use crate::{
-    cluster::{MAX_SAMPLED_NODES, Subject, Timestamp},
+    cluster::{Subject, Timestamp, usage::MAX_SAMPLED_NODES},
     config::WallPage,
     grant::ClusterNo,
     ui::{

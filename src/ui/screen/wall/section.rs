@@ -16,8 +16,8 @@ use super::{
 };
 use crate::{
     cluster::{
-        Entry, EntryCategory, Metric, Node, Period, Service, Site, SiteState, StatePart, Store,
-        Subject, Timestamp, failures, spec::without_variable_values,
+        Entry, EntryCategory, Node, Period, Service, StatePart, Store, Subject, Timestamp,
+        failures, sites::SiteState, spec::without_variable_values, usage::Metric, wiring::Site,
     },
     config::Slot,
     sort::SharedSort,

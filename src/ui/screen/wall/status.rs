@@ -8,7 +8,7 @@ use std::{
 use ratatui::style::{Color, Modifier, Style};
 
 use crate::{
-    cluster::{Availability, Node, NodeState, Service, Site, SiteState, Subject},
+    cluster::{Availability, Node, NodeState, Service, Subject, sites::SiteState, wiring::Site},
     config::{Slot, Theme},
     sort::SharedSort,
     triage::{

@@ -9,7 +9,10 @@ use ratatui::{
 
 use super::draw::draw_lines;
 use crate::{
-    cluster::{Measurement, Metric, Subject, UsageTotal},
+    cluster::{
+        Subject,
+        usage::{Measurement, Metric, UsageTotal},
+    },
     config::Slot,
     sort::SharedSort,
     ui::{app::cluster::Cluster, names::NameKind, screen::usage::columns::color, widget::text},

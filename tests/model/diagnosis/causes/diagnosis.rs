@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 use serde_json::json;
 use skep::{
     cluster::{
-        ContainerExit, Delta, HealthCheck, Platform, Reading, TaskHealthCheck, TaskState,
-        UpdateState, spec::SpecFault,
+        ContainerExit, Delta, HealthCheck, Platform, TaskHealthCheck, TaskState, UpdateState,
+        evidence::Reading, spec::SpecFault,
     },
     session::{ConnectionStatus, Event, Generation},
     triage::{

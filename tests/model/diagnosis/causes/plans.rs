@@ -9,7 +9,8 @@ use skep::{
         spec::StackObject,
     },
     cluster::{
-        Delta, NodeContents, NodeFacts, NodeId, Platform, Store,
+        Delta, NodeId, Platform, Store,
+        hosts::{NodeContents, NodeFacts},
         spec::{QuotedVariables, SpecFault},
     },
     grant::ClusterNo,

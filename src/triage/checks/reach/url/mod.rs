@@ -9,8 +9,11 @@ pub use self::response::Exchange;
 use super::{Step, StepKind, StepState, TargetUrl};
 use crate::{
     cluster::{
-        Effect, Entrance, EntryPoint, Fault, FaultKind, Node, Port, Protocol, Proxy, PublishMode,
-        Request, Route, Router, RuleError, Service, SocketCheck, Store, Topology,
+        Node, Port, PublishMode, Service, Store,
+        wiring::{
+            Effect, Entrance, EntryPoint, Fault, FaultKind, Protocol, Proxy, Request, Route,
+            Router, RuleError, SocketCheck, Topology,
+        },
     },
     sort::SharedSort,
     text::name_list,

@@ -2,7 +2,7 @@
 
 use super::UrlTrace;
 use crate::{
-    cluster::{Node, RequestError, Service, Timestamp, traefik_name},
+    cluster::{Node, Service, Timestamp, sites::RequestError, wiring::traefik_name},
     logs::ProxyError,
     triage::checks::reach::{PROXY_ERROR, Step, StepKind, StepState},
 };

@@ -2,7 +2,12 @@
 
 use super::{Destination, UrlTrace};
 use crate::{
-    cluster::{FaultStage, ProbeOutput, RequestError, Response, Service},
+    cluster::{
+        Service,
+        overlay::ProbeOutput,
+        sites::{RequestError, Response},
+        wiring::FaultStage,
+    },
     triage::checks::{
         network_check::IssueKind,
         reach::{ConnectionTest, ReachReport, Step, StepKind, StepState, TargetUrl, Verdict},
@@ -101,7 +106,7 @@ impl<'s> UrlTrace<'s> {
             .store
             .wiring()
             .dependencies_of(&client.id)
-            .filter(|d| d.reference.origin != crate::cluster::Origin::ForwardAuth);
+            .filter(|d| d.reference.origin != crate::cluster::wiring::Origin::ForwardAuth);
         let mut hosts: Vec<&str> =
             dependencies.map(|dependency| &*dependency.reference.host).collect();
         for host in client.wiring.references.iter().map(|reference| &*reference.host) {

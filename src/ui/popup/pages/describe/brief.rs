@@ -5,7 +5,10 @@ use serde_json::{Value, json};
 
 use super::{PageBuilder, join_strings, service::resources};
 use crate::{
-    cluster::{Service, SpecVersion, Subject, spec::describe_differences},
+    cluster::{
+        Service, Subject,
+        spec::{SpecVersion, describe_differences},
+    },
     logs::mask_credentials,
     ui::{app::cluster::Cluster, screen::services},
 };

@@ -6,7 +6,7 @@ use ratatui::text::Line;
 use serde_json::Value;
 
 use crate::{
-    cluster::{Service, Topology},
+    cluster::{Service, wiring::Topology},
     config::Slot,
     triage::checks::reach::{ReachReport, StepState, Verdict},
     ui::{

@@ -4,7 +4,7 @@
 use serde_json::{Map, Value};
 
 use crate::{
-    cluster::field_label,
+    cluster::spec::field_label,
     ui::popup::pages::describe::{PageBuilder, json_str},
 };
 

@@ -2,7 +2,7 @@
 
 use crate::{
     access::NodeAccess,
-    cluster::{Machine, Node},
+    cluster::{Node, hosts::Machine},
     config::Slot,
     text::bar,
     ui::{

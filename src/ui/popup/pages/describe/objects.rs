@@ -8,7 +8,7 @@ use crate::{
     action::compose::DriftOverride,
     cluster::{
         Config, EndpointMode, Network, Secret, Service, ServiceId, Stack, StatePart, Subject,
-        Timestamp, Volume, is_eligible, rotation_base_name,
+        Timestamp, Volume, rotation_base_name, scheduling::is_eligible,
     },
     config::Slot,
     sort::SharedSort,

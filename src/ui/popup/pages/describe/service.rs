@@ -9,7 +9,9 @@ use crate::{
     action::spec::{Mark, diff_specs},
     cluster::{
         Mode, PublishMode, Service, ServiceId, SlotKey, StatePart, Store, Subject, Task,
-        TaskHealthCheck, TaskState, changes, same_spec, worst_node_loss,
+        TaskHealthCheck, TaskState,
+        scheduling::worst_node_loss,
+        spec::{changes, same_spec},
     },
     config::Slot,
     sort::SharedSort,
@@ -63,9 +65,9 @@ impl PageBuilder<'_> {
         self.field("version", s.version.to_string());
         if let Some(loss) = worst_node_loss(store, s) {
             let node = store.hostname(&loss.node);
-            let can_move = store
-                .nodes()
-                .any(|other| other.id != loss.node && crate::cluster::is_eligible(s, other));
+            let can_move = store.nodes().any(|other| {
+                other.id != loss.node && crate::cluster::scheduling::is_eligible(s, other)
+            });
             let remaining = pluralize(loss.remaining, "task is", "tasks are");
             let until = if can_move { "Swarm starts replacements" } else { "that node returns" };
             let total = loss.lost + loss.remaining;
@@ -414,7 +416,7 @@ impl PageBuilder<'_> {
             .collect::<Vec<_>>()
             .join(", ");
         self.field("spread over", spread);
-        let eligible = store.nodes().filter(|n| crate::cluster::may_run(s, n)).count();
+        let eligible = store.nodes().filter(|n| crate::cluster::scheduling::may_run(s, n)).count();
         let slot = if eligible == 0 && store.nodes_known() { Slot::Critical } else { Slot::Text };
         let nodes = unavailable_message(self.cluster, StatePart::Nodes)
             .unwrap_or_else(|| format!("{eligible} of {} nodes", store.nodes().len()));

@@ -5,8 +5,10 @@ use ratatui::text::{Line, Span};
 use super::{LABEL_WIDTH, PageBuilder};
 use crate::{
     cluster::{
-        Measurement, Metric, SampleSource, Subject, USAGE_HISTORY_LEN, USAGE_HISTORY_STEP,
-        UsageTotal,
+        Subject,
+        usage::{
+            Measurement, Metric, SampleSource, USAGE_HISTORY_LEN, USAGE_HISTORY_STEP, UsageTotal,
+        },
     },
     config::Slot,
     text::format_duration,

@@ -4,7 +4,10 @@ use ratatui::text::{Line, Span};
 use serde_json::Value;
 
 use crate::{
-    cluster::{StatePart, VERSION_HEADINGS, version_matrix, version_widths},
+    cluster::{
+        StatePart,
+        hosts::{VERSION_HEADINGS, version_matrix, version_widths},
+    },
     config::Slot,
     sort::SharedSort,
     text::pluralize,

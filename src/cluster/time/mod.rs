@@ -1,5 +1,12 @@
 //! Timestamps, normally taken from the manager's clock.
 
+mod clock;
+mod format;
+mod input;
+
+pub use clock::Clock;
+pub use format::{Day, display_zone, use_system_zone, use_zone_on_this_thread};
+
 use std::{fmt, num::NonZeroI64, time::Duration};
 
 use crate::text::format_age;

@@ -2,11 +2,14 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use super::{
-    DataKind, Entry, EntryCategory, EntryLevel, FailingRequests, Period, SiteCheck, Store, Subject,
-    Timestamp, journal::NewEntry,
+use super::SiteCheck;
+use crate::{
+    cluster::{
+        DataKind, Entry, EntryCategory, EntryLevel, Period, Store, Subject, Timestamp,
+        evidence::FailingRequests, journal::NewEntry,
+    },
+    text::pluralize,
 };
-use crate::text::pluralize;
 
 /// The kind of the timeline's entries about sites.
 pub const SITE_ENTRY: &str = "site";
@@ -231,7 +234,7 @@ fn event_of(entry: &Entry) -> SiteEvent {
 
 /// Keeps one start and one end for each outage in the sorted `entries`. Several instances of skep can
 /// share a timeline, and each of them notices an outage at a slightly different time.
-pub(super) fn drop_repeated_site_events(entries: &mut Vec<Entry>) {
+pub(crate) fn drop_repeated_site_events(entries: &mut Vec<Entry>) {
     let mut is_down = HashMap::new();
     entries.retain(|entry| {
         let is_start = event_of(entry) == SiteEvent::OutageStarted;

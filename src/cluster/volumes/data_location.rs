@@ -4,14 +4,17 @@ use std::{collections::BTreeSet, fmt, time::Duration};
 
 use serde_json::Value;
 
-use super::{
-    Mode, Mount, Node, NodeId, Service, Staleness, Store, Stray, Task, TaskState, Timestamp,
-    VolumeCopy,
-    object::is_node_local_filesystem,
-    spec::{STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, items},
-    unmet_constraint,
+use super::{Staleness, Stray, VolumeCopy};
+use crate::{
+    cluster::{
+        Mode, Mount, Node, NodeId, Service, Store, Task, TaskState, Timestamp,
+        object::is_node_local_filesystem,
+        scheduling::unmet_constraint,
+        spec::{STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, items},
+    },
+    sort::SharedSort,
+    text::format_bytes,
 };
-use crate::{sort::SharedSort, text::format_bytes};
 
 /// Swarm creates the replacement of a task within this time after the task's last change.
 const REPLACEMENT_DELAY: Duration = Duration::from_secs(2);
@@ -443,7 +446,10 @@ impl SplitVolume<'_> {
         };
         let suits_all = |node: &&Node| {
             homes.iter().all(|id| *id == node.id)
-                && self.services.iter().all(|service| super::may_run(service, node))
+                && self
+                    .services
+                    .iter()
+                    .all(|service| crate::cluster::scheduling::may_run(service, node))
         };
         store.nodes().filter(suits_all).min_by_key(|node| &node.hostname)
     }

@@ -6,10 +6,13 @@ use std::{
     time::Duration,
 };
 
-use super::{
-    DataKind, Node, NodeState, Port, PublishMode, Service, ServiceId, Site, Store, Task, Timestamp,
+use crate::{
+    cluster::{
+        DataKind, Node, NodeState, Port, PublishMode, Service, ServiceId, Store, Task, Timestamp,
+        wiring::Site,
+    },
+    logs::Quote,
 };
-use crate::logs::Quote;
 
 /// How long a proxy may keep sending requests to a task that has been replaced. Traefik reads the
 /// tasks every 15 seconds.
@@ -220,7 +223,7 @@ impl Store {
         nodes.into_iter().min_by_key(|n| (n.id.as_str() != &*self.info().manager_id, &n.hostname))
     }
 
-    pub(super) fn record_site(
+    pub(crate) fn record_site(
         &mut self,
         address: String,
         mut result: RequestResult,
@@ -229,7 +232,7 @@ impl Store {
     ) {
         let Some(site) = self.wiring().site(&address).cloned() else { return };
         if let (Ok(response), Some(service)) = (&mut result, self.service(&site.service)) {
-            super::SpecSecrets::of(service).hide_in(response.title.iter_mut());
+            crate::cluster::SpecSecrets::of(service).hide_in(response.title.iter_mut());
         }
         let was_failing = self.site_failure(&site).is_some();
         let is_settling = !was_failing && self.is_settling(&site, at);

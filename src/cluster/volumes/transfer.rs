@@ -5,10 +5,11 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use serde_json::Value;
 
-use super::{
-    Config, NodeId, Service, ServiceId, Storage, Store, Timestamp,
+use super::Storage;
+use crate::cluster::{
+    Config, NodeId, Service, ServiceId, Store, Timestamp,
+    scheduling::unmet_constraint,
     spec::{STOPPED_CONSTRAINT, TRANSFER_LABEL, TRANSFER_TARGET_LABEL, is_stopped_spec, items},
-    unmet_constraint,
 };
 
 /// The label that marks a config as the record of a stale copy. Its value is the [`Staleness`].

@@ -2,8 +2,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::{NodeId, Timestamp};
-use crate::text::{format_bytes, shell_quote};
+use crate::{
+    cluster::{NodeId, Timestamp},
+    text::{format_bytes, shell_quote},
+};
 
 /// The size at which a log without rotation is reported.
 pub const LARGE_LOG_BYTES: u64 = 50 << 20;

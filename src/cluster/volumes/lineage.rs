@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Node, NodeId, Staleness, Storage, Store, Timestamp, VolumeCopy};
+use super::{Staleness, Storage, VolumeCopy};
+use crate::cluster::{Node, NodeId, Store, Timestamp};
 
 /// The label that lists the origins of a volume that a move or a restore has created.
 const ORIGIN_LABEL: &str = "skep.origin";

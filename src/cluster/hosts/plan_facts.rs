@@ -6,11 +6,15 @@ use std::{
     sync::Arc,
 };
 
-use super::{
-    NodeId, NodeSurvey, Platform, SocketCheck, SocketQuery, Store, StoredImage, SurveyQuery, Task,
-    reference_key,
+use super::{StoredImage, reference_key};
+use crate::{
+    cluster::{
+        NodeId, Platform, Store, Task,
+        volumes::{NodeSurvey, SurveyQuery},
+        wiring::{SocketCheck, SocketQuery},
+    },
+    text::name_list,
 };
-use crate::text::name_list;
 
 /// The lookups that a plan needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

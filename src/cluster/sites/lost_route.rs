@@ -3,9 +3,11 @@
 
 use std::time::Duration;
 
-use super::{
-    FaultStage, Response, Route, RunningError, Service, ServiceId, Site, SiteCheck, Store,
-    Timestamp, traefik_name,
+use super::{Response, SiteCheck};
+use crate::cluster::{
+    Service, ServiceId, Store, Timestamp,
+    evidence::RunningError,
+    wiring::{FaultStage, Route, Site, traefik_name},
 };
 
 /// How long an earlier success or a change of the proxy can explain a 404.
@@ -152,7 +154,7 @@ fn has_new_settings(proxy: &Service) -> bool {
         let spec: serde_json::Value = serde_json::from_str(spec).unwrap_or_default();
         let (task, container) = (&spec["TaskTemplate"], &spec["TaskTemplate"]["ContainerSpec"]);
         (
-            super::ContainerWiring::read(container).proxy,
+            crate::cluster::wiring::ContainerWiring::read(container).proxy,
             [&container["Image"], &container["Configs"], &task["Networks"]].map(Clone::clone),
         )
     };

@@ -5,9 +5,15 @@
 //! listed as `Down … Reachable` because the new node responds at that address (measured on 20.10 to
 //! 28.5).
 
+mod leaderless;
+
+pub use leaderless::{
+    Leaderless, MAX_ELECTION_TIME, MAX_LEADER_FAILOVER_TIME, ManagerReport, needed,
+};
+
 use std::sync::Arc;
 
-use super::{Leaderless, Node, NodeId, NodeState, Reachability, Store, needed};
+use super::{Node, NodeId, NodeState, Reachability, Store};
 use crate::sort::SharedSort;
 
 /// The reason why a manager's vote does not count.

@@ -5,9 +5,11 @@ use std::sync::Arc;
 use hashbrown::HashSet;
 use serde_json::Value;
 
-use super::{
-    AccessLog, Fact, Logging, RecentErrors, Route, Router, Service, ServiceId, Store, Timestamp,
-    wiring::ContainerWiring,
+use super::AccessLog;
+use crate::cluster::{
+    Service, ServiceId, Store, Timestamp,
+    evidence::{Fact, RecentErrors},
+    wiring::{ContainerWiring, Logging, Route, Router},
 };
 
 /// The reason that a proxy's log gives no figures for a route.
@@ -54,7 +56,7 @@ impl Store {
         })
     }
 
-    pub(super) fn gap_in_settings(&self, route: &Route) -> Option<LogGap> {
+    pub(crate) fn gap_in_settings(&self, route: &Route) -> Option<LogGap> {
         let proxy = &self.proxy_of(route)?.id;
         let is_off = match self.logging_of(proxy) {
             Some(Logging::Filtered) => return Some(LogGap::Filtered),
@@ -90,7 +92,7 @@ impl Store {
     }
 
     /// Removes the conclusions that need all requests, if `log` is filtered. Its errors remain.
-    pub(super) fn without_filtered_shares(&self, mut log: RecentErrors) -> RecentErrors {
+    pub(crate) fn without_filtered_shares(&self, mut log: RecentErrors) -> RecentErrors {
         if self.logging_of(&log.service) == Some(Logging::Filtered) {
             (log.failing_requests, log.may_have_failed_earlier) = (None, false);
             log.observations.retain(|observation| {
@@ -111,7 +113,7 @@ impl Store {
     }
 
     /// Like [`Self::without_filtered_shares`], and also drops the requests themselves.
-    pub(super) fn without_filtered_requests(&self, mut log: Arc<AccessLog>) -> Arc<AccessLog> {
+    pub(crate) fn without_filtered_requests(&self, mut log: Arc<AccessLog>) -> Arc<AccessLog> {
         if self.logging_of(&log.summary.service) == Some(Logging::Filtered) {
             let log = Arc::make_mut(&mut log);
             log.summary = self.without_filtered_shares(log.summary.clone());

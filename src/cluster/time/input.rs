@@ -6,8 +6,11 @@ use jiff::{
     tz::TimeZone,
 };
 
-use super::{Since, Timestamp, time_format::zone_name};
-use crate::text::parse_ago;
+use super::format::zone_name;
+use crate::{
+    cluster::{Since, Timestamp},
+    text::parse_ago,
+};
 
 /// A shorter number is more likely a duration without its unit than a time before 1973.
 const MIN_UNIX_DIGITS: usize = 9;

@@ -7,8 +7,13 @@ use std::{
     time::Duration,
 };
 
-use super::{Disk, Inodes, Task, TaskId, Timestamp};
-use crate::text::{format_bytes, format_cpus, pluralize};
+use crate::{
+    cluster::{
+        Task, TaskId, Timestamp,
+        hosts::{Disk, Inodes},
+    },
+    text::{format_bytes, format_cpus, pluralize},
+};
 
 /// How long a reading stays valid. The time is short, because load can drop at any moment.
 pub const VITALS_VALIDITY: Duration = Duration::from_secs(90);

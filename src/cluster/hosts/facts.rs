@@ -7,9 +7,10 @@ use std::{
     time::Duration,
 };
 
-use super::{
-    Container, ContainerState, DataKind, Membership, Node, NodeId, Port, Proxy, ServiceId,
-    StandaloneProxy, Store, Task, TaskState, Timestamp,
+use crate::cluster::{
+    Container, ContainerState, DataKind, Membership, Node, NodeId, Port, ServiceId, Store, Task,
+    TaskState, Timestamp,
+    wiring::{Proxy, StandaloneProxy},
 };
 
 /// How long an engine may take to stop a container after its grace period.
@@ -99,7 +100,7 @@ pub struct Host {
     pub reading: HostReading,
     /// The containers that were running although their tasks had ended, each with its service.
     pub leftovers: Vec<(ServiceId, Container)>,
-    pub(super) proxies: Vec<StandaloneProxy>,
+    pub(crate) proxies: Vec<StandaloneProxy>,
 }
 
 impl Host {
@@ -181,7 +182,7 @@ impl Store {
             .collect()
     }
 
-    pub(super) fn record_host(&mut self, id: NodeId, mut reading: HostReading, at: Timestamp) {
+    pub(crate) fn record_host(&mut self, id: NodeId, mut reading: HostReading, at: Timestamp) {
         self.hosts.retain(|id, _| self.nodes.contains_key(id));
         let Some(node) = self.node(&id) else { return };
         let (mut leftovers, mut proxies) = (Vec::new(), Vec::new());

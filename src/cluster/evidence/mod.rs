@@ -1,14 +1,26 @@
 //! The evidence that is collected on demand from logs and nodes, and how long it stays valid.
 
+mod log_retention;
+mod observation;
+mod vitals;
+
+pub use observation::{Confinement, Fact, Observation, QuotedLine, Slowdown};
+pub use vitals::{
+    Connections, LimitUsage, MountSpace, ReachedLimit, SocketTable, TaskVitals, VITALS_VALIDITY,
+    Vitals,
+};
+
 use std::{sync::Arc, time::Duration};
 
 use hashbrown::HashMap;
 
 use super::{
-    ContainerExit, DataKind, EarlierResponse, ForwardedRequests, HostReading, Machine, NodeId,
-    Observation, OutageCause, ProxyFiles, QuotedLine, ReachedLimit, RequestResult, Service,
-    ServiceId, SocketCheck, SpecSecrets, Store, Task, TaskId, TaskVitals, Timestamp,
-    VITALS_VALIDITY, Vitals, VolumeCopy,
+    ContainerExit, DataKind, NodeId, Service, ServiceId, SpecSecrets, Store, Task, TaskId,
+    Timestamp,
+    hosts::{HostReading, Machine, OutageCause},
+    sites::{EarlierResponse, ForwardedRequests, RequestResult},
+    volumes::VolumeCopy,
+    wiring::{ProxyFiles, SocketCheck},
 };
 use crate::logs::{LabeledObject, Quote, Recurrence, StatedError, crash_reason, mask_credentials};
 
@@ -40,7 +52,7 @@ pub enum Reading {
     Sockets(Box<SocketCheck>),
     /// The errors that a service has logged recently.
     RecentErrors(RecentErrors),
-    AccessLog(Arc<super::AccessLog>),
+    AccessLog(Arc<super::sites::AccessLog>),
     /// The response of the site with this address.
     Site(String, RequestResult),
     /// A site has responded, but has failed the request for a path that the user has asked about.
@@ -262,7 +274,7 @@ impl Store {
             Reading::ProxyFiles(proxy, files) => {
                 self.record_proxy_files(proxy.clone(), *files);
                 // The log may have been read before the file that shows its filter.
-                if self.logging_of(&proxy) == Some(super::Logging::Filtered) {
+                if self.logging_of(&proxy) == Some(super::wiring::Logging::Filtered) {
                     let regular = self.access_log(&proxy).cloned().map(Reading::AccessLog);
                     let investigated =
                         self.recent_errors(&proxy).cloned().map(Reading::RecentErrors);

@@ -2,7 +2,7 @@
 
 use std::{cell::Cell, time::Duration};
 
-use super::Timestamp;
+use crate::cluster::Timestamp;
 
 /// The time of one evaluation of the model. Triage uses the recorded deadline to evaluate an object
 /// again only when the passage of time can change the result.
@@ -33,7 +33,7 @@ impl Clock {
         true
     }
 
-    pub(super) fn schedule_check(&self, at: Timestamp) {
+    pub(crate) fn schedule_check(&self, at: Timestamp) {
         if at > self.now && self.next_check.get().is_none_or(|scheduled| at < scheduled) {
             self.next_check.set(Some(at));
         }

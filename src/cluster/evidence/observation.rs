@@ -2,8 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{TaskId, Timestamp};
-use crate::logs::{LogLevel, Quote};
+use crate::{
+    cluster::{TaskId, Timestamp},
+    logs::{LogLevel, Quote},
+};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Observation {

@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::Timestamp;
+use crate::cluster::Timestamp;
 
 /// The longest time for which a manager reports "no leader" during a normal election.
 ///
@@ -61,7 +61,7 @@ impl Leaderless {
             && responded < self.needed()
     }
 
-    pub(super) fn known_managers(&self) -> &[(Arc<str>, Arc<str>)] {
+    pub(crate) fn known_managers(&self) -> &[(Arc<str>, Arc<str>)] {
         let report = self.responding.iter().max_by_key(|a| a.managers.len());
         report.map_or(&[], |report| &report.managers)
     }

@@ -9,19 +9,21 @@ use std::{
 
 use serde_json::Value;
 
-use super::{
-    ConfigId, DataKind, FailingRequests, LoggedHost, Node, Observation, Proxy, ProxyFiles,
-    RecentErrors, Route, Router, Service, ServiceId, Site, Store,
-    spec::items,
-    wiring::{is_host_name, web_port},
+use crate::{
+    cluster::{
+        ConfigId, DataKind, Node, Service, ServiceId, Store,
+        evidence::{FailingRequests, Observation, RecentErrors},
+        spec::items,
+        wiring::{LoggedHost, Proxy, ProxyFiles, Route, Router, Site, is_host_name, web_port},
+    },
+    sort::SharedSort,
 };
-use crate::sort::SharedSort;
 
 /// The maximum number of hosts that are taken from the log of one proxy. The busiest come first.
 const MAX_LOGGED_HOSTS: usize = 30;
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct ProxyEvidence {
+pub(crate) struct ProxyEvidence {
     pub files: BTreeMap<ServiceId, ProxyFiles>,
     pub logged_hosts: Vec<LoggedHost>,
     pub access_logs: BTreeMap<ServiceId, Arc<super::AccessLog>>,
@@ -45,7 +47,7 @@ pub struct ForwardedRequests {
     /// The number of requests that were read.
     pub count: usize,
     /// When a request has last succeeded.
-    pub served_at: Option<super::Timestamp>,
+    pub served_at: Option<crate::cluster::Timestamp>,
     pub host: Option<String>,
     /// Traefik's name for the router, such as `shop@file`.
     pub router: Option<String>,
@@ -214,7 +216,7 @@ impl Store {
         self.route_failures(route).is_some() || self.wiring().sites_of(route).any(fails)
     }
 
-    pub(super) fn record_proxy_files(&mut self, proxy: ServiceId, mut files: ProxyFiles) {
+    pub(crate) fn record_proxy_files(&mut self, proxy: ServiceId, mut files: ProxyFiles) {
         // The sites must not disappear because the proxy or its node is down.
         if let Some(known) = self.proxy_files(&proxy).filter(|_| files.is_unreadable()) {
             let gaps = std::mem::take(&mut files.gaps);
@@ -230,7 +232,7 @@ impl Store {
         }
     }
 
-    pub(super) fn record_logged_hosts(&mut self, log: &RecentErrors) {
+    pub(crate) fn record_logged_hosts(&mut self, log: &RecentErrors) {
         let Some(proxy) = self.service_or_proxy(&log.service).filter(|s| is_web_front(s)) else {
             return;
         };

@@ -4,7 +4,7 @@ use std::{cell::RefCell, sync::OnceLock};
 
 use jiff::{Zoned, civil::Date, tz::TimeZone};
 
-use super::Timestamp;
+use crate::cluster::Timestamp;
 
 static PROCESS_ZONE: OnceLock<TimeZone> = OnceLock::new();
 
@@ -35,7 +35,7 @@ pub fn display_zone() -> TimeZone {
 }
 
 /// Returns the name of the zone at a time, such as `CET`, or `UTC+0545` if it has no abbreviation.
-pub(super) fn zone_name(time: &Zoned) -> String {
+pub(crate) fn zone_name(time: &Zoned) -> String {
     let name = time.strftime("%Z").to_string();
     if name.starts_with(['+', '-']) { format!("UTC{name}") } else { name }
 }

@@ -1,6 +1,6 @@
 //! The outages of nodes that have come back, and what their own logs show about them.
 
-use super::{EntryCategory, NodeId, Period, Store, Subject, Timestamp};
+use crate::cluster::{EntryCategory, NodeId, Period, Store, Subject, Timestamp};
 
 /// How long a node can be gone before it is marked down, in nanoseconds. This includes an election.
 const DETECTION_DELAY: i64 = 60_000_000_000;
@@ -103,7 +103,7 @@ impl Store {
         self.outage_causes(node).iter().find(|cause| cause.lost_at == lost_at)
     }
 
-    pub(super) fn record_outage_cause(&mut self, node: NodeId, cause: OutageCause) {
+    pub(crate) fn record_outage_cause(&mut self, node: NodeId, cause: OutageCause) {
         self.outage_causes.retain(|node, _| self.nodes.contains_key(node));
         let causes = self.outage_causes.entry(node).or_default();
         causes.retain(|known| known.lost_at != cause.lost_at);

@@ -9,11 +9,13 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use super::{
-    Mode, Mount, Node, NodeId, Service, ServiceId, Store, Timestamp, VolumeCopy,
-    scheduling::volume_users, started_tasks,
+use super::{VolumeCopy, started_tasks};
+use crate::{
+    cluster::{
+        Mode, Mount, Node, NodeId, Service, ServiceId, Store, Timestamp, scheduling::volume_users,
+    },
+    sort::SharedSort,
 };
-use crate::sort::SharedSort;
 
 /// How long a service is reported after it has left its data.
 pub const STRAY_WARNING_PERIOD: Duration = Duration::from_secs(7 * 86_400);
@@ -33,7 +35,7 @@ pub struct Stay {
 
 /// The evidence about local volumes that the managers don't have.
 #[derive(Clone, Debug, Default)]
-pub(super) struct VolumeEvidence {
+pub(crate) struct VolumeEvidence {
     /// The stays of each service, or `None` until the stored ones have been loaded.
     stays: Option<BTreeMap<ServiceId, Vec<Stay>>>,
     /// The volumes on each node that has been read, with the time of the listing.

@@ -2,11 +2,14 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use super::{
-    DataKind, FailingRequests, Period, RecentErrors, Route, Service, ServiceId, Store, TaskId,
-    Timestamp,
+use crate::{
+    cluster::{
+        DataKind, Period, Service, ServiceId, Store, TaskId, Timestamp,
+        evidence::{FailingRequests, RecentErrors},
+        wiring::Route,
+    },
+    logs::{Fingerprint, LoggedRequest, NameId, Names, RequestLog},
 };
-use crate::logs::{Fingerprint, LoggedRequest, NameId, Names, RequestLog};
 
 /// How long the failures that an investigation has found take precedence. It reads further back.
 const INVESTIGATION_LEAD: Duration = Duration::from_secs(30);
@@ -96,14 +99,16 @@ impl Store {
 
     /// Returns the service whose log has the requests of `route`. A proxy's log takes precedence.
     pub fn traffic_source(&self, route: &Route) -> Option<&Service> {
-        let proxy = self.proxy_of(route).filter(|proxy| proxy.probe() != Some(super::Probe::Off));
+        let proxy = self
+            .proxy_of(route)
+            .filter(|proxy| proxy.probe() != Some(crate::cluster::wiring::Probe::Off));
         proxy
             .filter(|proxy| self.access_log(&proxy.id).is_none_or(|log| log.names_sites()))
             .filter(|_| self.gap_in_settings(route).is_none())
             .or(self.service(&route.service))
     }
 
-    pub(super) fn record_access_log(&mut self, log: Arc<AccessLog>) {
+    pub(crate) fn record_access_log(&mut self, log: Arc<AccessLog>) {
         let id = log.summary.service.clone();
         self.dirty.swarm |= log.summary.has_request_trouble()
             || self.logged_requests(&id).is_some_and(RecentErrors::has_request_trouble);

@@ -3,11 +3,14 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{
-    Lineage, Node, NodeId, Service, Source, StaleCopy, Stay, Store, Timestamp, VolumeCopy,
-    locate_data, pin_constraint, unmet_constraint,
+use super::{Lineage, Source, StaleCopy, Stay, VolumeCopy, locate_data};
+use crate::{
+    cluster::{
+        Node, NodeId, Service, Store, Timestamp,
+        scheduling::{pin_constraint, unmet_constraint},
+    },
+    text::shell_quote,
 };
-use crate::text::shell_quote;
 
 /// A stay on a node that is shorter than this counts as temporary.
 const MAX_TEMPORARY_STAY: Duration = Duration::from_secs(3_600);

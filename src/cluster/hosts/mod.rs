@@ -1,0 +1,28 @@
+//! What only a node's own engine or host can report: its containers, images, disk and outages.
+
+mod attachments;
+mod disk_usage;
+mod facts;
+mod machine;
+mod outage;
+mod plan_facts;
+mod storage;
+mod versions;
+
+pub use attachments::{AttachedContainer, NetworkInUse};
+pub use disk_usage::{
+    CacheRecord, DiskScope, DiskUsage, LARGE_LOG_BYTES, LogOwner, LogUsage, NodeDiskUsage,
+    sum_bytes,
+};
+pub use facts::{
+    ContainerDetails, Host, HostContents, HostFacts, HostQuery, HostReading, Liveness, Login,
+};
+pub use machine::{Disk, Inodes, Machine, Pressures};
+pub use outage::{Outage, OutageCause, OutageVerdict};
+pub use plan_facts::{ContainerStorage, ImageNeed, NodeContents, NodeFacts, NodeQuery, Pull};
+pub use storage::{
+    ImageInUse, NodeListings, StoredImage, StoredVolume, is_image_id, reference_key,
+};
+pub use versions::{
+    VERSION_HEADINGS, VersionCell, VersionRow, majority_versions, version_matrix, version_widths,
+};

@@ -1,0 +1,18 @@
+//! Where the data of local volumes is, and which of its copies are current.
+
+mod data_location;
+mod lineage;
+pub(super) mod stays;
+mod stray;
+mod transfer;
+
+pub use data_location::{
+    Copies, CopyState, CopySummary, DataLocation, SplitVolume, Storage, VolumeUse, last_task_node,
+    locate_data, split_volumes, started_tasks,
+};
+pub use lineage::{Lineage, Source};
+pub use stays::{STRAY_WARNING_PERIOD, Stay};
+pub use stray::{Repin, Stray, idle_copies, listed_lineage, older_idle_copy};
+pub use transfer::{
+    EngineSetup, ImageBuild, NodeSurvey, StaleCopy, Staleness, SurveyQuery, VolumeCopy, VolumeUser,
+};
