@@ -1,16 +1,36 @@
 //! The subcommands, one per module, and their shared code: errors, exit codes and one-shot reads of
 //! a Swarm.
 
-mod apply;
-pub(crate) mod change;
-pub(crate) mod containers;
-mod grants;
-pub(crate) mod inspect;
+mod check;
+mod completions;
+mod contexts;
+mod demo_serve;
+mod df;
+mod doctor;
+mod errors;
+mod events;
+mod exec;
+mod images;
+mod logs;
 mod monitor;
-pub(crate) mod setup;
-pub(crate) mod shared;
+mod network;
+mod node;
+mod nodes;
+mod port_forward;
+mod prune;
+mod reach;
+mod report;
+mod routes;
+mod service;
+mod shared;
+mod silence;
+mod sites;
+mod snapshot;
 mod stack;
+mod top;
 mod tui;
+mod volume;
+mod why;
 
 use std::{
     io::{IsTerminal, stderr, stdin},
@@ -21,42 +41,31 @@ use std::{
 use anyhow::{Context, Error, Result, anyhow};
 use clap::CommandFactory;
 
+use self::shared::{
+    error::{USAGE, WithExitCode},
+    output::{install_panic_hook, log_to_file, print, print_error, print_notices},
+};
 pub use self::{
-    apply::plan_text,
-    grants::{cleanup_grant, shell_grant, write_grant},
-    inspect::{
-        check::{CheckError, Verdict, check},
-        nodes::{NodeRow, node_json, nodes_text},
-        snapshot::{snapshot_json, snapshot_text},
+    check::{CheckError, Verdict, check},
+    completions::complete_names,
+    contexts::{ContextRow, contexts_text},
+    nodes::{NodeRow, node_json, nodes_text},
+    shared::{
+        apply::plan_text,
+        cluster_snapshot::ClusterSnapshot,
+        grants::{cleanup_grant, shell_grant, write_grant},
+        output::print_usage,
     },
-    setup::{
-        completions::complete_names,
-        contexts::{ContextRow, contexts_text},
-    },
-    shared::{cluster_snapshot::ClusterSnapshot, output::print_usage},
+    snapshot::{snapshot_json, snapshot_text},
     stack::{drift_json, drift_text, stack_plan_json},
     tui::keymap,
-};
-use self::{
-    change::{content, maintenance, network_objects, prune, service, silence, volume},
-    containers::{exec, port_forward, task},
-    inspect::{
-        check, df, errors, events, images, logs, network, node_logs, nodes, outdated, reach,
-        report, routes, snapshot, top, why,
-    },
-    setup::{completions, contexts, demo_serve, doctor},
-    shared::{
-        error::{USAGE, WithExitCode},
-        output::{install_panic_hook, log_to_file, print, print_error, print_notices},
-    },
 };
 pub use crate::action::plan::task::find_task;
 use crate::{
     action::plan::{ContentKind, task::TaskRequest, transfer::TransferRequest},
-    cli::MonitorArgs,
     cli::{
-        Cli, CliCommand, ConfirmArgs, ImageCommand, NetworkCommand, NodeCommand, StackCommand,
-        TaskCommand, VolumeCommand,
+        Cli, CliCommand, ConfirmArgs, ImageCommand, MonitorArgs, NetworkCommand, NodeCommand,
+        StackCommand, TaskCommand, VolumeCommand,
     },
     cluster::{Since, Timestamp},
     config::{ConfigFile, EXAMPLE_CONFIG, NodeConfig, default_path, shadowed_path, state_dir},
@@ -205,7 +214,7 @@ async fn dispatch(cli: Cli, mut file: ConfigFile) -> Result<u8> {
     let thresholds = file.triage.thresholds();
     let run_task = |choice: ClusterSelection, request: TaskRequest, confirm: ConfirmArgs| {
         let demo = demo.as_ref();
-        task::run(choice, history(&file, demo), credential_store(demo), request, confirm)
+        shared::job::run(choice, history(&file, demo), credential_store(demo), request, confirm)
     };
     match &cli.command {
         Some(CliCommand::Check { json, only, ignore, .. }) => {
@@ -234,14 +243,8 @@ async fn dispatch(cli: Cli, mut file: ConfigFile) -> Result<u8> {
                 .await
         }
         Some(CliCommand::Sites { since, json }) => {
-            inspect::sites::run(
-                choice,
-                &thresholds,
-                &history(&file, demo.as_ref()),
-                since.as_deref(),
-                *json,
-            )
-            .await
+            sites::run(choice, &thresholds, &history(&file, demo.as_ref()), since.as_deref(), *json)
+                .await
         }
         Some(CliCommand::Routes { json }) => routes::run(choice, *json).await,
         Some(CliCommand::Reach { from, to, json }) => {
@@ -251,16 +254,16 @@ async fn dispatch(cli: Cli, mut file: ConfigFile) -> Result<u8> {
         Some(CliCommand::Top { by, sort, json }) => top::run(choice, *by, *sort, *json).await,
         Some(CliCommand::Nodes { login, json }) => nodes::run(choice, *login, *json).await,
         Some(CliCommand::Node { command: NodeCommand::Logs(args) }) => {
-            node_logs::run(choice, args).await
+            node::logs::run(choice, args).await
         }
         Some(CliCommand::Node { command: NodeCommand::Availability(command) }) => {
-            maintenance::node(choice, history(&file, demo.as_ref()), command).await
+            node::node(choice, history(&file, demo.as_ref()), command).await
         }
         Some(CliCommand::Rebalance(args)) => {
-            maintenance::rebalance(choice, history(&file, demo.as_ref()), args).await
+            node::rebalance(choice, history(&file, demo.as_ref()), args).await
         }
         Some(CliCommand::Images { outdated: true, json }) => {
-            outdated::run(choice, &credential_store(demo.as_ref()), *json).await
+            images::outdated::run(choice, &credential_store(demo.as_ref()), *json).await
         }
         Some(CliCommand::Images { outdated: false, json }) => {
             images::run(choice, &history(&file, demo.as_ref()).versions, *json).await
@@ -270,16 +273,16 @@ async fn dispatch(cli: Cli, mut file: ConfigFile) -> Result<u8> {
             prune::run(choice, history(&file, demo.as_ref()), args).await
         }
         Some(CliCommand::Network { command: NetworkCommand::Check(args) }) => {
-            network::run(choice, &history(&file, demo.as_ref()), args).await
+            network::check::run(choice, &history(&file, demo.as_ref()), args).await
         }
         Some(CliCommand::Network { command: NetworkCommand::Ls(args) }) => {
-            network_objects::list(choice, args).await
+            network::list(choice, args).await
         }
         Some(CliCommand::Network { command: NetworkCommand::Create(args) }) => {
-            network_objects::create(choice, history(&file, demo.as_ref()), args).await
+            network::create(choice, history(&file, demo.as_ref()), args).await
         }
         Some(CliCommand::Network { command: NetworkCommand::Rm { names, options } }) => {
-            network_objects::remove(choice, history(&file, demo.as_ref()), names, options).await
+            network::remove(choice, history(&file, demo.as_ref()), names, options).await
         }
         Some(CliCommand::Task { command: TaskCommand::Restart { task, confirm } }) => {
             let request = TaskRequest::Restart { task: task.clone() };
@@ -330,10 +333,22 @@ async fn dispatch(cli: Cli, mut file: ConfigFile) -> Result<u8> {
             silence::run(choice, history(&file, demo.as_ref()), command).await
         }
         Some(CliCommand::Secret { command }) => {
-            content::run(choice, history(&file, demo.as_ref()), ContentKind::Secret, command).await
+            shared::content::run(
+                choice,
+                history(&file, demo.as_ref()),
+                ContentKind::Secret,
+                command,
+            )
+            .await
         }
         Some(CliCommand::Config { command: Some(command), .. }) => {
-            content::run(choice, history(&file, demo.as_ref()), ContentKind::Config, command).await
+            shared::content::run(
+                choice,
+                history(&file, demo.as_ref()),
+                ContentKind::Config,
+                command,
+            )
+            .await
         }
         Some(CliCommand::Service { command }) => {
             let (history, credentials) =

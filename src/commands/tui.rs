@@ -9,12 +9,12 @@ use futures_util::FutureExt;
 
 use crate::{
     cli::Cli,
-    commands::shared::user::whoami,
     commands::{
-        containers::exec::terminate_shells,
+        exec::terminate_shells,
         shared::{
             error::{FAILED, USAGE, WithExitCode},
             output::print_notices,
+            user::whoami,
         },
     },
     config::{
@@ -27,9 +27,9 @@ use crate::{
     demo,
     grant::ClusterNo,
     job::{self, JobEvent},
-    session::TagSource,
-    session::{Budget, LOGIN_TIMEOUT, SessionConfig, Sessions, try_logins},
-    session::{Event, SessionEvent},
+    session::{
+        Budget, Event, LOGIN_TIMEOUT, SessionConfig, SessionEvent, Sessions, TagSource, try_logins,
+    },
     terminal,
     ui::{
         self, App, Appearance, AvailableCluster, Customization, ExitReason, KeyOverride, Keymap,

@@ -363,7 +363,7 @@ fn only_startup_code_creates_grants() {
         .filter(|file| fs::read_to_string(file).unwrap().contains("Grant::mint("))
         .map(|file| file.strip_prefix(&src).unwrap().display().to_string())
         .collect();
-    assert_eq!(minting, ["commands/grants.rs"]);
+    assert_eq!(minting, ["commands/shared/grants.rs"]);
     assert!(
         ALLOWED_IMPORTS.iter().all(|(_, allowed_imports)| !allowed_imports.contains(&"commands"))
     );

@@ -1,12 +1,17 @@
 //! Errors, exit codes, output and one-shot reads of a Swarm, for all commands.
 
-pub(crate) mod cluster_snapshot;
-pub(crate) mod error;
-pub(crate) mod investigate;
-pub(crate) mod node_session;
-pub(crate) mod output;
-pub(crate) mod read_swarms;
+pub(super) mod apply;
+pub(super) mod cluster_snapshot;
+pub(super) mod content;
+pub(super) mod error;
+pub(super) mod grants;
+pub(super) mod investigate;
+pub(super) mod job;
+pub(super) mod node_session;
+pub(super) mod output;
+pub(super) mod read_swarms;
 mod stays;
-pub(crate) mod table;
-pub(crate) mod target;
-pub(crate) mod user;
+pub(super) mod table;
+pub(super) mod target;
+pub(super) mod unread_input;
+pub(super) mod user;

@@ -13,7 +13,7 @@ use crate::{
     access::{NodeEngines, OpenShells, ShellStarter, ShellWarning},
     action::audit::Audit,
     cluster::NodeId,
-    commands::{containers::exec::terminate_shells, shared::user::whoami},
+    commands::{exec::terminate_shells, shared::user::whoami},
     connect::ClusterTarget,
     engine::Engine,
     grant::ShellGrant,

@@ -9,14 +9,12 @@ use crate::{
     action::plan::{OriginalPolicy, StackPlan},
     cli::{ConfirmArgs, DeployArgs, StackFiles},
     cluster::Service,
-    commands::{
+    commands::shared::{
         apply::{ApplyOutcome, PlanApplier, Runner, Verifier, WaitOptions},
-        shared::{
-            error::{USAGE, WithExitCode},
-            output::{print_error, print_notices},
-            read_swarms::now,
-            user::whoami,
-        },
+        error::{USAGE, WithExitCode},
+        output::{print_error, print_notices},
+        read_swarms::now,
+        user::whoami,
     },
     config::FailOn,
     connect::ClusterTarget,

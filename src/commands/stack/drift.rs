@@ -17,12 +17,12 @@ use crate::{
         spec::{CurrentSpec, SpecVersion},
     },
     commands::{
-        inspect::snapshot::time_json,
         shared::{
             error::FAILED,
             output::{print, print_notices},
             table::json_text,
         },
+        snapshot::time_json,
     },
     connect::ClusterTarget,
     state::{DISK, SpecHistory},

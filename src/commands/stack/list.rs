@@ -8,13 +8,13 @@ use serde_json::{Value, json};
 use crate::{
     cluster::{Service, ServiceId, Store, Task, Timestamp},
     commands::{
-        inspect::snapshot::{ports, service_json, task_json, time_json},
         shared::{
             error::FAILED,
             output::{print, print_notices},
             read_swarms::load_cluster,
             table::{format_columns, json_text},
         },
+        snapshot::{ports, service_json, task_json, time_json},
     },
     connect::ClusterTarget,
     sort::SharedSort,

@@ -19,7 +19,7 @@ pub use self::{
 };
 use anyhow::{Error, Result, anyhow};
 
-use super::apply::{Reviewer, look_up, print_plan};
+use super::shared::apply::{Reviewer, look_up, print_plan};
 use crate::{
     action::plan::{Change, Recording, Rotation, StackPlan},
     cli::{ConfirmArgs, StackCommand, StackFiles},

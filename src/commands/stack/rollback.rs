@@ -14,13 +14,11 @@ use crate::{
         follow::{Phase, PlanTracker},
         plan::{ReadBack, StackPlan, WrittenObjects},
     },
-    commands::{
+    commands::shared::{
         apply::ApplyOutcome,
-        shared::{
-            error::FAILED,
-            output::{print_error, print_notices},
-            read_swarms::first_manager,
-        },
+        error::FAILED,
+        output::{print_error, print_notices},
+        read_swarms::first_manager,
     },
     connect::ClusterTarget,
     engine::Engine,

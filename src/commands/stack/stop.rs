@@ -6,7 +6,7 @@ use crate::{
     action::plan::{Change, Target},
     cli::ApplyArgs,
     cluster::Store,
-    commands::apply::PlanApplier,
+    commands::shared::apply::PlanApplier,
     connect::ClusterTarget,
     state::History,
 };

@@ -1,5 +1,7 @@
 //! `skep node drain`, `skep node activate` and `skep rebalance`.
 
+pub(super) mod logs;
+
 use anyhow::{Context, Result, anyhow, bail};
 
 use crate::{
@@ -13,11 +15,12 @@ use crate::{
     cli::{AvailabilityCommand, RebalanceArgs},
     cluster::{Availability, NodeId, Store},
     commands::{
-        apply::{
-            ApplyOutcome, NOT_APPLIED, PlanApplier, load, look_up, read_documents, recovery_hint,
-        },
-        inspect::images::select_nodes,
+        images::select_nodes,
         shared::{
+            apply::{
+                ApplyOutcome, NOT_APPLIED, PlanApplier, load, look_up, read_documents,
+                recovery_hint,
+            },
             error::{USAGE, WithExitCode},
             output::print_notices,
             read_swarms::LoadedCluster,

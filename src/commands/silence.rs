@@ -7,15 +7,13 @@ use crate::{
     action::plan::{SilenceError, SilenceRequest, StackPlan},
     cli::{ApplyArgs, SilenceArgs, SilenceCommand},
     cluster::{MAX_SILENCE_DURATION, Silence, SilenceScope, StatePart, Store, Timestamp},
-    commands::{
+    commands::shared::{
         apply::{ApplyOutcome, PlanApplier},
-        shared::{
-            error::{USAGE, WithExitCode},
-            output::{print, print_notices},
-            read_swarms::{load_cluster, single_cluster},
-            table::{format_columns, json_text},
-            user::whoami,
-        },
+        error::{USAGE, WithExitCode},
+        output::{print, print_notices},
+        read_swarms::{load_cluster, single_cluster},
+        table::{format_columns, json_text},
+        user::whoami,
     },
     config::CONNECTION_RULE,
     connect::ClusterSelection,

@@ -16,14 +16,13 @@ use anyhow::{Context, Error, Result, bail};
 
 use self::failures::print_failures;
 pub use self::text::{plan_text, print_plan};
-pub(super) use self::{
+pub(in crate::commands) use self::{
     confirm::{PlanOutput, Reviewer},
     input::{PlanInput, RegistryOptions},
     maintenance::recovery_hint,
     runner::{ApplyOutcome, Runner, WaitOptions},
     verify::Verifier,
 };
-use super::write_grant;
 use crate::{
     access::{NodeEngines, nodes::sockets::read_sockets, read_node_facts},
     action::{
@@ -35,12 +34,15 @@ use crate::{
     },
     cli::{ApplyArgs, ConfirmArgs},
     cluster::{Delta, NodeId, Service, Store, hosts::NodeQuery},
-    commands::shared::{
-        error::{READ_ONLY, USAGE, WithExitCode},
-        output::print_notices,
-        read_swarms::{LoadedCluster, first_manager, load_cluster, now, single_cluster},
-        target,
-        user::whoami,
+    commands::{
+        shared::{
+            error::{READ_ONLY, USAGE, WithExitCode},
+            output::print_notices,
+            read_swarms::{LoadedCluster, first_manager, load_cluster, now, single_cluster},
+            target,
+            user::whoami,
+        },
+        write_grant,
     },
     config::FailOn,
     connect::{ClusterSelection, ClusterTarget, Connector, CredentialStore},
@@ -53,13 +55,13 @@ use crate::{
 };
 
 /// The start of the error message for a plan that is not applied.
-pub(super) const NOT_APPLIED: &str = "nothing was applied";
+pub(in crate::commands) const NOT_APPLIED: &str = "nothing was applied";
 
 /// Confirms, applies and follows the plans of one command.
 ///
 /// [`Self::apply_change`] does all of this for a [`Change`]. Other kinds of plans use
 /// [`Self::review`] and [`Runner::run`].
-pub(super) struct PlanApplier {
+pub(in crate::commands) struct PlanApplier {
     pub cluster: ClusterTarget,
     /// Tracks the plan that was sent last.
     pub runner: Runner,
@@ -346,7 +348,7 @@ impl PlanApplier {
 ///
 /// # Errors
 /// Fails with [`READ_ONLY`] if the cluster is read-only and this is not a dry run.
-pub(super) fn grant_for<K>(
+pub(in crate::commands) fn grant_for<K>(
     cluster: &ClusterTarget,
     args: ConfirmArgs,
     mint: fn(ClusterNo, bool, bool) -> Option<Grant<K>>,
@@ -363,7 +365,7 @@ pub(super) fn grant_for<K>(
 
 /// Runs a plan's lookups on the nodes and stores the results. Returns true if there were any, in
 /// which case the plan must be built again.
-pub(super) async fn look_up(
+pub(in crate::commands) async fn look_up(
     cluster: &ClusterTarget,
     loaded: &mut LoadedCluster,
     query: &NodeQuery,
@@ -379,7 +381,7 @@ pub(super) async fn look_up(
 }
 
 /// Loads the state of `cluster` from its best manager.
-pub(super) async fn load(cluster: &ClusterTarget) -> Result<LoadedCluster> {
+pub(in crate::commands) async fn load(cluster: &ClusterTarget) -> Result<LoadedCluster> {
     let (mut loaded, ()) =
         load_cluster(cluster, async |_: &Engine| ()).await.map_err(Error::msg)?;
     loaded.add_file_routes(cluster).await;
@@ -387,7 +389,10 @@ pub(super) async fn load(cluster: &ClusterTarget) -> Result<LoadedCluster> {
 }
 
 /// Reads the current documents of `targets` for planning.
-pub(super) async fn read_documents(engine: &Engine, targets: &[Target]) -> Result<Vec<Document>> {
+pub(in crate::commands) async fn read_documents(
+    engine: &Engine,
+    targets: &[Target],
+) -> Result<Vec<Document>> {
     let mut documents = Vec::with_capacity(targets.len());
     for target in targets {
         documents.push(read(engine, target).await?);

@@ -13,10 +13,10 @@ use crate::{
     cli::ServiceCommand,
     cluster::{Service, Store},
     commands::{
-        apply::PlanApplier,
-        containers::task,
-        inspect::logs,
-        shared::{output::print_notices, read_swarms::single_cluster},
+        logs,
+        shared::{
+            apply::PlanApplier, job as task, output::print_notices, read_swarms::single_cluster,
+        },
     },
     connect::{ClusterSelection, CredentialStore},
     state::History,

@@ -4,10 +4,7 @@ use std::{io::IsTerminal, time::Duration};
 
 use anyhow::{Context, Error, Result, anyhow};
 
-use super::{
-    exec::{EXIT_BROKEN_PIPE, shell_starter, terminate_shells},
-    unread_input::UnreadInput,
-};
+use super::unread_input::UnreadInput;
 use crate::{
     access::OpenShells,
     action::plan::{
@@ -17,8 +14,9 @@ use crate::{
     cli::ConfirmArgs,
     cluster::Store,
     commands::{
-        apply::{PlanOutput, Reviewer, look_up},
+        exec::{EXIT_BROKEN_PIPE, shell_starter, terminate_shells},
         shared::{
+            apply::{PlanOutput, Reviewer, look_up},
             error::{FAILED, NOT_STARTED, READ_ONLY, UNREACHABLE, USAGE, WithExitCode},
             output::print_notices,
             read_swarms::{LoadedCluster, load_cluster, now, single_cluster},

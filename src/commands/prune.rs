@@ -20,11 +20,11 @@ use crate::{
     },
     cli::PruneArgs,
     commands::{
-        apply::{PlanOutput, Reviewer, grant_for},
-        grants::cleanup_grant,
-        inspect::images::Inventory,
+        images::Inventory,
         shared::{
+            apply::{PlanOutput, Reviewer, grant_for},
             error::{FAILED, UNKNOWN, USAGE, WithExitCode},
+            grants::cleanup_grant,
             output::{print, print_notices},
             read_swarms::{LoadedCluster, single_cluster},
             table::json_text,

@@ -11,13 +11,13 @@ use crate::{
     cli::ListArgs,
     cluster::{Service, Store, Task, Timestamp},
     commands::{
-        apply::load,
-        inspect::snapshot::{ports, service_json, task_json, time_json},
         shared::{
+            apply::load,
             error::{USAGE, WithExitCode},
             output::print,
             table::json_text,
         },
+        snapshot::{ports, service_json, task_json, time_json},
         stack::list::{report_unreadable, services_table, sorted_tasks, tasks_table},
     },
     connect::ClusterTarget,

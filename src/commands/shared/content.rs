@@ -12,8 +12,10 @@ use crate::{
     action::plan::{Content, ContentAction, ContentKind, ContentRequest, ContentSource},
     cli::ContentCommand,
     commands::{
-        apply::{ApplyOutcome, PlanApplier},
-        shared::output::print_notices,
+        shared::{
+            apply::{ApplyOutcome, PlanApplier},
+            output::print_notices,
+        },
         stack::plan_without_files,
     },
     connect::ClusterSelection,

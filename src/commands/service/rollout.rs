@@ -24,13 +24,11 @@ use crate::{
             without_temporary_changes,
         },
     },
-    commands::{
+    commands::shared::{
         apply::{ApplyOutcome, NOT_APPLIED, PlanApplier, PlanInput, RegistryOptions, Verifier},
-        shared::{
-            error::{FAILED, USAGE, WithExitCode},
-            output::print_notices,
-            read_swarms::LoadedCluster,
-        },
+        error::{FAILED, USAGE, WithExitCode},
+        output::print_notices,
+        read_swarms::LoadedCluster,
     },
     config::FailOn,
     connect::{ClusterTarget, CredentialStore},

@@ -22,11 +22,11 @@ use crate::{
         volumes::{Staleness, SurveyQuery, VolumeCopy, VolumeUse},
     },
     commands::{
-        apply::{Reviewer, grant_for, load},
-        grants::cleanup_grant,
-        inspect::images::select_nodes,
+        images::select_nodes,
         shared::{
+            apply::{Reviewer, grant_for, load},
             error::{FAILED, UNKNOWN, USAGE, WithExitCode},
+            grants::cleanup_grant,
             output::{print, print_notices},
             read_swarms::{LoadedCluster, single_cluster},
             table::{format_columns, json_text},

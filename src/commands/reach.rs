@@ -4,15 +4,13 @@ use anyhow::{Error, Result};
 use serde_json::{Value, json};
 
 use crate::{
-    commands::{
+    commands::shared::{
+        error::{UNKNOWN, USAGE, WithExitCode},
         grants::shell_grant,
-        shared::{
-            error::{UNKNOWN, USAGE, WithExitCode},
-            node_session::NodeSession,
-            output::{print, print_notices},
-            read_swarms::single_cluster,
-            table::json_text,
-        },
+        node_session::NodeSession,
+        output::{print, print_notices},
+        read_swarms::single_cluster,
+        table::json_text,
     },
     connect::{ClusterSelection, ClusterTarget},
     grant::ClusterNo,

@@ -12,8 +12,8 @@ use crate::{
     cli::{ConfirmArgs, PortForwardArgs},
     cluster::NodeId,
     commands::{
-        apply::{PlanOutput, Reviewer, load},
         shared::{
+            apply::{PlanOutput, Reviewer, load},
             error::{READ_ONLY, USAGE, WithExitCode},
             output::{print, print_notices},
             read_swarms::{LoadedCluster, first_manager, now, single_cluster},

@@ -1,5 +1,7 @@
 //! `skep network ls`, `create` and `rm`.
 
+pub(super) mod check;
+
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
@@ -14,13 +16,13 @@ use crate::{
     cli::{ApplyArgs, ListArgs, NetworkCreateArgs},
     cluster::{Network, StatePart, Store},
     commands::{
-        apply::{PlanApplier, PlanInput, load},
-        inspect::snapshot::{network_json, time_json},
         shared::{
+            apply::{PlanApplier, PlanInput, load},
             output::{print, print_notices},
             read_swarms::{LoadedCluster, single_cluster},
             table::{format_columns, json_text},
         },
+        snapshot::{network_json, time_json},
     },
     connect::ClusterSelection,
     sort::SharedSort,

@@ -1,5 +1,7 @@
 //! `skep images`: lists the images on all nodes, and the space that a prune would free.
 
+pub(super) mod outdated;
+
 use anyhow::{Error, Result, anyhow};
 use serde_json::{Value, json};
 

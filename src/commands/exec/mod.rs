@@ -21,8 +21,8 @@ use crate::{
     background,
     cluster::NodeId,
     commands::{
-        apply::{PlanOutput, Reviewer},
         shared::{
+            apply::{PlanOutput, Reviewer},
             error::{NOT_STARTED, READ_ONLY, UNREACHABLE, WithExitCode},
             output::print_notices,
             read_swarms::{LoadedCluster, load_cluster, single_cluster},

@@ -4,17 +4,17 @@ use std::io::{IsTerminal, Write};
 
 use anyhow::{Context, Result, anyhow};
 
-use super::{
-    images::select_nodes,
-    logs::{DEFAULT_TAIL, GROUP_SEPARATOR, parse_selection, write_message},
-};
 use crate::{
     cli::NodeLogsArgs,
     cluster::{Delta, NodeId, Store, Timestamp},
-    commands::shared::{
-        error::{USAGE, WithExitCode},
-        output::{check_write, print_notices},
-        read_swarms::{first_manager, now, single_cluster},
+    commands::{
+        images::select_nodes,
+        logs::{DEFAULT_TAIL, GROUP_SEPARATOR, parse_selection, write_message},
+        shared::{
+            error::{USAGE, WithExitCode},
+            output::{check_write, print_notices},
+            read_swarms::{first_manager, now, single_cluster},
+        },
     },
     connect::ClusterSelection,
     engine::{JournalKind, LogRequest},
