@@ -3,7 +3,7 @@
 use anyhow::{Error, Result};
 use serde_json::{Value, json};
 
-use super::images::select_nodes;
+use super::shared::node_names::select_nodes;
 use crate::{
     access::{NodeEngines, read_disk_usage},
     cluster::{

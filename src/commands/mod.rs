@@ -1,15 +1,18 @@
-//! The subcommands, one per module, and their shared code: errors, exit codes and one-shot reads of
-//! a Swarm.
+//! The subcommands. Each has a file or a folder of its name, and `shared` has their common code.
+//! Their arguments are declared in [`crate::cli`].
 
 mod check;
 mod completions;
+mod config;
 mod contexts;
+mod cp;
 mod demo_serve;
 mod df;
 mod doctor;
 mod errors;
 mod events;
 mod exec;
+mod image;
 mod images;
 mod logs;
 mod monitor;
@@ -19,14 +22,18 @@ mod nodes;
 mod port_forward;
 mod prune;
 mod reach;
+mod rebalance;
 mod report;
 mod routes;
+mod run;
+mod secret;
 mod service;
 mod shared;
 mod silence;
 mod sites;
 mod snapshot;
 mod stack;
+mod task;
 mod top;
 mod tui;
 mod volume;
@@ -62,13 +69,13 @@ pub use self::{
 };
 pub use crate::action::plan::task::find_task;
 use crate::{
-    action::plan::{ContentKind, task::TaskRequest, transfer::TransferRequest},
+    action::plan::task::TaskRequest,
     cli::{
-        Cli, CliCommand, ConfirmArgs, ImageCommand, MonitorArgs, NetworkCommand, NodeCommand,
-        StackCommand, TaskCommand, VolumeCommand,
+        Cli, CliCommand, ConfirmArgs, MonitorArgs, NetworkCommand, NodeCommand, StackCommand,
+        VolumeCommand,
     },
     cluster::{Since, Timestamp},
-    config::{ConfigFile, EXAMPLE_CONFIG, NodeConfig, default_path, shadowed_path, state_dir},
+    config::{ConfigFile, NodeConfig, default_path, shadowed_path, state_dir},
     connect::{
         ClusterSelection, ClusterTarget, CredentialStore, DockerDir, Endpoint, choose,
         prompts::prompt_in_command, unopened_clusters,
@@ -102,11 +109,8 @@ fn run_offline_command(cli: &Cli) -> Result<Option<u8>> {
             let error = anyhow!("--path and --example can't be used with a subcommand");
             return Err(error).exit_code(USAGE);
         }
-        Some(CliCommand::Config { path: true, .. }) => {
-            let path = default_path().context("no home directory")?;
-            format!("{}\n", path.display())
-        }
-        Some(CliCommand::Config { command: None, .. }) => EXAMPLE_CONFIG.to_owned(),
+        Some(CliCommand::Config { path: true, .. }) => config::path_text()?,
+        Some(CliCommand::Config { command: None, .. }) => config::example_text(),
         Some(CliCommand::Help { words }) if words.is_empty() => help::contents(),
         Some(CliCommand::Help { words }) => help::look_up(&words.join(" "))
             .context("the manual doesn't mention that. Run 'skep help' to list its pages.")
@@ -212,7 +216,7 @@ async fn dispatch(cli: Cli, mut file: ConfigFile) -> Result<u8> {
         cluster.timeline = history(&file, demo.as_ref()).timeline;
     }
     let thresholds = file.triage.thresholds();
-    let run_task = |choice: ClusterSelection, request: TaskRequest, confirm: ConfirmArgs| {
+    let run_job = |choice: ClusterSelection, request: TaskRequest, confirm: ConfirmArgs| {
         let demo = demo.as_ref();
         shared::job::run(choice, history(&file, demo), credential_store(demo), request, confirm)
     };
@@ -257,10 +261,10 @@ async fn dispatch(cli: Cli, mut file: ConfigFile) -> Result<u8> {
             node::logs::run(choice, args).await
         }
         Some(CliCommand::Node { command: NodeCommand::Availability(command) }) => {
-            node::node(choice, history(&file, demo.as_ref()), command).await
+            node::run(choice, history(&file, demo.as_ref()), command).await
         }
         Some(CliCommand::Rebalance(args)) => {
-            node::rebalance(choice, history(&file, demo.as_ref()), args).await
+            rebalance::run(choice, history(&file, demo.as_ref()), args).await
         }
         Some(CliCommand::Images { outdated: true, json }) => {
             images::outdated::run(choice, &credential_store(demo.as_ref()), *json).await
@@ -284,14 +288,12 @@ async fn dispatch(cli: Cli, mut file: ConfigFile) -> Result<u8> {
         Some(CliCommand::Network { command: NetworkCommand::Rm { names, options } }) => {
             network::remove(choice, history(&file, demo.as_ref()), names, options).await
         }
-        Some(CliCommand::Task { command: TaskCommand::Restart { task, confirm } }) => {
-            let request = TaskRequest::Restart { task: task.clone() };
-            run_task(choice, request, *confirm).await
+        Some(CliCommand::Task { command }) => {
+            let (request, confirm) = task::request(command);
+            run_job(choice, request, confirm).await
         }
         Some(CliCommand::Run { service, command, no_entrypoint, confirm }) => {
-            let (service, command) = (service.clone(), command.clone());
-            let request = TaskRequest::Run { service, command, no_entrypoint: *no_entrypoint };
-            run_task(choice, request, *confirm).await
+            run_job(choice, run::request(service, command, *no_entrypoint), *confirm).await
         }
         Some(CliCommand::Volume { command: VolumeCommand::Ls { json } }) => {
             volume::list(choice, *json).await
@@ -300,27 +302,24 @@ async fn dispatch(cli: Cli, mut file: ConfigFile) -> Result<u8> {
             volume::remove(choice, history(&file, demo.as_ref()), (name, node), *confirm).await
         }
         Some(CliCommand::Volume { command: VolumeCommand::Backup(args) }) => {
-            run_task(choice, TaskRequest::Transfer(volume::backup_request(args)?), args.confirm)
+            run_job(choice, TaskRequest::Transfer(volume::backup_request(args)?), args.confirm)
                 .await
         }
         Some(CliCommand::Volume { command: VolumeCommand::Restore(args) }) => {
-            run_task(choice, TaskRequest::Transfer(volume::restore_request(args)), args.confirm)
+            run_job(choice, TaskRequest::Transfer(volume::restore_request(args)), args.confirm)
                 .await
         }
-        Some(CliCommand::Image { command: ImageCommand::Copy { image, from, to, confirm } }) => {
-            let (image, from, to) = (image.clone(), from.clone(), to.clone());
-            let request = TransferRequest::CopyImage { image, from, to };
-            run_task(choice, TaskRequest::Transfer(request), *confirm).await
+        Some(CliCommand::Image { command }) => {
+            let (request, confirm) = image::request(command);
+            run_job(choice, request, confirm).await
         }
         Some(CliCommand::Cp { source, destination, confirm }) => {
-            let (source, destination) = (source.clone(), destination.clone());
-            let request = TaskRequest::Copy { source, destination };
-            run_task(choice, request, *confirm).await
+            run_job(choice, cp::request(source, destination), *confirm).await
         }
         Some(CliCommand::Exec { task, command, yes, all: true, dry_run, .. }) => {
             let request = TaskRequest::ExecAll { service: task.clone(), command: command.clone() };
             let confirm = ConfirmArgs { dry_run: *dry_run, yes: *yes, fail_on: None };
-            run_task(choice, request, confirm).await
+            run_job(choice, request, confirm).await
         }
         Some(CliCommand::Exec { task, command, yes, debug, .. }) => {
             let options = exec::ExecOptions { task, command, yes: *yes, debug: *debug };
@@ -333,22 +332,10 @@ async fn dispatch(cli: Cli, mut file: ConfigFile) -> Result<u8> {
             silence::run(choice, history(&file, demo.as_ref()), command).await
         }
         Some(CliCommand::Secret { command }) => {
-            shared::content::run(
-                choice,
-                history(&file, demo.as_ref()),
-                ContentKind::Secret,
-                command,
-            )
-            .await
+            secret::run(choice, history(&file, demo.as_ref()), command).await
         }
         Some(CliCommand::Config { command: Some(command), .. }) => {
-            shared::content::run(
-                choice,
-                history(&file, demo.as_ref()),
-                ContentKind::Config,
-                command,
-            )
-            .await
+            config::run(choice, history(&file, demo.as_ref()), command).await
         }
         Some(CliCommand::Service { command }) => {
             let (history, credentials) =

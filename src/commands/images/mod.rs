@@ -5,12 +5,12 @@ pub(super) mod outdated;
 use anyhow::{Error, Result, anyhow};
 use serde_json::{Value, json};
 
-use super::df::print_findings;
+use super::{df::print_findings, shared::node_names::select_nodes};
 use crate::{
     access::{NodeEngines, load_retained_images, read_disk_usage, read_images},
     action::plan::cleanup::{KeepReason, KeepRules, PruneOptions, SwarmImage},
     cluster::{
-        NodeId, Store,
+        NodeId,
         hosts::{Disk, DiskUsage, NodeDiskUsage, NodeListings, StoredImage},
     },
     commands::shared::{
@@ -21,7 +21,6 @@ use crate::{
     },
     connect::{ClusterSelection, ClusterTarget},
     engine::Engine,
-    sort::SharedSort,
     state::SpecHistory,
     text::{clean, format_age, format_bytes, name_list},
 };
@@ -110,27 +109,6 @@ impl Inventory {
         let nodes = self.nodes.iter().filter(|node| image.nodes.contains(node));
         nodes.map(|node| store.hostname(node)).collect()
     }
-}
-
-/// Resolves hostnames and IDs to nodes, sorted by name. No names select all nodes.
-pub fn select_nodes(store: &Store, names: &[String]) -> Result<Vec<NodeId>> {
-    let mut nodes: Vec<NodeId> = Vec::new();
-    for name in names {
-        let name = name.as_str();
-        let mut matches =
-            store.nodes().filter(|node| &*node.hostname == name || node.id.as_str() == name);
-        match (matches.next(), matches.next()) {
-            (Some(node), None) => nodes.push(node.id.clone()),
-            (None, _) => return Err(anyhow!("No such node: {name}")),
-            _ => return Err(anyhow!("Several nodes are named {name}. Use an ID instead.")),
-        }
-    }
-    if names.is_empty() {
-        nodes.extend(store.nodes().map(|node| node.id.clone()));
-    }
-    nodes.shared_sort_by_cached_key(|node| (store.hostname(node).to_owned(), node.clone()));
-    nodes.dedup();
-    Ok(nodes)
 }
 
 /// Prints the images and the nodes. Unreachable nodes are named, but are not an error.

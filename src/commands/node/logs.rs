@@ -8,10 +8,10 @@ use crate::{
     cli::NodeLogsArgs,
     cluster::{Delta, NodeId, Store, Timestamp},
     commands::{
-        images::select_nodes,
         logs::{DEFAULT_TAIL, GROUP_SEPARATOR, parse_selection, write_message},
         shared::{
             error::{USAGE, WithExitCode},
+            node_names::select_nodes,
             output::{check_write, print_notices},
             read_swarms::{first_manager, now, single_cluster},
         },

@@ -1,9 +1,10 @@
-//! `skep node drain`, `skep node activate` and `skep rebalance`.
+//! `skep node drain` and `skep node activate`.
 
 pub(super) mod logs;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, bail};
 
+use super::shared::apply::maintenance::report_unfinished;
 use crate::{
     action::{
         execute::read,
@@ -12,19 +13,16 @@ use crate::{
             maintenance::{Maintenance, MaintenanceError, MaintenancePlan},
         },
     },
-    cli::{AvailabilityCommand, RebalanceArgs},
+    cli::AvailabilityCommand,
     cluster::{Availability, NodeId, Store},
-    commands::{
-        images::select_nodes,
-        shared::{
-            apply::{
-                ApplyOutcome, NOT_APPLIED, PlanApplier, load, look_up, read_documents,
-                recovery_hint,
-            },
-            error::{USAGE, WithExitCode},
-            output::print_notices,
-            read_swarms::LoadedCluster,
+    commands::shared::{
+        apply::{
+            ApplyOutcome, NOT_APPLIED, PlanApplier, load, look_up, read_documents, recovery_hint,
         },
+        error::{USAGE, WithExitCode},
+        node_names::select_nodes,
+        output::print_notices,
+        read_swarms::LoadedCluster,
     },
     connect::ClusterSelection,
     grant::ClusterNo,
@@ -32,7 +30,8 @@ use crate::{
     text::pluralize,
 };
 
-pub async fn node(
+/// Drains or activates a node, and returns the exit code.
+pub async fn run(
     choice: ClusterSelection,
     history: History,
     command: &AvailabilityCommand,
@@ -66,14 +65,6 @@ fn find_node(store: &Store, name: &str) -> Result<NodeId> {
 
 fn is_unfinished(node: &NodeId, store: &Store) -> bool {
     Maintenance::unfinished(store).contains(&Maintenance::Drain(node.clone()))
-}
-
-/// Mentions the unfinished operations other than `current`.
-fn report_unfinished(current: &Maintenance, store: &Store) {
-    for other in Maintenance::unfinished(store).iter().filter(|other| *other != current) {
-        let hint = recovery_hint(other, store);
-        print_notices(&[format!("Unfinished: {}. {hint}", other.title(store))]);
-    }
 }
 
 fn availability(to: Availability) -> Change {
@@ -158,25 +149,4 @@ async fn activate(
         )]);
     }
     Ok(outcome)
-}
-
-pub async fn rebalance(
-    choice: ClusterSelection,
-    history: History,
-    args: &RebalanceArgs,
-) -> Result<u8> {
-    let mut applier = PlanApplier::new(choice, "rebalance", history, &args.apply)?;
-    let mut loaded = applier.signals.or_exit(load(&applier.cluster)).await??;
-    let store = &loaded.store;
-    let mut services = Vec::new();
-    for name in &args.services {
-        let unknown = || anyhow!("No such service: {name}.{}", store.full_name_hint(name));
-        services.push(store.resolve_service(name).ok_or_else(unknown).exit_code(USAGE)?.id.clone());
-    }
-    report_unfinished(&Maintenance::Rebalance, store);
-    let plan = match args.undo {
-        true => MaintenancePlan::undo(ClusterNo(0), Maintenance::Rebalance, store),
-        false => MaintenancePlan::rebalance(ClusterNo(0), &services, store),
-    };
-    Ok(applier.apply_maintenance(plan.context(NOT_APPLIED)?, &mut loaded).await?.code())
 }

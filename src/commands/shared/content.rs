@@ -1,4 +1,4 @@
-//! `skep secret create|rotate` and `skep config create|rotate`.
+//! Creates and rotates secrets and configs, which differ only in their kind.
 
 use std::{
     fs::File,

@@ -1,4 +1,4 @@
-//! `skep task restart`, `skep run`, `skep exec --all`, `skep cp` and the transfers.
+//! Plans, confirms and runs the job of a command such as `skep run` or `skep volume backup`.
 
 use std::{io::IsTerminal, time::Duration};
 

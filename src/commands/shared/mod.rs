@@ -7,6 +7,7 @@ pub(super) mod error;
 pub(super) mod grants;
 pub(super) mod investigate;
 pub(super) mod job;
+pub(super) mod node_names;
 pub(super) mod node_session;
 pub(super) mod output;
 pub(super) mod read_swarms;

@@ -157,3 +157,11 @@ pub(in crate::commands) fn recovery_hint(operation: &Maintenance, store: &Store)
     };
     format!("Run 'skep {finish}' to finish it, or 'skep {undo}' to undo it.")
 }
+
+/// Mentions the unfinished operations other than `current`.
+pub(in crate::commands) fn report_unfinished(current: &Maintenance, store: &Store) {
+    for other in Maintenance::unfinished(store).iter().filter(|other| *other != current) {
+        let hint = recovery_hint(other, store);
+        print_notices(&[format!("Unfinished: {}. {hint}", other.title(store))]);
+    }
+}

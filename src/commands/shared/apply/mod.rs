@@ -5,7 +5,7 @@ mod blame;
 mod confirm;
 mod failures;
 mod input;
-mod maintenance;
+pub(in crate::commands) mod maintenance;
 mod progress;
 mod runner;
 mod session;

@@ -1,0 +1,32 @@
+//! `skep rebalance`: spreads tasks evenly across the nodes.
+
+use anyhow::{Context, Result, anyhow};
+
+use super::shared::{
+    apply::{NOT_APPLIED, PlanApplier, load, maintenance::report_unfinished},
+    error::{USAGE, WithExitCode},
+};
+use crate::{
+    action::plan::maintenance::{Maintenance, MaintenancePlan},
+    cli::RebalanceArgs,
+    connect::ClusterSelection,
+    grant::ClusterNo,
+    state::History,
+};
+
+pub async fn run(choice: ClusterSelection, history: History, args: &RebalanceArgs) -> Result<u8> {
+    let mut applier = PlanApplier::new(choice, "rebalance", history, &args.apply)?;
+    let mut loaded = applier.signals.or_exit(load(&applier.cluster)).await??;
+    let store = &loaded.store;
+    let mut services = Vec::new();
+    for name in &args.services {
+        let unknown = || anyhow!("No such service: {name}.{}", store.full_name_hint(name));
+        services.push(store.resolve_service(name).ok_or_else(unknown).exit_code(USAGE)?.id.clone());
+    }
+    report_unfinished(&Maintenance::Rebalance, store);
+    let plan = match args.undo {
+        true => MaintenancePlan::undo(ClusterNo(0), Maintenance::Rebalance, store),
+        false => MaintenancePlan::rebalance(ClusterNo(0), &services, store),
+    };
+    Ok(applier.apply_maintenance(plan.context(NOT_APPLIED)?, &mut loaded).await?.code())
+}

@@ -1,0 +1,12 @@
+//! `skep task restart`.
+
+use crate::{
+    action::plan::task::TaskRequest,
+    cli::{ConfirmArgs, TaskCommand},
+};
+
+/// Returns the request and the flags for [`super::shared::job::run`].
+pub fn request(command: &TaskCommand) -> (TaskRequest, ConfirmArgs) {
+    let TaskCommand::Restart { task, confirm } = command;
+    (TaskRequest::Restart { task: task.clone() }, *confirm)
+}
