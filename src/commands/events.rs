@@ -12,7 +12,7 @@ use crate::{
     cli::EventsArgs,
     cluster::{Entry, EntryLevel, Period, ServiceId, Store, Subject, Timestamp},
     commands::{
-        monitor::watching_session,
+        monitor::read_only_session,
         parse_time,
         shared::{
             error::{UNKNOWN, USAGE, WithExitCode},
@@ -70,7 +70,7 @@ pub async fn run(
     if !args.follow {
         return Ok(if incomplete.is_some() { UNKNOWN } else { 0 });
     }
-    let sessions = Sessions::start(vec![watching_session(cluster, history, budget)], Vec::new());
+    let sessions = Sessions::start(vec![read_only_session(cluster, history, budget)], Vec::new());
     let watcher = Watcher::new(snapshot.endpoint.clone(), thresholds, now());
     let mut signals = ExitSignals::new()?;
     tokio::select! {

@@ -44,7 +44,7 @@ pub(super) async fn run(
         print_notices(&["no [[notify]] target is configured. See 'skep help monitor'.".into()]);
     }
     let command_targets = choice.clusters.iter().map(|c| command_target(c, file)).collect();
-    let session = |cluster| watching_session(cluster, history.clone(), budget);
+    let session = |cluster| read_only_session(cluster, history.clone(), budget);
     let sessions = Sessions::start(choice.clusters.into_iter().map(session).collect(), Vec::new());
     let monitor = Monitor::new(MonitorOptions {
         clusters,
@@ -60,7 +60,7 @@ pub(super) async fn run(
 }
 
 /// Returns the settings of a session that only watches one Swarm.
-pub(super) fn watching_session(
+pub(super) fn read_only_session(
     cluster: ClusterTarget,
     history: History,
     budget: Budget,

@@ -108,9 +108,9 @@ impl Connector {
     }
 
     /// Awaits `response`. If it is late because the SSH connection has died, that is closed.
-    pub async fn watching<T>(&self, response: impl Future<Output = T>) -> T {
+    pub async fn checking_liveness<T>(&self, response: impl Future<Output = T>) -> T {
         match self.ssh() {
-            Some(ssh) => ssh.watching(response).await,
+            Some(ssh) => ssh.checking_liveness(response).await,
             None => response.await,
         }
     }

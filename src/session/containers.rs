@@ -14,8 +14,8 @@ use crate::{
     cluster::{ContainerId, NodeId},
     session::{
         outbox::EventSender,
+        poller::budget::{Budget, Pacer, PollSchedule},
         protocol::{Event, Token},
-        watch::budget::{Budget, Pacer, PollSchedule},
     },
 };
 

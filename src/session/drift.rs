@@ -1,6 +1,6 @@
 //! Detects drift between stacks and their last deploys.
 //!
-//! The comparison runs in the background, using the services that the watch has already received
+//! The comparison runs in the background, using the services that the poller has already received
 //! and the stored specs. It sends no requests to a manager.
 
 use std::{
@@ -40,9 +40,9 @@ struct ServicesSnapshot {
 }
 
 /// A handle to the background drift detection, which stops when the handle is dropped.
-pub(super) struct DriftWatch(Option<watch::Sender<ServicesSnapshot>>);
+pub(super) struct DriftTask(Option<watch::Sender<ServicesSnapshot>>);
 
-impl DriftWatch {
+impl DriftTask {
     /// Starts drift detection. If spec history is disabled, this only reports an empty list.
     pub fn start(versions: &SpecHistory, out: &EventSender) -> Self {
         if !versions.is_enabled() {
@@ -79,7 +79,7 @@ async fn run_checks(
     loop {
         tokio::select! {
             _ = interval.tick() => {}
-            // The `DriftWatch` was dropped. A command waits for this task before it exits.
+            // The `DriftTask` was dropped. A command waits for this task before it exits.
             _ = receiver.wait_for(|_| false) => return,
         }
         let snapshot = receiver.borrow().clone();

@@ -21,7 +21,7 @@ pub trait Driver {
     fn advance(&mut self, store: Option<&Store>, now: Timestamp) -> Option<Command>;
 
     /// Returns the services whose tasks the session must keep up to date.
-    fn watched(&self, store: &Store) -> Vec<ServiceId>;
+    fn polled(&self, store: &Store) -> Vec<ServiceId>;
 
     /// Returns true if the session should poll as often as it does for an active user.
     fn needs_polling(&self, now: Timestamp) -> bool;
@@ -58,7 +58,7 @@ impl Driver for ActionTracker {
         None
     }
 
-    fn watched(&self, _: &Store) -> Vec<ServiceId> {
+    fn polled(&self, _: &Store) -> Vec<ServiceId> {
         self.services().filter(|_| !self.is_finished()).cloned().collect()
     }
 
@@ -77,7 +77,7 @@ impl Driver for PlanTracker {
         self.take_due_step().map(|stage| Command::Deploy(Box::new(stage)))
     }
 
-    fn watched(&self, store: &Store) -> Vec<ServiceId> {
+    fn polled(&self, store: &Store) -> Vec<ServiceId> {
         let dependencies = self.pending_dependencies().iter();
         let dependencies = dependencies.filter_map(|needed| store.service_by_name(&needed.service));
         // A service that has converged can still fail while the others start.
@@ -102,7 +102,7 @@ impl Driver for MaintenanceTracker {
         self.update(store, now).map(|target| Command::Documents(Token::MAINTENANCE, vec![target]))
     }
 
-    fn watched(&self, store: &Store) -> Vec<ServiceId> {
+    fn polled(&self, store: &Store) -> Vec<ServiceId> {
         if self.is_finished() { Vec::new() } else { self.services(store) }
     }
 

@@ -7,7 +7,7 @@ use crate::{
     cluster::{Delta, ListId, ListScope, Node, NodeId, ServiceId, StatePart, Store, Timestamp},
     connect::Connector,
     engine::{Engine, EngineError, FILTERED_TASKS_TIMEOUT, Probe, ServiceReader},
-    session::watch::{
+    session::poller::{
         lists::{add_to_sample, task_list_end_deltas},
         objects::{ObjectLists, resolve_references},
         references::References,

@@ -21,6 +21,7 @@ mod operations;
 mod outbox;
 mod own_requests;
 mod plugins;
+mod poller;
 mod probe;
 mod protocol;
 mod proxy_files;
@@ -32,7 +33,6 @@ mod sites;
 mod stacks;
 pub(crate) mod swarm_claims;
 mod tags;
-mod watch;
 
 pub use crate::state::Record;
 pub use actor::SessionConfig;
@@ -64,6 +64,10 @@ pub use network::{
 };
 pub use own_requests::OwnRequests;
 pub use plugins::{PluginOutcome, PluginProcess, PluginReport};
+pub use poller::{
+    budget::Budget,
+    usage::{RequestStats, Usage},
+};
 pub use probe::{ProbeError, describe_endpoint};
 pub use protocol::{
     Command, ConnectionStatus, Event, FollowedLog, Generation, LogSourceId, ManagerStatus, RawKind,
@@ -75,10 +79,6 @@ pub use sampler::SampleSources;
 pub use sessions::Sessions;
 pub use stacks::{StackRequest, with_sent_credentials};
 pub use tags::{TagSource, list_tags};
-pub use watch::{
-    budget::Budget,
-    usage::{RequestStats, Usage},
-};
 
 /// One-off snapshots of a Swarm, for non-interactive commands.
 pub use load::{connect_and_probe, load_once};

@@ -39,8 +39,8 @@ use crate::{
     session::{
         Collected,
         logs::search::{LogSearch, SearchUpdate},
+        poller::usage::Usage,
         stacks::StackRequest,
-        watch::usage::Usage,
     },
     state::{DeployedFiles, Record},
     triage::{
@@ -173,7 +173,7 @@ pub enum StorageEvent {
 #[derive(Debug)]
 pub enum Command {
     /// Keeps the tasks of these services up to date, because they are visible or being tracked.
-    Watch(Vec<ServiceId>),
+    PollServices(Vec<ServiceId>),
     /// Fetches these documents for planning.
     Documents(Token, Vec<Target>),
     /// Looks up the manifest of an image and the login for its registry.
@@ -246,7 +246,7 @@ pub enum Command {
     /// Adds to the history on disk.
     Store(Record),
     /// Replaces the set of nodes whose engines stay connected and whose metrics are refreshed.
-    WatchNodes(Vec<NodeId>),
+    PollNodes(Vec<NodeId>),
     /// Reads a node's host metrics once, connecting if necessary. The result is an [`Event::Node`].
     PollNode(NodeId),
     /// Polls the containers of this node until further notice. `None` stops polling.

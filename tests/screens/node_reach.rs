@@ -25,7 +25,7 @@ fn nodes() -> Cluster {
 /// Returns the nodes that the UI most recently asked the session to stay connected to.
 fn requested_nodes(driver: &Driver) -> Option<Vec<String>> {
     driver.effects.iter().rev().find_map(|effect| match effect {
-        Effect::Session(ClusterNo(0), Command::WatchNodes(nodes)) => {
+        Effect::Session(ClusterNo(0), Command::PollNodes(nodes)) => {
             Some(nodes.iter().map(ToString::to_string).collect())
         }
         _ => None,

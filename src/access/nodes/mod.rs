@@ -212,8 +212,8 @@ impl NodeEngines {
     }
 
     /// Replaces the set of nodes that are kept connected and polled for host metrics.
-    pub fn watch(&self, nodes: Vec<NodeId>) {
-        let _ = self.0.send(NodeRequest::Watch(nodes));
+    pub fn set_polled(&self, nodes: Vec<NodeId>) {
+        let _ = self.0.send(NodeRequest::SetPolled(nodes));
     }
 }
 

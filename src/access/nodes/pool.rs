@@ -68,7 +68,7 @@ pub(super) enum NodeRequest {
     Status(NodeId, oneshot::Sender<NodeAccessStatus>),
     /// Requests a node's engine only if it is already connected.
     ConnectedEngine(NodeId, oneshot::Sender<Option<Engine>>),
-    Watch(Vec<NodeId>),
+    SetPolled(Vec<NodeId>),
     /// Reads a node's host metrics once.
     Poll(NodeId),
     /// Sets the channel for the task exits on connected nodes.
@@ -92,7 +92,7 @@ pub(super) struct NodePool<L> {
     exits: Option<mpsc::Sender<TaskExit>>,
     manager: Option<EngineAndNode>,
     nodes: HashMap<NodeId, NodeEntry>,
-    watched: Vec<NodeId>,
+    polled: Vec<NodeId>,
     timings: PoolTimings,
     jobs: JoinSet<(NodeId, u64, JobResult)>,
 }
@@ -107,14 +107,14 @@ where
         updates: mpsc::UnboundedSender<NodeAccessUpdate>,
         timings: PoolTimings,
     ) -> Self {
-        let (nodes, watched) = (HashMap::new(), Vec::new());
+        let (nodes, polled) = (HashMap::new(), Vec::new());
         Self {
             login,
             updates,
             exits: None,
             manager: None,
             nodes,
-            watched,
+            polled,
             timings,
             jobs: JoinSet::new(),
         }
@@ -192,17 +192,17 @@ where
                 }
                 self.tick();
             }
-            NodeRequest::Watch(nodes) => {
+            NodeRequest::SetPolled(nodes) => {
                 for node in &nodes {
                     let entry = self.nodes.entry(node.clone()).or_insert_with(NodeEntry::new);
                     entry.last_used = Instant::now();
                     // The user may have logged in since this node was last watched.
                     let is_old = entry.state_changed_at.elapsed() >= self.timings.reverify_interval;
-                    if is_old && !self.watched.contains(node) {
+                    if is_old && !self.polled.contains(node) {
                         entry.clear_failure();
                     }
                 }
-                self.watched = nodes;
+                self.polled = nodes;
                 self.tick();
             }
         }
@@ -378,7 +378,7 @@ where
     /// Starts the logins and health checks that are due, and disconnects unused nodes.
     fn tick(&mut self) {
         let now = Instant::now();
-        let interval = match self.watched.len() {
+        let interval = match self.polled.len() {
             0..=MAX_FAST_POLLED_NODES => self.timings.check_interval,
             count => self
                 .timings
@@ -387,7 +387,7 @@ where
         };
         let is_due =
             |last: Option<Instant>, interval| last.is_none_or(|last| now - last >= interval);
-        for node in self.watched.clone() {
+        for node in self.polled.clone() {
             let Some(entry) = self.nodes.get_mut(&node) else { continue };
             entry.last_used = now;
             match &entry.state {
@@ -491,7 +491,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn failure_is_cached_for_requests_but_retried_while_watched() {
+    async fn failure_is_cached_for_requests_but_retried_while_polled() {
         let timings = PoolTimings {
             failure_ttl: LONG,
             tick: SHORT,
@@ -504,7 +504,7 @@ mod tests {
         assert_eq!((&*error.reason, &*error.hint), ("no", "fix it"));
         assert_eq!(engines.engine(&node).await.unwrap_err(), error, "the failure is cached");
         assert_eq!(count.load(Relaxed), 1);
-        engines.watch(vec![node]);
+        engines.set_polled(vec![node]);
         for expected in ["connecting", "failed", "connecting", "failed", "connecting", "connected"]
         {
             assert_eq!(next_status(&mut update_rx).await, expected);
@@ -512,7 +512,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn failed_node_is_retried_on_request_or_when_watched_again() {
+    async fn failed_node_is_retried_on_request_or_when_polled_again() {
         let timings =
             PoolTimings { reverify_interval: Duration::ZERO, tick: LONG, ..PoolTimings::default() };
         let (engines, mut update_rx, count) = pool(timings, |n| n < 3);
@@ -522,12 +522,12 @@ mod tests {
                 assert_eq!(next_status(&mut update_rx).await, expected);
             }
         };
-        engines.watch(vec![node.clone()]);
+        engines.set_polled(vec![node.clone()]);
         expect_statuses(["connecting", "failed"]).await;
         engines.retry();
         expect_statuses(["connecting", "failed"]).await;
-        engines.watch(Vec::new());
-        engines.watch(vec![node.clone()]);
+        engines.set_polled(Vec::new());
+        engines.set_polled(vec![node.clone()]);
         expect_statuses(["connecting", "failed"]).await;
         engines.retry();
         expect_statuses(["connecting", "connected"]).await;
@@ -539,7 +539,7 @@ mod tests {
         // The login succeeds, but the health check fails because the socket does not exist.
         let timings = PoolTimings { tick: SHORT, ..PoolTimings::default() };
         let (engines, mut update_rx, _) = pool(timings, |n| n > 0);
-        engines.watch(vec![NodeId::from("n1")]);
+        engines.set_polled(vec![NodeId::from("n1")]);
         for expected in ["connecting", "connected", "failed", "connecting"] {
             assert_eq!(next_status(&mut update_rx).await, expected);
         }

@@ -18,8 +18,8 @@ pub use self::probe::{
 use super::{Network, NetworkId, Node, NodeId, NodeState, Store, Task, TaskId};
 use crate::sort::SharedSort;
 
-/// The number of networks whose peers are watched in a Swarm that has no ingress network.
-const MAX_WATCHED_NETWORKS: usize = 4;
+/// The number of networks whose peers are polled in a Swarm that has no ingress network.
+const MAX_POLLED_NETWORKS: usize = 4;
 
 /// One engine's view of an overlay network.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -85,7 +85,7 @@ pub fn peer_networks<'n>(networks: impl Iterator<Item = &'n Network>) -> Vec<Net
     let mut overlays: Vec<&Network> = networks.filter(|network| network.is_overlay()).collect();
     overlays.shared_sort_by_key(|network| (!network.ingress, network.created));
     let has_ingress = overlays.first().is_some_and(|network| network.ingress);
-    overlays.truncate(if has_ingress { 1 } else { MAX_WATCHED_NETWORKS });
+    overlays.truncate(if has_ingress { 1 } else { MAX_POLLED_NETWORKS });
     overlays.into_iter().map(|network| network.id.clone()).collect()
 }
 

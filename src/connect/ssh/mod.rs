@@ -158,11 +158,11 @@ impl Ssh {
         // A slow login must not hold a permit.
         self.master().await?;
         let _turn = COMMAND_PERMITS.acquire().await;
-        self.watching(read_output(self.shell(command, SessionUse::Request))).await
+        self.checking_liveness(read_output(self.shell(command, SessionUse::Request))).await
     }
 
     /// Awaits `response`. If it is late, checks whether the connection has died.
-    pub async fn watching<T>(&self, response: impl Future<Output = T>) -> T {
+    pub async fn checking_liveness<T>(&self, response: impl Future<Output = T>) -> T {
         let check = async {
             tokio::time::sleep(LATE_RESPONSE).await;
             if let Some(master) = self.last_master() {

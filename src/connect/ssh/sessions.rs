@@ -44,7 +44,7 @@ pub enum SessionUse {
     /// A list, a write or a short command.
     Request,
     /// The Swarm's event stream.
-    Watch,
+    Events,
     /// A shell, a transfer or a slow read. One of them can run even if logs take all they may.
     Operation,
     /// A followed log.
@@ -63,7 +63,7 @@ pub(in crate::connect) struct SessionBudget {
     /// The part of the reserve that an operation may borrow.
     spare: Arc<Semaphore>,
     /// The event stream's permit, which is never returned so that no log can take it.
-    watch: OnceLock<Option<OwnedSemaphorePermit>>,
+    events: OnceLock<Option<OwnedSemaphorePermit>>,
     extra: Mutex<ExtraLogins>,
 }
 
@@ -85,7 +85,7 @@ impl SessionBudget {
             pool: SessionPool::new(limit),
             streams: Semaphore::new(limit - reserve).into(),
             spare: Semaphore::new(reserve.saturating_sub(1)).into(),
-            watch: OnceLock::new(),
+            events: OnceLock::new(),
             extra: Mutex::default(),
         })
     }
@@ -151,16 +151,16 @@ impl SshSessions {
 
     async fn admit(&self, usage: SessionUse) -> Result<Admission, SshError> {
         let budget = &self.budget;
-        let has_watch_permit = || budget.watch.get_or_init(|| budget.try_stream()).is_some();
+        let has_events_permit = || budget.events.get_or_init(|| budget.try_stream()).is_some();
         match usage {
             SessionUse::Request => Ok((self.clone(), None)),
-            SessionUse::Watch if has_watch_permit() => Ok((self.clone(), None)),
+            SessionUse::Events if has_events_permit() => Ok((self.clone(), None)),
             SessionUse::Optional => {
                 let permit =
                     budget.try_stream().filter(|_| self.free_streams() >= OPTIONAL_HEADROOM);
                 Ok((self.clone(), Some(permit.ok_or_else(|| self.limit_error(None))?)))
             }
-            SessionUse::Watch | SessionUse::Operation | SessionUse::Log => {
+            SessionUse::Events | SessionUse::Operation | SessionUse::Log => {
                 // A further login finishes even if this caller gives up.
                 let admission = background::spawn(self.clone().admit_stream(usage));
                 admission.await.map_err(|error| ssh_error(error.to_string()))?

@@ -470,7 +470,8 @@ impl Gate {
     /// connection just as a request is sent on it. Writes are never retried.
     async fn send_with_retry(&self, request: Request<Full<Bytes>>) -> Result<Response<Incoming>> {
         let retry = (request.method() == Method::GET).then(|| request.clone());
-        let send = |request| self.connector.watching(self.send_once(request).boxed()).boxed();
+        let send =
+            |request| self.connector.checking_liveness(self.send_once(request).boxed()).boxed();
         match (send(request).await, retry) {
             (Err(EngineError::ConnectionLost { .. }), Some(retry)) => send(retry).await,
             (result, _) => result,

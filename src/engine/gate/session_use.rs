@@ -10,7 +10,7 @@ pub(super) fn session_use<B>(request: &Request<B>) -> SessionUse {
     match request.uri().path().rsplit('/').next().unwrap_or_default() {
         _ if request.headers().contains_key(UPGRADE) => SessionUse::Operation,
         "events" if has("until=") => SessionUse::Request,
-        "events" if has("since=") => SessionUse::Watch,
+        "events" if has("since=") => SessionUse::Events,
         // The stream of task exits only makes skep notice a crash sooner.
         "events" if has("filters=") => SessionUse::Optional,
         "logs" if has("follow=1") => SessionUse::Log,

@@ -168,7 +168,7 @@ impl Run<'_> {
         holds: &[Hold],
         volumes: &[&Helper],
     ) -> Result<Vec<Document>> {
-        let (mut documents, exits) = (Vec::new(), watch_exits(volumes).await);
+        let (mut documents, exits) = (Vec::new(), subscribe_to_exits(volumes).await);
         for hold in holds {
             documents.push(self.stop(hold, None).await?);
         }
@@ -271,7 +271,7 @@ impl Run<'_> {
 }
 
 /// Subscribes to the task exits on the node of `volumes`, if the engine allows that.
-pub(super) async fn watch_exits(volumes: &[&Helper]) -> Option<TaskExitStream> {
+pub(super) async fn subscribe_to_exits(volumes: &[&Helper]) -> Option<TaskExitStream> {
     volumes.first()?.engine.task_exits().await.ok()
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, anyhow};
 
-use super::{Run, archive::Manifest, hold::watch_exits, volume::Helper};
+use super::{Run, archive::Manifest, hold::subscribe_to_exits, volume::Helper};
 use crate::{
     action::plan::{
         Document,
@@ -73,7 +73,7 @@ impl Run<'_> {
             originals.push(self.open(volume, source).await?);
         }
         let helpers = Vec::from_iter(&originals);
-        let exits = watch_exits(&helpers).await;
+        let exits = subscribe_to_exits(&helpers).await;
         let held = self.stop(hold, Some(&target.id)).await?;
         self.unmark_source(plan).await?;
         self.wait_until_stopped(hold, &helpers).await?;

@@ -18,9 +18,9 @@ use crate::{
         logs::follow,
         operations::{self, PlanRunner},
         outbox::UiClosed,
+        poller::Poller,
         protocol::{Command, Event},
         stacks::list_dir,
-        watch::Watch,
     },
     state::Record,
 };
@@ -30,13 +30,13 @@ impl Actor {
         &mut self,
         command: Command,
         engine: &Engine,
-        watch: &mut Watch,
+        poller: &mut Poller,
         (writes, starter): (Option<&PlanRunner>, Option<&ShellStarter>),
     ) {
         match command {
-            Command::Watch(services) => {
-                self.watched.clone_from(&services);
-                watch.watch(services);
+            Command::PollServices(services) => {
+                self.polled.clone_from(&services);
+                poller.poll_services(services);
             }
             Command::PreviewLogs(view, tasks) => {
                 self.preview_tails.set(&self.log_reader(engine), &self.out, view, &tasks);
@@ -54,7 +54,7 @@ impl Actor {
             Command::StopReadingErrors(token) => self.stop_reading_errors(token),
             Command::Collect(requests, time_limit) => self.collect(requests, time_limit),
             Command::Store(record) => self.persist(record),
-            Command::WatchNodes(nodes) => self.nodes.watch(nodes),
+            Command::PollNodes(nodes) => self.nodes.set_polled(nodes),
             Command::PollNode(node) => self.nodes.poll(node),
             Command::Sample(targets) => self.sampler.set_targets(targets),
             Command::Containers(node) => self.list_containers(node),
@@ -63,11 +63,11 @@ impl Actor {
             }
             Command::Background(is_background) => {
                 self.is_background = is_background;
-                watch.set_background(is_background);
+                poller.set_background(is_background);
             }
-            Command::UserActive => watch.record_keypress(),
+            Command::UserActive => poller.record_keypress(),
             Command::Usage => {
-                let (out, usage) = (self.out.clone(), Box::new(watch.usage()));
+                let (out, usage) = (self.out.clone(), Box::new(poller.usage()));
                 background::spawn(async move { out.send(Event::Usage(usage)).await });
             }
             Command::Documents(token, ids) => {
@@ -154,10 +154,10 @@ impl Actor {
             Command::LogIn(node) => self.log_in_to_node(node),
             Command::Reconnect => {
                 self.log_in_again();
-                self.handle_command(Command::Retry, engine, watch, (writes, starter));
+                self.handle_command(Command::Retry, engine, poller, (writes, starter));
             }
             Command::Retry => {
-                watch.retry_failed_lists();
+                poller.retry_failed_lists();
                 self.retry_nodes();
                 // The log of a node or a container may be waiting for a login.
                 if self.logs.1.iter().any(|log| log.source.task().is_none()) {
@@ -216,7 +216,7 @@ impl Actor {
                 output = &mut future => return Ok(output),
                 Some(join) = self.joins.recv() => self.add_managers(join).await,
                 command = self.inbox.recv() => match command.ok_or(UiClosed)? {
-                    Command::Watch(services) => self.watched = services,
+                    Command::PollServices(services) => self.polled = services,
                     Command::Background(is_background) => self.is_background = is_background,
                     Command::Logs(view, tasks) => self.logs = (view, tasks),
                     Command::PreviewLogs(view, tasks) => self.preview_logs = (view, tasks),
@@ -225,7 +225,7 @@ impl Actor {
                     Command::StopReadingErrors(token) => self.stop_reading_errors(token),
                     Command::Collect(requests, time_limit) => self.collect(requests, time_limit),
                     Command::Store(record) => self.persist(record),
-                    Command::WatchNodes(nodes) => self.nodes.watch(nodes),
+                    Command::PollNodes(nodes) => self.nodes.set_polled(nodes),
                     Command::PollNode(node) => self.nodes.poll(node),
                     Command::Sample(targets) => self.sampler.set_targets(targets),
                     Command::Containers(node) => self.list_containers(node),

@@ -10,8 +10,8 @@ use crate::{
     session::{
         connection::{failover::Failover, race::Winner, selector::Manager},
         operations::PlanRunner,
+        poller::{Poller, failover_reason::FailoverReason},
         protocol::ConnectionStatus,
-        watch::{Watch, failover_reason::FailoverReason},
     },
 };
 
@@ -77,14 +77,14 @@ impl Actor {
         winner: Winner,
         backoff: &mut Backoff,
     ) -> ConnectionEnd {
-        let (Manager { index, engine, probe }, mut watch) = (winner.manager, *winner.data);
+        let (Manager { index, engine, probe }, mut poller) = (winner.manager, *winner.data);
         let writes = self.plan_runner(&engine, &probe);
         let is_writing = || writes.as_ref().is_some_and(PlanRunner::is_busy);
         self.nodes.use_manager(engine.clone(), (&*probe.info.manager_id).into());
         let starter = self.shell_starter(&engine, &probe);
         self.clean_up_shells(starter.as_ref());
         self.resolve_pending_writes(writes.as_ref());
-        watch.activate(self.generation).await;
+        poller.activate(self.generation).await;
         let (skew, round_trip) = (probe.skew, probe.round_trip);
         self.report_connection_status(ConnectionStatus::Live {
             endpoint: engine.endpoint().to_string(),
@@ -93,12 +93,12 @@ impl Actor {
         })
         .await;
         self.report_managers().await;
-        self.load_history(&engine, watch.events_since());
-        self.persist_specs(&mut watch);
-        watch.watch(self.watched.clone());
-        watch.set_background(self.is_background);
+        self.load_history(&engine, poller.events_since());
+        self.persist_specs(&mut poller);
+        poller.poll_services(self.polled.clone());
+        poller.set_background(self.is_background);
         // An endpoint that denies Swarm events denies container events too.
-        let _exit_feed = (!watch.lacks_events())
+        let _exit_feed = (!poller.lacks_events())
             .then(|| ExitFeed::start(engine.clone(), self.exit_sender.clone()));
         self.own_requests = crate::session::OwnRequests::new(&self.config.history, skew);
         self.last_log_access = Some(self.log_reader(&engine));
@@ -114,31 +114,31 @@ impl Actor {
         let mut probes = JoinSet::new();
         let mut failover = Failover::default();
         loop {
-            if !backoff.is_fresh() && started_at.elapsed() > STABLE_AFTER && watch.is_loaded() {
+            if !backoff.is_fresh() && started_at.elapsed() > STABLE_AFTER && poller.is_loaded() {
                 *backoff = Backoff::default();
             }
-            self.missed_tasks &= !watch.has_received_tasks();
-            let due = failover.due(&watch).filter(|_| self.managers.len() > 1);
+            self.missed_tasks &= !poller.has_received_tasks();
+            let due = failover.due(&poller).filter(|_| self.managers.len() > 1);
             tokio::select! {
                 biased;
                 command = self.inbox.recv() => {
                     let Some(command) = command else { return ConnectionEnd::UiClosed };
-                    self.handle_command(command, &engine, &mut watch, (writes.as_ref(), starter.as_ref()));
+                    self.handle_command(command, &engine, &mut poller, (writes.as_ref(), starter.as_ref()));
                 }
                 Some(join) = self.joins.recv() => self.add_managers(join).await,
-                event = watch.next() => {
-                    if let Err(error) = watch.handle_event(event).await.map_err(EngineError::for_former_manager) {
-                        return self.handle_connection_failure(index, watch, error).await;
+                event = poller.next() => {
+                    if let Err(error) = poller.handle_event(event).await.map_err(EngineError::for_former_manager) {
+                        return self.handle_connection_failure(index, poller, error).await;
                     }
-                    self.persist_specs(&mut watch);
+                    self.persist_specs(&mut poller);
                 }
                 (reason, outcome) = failover.next() => {
-                    failover.start_cooldown(&reason, &watch);
+                    failover.start_cooldown(&reason, &poller);
                     let winner = self.record_race(outcome).await.ok();
                     // Switching would interrupt a running plan, which is not worth it just for
                     // speed.
                     let winner = winner.filter(|_| !(matches!(reason, FailoverReason::Slow) && is_writing()));
-                    if let Some(end) = winner.and_then(|winner| self.switch_manager(index, &watch, &reason, winner)) {
+                    if let Some(end) = winner.and_then(|winner| self.switch_manager(index, &poller, &reason, winner)) {
                         return end;
                     }
                 }
@@ -164,7 +164,7 @@ impl Actor {
                     }
                 }
                 // This comes last, so that a node that floods skep with events delays nothing else.
-                Some(exit) = self.exits.recv() => watch.record_exit(exit),
+                Some(exit) = self.exits.recv() => poller.record_exit(exit),
             }
         }
     }
@@ -173,16 +173,16 @@ impl Actor {
     pub(super) async fn handle_connection_failure(
         &mut self,
         index: usize,
-        watch: Watch,
+        poller: Poller,
         error: EngineError,
     ) -> ConnectionEnd {
         self.managers.record_error(index, &error);
-        if !watch.is_loaded() && !error.is_leaderless() {
+        if !poller.is_loaded() && !error.is_leaderless() {
             // Otherwise the same manager would win the next race.
             self.managers.avoid(index);
             // Every reconnect refreshes the services, so stale tasks would appear equally current.
             if std::mem::replace(&mut self.missed_tasks, true) {
-                watch.discard_tasks(&error).await;
+                poller.discard_tasks(&error).await;
             }
         }
         ConnectionEnd::Lost(error)

@@ -5,7 +5,7 @@ use crate::{
     background,
     cluster::{Period, Timestamp},
     engine::Engine,
-    session::{protocol::Event, watch::Watch},
+    session::{poller::Poller, protocol::Event},
     state::{Record, SpecHistory},
 };
 
@@ -72,12 +72,12 @@ impl Actor {
     }
 
     /// Stores newly observed specs and passes changed services to drift detection.
-    pub(super) fn persist_specs(&self, watch: &mut Watch) {
-        let new = watch.new_specs();
+    pub(super) fn persist_specs(&self, poller: &mut Poller) {
+        let new = poller.new_specs();
         if !new.is_empty() && self.config.history.versions.is_enabled() {
             self.persist(Record::Specs(new));
         }
-        if let (Some(services), Some(swarm)) = (watch.new_services(), &self.swarm) {
+        if let (Some(services), Some(swarm)) = (poller.new_services(), &self.swarm) {
             self.drift.update(swarm, services);
         }
     }

@@ -10,9 +10,9 @@ use crate::{
             race::{Race, RaceOutcome, Winner},
             selector::{Manager, Rating},
         },
+        poller::{Poller, failover_reason::FailoverReason},
         protocol::{Command, Event},
         swarm_claims::Join,
-        watch::{Watch, failover_reason::FailoverReason},
     },
 };
 
@@ -57,7 +57,7 @@ impl Actor {
     pub(super) fn switch_manager(
         &mut self,
         index: usize,
-        watch: &Watch,
+        poller: &Poller,
         reason: &FailoverReason,
         winner: Winner,
     ) -> Option<ConnectionEnd> {
@@ -66,7 +66,7 @@ impl Actor {
         }
         let is_down =
             matches!(reason, FailoverReason::Unresponsive(_) | FailoverReason::Partitioned);
-        if !is_down && winner.data.lacks_nodes() && !watch.lacks_nodes() {
+        if !is_down && winner.data.lacks_nodes() && !poller.lacks_nodes() {
             self.managers.avoid(winner.manager.index);
             return None;
         }
@@ -74,7 +74,7 @@ impl Actor {
         if !matches!(reason, FailoverReason::Slow) {
             self.managers.mark_failed(index, message.clone());
             // The manager may still respond quickly to probes and win the next race.
-            if !watch.is_loaded() || !is_down {
+            if !poller.is_loaded() || !is_down {
                 self.managers.avoid(index);
             }
         }
@@ -111,7 +111,7 @@ impl Actor {
                 // user's configuration.
                 _ => self.managers.record_probe(probed_index, engine, &probe),
             },
-            // Failures of the current manager are reported by the watch.
+            // Failures of the current manager are reported by the poller.
             Err(_) if probed_index == in_use => {}
             Err(error) => self.managers.record_error(probed_index, &error),
         }
@@ -197,7 +197,7 @@ impl Actor {
                 }
                 command = self.inbox.recv() => match command {
                     None => return false,
-                    Some(Command::Watch(services)) => self.watched = services,
+                    Some(Command::PollServices(services)) => self.polled = services,
                     Some(Command::Background(is_background)) => self.is_background = is_background,
                     Some(_) => {}
                 }

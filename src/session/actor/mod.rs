@@ -46,15 +46,15 @@ use crate::{
             race::Winner,
         },
         containers::ContainerPoller,
-        drift::DriftWatch,
+        drift::DriftTask,
         logs::{access::LogAccess, follow::Tails, search::Searches},
         operations::PlanRunner,
         outbox::{EventSender, UiClosed},
+        poller::{budget::Budget, failover_reason::FailoverReason},
         protocol::{Command, ConnectionStatus, Event, FollowedLog, Generation, Token},
         sampler::{SampleSources, Sampler},
         stacks::StackRecorder,
         swarm_claims::{Join, SwarmClaims},
-        watch::{budget::Budget, failover_reason::FailoverReason},
     },
     state::{History, HistoryWriter},
 };
@@ -106,8 +106,8 @@ pub(super) struct Actor {
     /// ID of the Swarm, known once a manager has responded.
     swarm: Option<String>,
     generation: Generation,
-    /// The services that the UI asked to watch. Like `logs`, this survives a reconnect.
-    watched: Vec<ServiceId>,
+    /// The services that the UI asked to poll. Like `logs`, this survives a reconnect.
+    polled: Vec<ServiceId>,
     /// Whether the cluster is off screen.
     is_background: bool,
     logs: (Token, Vec<FollowedLog>),
@@ -130,7 +130,7 @@ pub(super) struct Actor {
     forwards: HashMap<Token, AbortHandle>,
     sampler: Sampler,
     recorder: StackRecorder,
-    drift: DriftWatch,
+    drift: DriftTask,
     /// The image for debug containers, which are used when a container has no shell.
     debug_image: Option<String>,
     history_writer: HistoryWriter,
@@ -207,7 +207,7 @@ impl Actor {
             let sender = sender.clone();
             runtime.spawn(async move { sender.send(Event::SaveFailed(reason)).await });
         });
-        let drift = DriftWatch::start(&config.history.versions, &out);
+        let drift = DriftTask::start(&config.history.versions, &out);
         Self {
             managers: Managers::new(std::mem::take(&mut config.managers)),
             config,
@@ -218,7 +218,7 @@ impl Actor {
             joins,
             swarm: None,
             generation: Generation(0),
-            watched: Vec::new(),
+            polled: Vec::new(),
             is_background: false,
             logs: (Token(0), Vec::new()),
             tails: Tails::default(),

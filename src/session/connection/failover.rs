@@ -8,7 +8,7 @@ use std::{
 use tokio::task::JoinSet;
 
 use super::race::RaceOutcome;
-use crate::session::watch::{Watch, failover_reason::FailoverReason};
+use crate::session::poller::{Poller, failover_reason::FailoverReason};
 
 /// The cooldown after a race that found no better manager.
 const MIN_COOLDOWN: Duration = Duration::from_secs(2);
@@ -36,11 +36,11 @@ pub(in crate::session) struct Failover {
 impl Failover {
     /// Returns the start time and reason of the next race. Cancels the races whose reason no longer
     /// applies.
-    pub fn due(&mut self, watch: &Watch) -> Option<(Instant, FailoverReason)> {
+    pub fn due(&mut self, poller: &Poller) -> Option<(Instant, FailoverReason)> {
         let lanes = [
-            (&mut self.connection, watch.connection_failover_reason()),
-            (&mut self.tasks, watch.task_failover_reason()),
-            (&mut self.nodes, watch.lacks_nodes().then_some(FailoverReason::NodesUnavailable)),
+            (&mut self.connection, poller.connection_failover_reason()),
+            (&mut self.tasks, poller.task_failover_reason()),
+            (&mut self.nodes, poller.lacks_nodes().then_some(FailoverReason::NodesUnavailable)),
         ];
         let due = lanes.into_iter().filter_map(|(lane, reason)| {
             let Some(reason) = reason else {
@@ -83,7 +83,7 @@ impl Failover {
     }
 
     /// Starts the cooldown before the next race for this reason.
-    pub fn start_cooldown(&mut self, reason: &FailoverReason, watch: &Watch) {
+    pub fn start_cooldown(&mut self, reason: &FailoverReason, poller: &Poller) {
         let is_connection_problem =
             matches!(reason, FailoverReason::Unresponsive(_) | FailoverReason::Partitioned);
         let lane = self.lane(reason);
@@ -92,7 +92,7 @@ impl Failover {
         } else {
             (lane.cooldown * 2).clamp(MIN_COOLDOWN, MAX_COOLDOWN)
         };
-        lane.cooldown_until = Some(Instant::now() + lane.cooldown).max(watch.next_retry(reason));
+        lane.cooldown_until = Some(Instant::now() + lane.cooldown).max(poller.next_retry(reason));
     }
 
     fn lane(&mut self, reason: &FailoverReason) -> &mut Lane {

@@ -8,8 +8,8 @@ use crate::{
     engine::{Engine, EngineError, Probe},
     session::{
         outbox::EventSender,
+        poller::{Poller, budget::Budget, failover_reason::FailoverReason},
         protocol::Generation,
-        watch::{Watch, budget::Budget, failover_reason::FailoverReason},
     },
 };
 
@@ -17,11 +17,11 @@ use crate::{
 /// after 3 s.
 const PARTITION_DETECTION_DELAY: Duration = Duration::from_millis(3_500);
 
-/// A manager that has returned its initial lists, and the watch that holds them.
-pub(in crate::session) type Winner = Selected<Box<Watch>>;
-pub(in crate::session) type RaceOutcome = Selection<Box<Watch>>;
+/// A manager that has returned its initial lists, and the poller that holds them.
+pub(in crate::session) type Winner = Selected<Box<Poller>>;
+pub(in crate::session) type RaceOutcome = Selection<Box<Poller>>;
 
-/// A contest in which the first suitable manager to start a [`Watch`] wins.
+/// A contest in which the first suitable manager to start a [`Poller`] wins.
 pub(in crate::session) struct Race {
     /// The ID of the expected Swarm, if it is known.
     pub swarm: Option<String>,
@@ -40,18 +40,18 @@ impl Race {
         select(candidates, &self, &scope, None).await
     }
 
-    fn rate(&self, index: usize, watch: &Watch) -> Rating {
+    fn rate(&self, index: usize, poller: &Poller) -> Rating {
         match self.avoided.iter().position(|avoided| *avoided == index) {
-            _ if watch.is_partitioned() => Rating::Partitioned,
+            _ if poller.is_partitioned() => Rating::Partitioned,
             Some(recency) => Rating::FailedRecently(recency),
-            None if watch.lacks_nodes() => Rating::Incomplete,
+            None if poller.lacks_nodes() => Rating::Incomplete,
             None => Rating::Good,
         }
     }
 }
 
 impl Loader for Race {
-    type Data = Box<Watch>;
+    type Data = Box<Poller>;
 
     async fn probe(&self, engine: &mut Engine) -> Result<Probe, EngineError> {
         let probe = engine.probe(wall_clock).await?;
@@ -61,22 +61,22 @@ impl Loader for Race {
         Ok(probe)
     }
 
-    async fn load(&self, manager: &Manager) -> Result<(Box<Watch>, Rating), EngineError> {
+    async fn load(&self, manager: &Manager) -> Result<(Box<Poller>, Rating), EngineError> {
         let Manager { index, engine, probe } = manager;
         let out = self.out.clone();
-        let mut watch =
-            Watch::start(engine.clone(), probe, self.generation, self.budget, out).await?;
+        let mut poller =
+            Poller::start(engine.clone(), probe, self.generation, self.budget, out).await?;
         // When the current manager is unresponsive, the leader may be partitioned without knowing
         // it yet, so it gets time to notice. A follower needs no such check, because its responses
         // prove that it can reach the leader.
         if self.failover_reason.as_ref().is_some_and(FailoverReason::suspects_leader)
-            && watch.is_leader(&probe.info.manager_id)
-            && self.rate(*index, &watch) == Rating::Good
+            && poller.is_leader(&probe.info.manager_id)
+            && self.rate(*index, &poller) == Rating::Good
         {
             tokio::time::sleep(PARTITION_DETECTION_DELAY).await;
-            watch.refresh_nodes().await?;
+            poller.refresh_nodes().await?;
         }
-        let rating = self.rate(*index, &watch);
-        Ok((Box::new(watch), rating))
+        let rating = self.rate(*index, &poller);
+        Ok((Box::new(poller), rating))
     }
 }

@@ -37,8 +37,8 @@ use crate::{
             silence::{Overdue, SilenceTracker},
         },
         outbox::EventSender,
+        poller::{lists::task_list_end_deltas, refusals::catch_rejection},
         protocol::{Event, FollowedLog, LogSourceId, SessionEvent, Token},
-        watch::{lists::task_list_end_deltas, refusals::catch_rejection},
     },
     text::pluralize,
 };

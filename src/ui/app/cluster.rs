@@ -395,7 +395,7 @@ impl Cluster {
         self.send_commands(command);
     }
 
-    /// Tells the session what is on screen. The services of running operations are watched too.
+    /// Tells the session what is on screen. The services of running operations are polled too.
     pub(super) fn subscribe(
         &mut self,
         mut services: Vec<ServiceId>,
@@ -403,7 +403,7 @@ impl Cluster {
         container_node: Option<NodeId>,
     ) {
         services
-            .extend(self.operations.drivers().flat_map(|driver| driver.watched(self.model.live())));
+            .extend(self.operations.drivers().flat_map(|driver| driver.polled(self.model.live())));
         self.model.list_containers_of(container_node.as_ref());
         let commands = [
             self.subscriptions.set_services(services),

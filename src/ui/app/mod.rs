@@ -387,12 +387,12 @@ impl App {
         }
         self.workspace(index).refresh(is_shown);
         let (screens, cx) = (&self.layers[index].screens, Cx::new(&self.clusters, index));
-        let mut watched_services = Vec::new();
+        let mut polled_services = Vec::new();
         if is_shown {
-            screens.collect_watched_services(cx, &mut watched_services);
+            screens.collect_polled_services(cx, &mut polled_services);
         }
         // An open log keeps streaming even while another view is shown.
-        screens.logs.collect_watched_services(cx, &mut watched_services);
+        screens.logs.collect_polled_services(cx, &mut polled_services);
         let sampled = match self.multi_cluster.screen() {
             Some(screen) => screen.sampled_subjects(cx),
             None if is_shown => self.layers[index].sampled_subjects(cx),
@@ -405,7 +405,7 @@ impl App {
         };
         let container_node =
             is_shown.then(|| self.layers[index].container_node(&self.clusters[index])).flatten();
-        self.clusters[index].subscribe(watched_services, visible_nodes, container_node);
+        self.clusters[index].subscribe(polled_services, visible_nodes, container_node);
         if self.multi_cluster.active.is_none() {
             let model = &mut self.clusters[index].model;
             model.sparkline_scales = SparklineScales::new(&sampled, model);

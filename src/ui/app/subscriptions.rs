@@ -27,7 +27,7 @@ impl Subscriptions {
     pub fn set_services(&mut self, mut ids: Vec<ServiceId>) -> Option<Command> {
         ids.shared_sort();
         ids.dedup();
-        update(&mut self.services, ids).map(Command::Watch)
+        update(&mut self.services, ids).map(Command::PollServices)
     }
 
     /// Sets the nodes to stay connected to.
@@ -35,7 +35,7 @@ impl Subscriptions {
         ids.retain(|node| !node.as_str().is_empty());
         ids.shared_sort();
         ids.dedup();
-        update(&mut self.nodes, ids).map(Command::WatchNodes)
+        update(&mut self.nodes, ids).map(Command::PollNodes)
     }
 
     /// Sets the node whose containers are listed.

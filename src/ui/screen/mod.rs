@@ -204,7 +204,7 @@ pub(in crate::ui) trait Screen {
     }
 
     /// Appends the services that the session should keep up to date for this screen.
-    fn collect_watched_services(&self, _cx: Cx<'_>, _wanted: &mut Vec<ServiceId>) {}
+    fn collect_polled_services(&self, _cx: Cx<'_>, _wanted: &mut Vec<ServiceId>) {}
 
     /// Returns the objects whose usage the screen shows or sorts by, most important first.
     fn sampled_subjects(&self, _cx: Cx<'_>) -> Vec<Subject> {

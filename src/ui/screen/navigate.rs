@@ -96,11 +96,11 @@ impl Screens {
     }
 
     /// Appends the services that the session should keep up to date for the visible screens.
-    pub fn collect_watched_services(&self, cx: Cx<'_>, services: &mut Vec<ServiceId>) {
+    pub fn collect_polled_services(&self, cx: Cx<'_>, services: &mut Vec<ServiceId>) {
         let task_parent = self.task_parent(cx.cluster);
         for view in self.visible() {
             self.get(*view)
-                .collect_watched_services(self.cx(*view, cx, task_parent.as_ref()), services);
+                .collect_polled_services(self.cx(*view, cx, task_parent.as_ref()), services);
         }
     }
 

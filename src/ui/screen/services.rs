@@ -571,7 +571,7 @@ impl Screen for Services {
         self.table.action_targets().into_iter().map(Subject::Service).collect()
     }
 
-    fn collect_watched_services(&self, cx: Cx<'_>, services: &mut Vec<ServiceId>) {
+    fn collect_polled_services(&self, cx: Cx<'_>, services: &mut Vec<ServiceId>) {
         if cx.task_parent.is_none() {
             services.extend(self.table.current().cloned());
         }

@@ -28,7 +28,7 @@ pub(super) struct Session {
     is_connected: bool,
     has_listed_services: bool,
     /// The services that the session polls more often.
-    watched: Vec<ServiceId>,
+    polled: Vec<ServiceId>,
     /// The last error of the audit log. A persistent one, such as a full disk, is printed once.
     audit_error: Option<String>,
 }
@@ -41,7 +41,7 @@ impl Session {
             skew: 0,
             is_connected: false,
             has_listed_services: false,
-            watched: Vec::new(),
+            polled: Vec::new(),
             audit_error: None,
         };
         let started_at = Instant::now();
@@ -101,13 +101,13 @@ impl Session {
     pub fn advance(&mut self, driver: &mut impl Driver) {
         let store = Some(&self.store).filter(|_| self.is_connected && self.has_listed_services);
         driver.advance(store, self.now()).into_iter().for_each(|command| self.send(command));
-        let mut services = driver.watched(&self.store);
+        let mut services = driver.polled(&self.store);
         services.shared_sort();
         services.dedup();
         // After a failure, the driver may still wait for a task's error.
-        if services != self.watched && !services.is_empty() {
-            self.watched.clone_from(&services);
-            self.send(Command::Watch(services));
+        if services != self.polled && !services.is_empty() {
+            self.polled.clone_from(&services);
+            self.send(Command::PollServices(services));
         }
     }
 

@@ -442,7 +442,7 @@ impl Driver for Verifier {
         (!queries.is_empty()).then_some(Command::ReadErrors(token, queries))
     }
 
-    fn watched(&self, _: &Store) -> Vec<ServiceId> {
+    fn polled(&self, _: &Store) -> Vec<ServiceId> {
         self.checks.iter().map(|check| check.watch.service.clone()).collect()
     }
 

@@ -191,7 +191,7 @@ impl Screen for Logs {
         }
     }
 
-    fn collect_watched_services(&self, _: Cx<'_>, services: &mut Vec<ServiceId>) {
+    fn collect_polled_services(&self, _: Cx<'_>, services: &mut Vec<ServiceId>) {
         match self.log.as_ref().map(|log| &log.source) {
             Some(LogSource::Services(ids)) => services.extend(ids.iter().cloned()),
             Some(LogSource::Slot(slot)) => services.push(slot.service.clone()),

@@ -508,7 +508,7 @@ impl Screen for Tasks {
         Some(Subject::Task(task.id.clone(), task.service.clone()))
     }
 
-    fn collect_watched_services(&self, cx: Cx<'_>, services: &mut Vec<ServiceId>) {
+    fn collect_polled_services(&self, cx: Cx<'_>, services: &mut Vec<ServiceId>) {
         let store = cx.cluster.model.store();
         match self.scope(cx) {
             TaskScope::Service(id) => services.push(id),

@@ -100,7 +100,7 @@ fn service_is_hot_while_unconverged_or_recently_changed() {
     services.update_tasks(running(2), true, start + HOT_DURATION);
     // A visible service is polled by the request for visible tasks instead.
     services.is_user_active = true;
-    services.watch(service_ids(&["s002", "gone"]));
+    services.poll_services(service_ids(&["s002", "gone"]));
     assert_eq!(services.in_view(start), service_ids(&["s002"]));
     assert_eq!(services.hot(start + HOT_DURATION * 2), service_ids(&[]));
     assert_eq!(
@@ -123,7 +123,7 @@ fn pending_service_is_polled_less_often_than_changed_service() {
     let start = Instant::now();
     let at = |secs| start + Duration::from_secs(secs);
     services.update_services(&service_list(2, 2), start);
-    services.watch(service_ids(&["s003"]));
+    services.poll_services(service_ids(&["s003"]));
     services.update_tasks(running(2), true, at(60));
     services.mark_changed(&"s000".into(), at(60));
     assert_eq!(services.hot(at(61)), service_ids(&["s000"]));
@@ -188,7 +188,7 @@ fn many_hot_services_are_polled_round_robin() {
         polled.extend(batch);
         assert_eq!(polled.len(), (round * MAX_SERVICES_PER_REQUEST).min(all), "round {round}");
     }
-    services.watch(service_list(0, all).iter().map(|service| service.id.clone()).collect());
+    services.poll_services(service_list(0, all).iter().map(|service| service.id.clone()).collect());
     assert_eq!(services.in_view(now).len(), MAX_SERVICES_PER_REQUEST);
 }
 
@@ -301,7 +301,7 @@ fn starting_service_is_detected_on_first_fetch_unless_it_restarts_regularly() {
 fn exit_ends_the_quiet_until_the_service_has_settled() {
     let (mut services, start) = (HotServices::default(), Instant::now());
     services.update_services(&service_list(3, 0), start);
-    services.watch(service_ids(&["s000"]));
+    services.poll_services(service_ids(&["s000"]));
     assert!(services.is_quiet(start));
     assert_eq!(services.record_exit(&"unknown".into(), start), Surprise::NONE);
     assert_eq!(services.record_exit(&"s000".into(), start), Surprise::FULL);

@@ -15,8 +15,8 @@ use crate::{
     engine::{EngineError, ResponseCost, TaskList},
     session::{
         outbox::EventSender,
+        poller::refusals::describe_gaps,
         protocol::{Event, Generation},
-        watch::refusals::describe_gaps,
     },
 };
 

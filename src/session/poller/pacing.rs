@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use super::Watch;
+use super::Poller;
 use crate::{
     cluster::StatePart,
     engine::ResponseCost,
-    session::watch::{
+    session::poller::{
         budget::{Budget, IDLE_AFTER, Pacer, PollSchedule, distribute_budget},
         hot_services::Surprise,
         refusals::Refusals,
@@ -74,7 +74,7 @@ fn utilization(kind: RequestKind, is_quiet: bool, has_recent_exit: bool) -> f64 
     }
 }
 
-impl Watch {
+impl Poller {
     pub(super) fn pacer(&mut self, kind: RequestKind) -> &mut Pacer {
         &mut self.pacers[kind as usize]
     }
@@ -207,7 +207,7 @@ impl Watch {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::session::watch::budget::Budget;
+    use crate::session::poller::budget::Budget;
 
     /// The response sizes are those of a Swarm with 5 nodes and 20 services of 3 tasks.
     #[test]

@@ -2,13 +2,13 @@
 
 use std::time::Instant;
 
-use super::{Finished, Payload, Watch, usage::RequestKind};
+use super::{Finished, Payload, Poller, usage::RequestKind};
 use crate::{
     cluster::{Delta, overlay::peer_networks},
     engine::ResponseCost,
 };
 
-impl Watch {
+impl Poller {
     /// Selects the networks to poll if `deltas` includes the network list.
     pub(super) fn update_peer_networks(&mut self, deltas: &[Delta]) {
         for delta in deltas {

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use crate::cluster::StatePart;
 use crate::engine::ResponseCost;
-use crate::session::watch::budget::{Budget, Pacer};
+use crate::session::poller::budget::{Budget, Pacer};
 
 /// The purpose of a polling request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

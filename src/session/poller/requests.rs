@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use super::{Finished, Payload, Watch};
+use super::{Finished, Payload, Poller};
 use crate::{
     access::clock::wall_clock,
     cluster::{ListId, ListScope},
     engine::{ResponseCost, ServiceReader},
-    session::watch::{
+    session::poller::{
         lists::{DeltaSender, stream_list},
         objects::read_objects,
         usage::RequestKind,
@@ -17,7 +17,7 @@ use crate::{
 /// How long to defer a service request while another one is in flight.
 const READER_BUSY_DELAY: Duration = Duration::from_millis(50);
 
-impl Watch {
+impl Poller {
     pub(super) fn send_due(&mut self) {
         let now = Instant::now();
         self.update_intervals(now);

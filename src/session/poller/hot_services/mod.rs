@@ -63,7 +63,7 @@ impl Surprise {
 #[derive(Debug, Default)]
 pub(in crate::session) struct HotServices {
     known: HashMap<ServiceId, TrackedService>,
-    watched: Vec<ServiceId>,
+    polled: Vec<ServiceId>,
     batch_offset: usize,
     /// Whether the user pressed a key recently.
     pub is_user_active: bool,
@@ -216,8 +216,8 @@ impl TrackedService {
 
 impl HotServices {
     /// Sets the services that the UI is showing or tracking.
-    pub fn watch(&mut self, services: Vec<ServiceId>) {
-        self.watched = services;
+    pub fn poll_services(&mut self, services: Vec<ServiceId>) {
+        self.polled = services;
     }
 
     /// Processes a service list and returns how surprising its changes are.
@@ -370,7 +370,7 @@ impl HotServices {
         let is_due = |id: &&ServiceId| {
             self.known.get(*id).is_some_and(|k| self.is_user_active || k.is_due(false, now))
         };
-        self.watched.iter().filter(is_due).take(MAX_SERVICES_PER_REQUEST).cloned().collect()
+        self.polled.iter().filter(is_due).take(MAX_SERVICES_PER_REQUEST).cloned().collect()
     }
 
     /// Returns true if the service has so many tasks that listing them is slow.
@@ -389,7 +389,7 @@ impl HotServices {
         let is_hot = |id: &ServiceId, k: &TrackedService| {
             k.is_hot(&self.down_nodes, now)
                 && k.is_due(self.is_user_active, now)
-                && !self.watched.contains(id)
+                && !self.polled.contains(id)
         };
         self.known.iter().filter(|(id, k)| is_hot(id, k)).map(|(id, _)| id).collect()
     }

@@ -43,8 +43,7 @@ use crate::{
     engine::{DecodedList, Engine, EngineError, Probe, ResponseCost, ServiceReader, TaskExit},
     session::{
         outbox::EventSender,
-        protocol::Generation,
-        watch::{
+        poller::{
             budget::{Budget, IDLE_AFTER, Pacer},
             changed_services::ChangedServices,
             feed::{Feed, FeedItem},
@@ -59,11 +58,12 @@ use crate::{
             refusals::{Refusals, catch_rejection, node_deltas, service_deltas, unavailable},
             usage::{Meter, RequestKind, Usage},
         },
+        protocol::Generation,
     },
 };
 
-/// Result of [`Watch::next`].
-pub(in crate::session) enum WatchEvent {
+/// Result of [`Poller::next`].
+pub(in crate::session) enum PollerEvent {
     Feed(Result<FeedItem, EngineError>),
     Response(Result<Finished, EngineError>),
     /// The manager responded to a heartbeat.
@@ -93,7 +93,7 @@ enum Payload {
 const ELECTION_SILENCE_THRESHOLD: Duration = Duration::from_secs(3);
 
 /// Polls one manager and forwards the changes to the UI.
-pub(in crate::session) struct Watch {
+pub(in crate::session) struct Poller {
     engine: Engine,
     delta_sender: DeltaSender,
     /// The initial lists, buffered until they are sent to the UI.
@@ -151,7 +151,7 @@ pub(in crate::session) struct Watch {
     next_list_id: u64,
 }
 
-impl Watch {
+impl Poller {
     /// Opens the event stream, then fetches nodes and services. This order ensures that no change
     /// is missed. Nothing is sent to the UI yet, because another manager may win the race.
     pub async fn start(
@@ -166,7 +166,7 @@ impl Watch {
         let budget = budget.for_endpoint(engine.endpoint());
         let (feed, events_error) = Feed::open(engine.clone(), since).await?;
         let endpoint = engine.endpoint().to_string();
-        let mut watch = Self {
+        let mut poller = Self {
             heartbeat: Heartbeat::new(engine.clone()),
             engine,
             delta_sender: DeltaSender { out, generation, skew: probe.skew },
@@ -205,8 +205,8 @@ impl Watch {
         };
         // Request the large task list first so that it loads alongside the smaller lists.
         let (gate, delta_sender) = oneshot::channel();
-        watch.first_sweep_gate = Some(gate);
-        watch.request_tasks_with_sender(
+        poller.first_sweep_gate = Some(gate);
+        poller.request_tasks_with_sender(
             RequestKind::Sweep,
             ListScope::All,
             async { delta_sender.await.ok() },
@@ -214,48 +214,48 @@ impl Watch {
         );
         let mut reader = ServiceReader::default();
         let (nodes, (services, services_cost)) = tokio::try_join!(
-            catch_rejection(watch.engine.nodes()),
-            watch.engine.services(&mut reader, true)
+            catch_rejection(poller.engine.nodes()),
+            poller.engine.services(&mut reader, true)
         )?;
-        watch.reader = Some(reader);
-        watch.hot_services.update_services(&services, now);
-        watch.references.update(services.iter().map(|s| &**s));
-        watch.new_specs.update(&services);
-        watch
+        poller.reader = Some(reader);
+        poller.hot_services.update_services(&services, now);
+        poller.references.update(services.iter().map(|s| &**s));
+        poller.new_specs.update(&services);
+        poller
             .initial_deltas
             .extend(probe.info_error.as_deref().map(|reason| unavailable(StatePart::Info, reason)));
-        watch
+        poller
             .initial_deltas
             .extend(events_error.as_deref().map(|reason| unavailable(StatePart::Events, reason)));
         match nodes {
             Ok((nodes, cost)) => {
-                watch.update_nodes(&nodes);
+                poller.update_nodes(&nodes);
                 let manager = &*probe.info.manager_id;
                 let is_this_manager = |id: &NodeId| id.as_str() == manager;
-                if !manager.is_empty() && !watch.nodes.iter().any(is_this_manager) {
+                if !manager.is_empty() && !poller.nodes.iter().any(is_this_manager) {
                     // The node list lacks this manager, so it may come from another Swarm.
-                    watch.engine.ensure_single_swarm().await?;
+                    poller.engine.ensure_single_swarm().await?;
                 }
                 let has_unreachable_manager = nodes.items.iter().any(Node::is_up_but_unreachable);
-                watch.initial_deltas.extend(node_deltas(nodes));
-                watch.pacer(RequestKind::Nodes).in_flight_since(now);
-                watch.record_cost(RequestKind::Nodes, cost, now);
+                poller.initial_deltas.extend(node_deltas(nodes));
+                poller.pacer(RequestKind::Nodes).in_flight_since(now);
+                poller.record_cost(RequestKind::Nodes, cost, now);
                 if has_unreachable_manager {
-                    watch.expedite(&[RequestKind::Nodes], now);
+                    poller.expedite(&[RequestKind::Nodes], now);
                 }
             }
             Err(error) => {
-                watch.refusals.add(StatePart::Nodes, true, now);
-                watch.initial_deltas.push(unavailable(StatePart::Nodes, &error.brief()));
+                poller.refusals.add(StatePart::Nodes, true, now);
+                poller.initial_deltas.push(unavailable(StatePart::Nodes, &error.brief()));
             }
         }
-        watch.initial_deltas.extend(service_deltas(services));
-        watch.pacer(RequestKind::Pulse).in_flight_since(now);
-        watch.record_cost(RequestKind::Pulse, services_cost, now);
-        watch.pacer(RequestKind::Changed).skip(now);
+        poller.initial_deltas.extend(service_deltas(services));
+        poller.pacer(RequestKind::Pulse).in_flight_since(now);
+        poller.record_cost(RequestKind::Pulse, services_cost, now);
+        poller.pacer(RequestKind::Changed).skip(now);
         // The sweep in progress already covers the tasks of hot services.
-        watch.pacer(RequestKind::Hot).skip(now);
-        Ok(watch)
+        poller.pacer(RequestKind::Hot).skip(now);
+        Ok(poller)
     }
 
     /// Makes this the active connection for `generation` and sends the initial lists to the UI.
@@ -277,7 +277,7 @@ impl Watch {
         self.leader.as_ref().is_some_and(|leader| leader.as_str() == manager)
     }
 
-    /// Refreshes the node list. Must be called before [`Watch::activate`].
+    /// Refreshes the node list. Must be called before [`Poller::activate`].
     pub async fn refresh_nodes(&mut self) -> Result<(), EngineError> {
         let (nodes, _) = self.engine.nodes().await?;
         self.update_nodes(&nodes);
@@ -329,8 +329,8 @@ impl Watch {
     }
 
     /// Sets the services that the UI is showing or tracking.
-    pub fn watch(&mut self, services: Vec<ServiceId>) {
-        self.hot_services.watch(services);
+    pub fn poll_services(&mut self, services: Vec<ServiceId>) {
+        self.hot_services.poll_services(services);
         let now = Instant::now();
         if self.is_user_active(now) {
             self.pacer(RequestKind::InView).expedite_for_view(now);
@@ -385,7 +385,7 @@ impl Watch {
         self.rebalance_budget(now);
     }
 
-    /// Returns the load that this watcher has caused so far.
+    /// Returns the load that this poller has caused so far.
     pub fn usage(&self) -> Usage {
         let total = self.engine.cost();
         let now = Instant::now();
@@ -402,9 +402,9 @@ impl Watch {
         }
     }
 
-    /// Waits for the next event, which must be passed to [`Watch::handle_event`]. This method is cancel
+    /// Waits for the next event, which must be passed to [`Poller::handle_event`]. This method is cancel
     /// safe.
-    pub async fn next(&mut self) -> WatchEvent {
+    pub async fn next(&mut self) -> PollerEvent {
         self.send_due();
         // A large sweep is slow, and the optional lists (networks, secrets, configs, peers) may be
         // late. All other requests should complete within milliseconds.
@@ -420,18 +420,18 @@ impl Watch {
         let next = next.unwrap_or_else(|| Instant::now() + PULSE.active);
         tokio::select! {
             biased;
-            item = self.feed.next() => WatchEvent::Feed(item),
-            Some(finished) = self.in_flight.next() => WatchEvent::Response(finished),
+            item = self.feed.next() => PollerEvent::Feed(item),
+            Some(finished) = self.in_flight.next() => PollerEvent::Response(finished),
             // Skip heartbeats while a list is pending: a manager can respond to pings while its
             // list requests hang.
-            () = self.heartbeat.next(), if !has_pending_request => WatchEvent::Heartbeat,
-            () = tokio::time::sleep_until(next.into()) => WatchEvent::TimerFired,
+            () = self.heartbeat.next(), if !has_pending_request => PollerEvent::Heartbeat,
+            () = tokio::time::sleep_until(next.into()) => PollerEvent::TimerFired,
         }
     }
 
-    /// Handles a result of [`Watch::next`]. An error means that the connection failed.
-    pub async fn handle_event(&mut self, event: WatchEvent) -> Result<(), EngineError> {
-        if !matches!(event, WatchEvent::TimerFired) {
+    /// Handles a result of [`Poller::next`]. An error means that the connection failed.
+    pub async fn handle_event(&mut self, event: PollerEvent) -> Result<(), EngineError> {
+        if !matches!(event, PollerEvent::TimerFired) {
             // The manager is responsive, so restart the clock for any outstanding requests.
             let silence =
                 self.unanswered_since.take().map_or(Duration::ZERO, |since| since.elapsed());
@@ -441,7 +441,7 @@ impl Watch {
             self.heartbeat.last_seen();
         }
         match event {
-            WatchEvent::Feed(item) => match item? {
+            PollerEvent::Feed(item) => match item? {
                 FeedItem::Events(events) => self.handle_engine_events(events).await,
                 FeedItem::Reopened => {
                     tracing::debug!("reopened the event stream");
@@ -452,9 +452,9 @@ impl Watch {
                     self.expedite(stale_kinds, Instant::now());
                 }
             },
-            WatchEvent::Response(finished) => self.handle_response(finished?).await?,
-            WatchEvent::Heartbeat => self.delta_sender.send(Vec::new()).await,
-            WatchEvent::TimerFired => {}
+            PollerEvent::Response(finished) => self.handle_response(finished?).await?,
+            PollerEvent::Heartbeat => self.delta_sender.send(Vec::new()).await,
+            PollerEvent::TimerFired => {}
         }
         Ok(())
     }

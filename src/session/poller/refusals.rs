@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::session::watch::usage::RequestKind;
+use crate::session::poller::usage::RequestKind;
 use crate::{
     cluster::{Delta, Node, Service, StatePart},
     engine::{DecodeErrors, DecodedList, EngineError},

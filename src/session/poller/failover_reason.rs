@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::{Watch, usage::RequestKind};
+use super::{Poller, usage::RequestKind};
 use crate::{
     cluster::ListScope,
     engine::{Engine, EngineError},
@@ -71,7 +71,7 @@ impl FailoverReason {
     }
 }
 
-impl Watch {
+impl Poller {
     /// Returns a failover reason if the manager is partitioned or completely unresponsive.
     pub fn connection_failover_reason(&self) -> Option<FailoverReason> {
         self.is_partitioned()

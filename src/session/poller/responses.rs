@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{Finished, Payload, Watch};
+use super::{Finished, Payload, Poller};
 use crate::{
     access::clock::wall_clock,
     cluster::{
@@ -13,7 +13,7 @@ use crate::{
         needed,
     },
     engine::{EngineError, ServiceReader},
-    session::watch::{
+    session::poller::{
         hot_services::Surprise,
         lists::TaskListSummary,
         refusals::{Refusals, node_deltas, service_deltas, unavailable},
@@ -25,7 +25,7 @@ use crate::{
 /// before the old rows can mislead anyone.
 const FAILURE_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
-impl Watch {
+impl Poller {
     pub(super) async fn handle_engine_events(&mut self, events: Vec<EngineEvent>) {
         use RequestKind::{Changed, Hot, InView, Nodes, Pulse, Sweep};
         let now = Instant::now();

@@ -4,7 +4,7 @@ use std::{collections::HashSet, sync::Arc};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 
-use crate::session::watch::{
+use crate::session::poller::{
     references::{OBJECT_KINDS, References},
     refusals::{list_deltas, list_status_delta},
 };
