@@ -10,7 +10,7 @@
 //! | [`terminal`] | Signals and the standard streams |
 //! | [`monitor`] | The headless monitor: its loop, metrics and HTTP server |
 //! | [`notify`] | Deciding on notifications and delivering them |
-//! | [`watcher`] | The store, problems and connection status of one cluster, without a UI |
+//! | [`observer`] | The store, problems and connection status of one cluster, without a UI |
 //! | [`session`] | One actor per cluster: failover, watching, logs and writes |
 //! | [`job`] | Operations that run to an outcome, such as backups and moves |
 //! | [`forward`] | Port forwards |
@@ -51,6 +51,7 @@ pub mod job;
 pub mod logs;
 pub mod monitor;
 pub mod notify;
+pub mod observer;
 pub mod recorder;
 pub mod session;
 mod sort;
@@ -59,7 +60,6 @@ pub mod terminal;
 pub mod text;
 pub mod triage;
 pub mod ui;
-pub mod watcher;
 
 /// Replaces musl's allocator. It is declared in the library so that the benchmarks use it too.
 #[cfg(target_env = "musl")]

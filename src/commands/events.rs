@@ -22,12 +22,12 @@ use crate::{
     },
     connect::ClusterSelection,
     grant::ClusterNo,
+    observer::Observer,
     session::{Budget, SessionEvent, Sessions},
     state::History,
     terminal::ExitSignals,
     text::{clean, format_duration, sanitize_json},
     triage::{Thresholds, evidence::Depth},
-    watcher::Watcher,
 };
 
 const PRINT_INTERVAL: Duration = Duration::from_millis(500);
@@ -71,10 +71,10 @@ pub async fn run(
         return Ok(if incomplete.is_some() { UNKNOWN } else { 0 });
     }
     let sessions = Sessions::start(vec![read_only_session(cluster, history, budget)], Vec::new());
-    let watcher = Watcher::new(snapshot.endpoint.clone(), thresholds, now());
+    let observer = Observer::new(snapshot.endpoint.clone(), thresholds, now());
     let mut signals = ExitSignals::new()?;
     tokio::select! {
-        result = follow(sessions, watcher, period.to, args) => result.map(|()| 0),
+        result = follow(sessions, observer, period.to, args) => result.map(|()| 0),
         _ = signals.next() => Ok(signals.failure_exit_code().unwrap_or(0)),
     }
 }
@@ -82,7 +82,7 @@ pub async fn run(
 /// Prints the entries that are later than `after` as they arrive, until the output is closed.
 async fn follow(
     mut sessions: Sessions,
-    mut watcher: Watcher,
+    mut observer: Observer,
     after: Timestamp,
     args: &EventsArgs,
 ) -> Result<()> {
@@ -91,24 +91,25 @@ async fn follow(
         tokio::select! {
             event = sessions.events.recv() => {
                 if let SessionEvent::Cluster(_, event) = event.context("the session ended unexpectedly")? {
-                    watcher.set_now(now());
-                    watcher.handle_event(event);
+                    observer.set_now(now());
+                    observer.handle_event(event);
                 }
                 continue;
             }
-            _ = ticks.tick() => watcher.set_now(now()),
+            _ = ticks.tick() => observer.set_now(now()),
         }
-        watcher.update_problems();
-        watcher
+        observer.update_problems();
+        observer
             .take_commands()
             .into_iter()
             .for_each(|command| sessions.send(ClusterNo(0), command));
-        let printed =
-            print_entries(watcher.store(), args, |entry| entry.seq >= next_seq && entry.at > after);
+        let printed = print_entries(observer.store(), args, |entry| {
+            entry.seq >= next_seq && entry.at > after
+        });
         if printed.is_err() {
             return check_write(printed);
         }
-        next_seq = watcher.store().journal().next_seq();
+        next_seq = observer.store().journal().next_seq();
     }
 }
 

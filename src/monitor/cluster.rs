@@ -1,4 +1,4 @@
-//! Drives the watcher of one monitored cluster, and keeps the data derived from it up to date.
+//! Drives the observer of one monitored cluster, and keeps the data derived from it up to date.
 
 use std::time::Duration;
 
@@ -14,10 +14,10 @@ use crate::{
     },
     config::MonitorConfig,
     notify::{CommandTarget, Observation},
+    observer::{Notification, Observer},
     session::{Command, Event},
     state::{DISK, History, Record},
-    triage::{SiteRequests, SuppressedProblem, evidence::Watchlist},
-    watcher::{Notification, Watcher},
+    triage::{SiteRequests, SuppressedProblem, evidence::BackgroundReads},
 };
 
 /// How often the request statistics and the list of sampled tasks are refreshed.
@@ -28,7 +28,7 @@ pub(super) struct MonitoredCluster {
     /// True if another configured cluster is the same Swarm and has taken over the session.
     pub is_duplicate: bool,
     pub command_target: CommandTarget,
-    watcher: Watcher,
+    observer: Observer,
     metrics: ClusterMetrics,
     hosts: HostPoller,
     /// The limitations that have been logged and still apply.
@@ -43,20 +43,24 @@ pub(super) struct MonitoredCluster {
 impl MonitoredCluster {
     pub fn new(
         name: String,
-        mut watcher: Watcher,
+        mut observer: Observer,
         config: &MonitorConfig,
         log: fn(String),
     ) -> Self {
-        let sites = watcher.thresholds().site_requests == SiteRequests::Always;
-        watcher.ignore_rule(crate::triage::RuleId::SiteSlow);
+        let sites = observer.thresholds().site_requests == SiteRequests::Always;
+        observer.ignore_rule(crate::triage::RuleId::SiteSlow);
         let connected_nodes = !config.host_interval.is_zero();
-        watcher.watch(Watchlist { connected_nodes, sites, ..Watchlist::default() });
+        observer.read_in_background(BackgroundReads {
+            connected_nodes,
+            sites,
+            ..BackgroundReads::default()
+        });
         Self {
-            metrics: ClusterMetrics::new(&name, watcher.now()),
+            metrics: ClusterMetrics::new(&name, observer.now()),
             name,
             is_duplicate: false,
             command_target: CommandTarget::default(),
-            watcher,
+            observer,
             hosts: HostPoller::new(config.host_interval),
             blind_spots: Vec::new(),
             mutes: Vec::new(),
@@ -68,18 +72,18 @@ impl MonitoredCluster {
     }
 
     pub fn handle_event(&mut self, event: Event, now: Timestamp) {
-        self.watcher.set_now(now);
+        self.observer.set_now(now);
         if let Event::Node(node, status) = &event
-            && let Some(message) = self.hosts.record(self.watcher.store(), node, status)
+            && let Some(message) = self.hosts.record(self.observer.store(), node, status)
         {
             (self.log)(format!("{}: {message}", self.name));
         }
-        let was_lost = self.watcher.connection().is_lost();
-        let message = match self.watcher.handle_event(event) {
+        let was_lost = self.observer.connection().is_lost();
+        let message = match self.observer.handle_event(event) {
             Some(Notification::Connected { endpoint, .. }) => format!("connected to {endpoint}"),
             Some(Notification::SwarmChanged) => "the endpoint serves a different Swarm".to_owned(),
             Some(Notification::Unhandled(Event::SaveFailed(message))) => message,
-            Some(Notification::Unhandled(_)) | None => match self.watcher.disconnect_reason() {
+            Some(Notification::Unhandled(_)) | None => match self.observer.disconnect_reason() {
                 Some(reason) if !was_lost => format!("not connected: {reason}"),
                 _ => return,
             },
@@ -90,7 +94,7 @@ impl MonitoredCluster {
     /// Reads the mutes that a UI with the same state directory has stored. If they are unreadable,
     /// the previous mutes remain.
     pub fn reload_mutes(&mut self, history: &History) {
-        let (history, swarm) = (history.clone(), self.watcher.store().info().id.clone());
+        let (history, swarm) = (history.clone(), self.observer.store().info().id.clone());
         if !DISK.is_stalled()
             && let Ok(mutes) = DISK.run(move || history.muted(&swarm), drop)
         {
@@ -100,35 +104,35 @@ impl MonitoredCluster {
 
     /// Brings the problems and the metrics up to date.
     pub fn update(&mut self, now: Timestamp, config: &MonitorConfig) {
-        self.watcher.set_now(now);
-        self.watcher.update_problems();
-        while self.watcher.has_work() {
-            self.watcher.update_problems();
+        self.observer.set_now(now);
+        self.observer.update_problems();
+        while self.observer.has_work() {
+            self.observer.update_problems();
         }
-        self.metrics.refresh(self.watcher.store());
-        for command in self.watcher.take_commands() {
+        self.metrics.refresh(self.observer.store());
+        for command in self.observer.take_commands() {
             if let Command::Store(Record::Entries(entries)) = &command {
-                self.metrics.count_failures(entries, self.watcher.connection().skew);
+                self.metrics.count_failures(entries, self.observer.connection().skew);
             }
             self.commands.push(command);
         }
         let is_due = self.refreshed_at.is_none_or(|at| now < at || at.age(now) >= REFRESH_INTERVAL);
-        if is_due && self.watcher.is_live() {
+        if is_due && self.observer.is_live() {
             self.refreshed_at = Some(now);
             self.commands.push(Command::Usage);
             if config.usage {
                 self.sample_running_tasks();
             }
         }
-        if self.watcher.is_live() && self.watcher.store().is_loaded() {
-            let nodes = self.hosts.take_due(self.watcher.store(), now);
+        if self.observer.is_live() && self.observer.store().is_loaded() {
+            let nodes = self.hosts.take_due(self.observer.store(), now);
             self.commands.extend(nodes.into_iter().map(Command::PollNode));
             self.log_new_blind_spots();
         }
     }
 
     fn log_new_blind_spots(&mut self) {
-        let store = self.watcher.store();
+        let store = self.observer.store();
         let lines = blind_spots::in_cluster(store).chain(self.hosts.limitation(store)).collect();
         let logged = std::mem::replace(&mut self.blind_spots, lines);
         for line in self.blind_spots.iter().filter(|line| !logged.contains(line)) {
@@ -137,7 +141,7 @@ impl MonitoredCluster {
     }
 
     fn sample_running_tasks(&mut self) {
-        let store = self.watcher.store();
+        let store = self.observer.store();
         let targets = store.tasks().filter_map(|task| store.sample_target(task));
         let targets: Vec<SampleTarget> = targets.take(MAX_SAMPLED_TASKS).collect();
         if targets != self.sampled {
@@ -150,14 +154,14 @@ impl MonitoredCluster {
         if self.is_duplicate {
             return Observation::empty();
         }
-        let mut observation = Observation::new(&self.watcher, &self.mutes);
-        let connected = self.watcher.connection().last_endpoint.as_deref();
+        let mut observation = Observation::new(&self.observer, &self.mutes);
+        let connected = self.observer.connection().last_endpoint.as_deref();
         observation.direct_commands(&self.command_target, connected);
         if self.hosts.is_enabled() {
-            observation.require_host_metrics(self.watcher.store(), self.watcher.manager_now());
+            observation.require_host_metrics(self.observer.store(), self.observer.manager_now());
         }
         if with_logs {
-            observation.attach_logs(&self.watcher);
+            observation.attach_logs(&self.observer);
         }
         observation
     }
@@ -168,12 +172,12 @@ impl MonitoredCluster {
     }
 
     pub fn is_current(&mut self, now: Timestamp) -> bool {
-        self.watcher.set_now(now);
-        has_current_data(&self.watcher)
+        self.observer.set_now(now);
+        has_current_data(&self.observer)
     }
 
     pub fn write_metrics(&mut self, out: &mut Exposition, config: &MonitorConfig, now: Timestamp) {
-        self.watcher.set_now(now);
-        self.metrics.write(out, &self.watcher, &self.mutes, config);
+        self.observer.set_now(now);
+        self.metrics.write(out, &self.observer, &self.mutes, config);
     }
 }

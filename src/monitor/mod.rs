@@ -29,10 +29,10 @@ use crate::{
     config::MonitorConfig,
     grant::ClusterNo,
     notify::CommandTarget,
+    observer::Observer,
     session::{SessionEvent, Sessions},
     state::History,
     triage::Thresholds,
-    watcher::Watcher,
 };
 
 const TICK: Duration = Duration::from_secs(1);
@@ -74,8 +74,8 @@ impl Monitor {
         let notifier = Notifier::load(&clusters, targets, history.clone(), log);
         blind_spots::in_settings(&config, &thresholds).into_iter().for_each(log);
         let watch = |(name, command_target): (String, CommandTarget)| {
-            let watcher = Watcher::new(name.clone(), thresholds.clone(), now());
-            let mut cluster = MonitoredCluster::new(name, watcher, &config, log);
+            let observer = Observer::new(name.clone(), thresholds.clone(), now());
+            let mut cluster = MonitoredCluster::new(name, observer, &config, log);
             cluster.command_target = command_target;
             cluster
         };

@@ -12,6 +12,7 @@ use crate::{
         wiring::Site,
     },
     config::{AlertFilter, AlertSeverity, CONNECTION_RULE},
+    observer::Observer,
     text::{clean, format_age, truncate_middle},
     triage::{
         Problem, Quiet, Role, RuleId, Severity, SuppressedProblem,
@@ -19,7 +20,6 @@ use crate::{
         facts::sites::responsible_services,
         next_steps,
     },
-    watcher::Watcher,
 };
 
 /// The extra time that a lost connection must last, so that a failover raises no alert.
@@ -132,22 +132,22 @@ impl Observation {
         Self { conditions: Vec::new(), is_complete: true, unmeasured: HashSet::new() }
     }
 
-    /// Observes a watcher whose problems are up to date.
-    pub fn new(watcher: &Watcher, mutes: &[SuppressedProblem]) -> Self {
-        let is_current = watcher.is_live() && watcher.store().is_loaded();
+    /// Observes an observer whose problems are up to date.
+    pub fn new(observer: &Observer, mutes: &[SuppressedProblem]) -> Self {
+        let is_current = observer.is_live() && observer.store().is_loaded();
         // Lost quorum is the only problem that can be diagnosed without current data.
-        let problems = watcher.problems().iter().filter(|problem| {
+        let problems = observer.problems().iter().filter(|problem| {
             problem.resolved_at.is_none() && (is_current || problem.rule == RuleId::QuorumLost)
         });
-        let store = watcher.store();
+        let store = observer.store();
         let is_down = |site: &&Site| {
-            store.watched_site(&site.address).is_some_and(|status| status.state == SiteState::Down)
+            store.tracked_site(&site.address).is_some_and(|status| status.state == SiteState::Down)
         };
         let down_sites: Vec<&Site> = store.wiring().sites().iter().filter(is_down).collect();
-        let to_condition = |problem| problem_condition(watcher, problem, mutes, &down_sites);
+        let to_condition = |problem| problem_condition(observer, problem, mutes, &down_sites);
         let mut conditions: Vec<Condition> =
             problems.map(|problem| &**problem).filter_map(to_condition).collect();
-        let connection = connection_condition(watcher);
+        let connection = connection_condition(observer);
         let is_complete = is_current && connection.is_none();
         if let Some(connection) = connection {
             match conditions
@@ -186,15 +186,15 @@ impl Observation {
     }
 
     /// Adds the last log lines of the failed tasks, for the targets that have asked for them.
-    pub fn attach_logs(&mut self, watcher: &Watcher) {
-        let store = watcher.store();
+    pub fn attach_logs(&mut self, observer: &Observer) {
+        let store = observer.store();
         for condition in &mut self.conditions {
             let Some(task) = condition.log_task.as_ref().and_then(|id| store.task(id)) else {
                 continue;
             };
             let output = store.task_output(task);
             condition.awaits_logs =
-                output.is_none() && watcher.is_collecting(&EvidenceKey::task_output(task));
+                output.is_none() && observer.is_collecting(&EvidenceKey::task_output(task));
             let lines = output.iter().flat_map(|output| &output.tail).flat_map(|tail| &tail.lines);
             condition.alert.logs = lines.map(|(_, line)| bounded(line)).collect();
         }
@@ -275,15 +275,15 @@ fn alert_severity(problem: &Problem) -> Option<AlertSeverity> {
 
 /// Returns the condition of a problem, or `None` for advice.
 fn problem_condition(
-    watcher: &Watcher,
+    observer: &Observer,
     problem: &Problem,
     mutes: &[SuppressedProblem],
     down_sites: &[&Site],
 ) -> Option<Condition> {
-    let store = watcher.store();
+    let store = observer.store();
     let alert = problem_alert(store, problem)?;
-    let is_muted = is_muted(problem, mutes, watcher.manager_now());
-    let is_silenced = watcher.silences().covering(store, problem).is_some();
+    let is_muted = is_muted(problem, mutes, observer.manager_now());
+    let is_silenced = observer.silences().covering(store, problem).is_some();
     let member = |problem: &Problem| {
         Some(Member {
             rule: problem.rule.as_str(),
@@ -298,7 +298,8 @@ fn problem_condition(
         let is_cause = related.rule.rule().role == Role::Cause;
         if is_cause || alert_key(related) == alert.key {
             members.extend(member(related));
-        } else if let Some(mut condition) = problem_condition(watcher, related, mutes, down_sites) {
+        } else if let Some(mut condition) = problem_condition(observer, related, mutes, down_sites)
+        {
             members.extend(condition.members.iter().cloned());
             condition.is_muted |= is_muted;
             grouped.append(&mut condition.grouped);
@@ -307,7 +308,7 @@ fn problem_condition(
     }
     let (log_task, extra_delay) =
         (evidence_task(store, problem).map(|task| task.id.clone()), Duration::ZERO);
-    let is_routine = problem.is_routine(store, watcher.manager_now());
+    let is_routine = problem.is_routine(store, observer.manager_now());
     Some(Condition {
         alert,
         members,
@@ -363,18 +364,20 @@ fn down_objects(store: &Store, problem: &Problem, down_sites: &[&Site]) -> Vec<S
 }
 
 /// Returns a condition if the Swarm is unreachable, or if its nodes, services or tasks are.
-fn connection_condition(watcher: &Watcher) -> Option<Condition> {
-    let reason = match watcher.disconnect_reason() {
+fn connection_condition(observer: &Observer) -> Option<Condition> {
+    let reason = match observer.disconnect_reason() {
         Some(reason) => reason.into_owned(),
-        None if watcher.is_live() => watcher.store().unavailable().essential_summary()?,
-        None if watcher.is_stale() => format!("no response for {}", format_age(watcher.data_age())),
+        None if observer.is_live() => observer.store().unavailable().essential_summary()?,
+        None if observer.is_stale() => {
+            format!("no response for {}", format_age(observer.data_age()))
+        }
         None => "no manager has responded".to_owned(),
     };
     let (key, severity) = (CONNECTION_RULE.to_owned(), AlertSeverity::Critical);
-    let is_silenced = watcher.silences().covers_rule(CONNECTION_RULE, watcher.manager_now());
+    let is_silenced = observer.silences().covers_rule(CONNECTION_RULE, observer.manager_now());
     let member = Member { rule: CONNECTION_RULE, cause: None, severity, stack: None, is_silenced };
-    let connection = watcher.connection();
-    let last_update = connection.last_update.filter(|_| !watcher.is_live());
+    let connection = observer.connection();
+    let last_update = connection.last_update.filter(|_| !observer.is_live());
     let since = last_update.map(|at| at.add_nanos(connection.skew));
     let alert = Alert {
         key,

@@ -375,7 +375,7 @@ pub enum Event {
     /// The stored stays of the services with local volumes.
     Stays(Vec<Stay>),
     /// The stored periods in which skep was watching.
-    Watched(Vec<Period>),
+    Coverage(Vec<Period>),
     /// The events that the engine has stored from before this session.
     PastEvents(Vec<EngineEvent>),
     /// The access status and host metrics of a node.

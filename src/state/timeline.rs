@@ -86,7 +86,7 @@ pub struct LoadedHistory {
     /// The start times of problems that were recently open.
     pub onsets: Vec<ProblemOnset>,
     /// The periods in which skep was watching, oldest first.
-    pub watched: Vec<Period>,
+    pub coverage: Vec<Period>,
     /// The nodes on which services have used their local volumes.
     pub stays: Vec<Stay>,
     /// An error message for each unreadable file. The remaining files are still loaded.
@@ -135,11 +135,11 @@ impl History {
         let mut loaded = LoadedHistory::default();
         let mut entries = Vec::new();
         if let Some(dir) = self.dir(swarm) {
-            loaded.watched = loaded.unwrap_or_record(self.watched(&dir, now));
+            loaded.coverage = loaded.unwrap_or_record(self.coverage(&dir, now));
             for file in hour_files(&dir).into_iter().rev() {
                 // The journal has no room for more, so a long retention does not slow down startup.
                 if entries.len() >= Journal::MAX_ENTRIES {
-                    loaded.watched = after_file(std::mem::take(&mut loaded.watched), &file);
+                    loaded.coverage = after_file(std::mem::take(&mut loaded.coverage), &file);
                     break;
                 }
                 let lines = read_lines(&file, MAX_HOUR_FILE_SIZE);
@@ -257,15 +257,15 @@ impl History {
     ///
     /// # Errors
     /// Returns an error if the file cannot be read or written.
-    pub fn store_watched(&self, swarm: &str, period: Period, now: Timestamp) -> io::Result<()> {
+    pub fn store_coverage(&self, swarm: &str, period: Period, now: Timestamp) -> io::Result<()> {
         let Some(dir) = self.dir(swarm) else { return Ok(()) };
-        let mut periods = self.watched(&dir, now)?;
+        let mut periods = self.coverage(&dir, now)?;
         periods.push(period);
-        self.replace(swarm, WATCHED_FILE, &Period::merge(periods))
+        self.replace(swarm, COVERAGE_FILE, &Period::merge(periods))
     }
 
-    fn watched(&self, dir: &Path, now: Timestamp) -> io::Result<Vec<Period>> {
-        let text = read_text(&dir.join(WATCHED_FILE), MAX_LIST_FILE_SIZE)?;
+    fn coverage(&self, dir: &Path, now: Timestamp) -> io::Result<Vec<Period>> {
+        let text = read_text(&dir.join(COVERAGE_FILE), MAX_LIST_FILE_SIZE)?;
         let mut periods = starting_at(format::read_all(&text), self.retention.start(now));
         periods.retain(|period| period.to <= now.add_nanos(DAY_NANOS));
         Ok(Period::merge(periods))
@@ -290,7 +290,7 @@ impl History {
             }
         }
         let Some(file) = newest_oversize else { return Ok(()) };
-        self.replace(swarm, WATCHED_FILE, &after_file(self.watched(dir, now)?, &file))
+        self.replace(swarm, COVERAGE_FILE, &after_file(self.coverage(dir, now)?, &file))
     }
 
     fn replace<T: Serialize>(&self, swarm: &str, file: &str, records: &[T]) -> io::Result<()> {
@@ -337,7 +337,7 @@ pub fn read_stays(timeline: &Path, swarm: &str) -> io::Result<Vec<Stay>> {
 
 const STAYS_FILE: &str = "stays.json";
 const MUTED_FILE: &str = "quieted.json";
-const WATCHED_FILE: &str = "watched.json";
+const COVERAGE_FILE: &str = "watched.json";
 const ONSETS_FILE: &str = "beginnings.json";
 
 /// Formats the UTC hour of a timestamp, such as `2026-11-21T14`.

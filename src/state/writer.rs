@@ -28,7 +28,7 @@ pub enum Record {
     /// The start times of open problems.
     Onsets(Vec<ProblemOnset>),
     /// A period in which skep was watching.
-    Watched(Period),
+    Coverage(Period),
     /// The nodes on which services have used their local volumes.
     Stays(Vec<Stay>),
     /// Specs that became current.
@@ -52,7 +52,7 @@ impl Record {
             Self::Muted(muted) => history.store_muted(swarm, muted),
             Self::Onsets(onsets) => history.store_onsets(swarm, onsets),
             Self::Stays(stays) => history.store_stays(swarm, stays),
-            Self::Watched(period) => history.store_watched(swarm, *period, now),
+            Self::Coverage(period) => history.store_coverage(swarm, *period, now),
             Self::Specs(specs) => {
                 let _turn = (specs.len() > 1).then(|| SPEC_BATCH_LOCK.lock());
                 history.versions.add(swarm, specs, now)

@@ -186,7 +186,7 @@ fn author_and_unobserved_time_are_visible_at_80_columns() {
     driver.send(Event::History(vec![action], Vec::new()));
     let watched = [(3_000, 2_000), (800, 0)];
     let watched = watched.map(|(from, to)| skep::cluster::Period { from: ago(from), to: ago(to) });
-    driver.send(Event::Watched(watched.into()));
+    driver.send(Event::Coverage(watched.into()));
     driver.keys("5");
     insta::assert_snapshot!("events_with_a_gap", driver.screen(80, 24));
 }

@@ -78,7 +78,7 @@ fn consecutive_gaps_are_one_event() {
     let mut driver = Driver::new(&cluster().manager("m1"), true);
     let watched = [(3_000, 2_900), (2_300, 2_200), (1_600, 1_500), (900, 0)];
     let watched = watched.map(|(from, to)| Period { from: ago(from), to: ago(to) });
-    driver.send(Event::Watched(watched.into()));
+    driver.send(Event::Coverage(watched.into()));
     driver.keys("5");
     let screen = driver.screen(120, 24);
     assert_eq!(screen.matches("not watching").count(), 1, "{screen}");

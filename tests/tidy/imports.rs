@@ -45,12 +45,12 @@ const ALLOWED_IMPORTS: &[(&str, &[&str])] = &[
             "recorder", "https", "access", "job", "forward", "text",
         ],
     ),
-    ("watcher", &["cluster", "triage", "session", "access", "text"]),
-    ("notify", &["cluster", "triage", "config", "logs", "session", "watcher", "https", "text"]),
+    ("observer", &["cluster", "triage", "session", "access", "text"]),
+    ("notify", &["cluster", "triage", "config", "logs", "session", "observer", "https", "text"]),
     (
         "monitor",
         &[
-            "cluster", "triage", "config", "grant", "state", "access", "session", "watcher",
+            "cluster", "triage", "config", "grant", "state", "access", "session", "observer",
             "notify", "text",
         ],
     ),
@@ -71,7 +71,7 @@ const ALLOWED_IMPORTS: &[(&str, &[&str])] = &[
             "config",
             "grant",
             "session",
-            "watcher",
+            "observer",
             "notify::hook",
             "text",
         ],
@@ -295,7 +295,7 @@ fn layers_import_only_allowed_modules() {
             if !allowed {
                 violations.push(format!("{name} imports {}", path.join("::")));
             }
-            if matches!(*layer, "ui" | "watcher" | "notify" | "monitor")
+            if matches!(*layer, "ui" | "observer" | "notify" | "monitor")
                 && matches!(head, "session" | "access" | "job" | "forward")
                 && !SESSION_PROTOCOL_TYPES.contains(&path[1].as_str())
             {

@@ -81,7 +81,7 @@ impl Entry {
 impl Store {
     /// Returns one entry that stands for the gaps from `first` to `last`, in the place of `last`.
     pub fn join_gaps(&self, first: &Entry, last: &Entry) -> Entry {
-        let pairs = self.watched().unwrap_or_default().windows(2);
+        let pairs = self.coverage().unwrap_or_default().windows(2);
         let all = pairs.map(|pair| Period { from: pair[0].to, to: pair[1].from });
         let gaps = Vec::from_iter(all.filter(|gap| gap.to >= first.at && gap.from < last.at));
         let [oldest, _, ..] = gaps[..] else { return last.clone() };
@@ -95,35 +95,35 @@ impl Store {
     }
 
     /// Adds periods in which skep was watching, and marks the gaps between them in the journal.
-    pub fn add_watched(&mut self, periods: &[Period]) {
-        let known = self.observations.watched.take().unwrap_or_default();
+    pub fn add_coverage(&mut self, periods: &[Period]) {
+        let known = self.observations.coverage.take().unwrap_or_default();
         let merged = Period::merge([known.as_slice(), periods].concat());
         if merged.len() != known.len() {
             let gaps = merged.windows(2).map(|pair| Period { from: pair[0].to, to: pair[1].from });
             self.merge_entries(gaps.map(gap_entry).collect());
         }
-        self.observations.watched = Some(merged);
+        self.observations.coverage = Some(merged);
     }
 
     /// Returns the periods in which skep was watching, or `None` until they have been loaded.
-    pub fn watched(&self) -> Option<&[Period]> {
-        self.observations.watched.as_deref()
+    pub fn coverage(&self) -> Option<&[Period]> {
+        self.observations.coverage.as_deref()
     }
 
     /// Returns the parts of `period` that skep has no complete record of, oldest first. That
     /// includes the time before the oldest entry of a full journal.
     pub fn unobserved(&self, period: Period) -> Vec<Period> {
-        let Some(watched) = self.watched() else { return Vec::new() };
+        let Some(coverage) = self.coverage() else { return Vec::new() };
         let mut entries = self.journal().iter();
         let is_full = entries.len() >= Journal::MAX_ENTRIES;
         let oldest = entries.next().filter(|_| is_full).map(|entry| entry.at);
         let (mut gaps, mut from) = (Vec::new(), period.from);
-        for covered in watched.iter().filter(|covered| Some(covered.to) >= oldest) {
+        for covered in coverage.iter().filter(|covered| Some(covered.to) >= oldest) {
             let start = oldest.map_or(covered.from, |oldest| oldest.max(covered.from));
             gaps.push(Period { from, to: start.min(period.to) });
             from = from.max(covered.to);
         }
-        if watched.last().is_none_or(|last| last.to.age(period.to) >= MIN_GAP) {
+        if coverage.last().is_none_or(|last| last.to.age(period.to) >= MIN_GAP) {
             gaps.push(Period { from, to: period.to });
         }
         gaps.retain(|gap| gap.from < gap.to);

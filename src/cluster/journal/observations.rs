@@ -56,7 +56,7 @@ pub struct Observations {
     disruption_revision: u64,
     onsets: Option<HashMap<String, ProblemOnset>>,
     /// The periods in which skep was watching, oldest first, once they have been loaded.
-    pub(super) watched: Option<Vec<Period>>,
+    pub(super) coverage: Option<Vec<Period>>,
     /// The standalone containers that a network check has found.
     pub(in crate::cluster) standalone: Vec<StandaloneContainer>,
     removed: HashMap<ServiceId, VecDeque<Task>>,

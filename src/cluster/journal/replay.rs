@@ -58,7 +58,7 @@ impl Store {
             && (is_change || &*event.action == "create")
             && self.journal().iter().any(describes_change);
         if is_recorded
-            || self.watched().into_iter().flatten().any(|p| p.contains(event.at) && is_change)
+            || self.coverage().into_iter().flatten().any(|p| p.contains(event.at) && is_change)
         {
             return None;
         }

@@ -159,8 +159,8 @@ impl SiteTally {
 }
 
 impl Store {
-    /// Returns the status that a watcher has stored for the site with this address.
-    pub fn watched_site(&self, address: &str) -> Option<&SiteStatus> {
+    /// Returns the status that an observer has stored for the site with this address.
+    pub fn tracked_site(&self, address: &str) -> Option<&SiteStatus> {
         self.site_statuses.get(address)
     }
 
@@ -217,7 +217,7 @@ impl Store {
             }
         }
         outages.extend(open.into_iter().map(|(address, from)| {
-            let outage = self.watched_site(address).and_then(|status| status.last_outage.as_ref());
+            let outage = self.tracked_site(address).and_then(|status| status.last_outage.as_ref());
             Period { from, to: outage.map_or(from, |outage| outage.ended_at.unwrap_or(now)) }
         }));
         outages

@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 use crate::{
     cluster::{Since, StatePart, Store, Timestamp},
     notify::CommandTarget,
+    observer::Observer,
     triage::{Problem, RuleId, Thresholds, explain::incident::Incident, rank},
-    watcher::Watcher,
 };
 
 /// The state of a Swarm at one point in time.
@@ -42,18 +42,18 @@ impl ClusterSnapshot {
         age: Duration,
         thresholds: &Thresholds,
     ) -> Self {
-        let mut watcher = Watcher::with_store(store, endpoint, thresholds.clone(), at, 0);
-        watcher.evaluate_all();
-        Self::from_watcher(watcher, Some(&name), age)
+        let mut observer = Observer::with_store(store, endpoint, thresholds.clone(), at, 0);
+        observer.evaluate_all();
+        Self::from_observer(observer, Some(&name), age)
     }
 
-    /// Creates a snapshot of the watcher's current state. `name` is the cluster's configured name.
-    pub fn from_watcher(watcher: Watcher, name: Option<&str>, age: Duration) -> Self {
-        let (at, connection) = (watcher.manager_now(), watcher.connection());
+    /// Creates a snapshot of the observer's current state. `name` is the cluster's configured name.
+    pub fn from_observer(observer: Observer, name: Option<&str>, age: Duration) -> Self {
+        let (at, connection) = (observer.manager_now(), observer.connection());
         let (skew, endpoint) =
             (connection.skew, connection.last_endpoint.clone().unwrap_or_default());
-        let thresholds = watcher.thresholds().clone();
-        let (store, problems) = watcher.into_parts();
+        let thresholds = observer.thresholds().clone();
+        let (store, problems) = observer.into_parts();
         let mut snapshot = Self {
             store,
             at,

@@ -9,24 +9,24 @@ use crate::{
     cluster::{NodeId, Store},
     connect::{ClusterTarget, evidence_deadline},
     engine::Engine,
+    observer::Observer,
     session::{Collector, LogAccess, OwnRequests},
     triage::{Problem, SiteRequests, evidence::Depth, problems},
-    watcher::Watcher,
 };
 
-/// Returns the problems of the watcher's store, with the evidence that the rules need at `depth`.
+/// Returns the problems of the observer's store, with the evidence that the rules need at `depth`.
 pub async fn investigate(
-    watcher: &mut Watcher,
+    observer: &mut Observer,
     manager: &Engine,
     cluster: &ClusterTarget,
     own_requests: OwnRequests,
     mut depth: Depth,
 ) -> Vec<Arc<Problem>> {
-    let (at, thresholds) = (watcher.manager_now(), watcher.thresholds().clone());
+    let (at, thresholds) = (observer.manager_now(), observer.thresholds().clone());
     if let Depth::Full(scope) = &mut depth {
         scope.requests_sites = thresholds.site_requests != SiteRequests::Never;
     }
-    let (store, mut manager) = (watcher.store_mut(), manager.clone());
+    let (store, mut manager) = (observer.store_mut(), manager.clone());
     manager.restart_overall_timeout();
     let manager_node = NodeId::from(&*store.info().manager_id);
     let mut access = LogAccess::new(manager, manager_node, cluster.nodes.clone());

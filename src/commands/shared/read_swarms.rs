@@ -19,6 +19,7 @@ use crate::{
     },
     connect::{ClusterTarget, Connector},
     engine::{Engine, Probe},
+    observer::Observer,
     session::{
         Event, FullState, LogAccess, Manager, ManagerError, NoUsableManager, OwnRequests,
         ProbeOnly, Selected, SwarmScope, add_peer_lists, add_route_evidence, leaderless,
@@ -26,7 +27,6 @@ use crate::{
     },
     state::History,
     triage::{Thresholds, evidence::Depth},
-    watcher::Watcher,
 };
 
 /// The time allowed for reading the timeline. A disk that hangs must not block a check.
@@ -193,9 +193,9 @@ async fn read_cluster(
             let (mut store, at) = (Store::default(), now());
             store.apply(Delta::Leaderless(status), at);
             let endpoint = cluster.endpoints.first().map(ToString::to_string).unwrap_or_default();
-            let mut watcher = Watcher::with_store(store, endpoint, thresholds.clone(), at, 0);
-            watcher.evaluate_all();
-            ClusterSnapshot::from_watcher(watcher, name, started_at.elapsed())
+            let mut observer = Observer::with_store(store, endpoint, thresholds.clone(), at, 0);
+            observer.evaluate_all();
+            ClusterSnapshot::from_observer(observer, name, started_at.elapsed())
         });
         snapshots.results.push(snapshot.ok_or(NoUsableManager(errors)));
         return snapshots;
@@ -213,16 +213,18 @@ async fn read_cluster(
             add_peer_lists(&mut store, &manager.engine, at).await;
         }
         let (endpoint, skew) = (manager.engine.endpoint().clone(), manager.probe.skew);
-        let mut watcher =
-            Watcher::with_store(store, endpoint.to_string(), thresholds.clone(), at, skew);
-        snapshots.notices.extend(add_history(&mut watcher, &manager.engine, history.clone()).await);
+        let mut observer =
+            Observer::with_store(store, endpoint.to_string(), thresholds.clone(), at, skew);
+        snapshots
+            .notices
+            .extend(add_history(&mut observer, &manager.engine, history.clone()).await);
         let age = started_at.elapsed();
-        let depth = depth(watcher.store(), watcher.manager_now());
+        let depth = depth(observer.store(), observer.manager_now());
         let own_requests = OwnRequests::new(history, skew);
         let problems =
-            investigate(&mut watcher, &manager.engine, cluster, own_requests, depth).await;
+            investigate(&mut observer, &manager.engine, cluster, own_requests, depth).await;
         let mut snapshot =
-            ClusterSnapshot { problems, ..ClusterSnapshot::from_watcher(watcher, name, age) };
+            ClusterSnapshot { problems, ..ClusterSnapshot::from_observer(observer, name, age) };
         // The demo's socket is gone by the time that a command is pasted.
         if !snapshot.store.nodes().any(|node| node.is_embedded()) {
             // Suggested commands use the endpoints, because Docker may not know the cluster's name.
@@ -241,8 +243,8 @@ async fn read_cluster(
 }
 
 /// Adds the stored timeline and the manager's recent events. Returns the errors of reading files.
-async fn add_history(watcher: &mut Watcher, manager: &Engine, history: History) -> Vec<String> {
-    let (swarm, at) = (watcher.store().info().id.to_string(), watcher.manager_now());
+async fn add_history(observer: &mut Observer, manager: &Engine, history: History) -> Vec<String> {
+    let (swarm, at) = (observer.store().info().id.to_string(), observer.manager_now());
     let retained = Period { from: history.retention.start(at), to: at };
     let load = tokio::task::spawn_blocking(move || history.load(&swarm, at));
     let (past, events) =
@@ -254,11 +256,11 @@ async fn add_history(watcher: &mut Watcher, manager: &Engine, history: History) 
         }
     };
     // A command also reports the problems that were muted in the TUI.
-    watcher.handle_event(Event::History(past.entries, Vec::new()));
-    watcher.handle_event(Event::Stays(past.stays));
-    watcher.handle_event(Event::Onsets(past.onsets));
-    watcher.handle_event(Event::Watched(past.watched));
-    watcher.store_mut().replay_events(&events);
+    observer.handle_event(Event::History(past.entries, Vec::new()));
+    observer.handle_event(Event::Stays(past.stays));
+    observer.handle_event(Event::Onsets(past.onsets));
+    observer.handle_event(Event::Coverage(past.coverage));
+    observer.store_mut().replay_events(&events);
     errors.extend(past.read_errors);
     errors
 }

@@ -12,21 +12,21 @@ use crate::{
     cluster::{Entry, EntryCategory, Store, Timestamp, sites::SiteState},
     config::MonitorConfig,
     notify::{is_muted, stack_of},
+    observer::Observer,
     session::Reachability,
     triage::{RuleId, Severity, SuppressedProblem, facts::sites::site_state},
-    watcher::Watcher,
 };
 
 /// The age of the data at which its series disappear and the cluster counts as unhealthy.
 const STALE_AFTER: Duration = Duration::from_secs(60);
 
-fn has_recent_data(watcher: &Watcher) -> bool {
-    watcher.store().is_loaded() && watcher.data_age() < STALE_AFTER
+fn has_recent_data(observer: &Observer) -> bool {
+    observer.store().is_loaded() && observer.data_age() < STALE_AFTER
 }
 
 /// Returns true if the nodes, services and tasks are all known and recent.
-pub fn has_current_data(watcher: &Watcher) -> bool {
-    has_recent_data(watcher) && watcher.store().unavailable().essential_names().is_none()
+pub fn has_current_data(observer: &Observer) -> bool {
+    has_recent_data(observer) && observer.store().unavailable().essential_names().is_none()
 }
 
 /// The counters of one cluster, and the values that are too slow to compute for each scrape.
@@ -67,37 +67,37 @@ impl ClusterMetrics {
     pub fn write(
         &mut self,
         out: &mut Exposition,
-        watcher: &Watcher,
+        observer: &Observer,
         mutes: &[SuppressedProblem],
         config: &MonitorConfig,
     ) {
-        let store = watcher.store();
+        let store = observer.store();
         self.refresh(store);
-        self.write_connection(out, watcher);
-        self.write_problems(out, watcher, mutes);
-        if !has_recent_data(watcher) {
+        self.write_connection(out, observer);
+        self.write_problems(out, observer, mutes);
+        if !has_recent_data(observer) {
             return;
         }
         if store.services_known() {
             self.services.write(out, &self.cluster, store, config.zeros_up_to);
-            self.write_sites(out, store, watcher.manager_now());
+            self.write_sites(out, store, observer.manager_now());
             if config.usage {
-                self.services.write_usage(out, &self.cluster, store, watcher.manager_now());
+                self.services.write_usage(out, &self.cluster, store, observer.manager_now());
             }
         }
         if store.nodes_known() {
             self.nodes.write(out, &self.cluster, store);
             if !config.host_interval.is_zero() {
-                self.nodes.write_hosts(out, &self.cluster, store, watcher.manager_now());
+                self.nodes.write_hosts(out, &self.cluster, store, observer.manager_now());
             }
         }
     }
 
-    fn write_connection(&self, out: &mut Exposition, watcher: &Watcher) {
-        let (cluster, connection) = (self.cluster.as_str(), watcher.connection());
-        out.add(Family::Health, &[cluster], u8::from(has_current_data(watcher)));
+    fn write_connection(&self, out: &mut Exposition, observer: &Observer) {
+        let (cluster, connection) = (self.cluster.as_str(), observer.connection());
+        out.add(Family::Health, &[cluster], u8::from(has_current_data(observer)));
         if connection.last_update.is_some() {
-            out.add(Family::DataAge, &[cluster], watcher.data_age().as_secs_f64());
+            out.add(Family::DataAge, &[cluster], observer.data_age().as_secs_f64());
         }
         for manager in &connection.managers {
             let is_up = match manager.reachability {
@@ -126,21 +126,26 @@ impl ClusterMetrics {
         }
     }
 
-    fn write_problems(&self, out: &mut Exposition, watcher: &Watcher, mutes: &[SuppressedProblem]) {
-        let is_recent = has_recent_data(watcher);
+    fn write_problems(
+        &self,
+        out: &mut Exposition,
+        observer: &Observer,
+        mutes: &[SuppressedProblem],
+    ) {
+        let is_recent = has_recent_data(observer);
         // Managers without a leader deliver no data, but they keep confirming the lost quorum.
         let is_known =
-            |rule| is_recent || (rule == RuleId::QuorumLost && watcher.leaderless().is_some());
+            |rule| is_recent || (rule == RuleId::QuorumLost && observer.leaderless().is_some());
         let mut totals = BTreeMap::from(
             [Severity::Advice, Severity::Warning, Severity::Critical]
                 .map(|severity| (severity, 0_u32)),
         );
         // Two nodes can have the same hostname, so equal series are added up.
         let mut series: BTreeMap<String, u32> = BTreeMap::new();
-        for problem in watcher.problems().iter().filter(|problem| {
+        for problem in observer.problems().iter().filter(|problem| {
             problem.resolved_at.is_none()
                 && is_known(problem.rule)
-                && !is_muted(problem, mutes, watcher.manager_now())
+                && !is_muted(problem, mutes, observer.manager_now())
         }) {
             *totals.entry(problem.severity).or_default() += 1;
             if problem.severity > Severity::Advice {
@@ -148,7 +153,7 @@ impl ClusterMetrics {
                     ("rule", problem.rule.as_str()),
                     ("severity", problem.severity.as_str()),
                     ("object", problem.object.as_str()),
-                    ("stack", stack_of(watcher.store(), &problem.subject).unwrap_or_default()),
+                    ("stack", stack_of(observer.store(), &problem.subject).unwrap_or_default()),
                     ("cause", problem.cause.map_or("", RuleId::as_str)),
                 ]);
                 *series.entry(labels).or_default() += 1;

@@ -37,7 +37,7 @@ impl Actor {
                 let _ = out.send(Event::Stays(past.stays)).await;
                 let _ = out.send(Event::Onsets(past.onsets)).await;
                 let _ = out.send(Event::History(entries, past.muted)).await;
-                let _ = out.send(Event::Watched(past.watched)).await;
+                let _ = out.send(Event::Coverage(past.coverage)).await;
                 if let Some(to) = live_since {
                     let events = engine.past_events(Period { from: retention.start(to), to }).await;
                     let _ = out.send(Event::PastEvents(events)).await;

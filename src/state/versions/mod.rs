@@ -187,7 +187,7 @@ fn insert(
     (hash, spec): (String, Value),
     now: Timestamp,
 ) -> bool {
-    // The executor and the watcher both report the same write, in either order.
+    // The executor and the observer both report the same write, in either order.
     let position = versions.partition_point(|entry| entry.version <= seen.version);
     let same = [position.checked_sub(1), Some(position)].into_iter().flatten();
     if let Some(same) =
@@ -374,7 +374,7 @@ mod tests {
         fixture.add(seen(10, &a, None));
         fixture.add(by(seen(20, &b, Some(&a)), "ann"));
         fixture.add(seen(23, &b, Some(&a)));
-        // The watcher reports first, with a later version number.
+        // The observer reports first, with a later version number.
         fixture.add(seen(34, &c, Some(&b)));
         fixture.add(by(seen(30, &c, Some(&b)), "bob"));
         fixture.add(by(seen(30, &c, Some(&b)), "eve"));

@@ -1,5 +1,5 @@
 //! The state machine that decides what to request next, records the responses, and knows when it
-//! is done. It reads no clock and does no I/O. Commands, watchers and tests all drive it.
+//! is done. It reads no clock and does no I/O. Commands, observers and tests all drive it.
 
 use std::{
     collections::HashMap,
@@ -17,11 +17,11 @@ use crate::{
     triage::problem::Problem,
 };
 
-/// The time limit for the requests that a watcher sends by itself. Nobody waits for them.
+/// The time limit for the requests that an observer sends by itself. Nobody waits for them.
 pub const BACKGROUND_TIME_LIMIT: Duration = Duration::from_secs(30);
 /// How long a response may take to arrive after its time limit.
 const DELIVERY_TIME: Duration = Duration::from_secs(1);
-/// How often a watcher checks which regular readings are due.
+/// How often an observer checks which regular readings are due.
 const SCAN_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The facts from which an investigation chooses its requests.
@@ -35,9 +35,9 @@ pub struct Situation<'a> {
     pub is_accessible: &'a dyn Fn(&NodeId) -> bool,
 }
 
-/// The evidence that a watcher reads regularly, although no problem needs it.
+/// The evidence that an observer reads regularly, although no problem needs it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Watchlist {
+pub struct BackgroundReads {
     /// The containers of the nodes that `check` reads. They may be paused or left over.
     pub connected_nodes: bool,
     /// The listening sockets of all routes, and the nodes through which their requests enter.
@@ -56,7 +56,7 @@ pub struct Batch {
     pub time_limit: Duration,
 }
 
-/// Chooses the evidence to request, in rounds that have a deadline and, for a watcher, in between.
+/// Chooses the evidence to request, in rounds that have a deadline and, for an observer, in between.
 #[derive(Debug, Default)]
 pub struct Investigation {
     /// The latest request for each key.
@@ -88,7 +88,7 @@ struct Round {
 
 #[derive(Debug, Default)]
 struct Background {
-    watchlist: Watchlist,
+    reads: BackgroundReads,
     scanned_at: Option<Timestamp>,
     /// The requests that count toward each quota.
     spent: HashMap<Quota, Vec<(EvidenceKey, Timestamp)>>,
@@ -120,9 +120,9 @@ impl Investigation {
     }
 
     /// Changes the evidence that a continuous investigation reads regularly.
-    pub fn watch(&mut self, watchlist: Watchlist) {
-        if let Some(background) = self.background.as_mut().filter(|b| b.watchlist != watchlist) {
-            (background.watchlist, background.scanned_at) = (watchlist, None);
+    pub fn read_in_background(&mut self, reads: BackgroundReads) {
+        if let Some(background) = self.background.as_mut().filter(|b| b.reads != reads) {
+            (background.reads, background.scanned_at) = (reads, None);
         }
     }
 
@@ -172,7 +172,7 @@ impl Investigation {
         }
         if is_scan_due {
             background.scanned_at = Some(cx.now);
-            needs::of_watchlist(&mut plan, background.watchlist);
+            needs::of_background_reads(&mut plan, background.reads);
         }
         plan.into_batch()
     }

@@ -17,7 +17,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 pub(super) use self::needs::has_tcp_route;
 pub use self::{
-    investigation::{BACKGROUND_TIME_LIMIT, Batch, Investigation, Situation, Watchlist},
+    investigation::{BACKGROUND_TIME_LIMIT, BackgroundReads, Batch, Investigation, Situation},
     needs::evidence_task,
     request::{EvidenceKey, EvidenceRequest, MAX_TASK_OUTPUTS},
     sites::SiteQuery,

@@ -3,7 +3,7 @@
 use std::{cmp::Reverse, collections::HashSet, time::Duration};
 
 use super::{
-    Depth, EvidenceKey, EvidenceRequest, MAX_TASK_OUTPUTS, Scope, Situation, Watchlist,
+    BackgroundReads, Depth, EvidenceKey, EvidenceRequest, MAX_TASK_OUTPUTS, Scope, Situation,
     hosts::{read_entrances, read_hosts, read_proxy_files},
     investigation::Plan,
     request::MAX_OUTAGE_AGE,
@@ -38,7 +38,7 @@ const MAX_INSPECTED_TASKS: usize = 400;
 /// In a crash loop, the log of a newer task is read after this time.
 const CRASH_REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Adds the needs of a round. `follows_problems` is true for a watcher.
+/// Adds the needs of a round. `follows_problems` is true for an observer.
 pub(super) fn of_round(plan: &mut Plan<'_>, depth: &Depth, follows_problems: bool) {
     let Situation { store, now, is_accessible, .. } = plan.cx;
     match depth {
@@ -92,7 +92,7 @@ pub(super) fn of_round(plan: &mut Plan<'_>, depth: &Depth, follows_problems: boo
                 if scope.is_cluster_wide { Login::Always } else { Login::IfExpected },
             );
             read_log_tails(plan, true);
-            // A watcher inspects containers outside its rounds, where quotas limit the load that a
+            // An observer inspects containers outside its rounds, where quotas limit the load that a
             // crash loop causes.
             if !follows_problems {
                 inspect_containers(plan);
@@ -106,27 +106,27 @@ pub(super) fn of_round(plan: &mut Plan<'_>, depth: &Depth, follows_problems: boo
     }
 }
 
-/// Adds what a watcher needs to explain its current problems.
+/// Adds what an observer needs to explain its current problems.
 pub(super) fn of_problems(plan: &mut Plan<'_>) {
     read_log_tails(plan, false);
     inspect_containers(plan);
     explain_outages(plan, plan.cx.now);
 }
 
-/// Adds a watcher's regular readings. A node is read only for a reason, so that an idle watcher
+/// Adds an observer's regular readings. A node is read only for a reason, so that an idle observer
 /// causes no additional load.
-pub(super) fn of_watchlist(plan: &mut Plan<'_>, watchlist: Watchlist) {
+pub(super) fn of_background_reads(plan: &mut Plan<'_>, reads: BackgroundReads) {
     let Situation { store, is_accessible, .. } = plan.cx;
     read_volumes(plan, is_accessible);
-    if watchlist.routes {
+    if reads.routes {
         read_routes(plan);
     }
     // Nothing in the Swarm changes when a standalone proxy stops.
-    let reads_connected = watchlist.connected_nodes
+    let reads_connected = reads.connected_nodes
         || store.wiring().routes().iter().any(|route| store.lacks_proxy_service(route));
     read_hosts(plan, Login::IfConfigured, |node, login| {
         // The collector reads a new node only if the user has configured access to it.
-        let is_new = watchlist.connected_nodes && store.host(node).is_none();
+        let is_new = reads.connected_nodes && store.host(node).is_none();
         login > Login::IfConfigured || is_new || reads_connected && is_accessible(node)
     });
     // Only a new search of its log can show that the requests of a service succeed again.
@@ -143,13 +143,13 @@ pub(super) fn of_watchlist(plan: &mut Plan<'_>, watchlist: Watchlist) {
             search_logs(plan, log, &Scope::default(), LogNeed::default());
         }
     }
-    if watchlist.sites {
+    if reads.sites {
         read_proxy_files(plan, Login::IfExpected);
     }
-    if watchlist.sites || watchlist.routes {
-        read_traffic(plan, watchlist.routes || watchlist.traffic);
+    if reads.sites || reads.routes {
+        read_traffic(plan, reads.routes || reads.traffic);
     }
-    if watchlist.sites {
+    if reads.sites {
         request_sites(plan, |_| false, |site| may_repeat(site, store));
     }
 }

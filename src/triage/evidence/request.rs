@@ -18,7 +18,7 @@ pub const MAX_TASK_OUTPUTS: usize = 40;
 /// The age up to which the cause of an outage is always looked up. Requests that are not about a
 /// task are forgotten after this time, so their pauses must not be longer.
 pub(super) const MAX_OUTAGE_AGE: Duration = Duration::from_secs(3_600);
-/// The maximum number of sites that are requested in one round, and by a watcher in one minute.
+/// The maximum number of sites that are requested in one round, and by an observer in one minute.
 const MAX_SITES: usize = 60;
 /// The time before a failed login is tried again. Hosts ban clients that fail often.
 const LOGIN_PAUSE: Duration = Duration::from_secs(15 * 60);
@@ -110,13 +110,13 @@ impl EvidenceRequest {
 pub(super) struct Limit {
     /// The maximum number of requests of this kind in one round.
     pub per_round: usize,
-    /// The time before a watcher repeats the request by itself.
+    /// The time before an observer repeats the request by itself.
     pub pause: Duration,
     /// The quotas that such a request counts toward, each with its size.
     pub quotas: Vec<(Quota, usize)>,
 }
 
-/// A budget that several of a watcher's requests share, so that a crash loop causes little load.
+/// A budget that several of an observer's requests share, so that a crash loop causes little load.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Quota {
     Inspections(ServiceId),
@@ -222,7 +222,7 @@ fn host_pause(id: &NodeId, login: Login, cx: &Situation<'_>) -> Duration {
 fn site_pause(address: &str, cx: &Situation<'_>) -> Duration {
     let store = cx.store;
     let Some(site) = store.wiring().site(address) else { return Duration::from_secs(60) };
-    let has_outage = store.watched_site(address).is_some_and(|status| status.state.is_outage());
+    let has_outage = store.tracked_site(address).is_some_and(|status| status.state.is_outage());
     let route = store.wiring().route_of(site);
     let has_logged_failures = route
         .and_then(|route| store.route_failures(route))

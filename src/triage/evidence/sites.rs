@@ -38,7 +38,7 @@ impl SiteQuery {
         }
         let router = store.wiring().route_of(site).and_then(|route| route.router());
         let routers = router.into_iter().flat_map(|router| router.logged_names());
-        // A watcher repeats a failed path for a few minutes, so that it notices a fix.
+        // An observer repeats a failed path for a few minutes, so that it notices a fix.
         let is_recent = |check: &&SiteCheck| {
             check.failing_since.is_some_and(|at| {
                 at.age(check.at) < 5 * crate::triage::facts::periods::RECOVERY_TIME

@@ -56,7 +56,7 @@ pub(super) fn read_traffic(plan: &mut Plan<'_>, is_shown: bool) {
     let rotation = usual * tasks.max(TASKS_PER_PAUSE) / TASKS_PER_PAUSE;
     let pending = sources.extract_if(.., |service| plan.is_pending(&key(service))).count();
     let has_outage = |site: &&Site| {
-        store.watched_site(&site.address).is_some_and(|status| status.state.is_outage())
+        store.tracked_site(&site.address).is_some_and(|status| status.state.is_outage())
     };
     let failing_routes = store
         .wiring()

@@ -14,6 +14,7 @@ use crate::{
     cluster::{Availability, EntryLevel, NodeId, ServiceId, Subject, Timestamp, spec::SpecVersion},
     config::Slot,
     grant::ClusterNo,
+    observer::{Connection, Observer},
     session::{Command, DeployedFiles, Driver, Token},
     triage::Problem,
     ui::{
@@ -33,7 +34,6 @@ use crate::{
         operate::{forward::OpenForward, operations::Operations},
         terminal::performance::Performance,
     },
-    watcher::{Connection, Watcher},
 };
 
 /// Popup state that is retained after the popup closes.
@@ -127,13 +127,13 @@ impl Cluster {
         is_open: bool,
         now: Timestamp,
     ) -> Self {
-        let watcher = Watcher::new(endpoint, settings.thresholds.clone(), now);
+        let observer = Observer::new(endpoint, settings.thresholds.clone(), now);
         let sampling = Sampling::new(settings.is_demo);
         Self {
             no,
             settings,
             is_open,
-            model: Model::new(watcher),
+            model: Model::new(observer),
             trend: Trend::default(),
             needs_refresh: false,
             defers_updates: false,
@@ -156,32 +156,32 @@ impl Cluster {
         }
     }
 
-    /// Returns the watcher, which has the latest state even while the display is paused.
-    pub(in crate::ui) fn watcher(&self) -> &Watcher {
-        &self.model.watcher
+    /// Returns the observer, which has the latest state even while the display is paused.
+    pub(in crate::ui) fn observer(&self) -> &Observer {
+        &self.model.observer
     }
 
     /// Returns the current local time.
     pub(in crate::ui) fn now(&self) -> Timestamp {
-        self.watcher().now()
+        self.observer().now()
     }
 
     /// Returns the current time on the manager's clock.
     pub(in crate::ui) fn manager_now(&self) -> Timestamp {
-        self.watcher().manager_now()
+        self.observer().manager_now()
     }
 
     pub(in crate::ui) fn set_now(&mut self, now: Timestamp) {
-        self.model.watcher.set_now(now);
+        self.model.observer.set_now(now);
     }
 
     pub(in crate::ui) fn connection(&self) -> &Connection {
-        self.watcher().connection()
+        self.observer().connection()
     }
 
     /// Returns true if the cluster is connected and has sent an update recently.
     pub fn is_live(&self) -> bool {
-        self.watcher().is_live()
+        self.observer().is_live()
     }
 
     pub fn is_read_only(&self) -> bool {
@@ -215,7 +215,7 @@ impl Cluster {
 
     /// Records a warning in the journal and shows it until a key is pressed.
     pub(in crate::ui) fn show_warning(&mut self, text: String) {
-        self.model.watcher.record_note(self.now(), text.clone(), EntryLevel::Bad);
+        self.model.observer.record_note(self.now(), text.clone(), EntryLevel::Bad);
         self.show_sticky_toast(text);
     }
 
@@ -230,8 +230,8 @@ impl Cluster {
         commands.into_iter().for_each(|command| self.send_command(command));
     }
 
-    pub(in crate::ui) fn send_watcher_commands(&mut self) {
-        let commands = self.model.watcher.take_commands();
+    pub(in crate::ui) fn send_observer_commands(&mut self) {
+        let commands = self.model.observer.take_commands();
         self.send_commands(commands);
     }
 
@@ -267,12 +267,12 @@ impl Cluster {
 
     /// Returns all problems, most severe first.
     pub fn problems(&self) -> &[Arc<Problem>] {
-        self.watcher().problems()
+        self.observer().problems()
     }
 
     /// Returns the problems that need attention, most severe first.
     pub(in crate::ui) fn active_problems(&self) -> impl Iterator<Item = &Problem> {
-        self.watcher().active_problems()
+        self.observer().active_problems()
     }
 
     pub(in crate::ui) fn theme(&self) -> &crate::config::Theme {
@@ -313,7 +313,7 @@ impl Cluster {
         self.check_rolled_out_ports();
         self.record_successes();
         self.write_report();
-        self.send_watcher_commands();
+        self.send_observer_commands();
         let current = (self.model.live().revision(), self.is_live());
         self.dirty |= std::mem::replace(&mut self.last_derived, current) != current;
     }

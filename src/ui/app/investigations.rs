@@ -35,8 +35,8 @@ impl Cluster {
     /// Starts a full investigation, unless no manager is responding.
     pub(in crate::ui) fn investigate(&mut self, scope: Scope) {
         if self.is_live() {
-            self.model.watcher.investigate(scope);
-            self.send_watcher_commands();
+            self.model.observer.investigate(scope);
+            self.send_observer_commands();
             self.pause_follow_ups(INTERVAL);
         }
     }

@@ -28,8 +28,9 @@ use std::{path::PathBuf, sync::Arc};
 use crate::{
     cluster::{EntryLevel, Timestamp},
     grant::ClusterNo,
+    observer::ClusterHealth,
     session::{Command, SessionEvent},
-    triage::{Severity, SiteRequests, evidence::Watchlist},
+    triage::{Severity, SiteRequests, evidence::BackgroundReads},
     ui::{
         app::{
             cluster::Cluster,
@@ -51,7 +52,6 @@ use crate::{
             user_files::{Failed, FileEvent},
         },
     },
-    watcher::ClusterHealth,
 };
 
 pub use crate::ui::app::{
@@ -354,17 +354,17 @@ impl App {
         // Rows are refreshed only for the visible cluster.
         let is_shown = self.visible_cluster() == Some(index);
         let is_on_wall = self.multi_cluster.active == Some(MultiClusterView::Wall);
-        self.clusters[index].model.watcher.set_unattended(is_on_wall);
+        self.clusters[index].model.observer.set_unattended(is_on_wall);
         let shows_routes = is_shown && self.layers[index].screens.view == View::Routes;
         let sites = self.clusters[index].settings.thresholds.site_requests != SiteRequests::Never;
         let traffic = self.layers[index].screens.preview.needs_fresh_traffic();
-        let watchlist = Watchlist { connected_nodes: true, routes: shows_routes, sites, traffic };
-        self.clusters[index].model.watcher.watch(watchlist);
+        let reads = BackgroundReads { connected_nodes: true, routes: shows_routes, sites, traffic };
+        self.clusters[index].model.observer.read_in_background(reads);
         self.clusters[index].derive(now);
         if is_on_wall {
             let model = &mut self.clusters[index].model;
-            model.site_traffic.refresh(model.watcher.store());
-            if model.watcher.has_site_problem() {
+            model.site_traffic.refresh(model.observer.store());
+            if model.observer.has_site_problem() {
                 self.clusters[index].follow_up();
             }
         }
@@ -595,7 +595,7 @@ impl App {
         other.has_custom_name &= available.iter().all(|entry| entry.cluster_no != Some(source));
         let cluster = &mut self.clusters[target.0];
         let message = format!("merged with '{}', which is the same Swarm", other.name);
-        cluster.model.watcher.record_note(cluster.now(), message, EntryLevel::Note);
+        cluster.model.observer.record_note(cluster.now(), message, EntryLevel::Note);
         cluster.settings.merge(other);
         self.update_available_clusters(|entry| {
             if entry.cluster_no == Some(source) {
@@ -625,7 +625,7 @@ impl App {
     /// Updates the header's summary of problems in other clusters.
     fn update_other_cluster_alert(&mut self) {
         let has_problems = |cluster: &&Cluster| {
-            cluster.watcher().health() == ClusterHealth::Lost
+            cluster.observer().health() == ClusterHealth::Lost
                 || cluster.active_problems().next().is_some()
                 || cluster.model.live().unavailable().has_read_errors()
         };
@@ -636,12 +636,12 @@ impl App {
             .collect();
         let rank = |cluster: &Cluster| {
             let urgency = cluster.active_problems().map(|p| p.urgency().0).min();
-            (cluster.watcher().health() != ClusterHealth::Lost, urgency.is_none(), urgency)
+            (cluster.observer().health() != ClusterHealth::Lost, urgency.is_none(), urgency)
         };
         let others =
             others.iter().min_by_key(|cluster| rank(cluster)).map(|cluster| OtherClusterAlert {
                 name: cluster.settings.name.clone(),
-                critical: cluster.watcher().health() == ClusterHealth::Lost
+                critical: cluster.observer().health() == ClusterHealth::Lost
                     || cluster.active_problems().any(|p| p.severity == Severity::Critical),
                 more: others.len() - 1,
             });

@@ -1,4 +1,4 @@
-//! The cluster data that is displayed. While the display is paused, the watcher keeps updating.
+//! The cluster data that is displayed. While the display is paused, the observer keeps updating.
 
 use std::{
     cell::Cell,
@@ -12,6 +12,7 @@ use crate::{
         Consequence, DataKind, Node, NodeId, Service, ServiceId, Store, Subject, Timestamp,
         consequences, hosts::majority_versions,
     },
+    observer::Observer,
     text::format_age,
     triage::{Problem, Severity},
     ui::{
@@ -20,7 +21,6 @@ use crate::{
         screen::usage::columns::SparklineScales,
         table::order::NameOrder,
     },
-    watcher::Watcher,
 };
 
 /// How long the header of a large cluster may show the same counts of services.
@@ -40,7 +40,7 @@ struct ServiceCounts {
 /// The displayed state of a cluster and the data derived from it.
 pub struct Model {
     /// The latest state of the cluster.
-    pub(in crate::ui) watcher: Watcher,
+    pub(in crate::ui) observer: Observer,
     paused: Option<PausedDisplay>,
     /// The displayed time on the manager's clock, used to compute ages. It stops during a pause.
     pub now: Timestamp,
@@ -77,10 +77,10 @@ struct PausedDisplay {
 }
 
 impl Model {
-    pub(in crate::ui) fn new(watcher: Watcher) -> Self {
+    pub(in crate::ui) fn new(observer: Observer) -> Self {
         Self {
-            now: watcher.manager_now(),
-            watcher,
+            now: observer.manager_now(),
+            observer,
             paused: None,
             service_severities: HashMap::new(),
             troubled_services: HashSet::new(),
@@ -103,7 +103,7 @@ impl Model {
     /// Creates an empty model.
     #[cfg(test)]
     pub(in crate::ui) fn at(now: Timestamp) -> Self {
-        Self::new(Watcher::new(String::new(), crate::triage::Thresholds::default(), now))
+        Self::new(Observer::new(String::new(), crate::triage::Thresholds::default(), now))
     }
 
     /// Formats the time since `at` compactly, or returns `?` if `at` is unknown.
@@ -113,17 +113,17 @@ impl Model {
 
     /// Returns the displayed cluster state, which is a snapshot while the display is paused.
     pub fn store(&self) -> &Store {
-        self.paused.as_ref().map_or(self.watcher.store(), |paused| &paused.store)
+        self.paused.as_ref().map_or(self.observer.store(), |paused| &paused.store)
     }
 
     /// Returns the latest cluster state, even while the display is paused.
     pub(in crate::ui) fn live(&self) -> &Store {
-        self.watcher.store()
+        self.observer.store()
     }
 
     /// Mutable version of [`Model::live`].
     pub(in crate::ui) fn live_mut(&mut self) -> &mut Store {
-        self.watcher.store_mut()
+        self.observer.store_mut()
     }
 
     /// Returns the local time at which the display was paused.
@@ -151,16 +151,16 @@ impl Model {
         if self.is_paused() {
             return false;
         }
-        self.now = self.watcher.manager_now();
-        self.names.refresh(self.watcher.store());
-        let changed = self.watcher.update_problems();
+        self.now = self.observer.manager_now();
+        self.names.refresh(self.observer.store());
+        let changed = self.observer.update_problems();
         if changed {
-            let severities = service_severities(self.watcher.problems());
+            let severities = service_severities(self.observer.problems());
             self.revision += u64::from(self.service_severities != severities);
             self.service_severities = severities;
             self.service_counts.get_mut().iter_mut().for_each(|counts| counts.key = None);
             self.troubled_services.clear();
-            for problem in self.watcher.problems().iter().filter(|p| p.resolved_at.is_none()) {
+            for problem in self.observer.problems().iter().filter(|p| p.resolved_at.is_none()) {
                 add_troubled_services(problem, &mut self.troubled_services);
             }
         }
@@ -219,12 +219,12 @@ impl Model {
 
     /// Returns true if [`Model::update`] has deferred some of its work.
     pub(super) fn has_work(&self) -> bool {
-        !self.is_paused() && self.watcher.has_work()
+        !self.is_paused() && self.observer.has_work()
     }
 
     /// Returns a node's reachability and host details, if the node has been probed.
     pub fn node_status(&self, node: &NodeId) -> Option<&NodeAccessStatus> {
-        self.watcher.node_status(node)
+        self.observer.node_status(node)
     }
 
     /// Returns a suggestion for making a node reachable, if the last attempt to connect failed.
@@ -265,7 +265,7 @@ impl Model {
     /// node details change.
     pub(in crate::ui) fn cache_key(&self, kinds: &[DataKind]) -> u64 {
         (self.store().revision_of_all(kinds) << 16)
-            ^ (self.revision + self.storage.revision + self.watcher.node_status_revision())
+            ^ (self.revision + self.storage.revision + self.observer.node_status_revision())
     }
 
     /// Returns a cache key that changes whenever the journal changes.
@@ -278,20 +278,20 @@ impl Model {
     /// Updates the sort order of service and node names.
     pub(in crate::ui) fn refresh_order(&mut self) {
         let paused = self.paused.as_ref();
-        self.order.refresh(paused.map_or(self.watcher.store(), |paused| &paused.store));
+        self.order.refresh(paused.map_or(self.observer.store(), |paused| &paused.store));
     }
 
     /// Updates the request figures of the services, unless the display is paused.
     pub(in crate::ui) fn refresh_traffic(&mut self) {
         if !self.is_paused() {
-            self.traffic.refresh(self.watcher.store());
+            self.traffic.refresh(self.observer.store());
         }
     }
 
     /// Recomputes which images a prune would keep, unless the display is paused.
     pub(in crate::ui) fn refresh_image_overview(&mut self) {
         if !self.is_paused() {
-            self.storage.refresh_overview(self.watcher.store(), self.now);
+            self.storage.refresh_overview(self.observer.store(), self.now);
         }
     }
 

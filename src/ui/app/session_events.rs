@@ -3,13 +3,13 @@
 use crate::{
     access::NodeAccess,
     cluster::Timestamp,
+    observer::Notification,
     session::{Event, Token},
     ui::{
         app::{Effect, demo_history, storage::Storage, workspace::Workspace},
         operate::operations::Operations,
         popup::{PageKind, Popup},
     },
-    watcher::Notification,
 };
 
 impl Workspace<'_> {
@@ -32,7 +32,7 @@ impl Workspace<'_> {
         }
         // Most polls report no changes, so they do not trigger a redraw by themselves.
         self.cluster.dirty |= !matches!(event, Event::Update(..));
-        match self.cluster.model.watcher.handle_event(event) {
+        match self.cluster.model.observer.handle_event(event) {
             Some(Notification::Connected { endpoint, is_failover }) => {
                 if is_failover {
                     self.cluster.show_toast(format!("Now connected via {endpoint}"));
@@ -49,14 +49,14 @@ impl Workspace<'_> {
         }
     }
 
-    /// Applies an event that is meant for the UI rather than for the watcher.
+    /// Applies an event that is meant for the UI rather than for the observer.
     fn handle_response(&mut self, event: Event) {
         let Some(event) = self.screens.preview.handle_event(event, self.cluster.manager_now())
         else {
             return;
         };
         match event {
-            // The watcher has consumed these events.
+            // The observer has consumed these events.
             Event::Connection(..)
             | Event::Update(..)
             | Event::Managers(_)
@@ -64,7 +64,7 @@ impl Workspace<'_> {
             | Event::History(..)
             | Event::Onsets(_)
             | Event::Stays(_)
-            | Event::Watched(_)
+            | Event::Coverage(_)
             | Event::PastEvents(_)
             | Event::Node(..)
             | Event::Evidence(_)

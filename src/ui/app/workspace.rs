@@ -279,8 +279,8 @@ impl Workspace<'_> {
         if evidence_task != detail.requested_task {
             detail.requested_task.clone_from(&evidence_task);
             if let Some(task) = evidence_task {
-                self.cluster.model.watcher.request_task_output(&task);
-                self.cluster.send_watcher_commands();
+                self.cluster.model.observer.request_task_output(&task);
+                self.cluster.send_observer_commands();
             }
         }
         if shown {

@@ -11,6 +11,7 @@ use ratatui::{
 use crate::{
     cluster::{StatePart, describe_clock_skew, hosts::HostReading},
     config::Slot,
+    observer::ConnectionState,
     session::{Reachability, Transport},
     text::pluralize,
     triage::facts::sites::site_tally,
@@ -21,7 +22,6 @@ use crate::{
         screen::{kinds::View, problems::format},
         widget::text,
     },
-    watcher::ConnectionState,
 };
 
 /// Draws the fallback view for a terminal that is too small for panes: a summary, as many problems
@@ -128,7 +128,7 @@ fn metric_groups(cluster: &Cluster, width: usize) -> Vec<Vec<Span<'static>>> {
         groups.push(pair("  forwards ", format!("{} ", cluster.forwards.len()), Slot::Busy));
     }
     // Without a leader, only the number of responding managers is current. The rest is stale.
-    let leaderless = cluster.watcher().leaderless();
+    let leaderless = cluster.observer().leaderless();
     if let Some(managers) = leaderless.filter(|managers| managers.total() > 0) {
         let value = format!("{}/{}", managers.responding.len(), managers.total());
         groups.push(pair("  managers ", value, Slot::Critical));
@@ -252,7 +252,7 @@ fn connection_status(cluster: &Cluster) -> Span<'static> {
             Span::styled("◌ connecting", cluster.style(Slot::Busy))
         }
         ConnectionState::Live { .. } if cluster.is_live() => {
-            match cluster.watcher().unresponsive_list() {
+            match cluster.observer().unresponsive_list() {
                 Some((list, age)) => {
                     let label = format!("◍ {list} silent {}", text::format_age(age));
                     Span::styled(label, cluster.style(Slot::Warn))
@@ -264,16 +264,19 @@ fn connection_status(cluster: &Cluster) -> Span<'static> {
             }
         }
         ConnectionState::Live { .. } => {
-            let age = text::format_age(cluster.watcher().data_age());
+            let age = text::format_age(cluster.observer().data_age());
             Span::styled(format!("◍ silent {age}"), cluster.style(Slot::Warn))
         }
         ConnectionState::Lost { .. } => {
-            let (lost_label, never_connected_label) = match cluster.watcher().leaderless() {
+            let (lost_label, never_connected_label) = match cluster.observer().leaderless() {
                 Some(_) => ("✗ no leader", "✗ no leader"),
                 None => ("✗ lost", "✗ offline"),
             };
             let age = if cluster.connection().last_update.is_some() {
-                format!("{lost_label}, data {} old", text::format_age(cluster.watcher().data_age()))
+                format!(
+                    "{lost_label}, data {} old",
+                    text::format_age(cluster.observer().data_age())
+                )
             } else {
                 never_connected_label.into()
             };
@@ -321,7 +324,7 @@ const MAX_ERROR_ROWS: usize = 3;
 /// Returns the connection error to display and the width available for it on a single line.
 fn connection_error(cluster: &Cluster, retry_label: &str, width: u16) -> Option<(String, usize)> {
     let ConnectionState::Lost { endpoint, .. } = &cluster.connection().state else { return None };
-    let error = cluster.watcher().disconnect_reason()?;
+    let error = cluster.observer().disconnect_reason()?;
     let available = (width as usize).saturating_sub(text::width(retry_label) + 7);
     let error = text::clean(&error);
     // If space is short, drop the endpoint and keep the reason.

@@ -12,6 +12,7 @@ use ratatui::{
 use crate::{
     cluster::{StatePart, Store},
     config::{self, Slot},
+    observer::ConnectionState,
     ui::{
         app::cluster::Cluster,
         table::{
@@ -19,7 +20,6 @@ use crate::{
         },
         widget::text,
     },
-    watcher::ConnectionState,
 };
 
 /// Returns true if `area` contains only horizontal borders, which a label may cover.
@@ -96,7 +96,7 @@ pub(in crate::ui) fn draw_rows<'a, T: Row, R: 'a>(
     pane: (&'a Table<T>, &[Column<R>], bool),
     object: impl Fn(&'a T) -> Option<&'a R>,
 ) {
-    draw_rows_with_staleness(cluster, frame, inner, pane, cluster.watcher().is_stale(), object);
+    draw_rows_with_staleness(cluster, frame, inner, pane, cluster.observer().is_stale(), object);
 }
 
 /// Like [`draw_rows`], but the caller decides whether the rows are dimmed as stale.

@@ -3,9 +3,9 @@
 use crate::{
     action::plan::{Plan, Risk},
     cluster::NodeId,
+    observer::ConnectionState,
     session::{ManagerStatus, Reachability},
     ui::app::cluster::Cluster,
-    watcher::ConnectionState,
 };
 
 /// Returns true if skep can fail over to `manager`.

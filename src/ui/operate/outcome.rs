@@ -7,10 +7,10 @@ use crate::{
         plan::{ReadBack, Step, Target},
     },
     cluster::Timestamp,
+    observer::ConnectionState,
     session::{Command, Outcome, Token},
     text::truncate_message,
     ui::app::cluster::Cluster,
-    watcher::ConnectionState,
 };
 
 /// The minimum interval between attempts to read back an object.

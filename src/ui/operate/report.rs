@@ -4,9 +4,9 @@ use std::{path::PathBuf, time::Duration};
 
 use crate::{
     cluster::Since,
+    observer::ConnectionState,
     triage::{evidence::Scope, explain::incident::Incident, rank},
     ui::app::{Effect, cluster::Cluster},
-    watcher::ConnectionState,
 };
 
 /// The period that a report covers.
@@ -25,7 +25,7 @@ impl Cluster {
 
     /// Writes the pending report once the investigation has ended.
     pub(in crate::ui) fn write_report(&mut self) {
-        if self.watcher().investigation_progress().is_some()
+        if self.observer().investigation_progress().is_some()
             || !std::mem::take(&mut self.operations.is_report_pending)
         {
             return;
@@ -33,7 +33,7 @@ impl Cluster {
         let connection_status = match &self.connection().state {
             ConnectionState::Live { .. } if self.is_live() => None,
             ConnectionState::Lost { .. } => {
-                self.watcher().disconnect_reason().map(|reason| format!("lost: {reason}"))
+                self.observer().disconnect_reason().map(|reason| format!("lost: {reason}"))
             }
             _ => Some("not responding: this report may be out of date".into()),
         };

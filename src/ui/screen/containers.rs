@@ -408,7 +408,7 @@ impl Screen for Containers {
         let warnings = list_warnings(listing, inner.width as usize);
         let lines = (warnings.len() as u16).min(inner.height / 2);
         let rect = Rect { height: inner.height - lines, ..inner };
-        let is_stale = cluster.watcher().is_stale() || listing.error.is_some();
+        let is_stale = cluster.observer().is_stale() || listing.error.is_some();
         draw_rows_with_staleness(
             cluster,
             frame,

@@ -233,8 +233,9 @@ fn update_event(kind: &str, name: &str, age: i64, state: Option<&str>) -> Engine
 fn past_events_show_flapping_elections_and_frequent_updates() {
     let fires = |rule, count: i64, (kind, names, state): (&str, &[&str], _), is_watched: bool| {
         let mut store = one_node().manager("m2").manager("m3").node("n4").store();
-        store
-            .add_watched(&Vec::from_iter(is_watched.then_some(Period { from: ago(900), to: NOW })));
+        store.add_coverage(&Vec::from_iter(
+            is_watched.then_some(Period { from: ago(900), to: NOW }),
+        ));
         let events = (1..=count)
             .rev()
             .flat_map(|n| names.iter().map(move |name| update_event(kind, name, n * 60, state)));

@@ -64,7 +64,7 @@ fn read_with(
     add(store, Reading::AccessLog(reading.finish(scans, own, Duration::ZERO).into()));
 }
 
-/// Reads a log both as a watcher and as an investigation does.
+/// Reads a log both as an observer and as an investigation does.
 fn read(store: &mut Store, name: &str, log: &Log) {
     read_with(store, name, &[], |_| scan(log.clone(), [None; 2]));
     let query = ErrorQuery::recent(store.service_by_name(name).unwrap(), store, ago(900), NOW);

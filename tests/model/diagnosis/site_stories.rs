@@ -29,7 +29,7 @@ use crate::support::{Sweep, cluster_fixture::ago, driver::Driver};
 const SHOP: &str = "shop.example";
 const ADMIN: &str = "admin.example";
 const MAX_DELAY: i64 = 6;
-/// A watcher reads every minute, and failures in a log must last for 15 seconds.
+/// An observer reads every minute, and failures in a log must last for 15 seconds.
 const MAX_DETECTION_TIME: i64 = 60 + 15 + 2 * MAX_DELAY;
 const MAX_RECOVERY_TIME: i64 = 50;
 

@@ -39,7 +39,7 @@ fn proxied(path: &str, status: u16, millis: u32, (from, to): (i64, i64)) -> Log 
     (to..from).map(|age| (age, line.replace("{}", &age.to_string()))).collect()
 }
 
-/// Reads the proxy's log at `now`, as a watcher would.
+/// Reads the proxy's log at `now`, as an observer would.
 fn read(store: &mut Store, log: &Log, now: Timestamp) {
     read_log_of(PROXY, store, log, now);
 }

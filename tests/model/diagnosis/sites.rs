@@ -13,7 +13,7 @@ use skep::{
     logs::mask_credentials,
     triage::{
         Context, Remedy, RuleId, Severity, Thresholds,
-        evidence::{Depth, EvidenceRequest, Investigation, Scope, Situation, Watchlist},
+        evidence::{BackgroundReads, Depth, EvidenceRequest, Investigation, Scope, Situation},
         explain::why::{Explanation, LineStyle, Target},
         facts::sites::{FIGURES_PERIOD, SiteRow, site_state},
         problems,
@@ -251,11 +251,11 @@ fn title_of_an_error_page_is_quoted_but_stays_out_of_messages() {
     insta::assert_snapshot!(lines.join("\n"));
 }
 
-/// Runs a watcher for `minutes`, and returns the number of requests to each site.
+/// Runs an observer for `minutes`, and returns the number of requests to each site.
 fn watch(specs: &[Value], sites: bool, code: u16, minutes: i64) -> HashMap<String, usize> {
     let (mut store, mut counts) = (swarm(specs).store(), HashMap::new());
     let mut investigation = Investigation::continuous();
-    investigation.watch(Watchlist { sites, ..Watchlist::default() });
+    investigation.read_in_background(BackgroundReads { sites, ..BackgroundReads::default() });
     for now in (0..minutes * 60).map(|second| ago(-second)) {
         let situation = Situation { store: &store, problems: &[], now, is_accessible: &|_| true };
         for request in investigation.next_requests(&situation).into_iter().flat_map(|b| b.requests)

@@ -12,10 +12,10 @@ use skep::{
         Alert, AlertTracker, DeliveryError, DeliveryOutcome, MAX_QUEUED_NOTICES, Message, Notice,
         Observation, Outbox, Policy,
     },
+    observer::Observer,
     session::{ConnectionStatus, Event, Generation},
     state::{History, SpecHistory},
     triage::{Quiet, SuppressedProblem, Thresholds, evidence::EvidenceRequest},
-    watcher::Watcher,
 };
 
 use crate::{
@@ -67,9 +67,9 @@ pub fn unreachable(mut c: Cluster, index: usize) -> Cluster {
     c
 }
 
-/// A watcher and a tracker with a simulated clock.
+/// An observer and a tracker with a simulated clock.
 pub struct Simulation {
-    pub watcher: Watcher,
+    pub observer: Observer,
     pub tracker: AlertTracker,
     pub policy: Policy,
     mutes: Vec<SuppressedProblem>,
@@ -82,7 +82,7 @@ impl Simulation {
         let text = format!("[[notify]]\ntype = '{kind}'\n{to}\n{settings}");
         let file = ConfigFile::parse(&text).unwrap();
         Self {
-            watcher: Watcher::new("m1".into(), Thresholds::default(), NOW),
+            observer: Observer::new("m1".into(), Thresholds::default(), NOW),
             tracker: AlertTracker::default(),
             policy: Policy::new(&file.notify[0], &file.monitor),
             mutes: Vec::new(),
@@ -95,7 +95,7 @@ impl Simulation {
         self.updates += 1;
         let status =
             ConnectionStatus::Live { endpoint: "m1".into(), skew: 0, round_trip: Duration::ZERO };
-        self.watcher.handle_event(Event::Connection(Generation(1), status));
+        self.observer.handle_event(Event::Connection(Generation(1), status));
         let mut cluster = cluster.clone();
         let version = self.updates * 1_000;
         cluster.nodes.iter_mut().for_each(|node| node.version += version);
@@ -107,31 +107,31 @@ impl Simulation {
     }
 
     pub fn apply(&mut self, deltas: Vec<Delta>) {
-        self.watcher.handle_event(Event::Update(Generation(1), deltas, self.watcher.now()));
+        self.observer.handle_event(Event::Update(Generation(1), deltas, self.observer.now()));
     }
 
     pub fn disconnect(&mut self, leaderless: Option<Box<Leaderless>>) {
         let (endpoint, reason, retry_in) = ("m1".into(), "gone".into(), Duration::ZERO);
         let status = ConnectionStatus::Lost { endpoint, reason, retry_in, leaderless };
-        self.watcher.handle_event(Event::Connection(Generation(1), status));
+        self.observer.handle_event(Event::Connection(Generation(1), status));
     }
 
     /// Advances the clock by one second.
     pub fn observe(&mut self) -> Observation {
-        self.watcher.set_now(self.watcher.now().saturating_add(Duration::from_secs(1)));
-        if self.watcher.connection().is_connected() {
+        self.observer.set_now(self.observer.now().saturating_add(Duration::from_secs(1)));
+        if self.observer.connection().is_connected() {
             self.apply(Vec::new());
         }
-        self.watcher.update_problems();
-        let mut observation = Observation::new(&self.watcher, &self.mutes);
-        observation.require_host_metrics(self.watcher.store(), self.watcher.now());
+        self.observer.update_problems();
+        let mut observation = Observation::new(&self.observer, &self.mutes);
+        observation.require_host_metrics(self.observer.store(), self.observer.now());
         observation
     }
 
     pub fn notices(&mut self, seconds: u32) -> Vec<Notice> {
         let tick = |_| {
             let observation = self.observe();
-            self.tracker.update(&observation, &self.policy, self.watcher.now())
+            self.tracker.update(&observation, &self.policy, self.observer.now())
         };
         (0..seconds).flat_map(tick).collect()
     }
@@ -150,7 +150,7 @@ impl Simulation {
     pub fn restart(&mut self) {
         self.tracker =
             serde_json::from_str(&serde_json::to_string(&self.tracker).unwrap()).unwrap();
-        self.watcher = Watcher::new("m1".into(), Thresholds::default(), self.watcher.now());
+        self.observer = Observer::new("m1".into(), Thresholds::default(), self.observer.now());
     }
 }
 
@@ -373,7 +373,7 @@ fn resolution_below_the_severity_of_a_target_names_the_remaining_problem() {
     sim.run(&with_failing(healthy(), "web", 2, 2), 20);
     sim.load(&with_failing(healthy(), "web", 2, 1));
     let remaining = sim.notices(60).remove(0).remaining;
-    assert_eq!(remaining.as_ref(), Some(&sim.watcher.problems()[0].message));
+    assert_eq!(remaining.as_ref(), Some(&sim.observer.problems()[0].message));
 }
 
 #[test]
@@ -392,7 +392,7 @@ fn alertmanager_gets_the_end_of_a_replaced_alert_and_regular_resends() {
     let mut sim = Simulation::new("alertmanager", "");
     sim.run(&with_failing(healthy(), "web", 2, 2), 20);
     sim.load(&with_failing(healthy(), "web", 2, 1));
-    let (notices, sent_at) = (sim.notices(60), sim.watcher.now());
+    let (notices, sent_at) = (sim.notices(60), sim.observer.now());
     let json = Message { cluster: "prod".into(), notices, sent_at }.alertmanager_json();
     let summary = |alert: &Value| {
         (alert["labels"]["severity"].clone(), alert["endsAt"] == sent_at.to_string())
@@ -503,12 +503,12 @@ fn log_lines_are_read_once_and_sent_only_on_request() {
         let (mut requests, mut notices) = (0, Vec::new());
         for _ in 0..20 {
             let mut observation = sim.observe();
-            observation.attach_logs(&sim.watcher);
-            for request in sim.watcher.take_commands().iter().flat_map(requests_in) {
-                sim.watcher.handle_event(response(&request, &["boom: Permission denied"]));
+            observation.attach_logs(&sim.observer);
+            for request in sim.observer.take_commands().iter().flat_map(requests_in) {
+                sim.observer.handle_event(response(&request, &["boom: Permission denied"]));
                 requests += usize::from(matches!(request, EvidenceRequest::TaskOutput(_)));
             }
-            notices.extend(sim.tracker.update(&observation, &sim.policy, sim.watcher.now()));
+            notices.extend(sim.tracker.update(&observation, &sim.policy, sim.observer.now()));
         }
         assert_eq!((requests, notices.len()), (1, 1));
         assert_eq!(notices[0].alert.logs, expected);

@@ -6,26 +6,26 @@ use skep::{
     cluster::{Delta, Mode, StatePart, TaskState},
     config::{ConfigFile, MonitorConfig},
     monitor::metrics::{ClusterMetrics, Exposition, Family, MAX_SERIES_PER_FAMILY},
+    observer::Observer,
     triage::Thresholds,
-    watcher::Watcher,
 };
 
 use crate::cluster_fixture::{Cluster, NOW, ago, cluster, shop};
 
-fn watch(c: &Cluster) -> Watcher {
-    let mut watcher = Watcher::with_store(c.store(), "m1".into(), Thresholds::default(), NOW, 0);
-    watcher.evaluate_all();
-    watcher
+fn watch(c: &Cluster) -> Observer {
+    let mut observer = Observer::with_store(c.store(), "m1".into(), Thresholds::default(), NOW, 0);
+    observer.evaluate_all();
+    observer
 }
 
-fn scrape_with(metrics: &mut ClusterMetrics, watcher: &Watcher) -> String {
+fn scrape_with(metrics: &mut ClusterMetrics, observer: &Observer) -> String {
     let mut out = Exposition::default();
-    metrics.write(&mut out, watcher, &[], &MonitorConfig::default());
+    metrics.write(&mut out, observer, &[], &MonitorConfig::default());
     out.finish()
 }
 
-fn scrape(watcher: &Watcher) -> String {
-    scrape_with(&mut ClusterMetrics::new("prod", NOW), watcher)
+fn scrape(observer: &Observer) -> String {
+    scrape_with(&mut ClusterMetrics::new("prod", NOW), observer)
 }
 
 /// Returns the values of the family's series that contain `labels`.
@@ -75,18 +75,18 @@ fn global_service_desires_its_eligible_nodes_and_a_finished_job_is_at_desired() 
 
 #[test]
 fn stale_and_unknown_values_have_no_series() {
-    let mut watcher = watch(&shop());
-    watcher.set_now(ago(-59));
-    assert_eq!(replicas(&scrape(&watcher), "web").len(), 4);
-    watcher.set_now(ago(-60));
-    let text = scrape(&watcher);
+    let mut observer = watch(&shop());
+    observer.set_now(ago(-59));
+    assert_eq!(replicas(&scrape(&observer), "web").len(), 4);
+    observer.set_now(ago(-60));
+    let text = scrape(&observer);
     let exported = Family::ALL.iter().filter(|family| !values(&text, **family, "").is_empty());
     assert_eq!(exported.collect::<Vec<_>>(), [&Family::Health, &Family::DataAge]);
     assert_eq!(values(&text, Family::Health, ""), [0.0]);
 
-    watcher.set_now(NOW);
-    watcher.store_mut().apply(Delta::Unavailable(StatePart::Tasks, "denied".into()), NOW);
-    let text = scrape(&watcher);
+    observer.set_now(NOW);
+    observer.store_mut().apply(Delta::Unavailable(StatePart::Tasks, "denied".into()), NOW);
+    let text = scrape(&observer);
     for family in [Family::ReplicaState, Family::TaskRestarts, Family::ReservedCpu] {
         assert!(values(&text, family, "").is_empty(), "{family:?}");
     }
@@ -96,26 +96,26 @@ fn stale_and_unknown_values_have_no_series() {
 #[test]
 fn values_follow_changes_and_only_new_failures_count_as_restarts() {
     let old = cluster().manager("m1").service("web", 2).task(1, TaskState::Failed, "exit (1)", 600);
-    let (mut watcher, mut metrics) = (watch(&old), ClusterMetrics::new("prod", ago(10)));
-    assert_eq!(replicas(&scrape_with(&mut metrics, &watcher), "web"), [2.0, 2.0, 1.0, 1.0]);
+    let (mut observer, mut metrics) = (watch(&old), ClusterMetrics::new("prod", ago(10)));
+    assert_eq!(replicas(&scrape_with(&mut metrics, &observer), "web"), [2.0, 2.0, 1.0, 1.0]);
     let mut new = old.node("w1").task(2, TaskState::Failed, "exit (1)", 1);
     new.tasks.remove(1);
-    new.deltas(2).into_iter().for_each(|delta| watcher.store_mut().apply(delta, NOW));
-    metrics.count_failures(&watcher.store_mut().take_unpersisted(), 0);
-    let text = scrape_with(&mut metrics, &watcher);
+    new.deltas(2).into_iter().for_each(|delta| observer.store_mut().apply(delta, NOW));
+    metrics.count_failures(&observer.store_mut().take_unpersisted(), 0);
+    let text = scrape_with(&mut metrics, &observer);
     assert_eq!(replicas(&text, "web"), [2.0, 1.0, 2.0, 0.0]);
     assert_eq!(values(&text, Family::TaskRestarts, ""), [1.0]);
 }
 
 #[test]
 fn host_metrics_are_exported_only_while_they_are_current() {
-    let mut watcher = watch(&cluster().manager("m1").node("w1").node("w2"));
+    let mut observer = watch(&cluster().manager("m1").node("w1").node("w2"));
     for (node, at) in [("id-of-m1", ago(60)), ("id-of-w1", ago(600))] {
-        watcher
+        observer
             .store_mut()
             .apply(Delta::Machine(node.into(), crate::diagnosis::hosts::machine(1)), at);
     }
-    let text = scrape(&watcher);
+    let text = scrape(&observer);
     assert_eq!(values(&text, Family::NodeDiskFree, ""), [1_048_576.0]);
     let measured = ["m1", "w1", "w2"].map(|node| values(&text, Family::NodeMeasured, node));
     assert_eq!(measured.concat(), [1.0, 0.0, 0.0]);

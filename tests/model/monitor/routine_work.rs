@@ -78,7 +78,7 @@ fn stop_for_a_transfer_is_planned_work_until_the_transfer_is_overdue() {
         vec![("skep.stopped".into(), "1".into()), ("skep.transfer".into(), "t1".into())];
     let mut sim = webhook();
     assert_eq!(sim.run(&c, 290), []);
-    let shown = &sim.watcher.problems()[0];
+    let shown = &sim.observer.problems()[0];
     assert_eq!((&*shown.object, shown.severity), ("shop_db", Severity::Warning));
     assert!(sim.notices(30).iter().any(|notice| notice.alert.object == "shop_api"));
 }

@@ -24,7 +24,7 @@ fn silenced(c: Cluster, fields: &[(&str, &str)]) -> Cluster {
 fn active(c: &Cluster) -> Vec<String> {
     let mut sim = webhook();
     sim.run(c, 30);
-    sim.watcher.active_problems().map(|problem| problem.object.clone()).collect()
+    sim.observer.active_problems().map(|problem| problem.object.clone()).collect()
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn manager_silence_covers_quorum_at_risk_but_not_lost_quorum() {
     assert_eq!(sim.run(&c, 5), []);
     let at_risk = unreachable(c, 2);
     assert_eq!(sim.run(&at_risk, 60), []);
-    assert_eq!(sim.watcher.problems()[0].rule, RuleId::QuorumRisk);
+    assert_eq!(sim.observer.problems()[0].rule, RuleId::QuorumRisk);
     assert_eq!(sim.run(&at_risk.down("m3", "heartbeat failure"), 60), []);
     sim.disconnect(Some(Box::new(Leaderless { since: NOW, responding: vec![], unresponsive: 2 })));
     assert_eq!(sim.wait(60), one(OPEN, "quorum-lost"));
@@ -150,7 +150,7 @@ fn lost_connection_can_be_silenced_by_its_rule_until_the_silence_expires() {
 fn silence_ends_the_resending_across_a_restart_and_the_alert_still_resolves() {
     let mut sim = Simulation::new("alertmanager", "");
     let resends =
-        |sim: &mut Simulation| sim.tracker.take_resends(&sim.policy, sim.watcher.now()).len();
+        |sim: &mut Simulation| sim.tracker.take_resends(&sim.policy, sim.observer.now()).len();
     assert_eq!(sim.run(&worker_down(), 20).len(), 1);
     assert!(sim.tracker.take_unsaved() && resends(&mut sim) == 1);
     assert_eq!(sim.run(&silenced(worker_down(), &[W1]), 70), []);
@@ -205,7 +205,7 @@ fn scope_that_the_key_suggests_covers_its_problem() {
     {
         let mut sim = webhook();
         sim.run(&c, 30);
-        let scope = sim.watcher.problems()[0].silence_scope(sim.watcher.store());
+        let scope = sim.observer.problems()[0].silence_scope(sim.observer.store());
         let lists = scope.lists().map(|(kind, names)| (format!("{kind}s"), names.join(",")));
         let fields: Vec<(&str, &str)> = lists
             .iter()

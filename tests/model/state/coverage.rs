@@ -5,10 +5,10 @@ use std::{path::Path, time::Duration};
 use skep::{
     cluster::{EngineEvent, Entry, EntryCategory, EntryLevel, Period, Store, Subject},
     commands::ClusterSnapshot,
+    observer::Observer,
     session::{Command, Event},
     state::{History, Retention, SpecHistory},
     triage::Thresholds,
-    watcher::Watcher,
 };
 
 use crate::cluster_fixture::{NOW, ago, cluster};
@@ -30,7 +30,7 @@ fn texts(store: &Store) -> Vec<&str> {
 #[test]
 fn time_between_watched_periods_is_unobserved() {
     let mut store = store();
-    store.add_watched(&[period(900, 600), period(590, 500), period(200, 20)]);
+    store.add_coverage(&[period(900, 600), period(590, 500), period(200, 20)]);
     assert_eq!(store.unobserved(period(1_000, 0)), [period(1_000, 900), period(500, 200)]);
     assert_eq!(store.unobserved(period(100, 0)), [], "another process is still watching");
     assert_eq!(store.unobserved(period(100, -60)), [period(20, -60)]);
@@ -47,23 +47,23 @@ fn time_between_watched_periods_is_unobserved() {
 
 #[test]
 fn watcher_stores_only_the_time_in_which_its_data_was_current() {
-    let mut watcher = Watcher::with_store(store(), "m1".into(), Thresholds::default(), NOW, 0);
-    watcher.handle_event(Event::Watched(vec![period(900, 600)]));
+    let mut observer = Observer::with_store(store(), "m1".into(), Thresholds::default(), NOW, 0);
+    observer.handle_event(Event::Coverage(vec![period(900, 600)]));
     let mut stored = Vec::new();
     for (secs, is_updated) in [(0, true), (30, true), (60, false), (200, true), (230, true)] {
-        watcher.set_now(ago(-secs));
+        observer.set_now(ago(-secs));
         if is_updated {
             let generation = skep::session::Generation::default();
-            watcher.handle_event(Event::Update(generation, Vec::new(), ago(-secs)));
+            observer.handle_event(Event::Update(generation, Vec::new(), ago(-secs)));
         }
-        watcher.update_problems();
-        stored.extend(watcher.take_commands().into_iter().filter_map(|command| match command {
-            Command::Store(skep::state::Record::Watched(period)) => Some(period),
+        observer.update_problems();
+        stored.extend(observer.take_commands().into_iter().filter_map(|command| match command {
+            Command::Store(skep::state::Record::Coverage(period)) => Some(period),
             _ => None,
         }));
     }
     assert_eq!(Period::merge(stored), [period(0, -30), period(-200, -230)]);
-    assert_eq!(watcher.store().unobserved(period(700, -230)), [period(600, 0), period(-30, -200)]);
+    assert_eq!(observer.store().unobserved(period(700, -230)), [period(600, 0), period(-30, -200)]);
 }
 
 #[test]
@@ -97,7 +97,7 @@ fn stored_events_of_the_engine_are_added_once_and_never_blamed() {
 fn stored_for(dir: &Path, retention: Retention, days: &[i64]) -> (Vec<i64>, Vec<Period>) {
     let (timeline, audit) = (Some(dir.into()), dir.join("audit"));
     let history = History { timeline, audit, versions: SpecHistory::default(), retention };
-    history.store_watched("s", period(9 * DAY, 0), NOW).unwrap();
+    history.store_coverage("s", period(9 * DAY, 0), NOW).unwrap();
     for day in days {
         let entry = Entry {
             seq: 0,
@@ -115,7 +115,7 @@ fn stored_for(dir: &Path, retention: Retention, days: &[i64]) -> (Vec<i64>, Vec<
         history.append("s", &[entry], NOW).unwrap();
     }
     let loaded = history.load("s", NOW);
-    (loaded.entries.iter().map(|entry| entry.text.parse().unwrap()).collect(), loaded.watched)
+    (loaded.entries.iter().map(|entry| entry.text.parse().unwrap()).collect(), loaded.coverage)
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn timeline_is_limited_by_age_and_size_and_the_rest_counts_as_unobserved() {
     assert_eq!(stored(Retention::default()), (vec![6, 3, 1, 0], vec![period(7 * DAY, 0)]));
     let max_age = Duration::from_secs(2 * 86_400);
     assert_eq!(stored(Retention { max_age, ..Retention::default() }).0, [1, 0]);
-    let (days, watched) = stored(Retention { max_bytes: 2_000, ..Retention::default() });
+    let (days, coverage) = stored(Retention { max_bytes: 2_000, ..Retention::default() });
     assert_eq!(days, [1, 0]);
-    assert!(watched[0].from > ago(3 * DAY) && watched[0].from < ago(2 * DAY), "{watched:?}");
+    assert!(coverage[0].from > ago(3 * DAY) && coverage[0].from < ago(2 * DAY), "{coverage:?}");
 }

@@ -3,7 +3,7 @@
 pub mod coverage;
 pub mod decoding;
 pub mod objects;
+pub mod observer;
 pub mod released_state;
 pub mod store;
 pub mod unreadable_services;
-pub mod watcher;

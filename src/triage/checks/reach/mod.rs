@@ -209,7 +209,7 @@ pub struct ReachReport {
 impl ReachReport {
     /// Adds the failures in the site's access log. One successful request doesn't disprove them.
     pub fn add_logged_failures(&mut self, store: &Store) {
-        let status = self.site.as_ref().and_then(|address| store.watched_site(address));
+        let status = self.site.as_ref().and_then(|address| store.tracked_site(address));
         let failures = status.and_then(|status| status.outage()?.logged_failures);
         if let Some(FailingRequests { failed, total, status, .. }) = failures {
             let text = format!(

@@ -20,7 +20,7 @@ use crate::{
     },
 };
 
-/// The maximum number of lines in a watcher's reading of one service.
+/// The maximum number of lines in an observer's reading of one service.
 const MAX_LINES: usize = 10_000;
 /// Logs that are busier than this are sampled.
 const MAX_LINES_PER_SECOND: f64 = 500.0;

@@ -10,16 +10,16 @@ pub(crate) mod request_changes;
 mod rows;
 pub(crate) mod signals;
 pub(crate) mod state;
+mod tracking;
 pub(crate) mod traffic;
-mod watch;
 
 use std::borrow::Cow;
 
 pub use access_log::AccessLogQuery;
 pub use figures::{CHART_CELLS, FIGURES_PERIOD, Figures, PartKind, SiteTraffic, TrafficPart};
 pub use rows::SiteRow;
+pub(crate) use tracking::advance_sites;
 pub use traffic::{RequestCounts, Traffic};
-pub(crate) use watch::advance_sites;
 
 use crate::cluster::{
     ServiceId, Store, Timestamp,
@@ -30,7 +30,7 @@ use crate::cluster::{
 /// Returns the status of `site`. A command has no history, so its status follows from the current
 /// evidence alone.
 pub fn site_status<'s>(store: &'s Store, site: &Site, now: Timestamp) -> Cow<'s, SiteStatus> {
-    match store.watched_site(&site.address) {
+    match store.tracked_site(&site.address) {
         Some(status) => Cow::Borrowed(status),
         None => Cow::Owned(state::advance(
             &SiteStatus::default(),

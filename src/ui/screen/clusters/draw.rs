@@ -9,6 +9,7 @@ use ratatui::{
 use crate::{
     cluster::EntryLevel,
     config::Slot,
+    observer::ClusterHealth,
     session::Transport,
     ui::{
         app::cluster::Cluster,
@@ -25,7 +26,6 @@ use crate::{
             columns::{Cell, Column, Key},
         },
     },
-    watcher::ClusterHealth,
 };
 
 fn health(health: ClusterHealth) -> (&'static str, &'static str, Slot) {

@@ -13,6 +13,7 @@ use self::rows::{
 use crate::{
     cluster::{Subject, Timestamp},
     grant::ClusterNo,
+    observer::ClusterHealth,
     sort::SharedSort,
     triage::Severity,
     ui::{
@@ -21,7 +22,6 @@ use crate::{
         screen::{Cx, FollowUp, Handled, Screen},
         table::{Row, Table, rows::Rows},
     },
-    watcher::ClusterHealth,
 };
 
 /// The refresh interval when there is no user input. With fifty clusters, updates never stop.

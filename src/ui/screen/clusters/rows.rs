@@ -4,6 +4,7 @@ use crate::{
     cluster::{Entry, EntryLevel, NodeId, Subject, Timestamp},
     config::Slot,
     grant::ClusterNo,
+    observer::{ClusterHealth, ConnectionState},
     session::{Reachability, Transport},
     sort::SharedSort,
     text::format_elapsed,
@@ -14,7 +15,6 @@ use crate::{
         table::{Row, order::natural_cmp},
         widget::text,
     },
-    watcher::{ClusterHealth, ConnectionState},
 };
 
 /// Maximum number of events shown across all clusters.
@@ -121,7 +121,7 @@ pub(super) fn cluster_row(cluster: &Cluster, current: bool) -> ClusterRow {
     let store = cluster.model.store();
     let count = |severity| cluster.active_problems().filter(|p| p.severity == severity).count();
     let (critical, warnings) = (count(Severity::Critical), count(Severity::Warning));
-    let health = cluster.watcher().health();
+    let health = cluster.observer().health();
     let connection_status = match (&cluster.connection().state, health) {
         (ConnectionState::Connecting { endpoint }, _) => {
             Some(format!("connecting to {endpoint} …"))
@@ -131,7 +131,7 @@ pub(super) fn cluster_row(cluster: &Cluster, current: bool) -> ClusterRow {
         }
         // Strip the endpoint. The column is narrow, and the Managers pane already shows it.
         (ConnectionState::Lost { endpoint, .. }, _) => {
-            cluster.watcher().disconnect_reason().map(|reason| {
+            cluster.observer().disconnect_reason().map(|reason| {
                 reason.strip_prefix(&format!("{endpoint}: ")).unwrap_or(&reason).to_owned()
             })
         }
@@ -156,7 +156,7 @@ pub(super) fn cluster_row(cluster: &Cluster, current: bool) -> ClusterRow {
         running: store.running(),
         critical,
         warnings,
-        age: cluster.connection().last_update.map(|_| cluster.watcher().data_age()),
+        age: cluster.connection().last_update.map(|_| cluster.observer().data_age()),
         manager: cluster.model.names.node(&store.info().manager).to_owned(),
         read_only: cluster.is_read_only(),
         production: cluster.settings.production,
@@ -251,7 +251,7 @@ pub(super) fn problem_rows(cluster: &Cluster) -> Vec<ClusterProblem> {
         subject: p.subject.clone(),
     };
     // Quorum loss is already listed as a problem, so don't add a row for the lost connection.
-    let has_quorum_problem = cluster.watcher().leaderless().is_some()
+    let has_quorum_problem = cluster.observer().leaderless().is_some()
         && cluster.active_problems().any(|p| p.rule == RuleId::QuorumLost);
     let connection_row = match &cluster.connection().state {
         ConnectionState::Lost { reason, .. } if !has_quorum_problem => Some(ClusterProblem {
@@ -267,7 +267,7 @@ pub(super) fn problem_rows(cluster: &Cluster) -> Vec<ClusterProblem> {
             since: cluster
                 .connection()
                 .last_update
-                .map_or(String::new(), |_| text::format_age(cluster.watcher().data_age())),
+                .map_or(String::new(), |_| text::format_age(cluster.observer().data_age())),
             subject: Subject::Other,
         }),
         _ => None,

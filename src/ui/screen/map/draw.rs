@@ -301,7 +301,7 @@ impl MapView<'_> {
 
     /// Returns the style for a cell, which is dimmed if the data is stale.
     fn style(&self, slot: Slot) -> Style {
-        self.cluster.style(if self.cluster.watcher().is_stale() { Slot::Dim } else { slot })
+        self.cluster.style(if self.cluster.observer().is_stale() { Slot::Dim } else { slot })
     }
 
     fn legend(&self, tasks_per_cell: usize) -> Line<'static> {

@@ -190,7 +190,7 @@ impl LabelView<'_> {
         let is_highlighted = self.selected.map(|task| task.service == label.service);
         let (glyph, slot, _) = label.state.appearance();
         let (glyph, glyph_slot, name_slot) = match (label.state, is_highlighted) {
-            _ if cluster.watcher().is_stale() => (glyph, Slot::Dim, Slot::Dim),
+            _ if cluster.observer().is_stale() => (glyph, Slot::Dim, Slot::Dim),
             (CellState::Running, Some(true)) => (HIGHLIGHT_GLYPH, Slot::Marked, Slot::Marked),
             (CellState::Running, None) => (glyph, slot, Slot::Text),
             (CellState::Running, Some(false)) => (glyph, Slot::Dim, Slot::Dim),

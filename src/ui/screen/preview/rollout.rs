@@ -144,7 +144,7 @@ impl Rollout {
     pub fn lines(&self, cluster: &Cluster, width: usize) -> Vec<Line<'static>> {
         let rows = Vec::from_iter(self.versions.iter().map(Version::cells));
         let style =
-            |slot| cluster.style(if cluster.watcher().is_stale() { Slot::Dim } else { slot });
+            |slot| cluster.style(if cluster.observer().is_stale() { Slot::Dim } else { slot });
         let line = |(version, row): (&Version, &Vec<(String, Slot)>)| {
             let mut line = Line::from_iter(row.iter().enumerate().map(|(column, (cell, slot))| {
                 let width = rows

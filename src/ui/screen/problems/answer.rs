@@ -92,7 +92,7 @@ impl Answer {
             service.and_then(|s| cx.store.spec_changed_at(s)) <= question.map(|q| q.asked_at)
         };
         steps.extend(explanation.next_steps.drain(..).filter(is_unchanged));
-        let progress = match cluster.watcher().investigation_progress() {
+        let progress = match cluster.observer().investigation_progress() {
             Some((finished, all)) => Some(format!("Reading logs and nodes: {finished} of {all}")),
             None => target
                 .request()

@@ -326,7 +326,7 @@ impl Problems {
         }
         let now = cluster.model.now;
         let (suppression, message) = next_state(&problem, now);
-        cluster.model.watcher.suppress(&problem, suppression);
+        cluster.model.observer.suppress(&problem, suppression);
         cluster.show_toast(format!("{}: {message}", problem.object));
     }
 }
@@ -552,7 +552,7 @@ impl Problems {
         if let Some(parts) = cluster.model.store().unavailable().essential_names() {
             heading.push_span(Span::styled(format!("{parts} unknown "), cluster.style(Slot::Warn)));
         }
-        if let Some((finished, all)) = cluster.watcher().investigation_progress() {
+        if let Some((finished, all)) = cluster.observer().investigation_progress() {
             heading.push_span(Span::styled(
                 format!("examining {finished}/{all} "),
                 cluster.style(Slot::Busy),

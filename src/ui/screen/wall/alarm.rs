@@ -9,13 +9,13 @@ use std::{
 use crate::{
     cluster::{Timestamp, spec::without_variable_values},
     grant::ClusterNo,
+    observer::ConnectionState,
     triage::{Problem, RuleId, Severity},
     ui::{
         app::{Effect, cluster::Cluster},
         screen::wall::WallSettings,
         widget::text,
     },
-    watcher::ConnectionState,
 };
 
 /// Minimum interval between alerts, unless the new finding is worse than the previous one.
@@ -175,12 +175,12 @@ fn finding(cluster: &Cluster, problem: &Problem, now: Timestamp) -> Finding {
 fn disconnect_finding(cluster: &Cluster, now: Timestamp) -> Option<Finding> {
     let is_lost = matches!(cluster.connection().state, ConnectionState::Lost { .. });
     let is_explained = || {
-        cluster.watcher().leaderless().is_some()
+        cluster.observer().leaderless().is_some()
             || cluster.active_problems().any(|problem| problem.rule == RuleId::QuorumLost)
     };
     is_lost.then(|| Finding {
         cluster: cluster.settings.name.clone(),
-        message: format!("lost: {}", cluster.watcher().disconnect_reason().unwrap_or_default()),
+        message: format!("lost: {}", cluster.observer().disconnect_reason().unwrap_or_default()),
         // Rank just below quorum loss.
         impact: 99,
         is_current: !is_explained(),

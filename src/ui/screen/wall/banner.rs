@@ -11,6 +11,7 @@ use super::{
 use crate::{
     cluster::spec::without_variable_values,
     config::Slot,
+    observer::ConnectionState,
     sort::SharedSort,
     triage::{Problem, RuleId},
     ui::{
@@ -19,7 +20,6 @@ use crate::{
         screen::problems::format,
         widget::{big_text::BigText, text},
     },
-    watcher::ConnectionState,
 };
 
 /// The width of a problem's glyph and age, including the gaps.
@@ -66,12 +66,12 @@ pub(super) fn draw(all: &[Assessment<'_>], max_rows: u16, area: Rect, buf: &mut 
 
 /// Returns the reason why a cluster's data is missing or old, if it is.
 fn data_notice(assessment: &Assessment<'_>) -> Option<String> {
-    let (cluster, watcher) = (assessment.cluster, assessment.cluster.watcher());
-    let age = text::format_age(watcher.data_age());
-    match (&cluster.connection().state, watcher.unresponsive_list()) {
-        (ConnectionState::Lost { .. }, _) => watcher.disconnect_reason().map(Into::into),
+    let (cluster, observer) = (assessment.cluster, assessment.cluster.observer());
+    let age = text::format_age(observer.data_age());
+    match (&cluster.connection().state, observer.unresponsive_list()) {
+        (ConnectionState::Lost { .. }, _) => observer.disconnect_reason().map(Into::into),
         (ConnectionState::Connecting { endpoint }, _) => Some(format!("connecting to {endpoint}")),
-        _ if watcher.is_stale() => Some(format!("the manager has been silent for {age}")),
+        _ if observer.is_stale() => Some(format!("the manager has been silent for {age}")),
         (_, Some((list, age))) => Some(format!("{list} silent for {}", text::format_age(age))),
         _ if assessment.status == Status::Paused => Some("the display is paused".to_owned()),
         _ => cluster.model.live().unavailable().essential_summary(),
@@ -109,7 +109,7 @@ fn problem_lines(all: &[Assessment<'_>], width: usize, max_rows: usize) -> Vec<L
             items.push((level.slot(), level.glyph().to_owned(), message.clone(), message));
         }
         // Lost quorum is already given as the reason for the lost connection.
-        let is_reason = each.cluster.watcher().leaderless().is_some();
+        let is_reason = each.cluster.observer().leaderless().is_some();
         let own = each.cluster.active_problems();
         let own = own.filter(|problem| !is_reason || problem.rule != RuleId::QuorumLost);
         problems.extend(own.map(|problem| (each.cluster, problem)));

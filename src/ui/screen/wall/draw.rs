@@ -17,6 +17,7 @@ use super::{
 };
 use crate::{
     config::{Slot, WallPage},
+    observer::ConnectionState,
     triage::facts::sites::site_tally,
     ui::{
         app::cluster::Cluster,
@@ -24,7 +25,6 @@ use crate::{
         screen::Cx,
         widget::text,
     },
-    watcher::ConnectionState,
 };
 
 /// The smallest section of a cluster that shares the board, including its heading.
@@ -154,8 +154,8 @@ fn draw_heading(
     buf: &mut Buffer,
 ) {
     let cluster = assessment.cluster;
-    let (store, watcher) = (cluster.model.live(), cluster.watcher());
-    let age = text::format_age(watcher.data_age());
+    let (store, observer) = (cluster.model.live(), cluster.observer());
+    let age = text::format_age(observer.data_age());
     let (state, slot) = match &cluster.connection().state {
         ConnectionState::Lost { retry_at, .. } => match cluster.now().age(*retry_at).as_secs() {
             0 => ("✗ lost, retrying".to_owned(), Slot::Critical),
@@ -163,7 +163,7 @@ fn draw_heading(
         },
         ConnectionState::Connecting { .. } => ("◌ connecting".to_owned(), Slot::Busy),
         _ if !cluster.is_live() => ("◍ silent".to_owned(), Slot::Warn),
-        _ if store.unavailable().has_read_errors() || watcher.unresponsive_list().is_some() => {
+        _ if store.unavailable().has_read_errors() || observer.unresponsive_list().is_some() => {
             ("◍ partial data".to_owned(), Slot::Warn)
         }
         _ => (format!("{} live", if wall.heartbeat { "●" } else { "○" }), Slot::Ok),
@@ -181,7 +181,7 @@ fn draw_heading(
     if cluster.connection().last_update.is_none() {
         return;
     }
-    let when = if watcher.is_stale() { format!("{age} ago: ") } else { String::new() };
+    let when = if observer.is_stale() { format!("{age} ago: ") } else { String::new() };
     let sites = site_tally(store, cluster.manager_now())
         .ratio()
         .map(|ratio| format!("sites {ratio}  "))

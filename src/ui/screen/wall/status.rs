@@ -177,11 +177,11 @@ pub(super) struct Assessment<'a> {
 
 impl<'a> Assessment<'a> {
     pub fn new(cluster: &'a Cluster) -> Self {
-        let (watcher, store) = (cluster.watcher(), cluster.model.live());
+        let (observer, store) = (cluster.observer(), cluster.model.live());
         let mut sites = Vec::from_iter(store.wiring().sites());
         sites.shared_sort_by_key(|site| {
             Reverse(
-                store.watched_site(&site.address).and_then(|status| Some(status.outage()?.traffic)),
+                store.tracked_site(&site.address).and_then(|status| Some(status.outage()?.traffic)),
             )
         });
         let sites =
@@ -203,10 +203,10 @@ impl<'a> Assessment<'a> {
         let worst = found.max_by_key(|status| status.rank()).unwrap_or(Status::Ok);
         this.status = match cluster.connection() {
             _ if matches!(worst, Status::Problem(_, RuleId::QuorumLost)) => worst,
-            _ if watcher.leaderless().is_some() => Status::NoLeader,
+            _ if observer.leaderless().is_some() => Status::NoLeader,
             connection if connection.is_lost() => Status::Lost,
             connection if connection.last_update.is_none() => Status::Loading,
-            _ if !cluster.is_live() || watcher.unresponsive_list().is_some() => Status::Stale,
+            _ if !cluster.is_live() || observer.unresponsive_list().is_some() => Status::Stale,
             _ if cluster.model.is_paused() => Status::Paused,
             _ => worst,
         };

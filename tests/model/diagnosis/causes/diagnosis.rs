@@ -8,12 +8,12 @@ use skep::{
         ContainerExit, Delta, HealthCheck, Platform, TaskHealthCheck, TaskState, UpdateState,
         evidence::Reading, spec::SpecFault,
     },
+    observer::Observer,
     session::{ConnectionStatus, Event, Generation},
     triage::{
         Fix, HealthFailure, Problem, Remedy, RuleId, Setting, Thresholds,
         evidence::EvidenceRequest, next_steps, problems,
     },
-    watcher::Watcher,
 };
 
 use super::all_problems;
@@ -121,12 +121,12 @@ fn exec_format_error_is_blamed_on_the_platform_only_if_it_differs() {
     assert_eq!([cause(Some("amd64")), cause(None)], [Some(RuleId::ExitCode); 2]);
 }
 
-/// Returns the number of containers that `watcher` asks to inspect once it has seen `c`.
-fn inspections(watcher: &mut Watcher, c: &Cluster, list: u64) -> usize {
+/// Returns the number of containers that `observer` asks to inspect once it has seen `c`.
+fn inspections(observer: &mut Observer, c: &Cluster, list: u64) -> usize {
     let deltas = [Delta::Cluster(c.info())].into_iter().chain(c.deltas(list)).collect();
-    watcher.handle_event(Event::Update(Generation(1), deltas, NOW));
-    watcher.update_problems();
-    let commands = watcher.take_commands();
+    observer.handle_event(Event::Update(Generation(1), deltas, NOW));
+    observer.update_problems();
+    let commands = observer.take_commands();
     commands
         .iter()
         .flat_map(requests_in)
@@ -134,12 +134,12 @@ fn inspections(watcher: &mut Watcher, c: &Cluster, list: u64) -> usize {
         .count()
 }
 
-fn connected() -> Watcher {
-    let mut watcher = Watcher::new("m1".into(), Thresholds::default(), NOW);
+fn connected() -> Observer {
+    let mut observer = Observer::new("m1".into(), Thresholds::default(), NOW);
     let live =
         ConnectionStatus::Live { endpoint: "m1".into(), skew: 0, round_trip: Duration::ZERO };
-    watcher.handle_event(Event::Connection(Generation(1), live));
-    watcher
+    observer.handle_event(Event::Connection(Generation(1), live));
+    observer
 }
 
 #[test]
@@ -147,23 +147,23 @@ fn watcher_limits_inspections_but_replaces_those_of_pruned_tasks() {
     let killed = "task: non-zero exit (137)";
     let mut c = ending(TaskState::Failed, killed).task(1, TaskState::Failed, killed, 1);
     c.tasks.iter_mut().for_each(|task| task.node = Some("id-of-m1".into()));
-    let (mut watcher, newest) = (connected(), c.tasks.pop().unwrap());
-    assert_eq!(inspections(&mut watcher, &c, 1), 3);
+    let (mut observer, newest) = (connected(), c.tasks.pop().unwrap());
+    assert_eq!(inspections(&mut observer, &c, 1), 3);
     c.tasks.push(newest);
-    assert_eq!(inspections(&mut watcher, &c, 2), 0);
+    assert_eq!(inspections(&mut observer, &c, 2), 0);
     c.tasks.remove(0);
-    assert_eq!(inspections(&mut watcher, &c, 3), 1, "a fast crash loop should keep its cause");
+    assert_eq!(inspections(&mut observer, &c, 3), 1, "a fast crash loop should keep its cause");
 }
 
 #[test]
 fn watcher_logs_in_to_a_node_once_for_a_failed_health_check_but_not_for_a_crash() {
     let crashing = ending(TaskState::Failed, "task: non-zero exit (3)");
     assert_eq!(inspections(&mut connected(), &crashing, 1), 0);
-    let (mut watcher, unhealthy) = (connected(), ending(TaskState::Failed, UNHEALTHY));
-    assert_eq!(inspections(&mut watcher, &unhealthy, 1), 1);
+    let (mut observer, unhealthy) = (connected(), ending(TaskState::Failed, UNHEALTHY));
+    assert_eq!(inspections(&mut observer, &unhealthy, 1), 1);
     let mut later = unhealthy.task(1, TaskState::Failed, UNHEALTHY, 1);
     later.tasks[3].node = Some("id-of-n2".into());
-    assert_eq!(inspections(&mut watcher, &later, 2), 0, "the first login has not succeeded");
+    assert_eq!(inspections(&mut observer, &later, 2), 0, "the first login has not succeeded");
 }
 
 #[test]

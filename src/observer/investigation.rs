@@ -1,16 +1,16 @@
-//! Drives the investigation of a watcher, and passes its requests to the session.
+//! Drives the investigation of an observer, and passes its requests to the session.
 
-use super::Watcher;
+use super::Observer;
 use crate::{
     cluster::{NodeId, TaskId},
     session::{Collected, Command},
     triage::{
         Problem, SiteRequests,
-        evidence::{Batch, Depth, EvidenceKey, EvidenceRequest, Scope, Situation, Watchlist},
+        evidence::{BackgroundReads, Batch, Depth, EvidenceKey, EvidenceRequest, Scope, Situation},
     },
 };
 
-impl Watcher {
+impl Observer {
     /// Starts a full investigation. It includes the services of one that is still running.
     pub fn investigate(&mut self, mut scope: Scope) {
         scope.requests_sites = self.thresholds.site_requests != SiteRequests::Never;
@@ -41,8 +41,8 @@ impl Watcher {
     }
 
     /// Changes the evidence that is read regularly.
-    pub fn watch(&mut self, watchlist: Watchlist) {
-        self.investigation.watch(watchlist);
+    pub fn read_in_background(&mut self, reads: BackgroundReads) {
+        self.investigation.read_in_background(reads);
     }
 
     /// Returns the numbers of finished and of all requests while a full investigation runs.

@@ -1,4 +1,4 @@
-//! Keeps the states of all sites current in a watcher, and records their outages in the timeline.
+//! Keeps the states of all sites current in an observer, and records their outages in the timeline.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ pub(crate) fn advance_sites(store: &mut Store, problems: &[Arc<Problem>], now: T
         let mut signals = Signals::read(store, site, now);
         // The rules give a service time to replace its tasks. Its sites get the same time.
         signals.faulty_service = signals.faulty_service.filter(|service| has_problem(service));
-        let last = store.watched_site(&site.address).unwrap_or(&untested);
+        let last = store.tracked_site(&site.address).unwrap_or(&untested);
         (site.address.clone(), advance(last, &signals, now))
     });
     store.set_site_statuses(statuses.collect());
@@ -57,7 +57,7 @@ fn next_event(
     last: Option<(SiteEvent, Timestamp)>,
     now: Timestamp,
 ) -> Option<(SiteEvent, Timestamp)> {
-    let status = store.watched_site(&site.address)?;
+    let status = store.tracked_site(&site.address)?;
     match (last, &status.last_outage) {
         (Some((SiteEvent::OutageStarted, start)), Some(outage)) => {
             let end = outage.ended_at.filter(|at| at.age(now) >= RELAPSE_WINDOW)?;

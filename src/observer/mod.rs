@@ -1,14 +1,14 @@
 //! Maintains the state of one cluster without a user interface.
 //!
-//! A [`Watcher`] owns the store, the triage and the connection status. It performs no I/O and reads
+//! A [`Observer`] owns the store, the triage and the connection status. It performs no I/O and reads
 //! no clock. Its owner drives it in a loop:
 //!
-//! 1. Advance the clock with [`Watcher::set_now`], before each event and about once per second.
-//! 2. Pass each session event to [`Watcher::handle_event`].
-//! 3. Call [`Watcher::update_problems`], and repeat while [`Watcher::has_work`] returns true.
-//! 4. Send the result of [`Watcher::take_commands`] to the session.
+//! 1. Advance the clock with [`Observer::set_now`], before each event and about once per second.
+//! 2. Pass each session event to [`Observer::handle_event`].
+//! 3. Call [`Observer::update_problems`], and repeat while [`Observer::has_work`] returns true.
+//! 4. Send the result of [`Observer::take_commands`] to the session.
 //!
-//! A one-shot command instead starts from a loaded store and calls [`Watcher::evaluate_all`].
+//! A one-shot command instead starts from a loaded store and calls [`Observer::evaluate_all`].
 
 mod connection;
 mod investigation;
@@ -35,9 +35,9 @@ use crate::{
 const STALE_AFTER: Duration = Duration::from_secs(6);
 
 /// How often the period in which skep has been watching is stored.
-const STORE_WATCHED_INTERVAL: Duration = Duration::from_secs(30);
+const STORE_COVERAGE_INTERVAL: Duration = Duration::from_secs(30);
 
-/// How often the watcher records the nodes on which services use their local volumes.
+/// How often the observer records the nodes on which services use their local volumes.
 const STAYS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The overall health of a cluster, ordered from worst to best.
@@ -53,7 +53,7 @@ pub enum ClusterHealth {
     Ok,
 }
 
-/// A result of [`Watcher::handle_event`] that the watcher's owner may need to act on.
+/// A result of [`Observer::handle_event`] that the observer's owner may need to act on.
 #[derive(Debug)]
 pub enum Notification {
     /// A connection was established. Requests sent on an earlier connection will not be answered.
@@ -69,7 +69,7 @@ pub enum Notification {
 }
 
 /// The latest known state of one cluster, its problems, and how current they are.
-pub struct Watcher {
+pub struct Observer {
     /// The current local time.
     now: Timestamp,
     store: Store,
@@ -84,13 +84,13 @@ pub struct Watcher {
     /// The engine's stored events, until the lists have loaded and show which of them are new.
     past_events: Vec<EngineEvent>,
     /// The end of the last watched period that was stored.
-    watched_until: Option<Timestamp>,
+    covered_until: Option<Timestamp>,
     stays_updated_at: Option<Timestamp>,
     commands: Vec<Command>,
 }
 
-impl Watcher {
-    /// Creates a watcher that has no data and is connecting to `endpoint`.
+impl Observer {
+    /// Creates an observer that has no data and is connecting to `endpoint`.
     pub fn new(endpoint: String, thresholds: Thresholds, now: Timestamp) -> Self {
         Self {
             now,
@@ -103,13 +103,13 @@ impl Watcher {
             node_status_revision: 0,
             investigation: Investigation::continuous(),
             past_events: Vec::new(),
-            watched_until: None,
+            covered_until: None,
             stays_updated_at: None,
             commands: Vec::new(),
         }
     }
 
-    /// Creates a watcher for a store that was loaded from `endpoint` at `loaded_at` on the
+    /// Creates an observer for a store that was loaded from `endpoint` at `loaded_at` on the
     /// manager's clock. `skew` is the manager's clock minus the local clock, in nanoseconds.
     pub fn with_store(
         store: Store,
@@ -119,10 +119,10 @@ impl Watcher {
         skew: i64,
     ) -> Self {
         let now = loaded_at.add_nanos(skew.saturating_neg());
-        let mut watcher = Self { store, ..Self::new(endpoint.clone(), thresholds, now) };
-        watcher.handle_connected(endpoint, skew);
-        watcher.connection.last_update = Some(now);
-        watcher
+        let mut observer = Self { store, ..Self::new(endpoint.clone(), thresholds, now) };
+        observer.handle_connected(endpoint, skew);
+        observer.connection.last_update = Some(now);
+        observer
     }
 
     /// Returns the current local time.
@@ -161,7 +161,7 @@ impl Watcher {
             }
             Event::Onsets(onsets) => self.store.load_onsets(onsets),
             Event::Stays(stays) => self.store.load_stays(stays),
-            Event::Watched(periods) => self.store.add_watched(&periods),
+            Event::Coverage(periods) => self.store.add_coverage(&periods),
             Event::PastEvents(events) => self.past_events = events,
             Event::Node(node, status) => self.set_node_status(node, *status),
             Event::Evidence(collected) => self.record_evidence(*collected),
@@ -259,7 +259,7 @@ impl Watcher {
             return changed;
         }
         self.record_stays(now);
-        self.record_watching(now);
+        self.record_coverage(now);
         let changed = self.triage.update(&mut self.store, now);
         if changed {
             self.investigation.reconsider();
@@ -281,21 +281,23 @@ impl Watcher {
     }
 
     /// Records that the data is current at `now`, once the earlier periods have been loaded.
-    fn record_watching(&mut self, now: Timestamp) {
-        let Some(watched) = self.store.watched().filter(|_| self.store.is_loaded()) else { return };
-        if watched.last().is_none_or(|last| last.to.age(now).max(now.age(last.to)).as_secs() > 0) {
-            self.store.add_watched(&[Period { from: now, to: now }]);
+    fn record_coverage(&mut self, now: Timestamp) {
+        let Some(coverage) = self.store.coverage().filter(|_| self.store.is_loaded()) else {
+            return;
+        };
+        if coverage.last().is_none_or(|last| last.to.age(now).max(now.age(last.to)).as_secs() > 0) {
+            self.store.add_coverage(&[Period { from: now, to: now }]);
         }
         if !self.past_events.is_empty() {
             self.store.replay_events(&std::mem::take(&mut self.past_events));
         }
-        let is_due = self.watched_until.is_none_or(|at| at.age(now) >= STORE_WATCHED_INTERVAL);
+        let is_due = self.covered_until.is_none_or(|at| at.age(now) >= STORE_COVERAGE_INTERVAL);
         if is_due {
-            let mut periods = self.store.watched().into_iter().flatten();
+            let mut periods = self.store.coverage().into_iter().flatten();
             let start =
                 periods.rfind(|period| period.from <= now).map_or(now, |period| period.from);
-            let from = self.watched_until.replace(now).unwrap_or(now).max(start);
-            self.commands.push(Command::Store(Record::Watched(Period { from, to: now })));
+            let from = self.covered_until.replace(now).unwrap_or(now).max(start);
+            self.commands.push(Command::Store(Record::Coverage(Period { from, to: now })));
         }
     }
 
