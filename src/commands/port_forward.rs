@@ -59,9 +59,9 @@ pub async fn run(
         refusal: "nothing was forwarded".into(),
         ..Reviewer::new(&cluster, ConfirmArgs { yes, ..ConfirmArgs::default() })
     };
-    let preview = plan.preview();
+    let outline = plan.outline();
     let approved =
-        reviewer.review(&preview, Some(&grant), |grant, answer| plan.approve(grant, answer));
+        reviewer.review(&outline, Some(&grant), |grant, answer| plan.approve(grant, answer));
     let approved = approved.await?.context("nothing was forwarded")?;
 
     let manager = without_deadline(&engine).await?;

@@ -62,9 +62,9 @@ pub async fn run(choice: ClusterSelection, history: History, args: &PruneArgs) -
         .context("can't tell which images are needed")
         .exit_code(UNKNOWN)?
         .with_disk_usage(nodes, usage, rules, &loaded.store);
-    let mut preview = plan.preview();
+    let mut outline = plan.outline();
     if !args.build_cache && !plan.notes.kept_cache.is_empty() {
-        preview
+        outline
             .warnings
             .push((Severity::Note, "Add --build-cache to prune the build cache.".into()));
     }
@@ -74,7 +74,7 @@ pub async fn run(choice: ClusterSelection, history: History, args: &PruneArgs) -
         ..Reviewer::new(&cluster, args.confirm)
     };
     let approve = |grant: &_, answer: &_| plan.clone().approve(grant, answer);
-    let progress = match reviewer.review(&preview, grant.as_ref(), approve).await? {
+    let progress = match reviewer.review(&outline, grant.as_ref(), approve).await? {
         Some(approved) => Some(apply(approved, loaded, &inventory.engines, history).await),
         None => None,
     };

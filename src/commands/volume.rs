@@ -207,7 +207,7 @@ pub async fn remove(
     let reviewer =
         Reviewer { refusal: "nothing was removed".into(), ..Reviewer::new(&target, confirm) };
     let approve = |grant: &_, answer: &_| plan.clone().approve(grant, answer);
-    let Some(approved) = reviewer.review(&plan.preview(), grant.as_ref(), approve).await? else {
+    let Some(approved) = reviewer.review(&plan.outline(), grant.as_ref(), approve).await? else {
         return Ok(0);
     };
     let progress = prune::apply(approved, &cluster, &engines, history).await;

@@ -9,8 +9,9 @@ use crate::{
     action::{
         execute::find,
         plan::{
-            ContentRequest, KnownObjects, OriginalPolicy, PastDeploy, Preview, ReadBack, Recording,
-            Rotation, SilenceRequest, StackPlan, StackWarning, Step, Target, WrittenObjects, id_of,
+            ContentRequest, KnownObjects, OriginalPolicy, PastDeploy, PlanOutline, ReadBack,
+            Recording, Rotation, SilenceRequest, StackPlan, StackWarning, Step, Target,
+            WrittenObjects, id_of,
         },
         spec::StackObject,
     },
@@ -109,9 +110,9 @@ impl StackRequest {
         }
     }
 
-    /// Returns the preview of `plan`, which was built for this request. `rotate_hint` explains
+    /// Returns the outline of `plan`, which was built for this request. `rotate_hint` explains
     /// how to create a new version of a changed config.
-    pub fn preview(&self, plan: &StackPlan, rotate_hint: &str) -> Preview {
+    pub fn outline(&self, plan: &StackPlan, rotate_hint: &str) -> PlanOutline {
         let is_canary = plan.monitor().is_some();
         // Docker has no equivalent for a rotation, a rollback of a whole stack, a canary rollout or
         // `--compose-spec`.
@@ -121,12 +122,12 @@ impl StackRequest {
             }
             request => matches!(request, Self::Removal(_)),
         };
-        let mut preview = plan.preview(self.title(is_canary), rotate_hint);
-        preview.commands.extend(has_command.then(|| plan.command().to_owned()));
+        let mut outline = plan.outline(self.title(is_canary), rotate_hint);
+        outline.commands.extend(has_command.then(|| plan.command().to_owned()));
         if let Self::Silence(request) = self {
-            request.explain(&mut preview);
+            request.explain(&mut outline);
         }
-        preview
+        outline
     }
 
     /// Returns the files and options to offer for the next deploy, or `None` if any was a pipe.

@@ -10,7 +10,7 @@ use std::{
 };
 
 use super::{
-    ApprovalError, ConfirmMode, Confirmation, Preview, PreviewLine, Severity, ShellRefusal,
+    ApprovalError, ConfirmMode, Confirmation, OutlineLine, PlanOutline, Severity, ShellRefusal,
     TaskContainer,
     task::{FindTaskError, find_task},
 };
@@ -194,14 +194,14 @@ impl ForwardPlan {
         format!("skep port-forward {} {}", shell_quote(&self.target.name), ports.join(" "))
     }
 
-    pub fn preview(&self) -> Preview {
+    pub fn outline(&self) -> PlanOutline {
         let name = &self.target.name;
         let summary = match self.target.task {
             Some(_) => "The forward ends when the task stops.",
             None => "The forward follows the service across restarts and moves.",
         };
         let line = |port: &PortMapping| {
-            PreviewLine::Item(match port.local {
+            OutlineLine::Item(match port.local {
                 0 => format!("a free port on 127.0.0.1 → {name}:{}", port.remote),
                 local => format!("127.0.0.1:{local} → {name}:{}", port.remote),
             })
@@ -211,14 +211,14 @@ impl ForwardPlan {
             "If the port can't be reached from the node, skep starts a helper container. The \
              server then sees a client on localhost, which some trust without a password.",
         ];
-        Preview {
+        PlanOutline {
             warnings: notes.map(|note| (Severity::Note, note.to_owned())).into(),
             changes: self.ports.iter().map(line).collect(),
             commands: vec![self.command()],
             confirm: Some(ConfirmMode::Yes),
             confirm_name: Some(name.clone()),
             verb: "forward",
-            ..Preview::new(&format!("forward to {name}"), summary)
+            ..PlanOutline::new(&format!("forward to {name}"), summary)
         }
     }
 

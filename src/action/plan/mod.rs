@@ -1,4 +1,4 @@
-//! Plans preview a write: what it changes, which tasks it affects and what could go wrong.
+//! Plans describe a write: what it changes, which tasks it affects and what could go wrong.
 //!
 //! This module performs no I/O. A plan is built from freshly read documents and the store, and is
 //! then shown to the user. [`Plan::approve`] turns it into the only type that an executor accepts.
@@ -17,8 +17,8 @@ pub mod maintenance;
 mod operation;
 mod outcome;
 mod outdated;
+mod outline;
 mod plugin;
-mod preview;
 mod probe;
 mod references;
 mod refusal;
@@ -60,11 +60,11 @@ pub use operation::{
     Request, RolloutRole, ScaleError, ScaleTo, Targets, diff_labels, format_labels, parse_labels,
 };
 pub use outcome::Outcome;
-pub use plugin::{ApprovedPlugin, PluginPlan, PluginRefusal};
-pub use preview::{
-    Level, ObjectChange, Preview, PreviewLine, ServiceRow, Suggestion, TableLine, Verdict,
+pub use outline::{
+    Level, ObjectChange, OutlineLine, PlanOutline, ServiceRow, Suggestion, TableLine, Verdict,
     table_lines,
 };
+pub use plugin::{ApprovedPlugin, PluginPlan, PluginRefusal};
 pub use probe::{
     ApprovedProbes, PlannedProbe, ProbeId, ProbePlan, TaskProbe, TooManyProbes,
     host_connection_command, host_listeners_command,
@@ -274,7 +274,7 @@ pub enum ApprovalError {
     ReadOnly,
 }
 
-/// A preview of a change to one or more objects, awaiting confirmation.
+/// An outline of a change to one or more objects, awaiting confirmation.
 #[derive(Clone, Debug)]
 pub struct Plan {
     cluster: ClusterNo,

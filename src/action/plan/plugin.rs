@@ -1,6 +1,6 @@
 //! Plans for running one of the user's plugins.
 
-use super::{ApprovalError, ConfirmMode, Confirmation, Preview, PreviewLine};
+use super::{ApprovalError, ConfirmMode, Confirmation, OutlineLine, PlanOutline};
 use crate::{
     action::spec::mask::mask_command,
     grant::{ClusterNo, WriteGrant},
@@ -58,13 +58,13 @@ impl PluginPlan {
         self.always_confirms.then_some(ConfirmMode::Yes)
     }
 
-    pub fn preview(&self, grant: Option<&WriteGrant>) -> Preview {
+    pub fn outline(&self, grant: Option<&WriteGrant>) -> PlanOutline {
         let summary = "The command runs on this machine and is recorded in the audit log.";
-        Preview {
-            changes: vec![PreviewLine::Field("command", self.display_command())],
+        PlanOutline {
+            changes: vec![OutlineLine::Field("command", self.display_command())],
             confirm: self.confirm_mode(grant),
             verb: "run",
-            ..Preview::new(&format!("run the plugin {}", self.name), summary)
+            ..PlanOutline::new(&format!("run the plugin {}", self.name), summary)
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{ApprovalError, ConfirmMode, Confirmation, Preview, PreviewLine, Severity};
+use super::{ApprovalError, ConfirmMode, Confirmation, OutlineLine, PlanOutline, Severity};
 use crate::{
     action::spec::mask::mask_command,
     cluster::{NodeId, ServiceId, Store, Task, TaskId, TaskState},
@@ -183,7 +183,7 @@ impl ShellPlan {
         short_id(&self.container)
     }
 
-    pub fn preview(&self) -> Preview {
+    pub fn outline(&self) -> PlanOutline {
         let fields = [
             ("task", self.name.clone()),
             ("node", self.host.clone()),
@@ -191,12 +191,12 @@ impl ShellPlan {
             ("command", self.display_command()),
         ];
         let summary = "The session is recorded in the audit log.";
-        Preview {
+        PlanOutline {
             warnings: self.warnings().into_iter().map(|text| (Severity::Caution, text)).collect(),
-            changes: fields.map(|(label, value)| PreviewLine::Field(label, value)).into(),
+            changes: fields.map(|(label, value)| OutlineLine::Field(label, value)).into(),
             confirm: Some(self.confirm.clone()),
             verb: "open",
-            ..Preview::new(&format!("shell in {}", self.name), summary)
+            ..PlanOutline::new(&format!("shell in {}", self.name), summary)
         }
     }
 

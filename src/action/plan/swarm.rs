@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{ApprovalError, ConfirmMode, Confirmation, Outcome, Preview, Severity};
+use super::{ApprovalError, ConfirmMode, Confirmation, Outcome, PlanOutline, Severity};
 use crate::{
     cluster::{JoinRole, UnlockKey},
     grant::{ClusterNo, WriteGrant},
@@ -62,15 +62,18 @@ impl TokenRotation {
         &self.change
     }
 
-    pub fn preview(&self) -> Preview {
+    pub fn outline(&self) -> PlanOutline {
         let warning = "The old token stops working at once, and can't be restored. Update any \
                        script that uses it.";
-        Preview {
+        PlanOutline {
             warnings: vec![(Severity::Caution, warning.into())],
             commands: vec![self.change.command()],
             confirm: Some(self.confirm.clone()),
             verb: "rotate",
-            ..Preview::new(&self.change.title(), "Nodes that have already joined are not affected.")
+            ..PlanOutline::new(
+                &self.change.title(),
+                "Nodes that have already joined are not affected.",
+            )
         }
     }
 

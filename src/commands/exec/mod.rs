@@ -194,9 +194,9 @@ async fn confirm_and_start(
             anyhow!("not started: confirmation requires a terminal. Pass --yes to skip it.");
         return Err(error).exit_code(NOT_STARTED);
     }
-    let preview = plan.preview();
+    let outline = plan.outline();
     let approved = reviewer
-        .review(&preview, Some(&starter.grant), |grant, answer| plan.approve(grant, answer));
+        .review(&outline, Some(&starter.grant), |grant, answer| plan.approve(grant, answer));
     let approved = approved.await?.context("the command was not started").exit_code(NOT_STARTED)?;
     Ok(starter.start(&approved, terminal).await)
 }

@@ -109,9 +109,9 @@ async fn confirm(
         refusal: "nothing was probed".into(),
         ..Reviewer::new(cluster, ConfirmArgs { yes, ..ConfirmArgs::default() })
     };
-    let preview = plan.preview("probe the networks");
+    let outline = plan.outline("probe the networks");
     let approved =
-        reviewer.review(&preview, Some(grant), |grant, answer| plan.approve(grant, answer));
+        reviewer.review(&outline, Some(grant), |grant, answer| plan.approve(grant, answer));
     approved.await?.context("nothing was probed")
 }
 

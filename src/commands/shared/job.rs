@@ -96,10 +96,10 @@ pub async fn run(
             reviewer.output = PlanOutput::Stderr;
         }
     }
-    let (preview, grant) = (plan.preview(&store), grants.as_ref().map(|(grant, _)| grant));
+    let (outline, grant) = (plan.outline(&store), grants.as_ref().map(|(grant, _)| grant));
     let doubt = defer_doubt(&mut reviewer, &plan, &store);
     let approved = reviewer
-        .review(&preview, grant, |grant, answer| plan.clone().approve(grant, answer))
+        .review(&outline, grant, |grant, answer| plan.clone().approve(grant, answer))
         .await?;
     let Some((approved, (grant, shell_grant))) = approved.zip(grants) else {
         return doubt.map(|()| 0);
@@ -180,13 +180,13 @@ fn defer_doubt(reviewer: &mut Reviewer, plan: &TaskPlan, store: &Store) -> Resul
         .warnings
         .retain(|w| !matches!(w, TaskWarning::Transfer(w) if w.is_doubt_about_copy()));
     if undoubted.warnings.len() == plan.warnings.len()
-        || reviewer.check_warnings(&undoubted.preview(store)).is_err()
+        || reviewer.check_warnings(&undoubted.outline(store)).is_err()
     {
         return Ok(());
     }
     let (refusal, fail_on) = ("the copy may be the wrong one".into(), reviewer.fail_on);
     reviewer.fail_on = FailOn::Never;
-    Reviewer { refusal, fail_on, ..*reviewer }.check_warnings(&plan.preview(store))
+    Reviewer { refusal, fail_on, ..*reviewer }.check_warnings(&plan.outline(store))
 }
 
 /// Returns true for the operations that, like `skep exec`, need confirmation only in production.

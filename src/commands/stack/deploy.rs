@@ -231,8 +231,8 @@ impl Deployer {
         let reviewed = async {
             let plan = self.applier.signals.or_exit(make_plan).await??;
             let approve = |grant: &_, answer: &_| plan.clone().approve(grant, answer);
-            let preview = request.preview(&plan, ROTATE_HINT);
-            anyhow::Ok((self.applier.review(&preview, approve).await?, plan))
+            let outline = request.outline(&plan, ROTATE_HINT);
+            anyhow::Ok((self.applier.review(&outline, approve).await?, plan))
         };
         let (approved, plan) =
             reviewed.await.inspect_err(|_| self.applier.runner.report_steps())?;

@@ -67,18 +67,18 @@ pub(super) async fn run(
                 let request = request(files).await?;
                 let canary = files.canary.then_some(canary_duration);
                 let plan = plan(&cluster, &request, canary, &history.versions).await?;
-                anyhow::Ok((request.preview(&plan, ROTATE_HINT), plan))
+                anyhow::Ok((request.outline(&plan, ROTATE_HINT), plan))
             };
-            let (preview, plan) = signals.or_exit(plan_future).await??;
+            let (outline, plan) = signals.or_exit(plan_future).await??;
             if *json {
                 print(&json_text(&stack_plan_json(&plan)))?;
             } else {
-                print_plan(&preview)?;
+                print_plan(&outline)?;
             }
-            if preview.confirm.is_some() {
+            if outline.confirm.is_some() {
                 let args = ConfirmArgs { fail_on: *fail_on, ..ConfirmArgs::default() };
                 let refusal = "the plan is rejected".to_owned();
-                Reviewer { refusal, ..Reviewer::new(&cluster, args) }.check_warnings(&preview)?;
+                Reviewer { refusal, ..Reviewer::new(&cluster, args) }.check_warnings(&outline)?;
             }
             Ok(match plan.has_changes() {
                 _ if !plan.blockers.is_empty() => FAILED,

@@ -172,7 +172,7 @@ fn differences_are_described_and_restarts_are_counted() {
         "{:?}{:?}{}",
         env.fields,
         env.diff_lines,
-        plan_text(&plan(&recording(sent_spec(), stored())).preview("deploy shop".into(), ""))
+        plan_text(&plan(&recording(sent_spec(), stored())).outline("deploy shop".into(), ""))
     );
     assert!(!shown.contains("=y") && shown.contains("(changed)"), "{shown}");
 

@@ -10,7 +10,7 @@ use skep::{
             Change, ConfirmMode, Confirmation, Document, NoPreviousSpec, Outcome, Plan, Refusal,
             Risk, ServiceHistory, Step, Target,
             maintenance::{
-                Failure, Maintenance, MaintenancePlan, Obstacle, ServicePreview, StartFirst,
+                Failure, Maintenance, MaintenancePlan, Obstacle, ServiceOutline, StartFirst,
                 Treatment,
             },
         },
@@ -563,7 +563,7 @@ fn single_replicas(count: usize) -> Cluster {
 }
 
 fn skipped(c: &Cluster) -> Vec<Obstacle> {
-    let obstacle = |service: ServicePreview| match service.treatment {
+    let obstacle = |service: ServiceOutline| match service.treatment {
         Treatment::Skipped(obstacle) => Some(obstacle),
         _ => None,
     };
@@ -612,7 +612,7 @@ fn plans_state_the_downtime_and_the_overlap_of_each_service() {
     Arc::make_mut(&mut c.tasks[3].spec).restart.condition = RestartCondition::None;
     let store = c.store();
     let plans = [MaintenancePlan::drain(CLUSTER, &id("a"), &store).unwrap(), rebalance(&c)];
-    insta::assert_snapshot!(plans.map(|plan| plan_text(&plan.preview(&store))).join("\n"));
+    insta::assert_snapshot!(plans.map(|plan| plan_text(&plan.outline(&store))).join("\n"));
 }
 
 #[test]

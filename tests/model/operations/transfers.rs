@@ -128,7 +128,7 @@ fn plan(store: &Store, request: TransferRequest) -> Result<(Transfer, TaskPlan),
         Err(other) => panic!("{other}"),
     };
     let TaskOperation::Transfer(transfer) = &plan.operation else { panic!() };
-    assert_eq!(plan.preview(store).blockers.len(), usize::from(transfer.transfer.is_err()));
+    assert_eq!(plan.outline(store).blockers.len(), usize::from(transfer.transfer.is_err()));
     Ok((transfer.transfer.clone()?, plan))
 }
 

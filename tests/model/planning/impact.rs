@@ -337,12 +337,12 @@ fn every_plan_that_needs_a_replacement_reports_a_missing_image() {
 
 #[test]
 fn inconclusive_lookup_is_named_and_raises_no_warning() {
-    let preview = |setup: Setup| setup.plan(&Change::Force).preview(&setup.store());
-    let pullable = preview(with_image_only_on_w1(Pull::Possible));
+    let outline = |setup: Setup| setup.plan(&Change::Force).outline(&setup.store());
+    let pullable = outline(with_image_only_on_w1(Pull::Possible));
     assert_eq!((pullable.warnings, pullable.not_checked), (Vec::new(), None));
     for setup in [with_image_only_on_w1(Pull::Unknown("timed out".into())), Setup::new(1, &[])] {
-        let preview = preview(setup);
-        assert!(preview.warnings.is_empty() && preview.not_checked.is_some(), "{preview:?}");
+        let outline = outline(setup);
+        assert!(outline.warnings.is_empty() && outline.not_checked.is_some(), "{outline:?}");
     }
 }
 

@@ -1,7 +1,7 @@
 //! Notes about the disk space that a prune leaves in use, other than by images.
 
 use crate::{
-    action::plan::{Preview, PreviewLine, Severity},
+    action::plan::{OutlineLine, PlanOutline, Severity},
     cluster::hosts::LogUsage,
     text::{format_bytes, name_list},
 };
@@ -19,20 +19,20 @@ pub struct DiskNotes {
 }
 
 impl DiskNotes {
-    pub(super) fn add_to(&self, preview: &mut Preview) {
+    pub(super) fn add_to(&self, outline: &mut PlanOutline) {
         for (host, log) in &self.unrotated_logs {
-            preview.warnings.push((Severity::Note, log.rotation_advice(host)));
+            outline.warnings.push((Severity::Note, log.rotation_advice(host)));
         }
         if !self.unmeasured.is_empty() {
             let hosts = name_list(self.unmeasured.iter().map(String::as_str));
-            preview.not_checked = Some(format!("Not checked: the container logs on {hosts}."));
+            outline.not_checked = Some(format!("Not checked: the container logs on {hosts}."));
         }
         if !self.kept_cache.is_empty() {
             let kind = if self.is_cache_pruned { "recent build cache" } else { "build cache" };
-            preview.details.push(PreviewLine::Heading(format!("Keep: {kind}")));
+            outline.details.push(OutlineLine::Heading(format!("Keep: {kind}")));
         }
         for (host, size) in &self.kept_cache {
-            preview.details.push(PreviewLine::Kept(format!("{} on {host}", format_bytes(*size))));
+            outline.details.push(OutlineLine::Kept(format!("{} on {host}", format_bytes(*size))));
         }
     }
 }

@@ -7,7 +7,7 @@ use super::{
     keep::{KeepReason, KeepRules, MissingSpecs},
 };
 use crate::{
-    action::plan::{ApprovalError, ConfirmMode, Confirmation, Preview, PreviewLine, Severity},
+    action::plan::{ApprovalError, ConfirmMode, Confirmation, OutlineLine, PlanOutline, Severity},
     cluster::{
         NodeId, Store,
         hosts::{CacheRecord, NodeDiskUsage, NodeListings, StoredImage, StoredVolume, sum_bytes},
@@ -148,7 +148,7 @@ pub struct VolumeInUse {
     pub containers: usize,
 }
 
-/// A preview of removals from one or more nodes, awaiting confirmation.
+/// An outline of removals from one or more nodes, awaiting confirmation.
 #[derive(Clone, Debug)]
 pub struct CleanupPlan {
     cluster: ClusterNo,
@@ -370,32 +370,32 @@ impl CleanupPlan {
         })
     }
 
-    pub fn preview(&self) -> Preview {
+    pub fn outline(&self) -> PlanOutline {
         let dangers = self.warnings.iter().map(|warning| (Severity::Danger, warning.to_string()));
         let skipped = self.skipped.iter().map(|node| (Severity::Caution, node.to_string()));
-        let mut preview = Preview {
+        let mut outline = PlanOutline {
             warnings: dangers.chain(skipped).collect(),
             commands: self.commands(),
             confirm: (!self.removals.is_empty()).then(|| self.confirm.clone()),
             confirm_name: Some(count_objects(&self.removals)),
             verb: "remove",
-            ..Preview::new(&self.title, &self.summary())
+            ..PlanOutline::new(&self.title, &self.summary())
         };
-        (preview.changes, preview.details) = match self.removals.len() {
+        (outline.changes, outline.details) = match self.removals.len() {
             0 => (self.kept_lines(), Vec::new()),
             1..=MAX_LISTED_REMOVALS => (self.removal_lines(), self.kept_lines()),
             _ => {
                 let node_line = |removals: &[Removal]| {
                     let (count, size) =
                         (count_objects(removals), size_suffix(total_size(removals)));
-                    PreviewLine::Removed(format!("{}: {count}{size}", removals[0].host))
+                    OutlineLine::Removed(format!("{}: {count}{size}", removals[0].host))
                 };
                 let lines = self.removals_by_node().map(node_line).collect();
                 (lines, [self.removal_lines(), self.kept_lines()].concat())
             }
         };
-        self.notes.add_to(&mut preview);
-        preview
+        self.notes.add_to(&mut outline);
+        outline
     }
 
     /// Returns the removals of each node.
@@ -421,23 +421,23 @@ impl CleanupPlan {
     }
 
     /// Lists what the plan removes. The text is not sanitized.
-    fn removal_lines(&self) -> Vec<PreviewLine> {
+    fn removal_lines(&self) -> Vec<OutlineLine> {
         let mut lines = Vec::new();
         for removals in self.removals_by_node() {
             let (host, size) = (&removals[0].host, size_suffix(total_size(removals)));
-            lines.push(PreviewLine::Heading(format!("Remove from {host}{size}")));
+            lines.push(OutlineLine::Heading(format!("Remove from {host}{size}")));
             for removal in removals {
                 let mut names = vec![removal.name()];
                 if let StoredObject::Image(image) = &removal.object {
                     names.extend(image.tags.iter().skip(1).map(ToString::to_string));
                 }
                 let size = size_suffix(removal.size());
-                lines.push(PreviewLine::Removed(format!("{}{size}", names.join(", "))));
+                lines.push(OutlineLine::Removed(format!("{}{size}", names.join(", "))));
                 if let StoredObject::Volume(volume) = &removal.object
                     && !volume.exited_tasks.is_empty()
                 {
                     let count = volume.exited_tasks.len();
-                    lines.push(PreviewLine::Removed(pluralize(
+                    lines.push(OutlineLine::Removed(pluralize(
                         count,
                         "exited task container",
                         "exited task containers",
@@ -449,10 +449,10 @@ impl CleanupPlan {
     }
 
     /// Lists the images that stay, by reason.
-    fn kept_lines(&self) -> Vec<PreviewLine> {
+    fn kept_lines(&self) -> Vec<OutlineLine> {
         let mut lines = Vec::new();
         for images in self.kept.chunk_by(|a, b| a.reason == b.reason) {
-            lines.push(PreviewLine::Heading(format!("Keep: {}", images[0].reason.label())));
+            lines.push(OutlineLine::Heading(format!("Keep: {}", images[0].reason.label())));
             for image in images {
                 let hosts = name_list(image.hosts.iter().map(String::as_str));
                 let mut text = format!("{} on {hosts}", image.name);
@@ -460,7 +460,7 @@ impl CleanupPlan {
                     let services = name_list(image.services.iter().map(|name| &**name));
                     text += &format!(" (for {services})");
                 }
-                lines.push(PreviewLine::Kept(text));
+                lines.push(OutlineLine::Kept(text));
             }
         }
         lines

@@ -1,12 +1,12 @@
 //! Describes a maintenance plan, for both the TUI and the command line.
 
 use super::{
-    Direction, Maintenance, MaintenancePlan, Obstacle, ServicePreview, StartFirst, Treatment,
+    Direction, Maintenance, MaintenancePlan, Obstacle, ServiceOutline, StartFirst, Treatment,
 };
 use crate::{
     action::plan::{
-        Preview, PreviewLine, ServiceRow, Severity, Suggestion, Uptime, Verdict, Warning,
-        preview::sort_rows, warning::notices,
+        OutlineLine, PlanOutline, ServiceRow, Severity, Suggestion, Uptime, Verdict, Warning,
+        outline::sort_rows, warning::notices,
     },
     cluster::{
         Mode, Service, Store,
@@ -17,38 +17,38 @@ use crate::{
 };
 
 impl MaintenancePlan {
-    pub fn preview(&self, store: &Store) -> Preview {
-        let mut preview = Preview {
+    pub fn outline(&self, store: &Store) -> PlanOutline {
+        let mut outline = PlanOutline {
             warnings: self.warnings(store),
             not_checked: self.query.describe_gaps(store),
             services: self.service_rows(store),
             suggestion: Suggestion::find(&self.risks),
             confirm: (!self.is_empty()).then(|| self.confirm.clone()),
             confirm_name: Some(self.confirm_name.clone()),
-            ..Preview::new(&self.title, &self.summary())
+            ..PlanOutline::new(&self.title, &self.summary())
         };
-        if preview.services.is_empty() {
-            preview.changes = self.lines(store);
+        if outline.services.is_empty() {
+            outline.changes = self.lines(store);
         } else {
-            preview.verdict = Verdict::new(&preview.services, &self.risks, store);
-            preview.changes = vec![PreviewLine::Effect(self.summary())];
-            preview.details = self.lines(store);
+            outline.verdict = Verdict::new(&outline.services, &self.risks, store);
+            outline.changes = vec![OutlineLine::Effect(self.summary())];
+            outline.details = self.lines(store);
         }
-        preview
+        outline
     }
 
     /// Returns a row for each service whose tasks stop or move, worst first.
     fn service_rows(&self, store: &Store) -> Vec<ServiceRow> {
-        let to_row = |preview: &ServicePreview| {
-            let service = store.service(&preview.id)?;
+        let to_row = |outline: &ServiceOutline| {
+            let service = store.service(&outline.id)?;
             let handover = |change: String, tasks| ServiceRow {
-                name: preview.name.clone(),
+                name: outline.name.clone(),
                 changes: vec![change],
                 tasks,
                 uptime: Uptime::of_handover(service, store),
                 ..ServiceRow::default()
             };
-            let mut row = match &preview.treatment {
+            let mut row = match &outline.treatment {
                 Treatment::Evicted(obstacle, impact) => ServiceRow {
                     changes: vec![format!("stops first ({obstacle})")],
                     ..ServiceRow::of_eviction(impact, store)?
@@ -62,11 +62,11 @@ impl MaintenancePlan {
                 }
                 Treatment::Skipped(_) => return None,
             };
-            let own = self.risks.iter().filter(|risk| risk.service() == Some(&preview.name));
+            let own = self.risks.iter().filter(|risk| risk.service() == Some(&outline.name));
             own.for_each(|risk| row.add_risk(risk));
             Some(row)
         };
-        let is_resumed = |preview: &ServicePreview| preview.treatment == Treatment::Resumed;
+        let is_resumed = |outline: &ServiceOutline| outline.treatment == Treatment::Resumed;
         if self.services.iter().all(is_resumed) {
             return Vec::new();
         }
@@ -154,7 +154,7 @@ impl MaintenancePlan {
     }
 
     /// Returns what happens to each service, and for a rebalance the tasks per node.
-    fn lines(&self, store: &Store) -> Vec<PreviewLine> {
+    fn lines(&self, store: &Store) -> Vec<OutlineLine> {
         let mut sections = [
             "Stopped by the drain",
             "Replacements start first",
@@ -184,8 +184,8 @@ impl MaintenancePlan {
         }
         let mut lines = Vec::new();
         for (heading, items) in sections.into_iter().filter(|(_, items)| !items.is_empty()) {
-            lines.push(PreviewLine::Heading(heading.to_owned()));
-            lines.extend(items.into_iter().map(PreviewLine::Item));
+            lines.push(OutlineLine::Heading(heading.to_owned()));
+            lines.extend(items.into_iter().map(OutlineLine::Item));
         }
         lines
     }

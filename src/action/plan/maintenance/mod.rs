@@ -8,15 +8,15 @@ mod goal;
 mod handover;
 mod lines;
 mod obstacle;
-mod preview;
+mod outline;
 mod rebalance;
 mod service_state;
 
 pub use self::{
     goal::{Direction, Failure, Goal, Maintenance, Next, PlannedHandover},
     obstacle::Obstacle,
-    preview::{
-        ApprovedMaintenance, MaintenanceError, MaintenancePlan, ServicePreview, StartFirst,
+    outline::{
+        ApprovedMaintenance, MaintenanceError, MaintenancePlan, ServiceOutline, StartFirst,
         Treatment,
     },
     service_state::ServiceState,

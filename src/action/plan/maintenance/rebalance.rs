@@ -1,6 +1,6 @@
 //! Chooses the handovers of a rebalance, and explains what stays uneven.
 
-use super::{MaintenancePlan, Obstacle, PlannedHandover, ServicePreview, Treatment};
+use super::{MaintenancePlan, Obstacle, PlannedHandover, ServiceOutline, Treatment};
 use crate::{
     action::plan::{Risk, assess_handover},
     cluster::{
@@ -74,7 +74,7 @@ impl MaintenancePlan {
                 .handovers
                 .push(PlannedHandover { forces_update: has_one_replica(service), ..planned });
             self.services
-                .push(ServicePreview::new(service, Treatment::Rebalanced(rebalancing.clone())));
+                .push(ServiceOutline::new(service, Treatment::Rebalanced(rebalancing.clone())));
             self.query.merge(find_obstacle(service, store).1);
         }
 
@@ -89,7 +89,7 @@ impl MaintenancePlan {
                 Some(Hindrance::ScaleDown) if !moves.is_empty() || has_one_replica(service) => own,
                 Some(hindrance) => own.or(Some(Obstacle::of_hindrance(hindrance, service))),
             };
-            let skipped = |obstacle| ServicePreview::new(service, Treatment::Skipped(obstacle));
+            let skipped = |obstacle| ServiceOutline::new(service, Treatment::Skipped(obstacle));
             self.services.extend(obstacle.map(skipped));
         }
         let counts = balancer.task_counts().zip(before);

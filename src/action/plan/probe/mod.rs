@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 pub use self::single::{TaskProbe, host_connection_command, host_listeners_command};
 use super::{
-    ApprovalError, ApprovedShell, ConfirmMode, Confirmation, Preview, PreviewLine, Severity,
+    ApprovalError, ApprovedShell, ConfirmMode, Confirmation, OutlineLine, PlanOutline, Severity,
     ShellPlan,
 };
 use crate::{
@@ -157,13 +157,13 @@ impl ProbePlan {
         self.probes.is_empty() && self.ports.is_none()
     }
 
-    pub fn preview(&self, title: &str) -> Preview {
-        Preview {
+    pub fn outline(&self, title: &str) -> PlanOutline {
+        PlanOutline {
             warnings: Self::WARNINGS.map(|warning| (Severity::Note, warning.to_owned())).into(),
-            changes: self.descriptions.iter().cloned().map(PreviewLine::Item).collect(),
+            changes: self.descriptions.iter().cloned().map(OutlineLine::Item).collect(),
             confirm: Some(self.confirm.clone()),
             verb: "probe",
-            ..Preview::new(title, &self.summary())
+            ..PlanOutline::new(title, &self.summary())
         }
     }
 

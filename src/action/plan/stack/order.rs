@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     action::{
-        plan::{PreviewLine, Step, document::replicas},
+        plan::{OutlineLine, Step, document::replicas},
         spec::StackObject,
     },
     cluster::{
@@ -349,11 +349,11 @@ impl StackPlan {
     }
 
     /// Lists the services in the order in which they are written, if the deploy has to wait.
-    pub(super) fn order_lines(&self) -> Vec<PreviewLine> {
+    pub(super) fn order_lines(&self) -> Vec<OutlineLine> {
         if !self.waits_for_dependencies() {
             return Vec::new();
         }
-        let (steps, mut lines) = (self.steps(), vec![PreviewLine::Heading("Order".into())]);
+        let (steps, mut lines) = (self.steps(), vec![OutlineLine::Heading("Order".into())]);
         for Stage { steps: range, gate } in self.stages_of(&steps) {
             let services = steps[range].iter().filter(|step| {
                 step.target.kind() == StackObject::Service.as_str() && !step.after.is_null()
@@ -366,7 +366,7 @@ impl StackPlan {
                 text = format!("{text}, once {}", goals.join(" and "));
             }
             if !text.is_empty() {
-                lines.push(PreviewLine::Item(format!("{}. {text}", lines.len())));
+                lines.push(OutlineLine::Item(format!("{}. {text}", lines.len())));
             }
         }
         lines

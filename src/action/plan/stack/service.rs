@@ -15,7 +15,7 @@ use crate::{
                 self, Prediction, assess_removal, placement::predict_new_service,
                 predict_moved_tag, reruns::count_outdated_in_unfinished_update,
             },
-            preview::named_differences,
+            outline::named_differences,
             rollout::{policy::update_policy, with_canary_policy},
         },
         spec::StackObject,

@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use super::{KnownObjects, RecordedWrite, Recording, StackChange, WriteTarget, id_of};
 use crate::{
     action::{
-        plan::{Preview, PreviewLine, Severity, Verdict},
+        plan::{OutlineLine, PlanOutline, Severity, Verdict},
         spec::StackObject,
     },
     cluster::{
@@ -157,23 +157,23 @@ impl SilenceRequest {
         change.is_dangerous = false;
     }
 
-    /// Replaces the preview's count of objects with the effect on alerts.
-    pub fn explain(&self, preview: &mut Preview) {
-        if preview.confirm.is_none() {
+    /// Replaces the outline's count of objects with the effect on alerts.
+    pub fn explain(&self, outline: &mut PlanOutline) {
+        if outline.confirm.is_none() {
             return;
         }
-        preview.changes.retain(|line| !matches!(line, PreviewLine::Effect(_)));
+        outline.changes.retain(|line| !matches!(line, OutlineLine::Effect(_)));
         let Some(silence) = &self.added else {
-            preview.verdict =
+            outline.verdict =
                 Verdict::neutral("Monitors and walls report the covered problems again.");
             return;
         };
         let until = silence.until.format_date_time();
-        preview.verdict =
+        outline.verdict =
             Verdict::neutral(&format!("No monitor or wall reports these problems until {until}."));
         if !silence.scope.nodes.is_empty() {
             let note = "A node's silence does not cover lost quorum or a service that is down.";
-            preview.warnings.push((Severity::Note, note.to_owned()));
+            outline.warnings.push((Severity::Note, note.to_owned()));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Builds the preview of a stack plan.
+//! Builds the outline of a stack plan.
 
 use std::{cmp::Reverse, collections::HashSet};
 
@@ -6,8 +6,8 @@ use super::{Blocker, StackAction, StackChange, StackPlan, StackWarning};
 use crate::{
     action::{
         plan::{
-            Level, ObjectChange, Preview, PreviewLine, Risk, ServiceRow, Severity, Suggestion,
-            Warning, preview::sort_rows, rollout::policy::set_policy, warning::notices,
+            Level, ObjectChange, OutlineLine, PlanOutline, Risk, ServiceRow, Severity, Suggestion,
+            Warning, outline::sort_rows, rollout::policy::set_policy, warning::notices,
         },
         spec::StackObject,
     },
@@ -33,8 +33,8 @@ impl StackAction {
 }
 
 impl StackPlan {
-    /// Returns the preview. `rotate_hint` explains how to create a new version of a config.
-    pub fn preview(&self, title: String, rotate_hint: &str) -> Preview {
+    /// Returns the outline. `rotate_hint` explains how to create a new version of a config.
+    pub fn outline(&self, title: String, rotate_hint: &str) -> PlanOutline {
         let prefix = if self.is_standalone() { "Blocked" } else { "Deploy blocked" };
         let blocker = |blocker: &Blocker| match blocker {
             Blocker::ConfigChanged { .. } => {
@@ -43,7 +43,7 @@ impl StackPlan {
             _ => format!("{prefix}: {blocker}"),
         };
         let can_apply = self.blockers.is_empty() && !self.steps().is_empty();
-        let mut preview = Preview {
+        let mut outline = PlanOutline {
             blockers: self.blockers.iter().map(blocker).collect(),
             warnings: self.notices(),
             not_checked: self.not_checked.clone(),
@@ -53,18 +53,18 @@ impl StackPlan {
             confirm: can_apply.then(|| self.confirm.clone()),
             confirm_name: Some(self.stack.clone()),
             leads_with_changes: self.is_deploy,
-            ..Preview::new(&title, &self.summary())
+            ..PlanOutline::new(&title, &self.summary())
         };
-        self.add_lines(&mut preview);
+        self.add_lines(&mut outline);
         if self.has_changes() {
-            preview.verdict = self.verdict.clone();
-            preview.changes.push(PreviewLine::Effect(self.summary()));
+            outline.verdict = self.verdict.clone();
+            outline.changes.push(OutlineLine::Effect(self.summary()));
         }
-        preview
+        outline
     }
 
     /// Lists all objects. The table has the services, so their lines are details.
-    fn add_lines(&self, preview: &mut Preview) {
+    fn add_lines(&self, outline: &mut PlanOutline) {
         let (mut changed, unchanged): (Vec<&StackChange>, Vec<&StackChange>) =
             self.changes.iter().partition(|change| change.is_change());
         let row_of = |change: &StackChange| self.rows.iter().position(|r| r.name == change.name);
@@ -74,8 +74,8 @@ impl StackPlan {
         });
         for change in changed {
             let is_service = change.kind == StackObject::Service;
-            let lines = if is_service { &mut preview.details } else { &mut preview.changes };
-            lines.push(PreviewLine::Object(ObjectChange {
+            let lines = if is_service { &mut outline.details } else { &mut outline.changes };
+            lines.push(OutlineLine::Object(ObjectChange {
                 action: change.action,
                 kind: change.kind,
                 name: change.name.clone(),
@@ -87,9 +87,9 @@ impl StackPlan {
         }
         if !unchanged.is_empty() {
             let names = unchanged.iter().map(|change| change.name.clone()).collect();
-            preview.details.push(PreviewLine::Unchanged(names));
+            outline.details.push(OutlineLine::Unchanged(names));
         }
-        preview.details.extend(self.order_lines());
+        outline.details.extend(self.order_lines());
     }
 
     /// Returns a row for each service that changes, worst first. Edits come before reverted drift.

@@ -3,7 +3,7 @@
 use super::{
     find::find_task,
     operation::{CopyDirection, FileCopy, MountPoints, RemotePath, TaskOperation},
-    preview::{TaskPlan, container_details},
+    outline::{TaskPlan, container_details},
     warning::{TaskRefusal, TaskWarning},
 };
 use crate::{

@@ -7,8 +7,8 @@ mod find;
 mod one_off;
 mod one_off_node;
 mod operation;
+mod outline;
 mod placeholders;
-mod preview;
 mod restart;
 mod transfer;
 mod warning;
@@ -21,7 +21,7 @@ pub use self::{
     operation::{
         CopyDirection, FileCopy, MountPoints, OneOff, RemotePath, TaskOperation, TaskRestart,
     },
-    preview::TaskPlan,
+    outline::TaskPlan,
     warning::{TaskRefusal, TaskWarning},
 };
 use super::{

@@ -9,8 +9,8 @@ use super::{
     entrypoint::Invocation,
     one_off_node::Placement,
     operation::{OneOff, TaskOperation},
+    outline::TaskPlan,
     placeholders::Placeholders,
-    preview::TaskPlan,
     warning::{TaskRefusal, TaskWarning},
 };
 use crate::{

@@ -3,7 +3,7 @@
 
 use super::{
     operation::{TaskOperation, TaskRestart},
-    preview::{TaskPlan, container_details},
+    outline::{TaskPlan, container_details},
     warning::{TaskRefusal, TaskWarning},
 };
 use crate::{

@@ -7,7 +7,7 @@ use rustix::termios::{QueueSelector, tcflush};
 
 use super::{NOT_APPLIED, plan_text, print_plan};
 use crate::{
-    action::plan::{ApprovalError, ConfirmMode, Confirmation, Preview, Severity},
+    action::plan::{ApprovalError, ConfirmMode, Confirmation, PlanOutline, Severity},
     cli::ConfirmArgs,
     commands::shared::error::{FAILED, WithExitCode},
     config::FailOn,
@@ -50,14 +50,14 @@ impl Reviewer {
         }
     }
 
-    /// Prints `preview`, and has `approve` approve its plan once that is confirmed. Returns `None`
+    /// Prints `outline`, and has `approve` approve its plan once that is confirmed. Returns `None`
     /// if there is nothing to apply, or if there is no grant because this is a dry run.
     ///
     /// # Errors
     /// Fails if the plan is blocked, has a warning that `--fail-on` rejects, or is not confirmed.
     pub async fn review<K, A>(
         &self,
-        preview: &Preview,
+        outline: &PlanOutline,
         grant: Option<&Grant<K>>,
         approve: impl FnOnce(&Grant<K>, &Confirmation) -> Result<A, ApprovalError>,
     ) -> Result<Option<A>> {
@@ -65,19 +65,19 @@ impl Reviewer {
             |reason: &str| Err(anyhow!("{}: {reason}", self.refusal)).exit_code(self.refusal_code);
         // Don't apply a plan that could not be printed, because the user has not seen it.
         let printed = match self.output {
-            PlanOutput::Stdout => print_plan(preview),
+            PlanOutput::Stdout => print_plan(outline),
             PlanOutput::Stderr => {
-                write!(std::io::stderr(), "{}", plan_text(preview)).map_err(Into::into)
+                write!(std::io::stderr(), "{}", plan_text(outline)).map_err(Into::into)
             }
             PlanOutput::Hidden => Ok(()),
         };
         printed.context(self.refusal.clone()).exit_code(self.refusal_code)?;
-        if !preview.blockers.is_empty() {
-            let blockers = preview.blockers.join("; ");
+        if !outline.blockers.is_empty() {
+            let blockers = outline.blockers.join("; ");
             return Err(anyhow!("{}. {blockers}", self.refusal)).exit_code(self.refusal_code);
         }
-        let Some(mode) = preview.confirm_mode(grant) else { return Ok(None) };
-        self.check_warnings(preview)?;
+        let Some(mode) = outline.confirm_mode(grant) else { return Ok(None) };
+        self.check_warnings(outline)?;
         let Some(grant) = grant else { return Ok(None) };
         let confirmation = match mode {
             ConfirmMode::Yes if self.yes => Confirmation::Yes,
@@ -93,17 +93,17 @@ impl Reviewer {
         approve(grant, &confirmation).map(Some).or_else(|_| refuse("the plan was not confirmed"))
     }
 
-    /// Checks the warnings of `preview` against `--fail-on`.
+    /// Checks the warnings of `outline` against `--fail-on`.
     ///
     /// # Errors
     /// Fails with the worst warning if it is severe enough.
-    pub fn check_warnings(&self, preview: &Preview) -> Result<()> {
+    pub fn check_warnings(&self, outline: &PlanOutline) -> Result<()> {
         let (limit, name) = match self.fail_on {
             FailOn::Warning => (Severity::Caution, "warning"),
             FailOn::Danger => (Severity::Danger, "danger"),
             FailOn::Never => return Ok(()),
         };
-        match preview.worst_warning() {
+        match outline.worst_warning() {
             (severity, _) if severity < limit => Ok(()),
             (_, worst) => Err(anyhow!("{} (--fail-on {name}): {worst}", self.refusal)),
         }

@@ -29,8 +29,8 @@ impl PlanApplier {
         if self.signals.or_exit(look_up(&self.cluster, loaded, &plan.query)).await? {
             plan.reassess(&loaded.store);
         }
-        let preview = plan.preview(&loaded.store);
-        let approved = self.review(&preview, |grant, answer| plan.approve(grant, answer)).await?;
+        let outline = plan.outline(&loaded.store);
+        let approved = self.review(&outline, |grant, answer| plan.approve(grant, answer)).await?;
         let Some(approved) = approved else { return Ok(ApplyOutcome::NoChanges) };
         let mut session = self.signals.or_exit(Session::connect(self.session_config())).await??;
         let mut tracker =

@@ -28,7 +28,7 @@ use crate::{
     action::{
         execute::read,
         plan::{
-            ApprovalError, Change, Confirmation, Document, Plan, Preview, Refusal, Skipped,
+            ApprovalError, Change, Confirmation, Document, Plan, PlanOutline, Refusal, Skipped,
             StackPlan, Step, Target,
         },
     },
@@ -213,8 +213,8 @@ impl PlanApplier {
             let (config, steps) = (self.session_config(), (Vec::new(), unconverged));
             return self.runner.run(config, steps, Vec::new(), &mut self.signals).await;
         }
-        let preview = plan.preview(store);
-        let approved = self.review(&preview, |grant, answer| plan.approve(grant, answer)).await?;
+        let outline = plan.outline(store);
+        let approved = self.review(&outline, |grant, answer| plan.approve(grant, answer)).await?;
         let Some(approved) = approved else { return Ok(ApplyOutcome::NoChanges) };
         let steps = approved.plan().steps.clone();
         self.send((steps, unconverged), Command::Apply(approved)).await
@@ -226,8 +226,8 @@ impl PlanApplier {
         request: &StackRequest,
         plan: StackPlan,
     ) -> Result<Option<ApplyOutcome>> {
-        let (preview, steps) = (request.preview(&plan, ""), (plan.steps(), plan.unconverged()));
-        let approved = self.review(&preview, |grant, answer| plan.approve(grant, answer)).await?;
+        let (outline, steps) = (request.outline(&plan, ""), (plan.steps(), plan.unconverged()));
+        let approved = self.review(&outline, |grant, answer| plan.approve(grant, answer)).await?;
         let Some(approved) = approved else { return Ok(None) };
         self.send(steps, Command::Deploy(Box::new(approved))).await.map(Some)
     }
@@ -235,10 +235,10 @@ impl PlanApplier {
     /// Like [`Reviewer::review`], with this command's grant. A signal ends the wait for an answer.
     pub async fn review<A>(
         &mut self,
-        preview: &Preview,
+        outline: &PlanOutline,
         approve: impl FnOnce(&WriteGrant, &Confirmation) -> Result<A, ApprovalError>,
     ) -> Result<Option<A>> {
-        self.signals.or_exit(self.reviewer.review(preview, self.grant.as_ref(), approve)).await?
+        self.signals.or_exit(self.reviewer.review(outline, self.grant.as_ref(), approve)).await?
     }
 
     /// Reads what `--verify` compares a release with. Call this before `steps` are sent.

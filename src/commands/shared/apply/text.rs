@@ -1,10 +1,10 @@
-//! Formats the preview of any plan as human-readable text.
+//! Formats the outline of any plan as human-readable text.
 
 use anstyle::{AnsiColor, Style};
 
 use crate::{
     action::{
-        plan::{Level, Preview, PreviewLine, Severity, table_lines},
+        plan::{Level, OutlineLine, PlanOutline, Severity, table_lines},
         spec::{DiffLine, Mark},
     },
     commands::shared::output::print_styled,
@@ -16,7 +16,7 @@ use crate::{
 const TABLE_WIDTH: usize = 80;
 
 /// Prints a plan to standard output. On a terminal, its verdict has a color.
-pub fn print_plan(plan: &Preview) -> anyhow::Result<()> {
+pub fn print_plan(plan: &PlanOutline) -> anyhow::Result<()> {
     let color = match plan.headline().0 {
         Level::Safe => Some(AnsiColor::Green),
         Level::Neutral => None,
@@ -39,7 +39,7 @@ pub fn print_plan(plan: &Preview) -> anyhow::Result<()> {
 }
 
 /// Formats a plan: its verdict, blockers and warnings, then its changes, details, notes and commands.
-pub fn plan_text(plan: &Preview) -> String {
+pub fn plan_text(plan: &PlanOutline) -> String {
     let (level, headline) = plan.headline();
     let mut head = vec![format!("Plan: {}", plan.title), format!("{} {headline}", level.symbol())];
     head.extend(plan.blockers.iter().map(|blocker| format!("✗ {blocker}")));
@@ -65,21 +65,21 @@ pub fn plan_text(plan: &Preview) -> String {
     sections.map(text).collect::<Vec<String>>().join("\n")
 }
 
-fn change_lines(line: &PreviewLine) -> Vec<String> {
+fn change_lines(line: &OutlineLine) -> Vec<String> {
     let effect = |text: &String| format!("    > {text}");
     vec![match line {
-        PreviewLine::Heading(text) => text.clone(),
-        PreviewLine::Item(text) => format!("  {text}"),
-        PreviewLine::Field(label, value) => format!("  {label:<11}{value}"),
-        PreviewLine::Effect(text) => format!("  > {text}"),
-        PreviewLine::Removed(text) => format!("  - {text}"),
-        PreviewLine::Kept(text) => format!("    {text}"),
-        PreviewLine::Skipped(text) => format!("= Skipped {text}"),
-        PreviewLine::Unchanged(names) => {
+        OutlineLine::Heading(text) => text.clone(),
+        OutlineLine::Item(text) => format!("  {text}"),
+        OutlineLine::Field(label, value) => format!("  {label:<11}{value}"),
+        OutlineLine::Effect(text) => format!("  > {text}"),
+        OutlineLine::Removed(text) => format!("  - {text}"),
+        OutlineLine::Kept(text) => format!("    {text}"),
+        OutlineLine::Skipped(text) => format!("= Skipped {text}"),
+        OutlineLine::Unchanged(names) => {
             format!("= {} unchanged: {}", names.len(), names.join(", "))
         }
-        PreviewLine::Diff(diff) => return diff.iter().map(diff_line).collect(),
-        PreviewLine::Object(object) => {
+        OutlineLine::Diff(diff) => return diff.iter().map(diff_line).collect(),
+        OutlineLine::Object(object) => {
             let (sign, kind) = (object.action.symbol(), object.kind.as_str());
             let mut lines = vec![format!("{sign} {kind} {}", object.name)];
             lines.extend(object.descriptions.iter().map(|text| format!("      {text}")));

@@ -40,7 +40,7 @@ pub(in crate::ui) enum Purpose {
         service: String,
     },
     CopyImage,
-    /// The form asks for the stack if it is `None`. Without `can_apply`, the plan is a preview.
+    /// The form asks for the stack if it is `None`. Without `can_apply`, the plan is a dry run.
     Deploy {
         stack: Option<String>,
         can_apply: bool,

@@ -5,7 +5,7 @@ use ratatui::text::{Line, Span};
 use super::{PlanSheet, wrap};
 use crate::{
     action::{
-        plan::{ObjectChange, PreviewLine, StackAction},
+        plan::{ObjectChange, OutlineLine, StackAction},
         spec::{DiffLine, StackObject},
     },
     config::Slot,
@@ -24,14 +24,14 @@ pub(super) struct ChangeList<'s, 'c> {
 }
 
 impl ChangeList<'_, '_> {
-    pub fn add(&mut self, changes: &[PreviewLine]) {
-        let can_group = |first: &PreviewLine, second: &PreviewLine| {
+    pub fn add(&mut self, changes: &[OutlineLine]) {
+        let can_group = |first: &OutlineLine, second: &OutlineLine| {
             let key = |line| plain_object(line).map(|object| (object.kind, object.action));
             !self.is_expanded && key(first).is_some() && key(first) == key(second)
         };
-        let groups: Vec<&[PreviewLine]> = changes.chunk_by(can_group).collect();
+        let groups: Vec<&[OutlineLine]> = changes.chunk_by(can_group).collect();
         for group in groups {
-            if let [PreviewLine::Object(first), _, ..] = group {
+            if let [OutlineLine::Object(first), _, ..] = group {
                 let names: Vec<&str> =
                     group.iter().filter_map(plain_object).map(|o| &*o.name).collect();
                 let (sign, kind) = (first.action.symbol(), first.kind.as_str());
@@ -43,23 +43,23 @@ impl ChangeList<'_, '_> {
         }
     }
 
-    fn line(&mut self, line: &PreviewLine) {
+    fn line(&mut self, line: &OutlineLine) {
         let sheet = &mut *self.sheet;
         match line {
-            PreviewLine::Heading(text) => sheet.paragraph(0, text, Slot::Title),
-            PreviewLine::Item(text) => sheet.paragraph(2, text, Slot::Text),
-            PreviewLine::Field(label, value) => {
+            OutlineLine::Heading(text) => sheet.paragraph(0, text, Slot::Title),
+            OutlineLine::Item(text) => sheet.paragraph(2, text, Slot::Text),
+            OutlineLine::Field(label, value) => {
                 sheet.paragraph(0, &format!("{label:<11}{value}"), Slot::Text);
             }
-            PreviewLine::Effect(text) => sheet.paragraph(0, &format!("→ {text}"), Slot::Dim),
-            PreviewLine::Removed(text) => sheet.paragraph(2, &format!("- {text}"), Slot::Removed),
-            PreviewLine::Kept(text) => sheet.paragraph(2, text, Slot::Dim),
-            PreviewLine::Skipped(text) => {
+            OutlineLine::Effect(text) => sheet.paragraph(0, &format!("→ {text}"), Slot::Dim),
+            OutlineLine::Removed(text) => sheet.paragraph(2, &format!("- {text}"), Slot::Removed),
+            OutlineLine::Kept(text) => sheet.paragraph(2, text, Slot::Dim),
+            OutlineLine::Skipped(text) => {
                 sheet.item(("✗", Slot::Critical), &format!("Skipped {text}"), Slot::Critical);
             }
-            PreviewLine::Diff(lines) => self.diff(0, lines),
-            PreviewLine::Object(object) => self.change(object),
-            PreviewLine::Unchanged(names) => {
+            OutlineLine::Diff(lines) => self.diff(0, lines),
+            OutlineLine::Object(object) => self.change(object),
+            OutlineLine::Unchanged(names) => {
                 let content = format!("= {} unchanged: {}", names.len(), names.join(", "));
                 self.push_lines(1, 0, &content, Slot::Dim);
             }
@@ -130,8 +130,8 @@ impl ChangeList<'_, '_> {
 }
 
 /// Returns the object of `line` if its name says all that there is to say.
-fn plain_object(line: &PreviewLine) -> Option<&ObjectChange> {
-    let PreviewLine::Object(object) = line else { return None };
+fn plain_object(line: &OutlineLine) -> Option<&ObjectChange> {
+    let OutlineLine::Object(object) = line else { return None };
     (object.kind != StackObject::Service && object.descriptions.is_empty()).then_some(object)
 }
 

@@ -1,4 +1,4 @@
-//! The popup that shows the preview of any plan and asks for confirmation.
+//! The popup that shows the outline of any plan and asks for confirmation.
 
 mod changes;
 mod dialog;
@@ -15,7 +15,7 @@ pub(in crate::ui) use self::{
     versions::VersionsPopup,
 };
 use crate::{
-    action::plan::{ConfirmMode, Preview, Suggestion},
+    action::plan::{ConfirmMode, PlanOutline, Suggestion},
     config::Slot,
     ui::{
         app::cluster::Cluster,
@@ -36,7 +36,7 @@ const MAX_WIDTH: u16 = 110;
 #[derive(Debug)]
 pub struct PlanPopup {
     review: Box<dyn Review>,
-    preview: Preview,
+    outline: PlanOutline,
     /// The state of the confirmation prompt. It is hidden if there is nothing to confirm.
     pub prompt: ConfirmPrompt,
     scroll: Scroll,
@@ -55,13 +55,13 @@ impl PlanPopup {
         notice: Option<String>,
         cluster: &Cluster,
     ) -> Self {
-        let preview = review.preview(cluster);
-        let prompt = prompt_for(&preview, ConfirmMode::Yes, cluster);
+        let outline = review.outline(cluster);
+        let prompt = prompt_for(&outline, ConfirmMode::Yes, cluster);
         // Any key that changes the plan may lead to a typed confirmation.
         let avoids_letters = prompt.requires_typing() || !review.keys(cluster).is_empty();
         Self {
             review,
-            preview,
+            outline,
             prompt,
             scroll: Scroll::default(),
             notice,
@@ -83,9 +83,9 @@ impl PlanPopup {
             Response::Refused(reason) => self.notice = Some(reason),
             Response::Replanned(notice) => {
                 self.notice = notice.map(str::to_owned).or(self.notice.take());
-                self.preview = self.review.preview(cluster);
+                self.outline = self.review.outline(cluster);
                 // If nothing is left to confirm, a name being typed must not turn into shortcuts.
-                self.prompt = prompt_for(&self.preview, self.prompt.confirm.clone(), cluster);
+                self.prompt = prompt_for(&self.outline, self.prompt.confirm.clone(), cluster);
             }
         }
         self.scroll = Scroll::default();
@@ -99,7 +99,7 @@ impl PlanPopup {
             let label = if self.is_expanded { "summary" } else { "details" };
             actions.insert(0, (ActionKind::ToggleDiff, label.to_owned()));
         }
-        actions.extend(self.preview.suggestion.as_ref().map(|suggestion| {
+        actions.extend(self.outline.suggestion.as_ref().map(|suggestion| {
             let label = match suggestion {
                 Suggestion::Move(service) => format!("move {}", text::clean(service)),
                 Suggestion::CopyImage(_) => "copy the image".to_owned(),
@@ -118,10 +118,10 @@ impl PlanPopup {
     }
 }
 
-/// Returns an empty prompt for `preview`. It has the mode `fallback` if there is nothing to confirm.
-fn prompt_for(preview: &Preview, fallback: ConfirmMode, cluster: &Cluster) -> ConfirmPrompt {
-    let mode = preview.confirm_mode(cluster.settings.grant.as_ref()).unwrap_or(fallback);
-    ConfirmPrompt { verb: preview.verb, ..ConfirmPrompt::new(mode) }
+/// Returns an empty prompt for `outline`. It has the mode `fallback` if there is nothing to confirm.
+fn prompt_for(outline: &PlanOutline, fallback: ConfirmMode, cluster: &Cluster) -> ConfirmPrompt {
+    let mode = outline.confirm_mode(cluster.settings.grant.as_ref()).unwrap_or(fallback);
+    ConfirmPrompt { verb: outline.verb, ..ConfirmPrompt::new(mode) }
 }
 
 impl PopupBehavior for PlanPopup {
@@ -137,7 +137,7 @@ impl PopupBehavior for PlanPopup {
                 return Reaction::Stay;
             }
             Some(ActionKind::FollowSuggestion) => {
-                if let Some(suggestion) = self.preview.suggestion.clone() {
+                if let Some(suggestion) = self.outline.suggestion.clone() {
                     return Reaction::close_and(move |host| host.operator().follow(&suggestion));
                 }
             }
@@ -147,7 +147,7 @@ impl PopupBehavior for PlanPopup {
             return self.respond(response, cluster);
         }
         let confirmation = self.prompt.key(key, act, cluster, &mut self.scroll);
-        let Some(confirmation) = confirmation.filter(|_| self.preview.confirm.is_some()) else {
+        let Some(confirmation) = confirmation.filter(|_| self.outline.confirm.is_some()) else {
             return Reaction::Stay;
         };
         match self.review.confirm(&confirmation, cluster) {
@@ -168,13 +168,13 @@ impl PopupBehavior for PlanPopup {
             sheet.paragraph(0, notice, Slot::Warn);
         }
         let max_lines = ConfirmDialog::max_lines(area);
-        let has_details = sheet.preview(&self.preview, self.is_expanded, max_lines);
+        let has_details = sheet.outline(&self.outline, self.is_expanded, max_lines);
         let dialog = ConfirmDialog {
-            title: format!("Plan: {}", self.preview.title),
+            title: format!("Plan: {}", self.outline.title),
             width,
             lines: sheet.lines,
             scroll: &self.scroll,
-            prompt: self.preview.confirm.is_some().then_some(&self.prompt),
+            prompt: self.outline.confirm.is_some().then_some(&self.prompt),
             keys: self.key_hints(below.cluster, has_details),
         };
         dialog.draw(below, frame, area);

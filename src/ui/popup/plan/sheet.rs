@@ -8,7 +8,7 @@ use ratatui::{
 
 use super::{changes::ChangeList, wrap};
 use crate::{
-    action::plan::{Level, Preview, PreviewLine, ServiceRow, Severity, TableLine, table_lines},
+    action::plan::{Level, OutlineLine, PlanOutline, ServiceRow, Severity, TableLine, table_lines},
     config::Slot,
     text::pluralize,
     ui::{app::cluster::Cluster, widget::text},
@@ -32,7 +32,7 @@ impl<'c> PlanSheet<'c> {
 
     /// Adds a plan, with its details if `is_expanded`. Otherwise, notes and commands are added only
     /// as far as they fit into `max_lines`. Returns true if the details have more to show.
-    pub fn preview(&mut self, plan: &Preview, is_expanded: bool, max_lines: usize) -> bool {
+    pub fn outline(&mut self, plan: &PlanOutline, is_expanded: bool, max_lines: usize) -> bool {
         let is_blocked = !plan.blockers.is_empty();
         let (level, headline) = plan.headline();
         let start = self.lines.len();
@@ -98,7 +98,7 @@ impl<'c> PlanSheet<'c> {
         if self.lines.len() > end_of_changes {
             self.lines.insert(end_of_changes, Line::default());
         }
-        let has_diff = |line: &PreviewLine| matches!(line, PreviewLine::Object(object) if !object.diff.is_empty() && !object.is_diff_essential);
+        let has_diff = |line: &OutlineLine| matches!(line, OutlineLine::Object(object) if !object.diff.is_empty() && !object.is_diff_essential);
         !is_complete || !plan.details.is_empty() || plan.changes.iter().any(has_diff)
     }
 

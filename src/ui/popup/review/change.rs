@@ -4,7 +4,7 @@ use super::{
     ConfirmResult, OUTDATED_NOTICE, Response, Review, canary_key, fix_for, fix_keys, required,
 };
 use crate::{
-    action::plan::{Change, Confirmation, NodeChange, Plan, Preview},
+    action::plan::{Change, Confirmation, NodeChange, Plan, PlanOutline},
     cluster::{DataKind, NodeId, hosts::NodeQuery},
     ui::{
         app::cluster::Cluster,
@@ -55,8 +55,8 @@ impl ChangeReview {
 }
 
 impl Review for ChangeReview {
-    fn preview(&self, cluster: &Cluster) -> Preview {
-        self.plan.preview(cluster.model.live())
+    fn outline(&self, cluster: &Cluster) -> PlanOutline {
+        self.plan.outline(cluster.model.live())
     }
 
     fn confirm(&mut self, confirmation: &Confirmation, cluster: &Cluster) -> ConfirmResult {

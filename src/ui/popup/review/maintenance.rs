@@ -3,7 +3,7 @@
 use super::{ConfirmResult, Response, Review, required};
 use crate::{
     action::plan::{
-        Change, Confirmation, NodeChange, Preview,
+        Change, Confirmation, NodeChange, PlanOutline,
         maintenance::{Direction, Maintenance, MaintenancePlan},
     },
     cluster::{Availability, hosts::NodeQuery},
@@ -18,8 +18,8 @@ pub(in crate::ui) struct MaintenanceReview {
 }
 
 impl Review for MaintenanceReview {
-    fn preview(&self, cluster: &Cluster) -> Preview {
-        self.plan.preview(cluster.model.live())
+    fn outline(&self, cluster: &Cluster) -> PlanOutline {
+        self.plan.outline(cluster.model.live())
     }
 
     fn confirm(&mut self, confirmation: &Confirmation, cluster: &Cluster) -> ConfirmResult {

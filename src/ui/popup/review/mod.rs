@@ -1,4 +1,4 @@
-//! What the plan popup needs from each kind of plan: its preview, its extra keys, and what happens
+//! What the plan popup needs from each kind of plan: its outline, its extra keys, and what happens
 //! once it is confirmed.
 
 mod change;
@@ -17,7 +17,7 @@ pub(in crate::ui) use self::{
     stack::StackReview,
 };
 use crate::{
-    action::plan::{ApprovalError, Confirmation, Fix, Preview},
+    action::plan::{ApprovalError, Confirmation, Fix, PlanOutline},
     cluster::hosts::NodeQuery,
     text::format_duration_exact,
     ui::{app::cluster::Cluster, input::actions::ActionKind, popup::behavior::Reaction},
@@ -36,7 +36,7 @@ const FIXES: [(Fix, ActionKind, &str); 3] = [
 
 /// A plan that the user is reviewing.
 pub(in crate::ui) trait Review: Debug + Send {
-    fn preview(&self, cluster: &Cluster) -> Preview;
+    fn outline(&self, cluster: &Cluster) -> PlanOutline;
 
     /// Approves the plan and starts it.
     ///

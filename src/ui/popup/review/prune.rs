@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{CleanupReview, ConfirmResult, Response, Review};
 use crate::{
     action::plan::{
-        Confirmation, Preview,
+        Confirmation, PlanOutline,
         cleanup::{CleanupPlan, MissingSpecs, PruneOptions},
     },
     cluster::NodeId,
@@ -48,8 +48,8 @@ fn next_age(current: Duration) -> Duration {
 }
 
 impl Review for PruneReview {
-    fn preview(&self, cluster: &Cluster) -> Preview {
-        self.cleanup.preview(cluster)
+    fn outline(&self, cluster: &Cluster) -> PlanOutline {
+        self.cleanup.outline(cluster)
     }
 
     fn confirm(&mut self, confirmation: &Confirmation, cluster: &Cluster) -> ConfirmResult {

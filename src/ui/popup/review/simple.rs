@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{ConfirmResult, Response, Review, required};
 use crate::{
     action::plan::{
-        ApprovedForward, Change, Confirmation, ForwardPlan, PluginPlan, PluginRefusal, Preview,
+        ApprovedForward, Change, Confirmation, ForwardPlan, PlanOutline, PluginPlan, PluginRefusal,
         ProbePlan, Severity, ShellPlan, TokenRotation, Verdict,
         cleanup::CleanupPlan,
         task::{TaskOperation, TaskPlan, TaskRequest},
@@ -25,8 +25,8 @@ fn close_and(start: impl FnOnce(&mut dyn Host) + 'static) -> ConfirmResult {
 }
 
 impl Review for TokenRotation {
-    fn preview(&self, _: &Cluster) -> Preview {
-        self.preview()
+    fn outline(&self, _: &Cluster) -> PlanOutline {
+        self.outline()
     }
 
     fn confirm(&mut self, confirmation: &Confirmation, cluster: &Cluster) -> ConfirmResult {
@@ -36,12 +36,12 @@ impl Review for TokenRotation {
 }
 
 impl Review for ShellPlan {
-    fn preview(&self, _: &Cluster) -> Preview {
-        let mut preview = self.preview();
+    fn outline(&self, _: &Cluster) -> PlanOutline {
+        let mut outline = self.outline();
         let hint = "To disconnect, press Enter and type ~. (tilde, period). Anything still running \
                     is then stopped.";
-        preview.warnings.push((Severity::Note, hint.to_owned()));
-        preview
+        outline.warnings.push((Severity::Note, hint.to_owned()));
+        outline
     }
 
     fn confirm(&mut self, confirmation: &Confirmation, cluster: &Cluster) -> ConfirmResult {
@@ -52,8 +52,8 @@ impl Review for ShellPlan {
 }
 
 impl Review for ForwardPlan {
-    fn preview(&self, _: &Cluster) -> Preview {
-        self.preview()
+    fn outline(&self, _: &Cluster) -> PlanOutline {
+        self.outline()
     }
 
     fn confirm(&mut self, confirmation: &Confirmation, cluster: &Cluster) -> ConfirmResult {
@@ -65,14 +65,14 @@ impl Review for ForwardPlan {
 
 /// The helper container of a forward that was started without a confirmation.
 impl Review for ApprovedForward {
-    fn preview(&self, _: &Cluster) -> Preview {
+    fn outline(&self, _: &Cluster) -> PlanOutline {
         let title = format!("helper container for the forward to {}", self.plan().target.name);
         let summary = "The port can't be reached from the node. It is closed, or needs a helper.";
-        Preview {
+        PlanOutline {
             title,
             verdict: Verdict::neutral(summary),
             verb: "allow",
-            ..self.plan().preview()
+            ..self.plan().outline()
         }
     }
 
@@ -114,20 +114,20 @@ impl TaskReview {
 }
 
 impl Review for TaskReview {
-    fn preview(&self, cluster: &Cluster) -> Preview {
-        let mut preview = self.plan.preview(cluster.model.live());
+    fn outline(&self, cluster: &Cluster) -> PlanOutline {
+        let mut outline = self.plan.outline(cluster.model.live());
         let nodes = BTreeSet::from_iter(self.plan.operation.container_nodes());
         if !nodes.is_empty() && self.unreachable.len() == nodes.len() {
-            return Preview {
+            return PlanOutline {
                 blockers: self.unreachable.clone(),
                 confirm: None,
-                ..Preview::new(&self.plan.title, "")
+                ..PlanOutline::new(&self.plan.title, "")
             };
         }
-        preview
+        outline
             .warnings
             .extend(self.unreachable.iter().map(|reason| (Severity::Caution, reason.clone())));
-        preview
+        outline
     }
 
     fn keys(&self, _: &Cluster) -> Vec<(ActionKind, String)> {
@@ -174,8 +174,8 @@ pub(in crate::ui) struct CleanupReview {
 }
 
 impl Review for CleanupReview {
-    fn preview(&self, _: &Cluster) -> Preview {
-        self.plan.preview()
+    fn outline(&self, _: &Cluster) -> PlanOutline {
+        self.plan.outline()
     }
 
     fn confirm(&mut self, confirmation: &Confirmation, cluster: &Cluster) -> ConfirmResult {
@@ -207,8 +207,8 @@ pub(in crate::ui) struct PluginReview {
 }
 
 impl Review for PluginReview {
-    fn preview(&self, cluster: &Cluster) -> Preview {
-        self.plan.preview(cluster.settings.grant.as_ref())
+    fn outline(&self, cluster: &Cluster) -> PlanOutline {
+        self.plan.outline(cluster.settings.grant.as_ref())
     }
 
     fn confirm(&mut self, confirmation: &Confirmation, cluster: &Cluster) -> ConfirmResult {
@@ -229,8 +229,8 @@ pub(in crate::ui) struct ProbeReview {
 }
 
 impl Review for ProbeReview {
-    fn preview(&self, _: &Cluster) -> Preview {
-        self.plan.preview(&format!("probe {}", self.network))
+    fn outline(&self, _: &Cluster) -> PlanOutline {
+        self.plan.outline(&format!("probe {}", self.network))
     }
 
     fn confirm(&mut self, confirmation: &Confirmation, cluster: &Cluster) -> ConfirmResult {

@@ -4,7 +4,7 @@ use super::{
     ConfirmResult, OUTDATED_NOTICE, Response, Review, canary_key, fix_for, fix_keys, required,
 };
 use crate::{
-    action::plan::{Confirmation, Preview, Recording, StackPlan},
+    action::plan::{Confirmation, PlanOutline, Recording, StackPlan},
     cluster::{DataKind, hosts::NodeQuery},
     session::StackRequest,
     ui::{
@@ -20,7 +20,7 @@ pub(in crate::ui) struct StackReview {
     /// The recording that the plan was built from, which is reused when the options change.
     recording: Recording,
     request: StackRequest,
-    /// Whether the plan can be applied or is only a preview.
+    /// Whether the plan can be applied or is only an outline.
     can_apply: bool,
     recheck: RecheckTimer,
 }
@@ -55,12 +55,12 @@ impl StackReview {
 }
 
 impl Review for StackReview {
-    fn preview(&self, cluster: &Cluster) -> Preview {
+    fn outline(&self, cluster: &Cluster) -> PlanOutline {
         let key = cluster.key_for(ActionKind::RotateConfigs, KeyContext::Plan);
         let hint = key.filter(|_| self.can_rotate());
         let hint = hint.map(|key| format!("Press {key} to create a new version."));
-        let preview = self.request.preview(&self.plan, &hint.unwrap_or_default());
-        Preview { confirm: preview.confirm.filter(|_| self.can_apply), ..preview }
+        let outline = self.request.outline(&self.plan, &hint.unwrap_or_default());
+        PlanOutline { confirm: outline.confirm.filter(|_| self.can_apply), ..outline }
     }
 
     fn confirm(&mut self, confirmation: &Confirmation, cluster: &Cluster) -> ConfirmResult {

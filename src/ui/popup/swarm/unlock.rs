@@ -5,7 +5,7 @@ use std::fmt;
 use crossterm::event::{KeyCode, KeyEvent};
 
 use crate::{
-    action::plan::{ApprovedSwarmChange, Preview, PreviewLine, Severity, SwarmChange},
+    action::plan::{ApprovedSwarmChange, OutlineLine, PlanOutline, Severity, SwarmChange},
     cluster::{InvalidUnlockKey, UnlockKey},
     config::Slot,
     session::{ManagerStatus, Reachability},
@@ -82,14 +82,14 @@ impl UnlockDialog {
             count => format!("{} entered", pluralize(count, "character", "characters")),
         };
         let summary = format!("The manager at {} rejoins the Swarm.", self.manager.endpoint);
-        let preview = Preview {
+        let outline = PlanOutline {
             warnings: exposed.into_iter().map(|text| (Severity::Danger, text)).collect(),
-            changes: vec![PreviewLine::Heading(format!("Unlock key: ({entered})"))],
+            changes: vec![OutlineLine::Heading(format!("Unlock key: ({entered})"))],
             commands: vec![SwarmChange::UNLOCK_COMMAND.to_owned()],
-            ..Preview::new("unlock a manager", &summary)
+            ..PlanOutline::new("unlock a manager", &summary)
         };
         let mut sheet = PlanSheet::new(cluster, usize::from(width) - 4);
-        sheet.preview(&preview, false, usize::MAX);
+        sheet.outline(&outline, false, usize::MAX);
         if let Some(error) = self.error {
             sheet.paragraph(0, &error.to_string(), Slot::Critical);
         }
@@ -97,7 +97,7 @@ impl UnlockDialog {
         if locked_managers(cluster).count() > 1 {
             keys.push(("Tab".to_owned(), "next locked manager".to_owned()));
         }
-        let (title, lines) = (format!("Plan: {}", preview.title), sheet.lines);
+        let (title, lines) = (format!("Plan: {}", outline.title), sheet.lines);
         ConfirmDialog { title, width, lines, scroll: &self.scroll, prompt: None, keys }
     }
 }

@@ -1,6 +1,6 @@
 //! Tests of the verdict and the table that a plan starts with.
 
-use skep::action::plan::{Level, Preview, Suggestion, Uptime, table_lines};
+use skep::action::plan::{Level, PlanOutline, Suggestion, Uptime, table_lines};
 
 use super::*;
 
@@ -16,20 +16,20 @@ impl Setup {
         self.images("w1", images()).images("m1", images())
     }
 
-    fn preview(&self, change: &Change) -> Preview {
-        self.plan(change).preview(&self.store())
+    fn outline(&self, change: &Change) -> PlanOutline {
+        self.plan(change).outline(&self.store())
     }
 
     fn level(&self, change: &Change) -> Level {
-        self.preview(change).headline().0
+        self.outline(change).headline().0
     }
 
     fn edit(&self, edit: impl FnOnce(&mut Value)) -> Change {
         Change::Spec(Box::new(self.clone().edited(edit).spec))
     }
 
-    /// Returns the preview of a deploy that creates a copy of `db` under each of `names`.
-    fn deploy_of(&self, names: &[&str]) -> Preview {
+    /// Returns the outline of a deploy that creates a copy of `db` under each of `names`.
+    fn deploy_of(&self, names: &[&str]) -> PlanOutline {
         let create = |name: &&str| {
             let mut spec = self.spec.clone();
             spec["Name"] = (*name).into();
@@ -37,7 +37,7 @@ impl Setup {
         };
         let writes = names.iter().map(create).collect();
         let recording = Recording { writes, ..Recording::default() };
-        StackPlan::new(ClusterNo(0), &recording, &self.store()).preview(String::new(), "")
+        StackPlan::new(ClusterNo(0), &recording, &self.store()).outline(String::new(), "")
     }
 }
 
@@ -48,7 +48,7 @@ fn verdict_is_green_only_if_checked_tasks_stay_up_and_all_lookups_have_run() {
     assert_eq!(web.level(&Change::Force), Level::Neutral, "the nodes were not read");
     assert_eq!(Setup::new(3, &[]).checked().level(&Change::Force), Level::Neutral);
     let routed = web.clone().label("traefik.http.routers.db.rule", "Host(`db.example`)");
-    assert_eq!(routed.checked().preview(&Change::Force).verdict.level, Level::Neutral);
+    assert_eq!(routed.checked().outline(&Change::Force).verdict.level, Level::Neutral);
 
     let single = Setup::new(1, &[]).healthy().checked();
     assert_eq!(single.level(&Change::Force), Level::Disruptive);
@@ -62,9 +62,9 @@ fn verdict_is_green_only_if_checked_tasks_stay_up_and_all_lookups_have_run() {
 #[test]
 fn fail_on_counts_a_stop_but_not_a_brief_restart() {
     let setup = Setup::new(1, &[]).checked();
-    let stop = setup.preview(&Change::Stop);
+    let stop = setup.outline(&Change::Stop);
     assert_eq!((stop.worst_warning().0, stop.warnings.len()), (Severity::Danger, 0));
-    assert_eq!(setup.preview(&Change::Force).worst_warning().0, Severity::Note);
+    assert_eq!(setup.outline(&Change::Force).worst_warning().0, Severity::Note);
 }
 
 #[test]
@@ -76,9 +76,9 @@ fn drain_lists_what_each_service_keeps() {
     });
     let (store, drain) = (setup.store(), NodeChange::Availability(Availability::Drain));
     let documents = [Document::from_node(&node).unwrap()];
-    let preview = Plan::new(ClusterNo(0), &documents, &Change::Node(drain), &store).preview(&store);
+    let outline = Plan::new(ClusterNo(0), &documents, &Change::Node(drain), &store).outline(&store);
     let on_w1 = store.tasks_on(&"id-of-w1".into()).count() as u64;
-    assert_eq!(preview.services[0].uptime, Uptime::Up { up: 3 - on_w1, running: 3, gap: None });
+    assert_eq!(outline.services[0].uptime, Uptime::Up { up: 3 - on_w1, running: 3, gap: None });
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn table_shows_a_removed_variable_however_much_else_changes() {
     let old = Setup::new(1, &[]).edited(env(vec!["URL=db".into()]));
     let new = old.clone().edited(env((0..40).map(|n| format!("A{n}=1")).collect()));
     let plan = StackPlan::new(ClusterNo(0), &recording(new.spec, old.spec.clone()), &old.store());
-    let rows = vec![plan.preview(String::new(), "").services.remove(0); 8];
+    let rows = vec![plan.outline(String::new(), "").services.remove(0); 8];
     let lines = table_lines(&rows, 72);
     assert_eq!(lines.len(), 1 + 2 * rows.len());
     assert!(lines.iter().all(|line| line.cells.concat().chars().count() <= 72));
@@ -101,9 +101,9 @@ fn table_shows_a_removed_variable_however_much_else_changes() {
 fn image_that_no_node_can_get_is_one_danger_for_all_new_services() {
     let partly = with_image_only_on_w1(Pull::Impossible("no such image".into()));
     let severities = |setup: &Setup| {
-        let preview = setup.deploy_of(&["a", "b", "c"]);
-        assert_eq!(preview.suggestion, Some(Suggestion::CopyImage(IMAGE.into())));
-        let warnings = preview.warnings.into_iter().filter(|(_, text)| text.contains("no such"));
+        let outline = setup.deploy_of(&["a", "b", "c"]);
+        assert_eq!(outline.suggestion, Some(Suggestion::CopyImage(IMAGE.into())));
+        let warnings = outline.warnings.into_iter().filter(|(_, text)| text.contains("no such"));
         warnings.map(|(severity, _)| severity).collect::<Vec<_>>()
     };
     assert_eq!(severities(&partly), [Severity::Caution]);
@@ -118,7 +118,7 @@ fn memory_limit_warns_only_if_a_task_uses_more() {
         let limits = json!({ "Limits": { "MemoryBytes": mebibytes << 20 } });
         setup.edit(|spec| spec["TaskTemplate"]["Resources"] = limits)
     };
-    assert!(setup.preview(&limit(&setup, 32)).not_checked.is_some());
+    assert!(setup.outline(&limit(&setup, 32)).not_checked.is_some());
     let node = setup.facts.nodes.get_mut(&NodeId::from("id-of-w1")).unwrap();
     node.memory.insert(container, 58 << 20);
     let risk = Risk::MemoryLimitTooLow { service: "db".into(), limit: 32 << 20, usage: 58 << 20 };

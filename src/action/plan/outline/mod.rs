@@ -1,4 +1,4 @@
-//! What the user reviews before a write. Every kind of plan produces a [`Preview`], and the popup
+//! What the user reviews before a write. Every kind of plan produces a [`PlanOutline`], and the popup
 //! and the command line show nothing else.
 
 mod change;
@@ -18,7 +18,7 @@ use crate::{
 
 /// A plan as the user sees it. Its text may come from the cluster and is not sanitized.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Preview {
+pub struct PlanOutline {
     /// A short description, such as `scale web 3 → 5`.
     pub title: String,
     /// The effect on users and data. [`Self::headline`] also takes the warnings into account.
@@ -34,9 +34,9 @@ pub struct Preview {
     /// The rows of the table, worst first.
     pub services: Vec<ServiceRow>,
     /// The changes that are always shown.
-    pub changes: Vec<PreviewLine>,
+    pub changes: Vec<OutlineLine>,
     /// The update policies, the nodes and the full diffs, which the UI shows on request.
-    pub details: Vec<PreviewLine>,
+    pub details: Vec<OutlineLine>,
     /// The operation that a warning recommends to run first.
     pub suggestion: Option<Suggestion>,
     /// The equivalent `docker` commands.
@@ -77,7 +77,7 @@ impl Suggestion {
 
 /// One entry in a plan's list of changes.
 #[derive(Clone, Debug, PartialEq)]
-pub enum PreviewLine {
+pub enum OutlineLine {
     Heading(String),
     Item(String),
     /// A label and its value.
@@ -112,8 +112,8 @@ pub struct ObjectChange {
     pub is_diff_essential: bool,
 }
 
-impl Preview {
-    /// Creates a preview that has nothing to apply.
+impl PlanOutline {
+    /// Creates an outline that has nothing to apply.
     pub fn new(title: &str, summary: &str) -> Self {
         Self {
             title: title.to_owned(),

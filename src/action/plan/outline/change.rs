@@ -1,6 +1,6 @@
-//! Builds the preview of a change to services, nodes or other objects.
+//! Builds the outline of a change to services, nodes or other objects.
 
-use super::{Preview, PreviewLine, ServiceRow, Suggestion, Verdict, sort_rows};
+use super::{OutlineLine, PlanOutline, ServiceRow, Suggestion, Verdict, sort_rows};
 use crate::{
     action::{
         plan::{Plan, Step, Uptime, warning::notices},
@@ -10,10 +10,10 @@ use crate::{
 };
 
 impl Plan {
-    pub fn preview(&self, store: &Store) -> Preview {
+    pub fn outline(&self, store: &Store) -> PlanOutline {
         let risks = || self.warnings.iter().map(|warning| &warning.risk);
         let services = self.service_rows(store);
-        let mut preview = Preview {
+        let mut outline = PlanOutline {
             verdict: Verdict::new(&services, risks(), store),
             warnings: notices(self.warnings.iter().cloned()),
             suggestion: Suggestion::find(risks()),
@@ -21,10 +21,10 @@ impl Plan {
             commands: self.steps.iter().map(|step| step.command.clone()).collect(),
             confirm: (!self.is_empty()).then(|| self.confirm.clone()),
             confirm_name: Some(self.confirm_name()),
-            ..Preview::new(&self.title, "")
+            ..PlanOutline::new(&self.title, "")
         };
         if services.is_empty() && self.stopped_tasks > 0 {
-            preview.verdict = Verdict::neutral("Swarm stops tracking the node's tasks.");
+            outline.verdict = Verdict::neutral("Swarm stops tracking the node's tasks.");
         }
         match (self.steps.as_slice(), services.as_slice()) {
             ([step], [row]) if step.is_for_service() => {
@@ -35,34 +35,34 @@ impl Plan {
                         false => ("~", 0),
                     };
                 let changes = row.changes.iter().skip(skipped);
-                let changes = changes.map(|change| PreviewLine::Item(format!("{sign} {change}")));
-                let removals = row.removals.iter().cloned().map(PreviewLine::Removed);
-                preview.changes.extend(removals.chain(changes));
+                let changes = changes.map(|change| OutlineLine::Item(format!("{sign} {change}")));
+                let removals = row.removals.iter().cloned().map(OutlineLine::Removed);
+                outline.changes.extend(removals.chain(changes));
             }
-            _ => preview.services = services,
+            _ => outline.services = services,
         }
         for skipped in &self.skipped {
             match self.is_empty() {
-                true => preview.blockers.push(skipped.to_string()),
-                false => preview.changes.push(PreviewLine::Skipped(skipped.to_string())),
+                true => outline.blockers.push(skipped.to_string()),
+                false => outline.changes.push(OutlineLine::Skipped(skipped.to_string())),
             }
         }
         for step in &self.steps {
             // The diff of a node or a network is short, and nothing else describes the change.
             let lines =
-                if step.is_for_service() { &mut preview.details } else { &mut preview.changes };
+                if step.is_for_service() { &mut outline.details } else { &mut outline.changes };
             if self.steps.len() > 1 {
-                lines.push(PreviewLine::Heading(step.title()));
+                lines.push(OutlineLine::Heading(step.title()));
             }
             if step.is_for_service() || step.target.node().is_some() {
-                lines.push(PreviewLine::Effect(step.task_summary.clone()));
+                lines.push(OutlineLine::Effect(step.task_summary.clone()));
             }
             // The diff of a removal would be the object's whole spec.
             if !step.after.is_null() {
-                lines.push(PreviewLine::Diff(step.diff.clone()));
+                lines.push(OutlineLine::Diff(step.diff.clone()));
             }
         }
-        preview
+        outline
     }
 
     /// Returns a row for each service that the plan writes or evicts, worst first.

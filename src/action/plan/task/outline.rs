@@ -3,7 +3,7 @@
 use super::{operation::TaskOperation, warning::TaskWarning};
 use crate::{
     action::plan::{
-        ConfirmMode, Preview, PreviewLine, RequestGap, Risk, ServiceRow, Severity, Suggestion,
+        ConfirmMode, OutlineLine, PlanOutline, RequestGap, Risk, ServiceRow, Severity, Suggestion,
         Uptime, Verdict,
         shell::TaskContainer,
         transfer::{Transfer, TransferRefusal, TransferWarning},
@@ -12,7 +12,7 @@ use crate::{
     grant::ClusterNo,
 };
 
-/// A preview of an operation on tasks, awaiting confirmation.
+/// An outline of an operation on tasks, awaiting confirmation.
 #[derive(Clone, Debug)]
 pub struct TaskPlan {
     pub(super) cluster: ClusterNo,
@@ -47,13 +47,13 @@ impl TaskPlan {
         }
     }
 
-    pub fn preview(&self, store: &Store) -> Preview {
+    pub fn outline(&self, store: &Store) -> PlanOutline {
         let field =
-            |(label, value): &(&'static str, String)| PreviewLine::Field(label, value.clone());
+            |(label, value): &(&'static str, String)| OutlineLine::Field(label, value.clone());
         let (verdict, suggestion) = (self.verdict(store), self.suggestion());
         let warnings = self.warnings.iter().filter(|warning| !warning.is_in_verdict());
-        let summary = verdict.as_ref().map(|_| PreviewLine::Effect(self.summary.clone()));
-        Preview {
+        let summary = verdict.as_ref().map(|_| OutlineLine::Effect(self.summary.clone()));
+        PlanOutline {
             verdict: verdict.unwrap_or_else(|| Verdict::neutral(&self.summary)),
             warnings: warnings.map(|warning| (warning.severity(), warning.to_string())).collect(),
             suggestion,
@@ -69,7 +69,7 @@ impl TaskPlan {
                 TaskOperation::Copy(_) => "copy",
                 TaskOperation::Transfer(_) => "start",
             },
-            ..Preview::new(&self.title, "")
+            ..PlanOutline::new(&self.title, "")
         }
     }
 

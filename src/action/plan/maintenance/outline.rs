@@ -54,19 +54,19 @@ pub struct StartFirst {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ServicePreview {
+pub struct ServiceOutline {
     pub id: ServiceId,
     pub name: String,
     pub treatment: Treatment,
 }
 
-impl ServicePreview {
+impl ServiceOutline {
     pub(super) fn new(service: &Service, treatment: Treatment) -> Self {
         Self { id: service.id.clone(), name: service.name.to_string(), treatment }
     }
 }
 
-/// A preview of a graceful drain or a rebalance, awaiting confirmation.
+/// An outline of a graceful drain or a rebalance, awaiting confirmation.
 #[derive(Clone, Debug)]
 pub struct MaintenancePlan {
     cluster: ClusterNo,
@@ -78,7 +78,7 @@ pub struct MaintenancePlan {
     pub goal: Goal,
     /// True if the operation has already left labels in the cluster.
     pub is_resumed: bool,
-    pub services: Vec<ServicePreview>,
+    pub services: Vec<ServiceOutline>,
     /// For a rebalance, each node's number of tasks before and after.
     pub nodes: Vec<(NodeId, u64, u64)>,
     /// The risks of a drain that starting replacements first doesn't avoid, most severe first.
@@ -119,7 +119,7 @@ impl MaintenancePlan {
             title: format!("{prefix}{}", operation.title(store)),
             is_resumed,
             selection: Vec::new(),
-            services: marked.map(|(s, _)| ServicePreview::new(s, Treatment::Resumed)).collect(),
+            services: marked.map(|(s, _)| ServiceOutline::new(s, Treatment::Resumed)).collect(),
             goal: Goal { operation, direction, handovers: Vec::new(), evicted: Vec::new() },
             nodes: Vec::new(),
             risks: Vec::new(),
@@ -209,7 +209,7 @@ impl MaintenancePlan {
                     })
                 }
             };
-            self.services.push(ServicePreview::new(service, treatment));
+            self.services.push(ServiceOutline::new(service, treatment));
         }
         self.services.shared_sort_by(|a, b| a.name.cmp(&b.name));
     }
