@@ -355,10 +355,10 @@ impl App {
         let is_shown = self.visible_cluster() == Some(index);
         let is_on_wall = self.multi_cluster.active == Some(MultiClusterView::Wall);
         self.clusters[index].model.observer.set_unattended(is_on_wall);
-        let shows_routes = is_shown && self.layers[index].screens.view == View::Routes;
+        let shows_sites = is_shown && self.layers[index].screens.view == View::Sites;
         let sites = self.clusters[index].settings.thresholds.site_requests != SiteRequests::Never;
         let traffic = self.layers[index].screens.preview.needs_fresh_traffic();
-        let reads = BackgroundReads { connected_nodes: true, routes: shows_routes, sites, traffic };
+        let reads = BackgroundReads { connected_nodes: true, routes: shows_sites, sites, traffic };
         self.clusters[index].model.observer.read_in_background(reads);
         self.clusters[index].derive(now);
         if is_on_wall {

@@ -30,7 +30,7 @@ const TABS: [(ActionKind, u8); 11] = [
     (ActionKind::GoTo(View::Problems), 3),
     (ActionKind::Clusters, 6),
     (ActionKind::GoTo(View::Stacks), 9),
-    (ActionKind::GoTo(View::Routes), 6),
+    (ActionKind::GoTo(View::Sites), 6),
     (ActionKind::GoTo(View::All), 1),
 ];
 

@@ -39,7 +39,7 @@ const MOST_USEFUL_COUNT: usize = 12;
 const MOST_USEFUL: &[ActionKind] = {
     use ActionKind::*;
     &[
-        Enter, OpenLogs, Describe, Filter, Palette, GoTo(View::Problems), GoTo(View::Routes),
+        Enter, OpenLogs, Describe, Filter, Palette, GoTo(View::Problems), GoTo(View::Sites),
         Acknowledge, Mute, Silence, OnlySeverity, WidenRange, NextError, Highlight, Wrap, OnlyTask,
         Scale, Update, Rollback, Shell, NextTab, Edit, Drain, Activate, BlastRadius, Containers, Compare,
         CheckNetwork, MeasureVolumes, Create, Prune, History, Reveal,

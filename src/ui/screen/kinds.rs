@@ -6,30 +6,33 @@
 use crate::ui::input::actions::ActionKind;
 
 /// Invokes the given macro with the list of single-cluster screens.
+///
+/// Each line has the type and the module of a screen, and then the fields of its [`ScreenKind`].
+/// Users have stored the IDs, so an ID stays the same when its screen is renamed.
 macro_rules! kinds {
     ($callback:ident) => {
         $callback! {
-            Services: services, "Services", ["svc", "service"], ["2"];
-            Nodes: nodes, "Nodes", ["no", "node"], ["3"];
-            Tasks: tasks, "Tasks", ["po", "task"], ["4"];
-            Events: events, "Events", ["ev", "event"], ["5"];
-            Logs: logs, "Logs", ["log"], ["6"];
-            Problems: problems, "Problems", ["pb", "problem"], ["7"];
-            Stacks: stacks, "Stacks", ["stk", "stack"], ["9"];
-            Networks: networks, "Networks", ["net", "network"], [];
-            Routes: routes, "Sites", ["sites", "site", "route", "ing", "ingress"], ["@"];
-            Errors: errors, "Errors", ["err", "error"], [];
-            Secrets: secrets, "Secrets", ["sec", "secret"], [];
-            Configs: configs, "Configs", ["cfg", "cm", "config"], [];
-            Images: images, "Images", ["img", "image"], [];
-            Volumes: volumes, "Volumes", ["vol", "volume"], [];
-            Containers: containers, "Containers", ["co", "container"], [];
-            Forwards: forwards, "Forwards", ["pf", "forward"], [];
-            Usage: usage, "Usage", [], ["%"];
-            Map: map, "Map", [], ["M"];
-            All: all, "All kinds", ["kinds"], ["0"];
+            Services: services, "services", "Services", ["svc", "service"], ["2"];
+            Nodes: nodes, "nodes", "Nodes", ["no", "node"], ["3"];
+            Tasks: tasks, "tasks", "Tasks", ["po", "task"], ["4"];
+            Events: events, "events", "Events", ["ev", "event"], ["5"];
+            Logs: logs, "logs", "Logs", ["log"], ["6"];
+            Problems: problems, "problems", "Problems", ["pb", "problem"], ["7"];
+            Stacks: stacks, "stacks", "Stacks", ["stk", "stack"], ["9"];
+            Networks: networks, "networks", "Networks", ["net", "network"], [];
+            Sites: sites, "routes", "Sites", ["sites", "site", "route", "ing", "ingress"], ["@"];
+            Errors: errors, "errors", "Errors", ["err", "error"], [];
+            Secrets: secrets, "secrets", "Secrets", ["sec", "secret"], [];
+            Configs: configs, "configs", "Configs", ["cfg", "cm", "config"], [];
+            Images: images, "images", "Images", ["img", "image"], [];
+            Volumes: volumes, "volumes", "Volumes", ["vol", "volume"], [];
+            Containers: containers, "containers", "Containers", ["co", "container"], [];
+            Forwards: forwards, "forwards", "Forwards", ["pf", "forward"], [];
+            Usage: usage, "usage", "Usage", [], ["%"];
+            Map: map, "map", "Map", [], ["M"];
+            All: all, "all", "All kinds", ["kinds"], ["0"];
             #[cfg(test)]
-            Fixture: fixture, "Fixture", ["fx"], ["F12"];
+            Fixture: fixture, "fixture", "Fixture", ["fx"], ["F12"];
         }
     };
 }
@@ -62,7 +65,7 @@ pub struct ScreenKind {
 }
 
 macro_rules! views {
-    ($($(#[$attr:meta])* $view:ident: $id:ident, $name:literal, $aliases:tt, $keys:tt;)*) => {
+    ($($(#[$attr:meta])* $view:ident: $module:ident, $id:literal, $name:literal, $aliases:tt, $keys:tt;)*) => {
         /// A full-size screen, or the Overview.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum View {
@@ -86,7 +89,7 @@ macro_rules! views {
                         &ScreenKind { id: "overview", name: "Overview", aliases: &["ov"], keys: &["1"] }
                     }
                     $($(#[$attr])* Self::$view => &ScreenKind {
-                        id: stringify!($id),
+                        id: $id,
                         name: $name,
                         aliases: &$aliases,
                         keys: &$keys,

@@ -23,10 +23,10 @@ pub(in crate::ui) mod overview;
 pub(in crate::ui) mod preview;
 pub(in crate::ui) mod problems;
 pub(in crate::ui) mod registry;
-pub(in crate::ui) mod routes;
 pub(in crate::ui) mod screen_state;
 pub(in crate::ui) mod secrets;
 pub(in crate::ui) mod services;
+pub(in crate::ui) mod sites;
 pub(in crate::ui) mod stacks;
 pub(in crate::ui) mod tasks;
 pub(in crate::ui) mod usage;
@@ -115,7 +115,7 @@ pub(in crate::ui) enum FollowUp {
     /// Opens the log of a service at the line that one of its tasks logged at this time.
     OpenLogAt(ServiceId, TaskId, Timestamp),
     /// Opens the requests of a site in an access log.
-    OpenRequests(routes::RequestLines),
+    OpenRequests(sites::RequestLines),
     /// Traces a request to this URL.
     Reach(String),
     /// Switches to another screen.

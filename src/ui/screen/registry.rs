@@ -10,7 +10,7 @@ use crate::ui::screen::{
 };
 
 macro_rules! screens {
-    ($($(#[$attr:meta])* $view:ident: $module:ident, $name:literal, $aliases:tt, $keys:tt;)*) => {
+    ($($(#[$attr:meta])* $view:ident: $module:ident, $id:literal, $name:literal, $aliases:tt, $keys:tt;)*) => {
         /// The screens of one cluster and the current view.
         pub(in crate::ui) struct Screens {
             pub view: View,

@@ -142,7 +142,7 @@ pub(in crate::ui) fn open_view(view: View) -> Action {
     let contexts = if view == View::Problems { SCREENS_AND_PAGES } else { SCREENS };
     Action {
         keys: kind.keys,
-        overridable: matches!(view, View::Map | View::Routes),
+        overridable: matches!(view, View::Map | View::Sites),
         ..row(ActionKind::GoTo(view), kind.id, &[], kind.name, contexts, Requirement::Nothing)
     }
 }

@@ -15,8 +15,8 @@ use crate::{
         screen::{
             kinds::View,
             logs::{LogPane, LogSource, pane::time_of},
-            routes::RequestLines,
             screen_state::services_in,
+            sites::RequestLines,
         },
         table::filter::Filter,
     },

@@ -10,7 +10,7 @@ use crate::{
     config::Slot,
     triage::checks::reach::{ReachReport, StepState, Verdict},
     ui::{
-        app::cluster::Cluster, popup::pages::describe::PageBuilder, screen::routes::state_slot,
+        app::cluster::Cluster, popup::pages::describe::PageBuilder, screen::sites::state_slot,
         widget::text,
     },
 };

@@ -39,7 +39,7 @@ use crate::{
 /// The number of spare rows from which the charts are drawn, including their border and their axis.
 const MIN_CHARTS_HEIGHT: u16 = 7;
 
-pub(in crate::ui) struct Routes {
+pub(in crate::ui) struct Sites {
     sites: List<SiteKind>,
     parts: Table<TrafficPart>,
     are_parts_focused: bool,
@@ -225,7 +225,7 @@ fn notes(row: &SiteRow, width: usize) -> Vec<(String, Slot)> {
     notes.into_iter().flat_map(wrap).collect()
 }
 
-impl Default for Routes {
+impl Default for Sites {
     fn default() -> Self {
         Self {
             sites: List::default(),
@@ -236,7 +236,7 @@ impl Default for Routes {
     }
 }
 
-impl Routes {
+impl Sites {
     fn part(&self) -> Option<&TrafficPart> {
         self.parts.current().filter(|_| self.are_parts_focused)
     }
@@ -326,7 +326,7 @@ impl Routes {
     }
 }
 
-impl Screen for Routes {
+impl Screen for Sites {
     fn refresh(&mut self, cx: Cx<'_>) {
         self.sites.refresh(cx);
         self.refresh_charts(cx.cluster.model.store());
