@@ -49,8 +49,9 @@ use crate::{
             network_check::NetworkReport,
             reach::{ReachQuery, ReachReport},
         },
-        evidence::EvidenceRequest,
+        evidence::{BACKGROUND_TIME_LIMIT, EvidenceRequest},
         facts::errors::{ErrorQuery, ServiceErrors},
+        release::ReleaseRead,
     },
 };
 
@@ -267,6 +268,19 @@ pub enum Command {
     LogIn(NodeId),
     /// Reconnects immediately instead of waiting for the backoff.
     Retry,
+}
+
+impl Command {
+    /// Returns the command that performs `read`. Logs and sockets are returned with `token`.
+    pub fn read_for_release(read: ReleaseRead, token: Token) -> Self {
+        match read {
+            ReleaseRead::Sites(requests) => Self::Collect(requests, BACKGROUND_TIME_LIMIT),
+            ReleaseRead::AccessLogs(queries) | ReleaseRead::Errors(queries) => {
+                Self::ReadErrors(token, queries)
+            }
+            ReleaseRead::Sockets(queries) => Self::ReadSockets { token, queries, waits: false },
+        }
+    }
 }
 
 /// The state of the connection to a cluster.

@@ -352,7 +352,7 @@ fn action_card(
     if let Some(reason) = &follow.audit_error {
         push_detail(reason, Slot::Warn);
     }
-    details.extend_from_slice(cluster.operations.request_details(follow));
+    details.extend(cluster.operations.request_details(follow));
     details.extend(cluster.operations.new_error_details(follow));
     let card = Card { glyph, slot, title: follow.title.clone(), status: status_text, details };
     let mut lines = card.lines(cluster, width, max_lines);

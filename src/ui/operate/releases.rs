@@ -1,133 +1,107 @@
-//! Watches the rollouts in the Actions panel for new errors and failing requests.
-
-use std::time::Duration;
+//! Feeds the judges of the rollouts in the Actions panel, and formats their results for the cards.
 
 use crate::{
     action::{
         follow::{ActionTracker, Phase},
         plan::{RolloutRole, Step, Target},
     },
-    cluster::{ServiceId, Since, Timestamp},
+    cluster::{ServiceId, Timestamp},
     config::Slot,
     session::{Command, Token},
     text::pluralize,
     triage::{
-        evidence::BACKGROUND_TIME_LIMIT,
         facts::errors::ServiceErrors,
-        release::{ReleaseWatch, RequestWatch, has_outside_cause},
+        release::{FollowedRequests, FollowedRollout, ReleaseRead, ReleaseWatch, RequestVerdict},
     },
     ui::{app::cluster::Cluster, operate::operations::Operations},
 };
-
-/// How long the logs are read after a rollout has ended.
-pub(in crate::ui) const WATCH_AFTER_END: Duration = Duration::from_secs(180);
-/// How long failing requests must outlast a rollout before its card shows them.
-const MIN_FAULT_TIME: Duration = Duration::from_secs(10);
-
-const ACCESS_LOG_INTERVAL: Duration = Duration::from_secs(20);
 
 /// The maximum number of errors that a card lists for one service.
 const MAX_LISTED_ERRORS: usize = 2;
 
 /// A rollout whose errors are watched.
 pub(in crate::ui) struct Release {
-    watch: ReleaseWatch,
-    /// Identifies the responses for this watch.
+    rollout: FollowedRollout,
+    /// Identifies the responses for this rollout.
     token: Token,
-    /// When the action that wrote the release started. Earlier actions are not to blame.
-    started_at: Timestamp,
-    /// When the rollout was last seen in progress.
-    active_at: Timestamp,
+}
+
+impl Release {
+    fn service(&self) -> &ServiceId {
+        &self.rollout.watch.service
+    }
 }
 
 /// The requests that depend on the services of one action.
 pub(in crate::ui) struct ReleaseRequests {
-    watch: RequestWatch,
+    followed: FollowedRequests,
+    /// Identifies the responses with access logs.
     token: Token,
-    services: Vec<ServiceId>,
-    started_at: Timestamp,
-    /// The lines for the card.
-    verdict: Vec<(String, Slot)>,
-    has_faults: bool,
 }
 
 impl ReleaseRequests {
-    fn commands(&mut self, cluster: &Cluster) -> Vec<Command> {
-        let (store, now) = (cluster.model.live(), cluster.manager_now());
-        let requests = self.watch.next_requests(store, now);
-        let queries =
-            self.watch.next_queries(store, Since::Ago(ACCESS_LOG_INTERVAL).resolve(now), now);
-        let requests =
-            (!requests.is_empty()).then_some(Command::Collect(requests, BACKGROUND_TIME_LIMIT));
-        requests
-            .into_iter()
-            .chain((!queries.is_empty()).then_some(Command::ReadErrors(self.token, queries)))
-            .collect()
+    fn commands_for(&self, reads: Vec<ReleaseRead>) -> Vec<Command> {
+        reads.into_iter().map(|read| Command::read_for_release(read, self.token)).collect()
     }
 
-    /// Updates the verdict once the rollout has converged, and returns the reads that are due.
     fn advance(&mut self, cluster: &Cluster) -> Vec<Command> {
-        let (store, now) = (cluster.model.live(), cluster.manager_now());
-        self.watch.collect_responses(store);
+        let started_at = self.followed.started_at;
         let has_converged = |id: &ServiceId| {
-            let mut own = cluster.operations.all().filter(|f| f.started_at >= self.started_at);
+            let mut own = cluster.operations.all().filter(|follow| follow.started_at >= started_at);
             own.any(|follow| follow.target.service() == Some(id) && follow.phase == Phase::Done)
         };
-        if self.watch.converged_at().is_none() && self.services.iter().all(has_converged) {
-            self.watch.start([], store, now);
-        }
-        let Some(converged_at) =
-            self.watch.converged_at().filter(|at| at.age(now) < WATCH_AFTER_END)
-        else {
-            return Vec::new();
-        };
-        let faults = self.watch.faults(store, converged_at.saturating_add(MIN_FAULT_TIME));
-        let changed = self.services.iter().cloned().collect();
-        let listed =
-            faults.iter().take(MAX_LISTED_ERRORS).map(|fault| (fault.to_string(), Slot::Critical));
-        (self.verdict, self.has_faults) = (listed.collect(), !faults.is_empty());
-        if faults.is_empty() {
-            let compared =
-                Some(self.watch.comparisons(now).join(", ")).filter(|text| !text.is_empty());
-            self.verdict.extend(compared.map(|text| (text, Slot::Dim)));
-        } else if faults.iter().all(|f| has_outside_cause(cluster.problems(), &f.service, &changed))
-        {
-            self.verdict
-                .push(("The cause lies outside this release. See :why.".into(), Slot::Warn));
-        }
-        self.commands(cluster)
+        let store = cluster.model.live();
+        let now = cluster.manager_now();
+        let reads = self.followed.advance(has_converged, cluster.problems(), store, now);
+        self.commands_for(reads)
     }
 }
 
 impl Operations {
     /// Returns the watch on the rollout of `service`, if that rollout is in the panel.
     pub fn release_watch(&self, service: &ServiceId) -> Option<&ReleaseWatch> {
-        self.releases.iter().map(|release| &release.watch).find(|watch| watch.service == *service)
+        Some(&self.release_of(service)?.rollout.watch)
+    }
+
+    fn release_of(&self, service: &ServiceId) -> Option<&Release> {
+        self.releases.iter().find(|release| release.service() == service)
     }
 
     /// Returns the requests of the action of `follow`. A deploy shows them with its first service.
-    fn requests_of(&self, follow: &ActionTracker) -> Option<&ReleaseRequests> {
-        let mut earlier =
-            self.release_requests.iter().filter(|r| follow.started_at >= r.started_at);
+    fn requests_of(&self, follow: &ActionTracker) -> Option<&FollowedRequests> {
+        let all = self.release_requests.iter().map(|requests| &requests.followed);
+        let mut earlier = all.filter(|requests| follow.started_at >= requests.started_at);
         earlier.find(|requests| requests.services.first() == follow.target.service())
     }
 
     /// Returns the lines of a card that compare the requests before and after `follow`.
-    pub(super) fn request_details(&self, follow: &ActionTracker) -> &[(String, Slot)] {
-        self.requests_of(follow).map_or(&[], |requests| &requests.verdict)
+    pub(super) fn request_details(&self, follow: &ActionTracker) -> Vec<(String, Slot)> {
+        let mut lines = Vec::new();
+        match self.requests_of(follow).map(|requests| &requests.verdict) {
+            Some(RequestVerdict::NoFaults(compared)) if !compared.is_empty() => {
+                lines.push((compared.join(", "), Slot::Dim));
+            }
+            Some(RequestVerdict::Failing { faults, has_outside_cause }) => {
+                let listed = faults.iter().take(MAX_LISTED_ERRORS);
+                lines.extend(listed.map(|fault| (fault.to_string(), Slot::Critical)));
+                if *has_outside_cause {
+                    let hint = "The cause lies outside this release. See :why.";
+                    lines.push((hint.into(), Slot::Warn));
+                }
+            }
+            Some(RequestVerdict::NoFaults(_)) | None => {}
+        }
+        lines
     }
 
     /// Returns the report of the service that `follow` rolls out, if it has new errors.
     fn report_with_new_errors(&self, follow: &ActionTracker) -> Option<&ServiceErrors> {
-        let id = follow.target.service()?;
-        let release = self.releases.iter().find(|release| release.watch.service == *id)?;
-        let report = release.watch.report().filter(|_| follow.started_at >= release.started_at);
-        report.filter(|report| report.new_errors().next().is_some())
+        self.release_of(follow.target.service()?)?.rollout.report_against(follow.started_at)
     }
 
     pub fn has_new_errors(&self, follow: &ActionTracker) -> bool {
         self.report_with_new_errors(follow).is_some()
-            || self.requests_of(follow).is_some_and(|requests| requests.has_faults)
+            || self.requests_of(follow).is_some_and(FollowedRequests::has_faults)
     }
 
     /// Returns the lines of a card that list the new errors of `follow`.
@@ -171,13 +145,13 @@ impl Cluster {
             if role == RolloutRole::PolicyOnly {
                 continue;
             }
-            releases.retain(|release| release.watch.service != service.id);
+            releases.retain(|release| *release.service() != service.id);
             self.operations
                 .release_requests
-                .retain(|requests| !requests.services.contains(&service.id));
+                .retain(|requests| !requests.followed.services.contains(&service.id));
             if step.changes_task_template() && role != RolloutRole::EarlierSpec && !is_undo {
                 let (watch, query) = ReleaseWatch::before_write(service, store, now);
-                releases.push(Release { watch, token, started_at: now, active_at: now });
+                releases.push(Release { rollout: FollowedRollout::new(watch, now, now), token });
                 queries.push(query);
             }
         }
@@ -185,17 +159,11 @@ impl Cluster {
             return;
         }
         let services = Vec::from_iter(queries.iter().map(|query| query.service.clone()));
-        let mut watch = RequestWatch::new(self.settings.thresholds.site_requests);
-        watch.add(services.clone(), store, now);
-        let mut requests = ReleaseRequests {
-            watch,
-            token: self.new_token(),
-            services,
-            started_at: now,
-            verdict: Vec::new(),
-            has_faults: false,
-        };
-        let commands = requests.commands(self);
+        let site_requests = self.settings.thresholds.site_requests;
+        let mut followed = FollowedRequests::new(services, site_requests, store, now);
+        let reads = followed.next_reads(store, now);
+        let requests = ReleaseRequests { followed, token: self.new_token() };
+        let commands = requests.commands_for(reads);
         self.operations.release_requests.push(requests);
         self.send_commands([Command::ReadErrors(token, queries)].into_iter().chain(commands));
     }
@@ -204,9 +172,10 @@ impl Cluster {
     pub(super) fn adopt_release(&mut self, id: &ServiceId, started_at: Timestamp) {
         let (token, now, store) = (self.new_token(), self.manager_now(), self.model.live());
         let releases = &mut self.operations.releases;
-        releases.retain(|release| release.watch.service != *id);
+        releases.retain(|release| release.service() != id);
         let watch = store.service(id).map(|service| ReleaseWatch::after_write(service, store, now));
-        releases.extend(watch.map(|watch| Release { watch, token, started_at, active_at: now }));
+        let rollout = watch.map(|watch| FollowedRollout::new(watch, started_at, now));
+        releases.extend(rollout.map(|rollout| Release { rollout, token }));
     }
 
     /// Forgets the rollouts that have left the panel, and reads the logs that are due.
@@ -216,28 +185,30 @@ impl Cluster {
             return;
         }
         let mut releases = std::mem::take(&mut self.operations.releases);
-        releases.retain(|Release { watch, .. }| {
-            !watch.is_superseded(store) && self.operations.can_undo_rollout(&watch.service)
+        releases.retain(|release| {
+            !release.rollout.watch.is_superseded(store)
+                && self.operations.can_undo_rollout(release.service())
         });
         let mut commands = Vec::new();
-        for Release { watch, token, active_at, .. } in &mut releases {
-            let follow = self.operations.all().find(|f| f.target.service() == Some(&watch.service));
+        for release in &mut releases {
+            let service = release.service();
+            let follow = self.operations.all().find(|f| f.target.service() == Some(service));
             let Some(follow) = follow.filter(|follow| follow.phase != Phase::Sending) else {
                 continue;
             };
             if !follow.is_finished() {
-                *active_at = now;
+                release.rollout.mark_active(now);
             }
             // Someone else's canary is only worth reading while its card is on screen.
-            if active_at.age(now) < WATCH_AFTER_END && (is_shown || !follow.is_adopted) {
-                commands.extend(
-                    watch.next_query(store, now).map(|q| Command::ReadErrors(*token, vec![q])),
-                );
+            if (is_shown || !follow.is_adopted)
+                && let Some(query) = release.rollout.next_query(store, now)
+            {
+                commands.push(Command::ReadErrors(release.token, vec![query]));
             }
         }
         let mut requests = std::mem::take(&mut self.operations.release_requests);
         requests.retain(|own| {
-            releases.iter().any(|release| own.services.contains(&release.watch.service))
+            releases.iter().any(|release| own.followed.services.contains(release.service()))
         });
         commands.extend(requests.iter_mut().flat_map(|requests| requests.advance(self)));
         (self.operations.releases, self.operations.release_requests) = (releases, requests);
@@ -254,13 +225,12 @@ impl Cluster {
         if let Some(requests) =
             self.operations.release_requests.iter_mut().find(|r| r.token == token)
         {
-            return requests.watch.record_log(result);
+            return requests.followed.record_access_log(result);
         }
         let mut releases = self.operations.releases.iter_mut();
-        if let Some(release) =
-            releases.find(|r| r.token == token && r.watch.service == result.service)
+        if let Some(release) = releases.find(|r| r.token == token && *r.service() == result.service)
         {
-            release.watch.record(result, now);
+            release.rollout.watch.record(result, now);
         }
     }
 }

@@ -112,7 +112,7 @@ pub(super) fn lines_with_limit(
     }
     for service in &plan.services {
         for (text, slot) in cluster.operations.request_details(service) {
-            push_detail(text, *slot, max_lines);
+            push_detail(&text, slot, max_lines);
         }
         for (error, slot) in cluster.operations.new_error_details(service) {
             push_detail(&format!("{}: {error}", service.name), slot, max_lines);

@@ -11,6 +11,7 @@ mod runner;
 mod session;
 mod text;
 mod verify;
+mod verify_report;
 
 use anyhow::{Context, Error, Result, bail};
 
@@ -266,8 +267,9 @@ impl PlanApplier {
             print_notices(&["interrupted. The release stays in place, but is not verified".into()]);
         })?;
         // A lost connection says nothing about the release, so it must not cause a rollback.
-        let outcome = outcome.unwrap_or_else(|error| verify::unverified(&format!("{error:#}")));
-        print_failures(&self.cluster, &verifier.failed_tasks).await;
+        let outcome =
+            outcome.unwrap_or_else(|error| verify_report::unverified(&format!("{error:#}")));
+        print_failures(&self.cluster, &verifier.report.failed_tasks).await;
         let outcome =
             self.signals.or_exit(verifier.explain(outcome, (&self.cluster, &self.history))).await?;
         if outcome == ApplyOutcome::Failed {

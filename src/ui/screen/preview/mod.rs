@@ -19,7 +19,10 @@ use crate::{
     logs::SourceError,
     session::{Command, Event, Token},
     sort::SharedSort,
-    triage::facts::sites::SiteTraffic,
+    triage::{
+        facts::sites::SiteTraffic,
+        release::{has_recent_rollout, has_versions_to_compare},
+    },
     ui::{
         app::cluster::Cluster,
         popup::{pages::search::PageSearch, scroll::Scroll},
@@ -179,7 +182,7 @@ impl Preview {
             services_in(&self.subjects, cluster.model.live())
                 .iter()
                 .filter_map(|id| cluster.model.live().service(id))
-                .any(|service| rollout::is_active(service, cluster))
+                .any(|service| has_recent_rollout(service, cluster.model.now))
         };
         self.is_paused = cluster.model.is_paused()
             || cluster.sampling.is_idle(cluster.now()) && !is_rolling_out();
@@ -221,12 +224,12 @@ impl Preview {
     fn update_service(&mut self, cluster: &mut Cluster) {
         let Some(service) = self.service(cluster) else { return };
         let (id, version) = (service.id.clone(), service.version);
-        let is_compared = rollout::is_compared(service, cluster);
+        let is_compared = has_versions_to_compare(service, cluster.model.now);
         if is_compared || self.tab() == Tab::Charts {
             charts::refresh_traffic(&mut self.traffic, &id, cluster.model.store());
         }
         if let Some(ended) =
-            self.rollout.take_if(|rollout| !is_compared || !rollout.leads_to(service))
+            self.rollout.take_if(|rollout| !is_compared || !rollout.comparison.leads_to(service))
         {
             ended.stop(cluster);
         }
@@ -275,7 +278,7 @@ impl Preview {
             Event::Errors(token, result)
                 if self.rollout.as_ref().is_some_and(|rollout| rollout.token == token) =>
             {
-                self.rollout.as_mut()?.errors.record(*result, now);
+                self.rollout.as_mut()?.comparison.errors.record(*result, now);
             }
             Event::Versions(token, history)
                 if self.specs_request.is_some_and(|(own, _)| own == token) =>

@@ -1,0 +1,128 @@
+//! Judges the rollouts that the user follows in the UI, while they run and for a while afterward.
+
+use std::{sync::Arc, time::Duration};
+
+use super::{ReleaseRead, ReleaseWatch, RequestFault, RequestWatch, has_outside_cause};
+use crate::{
+    cluster::{ServiceId, Since, Store, Timestamp},
+    triage::{
+        facts::errors::{ErrorQuery, ServiceErrors},
+        problem::{Problem, SiteRequests},
+    },
+};
+
+/// How long the logs are read after a rollout has ended.
+pub(super) const WATCH_AFTER_END: Duration = Duration::from_secs(180);
+/// How long failing requests must outlast a rollout before they count.
+const MIN_FAULT_TIME: Duration = Duration::from_secs(10);
+const ACCESS_LOG_INTERVAL: Duration = Duration::from_secs(20);
+
+/// The errors of one service's rollout.
+pub struct FollowedRollout {
+    pub watch: ReleaseWatch,
+    /// When the action that wrote the release started.
+    started_at: Timestamp,
+    /// When the rollout was last seen in progress.
+    active_at: Timestamp,
+}
+
+impl FollowedRollout {
+    pub fn new(watch: ReleaseWatch, started_at: Timestamp, now: Timestamp) -> Self {
+        Self { watch, started_at, active_at: now }
+    }
+
+    /// Records that the rollout is still in progress.
+    pub fn mark_active(&mut self, now: Timestamp) {
+        self.active_at = now;
+    }
+
+    /// Returns the query that is due, unless the rollout has ended too long ago.
+    pub fn next_query(&mut self, store: &Store, now: Timestamp) -> Option<ErrorQuery> {
+        if self.active_at.age(now) >= WATCH_AFTER_END {
+            return None;
+        }
+        self.watch.next_query(store, now)
+    }
+
+    /// Returns the report if it has new errors, and if the action that started at `action_start`
+    /// can have caused them. An earlier action is not to blame.
+    pub fn report_against(&self, action_start: Timestamp) -> Option<&ServiceErrors> {
+        let report = self.watch.report().filter(|_| action_start >= self.started_at)?;
+        report.new_errors().next().is_some().then_some(report)
+    }
+}
+
+/// The requests that depend on the services of one action.
+pub struct FollowedRequests {
+    watch: RequestWatch,
+    pub services: Vec<ServiceId>,
+    pub started_at: Timestamp,
+    pub verdict: RequestVerdict,
+}
+
+/// How the requests after a rollout compare with those before it.
+pub enum RequestVerdict {
+    /// Describes each comparison. There are none until the rollout has converged.
+    NoFaults(Vec<String>),
+    Failing {
+        faults: Vec<RequestFault>,
+        /// True if every fault has its cause outside the release.
+        has_outside_cause: bool,
+    },
+}
+
+impl FollowedRequests {
+    /// Starts following the requests of `services`, which are about to be written.
+    pub fn new(
+        services: Vec<ServiceId>,
+        site_requests: SiteRequests,
+        store: &Store,
+        now: Timestamp,
+    ) -> Self {
+        let mut watch = RequestWatch::new(site_requests);
+        watch.add(services.clone(), store, now);
+        Self { watch, services, started_at: now, verdict: RequestVerdict::NoFaults(Vec::new()) }
+    }
+
+    /// Returns the reads that are due. The first ones are those of the baseline.
+    pub fn next_reads(&mut self, store: &Store, now: Timestamp) -> Vec<ReleaseRead> {
+        let sites = self.watch.next_site_read(store, now);
+        let due = Since::Ago(ACCESS_LOG_INTERVAL).resolve(now);
+        let logs = self.watch.next_log_read(store, due, now);
+        sites.into_iter().chain(logs).collect()
+    }
+
+    /// Updates the verdict once all services have converged, and returns the reads that are due.
+    pub fn advance(
+        &mut self,
+        has_converged: impl Fn(&ServiceId) -> bool,
+        problems: &[Arc<Problem>],
+        store: &Store,
+        now: Timestamp,
+    ) -> Vec<ReleaseRead> {
+        self.watch.collect_responses(store);
+        if self.watch.converged_at().is_none() && self.services.iter().all(has_converged) {
+            self.watch.start([], store, now);
+        }
+        let converged_at = self.watch.converged_at().filter(|at| at.age(now) < WATCH_AFTER_END);
+        let Some(converged_at) = converged_at else { return Vec::new() };
+        let faults = self.watch.faults(store, converged_at.saturating_add(MIN_FAULT_TIME));
+        self.verdict = if faults.is_empty() {
+            RequestVerdict::NoFaults(self.watch.comparisons(now))
+        } else {
+            let changed = self.services.iter().cloned().collect();
+            let has_outside_cause =
+                faults.iter().all(|fault| has_outside_cause(problems, &fault.service, &changed));
+            RequestVerdict::Failing { faults, has_outside_cause }
+        };
+        self.next_reads(store, now)
+    }
+
+    pub fn record_access_log(&mut self, result: ServiceErrors) {
+        self.watch.record_log(result);
+    }
+
+    pub fn has_faults(&self) -> bool {
+        matches!(self.verdict, RequestVerdict::Failing { .. })
+    }
+}
