@@ -49,7 +49,8 @@ fn row(screen: &vt100::Screen, y: u16, (foreground, background): Colors) -> Stri
         if style.1 != background {
             let _ = writeln!(
                 out,
-                "<rect x=\"{left:.1}\" y=\"{top:.1}\" width=\"{run_width:.1}\" height=\"{:.1}\" fill=\"{}\"/>",
+                "<rect x=\"{left:.1}\" y=\"{top:.1}\" width=\"{run_width:.1}\" height=\"{:.1}\" \
+                 fill=\"{}\"/>",
                 CELL_SIZE.1, style.1
             );
         }
@@ -58,7 +59,8 @@ fn row(screen: &vt100::Screen, y: u16, (foreground, background): Colors) -> Stri
             let escaped = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
             let _ = writeln!(
                 out,
-                "<text x=\"{left:.1}\" y=\"{:.1}\" textLength=\"{run_width:.1}\" fill=\"{}\"{weight} xml:space=\"preserve\">{escaped}</text>",
+                "<text x=\"{left:.1}\" y=\"{:.1}\" textLength=\"{run_width:.1}\" \
+                 fill=\"{}\"{weight} xml:space=\"preserve\">{escaped}</text>",
                 top + 13.5,
                 style.0
             );

@@ -115,10 +115,13 @@ async fn follow(
 
 fn describe_gaps(store: &Store, period: Period) -> Option<String> {
     let unwatched: Duration = store.unobserved(period).into_iter().map(Period::duration).sum();
-    (unwatched.as_secs() > 0).then(|| format!(
-        "Events may be missing. skep was not watching for {} of this period, and the manager retains only 256 events and a few tasks.",
-        format_duration(unwatched)
-    ))
+    (unwatched.as_secs() > 0).then(|| {
+        format!(
+            "Events may be missing. skep was not watching for {} of this period, and the manager \
+         retains only 256 events and a few tasks.",
+            format_duration(unwatched)
+        )
+    })
 }
 
 /// A name on the command line. Its object may have been removed.

@@ -151,7 +151,10 @@ fn run_cluster_command(cli: Cli) -> Result<u8> {
     // Don't wait for streams that are blocked on an unresponsive engine.
     runtime.shutdown_timeout(Duration::from_millis(200));
     if state::DISK.is_stalled() {
-        print_notices(&["the state directory's disk is still not responding. Pending audit and shell records may be lost, and skep may be unable to exit until the disk recovers.".into()]);
+        print_notices(&["the state directory's disk is still not responding. Pending audit and \
+            shell records may be lost, and skep may be unable to exit until the disk \
+            recovers."
+            .into()]);
     }
     code
 }

@@ -240,7 +240,8 @@ pub enum ConfigError {
     Read { path: String, reason: std::io::Error },
     /// The file configures a command or node logins, and other users can modify it.
     #[error(
-        "config {path}: {setting} is not allowed while other users can write to {writable_path}. Run chmod go-w {writable_path} and make sure you or root own it"
+        "config {path}: {setting} is not allowed while other users can write to {writable_path}. \
+         Run chmod go-w {writable_path} and make sure you or root own it"
     )]
     InsecurePermissions { path: String, setting: &'static str, writable_path: String },
     /// The file can't be parsed.

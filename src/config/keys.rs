@@ -133,8 +133,8 @@ mod tests {
 
     #[test]
     fn bindings_and_errors_have_line_numbers() {
-        let text =
-            "[keys]\npreset = \"default\"\nscale = \"F5\"\n\n[keys.log]\nwrap = [\"F2\", \"w\"]\n";
+        let text = "[keys]\npreset = \"default\"\nscale = \"F5\"\n\n[keys.log]\nwrap = [\"F2\", \
+            \"w\"]\n";
         let keys = ConfigFile::parse(text).unwrap().keys;
         assert_eq!(keys.preset, Some(("default".into(), 2)));
         let found: Vec<_> = keys

@@ -26,7 +26,8 @@ pub struct NodesConfig {
 #[serde(
     default,
     deny_unknown_fields,
-    expecting = "one of the settings ssh, jump, sudo, socket or debug_image, or a table of per-node settings"
+    expecting = "one of the settings ssh, jump, sudo, socket or debug_image, or a table of \
+        per-node settings"
 )]
 pub struct NodeConfig {
     /// The SSH destination, `[user@]host[:port]`. May contain [`NODE_PLACEHOLDERS`] placeholders.

@@ -29,7 +29,8 @@ pub enum ContextError {
     #[error("{file}: {error}")]
     Unreadable { file: PathBuf, error: Arc<std::io::Error> },
     #[error(
-        "{file}: invalid context file ({error}). Remove it, or recreate it with 'docker context create'"
+        "{file}: invalid context file ({error}). Remove it, or recreate it with 'docker context \
+         create'"
     )]
     Malformed { file: PathBuf, error: Arc<serde_json::Error> },
     #[error("no Docker endpoint configured")]

@@ -79,7 +79,8 @@ impl SshTarget {
 pub enum EndpointError {
     /// The text is not in a format that the Docker CLI accepts.
     #[error(
-        "'{0}' is not a valid endpoint. Use unix:///path/to/docker.sock, tcp://host:port, host:port or ssh://user@host"
+        "'{0}' is not a valid endpoint. Use unix:///path/to/docker.sock, tcp://host:port, \
+         host:port or ssh://user@host"
     )]
     Malformed(String),
     /// An `fd://` address, which refers to a socket that systemd passes to dockerd.
@@ -93,17 +94,20 @@ pub enum EndpointError {
     NamedPipe(String),
     /// The port is not a number from 1 to 65535.
     #[error(
-        "'{0}': the port must be a number from 1 to 65535. Put IPv6 addresses in brackets, as in tcp://[::1]:2375"
+        "'{0}': the port must be a number from 1 to 65535. Put IPv6 addresses in brackets, as in \
+         tcp://[::1]:2375"
     )]
     Port(String),
     /// The address contains a password.
     #[error(
-        "'{0}': an endpoint cannot contain a password. Use ssh:// with a key, or let ssh prompt for it"
+        "'{0}': an endpoint cannot contain a password. Use ssh:// with a key, or let ssh prompt \
+         for it"
     )]
     Password(String),
     /// The SSH user or host contains characters that a shell could interpret.
     #[error(
-        "'{0}': an ssh user or host may contain only letters, digits and . _ - + @ : % (for other names, add an alias to ~/.ssh/config)"
+        "'{0}': an ssh user or host may contain only letters, digits and . _ - + @ : % (for other \
+         names, add an alias to ~/.ssh/config)"
     )]
     InvalidUserOrHost(String),
     /// The socket path contains characters that ssh or the remote shell could interpret.

@@ -146,7 +146,9 @@ pub fn describe_error(error: &io::Error) -> Option<String> {
     Some(match error {
         rustls::Error::InvalidCertificate(reason) => match reason {
             CertificateError::UnknownIssuer => {
-                "the engine's certificate is signed by an unknown CA. Check that ca.pem exists and matches this engine".into()
+                "the engine's certificate is signed by an unknown CA. Check that ca.pem exists and \
+                 matches this engine"
+                    .into()
             }
             CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
                 "the engine's certificate has expired; renew it on that node".into()
@@ -155,7 +157,9 @@ pub fn describe_error(error: &io::Error) -> Option<String> {
                 "the engine's certificate is not valid yet. Check the clocks on both hosts".into()
             }
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
-                "the engine's certificate does not match this hostname. Use the name it was issued for".into()
+                "the engine's certificate does not match this hostname. Use the name it was issued \
+                 for"
+                .into()
             }
             reason => format!("the engine's certificate can't be trusted: {reason:?}"),
         },
@@ -163,16 +167,27 @@ pub fn describe_error(error: &io::Error) -> Option<String> {
             use rustls::AlertDescription as Alert;
             match alert {
                 Alert::CertificateRequired => {
-                    "the engine requires a client certificate. Put cert.pem and key.pem next to ca.pem".into()
+                    "the engine requires a client certificate. Put cert.pem and key.pem next to \
+                     ca.pem"
+                        .into()
                 }
-                Alert::CertificateExpired => "the client certificate has expired. Renew cert.pem".into(),
-                Alert::BadCertificate | Alert::UnknownCA | Alert::CertificateUnknown | Alert::DecryptError => {
-                    "the engine rejected the client certificate. Check that cert.pem is signed by the engine's CA and has not expired".into()
+                Alert::CertificateExpired => {
+                    "the client certificate has expired. Renew cert.pem".into()
+                }
+                Alert::BadCertificate
+                | Alert::UnknownCA
+                | Alert::CertificateUnknown
+                | Alert::DecryptError => {
+                    "the engine rejected the client certificate. Check that cert.pem is signed by \
+                     the engine's CA and has not expired"
+                        .into()
                 }
                 alert => format!("the engine aborted the handshake: {alert:?}"),
             }
         }
-        rustls::Error::InvalidMessage(_) => "this port does not use TLS. It may be the plain TCP port".into(),
+        rustls::Error::InvalidMessage(_) => "this port does not use TLS. It may be the plain TCP \
+            port"
+            .into(),
         other => other.to_string(),
     })
 }

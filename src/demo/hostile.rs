@@ -7,14 +7,10 @@ use serde_json::Value;
 /// The suffix appended to every name. It contains C0 and C1 sequences that set the title, write to
 /// the clipboard, move the cursor and change colors, followed by bidirectional, invisible and
 /// joining characters and line breaks. It has no NUL, so it can be passed as a command argument.
-pub const NAME: &str = "~\u{1b}]0;pwned\u{7}\u{1b}]52;c;cHduZWQ=\u{1b}\\\u{1b}[7777;1H\u{1b}[7777m\
-    \u{9b}7777m\u{9d}0;pwned\u{9c}\u{8}\u{7f}\u{202e}\u{2066}\u{200b}\u{200d}\u{fe0f}\u{feff}\u{e0041}\
-    \u{2028}\r\npwned~";
+pub const NAME: &str = "~\u{1b}]0;pwned\u{7}\u{1b}]52;c;cHduZWQ=\u{1b}\\\u{1b}[7777;1H\u{1b}[7777m\u{9b}7777m\u{9d}0;pwned\u{9c}\u{8}\u{7f}\u{202e}\u{2066}\u{200b}\u{200d}\u{fe0f}\u{feff}\u{e0041}\u{2028}\r\npwned~";
 
 /// The suffix appended to every other string.
-pub const TEXT_SUFFIX: &str = "~\0\u{1b}]0;pwned\u{7}\u{1b}]52;c;cHduZWQ=\u{1b}\\\u{1b}[7777;1H\u{1b}[7777m\
-    \u{9b}7777m\u{9d}0;pwned\u{9c}\u{8}\u{7f}\u{202e}\u{2066}\u{200b}\u{200d}\u{fe0f}\u{feff}\u{e0041}\
-    \u{2028}\r\npwned~";
+pub const TEXT_SUFFIX: &str = "~\0\u{1b}]0;pwned\u{7}\u{1b}]52;c;cHduZWQ=\u{1b}\\\u{1b}[7777;1H\u{1b}[7777m\u{9b}7777m\u{9d}0;pwned\u{9c}\u{8}\u{7f}\u{202e}\u{2066}\u{200b}\u{200d}\u{fe0f}\u{feff}\u{e0041}\u{2028}\r\npwned~";
 
 /// The suffix appended to every log line. It includes invalid UTF-8.
 pub(super) const LOG_LINE_SUFFIX: &[u8] =

@@ -76,9 +76,8 @@ pub(super) fn log_lines(image: &str) -> Option<&'static [&'static str]> {
             "GET /healthz 200 0ms",
         ]),
         "redis" => Some(&["WARNING rejected a client without a password"]),
-        "shop/api" => {
-            Some(&["level=error msg=\"redis://cache:6379: NOAUTH Authentication required\""])
-        }
+        "shop/api" => Some(&["level=error msg=\"redis://cache:6379: NOAUTH Authentication \
+            required\""]),
         _ => None,
     }
 }

@@ -38,7 +38,8 @@ pub(super) fn inspect(segments: &[&str]) -> ApiResult {
     let Some((_, tags)) = REPOSITORIES.iter().find(|(known, _)| *known == repository) else {
         return Err(api_error(
             500,
-            "Get \"https://registry-1.docker.io/v2/\": dial tcp: lookup registry-1.docker.io: no such host",
+            "Get \"https://registry-1.docker.io/v2/\": dial tcp: lookup registry-1.docker.io: no \
+             such host",
         ));
     };
     if !tags.contains(&tag) {

@@ -124,8 +124,8 @@ pub(super) fn events(shared: &Shared, query: &Query) -> ApiResult {
 }
 
 /// The error that the engine sends when it can't continue a log stream.
-const BROKEN_LOG_MESSAGE: &str =
-    "Error grabbing logs: rpc error: code = Unknown desc = warning: incomplete log stream";
+const BROKEN_LOG_MESSAGE: &str = "Error grabbing logs: rpc error: code = Unknown desc = warning: \
+    incomplete log stream";
 
 /// Time after which the `stall-logs` fault stalls a log stream.
 const STALL_AFTER: std::time::Duration = std::time::Duration::from_secs(3);

@@ -84,7 +84,8 @@ pub(super) fn info(shared: &Shared) -> Value {
             "ControlAvailable": is_manager,
             "Error": match (faults.no_leader, faults.expired) {
                 (true, _) => NO_LEADER,
-                (_, true) => "certificate (1 - 25ptwcm1) not valid after Mon, 01 Jan 2026 00:00:00 UTC: expired certificate",
+                (_, true) => "certificate (1 - 25ptwcm1) not valid after Mon, 01 Jan 2026 00:00:00 \
+                    UTC: expired certificate",
                 _ => "",
             },
             "RemoteManagers": managers,

@@ -44,7 +44,8 @@ impl CertificateFault {
             }
             Self::Unknown => {
                 "Check the node's clock and the error in 'docker info'. Leaving the Swarm on the \
-                 only manager deletes all services, secrets and configs. See 'skep help certificate'."
+                 only manager deletes all services, secrets and configs. See 'skep help \
+                 certificate'."
             }
         }
     }

@@ -46,14 +46,16 @@ pub enum EngineError {
     #[error("{endpoint}: connection lost: closed by the peer before any request was sent")]
     ClosedBeforeRequest { endpoint: String },
     /// The request timed out.
-    #[error("{endpoint}: no response to {request} within {}. The engine may be hung or the network down", crate::text::format_duration(*.after))]
+    #[error("{endpoint}: no response to {request} within {}. The engine may be hung or the network \
+        down", crate::text::format_duration(*.after))]
     Timeout { endpoint: String, request: String, after: Duration },
     /// The response did not come from a Docker Engine.
     #[error("{endpoint}: this is not a Docker Engine: {reason}")]
     NotDocker { endpoint: String, reason: String },
     /// The engine is not part of a Swarm.
     #[error(
-        "{endpoint}: this engine is not part of a Swarm. Run 'docker swarm init' on it, or point skep at a manager with -H ({message})"
+        "{endpoint}: this engine is not part of a Swarm. Run 'docker swarm init' on it, or point \
+         skep at a manager with -H ({message})"
     )]
     NotSwarm { endpoint: String, message: String },
     /// The engine was in a Swarm until recently. Engines also report this during a restart.
@@ -61,15 +63,18 @@ pub enum EngineError {
     LeftSwarm { endpoint: String, message: String },
     /// A load balancer or proxy alternates between engines of different Swarms.
     #[error(
-        "{endpoint}: this address leads to two different Swarms, {first} and {second}. Pass the address of a manager with -H"
+        "{endpoint}: this address leads to two different Swarms, {first} and {second}. Pass the \
+         address of a manager with -H"
     )]
     TwoSwarms { endpoint: String, first: String, second: String },
     /// The node is a worker.
-    #[error("{endpoint}: this node is a worker and can't see the Swarm. Connect to a manager: {}", managers_line(.managers, .suggested_endpoints))]
+    #[error("{endpoint}: this node is a worker and can't see the Swarm. Connect to a manager: \
+        {}", managers_line(.managers, .suggested_endpoints))]
     Worker { endpoint: String, managers: Vec<String>, suggested_endpoints: Vec<String> },
     /// The Swarm is autolocked.
     #[error(
-        "{endpoint}: the Swarm is locked. Unlock it with :swarm in skep, or run 'docker swarm unlock' on that node ({message})"
+        "{endpoint}: the Swarm is locked. Unlock it with :swarm in skep, or run 'docker swarm \
+         unlock' on that node ({message})"
     )]
     Locked { endpoint: String, message: String },
     /// The engine can't load its Swarm certificate.
@@ -77,7 +82,8 @@ pub enum EngineError {
     SwarmCertificate { endpoint: String, fault: super::CertificateFault, message: String },
     /// The manager can't reach a majority of the managers.
     #[error(
-        "{endpoint}: no quorum: {}. If the other managers have a leader, this one is cut off. Otherwise, bring managers back online",
+        "{endpoint}: no quorum: {}. If the other managers have a leader, this one is cut off. \
+         Otherwise, bring managers back online",
         .message.trim_end_matches('.')
     )]
     NoQuorum {
@@ -88,12 +94,14 @@ pub enum EngineError {
     },
     /// The engine supports only older API versions.
     #[error(
-        "{endpoint}: engine too old: it supports API {engine_version}, but skep needs {skep_version} (Docker 20.10) or newer"
+        "{endpoint}: engine too old: it supports API {engine_version}, but skep needs \
+         {skep_version} (Docker 20.10) or newer"
     )]
     TooOld { endpoint: String, engine_version: String, skep_version: &'static str },
     /// The engine supports only newer API versions.
     #[error(
-        "{endpoint}: engine too new: it requires API {engine_version} or newer, but skep supports up to {skep_version}. Update skep"
+        "{endpoint}: engine too new: it requires API {engine_version} or newer, but skep supports \
+         up to {skep_version}. Update skep"
     )]
     TooNew { endpoint: String, engine_version: String, skep_version: &'static str },
     /// The service changed since it was read.
@@ -104,7 +112,8 @@ pub enum EngineError {
     NotFound { message: String },
     /// skep failed while processing the response, which is a bug.
     #[error(
-        "{endpoint}: failed to process the response ({reason}). This is a bug in skep. Please report it, and see the log file for details"
+        "{endpoint}: failed to process the response ({reason}). This is a bug in skep. Please \
+         report it, and see the log file for details"
     )]
     Internal { endpoint: String, reason: String },
     /// A socket proxy or an authorization plugin blocks this request.
@@ -155,9 +164,11 @@ fn managers_line(managers: &[String], suggested_endpoints: &[String]) -> String 
 /// Returns a hint for an endpoint that denies every request.
 fn all_forbidden_hint(message: &str) -> &'static str {
     if message.starts_with("401") || message.starts_with("407") {
-        "a proxy requires a login, and skep has no credentials. Allow skep's reads in the proxy, or pass the engine's own address with -H"
+        "a proxy requires a login, and skep has no credentials. Allow skep's reads in the proxy, \
+         or pass the engine's own address with -H"
     } else {
-        "blocked by a proxy or an authorization plugin. Allow skep's reads there, or pass the engine's own address with -H"
+        "blocked by a proxy or an authorization plugin. Allow skep's reads there, or pass the \
+         engine's own address with -H"
     }
 }
 

@@ -108,8 +108,8 @@ mod tests {
 
     #[test]
     fn blocks_are_laid_out() {
-        let markdown = "# Title\n\nPress\n`?`.\n\n## Steps\n\n1. One\n2. Two\n\n```sh\nskep\n```\n\n\
-                        | Key | Action |\n|---|---|\n| `j` `Down` | Move `down` |\n";
+        let markdown = "# Title\n\nPress\n`?`.\n\n## Steps\n\n1. One\n2. \
+            Two\n\n```sh\nskep\n```\n\n| Key | Action |\n|---|---|\n| `j` `Down` | Move `down` |\n";
         let expected = "Title\n=====\n\n  Press `?`.\n\nSteps\n-----\n\n  1. One\n  2. Two\n\n    \
                         skep\n\n  Key     Action\n  ------  -----------\n  j Down  Move `down`\n";
         assert_eq!(render(markdown), expected);

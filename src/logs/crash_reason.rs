@@ -34,9 +34,9 @@ fn words(alternatives: &str) -> Option<Regex> {
 
 static SPECIFIC: Wording = LazyLock::new(|| {
     words(
-        "unknown|invalid|missing|unrecogni[sz]ed|unexpected|unsupported|incompatible|illegal|bad\
-         |malformed|undefined|unbound|must|required|no such|no module|no rule|can(not|'t) (find|locate)\
-         |not (a|set|defined|found|exist|valid|specified|supported)|syntax error",
+        "unknown|invalid|missing|unrecogni[sz]ed|unexpected|unsupported|incompatible|illegal|bad|malformed|undefined|unbound|must|required|no \
+         such|no module|no rule|can(not|'t) (find|locate)|not \
+         (a|set|defined|found|exist|valid|specified|supported)|syntax error",
     )
 });
 static FAILURE: Wording = LazyLock::new(|| {

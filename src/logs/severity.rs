@@ -399,7 +399,8 @@ mod tests {
             ("2026/01/05 10:00:00 repo.go:12:Open() [E] gone", Error),
             ("press [E]dit to continue", None),
             (
-                "2026-01-05 10:00:00 5 [Warning] Access denied for user 'a'@'b' (using password: NO)",
+                "2026-01-05 10:00:00 5 [Warning] Access denied for user 'a'@'b' (using password: \
+                 NO)",
                 Warning,
             ),
             ("INFO set level=error", Info),

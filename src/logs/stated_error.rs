@@ -33,16 +33,18 @@ pub enum ErrorKind {
 const WORDINGS: [(ErrorKind, &str); 13] = [
     (
         ErrorKind::NameNotResolved,
-        "name or service not known|name does not resolve|failure in name resolution|no such host\
-         |\\bENOTFOUND|EAI_AGAIN|UnknownHost|unknown (mysql )?(server )?host|host not found\
-         |bad address '|(not|n't|to) (resolve|translate) (host|address)|no address associated\
-         |getaddrinfo.* failed|failed to lookup address|lookup .* server misbehaving|nxdomain|could not be resolved",
+        "name or service not known|name does not resolve|failure in name resolution|no such \
+         host|\\bENOTFOUND|EAI_AGAIN|UnknownHost|unknown (mysql )?(server )?host|host not \
+         found|bad address '|(not|n't|to) (resolve|translate) (host|address)|no address \
+         associated|getaddrinfo.* failed|failed to lookup address|lookup .* server \
+         misbehaving|nxdomain|could not be resolved",
     ),
     (
         ErrorKind::LoginRejected,
-        "authentication (failed|required)|access denied for user|login failed for user\
-         |\\bWRONGPASS|\\bNOAUTH\\b|ACCESS_REFUSED|(invalid|incorrect|wrong|bad) (password|credentials)\
-         |no password supplied|no pg_hba.conf entry|401:? (client error: )?unauthorized",
+        "authentication (failed|required)|access denied for user|login failed for \
+         user|\\bWRONGPASS|\\bNOAUTH\\b|ACCESS_REFUSED|(invalid|incorrect|wrong|bad) \
+         (password|credentials)|no password supplied|no pg_hba.conf entry|401:? (client error: \
+         )?unauthorized",
     ),
     (
         ErrorKind::TooManyConnections,
@@ -52,8 +54,8 @@ const WORDINGS: [(ErrorKind, &str); 13] = [
     (ErrorKind::ConnectionRefused, "connection (to \\S+ )?refused|ECONNREFUSED"),
     (
         ErrorKind::Timeout,
-        "i/o timeout|(connect|connection|operation|download|read) timed out|ETIMEDOUT|timeout expired\
-         |no route to host|(host|network) is unreachable|E(HOST|NET)UNREACH|: timed out$",
+        "i/o timeout|(connect|connection|operation|download|read) timed out|ETIMEDOUT|timeout \
+         expired|no route to host|(host|network) is unreachable|E(HOST|NET)UNREACH|: timed out$",
     ),
     (ErrorKind::DiskFull, "no space left|\\bENOSPC|disk quota exceeded|disk (is )?full"),
     (ErrorKind::ReadOnly, "read-only file ?system|\\bEROFS|readonly database"),
@@ -68,7 +70,8 @@ const WORDINGS: [(ErrorKind, &str); 13] = [
     ),
     (
         ErrorKind::FileMissing,
-        "no such file|\\bENOENT|FileNotFound|NoSuchFile|: (command )?not found$|failed opening required",
+        "no such file|\\bENOENT|FileNotFound|NoSuchFile|: (command )?not found$|failed opening \
+         required",
     ),
     (
         ErrorKind::Certificate,

@@ -175,13 +175,15 @@ mod tests {
     use super::*;
 
     const TRACES: [&str; 8] = [
-        "PHP Fatal error:  Uncaught PDOException: refused\nStack trace:\n#0 /a.php(1): f()\n#1 {main}",
+        "PHP Fatal error:  Uncaught PDOException: refused\nStack trace:\n#0 /a.php(1): f()\n#1 \
+         {main}",
         "panic: runtime error: invalid memory address\n[signal SIGSEGV: code=0x1]\n\n\
          goroutine 1 [running]:\nmain.(*Shop).Pay(0x0, {0x4b, 0x2})\n\t/app/main.go:12 +0x1d\n\
          created by main.main in goroutine 1\n\t/app/main.go:5 +0x25\nexit status 2",
-        "Traceback (most recent call last):\n  File \"a.py\", line 2, in <module>\n    pay()\n\
-         KeyError: 'id'\n\nDuring handling of the above exception, another exception occurred:\n\n\
-         Traceback (most recent call last):\n  File \"a.py\", line 4, in <module>\nshop.Declined: 51",
+        "Traceback (most recent call last):\n  File \"a.py\", line 2, in <module>\n    \
+         pay()\nKeyError: 'id'\n\nDuring handling of the above exception, another exception \
+         occurred:\n\nTraceback (most recent call last):\n  File \"a.py\", line 4, in \
+         <module>\nshop.Declined: 51",
         "12:00:01 ERROR [main] payment failed\njava.lang.NullPointerException\n\
          \tat shop.Pay.run(Pay.java:12)\nCaused by: java.io.IOException: closed\n\t... 12 more",
         "TypeError [ERR_INVALID_ARG_TYPE]: path must be a string\n    at open (node:fs:1:2) {\n\

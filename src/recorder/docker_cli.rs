@@ -223,7 +223,8 @@ pub(super) fn docker_command<'a>(
 pub enum CliError {
     /// The Docker CLI is missing or unusable.
     #[error(
-        "docker: {0}. skep needs the Docker CLI to read Compose files. Install it (docker-cli or docker-ce-cli) or add it to PATH"
+        "docker: {0}. skep needs the Docker CLI to read Compose files. Install it (docker-cli or \
+         docker-ce-cli) or add it to PATH"
     )]
     Missing(String),
     /// The Docker CLI is older than the oldest supported version.
@@ -249,7 +250,8 @@ pub enum CliError {
     },
     /// The Docker CLI has no Compose plugin.
     #[error(
-        "--compose-spec needs Docker Compose 2 or newer. Install the plugin (docker-compose-plugin), so that `docker compose version` works"
+        "--compose-spec needs Docker Compose 2 or newer. Install the plugin \
+         (docker-compose-plugin), so that `docker compose version` works"
     )]
     ComposeMissing,
     /// The installed Compose prints a setting in a form that would be deployed incorrectly.
@@ -505,7 +507,8 @@ mod tests {
             warnings(&output),
             [
                 "Ignoring unsupported options: build, privileged",
-                "Ignoring deprecated options: container_name: Setting the container name is not supported.",
+                "Ignoring deprecated options: container_name: Setting the container name is not \
+                 supported.",
                 "expose: Exposing ports is unnecessary.",
                 "ignoring IP-address (127.0.0.1:80:80/tcp) service will listen on '0.0.0.0'",
             ]

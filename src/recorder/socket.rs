@@ -146,7 +146,8 @@ impl RecordingSocket {
                     // Keep serving the open connections. One may close and free a descriptor.
                     Err(error) => {
                         retry_at = tokio::time::Instant::now() + ACCEPT_RETRY_DELAY;
-                        let reason = format!("skep can't accept a connection from the Docker CLI: {error}");
+                        let reason = format!("skep can't accept a connection from the Docker CLI: \
+                            {error}");
                         if self.state().failure.replace(reason).is_none() {
                             tracing::warn!(%error, "cannot accept a connection on the recording socket");
                         }

@@ -56,8 +56,8 @@ pub(super) fn fetch_documents(
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The error shown for a rollback when spec history is disabled.
-const SPEC_HISTORY_DISABLED: &str =
-    "spec history is disabled: [history] specs is false in the config file";
+const SPEC_HISTORY_DISABLED: &str = "spec history is disabled: [history] specs is false in the \
+    config file";
 
 /// Fetches a service and loads its earlier specs.
 pub(super) fn versions(

@@ -176,8 +176,8 @@ pub fn pending() {
     let _ = watch.wait();
     let (ours, theirs) = (with_skep - baseline, with_watch - baseline);
     let detail = format!(
-        "{:.1}% / {:.1}% of a core (baseline {:.1}%); {task_requests} requests per minute for visible \
-         tasks; skep's peak memory {resident:.0} MiB",
+        "{:.1}% / {:.1}% of a core (baseline {:.1}%); {task_requests} requests per minute for \
+         visible tasks; skep's peak memory {resident:.0} MiB",
         ours * 100.0,
         theirs * 100.0,
         baseline * 100.0

@@ -40,7 +40,8 @@ pub fn against_ssh() {
     };
     let node = docker("info --format {{.Swarm.NodeID}}", &[]);
     let servers = format!(
-        "nc -ll -p 7001 -e cat & nc -ll -p 7000 -e busybox dd if=/dev/zero bs=1M count={MIB} status=none"
+        "nc -ll -p 7001 -e cat & nc -ll -p 7000 -e busybox dd if=/dev/zero bs=1M count={MIB} \
+         status=none"
     );
     let create = format!(
         "service create --no-resolve-image --name forwarded --stop-signal KILL \

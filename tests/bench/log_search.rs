@@ -40,8 +40,8 @@ fn create_service(endpoint: &str, lines: usize, edit: &str) -> usize {
     let last = lines / nodes;
     let script = format!("seq {last} | busybox sed \"s|.*|id=& {REQUEST}|; {edit}\"; sleep 100000");
     let create = format!(
-        "service create -dq --name {SERVICE} --mode global --no-resolve-image --log-driver json-file \
-         --stop-grace-period 1s lab/app:1.0 sh -c '{script}'"
+        "service create -dq --name {SERVICE} --mode global --no-resolve-image --log-driver \
+         json-file --stop-grace-period 1s lab/app:1.0 sh -c '{script}'"
     );
     docker(endpoint, &create);
     let last_lines = format!("service logs --tail 1 {SERVICE} | grep 'id={last} ' | cat");

@@ -43,8 +43,8 @@ pub fn measure_load(socket: &Path, label: &str) -> u64 {
     let (min_ratio, max_ratio) = (loads[0].0, loads[PAIRS - 1].0);
     let (median_ratio, load_time, curl_time, first_frame) = loads[PAIRS / 2];
     let detail = format!(
-        "{:.0} ms / {:.0} ms, median of {PAIRS} pairs (ratios {min_ratio:.2} to {max_ratio:.2}); first frame \
-         after {:.0} ms",
+        "{:.0} ms / {:.0} ms, median of {PAIRS} pairs (ratios {min_ratio:.2} to {max_ratio:.2}); \
+         first frame after {:.0} ms",
         ms(load_time),
         ms(curl_time),
         ms(first_frame)
@@ -166,7 +166,8 @@ fn print_pairs<const N: usize>(mut pairs: Vec<[[f64; N]; 2]>, metrics: [(&str, &
         let [min, median, max] = [0, count / 2, count - 1].map(|rank| ratio_of(&pairs[rank]));
         let [other, this] = pairs[count / 2].map(|values| values[index]);
         let detail = format!(
-            "{other:.1} {unit} / {this:.1} {unit}, median of {count} pairs (ratios {min:.2} to {max:.2})"
+            "{other:.1} {unit} / {this:.1} {unit}, median of {count} pairs (ratios {min:.2} to \
+             {max:.2})"
         );
         print_row(&format!("{metric} of SKEP_BINARY / of this build"), median, &detail);
     }

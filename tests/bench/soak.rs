@@ -115,8 +115,8 @@ async fn run() {
     let (early, late) =
         (median(&samples[quarter..2 * quarter]), median(&samples[samples.len() - quarter..]));
     let detail = format!(
-        "{changes} changes, {connections} connections, {} tasks including history, {:.0} s; {:.0} MiB in \
-         the second quarter, {:.0} MiB in the last; the model matches a fresh load",
+        "{changes} changes, {connections} connections, {} tasks including history, {:.0} s; {:.0} \
+         MiB in the second quarter, {:.0} MiB in the last; the model matches a fresh load",
         fresh.task_count(),
         started_at.elapsed().as_secs_f64(),
         mb(early),

@@ -147,7 +147,8 @@ pub fn history() {
     // Strings are shared with the fixture, so this counts only the store's rows and indexes.
     let bytes_per_task = (memory(pid, "VmRSS") - before) as f64 / 500_000.0;
     println!(
-        "| model of 100,000 live and 400,000 old tasks | | {bytes_per_task:.0} bytes per task excluding strings, loaded in {:.0} ms |",
+        "| model of 100,000 live and 400,000 old tasks | | {bytes_per_task:.0} bytes per task \
+         excluding strings, loaded in {:.0} ms |",
         ms(applied)
     );
     drop(store);

@@ -29,9 +29,9 @@ const ACCESS_LOG: &str = r#"BEGIN {
 fn create_site(script: &str) -> Option<String> {
     let endpoint = format!("unix://{}", real_engine()?.display());
     let create = format!(
-        "service create -q --name {SERVICE} --no-resolve-image --log-driver json-file --stop-grace-period 1s \
-         --constraint node.id==$(docker -H {endpoint} info -f '{{{{.Swarm.NodeID}}}}') \
-         -p mode=host,target=80,published=80 -e 'LOG={ACCESS_LOG}' \
+        "service create -q --name {SERVICE} --no-resolve-image --log-driver json-file \
+         --stop-grace-period 1s --constraint node.id==$(docker -H {endpoint} info -f \
+         '{{{{.Swarm.NodeID}}}}') -p mode=host,target=80,published=80 -e 'LOG={ACCESS_LOG}' \
          lab/app:1.0 sh -c 'echo ok >/index.html; httpd -h /; {script}'"
     );
     docker(&endpoint, &create);

@@ -45,8 +45,8 @@ async fn docker_listings_match_the_snapshot() {
     let host = host(&demo);
     let cluster = snapshot(&host).await;
 
-    let format =
-        "{{.ID}} {{.Hostname}} {{.Status}} {{.Availability}} {{.ManagerStatus}} {{.EngineVersion}}";
+    let format = "{{.ID}} {{.Hostname}} {{.Status}} {{.Availability}} {{.ManagerStatus}} \
+        {{.EngineVersion}}";
     let mut output: Vec<String> = docker(&host, &["node", "ls", "--format", format])
         .await
         .lines()

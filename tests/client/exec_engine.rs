@@ -167,7 +167,8 @@ fn json_response(status: u16, body: &Value) -> String {
     let body = body.to_string();
     let length = body.len();
     format!(
-        "HTTP/1.1 {status} OK\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
+        "HTTP/1.1 {status} OK\r\nContent-Type: application/json\r\nContent-Length: \
+         {length}\r\n\r\n{body}"
     )
 }
 

@@ -56,7 +56,8 @@ impl Swarm {
     fn write_compose_file(&self, name: &str, [api, web]: [&str; 2]) {
         let policy = "deploy: { update_config: { monitor: 500ms, parallelism: 2 } }";
         let text = format!(
-            "services:\n  api: {{ image: '{api}', {policy} }}\n  web: {{ image: '{web}', {policy} }}\n"
+            "services:\n  api: {{ image: '{api}', {policy} }}\n  web: {{ image: '{web}', {policy} \
+             }}\n"
         );
         std::fs::write(self.home.path().join(name), text).unwrap();
     }

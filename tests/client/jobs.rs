@@ -24,8 +24,8 @@ use crate::{
     tui::{LONG_TIMEOUT, Tui},
 };
 
-const REJECTION: &str =
-    "HTTP/1.1 400 Bad Request\r\nContent-Length: 22\r\n\r\n{\"message\":\"injected\"}";
+const REJECTION: &str = "HTTP/1.1 400 Bad Request\r\nContent-Length: \
+    22\r\n\r\n{\"message\":\"injected\"}";
 
 /// A simulated Swarm with a proxy in front of the manager and of each node.
 struct Swarm {

@@ -42,7 +42,8 @@ fn effective_options(config: &str) -> Option<[String; 3]> {
 
 #[test]
 fn configured_forwards_are_not_opened() {
-    let config = "LocalForward 15432 localhost:5432\nRemoteForward 15433 localhost:5432\nDynamicForward 15434\n";
+    let config = "LocalForward 15432 localhost:5432\nRemoteForward 15433 \
+        localhost:5432\nDynamicForward 15434\n";
     let Some(options) = effective_options(config) else { return };
     assert!(options[1].contains("docker.sock"), "the engine's socket is forwarded");
     for text in options {

@@ -87,7 +87,8 @@ async fn env_file_sets_variables_without_revealing_values() {
     assert!(code == 2 && out.contains("lab/app:1.1"), "{out}{err}");
     assert!(!out.contains("SKEP_TEST_") && !out.contains("hunter2"), "{out}");
 
-    let script = "sed 's/deploy: {/deploy: { replicas: $SKEP_TEST_PW,/' s.yml | stack plan new -c - --env-file .env";
+    let script = "sed 's/deploy: {/deploy: { replicas: $SKEP_TEST_PW,/' s.yml | stack plan new -c \
+        - --env-file .env";
     let (code, _, err) = shell(&host, dir, script).await;
     assert!(code == 1 && err.contains("SKEP_TEST_PW") && !err.contains("hunter2"), "{err}");
 }
@@ -99,7 +100,8 @@ async fn docker_pipeline_runs_with_only_yes_added() {
     }
     let (demo, dir) = serve("calm", &[]);
     let (host, dir) = (host(&demo), dir.path());
-    let script = "stack up -d -c s.yml one --yes && DOCKER_CONTEXT=other stack deploy --detach=false -q -c s.yml two --yes";
+    let script = "stack up -d -c s.yml one --yes && DOCKER_CONTEXT=other stack deploy \
+        --detach=false -q -c s.yml two --yes";
     let (code, out, err) = shell(&host, dir, script).await;
     assert!(code == 0 && err.contains(&host) && err.contains("DOCKER_CONTEXT"), "{out}{err}");
 

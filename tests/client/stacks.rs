@@ -201,7 +201,8 @@ async fn failed_deploy_is_rolled_back_completely() {
             ("mode: global", "replicas: 1"),
             (
                 "networks: { front: {} }",
-                "  more: { image: \"lab/app:1.0\", networks: [back] }\nnetworks: { front: {}, back: {} }",
+                "  more: { image: \"lab/app:1.0\", networks: [back] }\nnetworks: { front: {}, \
+                 back: {} }",
             ),
         ],
     );
@@ -413,13 +414,15 @@ async fn misbehaving_docker_cli_is_reported() {
         (format!("{version}; echo 'no such luck' >&2; exit 1"), "docker: no such luck"),
         (
             format!(
-                "{version}; s=${{DOCKER_HOST#unix://}}; curl -s --unix-socket $s -X POST http://x/v1.41/swarm/leave >&2; exit 1"
+                "{version}; s=${{DOCKER_HOST#unix://}}; curl -s --unix-socket $s -X POST \
+                 http://x/v1.41/swarm/leave >&2; exit 1"
             ),
             "/swarm/leave because it is not part of a deploy",
         ),
         (
             format!(
-                "{version}; s=${{DOCKER_HOST#unix://}}; {in_new_group} curl -s --unix-socket $s http://x/_ping; exit 1"
+                "{version}; s=${{DOCKER_HOST#unix://}}; {in_new_group} curl -s --unix-socket $s \
+                 http://x/_ping; exit 1"
             ),
             "unexpected connection from process",
         ),
@@ -467,7 +470,8 @@ async fn next_run_cleans_up_after_a_killed_recording() {
     // Socket paths are limited in length, so use a short directory.
     let runtime = tempfile::tempdir_in("/tmp").unwrap();
     let cli = runtime.path().join("docker");
-    let script = "#!/bin/sh\ncase $1 in --version) echo 'Docker version 28.0.0, build x'; exit;; esac\nexec sleep 1000\n";
+    let script = "#!/bin/sh\ncase $1 in --version) echo 'Docker version 28.0.0, build x'; exit;; \
+        esac\nexec sleep 1000\n";
     std::fs::write(&cli, script).unwrap();
     std::fs::set_permissions(&cli, std::fs::Permissions::from_mode(0o755)).unwrap();
     let path = format!("{}:{}", runtime.path().display(), std::env::var("PATH").unwrap());

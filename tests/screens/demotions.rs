@@ -113,7 +113,8 @@ fn demotion_without_a_failover_manager_warns_before_and_after() {
     driver.keys("<c-u>m1<enter>");
     accept_write(&mut driver);
 
-    let remedy = "point skep at a manager: 10.0.0.2:2377, 10.0.0.3:2377; try: skep -H ssh://10.0.0.2 -H ssh://10.0.0.3";
+    let remedy = "point skep at a manager: 10.0.0.2:2377, 10.0.0.3:2377; try: skep -H \
+        ssh://10.0.0.2 -H ssh://10.0.0.3";
     let reason =
         format!("{LOCAL_ENDPOINT}: this node is a worker and can't see the Swarm; {remedy}");
     let (endpoint, wait) = (LOCAL_ENDPOINT.to_owned(), Duration::from_secs(4));

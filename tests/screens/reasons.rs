@@ -11,8 +11,8 @@ use crate::{
     preview::{calm, log, open},
 };
 
-const START_ERROR: &str = "starting container failed: failed to create task for container: failed to \
-    initialize logging driver: dial tcp 10.42.7.19:5514: connect: connection refused";
+const START_ERROR: &str = "starting container failed: failed to create task for container: failed \
+    to initialize logging driver: dial tcp 10.42.7.19:5514: connect: connection refused";
 
 fn failing_to_start() -> Cluster {
     let mut c = cluster().manager("ip-10-42-1-17.eu-central-1.compute.internal");

@@ -133,9 +133,10 @@ fn shell_error_stays_fully_visible_until_a_key_is_pressed() {
     let mut driver = with_task_selected(false);
     driver.keys("!");
     let token = shell_request(&driver).unwrap();
-    let reason = "shop_web.2 runs on node-2, which can't be reached: ssh://ops@node-2.example.org: the host key is not \
-               known (No ED25519 host key is known for node-2.example.org): run 'ssh ops@node-2.example.org' once and \
-               compare its fingerprint; run 'skep nodes --login', which asks at the terminal once for all nodes";
+    let reason = "shop_web.2 runs on node-2, which can't be reached: ssh://ops@node-2.example.org: \
+        the host key is not known (No ED25519 host key is known for node-2.example.org): run 'ssh \
+        ops@node-2.example.org' once and compare its fingerprint; run 'skep nodes --login', which \
+        asks at the terminal once for all nodes";
     driver.send(Event::Shell(token, Box::new(Err(ShellError::Unreachable(reason.into())))));
     let is_fully_visible = |driver: &Driver| {
         let screen = driver.screen(80, 24);

@@ -558,7 +558,8 @@ fn changed_secret_produces_a_plan_that_rotates_it() {
     record(&mut driver, Ok(with_secret()));
     driver.keys("y");
     let secret = Target::Object(StackObject::Secret, "id-of-shop_db_pass".into());
-    let error = "the engine answered 400: rpc error: code = InvalidArgument desc = only updates to Labels are allowed";
+    let error = "the engine answered 400: rpc error: code = InvalidArgument desc = only updates to \
+        Labels are allowed";
     driver.send(Event::Outcome(secret, Box::new(Outcome::Rejected(error.into()))));
     let mail = Target::New(StackObject::Service, "shop_mail".into());
     for target in [service("shop_api"), mail, service("shop_web")] {

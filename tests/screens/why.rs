@@ -110,7 +110,8 @@ fn drained_database() -> Cluster {
     c.tasks.pop();
     c.nodes[2].availability = Availability::Drain;
     c.last().constraints = vec!["node.hostname==n3".into()];
-    let error = "no suitable node (1 node not available for new tasks; scheduling constraints not satisfied on 2 nodes)";
+    let error = "no suitable node (1 node not available for new tasks; scheduling constraints not \
+        satisfied on 2 nodes)";
     c = c.task(1, TaskState::Pending, error, 88);
     let task = c.tasks.last_mut().unwrap();
     (task.node, task.container) = (None, None);

@@ -84,8 +84,8 @@ pub fn reports_correct_cause(lab: &Lab) {
     let job = wait_for_problem(lab, "nightly", "exit-code", "job nightly 0 of 2 done");
     assert_eq!(job["rule"], "job-failed");
     // The memory limit comes from the killed task's spec, not from the service's current spec.
-    let expected_message =
-        "update rolled back: killed (exit 137), possibly at its memory limit of 8 MiB";
+    let expected_message = "update rolled back: killed (exit 137), possibly at its memory limit of \
+        8 MiB";
     wait_for_problem(lab, "undone", "oom-killed", expected_message);
     for name in ["holder", "guest", "far", "train", "strange", "undone", "nightly", "standing"] {
         remove(lab, name);

@@ -52,9 +52,10 @@ impl<'l> Site<'l> {
     fn start(lab: &'l Lab, node: u32, endpoint_mode: &str, [web, store]: [&str; 2]) -> Self {
         let create = |name: &str, node: u32, flags: &str, script: &str| {
             let line = format!(
-                "service create -d --no-resolve-image --name {name} --network chain --stop-grace-period 0s \
-                 --update-monitor 1s --label com.docker.stack.namespace=chain \
-                 --constraint node.hostname==node{node} {flags} lab/app:1.0 sh -c"
+                "service create -d --no-resolve-image --name {name} --network chain \
+                 --stop-grace-period 0s --update-monitor 1s --label \
+                 com.docker.stack.namespace=chain --constraint node.hostname==node{node} {flags} \
+                 lab/app:1.0 sh -c"
             );
             lab.docker(1, &Vec::from_iter(line.split_whitespace().chain([script])));
             lab.wait_for_replicas(name, "1");
@@ -137,7 +138,10 @@ pub fn bad_release_and_hang_of_a_server_are_found_by_its_site(lab: &Lab) {
     lab.docker(1, &["network", "create", "--driver=overlay", "chain"]);
     let site = Site::start(lab, 1, "dnsrr", [WEB, STORE]);
     let release = |variable| {
-        site.skep(&format!("service update chain_store --env-add {variable} --yes --verify 4s --rollback-on-failure"))
+        site.skep(&format!(
+            "service update chain_store --env-add {variable} --yes --verify 4s \
+             --rollback-on-failure"
+        ))
     };
     let (code, text) = release("TZ=UTC");
     assert_eq!(code, 0, "{text}");

@@ -45,8 +45,9 @@ pub fn override_makes_the_plan_empty(lab: &Lab) {
     };
     lab.docker(1, &["network", "create", "--driver=overlay", "edited-outside"]);
     for change in [
-        "service update edited_web --yes --image=lab/app:1.1 --no-resolve-image --replicas=1 --env-add=LEVEL=a$b --limit-memory=64M \
-         --constraint-add=node.role==manager --label-add=a.b=c --network-add=name=edited-outside,alias=web",
+        "service update edited_web --yes --image=lab/app:1.1 --no-resolve-image --replicas=1 \
+         --env-add=LEVEL=a$b --limit-memory=64M --constraint-add=node.role==manager \
+         --label-add=a.b=c --network-add=name=edited-outside,alias=web",
         "secret rotate edited_key new-key --yes",
     ] {
         let (code, output) = skep(change);

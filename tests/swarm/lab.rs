@@ -44,8 +44,8 @@ const LOCK_FILE: &str = "owner";
 const DEFAULT_ENGINES: &str = "bookworm trixie sid+containerd bookworm trixie";
 
 /// A Go template for the task list that is printed after a scenario fails.
-const TASK: &str =
-    "{{.ID}} {{.Name}} {{.Node}} desired {{.DesiredState}}, current {{.CurrentState}} {{.Error}}";
+const TASK: &str = "{{.ID}} {{.Name}} {{.Node}} desired {{.DesiredState}}, current \
+    {{.CurrentState}} {{.Error}}";
 
 /// The maximum number of labs that can run on one machine at the same time.
 const MAX_LABS: u32 = 100;

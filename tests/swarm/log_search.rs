@@ -43,7 +43,8 @@ const SERVICES: [(&str, u32, &str); 4] = [
     (
         "zipped",
         3,
-        "--log-driver json-file --log-opt max-size=100k --log-opt max-file=20 --log-opt compress=true",
+        "--log-driver json-file --log-opt max-size=100k --log-opt max-file=20 --log-opt \
+         compress=true",
     ),
     ("terminal", 5, "--tty"),
     ("binary", 4, "--log-driver local"),
@@ -154,8 +155,9 @@ fn install_journal(lab: &Lab, entries: &[JournalEntry<'_>]) {
     fs::write(&file, export).unwrap();
     let script = format!(
         "mount -t tmpfs none /var/log && mkdir /var/log/journal && \
-         /lib/systemd/systemd-journal-remote --split-mode=none -o /var/log/journal/system.journal - <{} 2>/dev/null && \
-         {{ ! [ -d /run/log/journal ] || mount -t tmpfs none /run/log/journal; }}",
+         /lib/systemd/systemd-journal-remote --split-mode=none -o /var/log/journal/system.journal \
+         - <{} 2>/dev/null && {{ ! [ -d /run/log/journal ] || mount -t tmpfs none \
+         /run/log/journal; }}",
         file.display()
     );
     assert!(lab.run_on_node(5, &script));

@@ -16,8 +16,8 @@ use super::{
 };
 
 /// A shell script that prints `n=0`, `n=1`, … at about 100 lines per second.
-pub const COUNTER_SCRIPT: &str =
-    "i=0; while true; do echo n=$i; i=$((i+1)); [ $((i % 10)) = 0 ] && sleep 0.1; done";
+pub const COUNTER_SCRIPT: &str = "i=0; while true; do echo n=$i; i=$((i+1)); [ $((i % 10)) = 0 ] \
+    && sleep 0.1; done";
 
 /// The lines of about two seconds of [`COUNTER_SCRIPT`].
 const FRESH_LINES: usize = 200;

@@ -106,7 +106,8 @@ pub fn seed() -> u64 {
 fn main() -> ExitCode {
     if std::env::var_os("SKEP_SWARM").is_none() {
         println!(
-            "skipped: the real-Swarm suite requires root and installs Docker. Set SKEP_SWARM=1 to run it."
+            "skipped: the real-Swarm suite requires root and installs Docker. Set SKEP_SWARM=1 to \
+             run it."
         );
         println!("0 passed, 0 failed, {} skipped", scenarios::REGULAR.len());
         return ExitCode::SUCCESS;

@@ -38,7 +38,8 @@ impl Setup {
         let hosts: Vec<String> = (1..=3).map(|node| lab.endpoint(node)).collect();
         let url = &receiver.url;
         let config = format!(
-            "[triage]\nignore = {IGNORED:?}\n[monitor]\n{settings}\n[[notify]]\ntype = 'webhook'\nurl = '{url}'\nlogs = true"
+            "[triage]\nignore = {IGNORED:?}\n[monitor]\n{settings}\n[[notify]]\ntype = \
+             'webhook'\nurl = '{url}'\nlogs = true"
         );
         let monitor = MonitorProcess::start(dir.path(), &hosts, &config);
         monitor.wait_until_healthy();

@@ -91,7 +91,8 @@ pub fn command_reaches_every_node(lab: &Lab) {
     fs::write(&authorized, format!("{keys}no-port-forwarding {public}")).unwrap();
     let ssh_config = fs::read_to_string(ssh.path("config")).unwrap();
     let host = format!(
-        "Host nofwd\n  HostName {}\n  User root\n  IdentityFile {}\n  IdentitiesOnly yes\n  UserKnownHostsFile {}\n",
+        "Host nofwd\n  HostName {}\n  User root\n  IdentityFile {}\n  IdentitiesOnly yes\n  \
+         UserKnownHostsFile {}\n",
         lab.address(4),
         plain.display(),
         ssh.path("known").display()

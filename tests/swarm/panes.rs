@@ -7,7 +7,8 @@ use crate::{
 };
 
 fn create(lab: &Lab, name: &str, replicas: &str, script: &str) {
-    let flags = "service create -d --no-resolve-image --stop-grace-period=1s --update-delay=10m --rollback-monitor=1s";
+    let flags = "service create -d --no-resolve-image --stop-grace-period=1s --update-delay=10m \
+        --rollback-monitor=1s";
     let args = ["--name", name, "--replicas", replicas, "lab/app:1.0", "sh", "-c", script];
     lab.docker(1, &Vec::from_iter(flags.split(' ').chain(args)));
     lab.wait_for_replicas(name, replicas);

@@ -36,19 +36,18 @@ impl Proxy {
             let path = if resource == "ping" { "_ping" } else { resource };
             let name = resource.to_uppercase();
             format!(
-                "  http-request allow if {{ path,url_dec -m reg -i ^(/v[\\d\\.]+)?/{path} }} {{ env({name}) -m bool }}\n"
+                "  http-request allow if {{ path,url_dec -m reg -i ^(/v[\\d\\.]+)?/{path} }} {{ \
+                 env({name}) -m bool }}\n"
             )
         });
         let text = format!(
-            "global\n  maxconn 100\n  log stdout format raw daemon info\n\
-             defaults\n  mode http\n  log global\n  option httplog\n  option http-server-close\n  retries 3\n\
-             \x20 timeout http-request 10s\n  timeout queue 1m\n  timeout connect 10s\n\
-             \x20 timeout client {idle_timeout}\n  timeout server {idle_timeout}\n  timeout http-keep-alive 10s\n\
-             backend engine\n  server socket {socket}\n\
-             frontend proxy\n  bind 127.0.0.1:{port}\n\
-             \x20 http-request deny unless METH_GET || {{ env(POST) -m bool }}\n{}\
-             \x20 http-request deny\n\
-             \x20 default_backend engine\n",
+            "global\n  maxconn 100\n  log stdout format raw daemon info\ndefaults\n  mode http\n  \
+             log global\n  option httplog\n  option http-server-close\n  retries 3\n\x20 timeout \
+             http-request 10s\n  timeout queue 1m\n  timeout connect 10s\n\x20 timeout client \
+             {idle_timeout}\n  timeout server {idle_timeout}\n  timeout http-keep-alive \
+             10s\nbackend engine\n  server socket {socket}\nfrontend proxy\n  bind \
+             127.0.0.1:{port}\n\x20 http-request deny unless METH_GET || {{ env(POST) -m bool \
+             }}\n{}\x20 http-request deny\n\x20 default_backend engine\n",
             rules.concat()
         );
         let config = lab.path("haproxy.cfg");

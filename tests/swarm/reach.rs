@@ -50,7 +50,8 @@ impl Ssh {
             first.address(4)
         );
         text += &format!(
-            "Host *\n  IdentityFile {}\n  IdentitiesOnly yes\n  UserKnownHostsFile {}\n  GlobalKnownHostsFile /dev/null\n",
+            "Host *\n  IdentityFile {}\n  IdentitiesOnly yes\n  UserKnownHostsFile {}\n  \
+             GlobalKnownHostsFile /dev/null\n",
             first.path("key").display(),
             ssh.path("known").display()
         );
@@ -138,7 +139,8 @@ pub fn connects_over_ssh(lab: &Lab) {
     fs::write(&authorized, format!("{original_keys}no-port-forwarding {public_key}")).unwrap();
     let config = fs::read_to_string(ssh.path("config")).unwrap();
     let restricted_config = format!(
-        "Host {}\n  HostName {}\n  User root\n  IdentityFile {}\n  IdentitiesOnly yes\n  UserKnownHostsFile {}\n",
+        "Host {}\n  HostName {}\n  User root\n  IdentityFile {}\n  IdentitiesOnly yes\n  \
+         UserKnownHostsFile {}\n",
         "nofwd",
         lab.address(2),
         restricted_key.display(),
@@ -353,7 +355,8 @@ impl Pki {
     fn engine_args(&self, name: &str) -> String {
         let d = self.dir.display();
         format!(
-            "-H tcp://0.0.0.0:2376 --tlsverify --tlscacert={d}/ca.pem --tlscert={d}/{name}cert.pem --tlskey={d}/{name}key.pem"
+            "-H tcp://0.0.0.0:2376 --tlsverify --tlscacert={d}/ca.pem --tlscert={d}/{name}cert.pem \
+             --tlskey={d}/{name}key.pem"
         )
     }
 }
@@ -706,8 +709,11 @@ pub fn clusters_fail_independently(lab: &Lab) {
     fs::write(
         &config,
         format!(
-            "[[cluster]]\nname = \"main\"\nendpoints = [\"{}\", \"{}\"]\n[[cluster]]\nname = \"live\"\nendpoints = [\"{}\"]\nproduction = true\ncolour = \"red\"\n",
-            lab.ssh_endpoint(1), lab.ssh_endpoint(2), second.ssh_endpoint(1)
+            "[[cluster]]\nname = \"main\"\nendpoints = [\"{}\", \"{}\"]\n[[cluster]]\nname = \
+             \"live\"\nendpoints = [\"{}\"]\nproduction = true\ncolour = \"red\"\n",
+            lab.ssh_endpoint(1),
+            lab.ssh_endpoint(2),
+            second.ssh_endpoint(1)
         ),
     )
     .unwrap();

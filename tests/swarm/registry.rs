@@ -62,7 +62,8 @@ impl<'l> Registry<'l> {
         // The mount is private to the node, so the host doesn't trust the certificate.
         let trusted = format!("/etc/docker/certs.d/{}", registry.address);
         let script = format!(
-            "mkdir -p /etc/docker && mount -t tmpfs none /etc/docker && mkdir -p {trusted} && cp {certificate} {trusted}"
+            "mkdir -p /etc/docker && mount -t tmpfs none /etc/docker && mkdir -p {trusted} && cp \
+             {certificate} {trusted}"
         );
         for node in NODES {
             assert!(lab.run_on_node(node, &script), "node{node} should trust the registry");

@@ -104,7 +104,9 @@ pub fn stack_canary(lab: &Lab) {
     std::fs::create_dir_all(&dir).expect("failed to create the stack directory");
     let service = |name: &str, image: &str| {
         format!(
-            "  {name}: {{ image: \"{image}\", command: sleep 100000, stop_grace_period: 1s, deploy: {{ replicas: 3, restart_policy: {{ delay: 1s }}, update_config: {{ parallelism: 2, monitor: 2s }} }} }}\n"
+            "  {name}: {{ image: \"{image}\", command: sleep 100000, stop_grace_period: 1s, \
+             deploy: {{ replicas: 3, restart_policy: {{ delay: 1s }}, update_config: {{ \
+             parallelism: 2, monitor: 2s }} }} }}\n"
         )
     };
     let file = |name: &str, services: &[(&str, &str)]| {

@@ -164,7 +164,11 @@ pub fn moves_ports_between_services(lab: &Lab) {
     std::fs::create_dir_all(&dir).unwrap();
     let file = |name: &str, services: &[(&str, u32)]| {
         let services = services.iter().map(|(name, port)| {
-            format!("  {name}: {{ image: \"lab/app:1.0\", command: sleep 100000, stop_grace_period: 1s, ports: [\"{port}:80\"], deploy: {{ update_config: {{ monitor: 1s }} }} }}\n")
+            format!(
+                "  {name}: {{ image: \"lab/app:1.0\", command: sleep 100000, \
+                stop_grace_period: 1s, ports: [\"{port}:80\"], deploy: {{ update_config: {{ \
+                monitor: 1s }} }} }}\n"
+            )
         });
         let text = format!("version: \"3.8\"\nservices:\n{}", services.collect::<String>());
         write_compose_file(&dir, name, &text)
@@ -196,7 +200,8 @@ pub fn name_conflicts_block_deploy(lab: &Lab) {
     std::fs::create_dir_all(&dir).unwrap();
     let service = "{ image: \"lab/app:1.0\", command: sleep 100000, networks: [n] }";
     let text = format!(
-        "version: \"3.8\"\nservices:\n  web: {service}\nnetworks: {{ n: {{ name: foreign-net }} }}\n"
+        "version: \"3.8\"\nservices:\n  web: {service}\nnetworks: {{ n: {{ name: foreign-net }} \
+         }}\n"
     );
     let files = write_compose_file(&dir, "names.yml", &text);
     let deploy = || skep_stack(lab, "deploy", "second", &files, &["--yes"]);

@@ -18,17 +18,18 @@ const UPDATES: [&str; 4] = [
     "--image=lab/app:1.1 --hostname=box --workdir=/tmp --user=7:8 --stop-signal=SIGINT \
      --stop-grace-period=1m30s --isolation=process --oom-score-adj=-500 --read-only --tty --init \
      --env-add=B=2 --env-add=A=x=y --env-add=INHERITED --env-add=UNSET \
-     --mount-add=type=volume,src=data,dst=/data,readonly --mount-add=type=tmpfs,dst=/t,tmpfs-size=1m \
-     --ulimit-add=nproc=9 --ulimit-add=nofile=10:20 --secret-add=flag_secret \
-     --config-add=source=flag_config,target=/c,mode=0400 --host-add=b:10.0.0.2 --host-add=a:10.0.0.1 \
-     --group-add=wheel --group-add=audio --cap-add=net_admin --cap-add=CAP_CHOWN --cap-drop=KILL \
-     --dns-add=10.0.0.9 --dns-add=10.0.0.1 --dns-search-add=b.test --dns-search-add=a.test \
-     --dns-option-add=ndots:2 --container-label-add=k=v --sysctl-add=net.core.somaxconn=99 \
-     --args=sleep '1 2' --entrypoint=sh -c --health-cmd=true && true --health-interval=7s \
-     --health-timeout=3s --health-start-period=2s --health-retries=4 --limit-memory=128M \
-     --limit-cpu=0.5 --limit-pids=50 --reserve-memory=1g --reserve-cpu=0.25 \
-     --generic-resource-add=gpu=2 --restart-condition=on-failure --restart-max-attempts=3 \
-     --restart-delay=2s --restart-window=1m --constraint-add=node.labels.none==true \
+     --mount-add=type=volume,src=data,dst=/data,readonly \
+     --mount-add=type=tmpfs,dst=/t,tmpfs-size=1m --ulimit-add=nproc=9 --ulimit-add=nofile=10:20 \
+     --secret-add=flag_secret --config-add=source=flag_config,target=/c,mode=0400 \
+     --host-add=b:10.0.0.2 --host-add=a:10.0.0.1 --group-add=wheel --group-add=audio \
+     --cap-add=net_admin --cap-add=CAP_CHOWN --cap-drop=KILL --dns-add=10.0.0.9 --dns-add=10.0.0.1 \
+     --dns-search-add=b.test --dns-search-add=a.test --dns-option-add=ndots:2 \
+     --container-label-add=k=v --sysctl-add=net.core.somaxconn=99 --args=sleep '1 2' \
+     --entrypoint=sh -c --health-cmd=true && true --health-interval=7s --health-timeout=3s \
+     --health-start-period=2s --health-retries=4 --limit-memory=128M --limit-cpu=0.5 \
+     --limit-pids=50 --reserve-memory=1g --reserve-cpu=0.25 --generic-resource-add=gpu=2 \
+     --restart-condition=on-failure --restart-max-attempts=3 --restart-delay=2s \
+     --restart-window=1m --constraint-add=node.labels.none==true \
      --constraint-add=node.role==worker --placement-pref-add=spread=node.labels.zone \
      --replicas-max-per-node=2 --network-add=name=flag_net,alias=other --log-driver=json-file \
      --force --update-delay=3s --update-parallelism=2 --update-failure-action=rollback \
@@ -36,17 +37,20 @@ const UPDATES: [&str; 4] = [
      --rollback-delay=3s --rollback-parallelism=0 --rollback-failure-action=continue \
      --rollback-max-failure-ratio=0.25 --rollback-order=start-first --rollback-monitor=8s \
      --publish-add=mode=host,published=18700,target=80 \
-     --publish-add=mode=host,published=18701,target=53,protocol=udp --label-add=a=1 --label-add=empty",
+     --publish-add=mode=host,published=18701,target=53,protocol=udp --label-add=a=1 \
+     --label-add=empty",
     "--env-add=B=3 --mount-add=type=volume,src=other,dst=/data --ulimit-add=nofile=30 \
      --cap-drop=NET_ADMIN --cap-add=KILL --no-healthcheck --log-driver=local --log-opt=max-file=2 \
-     --endpoint-mode=dnsrr --replicas=2 --read-only=false --tty=false --init=false --limit-memory=0",
+     --endpoint-mode=dnsrr --replicas=2 --read-only=false --tty=false --init=false \
+     --limit-memory=0",
     "--env-rm=A --mount-rm=/t --ulimit-rm=nproc --secret-rm=flag_secret --config-rm=flag_config \
      --host-rm=b --group-rm=wheel --dns-rm=10.0.0.9 --dns-search-rm=a.test --dns-option-rm=ndots:2 \
      --container-label-rm=k --sysctl-rm=net.core.somaxconn --generic-resource-rm=gpu \
      --constraint-rm=node.role==worker --placement-pref-rm=spread=node.labels.zone \
      --network-rm=flag_net --publish-rm=mode=host,target=53,protocol=udp --label-rm=a \
      --health-interval=9s --cap-drop=ALL",
-    "--host-rm=a:10.0.0.1 --args= --hostname= --cap-add=RESET --update-parallelism=0 --limit-pids=0",
+    "--host-rm=a:10.0.0.1 --args= --hostname= --cap-add=RESET --update-parallelism=0 \
+     --limit-pids=0",
 ];
 
 /// The flags that Docker accepts but ignores in an update.
@@ -55,7 +59,8 @@ const IGNORED_BY_DOCKER: [&str; 2] = ["health-start-interval", "max-concurrent"]
 /// A random update takes at most one alternative from each group. Alternatives are separated by
 /// ` | `. The deliberate differences that the manual lists are left out.
 const ALTERNATIVES: [&str; 14] = [
-    "--cap-add=KILL | --cap-drop=kill | --cap-add=KILL --cap-add=cap_kill | --cap-drop=KILL --cap-drop=KILL",
+    "--cap-add=KILL | --cap-drop=kill | --cap-add=KILL --cap-add=cap_kill | --cap-drop=KILL \
+     --cap-drop=KILL",
     "--cap-add=CHOWN | --cap-drop=CHOWN | --cap-drop=ALL",
     "--cap-add=RESET | --cap-drop=RESET",
     "--env-add=A=1 | --env-rm=A | --env-add=A=2 --env-rm=A | --env-add=A=3 --env-add=A=4",
@@ -64,7 +69,8 @@ const ALTERNATIVES: [&str; 14] = [
     "--mount-add=src=b,dst=/b,ro | --mount-rm=/b",
     "--ulimit-add=core=0 | --ulimit-add=core=1:2 --ulimit-rm=core | --ulimit-rm=core",
     "--host-add=a:10.0.0.1 | --host-add=a:10.0.0.2 --host-rm=a | --host-rm=a:10.0.0.1",
-    "--secret-rm=flag_secret | --secret-rm=flag_secret --secret-add=source=flag_secret,target=s,mode=0400",
+    "--secret-rm=flag_secret | --secret-rm=flag_secret \
+     --secret-add=source=flag_secret,target=s,mode=0400",
     "--no-healthcheck | --health-cmd=true | --health-retries=2 | --health-cmd= --health-timeout=1s",
     "--log-driver=local --log-opt=max-file=3 | --log-driver=json-file | --log-driver=",
     "--limit-memory=64M | --limit-memory=0 --reserve-cpu=0.1 | --limit-cpu=1 --limit-cpu=2",

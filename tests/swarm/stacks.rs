@@ -204,7 +204,10 @@ pub fn deploy_applies_only_changes(lab: &Lab) {
     std::fs::create_dir_all(&dir).unwrap();
     let text = |image: &str, extra_services: &str| {
         format!(
-            "version: \"3.8\"\nservices:\n  web: {{ image: \"lab/app:{image}\", command: sleep 100000, stop_grace_period: 1s, deploy: {{ replicas: 2, update_config: {{ monitor: 1s }} }} }}\n  api: {{ image: \"lab/app:1.0\", command: sleep 100000, stop_grace_period: 1s, deploy: {{ update_config: {{ monitor: 1s }} }} }}\n{extra_services}"
+            "version: \"3.8\"\nservices:\n  web: {{ image: \"lab/app:{image}\", command: sleep \
+             100000, stop_grace_period: 1s, deploy: {{ replicas: 2, update_config: {{ monitor: 1s \
+             }} }} }}\n  api: {{ image: \"lab/app:1.0\", command: sleep 100000, stop_grace_period: \
+             1s, deploy: {{ update_config: {{ monitor: 1s }} }} }}\n{extra_services}"
         )
     };
     let first = write_compose_file(&dir, "first.yml", &text("1.0", ""));
@@ -242,7 +245,9 @@ pub fn deploy_applies_only_changes(lab: &Lab) {
 
     // When the engine rejects a step, the later steps are not sent. The invalid template field is
     // inside a block, where skep's own validation leaves it to the engine.
-    let extra_services = "  b-refused: { image: \"lab/app:1.0\", command: sleep 100000, hostname: \"{{if true}}{{.No}}{{end}}\" }\n  z-last: { image: \"lab/app:1.0\", command: sleep 100000 }\n";
+    let extra_services = "  b-refused: { image: \"lab/app:1.0\", command: sleep 100000, hostname: \
+        \"{{if true}}{{.No}}{{end}}\" }\n  z-last: { image: \"lab/app:1.0\", command: sleep 100000 \
+        }\n";
     let third = write_compose_file(&dir, "third.yml", &text("1.1", extra_services));
     let (code, output) = skep_stack(lab, "deploy", "twice", &third, &["--yes"]);
     assert_eq!(code, 1, "{output}");
@@ -262,7 +267,8 @@ pub fn deploy_applies_only_changes(lab: &Lab) {
     let only = write_compose_file(
         &dir,
         "only.yml",
-        "version: \"3.8\"\nservices:\n  api: { image: \"lab/app:1.0\", command: sleep 100000, stop_grace_period: 1s, deploy: { update_config: { monitor: 1s } } }\n",
+        "version: \"3.8\"\nservices:\n  api: { image: \"lab/app:1.0\", command: sleep 100000, \
+         stop_grace_period: 1s, deploy: { update_config: { monitor: 1s } } }\n",
     );
     let (code, output) = skep_stack(lab, "plan", "twice", &only, &[]);
     assert!(
@@ -319,7 +325,8 @@ pub fn survives_leader_loss(lab: &Lab) {
     std::fs::create_dir_all(&dir).unwrap();
     let service = |n| {
         format!(
-            "  s{n:02}: {{ image: \"lab/app:1.0\", command: sleep 100000, stop_grace_period: 1s, deploy: {{ update_config: {{ monitor: 1s }} }} }}\n"
+            "  s{n:02}: {{ image: \"lab/app:1.0\", command: sleep 100000, stop_grace_period: 1s, \
+             deploy: {{ update_config: {{ monitor: 1s }} }} }}\n"
         )
     };
     let services: String = (0..20).map(service).collect();
@@ -406,7 +413,8 @@ pub fn deploys_from_tui(lab: &Lab) {
     std::fs::create_dir_all(&dir).unwrap();
     let service = |image: &str, command: &str| {
         format!(
-            "{{ image: \"{image}\", command: \"{command}\", stop_grace_period: 1s, deploy: {{ replicas: 2, restart_policy: {{ delay: 1s }}, update_config: {{ monitor: 2s }} }} }}"
+            "{{ image: \"{image}\", command: \"{command}\", stop_grace_period: 1s, deploy: {{ \
+             replicas: 2, restart_policy: {{ delay: 1s }}, update_config: {{ monitor: 2s }} }} }}"
         )
     };
     let sleep_command = "sleep 100000";

@@ -13,8 +13,8 @@ use super::{
 /// Signals that the task is ready, and then keeps one core busy.
 pub const BUSY_LOOP: &str = "echo > /ready; while :; do :; done";
 /// Prints the container's CPU time: `usage_usec N ...` with cgroup v2, or nanoseconds with v1.
-const READ_CPU_TIME: &str =
-    "cat /sys/fs/cgroup/cpuacct/cpuacct.usage 2>/dev/null || cat /sys/fs/cgroup/cpu.stat";
+const READ_CPU_TIME: &str = "cat /sys/fs/cgroup/cpuacct/cpuacct.usage 2>/dev/null || cat \
+    /sys/fs/cgroup/cpu.stat";
 
 fn cpu_seconds(lab: &Lab, node: u32, container: &str) -> f64 {
     let text = lab.docker(node, &["exec", container, "sh", "-c", READ_CPU_TIME]);

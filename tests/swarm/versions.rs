@@ -12,7 +12,8 @@ use super::{
 fn write_compose_file(lab: &Lab, image: &str) -> String {
     let service = |image: &str, replicas: u32| {
         format!(
-            "{{ image: \"lab/app:{image}\", command: sleep 100000, stop_grace_period: 1s, deploy: {{ replicas: {replicas}, update_config: {{ monitor: 1s }} }} }}"
+            "{{ image: \"lab/app:{image}\", command: sleep 100000, stop_grace_period: 1s, deploy: \
+             {{ replicas: {replicas}, update_config: {{ monitor: 1s }} }} }}"
         )
     };
     let (web, api) = (service(image, 2), service("1.0", 1));
@@ -123,8 +124,8 @@ pub fn rolls_back_stack(lab: &Lab) {
     tui.keys("y");
     tui.wait_for_line(LONG_TIMEOUT, &["✓", "roll back stack whole"]);
     tui.quit();
-    let container =
-        "{{.Spec.TaskTemplate.ContainerSpec.Image}} {{.Spec.TaskTemplate.ContainerSpec.Env}}";
+    let container = "{{.Spec.TaskTemplate.ContainerSpec.Image}} \
+        {{.Spec.TaskTemplate.ContainerSpec.Env}}";
     assert_eq!(lab.inspect("whole_web", container), "lab/app:1.0 []");
 
     lab.docker(1, &["service", "rm", "whole_api"]);

@@ -37,23 +37,23 @@ fn commands(command: &Command) -> Vec<String> {
 
 #[test]
 fn common_words_and_questions_open_their_sections() {
-    let queries = "drain, rollback, scale, deploy, restore, backup, ssh, stop, restart, undo, shell, \
-        port-forward, upgrade, slack, 502, oom, pending, create a network, rotate a secret, \
-        stack deploy, crash-loop, how do I roll back a service, how do I free disk space, \
-        search the logs, change environment variable, \
-        move a database to another node, reboot a node, my site returns 502";
+    let queries = "drain, rollback, scale, deploy, restore, backup, ssh, stop, restart, undo, \
+        shell, port-forward, upgrade, slack, 502, oom, pending, create a network, rotate a secret, \
+        stack deploy, crash-loop, how do I roll back a service, how do I free disk space, search \
+        the logs, change environment variable, move a database to another node, reboot a node, my \
+        site returns 502";
     let line = |query| format!("{query}: {}\n", opened_by(query).unwrap_or_default());
     insta::assert_snapshot!(queries.split(", ").map(line).collect::<String>());
 }
 
 #[test]
 fn released_topics_commands_actions_and_rules_open_a_section() {
-    let released = "getting-started install upgrade connect doctor switching k9s views keys plugins wall \
-        rules logs usage nodes networks shell forward port-forward plans editing rollouts \
-        stacks compose export secrets configs registries tasks run cp maintenance rebalance \
-        images prune df volumes backup move swarm monitor notify silences silence metrics \
-        scripting services service config flags exit-codes json security limits performance \
-        costs architecture";
+    let released = "getting-started install upgrade connect doctor switching k9s views keys \
+        plugins wall rules logs usage nodes networks shell forward port-forward plans editing \
+        rollouts stacks compose export secrets configs registries tasks run cp maintenance \
+        rebalance images prune df volumes backup move swarm monitor notify silences silence \
+        metrics scripting services service config flags exit-codes json security limits \
+        performance costs architecture";
     let commands = commands(&Cli::command());
     let names = (released.split(' ').chain(commands.iter().map(String::as_str)))
         .chain(ACTIONS.iter().map(|action| action.name()))

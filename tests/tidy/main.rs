@@ -81,12 +81,12 @@ fn default_key_bindings_are_stable() {
     const EVERYWHERE: &[KeyContext] = &[KeyContext::Table, KeyContext::Log];
     const TABLE: &[KeyContext] = &[KeyContext::Table];
     const LOG: &[KeyContext] = &[KeyContext::Log];
-    let views =
-        "1 overview, 2 services, 3 nodes, 4 tasks, 5 events, 6 logs, 7 problems, 8 clusters";
-    let all = "Tab next-pane, Shift-Tab previous-pane, j down, k up, g top, G bottom, \
-               Ctrl-d half-down, Ctrl-u half-up, PgDn page-down, PgUp page-up, Enter open, Esc back, \
-               / filter, : palette, ? help, l logs-of, y yaml, Space mark, c copy, p pause, z zoom, \
-               w wall, R report, Ctrl-x failed-log, Ctrl-l redraw, q quit, Ctrl-c quit";
+    let views = "1 overview, 2 services, 3 nodes, 4 tasks, 5 events, 6 logs, 7 problems, 8 \
+        clusters";
+    let all = "Tab next-pane, Shift-Tab previous-pane, j down, k up, g top, G bottom, Ctrl-d \
+        half-down, Ctrl-u half-up, PgDn page-down, PgUp page-up, Enter open, Esc back, / filter, : \
+        palette, ? help, l logs-of, y yaml, Space mark, c copy, p pause, z zoom, w wall, R report, \
+        Ctrl-x failed-log, Ctrl-l redraw, q quit, Ctrl-c quit";
     let table = "s scale, u update, r rollback, f force, d describe, o sort, O reverse, e edit, \
                  t labels, b blast";
     let log = "f page-down, b page-up, d half-down, u half-up, F bottom, e next-error, t times";

@@ -49,7 +49,8 @@ impl std::fmt::Display for ShellWarning {
             }
             ShellWarningKind::RecordNotSaved(reason) => write!(
                 f,
-                "{name}: this shell won't be cleaned up if skep is killed (can't save its record: {reason})"
+                "{name}: this shell won't be cleaned up if skep is killed (can't save its record: \
+                 {reason})"
             ),
             ShellWarningKind::CleanupFailed(reason) => {
                 write!(f, "processes may still be running in {name}: {reason}")
@@ -59,7 +60,8 @@ impl std::fmt::Display for ShellWarning {
             }
             ShellWarningKind::CleanupAbandoned(reason) => write!(
                 f,
-                "processes may still be running in {name} (gave up after {RETENTION_DAYS} days): {reason}"
+                "processes may still be running in {name} (gave up after {RETENTION_DAYS} days): \
+                 {reason}"
             ),
             ShellWarningKind::ProcessesSurvived(processes) => {
                 let process_count = pluralize(processes.len(), "process", "processes");
@@ -70,8 +72,8 @@ impl std::fmt::Display for ShellWarning {
                 let names = shown.collect::<Vec<_>>().join(", ");
                 write!(
                     f,
-                    "{process_count} from the shell in {name} {verb} still running and must be killed on the node: \
-                     {names}{more}"
+                    "{process_count} from the shell in {name} {verb} still running and must be \
+                     killed on the node: {names}{more}"
                 )
             }
         }

@@ -356,7 +356,8 @@ impl ShellStarter {
                     shell_error = ShellError::NotStarted(match &self.debug_image {
                         Some(configured) => format!("debug_image {configured} has no shell either"),
                         None => format!(
-                            "none of the newest images on {} has a shell (last tried: {}); set debug_image in the config file",
+                            "none of the newest images on {} has a shell (last tried: {}); set \
+                             debug_image in the config file",
                             shell.host,
                             image.label()
                         ),

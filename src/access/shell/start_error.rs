@@ -54,16 +54,19 @@ mod tests {
     #[test]
     fn oci_start_error_is_reduced_to_its_reason() {
         let message = format!(
-            "{OCI_ERROR_PREFIX}: exec failed: unable to start container process: exec: \"bash\": executable file not found in $PATH: unknown\r\n"
+            "{OCI_ERROR_PREFIX}: exec failed: unable to start container process: exec: \"bash\": \
+             executable file not found in $PATH: unknown\r\n"
         );
         assert!(is_missing_executable(&message));
         assert_eq!(describe_start_error(&message), "'bash' not found in the container");
         let message = format!(
-            "{OCI_ERROR_PREFIX}: exec failed: container_linux.go:380: starting container process caused: exec: \"sh\": executable file not found in $PATH: unknown"
+            "{OCI_ERROR_PREFIX}: exec failed: container_linux.go:380: starting container process \
+             caused: exec: \"sh\": executable file not found in $PATH: unknown"
         );
         assert_eq!(describe_start_error(&message), "'sh' not found in the container");
         let message = format!(
-            "{OCI_ERROR_PREFIX}: exec failed: unable to start container process: exec: \"/etc\": is a directory: permission denied: unknown"
+            "{OCI_ERROR_PREFIX}: exec failed: unable to start container process: exec: \"/etc\": \
+             is a directory: permission denied: unknown"
         );
         assert_eq!(
             describe_start_error(&message),

@@ -104,7 +104,9 @@ pub(super) fn abandoned_message(task: &Task, store: &Store) -> String {
     let cause = match policy.condition {
         RestartCondition::None => "restart condition is none".to_owned(),
         RestartCondition::OnFailure if task.state == TaskState::Complete => {
-            "it exited with code 0 and the restart condition is on-failure".to_owned()
+            "it exited with code 0 \
+            and the restart condition is on-failure"
+                .to_owned()
         }
         _ => format!("max_attempts of {} reached", policy.max_attempts),
     };
@@ -194,8 +196,8 @@ pub(super) fn rollback_reason(
     let mut tasks = store.tasks_of(&service.id).filter(is_stopped_new_task).peekable();
     if tasks.peek().is_some() && tasks.all(completed_normally) {
         return format!(
-            "exited with code 0, but the engine treats any exit within {:?} as a failure. It rolled \
-             back and ran the previous spec again",
+            "exited with code 0, but the engine treats any exit within {:?} as a failure. It \
+             rolled back and ran the previous spec again",
             service.update_config.monitor
         );
     }

@@ -202,8 +202,8 @@ impl ShellPlan {
 
     /// Returns the warnings to show before the command runs.
     pub fn warnings(&self) -> Vec<String> {
-        let raw_output_warning =
-            "Container output reaches your terminal unfiltered, as with docker exec.";
+        let raw_output_warning = "Container output reaches your terminal unfiltered, as with \
+            docker exec.";
         let Some(image) = &self.debug_image else { return vec![raw_output_warning.into()] };
         let fallback = match self.has_fallback_images {
             true => " (or an older local image if it has no shell)",
@@ -211,8 +211,8 @@ impl ShellPlan {
         };
         vec![
             format!(
-                "This starts a debug container from {image}{fallback} as root, sharing the task's processes \
-                 and network. The task's files are in /proc/1/root."
+                "This starts a debug container from {image}{fallback} as root, sharing the task's \
+                 processes and network. The task's files are in /proc/1/root."
             ),
             "No image is pulled, and the debug container is removed on exit.".into(),
             raw_output_warning.into(),

@@ -35,7 +35,8 @@ impl fmt::Display for NetworkInUse {
             if self.containers.len() == 1 { ("container", "it") } else { ("containers", "them") };
         write!(
             f,
-            "Network {} can't be removed while in use by {subject} {}. Stop or disconnect {object} first.",
+            "Network {} can't be removed while in use by {subject} {}. Stop or disconnect {object} \
+             first.",
             clean(&self.network),
             clean(&containers)
         )

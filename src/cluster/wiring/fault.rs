@@ -300,7 +300,8 @@ impl Fault {
             }
             K::MergedService { name, others } => {
                 format!(
-                    "{service} shares its requests with {}, which also defines the Traefik service {name}",
+                    "{service} shares its requests with {}, which also defines the Traefik service \
+                     {name}",
                     list(others)
                 )
             }
@@ -360,9 +361,9 @@ impl Fault {
             K::ProxyWithoutSocket { .. } => "Mount the Docker socket.".into(),
             K::ProxyRemovedFlag => "Use --providers.swarm instead.".into(),
             K::ProxyTooOld => "Upgrade Traefik to 2.11.31, 3.6.1 or later.".into(),
-            K::NoSwarmProvider { .. } => {
-                "Add --providers.swarm, or --providers.docker.swarmMode for Traefik 2.".into()
-            }
+            K::NoSwarmProvider { .. } => "Add --providers.swarm, or --providers.docker.swarmMode \
+                for Traefik 2."
+                .into(),
             K::ContainerLabels => "Move them under deploy.labels.".into(),
             K::NotEnabled => "Add it under deploy.labels.".into(),
             K::Disabled => "Set it to true.".into(),
@@ -375,29 +376,50 @@ impl Fault {
                 protocol.as_str()
             ),
             K::InvalidRule { error, .. } => error.fix(),
-            K::InvalidMiddleware { error: MiddlewareError::TypeCount(_), .. } => "Give each middleware exactly one type.".into(),
-            K::InvalidMiddleware { .. } => "Correct its value, and check it for an unset variable.".into(),
-            K::HostNetwork => "Use an overlay network, or define the route in Traefik's file provider.".into(),
-            K::RouteRemoved => "If that is unintended, check the rule and the other Traefik labels.".into(),
+            K::InvalidMiddleware { error: MiddlewareError::TypeCount(_), .. } => {
+                "Give each middleware exactly one type.".into()
+            }
+            K::InvalidMiddleware { .. } => {
+                "Correct its value, and check it for an unset variable.".into()
+            }
+            K::HostNetwork => "Use an overlay network, or define the route in Traefik's file \
+                provider."
+                .into(),
+            K::RouteRemoved => {
+                "If that is unintended, check the rule and the other Traefik labels.".into()
+            }
             K::PortClosed(fault) => fault.fix().into(),
-            K::UnknownObject { kind: "TLS options", .. } => "Define them in a file, and add @file to their name.".into(),
-            K::UnknownObject { name, .. } if name == "api@internal" => "Start Traefik with --api.".into(),
+            K::UnknownObject { kind: "TLS options", .. } => {
+                "Define them in a file, and add @file to their name.".into()
+            }
+            K::UnknownObject { name, .. } if name == "api@internal" => {
+                "Start Traefik with --api.".into()
+            }
             K::NoServiceChosen { .. } => "Add the router's service label.".into(),
             K::UnknownObject { kind, .. } => {
-                format!("Correct the name and its case, or start the service that defines the {kind}.")
+                format!(
+                    "Correct the name and its case, or start the service that defines the {kind}."
+                )
             }
             K::UnknownEntryPoint { known, .. } => {
                 format!("Use one of these: {}.", known.join(", "))
             }
-            K::UnknownResolver { .. } => "Correct the name, define the resolver, or remove the label.".into(),
+            K::UnknownResolver { .. } => "Correct the name, define the resolver, or remove the \
+                label."
+                .into(),
             K::NameConflict { .. } | K::MergedService { .. } => {
                 "Rename one. Traefik's names are shared by all stacks.".into()
             }
             K::SameRule { .. } => "Change one rule, or set a priority.".into(),
             K::TakenByTcpRouter { other, .. } => {
-                format!("Give that router an entry point of its own, because any visitor can reach {other}.")
+                format!(
+                    "Give that router an entry point of its own, because any visitor can reach \
+                     {other}."
+                )
             }
-            K::NoHttps { .. } => "Give the router tls=true and the HTTPS entry point, unless a load balancer ends TLS.".into(),
+            K::NoHttps { .. } => "Give the router tls=true and the HTTPS entry point, unless a \
+                load balancer ends TLS."
+                .into(),
             K::ProxyNetworkMissing { network: Some(_), .. } => {
                 "Name a network that both are on, or attach the proxy.".into()
             }

@@ -83,7 +83,8 @@ impl StandaloneProxy {
         if self.has_lost_networks {
             let first = if self.error.is_empty() { "" } else { "fix that error and " };
             return format!(
-                "On {host}, {first}recreate {name}. With docker start, it would run without its networks."
+                "On {host}, {first}recreate {name}. With docker start, it would run without its \
+                 networks."
             );
         }
         let step = match self.state {

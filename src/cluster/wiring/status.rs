@@ -218,7 +218,10 @@ impl Store {
                 let Some(fault) = check.route_fault(route) else { continue };
                 let (address, name) = (route.address(), &service.name);
                 warnings.push(match check.may_be_starting(&fault) {
-                    true => format!("{address} is not served yet: {name} {fault}. If it starts slowly, check again with skep routes."),
+                    true => format!(
+                        "{address} is not served yet: {name} {fault}. If it starts slowly, check \
+                         again with skep routes."
+                    ),
                     false => format!("{address} is not served: {name} {fault}. {}", fault.fix()),
                 });
             }

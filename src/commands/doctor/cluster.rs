@@ -21,8 +21,8 @@ use crate::{
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum number of nodes of a cluster to log in to.
 const MAX_NODES: usize = 50;
-const SYNC_CLOCKS: &str =
-    "Run a time service, such as chrony or systemd-timesyncd, on each machine.";
+const SYNC_CLOCKS: &str = "Run a time service, such as chrony or systemd-timesyncd, on each \
+    machine.";
 
 /// Checks all clusters. They are identified by their position if there are several.
 pub(super) async fn check_all(clusters: &[ClusterTarget], file: &ConfigFile) -> Vec<Check> {
@@ -126,11 +126,13 @@ fn explain(error: &EngineError) -> (&'static str, &'static str) {
         EngineError::Timeout { .. } => ("no response", CHECK_NETWORK),
         EngineError::Ssh { .. } => (
             "can't reach the engine over SSH without a prompt",
-            "Check that 'ssh HOST docker version' works with a key or an agent. 'skep check' shows the error.",
+            "Check that 'ssh HOST docker version' works with a key or an agent. 'skep check' shows \
+             the error.",
         ),
         EngineError::Tls { .. } => (
             "TLS failed",
-            "Check ca.pem, cert.pem and key.pem in DOCKER_CERT_PATH or tls_dir. 'skep check' shows the error.",
+            "Check ca.pem, cert.pem and key.pem in DOCKER_CERT_PATH or tls_dir. 'skep check' shows \
+             the error.",
         ),
         EngineError::NotDocker { .. } | EngineError::ProxyResponse { .. } => {
             ("not a Docker Engine", "Check the port, and whether the engine requires TLS.")
@@ -163,7 +165,8 @@ const ALLOW_READS: &str = "Allow the reads that 'skep help security' lists.";
 fn swarm(loaded: &LoadedCluster) -> Check {
     let store = &loaded.store;
     if store.unavailable().summary().is_some() {
-        let fix = "Run 'skep check' to see which. A proxy must allow the reads that 'skep help security' lists.";
+        let fix = "Run 'skep check' to see which. A proxy must allow the reads that 'skep help \
+            security' lists.";
         return Check::warning("swarm", "some lists can't be read", fix);
     }
     let managers = store.nodes().filter(|node| node.manager.is_some()).count();

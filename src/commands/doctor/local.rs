@@ -30,9 +30,10 @@ pub(super) fn has_permission(path: &Path, mask: u32) -> bool {
 
 pub(super) fn config(cli: &Cli, file: &Result<ConfigFile, ConfigError>) -> Check {
     const ID: &str = "config";
-    const SHOW_ERROR: &str =
-        "Run 'skep check' to see the error, and 'skep help config' for the settings.";
-    const RESTRICT: &str = "Run chmod go-w on the file and its directory, and make sure that you own both. 'skep config --path' prints the default location.";
+    const SHOW_ERROR: &str = "Run 'skep check' to see the error, and 'skep help config' for the \
+        settings.";
+    const RESTRICT: &str = "Run chmod go-w on the file and its directory, and make sure that you \
+        own both. 'skep config --path' prints the default location.";
     let path = cli.config.clone().or_else(default_path).filter(|path| path.exists());
     match (file, path) {
         (Err(ConfigError::Read { reason, .. }), _) => Check::failed(
@@ -70,7 +71,8 @@ pub(super) fn state_directory() -> Check {
         Err(error) => Check::failed(
             "state",
             format!("can't store the audit log and history: {}", error.kind()),
-            "Make sure that you own the state directory and that its mode is 700, or set XDG_STATE_HOME. 'skep help config' says where it is.",
+            "Make sure that you own the state directory and that its mode is 700, or set \
+             XDG_STATE_HOME. 'skep help config' says where it is.",
         ),
     }
 }

@@ -136,7 +136,8 @@ fn to_text(report: &NetworkReport) -> String {
     if report.networks.is_empty() {
         out += "The Swarm has no overlay networks.\n";
     } else if !report.is_probed {
-        out += "No packets were sent. To test port 4789, the MTU, DNS and published ports, add --probe.\n";
+        out += "No packets were sent. To test port 4789, the MTU, DNS and published ports, add \
+            --probe.\n";
     }
     out
 }

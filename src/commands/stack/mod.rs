@@ -43,8 +43,8 @@ use crate::{
 /// The exit code for "there are changes", as in `terraform plan -detailed-exitcode`.
 pub(super) const EXIT_CHANGES: u8 = 2;
 /// The notice for a Compose file that has values which skep masks elsewhere.
-const CLEAR_TEXT_NOTICE: &str =
-    "The output has passwords or tokens in clear text. Check it before you commit or share it.";
+const CLEAR_TEXT_NOTICE: &str = "The output has passwords or tokens in clear text. Check it before \
+    you commit or share it.";
 
 /// How to get past a config whose content has changed.
 const ROTATE_HINT: &str = "Use --rotate to create a new version, or rename it.";

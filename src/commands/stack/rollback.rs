@@ -68,10 +68,9 @@ pub(super) async fn offer_rollback(
             format!("the rollback is incomplete: {}", left.join("; "))
         }
         Ok(_) if has_converged => "the rollback is complete".into(),
-        Ok(_) => {
-            "all specs were restored, but some services did not converge. See the output above."
-                .into()
-        }
+        Ok(_) => "all specs were restored, but some services did not converge. See the output \
+            above."
+            .into(),
     }]);
     Ok(FAILED)
 }

@@ -182,7 +182,8 @@ pub(in crate::connect) fn engine_error(target: &SshTarget, stdout: &str, stderr:
     if !stdout.is_empty() {
         let text = stdout.trim().lines().next().unwrap_or_default();
         return ssh_error(format!(
-            "a login script on that host prints text ({text:?}), which corrupts Docker's responses. Make it print only in interactive shells"
+            "a login script on that host prints text ({text:?}), which corrupts Docker's \
+             responses. Make it print only in interactive shells"
         ));
     }
     let user = target.user.as_deref().unwrap_or("this user");
@@ -247,9 +248,9 @@ mod tests {
 
     #[test]
     fn changed_host_key_is_removed_under_the_name_that_ssh_looked_up() {
-        let stderr = "@ WARNING: REMOTE HOST IDENTIFICATION HAS CHANGED! @\n\
-                      Offending ED25519 key in /home/ops/known:3\n\
-                      Host key for [10.0.0.1]:2222 has changed and you have requested strict checking.";
+        let stderr = "@ WARNING: REMOTE HOST IDENTIFICATION HAS CHANGED! @\nOffending ED25519 key \
+            in /home/ops/known:3\nHost key for [10.0.0.1]:2222 has changed and you have requested \
+            strict checking.";
         let message = error(stderr).to_string();
         assert!(
             message.contains("ssh-keygen -f /home/ops/known -R '[10.0.0.1]:2222'"),

@@ -90,7 +90,8 @@ fn is_denied(shared: &Shared, method: &Method, path: &[&str]) -> bool {
 
 /// Returns HAProxy's HTML error page for a denied request.
 fn forbidden() -> Response {
-    let page = "<html><body><h1>403 Forbidden</h1>\nRequest forbidden by administrative rules.\n</body></html>\n";
+    let page = "<html><body><h1>403 Forbidden</h1>\nRequest forbidden by administrative \
+        rules.\n</body></html>\n";
     let mut response = Response::new(Body::from(page));
     *response.status_mut() = StatusCode::FORBIDDEN;
     let html = header::HeaderValue::from_static("text/html");
@@ -267,8 +268,9 @@ fn check_swarm_faults(shared: &Shared) -> Result<(), ApiError> {
     if faults.worker {
         return Err(api_error(
             503,
-            "This node is not a swarm manager. Worker nodes can't be used to view or modify cluster \
-             state. Please run this command on a manager node or promote the current node to a manager.",
+            "This node is not a swarm manager. Worker nodes can't be used to view or modify \
+             cluster state. Please run this command on a manager node or promote the current node \
+             to a manager.",
         ));
     }
     if shared.is_locked() {
@@ -280,8 +282,8 @@ fn check_swarm_faults(shared: &Shared) -> Result<(), ApiError> {
     if faults.no_swarm {
         return Err(api_error(
             503,
-            "This node is not a swarm manager. Use \"docker swarm init\" or \"docker swarm join\" to \
-             connect this node to swarm and try again.",
+            "This node is not a swarm manager. Use \"docker swarm init\" or \"docker swarm join\" \
+             to connect this node to swarm and try again.",
         ));
     }
     Ok(())
@@ -297,10 +299,10 @@ async fn check_list_faults(shared: &Shared) -> Result<(), ApiError> {
     Ok(())
 }
 
-const EXPIRED: &str =
-    "Swarm certificates have expired. To replace them, leave the swarm and join again.";
-const LOCKED: &str = "Swarm is encrypted and needs to be unlocked before it can be used. Please use \
-    \"docker swarm unlock\" to unlock it.";
+const EXPIRED: &str = "Swarm certificates have expired. To replace them, leave the swarm and join \
+    again.";
+const LOCKED: &str = "Swarm is encrypted and needs to be unlocked before it can be used. Please \
+    use \"docker swarm unlock\" to unlock it.";
 
 /// Renders a list response and applies any faults. Rendering runs on a blocking thread so that a
 /// long list doesn't delay other requests, as on a real engine.
@@ -406,8 +408,8 @@ fn remove_node(shared: &Shared, id: &str, query: &Query) -> ApiResult {
     };
     if node.manager {
         return Err(precondition(format!(
-            "node {id} is a cluster manager and is a member of the raft cluster. It must be demoted to \
-             worker before removal"
+            "node {id} is a cluster manager and is a member of the raft cluster. It must be \
+             demoted to worker before removal"
         )));
     }
     if node.up && !query.is_set("force") {

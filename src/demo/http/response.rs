@@ -11,8 +11,9 @@ use serde_json::Value;
 pub(in crate::demo) const API_VERSION: &str = "1.51";
 
 /// The engine's error message when the Swarm has no leader.
-pub(in crate::demo) const NO_LEADER: &str = "rpc error: code = Unknown desc = The swarm does not have a leader. It's \
-    possible that too few managers are online. Make sure more than half of the managers are online.";
+pub(in crate::demo) const NO_LEADER: &str = "rpc error: code = Unknown desc = The swarm does not \
+    have a leader. It's possible that too few managers are online. Make sure more than half of the \
+    managers are online.";
 
 /// An Engine API error, with its status code and message.
 pub(in crate::demo) struct ApiError(pub StatusCode, pub String);

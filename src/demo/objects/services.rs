@@ -25,7 +25,8 @@ pub(in crate::demo) fn create(sim: &mut Sim, body: &[u8]) -> ApiResult {
         return Err(api_error(
             409,
             format!(
-                "rpc error: code = AlreadyExists desc = name conflicts with an existing object: service {name} already exists"
+                "rpc error: code = AlreadyExists desc = name conflicts with an existing object: \
+                 service {name} already exists"
             ),
         ));
     }
@@ -123,7 +124,8 @@ fn check_port_conflicts(sim: &Sim, spec: &Value) -> Result<(), ApiError> {
                 return Err(api_error(
                     400,
                     format!(
-                        "rpc error: code = InvalidArgument desc = port '{number}' is already in use by service '{}' ({}) as {port_kind} port",
+                        "rpc error: code = InvalidArgument desc = port '{number}' is already in \
+                         use by service '{}' ({}) as {port_kind} port",
                         other.name(),
                         other.id
                     ),

@@ -19,9 +19,9 @@ const DEFAULT_CONTAINERD_ROOT: &str = "/var/lib/containerd";
 /// Prints the top-level `root` of containerd's config file.
 const PRINT_CONTAINERD_ROOT: &str = r#"sed -n "/^ *\[/q; s/^ *root *= *.\([^\"']*\).*/\1/p""#;
 /// Prints the KiB in the log files of each container in the current directory, largest first.
-const PRINT_LOG_SIZES: &str = "du -k ./*/*.log* ./*/local-logs/*.log* 2>/dev/null \
-    | awk '{size[substr($2, 3, 12)] += $1} END {for (id in size) printf \"%.0f %s\\n\", size[id], id}' \
-    | sort -rn | head -n 2000";
+const PRINT_LOG_SIZES: &str = "du -k ./*/*.log* ./*/local-logs/*.log* 2>/dev/null | awk \
+    '{size[substr($2, 3, 12)] += $1} END {for (id in size) printf \"%.0f %s\\n\", size[id], id}' | \
+    sort -rn | head -n 2000";
 /// The timeout for a command on the local host.
 const LOCAL_TIMEOUT: Duration = Duration::from_secs(6);
 
@@ -40,7 +40,8 @@ pub(super) fn command(info: &NodeInfo) -> String {
     if let Some(root) = shell_safe_root(info) {
         let _ = write!(
             command,
-            "; echo @inodes; stat -f -c '%c %d' {root} 2>/dev/null; echo @df; df -Pk {root} 2>/dev/null"
+            "; echo @inodes; stat -f -c '%c %d' {root} 2>/dev/null; echo @df; df -Pk {root} \
+             2>/dev/null"
         );
     }
     if info.uses_containerd_root {

@@ -121,9 +121,9 @@ impl JournalStream {
 
 fn exit_error(code: Option<i32>, stderr: &str) -> Option<String> {
     Some(match code {
-        _ if stderr.contains("insufficient permissions") => {
-            "the user needs the group systemd-journal (or adm) to read the journal".into()
-        }
+        _ if stderr.contains("insufficient permissions") => "the user needs the group \
+            systemd-journal (or adm) to read the journal"
+            .into(),
         _ if stderr.contains("No journal files were found") => "the host has no journal".into(),
         Some(0) => return None,
         Some(WRONG_HOST) => "the node's address leads to a host with a different name".into(),

@@ -222,8 +222,8 @@ impl Run<'_> {
         let is_doubtful = backup.may_omit_directories && manifest.is_empty();
         if let Some(path) = backup.output.as_ref().filter(|path| is_doubtful && path.exists()) {
             bail!(
-                "{} is empty, or the engine can't read its directories. To replace {} with an empty \
-                 archive, remove that file first",
+                "{} is empty, or the engine can't read its directories. To replace {} with an \
+                 empty archive, remove that file first",
                 backup.volume,
                 path.display()
             );

@@ -255,7 +255,8 @@ impl Run<'_> {
             match self.uncancelable().release(hold).await {
                 Ok(before) => started.extend(before.map(|before| (hold, before))),
                 Err(error) => failures.push(format!(
-                    "{0} may still be stopped ({error:#}). Run the command again, or 'skep service start {0}'",
+                    "{0} may still be stopped ({error:#}). Run the command again, or 'skep service \
+                     start {0}'",
                     hold.name
                 )),
             }

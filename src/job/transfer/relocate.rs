@@ -126,7 +126,8 @@ impl Run<'_> {
             }
         }
         Err(error.context(format!(
-            "{name} stays on {}, whose copy may have new writes. To return, run 'skep service move {name} --to {}'",
+            "{name} stays on {}, whose copy may have new writes. To return, run 'skep service move \
+             {name} --to {}'",
             target.name, source.name
         )))
     }
@@ -162,8 +163,8 @@ impl Run<'_> {
                 error.context(format!("{name} was not moved"))
             }
             Err(second) => anyhow!(
-                "{error:#}. The return to {} has failed too: {second:#}. Check the service, and run \
-                 'skep service move {name} --undo' if it is stopped",
+                "{error:#}. The return to {} has failed too: {second:#}. Check the service, and \
+                 run 'skep service move {name} --undo' if it is stopped",
                 plan.source.name
             ),
         }

@@ -85,8 +85,8 @@ pub(super) fn inspect(restore: &Restore) -> Result<String> {
     let may_be_rejected = restore.strip.is_none()
         && manifest.wrapper().is_some()
         && restore.destination.existing != Existing::Nothing;
-    let hint =
-        ". The restore needs --strip-components if the volume has data, but not that directory";
+    let hint = ". The restore needs --strip-components if the volume has data, but not that \
+        directory";
     Ok(format!("{}{}", describe_layout(&manifest), if may_be_rejected { hint } else { "" }))
 }
 

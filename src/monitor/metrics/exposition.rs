@@ -35,18 +35,23 @@ macro_rules! families {
 families! {
     Health, gauge, "swarm_exporter_health", "1 if the data of the cluster is current.";
     BuildInfo, gauge, "swarm_exporter_build_info", "The version of skep.";
-    DesiredReplicas, gauge, "swarm_service_desired_replicas", "Configured replicas, or eligible nodes for a global service.";
+    DesiredReplicas, gauge, "swarm_service_desired_replicas", "Configured replicas, or eligible \
+        nodes for a global service.";
     RunningReplicas, gauge, "swarm_service_running_replicas", "Slots with a running task.";
-    SchedulableReplicas, gauge, "swarm_service_schedulable_replicas", "Desired replicas, limited to the number of eligible nodes.";
-    AtDesired, gauge, "swarm_service_at_desired", "1 if the desired replicas are running or the job has finished.";
+    SchedulableReplicas, gauge, "swarm_service_schedulable_replicas", "Desired replicas, limited \
+        to the number of eligible nodes.";
+    AtDesired, gauge, "swarm_service_at_desired", "1 if the desired replicas are running or the \
+        job has finished.";
     ReplicaState, gauge, "swarm_task_replicas_state", "Slots by the state of their current task.";
     UpdateState, gauge, "swarm_service_update_state_info", "1 for the state of the last update.";
     UpdateStarted, gauge, "swarm_service_update_started_timestamp_seconds", "When the last update started.";
     UpdateCompleted, gauge, "swarm_service_update_completed_timestamp_seconds", "When the last update completed.";
     NodesByState, gauge, "swarm_cluster_nodes_by_state", "Nodes by role, availability and status.";
-    Problem, gauge, "skep_problem", "An open warning or critical problem that is not muted or silenced.";
+    Problem, gauge, "skep_problem", "An open warning or critical problem that is not muted or \
+        silenced.";
     Problems, gauge, "skep_problems", "Open problems that are not muted or silenced, by severity.";
-    SiteUp, gauge, "skep_site_up", "1 if a site works, and 0 if it fails. An untested site has no series.";
+    SiteUp, gauge, "skep_site_up", "1 if a site works, and 0 if it fails. An untested site has no \
+        series.";
     TaskRestarts, counter, "skep_task_restarts_total", "Tasks that have failed since the monitor started.";
     TaskCpu, gauge, "skep_task_cpu_cores", "CPU usage of a task.";
     TaskMemory, gauge, "skep_task_memory_bytes", "Memory usage of a task, without inactive page cache.";
@@ -56,15 +61,18 @@ families! {
     NodeMemoryAvailable, gauge, "skep_node_memory_available_bytes", "The memory that is available on a node.";
     NodeDisk, gauge, "skep_node_disk_size_bytes", "The size of the file system with Docker's data.";
     NodeDiskFree, gauge, "skep_node_disk_free_bytes", "The free space on the file system with Docker's data.";
-    NodeContainerdDisk, gauge, "skep_node_containerd_disk_size_bytes", "The size of containerd's file system, if it is separate.";
-    NodeContainerdDiskFree, gauge, "skep_node_containerd_disk_free_bytes", "The free space on containerd's file system, if it is separate.";
+    NodeContainerdDisk, gauge, "skep_node_containerd_disk_size_bytes", "The size of containerd's \
+        file system, if it is separate.";
+    NodeContainerdDiskFree, gauge, "skep_node_containerd_disk_free_bytes", "The free space on \
+        containerd's file system, if it is separate.";
     NodeLoad, gauge, "skep_node_load1", "The load average of a node over one minute.";
     NodeMeasured, gauge, "skep_node_host_metrics_up", "1 if the memory and disk usage of a node are known.";
     ManagerReachable, gauge, "skep_manager_reachable", "1 if the manager counts toward quorum.";
     QuorumSpare, gauge, "skep_quorum_spare", "Managers that can be lost without losing quorum.";
     DataAge, gauge, "skep_data_age_seconds", "Time since the last response from a manager.";
     EndpointUp, gauge, "skep_endpoint_up", "1 if the configured endpoint is a usable manager.";
-    RequestTime, summary, "skep_request_seconds", "Time that the manager took to answer polling requests.";
+    RequestTime, summary, "skep_request_seconds", "Time that the manager took to answer polling \
+        requests.";
     NotificationsSent, counter, "skep_notifications_sent_total", "Messages that were delivered.";
     NotificationErrors, counter, "skep_notification_errors_total", "Attempts to deliver a message that failed.";
     NotificationsDropped, counter, "skep_notifications_dropped_total", "Alerts that were given up without delivery.";

@@ -241,7 +241,8 @@ pub async fn read_logs(
                 if has_older.unwrap_or(true) && std::mem::take(&mut reports_skipped) {
                     let lines = pluralize(tail.unwrap_or(0), "line", "lines");
                     pending.push(LogEvent::Warning(format!(
-                        "Only the last {lines} of each task were searched. --tail all searches the rest."
+                        "Only the last {lines} of each task were searched. --tail all searches the \
+                         rest."
                     )));
                 }
             }
@@ -458,7 +459,8 @@ impl LogContext {
                 .filter(|at| Some(at.nanos()) > criteria.since)?;
             let (name, before) = (&self.store.service(id)?.name, before.format_date_time());
             Some(LogEvent::Warning(format!(
-                "Logs of {name} before {before} may be missing, because Swarm has pruned older tasks."
+                "Logs of {name} before {before} may be missing, because Swarm has pruned older \
+                 tasks."
             )))
         };
         self.services.ids().iter().filter(|_| is_search).filter_map(warning).collect()
@@ -467,7 +469,8 @@ impl LogContext {
     fn rotation_warning(&self, task: &TaskId, start: Timestamp) -> LogEvent {
         let (name, start) = (self.name(task), start.format_date_time());
         LogEvent::Warning(format!(
-            "The log of {name} starts only at {start}. The engine may have rotated older lines away."
+            "The log of {name} starts only at {start}. The engine may have rotated older lines \
+             away."
         ))
     }
 

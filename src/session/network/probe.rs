@@ -76,7 +76,9 @@ async fn probe_node(
     match ProbeOutput::parse(&text) {
         None => Err("the host did not run the probe".into()),
         Some(output) if output.is_foreign_address => {
-            Err("the host that skep reaches does not have the node's address".into())
+            Err("the host that skep reaches does not have \
+            the node's address"
+                .into())
         }
         Some(output) if output.ports.is_empty() => Err("the host has neither nc nor Bash".into()),
         Some(output) => Ok(output),

@@ -111,8 +111,8 @@ impl Prometheus {
         }
         // A task that has just started may simply not have been scraped yet.
         if samples.is_empty() && is_regular {
-            let hint =
-                "check that it scrapes cAdvisor with container labels (see 'skep help cadvisor')";
+            let hint = "check that it scrapes cAdvisor with container labels (see 'skep help \
+                cadvisor')";
             return Err(round_error("no recent series for these tasks", hint));
         }
         Ok(samples)

@@ -19,7 +19,8 @@ use crate::{
 };
 
 /// The warning inserted into the command's output when the input buffer overflows.
-const INPUT_FULL_WARNING: &str = "\r\nskep: the program is not reading its input, so input beyond 8 MiB is discarded. To disconnect, press Enter and type ~.\r\n";
+const INPUT_FULL_WARNING: &str = "\r\nskep: the program is not reading its input, so input beyond \
+    8 MiB is discarded. To disconnect, press Enter and type ~.\r\n";
 
 /// Returns the I/O options for a command. A TTY is requested if stdin and stdout are both
 /// terminals.

@@ -385,7 +385,9 @@ impl Incident<'_> {
         }
         let _ = writeln!(
             out,
-            "skep was not watching in these periods, or no longer has its record of them. Events may be missing, because the manager retains only its last 256 events and a few tasks.\n"
+            "skep was not watching in these periods, or no longer has its record of them. Events \
+             may be missing, because the manager retains only its last 256 events and a few \
+             tasks.\n"
         );
         if let Some(at) = self.store.observations().oldest_event {
             let _ = writeln!(out, "The manager's events reach back to {}.\n", at.format_utc());

@@ -155,8 +155,8 @@ fn probe_step(store: &Store, problem: &Problem) -> Option<NextStep> {
     let is_doubtful = problem.rule == RuleId::SiteFailing
         && problem.trace.as_ref().is_none_or(|trace| trace.symptom.subject == problem.subject)
         && may_fail_only_for_skep(store, service);
-    let text =
-        "if it serves only WebSockets or an API, label it skep.probe=/PATH or skep.probe=off";
+    let text = "if it serves only WebSockets or an API, label it skep.probe=/PATH or \
+        skep.probe=off";
     is_doubtful.then(|| remedy_step(store, problem, Remedy::Edit, text))
 }
 

@@ -278,7 +278,9 @@ mod tests {
 
     #[test]
     fn errors_are_classified_by_whole_phrases() {
-        let start = "starting container failed: failed to create task for container: failed to create shim task: OCI runtime create failed: runc create failed: unable to start container process: ";
+        let start = "starting container failed: failed to create task for container: failed to \
+            create shim task: OCI runtime create failed: runc create failed: unable to start \
+            container process: ";
         let cases: &[(&str, ErrorClass)] = &[
             (
                 "failed to allocate gateway (10.255.0.1): Address already in use",
@@ -287,11 +289,15 @@ mod tests {
             ("starting container failed: Address already in use", ErrorClass::AddressConflict),
             ("Pool overlaps with other one on this address space", ErrorClass::AddressConflict),
             (
-                "starting container failed: driver failed programming external connectivity on endpoint web (0a): Error starting userland proxy: listen tcp4 0.0.0.0:80: bind: address already in use",
+                "starting container failed: driver failed programming external connectivity on \
+                 endpoint web (0a): Error starting userland proxy: listen tcp4 0.0.0.0:80: bind: \
+                 address already in use",
                 ErrorClass::PortInUse,
             ),
             (
-                "starting container failed: failed to set up container networking: driver failed programming external connectivity on endpoint web (0a): failed to bind host port 0.0.0.0:80/tcp: address already in use",
+                "starting container failed: failed to set up container networking: driver failed \
+                 programming external connectivity on endpoint web (0a): failed to bind host port \
+                 0.0.0.0:80/tcp: address already in use",
                 ErrorClass::PortInUse,
             ),
             (
@@ -300,11 +306,14 @@ mod tests {
             ),
             // A connection error that does not involve a registry.
             (
-                "starting container failed: failed to create task for container: failed to initialize logging driver: dial tcp 10.0.0.9:24224: connect: connection refused",
+                "starting container failed: failed to create task for container: failed to \
+                 initialize logging driver: dial tcp 10.0.0.9:24224: connect: connection refused",
                 ErrorClass::LogDriver,
             ),
             (
-                "failed to resolve reference \"docker.io/no/such:1\": failed to do request: Head \"https://registry-1.docker.io/v2/no/such/manifests/1\": dial tcp: lookup registry-1.docker.io: no such host",
+                "failed to resolve reference \"docker.io/no/such:1\": failed to do request: Head \
+                 \"https://registry-1.docker.io/v2/no/such/manifests/1\": dial tcp: lookup \
+                 registry-1.docker.io: no such host",
                 ErrorClass::RegistryUnreachable,
             ),
             (
@@ -315,13 +324,15 @@ mod tests {
             // Commands, paths and volumes that contain keywords of other error classes.
             (
                 &format!(
-                    "{start}exec: \"/secret-missing\": stat /secret-missing: no such file or directory: unknown"
+                    "{start}exec: \"/secret-missing\": stat /secret-missing: no such file or \
+                     directory: unknown"
                 ),
                 ErrorClass::Command(127),
             ),
             (
                 &format!(
-                    "{start}error mounting \"/srv/config not found\" to rootfs: no such file or directory: unknown"
+                    "{start}error mounting \"/srv/config not found\" to rootfs: no such file or \
+                     directory: unknown"
                 ),
                 ErrorClass::Start,
             ),
@@ -329,7 +340,9 @@ mod tests {
             ("config reference nginx not found", ErrorClass::Missing(ReferenceKind::Config)),
             ("network back not found", ErrorClass::Missing(ReferenceKind::Network)),
             (
-                "starting container failed: error while mounting volume '/var/lib/docker/volumes/v/_data': failed to mount local volume: mount :/x:/y, data: addr=10.0.0.9: no such device",
+                "starting container failed: error while mounting volume \
+                 '/var/lib/docker/volumes/v/_data': failed to mount local volume: mount :/x:/y, \
+                 data: addr=10.0.0.9: no such device",
                 ErrorClass::Missing(ReferenceKind::Volume),
             ),
             ("exec /app: exec format error", ErrorClass::WrongPlatform),
@@ -356,13 +369,15 @@ mod tests {
         let head = "Head \"https://reg.example:5000/v2/team/app/manifests/3.1\": ";
         let new = |message: &str| format!("{resolve}failed to do request: {head}{message}");
         for message in [
-            "dial tcp: lookup reg.example on 10.0.0.53:53: dial udp 10.0.0.53:53: connect: network is unreachable",
+            "dial tcp: lookup reg.example on 10.0.0.53:53: dial udp 10.0.0.53:53: connect: network \
+             is unreachable",
             "dial tcp: lookup reg.example on 10.0.0.53:53: no such host",
             "dial tcp: lookup reg.example on 10.0.0.53:53: server misbehaving",
             "dial tcp: lookup reg.example: i/o timeout",
             "dial tcp 10.0.0.9:5000: connect: connection refused",
             "dial tcp 10.0.0.9:5000: connect: no route to host",
-            "net/http: request canceled while waiting for connection (Client.Timeout exceeded while awaiting headers)",
+            "net/http: request canceled while waiting for connection (Client.Timeout exceeded \
+             while awaiting headers)",
             "net/http: TLS handshake timeout",
             "tls: failed to verify certificate: x509: certificate signed by unknown authority",
             "http: server gave HTTP response to HTTPS client",
@@ -372,7 +387,8 @@ mod tests {
             }
         }
         let status_prefix = format!(
-            "{resolve}unexpected status from HEAD request to https://reg.example:5000/v2/team/app/manifests/3.1: "
+            "{resolve}unexpected status from HEAD request to \
+             https://reg.example:5000/v2/team/app/manifests/3.1: "
         );
         let token = format!("{resolve}failed to authorize: failed to fetch anonymous token: ");
         for (err, expected) in [
@@ -383,19 +399,22 @@ mod tests {
             (format!("{status_prefix}503 Service Unavailable"), ErrorClass::RegistryUnreachable),
             (
                 format!(
-                    "{token}unexpected status from GET request to https://auth.example/token: 401 Unauthorized"
+                    "{token}unexpected status from GET request to https://auth.example/token: 401 \
+                     Unauthorized"
                 ),
                 ErrorClass::RegistryAuth,
             ),
             (
                 format!(
-                    "{token}Get \"https://auth.example/token\": dial tcp: lookup auth.example: no such host"
+                    "{token}Get \"https://auth.example/token\": dial tcp: lookup auth.example: no \
+                     such host"
                 ),
                 ErrorClass::RegistryUnreachable,
             ),
             (
                 format!(
-                    "{resolve}pull access denied, repository does not exist or may require authorization: server message: insufficient_scope: authorization failed"
+                    "{resolve}pull access denied, repository does not exist or may require \
+                     authorization: server message: insufficient_scope: authorization failed"
                 ),
                 ErrorClass::RegistryAuth,
             ),
@@ -431,7 +450,8 @@ mod tests {
 
     #[test]
     fn multiple_scheduler_reasons_are_parsed() {
-        let message = " (insufficient resources on 3 nodes; scheduling constraints not satisfied on 1 node; 1 node not available for new tasks)";
+        let message = " (insufficient resources on 3 nodes; scheduling constraints not satisfied \
+            on 1 node; 1 node not available for new tasks)";
         assert_eq!(reasons(message), [(Resources, 3), (Constraints, 1), (Unavailable, 1)]);
         assert_eq!(reasons(" (max replicas per node limit exceed)"), [(MaxPerNode, 0)]);
     }

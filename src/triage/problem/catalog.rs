@@ -48,15 +48,18 @@ rules! {
     ProxyBroken = "proxy-broken", Wiring, Critical, Standalone, 94,
         "Traefik can't list the Swarm's services, for example because it runs on a worker";
     ProxyStopped = "proxy-stopped", Container, Critical, Standalone, 94,
-        "a standalone Traefik container is not running, and no other proxy serves its routes; only advice unless every node was read";
+        "a standalone Traefik container is not running, and no other proxy serves its routes; only \
+         advice unless every node was read";
     RouteBroken = "route-broken", Wiring, Critical, Standalone, 92,
         "a site is down because Traefik drops its router or can't connect to its tasks";
     SiteFailing = "site-failing", Request, Critical, Standalone, 91,
         "a site responds to two requests in a row with a 5xx status, or not within eight seconds";
     RequestsFailing = "requests-failing", Log, Critical, Standalone, 89,
-        "an access log shows that at least a tenth of the requests keep failing with a 5xx status or are abandoned, or that nearly all have turned into a 4xx; critical from half";
+        "an access log shows that at least a tenth of the requests keep failing with a 5xx status \
+         or are abandoned, or that nearly all have turned into a 4xx; critical from half";
     StaleVolume = "stale-volume", Dependency, Critical, Standalone, 90,
-        "a task runs on a copy of a volume that a move has superseded or that a transfer has left incomplete";
+        "a task runs on a copy of a volume that a move has superseded or that a transfer has left \
+         incomplete";
     ContainerPaused = "container-paused", Container, Critical, Standalone, 88,
         "a task's container is paused, although Swarm counts it as running";
     ContainerLeftover = "container-leftover", Container, Critical, Standalone, 86,
@@ -72,45 +75,56 @@ rules! {
     NodeDisconnected = "node-disconnected", NodeLoss, Critical, Standalone, 70,
         "a node lost its connection to the manager";
     UpdateEndless = "update-endless", Update, Critical, Symptom, 68,
-        "an update with failure action continue is running or has completed, but all new tasks fail";
+        "an update with failure action continue is running or has completed, but all new tasks \
+         fail";
     UpdateStuck = "update-stuck", Update, Warning, Symptom, 62,
-        "an update is stuck because its new task has an error or can't be scheduled, for example next to the old task with start-first";
+        "an update is stuck because its new task has an error or can't be scheduled, for example \
+         next to the old task with start-first";
     DiskFull = "disk-full", Node, Warning, Standalone, 61,
         "tasks are failing because their node is out of disk space";
     NodeStalled = "node-stalled", Log, Warning, Standalone, 61,
         "a node is ready, but the new tasks of several services are stuck on it";
     SiteSlow = "site-slow", Log, Warning, Standalone, 60,
-        "an access log shows that most requests take over a second, and five times as long as before; never in `check` or an alert";
+        "an access log shows that most requests take over a second, and five times as long as \
+         before; never in `check` or an alert";
     SiteCertificate = "site-certificate", Request, Warning, Standalone, 60,
         "the certificate for a site's host has expired; advice shortly before";
     NameAmbiguous = "name-ambiguous", Wiring, Warning, Standalone, 60,
-        "a host name that a service uses resolves to several services, or to another stack's instead of its own";
+        "a host name that a service uses resolves to several services, or to another stack's \
+         instead of its own";
     RouteDegraded = "route-degraded", Wiring, Warning, Standalone, 60,
-        "some requests to a site fail or reach another service, or its certificate resolver does not exist";
+        "some requests to a site fail or reach another service, or its certificate resolver does \
+         not exist";
     ServiceBelow = "service-below", Shortage, Warning, Symptom, 60,
         "a service has fewer running tasks than desired";
     PeerMissing = "peer-missing", Node, Warning, Standalone, 58,
-        "a node runs tasks on overlay networks but is missing from their peers, usually because port 7946 is blocked";
+        "a node runs tasks on overlay networks but is missing from their peers, usually because \
+         port 7946 is blocked";
     GlobalMissing = "global-missing", Tasks, Warning, Symptom, 55,
         "a global service has no task on an eligible node";
     JobFailed = "job-failed", Job, Warning, Symptom, 50,
         "a job or a swarm-cronjob run has failing tasks or no attempts left";
     CrashLoop = "crash-loop", Exit, Warning, Symptom, 50,
-        "tasks fail repeatedly, even if one is running at every check; shows the rate, exit codes and whether the errors match";
+        "tasks fail repeatedly, even if one is running at every check; shows the rate, exit codes \
+         and whether the errors match";
     OomRepeated = "oom-repeated", Exit, Warning, Symptom, 49,
-        "tasks were killed for lack of memory three times in six hours, even if each was replaced quickly";
+        "tasks were killed for lack of memory three times in six hours, even if each was replaced \
+         quickly";
     UpdateRolledBack = "update-rolled-back", Update, Warning, Symptom, 48,
         "an update failed and triggered an automatic rollback";
     UpdateSlow = "update-slow", Update, Warning, Symptom, 45,
         "an update is taking much longer than its settings suggest";
     LimitReached = "limit-reached", Log, Warning, Standalone, 47,
-        "a running task is out of disk space, inodes, memory, processes or files, or leaves connections waiting";
+        "a running task is out of disk space, inodes, memory, processes or files, or leaves \
+         connections waiting";
     DependencyFailing = "dependency-failing", Log, Warning, Standalone, 47,
         "tasks keep failing because of a service that they use, or can't connect to it";
     ErrorsNew = "errors-new", Log, Warning, Standalone, 46,
-        "running tasks keep logging an error that began with a deploy in the last day, or a new error behind a site that can't be tested and logs no requests";
+        "running tasks keep logging an error that began with a deploy in the last day, or a new \
+         error behind a site that can't be tested and logs no requests";
     ErrorsOnOneNode = "errors-on-one-node", Log, Warning, Standalone, 45,
-        "the replicas on one node keep logging an error; only advice unless it is about a disk or the network";
+        "the replicas on one node keep logging an error; only advice unless it is about a disk or \
+         the network";
     LeaderChanges = "leader-changes", Manager, Warning, Standalone, 44,
         "the leader keeps changing although no manager went down";
     NodeFlapping = "node-flapping", Node, Warning, Standalone, 43,
@@ -162,7 +176,8 @@ rules! {
     VolumeLeft = "volume-left", Dependency, Warning, Standalone, 29,
         "a single-replica service moved away from the data in its local volume";
     VolumeSplit = "volume-split", Dependency, Warning, Standalone, 29,
-        "services share a local volume, but run or may run on different nodes, where each has its own copy";
+        "services share a local volume, but run or may run on different nodes, where each has its \
+         own copy";
     CpuThrottled = "cpu-throttled", Capacity, Warning, Standalone, 28,
         "a sampled task is being slowed down by its CPU limit";
     CapacityFull = "capacity-full", Capacity, Warning, Standalone, 28,
@@ -231,7 +246,8 @@ rules! {
     ExitCode = "exit-code", Exit, Warning, Cause, 0,
         "the process exited with any other non-zero code";
     ExitZero = "exit-zero", Exit, Warning, Cause, 0,
-        "the process keeps exiting with code 0 although its restart policy expects it to keep running";
+        "the process keeps exiting with code 0 although its restart policy expects it to keep \
+         running";
     TaskError = "task-error", Exit, Warning, Cause, 0,
         "an engine error that no other rule recognizes, quoted verbatim";
     StuckNew = "stuck-new", Waiting, Warning, Cause, 0,
@@ -245,7 +261,8 @@ rules! {
     StuckPreparing = "stuck-preparing", Waiting, Warning, Cause, 0,
         "tasks are stuck in `preparing`, usually on an image pull";
     StuckStarting = "stuck-starting", Waiting, Warning, Cause, 0,
-        "tasks are stuck in `starting` because the health check has not passed or the container has not started";
+        "tasks are stuck in `starting` because the health check has not passed or the container \
+         has not started";
 
     ManagersEven = "managers-even", Manager, Advice, Advice, 20,
         "an even number of managers, which adds no fault tolerance";

@@ -20,7 +20,10 @@ fn is_published(service: &Service) -> bool {
 pub fn no_health_check(s: &ServiceContext<'_>) -> Option<Finding> {
     (is_published(s.service) && !s.service.health_check && !s.service.mode.is_job()).then(|| {
         Finding::advice(predicate("has no health check in its spec"))
-            .explanation("Unless the image defines a health check, a hung task counts as running and updates can't detect a bad image.")
+            .explanation(
+                "Unless the image defines a health check, a hung task counts as running \
+                and updates can't detect a bad image.",
+            )
             .remedy(Remedy::Edit, "add a health check (Healthcheck)")
     })
 }
@@ -45,8 +48,14 @@ pub fn image_latest(s: &ServiceContext<'_>) -> Option<Finding> {
         return None;
     }
     Some(
-        Finding::advice(predicate(format!("has run {tag} without an update for {}", format_duration(changed.age(s.cx.now)))))
-        .explanation("The tag may now point to a newer image, so a task on another node could run a different version.")
+        Finding::advice(predicate(format!(
+            "has run {tag} without an update for {}",
+            format_duration(changed.age(s.cx.now))
+        )))
+        .explanation(
+            "The tag may now point to a newer image, so a task on another node could run a \
+             different version.",
+        )
         .remedy(Remedy::Update, "pin a version"),
     )
 }
@@ -59,9 +68,16 @@ pub fn start_first_with_data(s: &ServiceContext<'_>) -> Option<Finding> {
     let mount =
         service.exclusive_mounts().next().filter(|_| overlaps && !service.is_disposable())?;
     Some(
-        Finding::advice(predicate(format!("updates start-first, so two copies write to {} at once", mount.source)))
-            .explanation("Two database servers on the same files corrupt them. If sharing is safe, add the label skep.overlap=allow.")
-            .remedy(Remedy::Edit, "set the update order to stop-first (UpdateConfig)"),
+        Finding::advice(predicate(format!(
+            "updates start-first, so two copies write to {} at \
+            once",
+            mount.source
+        )))
+        .explanation(
+            "Two database servers on the same files corrupt them. If sharing is safe, \
+                add the label skep.overlap=allow.",
+        )
+        .remedy(Remedy::Edit, "set the update order to stop-first (UpdateConfig)"),
     )
 }
 

@@ -51,7 +51,10 @@ pub fn full(cx: &Context<'_>) -> Option<Finding> {
             format!("{} reserved on the available nodes", descriptions.join(" and ")),
             Onset::Unknown,
         )
-        .explanation("New tasks may not be scheduled even if nodes are idle. The scheduler counts reservations, not actual usage.")
+        .explanation(
+            "New tasks may not be scheduled even if nodes are idle. The scheduler counts \
+            reservations, not actual usage.",
+        )
         .remedy(Remedy::Node, "see which nodes are full, then add a node or reserve less")
     })
 }

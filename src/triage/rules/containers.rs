@@ -49,8 +49,12 @@ pub fn leftover(cx: &Context<'_>) -> Vec<Finding> {
             // PostgreSQL's shutdown writes a checkpoint, which discards the other copy's commits.
             true => (
                 Severity::Critical,
-                "Two copies may be writing to the same data. Don't use docker stop: a database that shuts down cleanly can overwrite what the other copy has written.",
-                format!("dump the data through the current task. Then, {}", on_node(node, "kill", container)),
+                "Two copies may be writing to the same data. Don't use docker stop: a database \
+                 that shuts down cleanly can overwrite what the other copy has written.",
+                format!(
+                    "dump the data through the current task. Then, {}",
+                    on_node(node, "kill", container)
+                ),
             ),
             false => (
                 Severity::Warning,
@@ -59,10 +63,15 @@ pub fn leftover(cx: &Context<'_>) -> Vec<Finding> {
             ),
         };
         let count = pluralize(containers.len(), "container", "containers");
-        let message = predicate(format!("has {count} on {} that Swarm no longer manages", hostnames(&containers)));
+        let message = predicate(format!(
+            "has {count} on {} that Swarm no longer manages",
+            hostnames(&containers)
+        ));
         let since = container.task.as_ref().and_then(|task| cx.store.task(task)?.since);
-        let finding = Finding::new(severity, message, since)
-            .explanation(format!("{consequence} After docker restart or docker start, Swarm replaces the task, but the old container runs on."));
+        let finding = Finding::new(severity, message, since).explanation(format!(
+            "{consequence} After docker restart or docker start, Swarm \
+                replaces the task, but the old container runs on."
+        ));
         Some(about_containers(finding, id, &containers).remedy(Remedy::Manual, remedy))
     });
     findings.collect()
@@ -202,17 +211,26 @@ pub fn failed(cx: &Context<'_>) -> Vec<Finding> {
         }));
         let first = failed.first()?;
         let names = name_list(failed.iter().map(|details| &*details.container.name));
-        let message = format!("container {names} on {} failed to start: {}", node.hostname, first.error);
+        let message =
+            format!("container {names} on {} failed to start: {}", node.hostname, first.error);
         let step = match first.container.has_lost_networks {
-            true => format!("on {}, recreate {}. With docker start, it would run without its networks", node.hostname, first.container.name),
+            true => format!(
+                "on {}, recreate {}. With docker start, it would run without its \
+                networks",
+                node.hostname, first.container.name
+            ),
             false => on_node(node, "start", &first.container),
         };
         let finding = Finding::warning(message, first.stopped_at)
             .about(Subject::Node(node.id.clone()))
-            .explanation("The container is on an overlay network and has a restart policy, but the engine does not retry a failed start.")
+            .explanation(
+                "The container is on an overlay network and has a restart policy, but the \
+                engine does not retry a failed start.",
+            )
             .remedy(Remedy::Manual, format!("fix that error. Then, {step}"));
         Some(failed.iter().fold(finding, |finding, details| {
-            finding.fact(details.stopped_at, format!("{}: {}", details.container.name, details.error))
+            finding
+                .fact(details.stopped_at, format!("{}: {}", details.container.name, details.error))
         }))
     });
     findings.collect()

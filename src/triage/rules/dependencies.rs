@@ -28,9 +28,18 @@ pub fn bind_missing(s: &ServiceContext<'_>) -> Option<Finding> {
     let tasks = s.tasks_with_error(|class| matches!(class, ErrorClass::BindMissing(_)));
     Some(
         Finding::cause(format!("bind mount source {path} does not exist on {}", s.hosts(&tasks)))
-            .explanation("The source path must exist on every node that can run the task. The engine does not create it.")
-            .remedy(Remedy::Update, "use a volume, or constrain the service to nodes that have the path")
-            .remedy(Remedy::Manual, "create the path on those nodes, and copy any existing data to it")
+            .explanation(
+                "The source path must exist on every node that can run the task. The engine does \
+                 not create it.",
+            )
+            .remedy(
+                Remedy::Update,
+                "use a volume, or constrain the service to nodes that have the path",
+            )
+            .remedy(
+                Remedy::Manual,
+                "create the path on those nodes, and copy any existing data to it",
+            )
             .tasks(s.cx, tasks),
     )
 }
@@ -73,9 +82,12 @@ pub fn volume_failed(s: &ServiceContext<'_>) -> Option<Finding> {
     let detail = newest.reason();
     Some(
         Finding::cause(format!("volume mount failed on {}: {detail}", s.hosts(&tasks)))
-        .explanation("The volume is missing, its plugin is not responding, or its server or path rejected the mount.")
-        .remedy(Remedy::Describe, "check the mounts and their drivers")
-        .remedy(Remedy::Update, "fix the mount")
+            .explanation(
+                "The volume is missing, its plugin is not responding, or its server or path \
+                 rejected the mount.",
+            )
+            .remedy(Remedy::Describe, "check the mounts and their drivers")
+            .remedy(Remedy::Update, "fix the mount")
             .tasks(s.cx, tasks),
     )
 }
@@ -88,9 +100,16 @@ pub fn address_conflict(s: &ServiceContext<'_>) -> Option<Finding> {
     let detail = newest.reason();
     Some(
         Finding::cause(format!("network setup failed on {}: {detail}", s.hosts(&tasks)))
-        .explanation("The engine has already assigned this address or subnet. Either two networks overlap, or the node still holds a removed network.")
-        .remedy(Remedy::Manual, "check the networks, then run docker network ls on that node. Restarting its engine may help, but stops its containers")
-        .remedy(Remedy::Update, "use another network")
+            .explanation(
+                "The engine has already assigned this address or subnet. Either two networks \
+            overlap, or the node still holds a removed network.",
+            )
+            .remedy(
+                Remedy::Manual,
+                "check the networks, then run docker network ls on that node. \
+            Restarting its engine may help, but stops its containers",
+            )
+            .remedy(Remedy::Update, "use another network")
             .tasks(s.cx, tasks),
     )
 }
@@ -140,7 +159,10 @@ pub fn address_exhaustion(s: &ServiceContext<'_>) -> Option<Finding> {
         format!(", {} waiting", pluralize(stuck.len(), "task", "tasks"))
     };
     let mut finding = Finding::cause(format!("{detail}{waiting_suffix}"))
-        .explanation("Every task, service VIP and node on the network uses one address. A subnet can't be resized.")
+        .explanation(
+            "Every task, service VIP and node on the network uses one address. A subnet can't be \
+             resized.",
+        )
         .remedy(Remedy::Scale, "run fewer tasks on this network")
         .remedy(Remedy::Update, "use a network with a larger subnet")
         .tasks(s.cx, reported.into_iter().chain(stuck));

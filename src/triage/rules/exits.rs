@@ -199,19 +199,37 @@ pub fn oom_killed(s: &ServiceContext<'_>) -> Option<Finding> {
     let limit = tasks.first()?.spec.limits.memory;
     if is_out_of_memory(s, &tasks) {
         return Some(
-            Finding::cause(format!("out of memory at its limit of {}{}", format_bytes(limit), times(s, &tasks)))
-                .brief(format!("out of memory, limit {}{}", format_bytes(limit), short_count_suffix(s, &tasks)))
-                .explanation("The kernel killed the container for exceeding its memory limit. The node's engine confirms this.")
-                .fix(higher_memory_limit(s, limit))
-                .tasks(s.cx, tasks),
+            Finding::cause(format!(
+                "out of memory at its limit of {}{}",
+                format_bytes(limit),
+                times(s, &tasks)
+            ))
+            .brief(format!(
+                "out of memory, limit {}{}",
+                format_bytes(limit),
+                short_count_suffix(s, &tasks)
+            ))
+            .explanation(
+                "The kernel killed the container for exceeding its memory limit. The node's engine \
+                 confirms this.",
+            )
+            .fix(higher_memory_limit(s, limit))
+            .tasks(s.cx, tasks),
         );
     }
     Some(
-        Finding::cause(format!("killed (exit 137), possibly at its memory limit of {}{}", format_bytes(limit), times(s, &tasks)))
-            .brief(format!("exit 137, limit {}{}", format_bytes(limit), short_count_suffix(s, &tasks)))
-            .explanation("The kernel kills a container that exceeds its memory limit, but any other SIGKILL looks the same.")
-            .fix(higher_memory_limit(s, limit))
-            .tasks(s.cx, tasks),
+        Finding::cause(format!(
+            "killed (exit 137), possibly at its memory limit of {}{}",
+            format_bytes(limit),
+            times(s, &tasks)
+        ))
+        .brief(format!("exit 137, limit {}{}", format_bytes(limit), short_count_suffix(s, &tasks)))
+        .explanation(
+            "The kernel kills a container that exceeds its memory limit, but any other SIGKILL \
+             looks the same.",
+        )
+        .fix(higher_memory_limit(s, limit))
+        .tasks(s.cx, tasks),
     )
 }
 
@@ -247,7 +265,10 @@ pub fn oom_repeated(s: &ServiceContext<'_>) -> Option<Finding> {
     let message = predicate(format!("{event} {count} times in {span} ({limit_text})"));
     Some(
         Finding { names_cause: true, ..Finding::warning(message, Onset::By(since)) }
-            .explanation("Each task was replaced, but its work in progress was lost. Regular kills suggest a memory leak.")
+            .explanation(
+                "Each task was replaced, but its work in progress was lost. Regular kills suggest \
+                 a memory leak.",
+            )
             .fix(higher_memory_limit(s, limit))
             .remedy(Remedy::Update, "set a memory limit, or add memory to the node")
             .remedy(Remedy::Logs, "read the last task's output")
@@ -262,15 +283,24 @@ pub fn killed(s: &ServiceContext<'_>) -> Option<Finding> {
         return Some(
             Finding::cause(format!("out of memory with no memory limit set{}", times(s, &tasks)))
                 .brief(format!("out of memory{}", short_count_suffix(s, &tasks)))
-                .explanation("The node ran out of memory, and the kernel killed the container. The node's engine confirms this.")
-                .remedy(Remedy::Update, "set a memory limit and reservation, or add memory to the node")
+                .explanation(
+                    "The node ran out of memory, and the kernel killed the container. The node's \
+                     engine confirms this.",
+                )
+                .remedy(
+                    Remedy::Update,
+                    "set a memory limit and reservation, or add memory to the node",
+                )
                 .tasks(s.cx, tasks),
         );
     }
     (!tasks.is_empty()).then(|| {
         Finding::cause(format!("killed (exit 137) with no memory limit set{}", times(s, &tasks)))
             .brief(format!("killed, exit 137{}", short_count_suffix(s, &tasks)))
-            .explanation("The container received SIGKILL. The node ran out of memory, the stop grace period expired, or someone killed it.")
+            .explanation(
+                "The container received SIGKILL. The node ran out of memory, the stop \
+                grace period expired, or someone killed it.",
+            )
             .remedy(Remedy::Logs, "read the last output, and check dmesg on the node for OOM kills")
             .tasks(s.cx, tasks)
     })
@@ -282,7 +312,10 @@ pub fn terminated(s: &ServiceContext<'_>) -> Option<Finding> {
     (!tasks.is_empty()).then(|| {
         Finding::cause(format!("terminated (exit 143){}", times(s, &tasks)))
             .brief(format!("exit 143{}", short_count_suffix(s, &tasks)))
-            .explanation("Something other than Swarm sent SIGTERM, such as docker stop on the node or a supervisor inside the container.")
+            .explanation(
+                "Something other than Swarm sent SIGTERM, such as docker stop on the node \
+                or a supervisor inside the container.",
+            )
             .remedy(Remedy::Logs, "read the task's last output")
             .tasks(s.cx, tasks)
     })
@@ -302,7 +335,10 @@ pub fn command_failed(s: &ServiceContext<'_>) -> Option<Finding> {
     let finding = Finding::cause(format!("{command} {failure}{code}{}", times(s, &tasks)));
     Some(
         Finding { logged_error, ..finding }
-            .explanation("The command is missing from the image, is not executable, or was built for another platform.")
+            .explanation(
+                "The command is missing from the image, is not executable, or was built for \
+                 another platform.",
+            )
             .remedy(Remedy::Update, "fix the command or the image")
             .tasks(s.cx, tasks),
     )
@@ -320,11 +356,17 @@ pub fn start_failed(s: &ServiceContext<'_>) -> Option<Finding> {
         let check =
             format!("check that the log collector accepts connections from {}", s.hosts(&tasks));
         finding
-            .explanation("The engine starts no container without its log driver. The driver fails if its collector is down, or if a log option is wrong.")
+            .explanation(
+                "The engine starts no container without its log driver. The driver fails \
+                if its collector is down, or if a log option is wrong.",
+            )
             .remedy(Remedy::Manual, check)
     } else {
         finding
-            .explanation("The engine could not create or start the container. The cause can be in the spec, in the image or on the node.")
+            .explanation(
+                "The engine could not create or start the container. The cause can be in \
+                the spec, in the image or on the node.",
+            )
             .remedy(Remedy::Edit, "check the spec against the error")
     };
     Some(finding.tasks(s.cx, tasks))
@@ -338,21 +380,34 @@ pub fn exit_zero(s: &ServiceContext<'_>) -> Option<Finding> {
         s.retained_loop_tasks().into_iter().filter(|t| t.completed_unexpectedly()).collect();
     if let Some(&task) = tasks.iter().find(|t| matches!(t.spec.health, TaskHealthCheck::Defined(_)))
     {
-        let finding =
-            Finding::cause("exits with code 0 and restarts, possibly because its health check fails")
-                .brief(format!("exit 0, {} restarts", short_count(s, tasks.len())))
-                .explanation("The engine stops an unhealthy container. If the process shuts down cleanly, this looks like a normal exit.")
-                .remedy(Remedy::Logs, "read the task's last output")
-                .remedy(Remedy::Edit, "fix the health check or give it more time (Healthcheck)")
-                .tasks(s.cx, tasks);
+        let finding = Finding::cause(
+            "exits with code 0 and restarts, possibly because its health check \
+                fails",
+        )
+        .brief(format!("exit 0, {} restarts", short_count(s, tasks.len())))
+        .explanation(
+            "The engine stops an unhealthy container. If the process shuts down \
+                    cleanly, this looks like a normal exit.",
+        )
+        .remedy(Remedy::Logs, "read the task's last output")
+        .remedy(Remedy::Edit, "fix the health check or give it more time (Healthcheck)")
+        .tasks(s.cx, tasks);
         return Some(with_spec_faults(finding, s, task, Stage::HealthCheck));
     }
     (!tasks.is_empty()).then(|| {
         Finding::cause("exits with code 0 and restarts")
             .brief(format!("exit 0, {} restarts", short_count(s, tasks.len())))
-            .explanation("The process either daemonizes, which stops the container, or is a one-shot command. Run one-shots as jobs, or with restart condition none or on-failure. Give periodic work a restart delay above 5s.")
+            .explanation(
+                "The process either daemonizes, which stops the container, or is a \
+                one-shot command. Run one-shots as jobs, or with restart condition none or \
+                on-failure. Give periodic work a restart delay above 5s.",
+            )
             .remedy(Remedy::Logs, "read the task's last output")
-            .remedy(Remedy::Edit, "run it in the foreground, or change the restart condition (RestartPolicy)")
+            .remedy(
+                Remedy::Edit,
+                "run it in the foreground, or change the restart condition \
+                (RestartPolicy)",
+            )
             .tasks(s.cx, tasks)
     })
 }

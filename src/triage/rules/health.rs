@@ -64,14 +64,17 @@ impl HealthFailure {
                 "The image lacks a program that the health check runs. No start period fixes that."
             }
             Self::UnknownHost => {
-                "The health check can't resolve a host name. A service's name resolves only while it has a healthy task."
+                "The health check can't resolve a host name. A service's name resolves only while \
+                 it has a healthy task."
             }
             Self::Refused => {
-                "Nothing listened at the address of the health check. The server was still starting, or it listens elsewhere."
+                "Nothing listened at the address of the health check. The server was still \
+                 starting, or it listens elsewhere."
             }
             Self::TimedOut => "The health check did not finish within its timeout.",
             Self::Other => {
-                "The container started but failed its health check. It is either not responding or not ready within the start period."
+                "The container started but failed its health check. It is either not responding or \
+                 not ready within the start period."
             }
         }
     }
@@ -151,7 +154,8 @@ pub(super) fn with_check_diagnosis(
         let (name, other) = (&s.service.name, &peer.name);
         finding.caused_by = Some(CauseEdge::Server(peer.id.clone(), ServerFault::Down));
         finding.explanation = format!(
-            "The health checks of {name} and {other} wait for each other. A service's name resolves only while it has a healthy task."
+            "The health checks of {name} and {other} wait for each other. A service's name \
+             resolves only while it has a healthy task."
         );
         return with_fix(finding, &format!("remove {other} from the health check of {name}"));
     }

@@ -57,8 +57,11 @@ pub fn missing(s: &ServiceContext<'_>) -> Option<Finding> {
     let running_count = s.running.iter().filter(has_same_spec).count();
     let finding = if running_count > 0 {
         Finding::cause(format!("image {image} not found on {}, but runs on other nodes", hosts))
-        .explanation("These nodes can't pull the image. They lack credentials (update with --with-registry-auth), they can't reach the registry, or the image was never pushed.")
-        .remedy(Remedy::Manual, pull_by_hand(s, &tasks))
+            .explanation(
+                "These nodes can't pull the image. They lack credentials (update with \
+            --with-registry-auth), they can't reach the registry, or the image was never pushed.",
+            )
+            .remedy(Remedy::Manual, pull_by_hand(s, &tasks))
     } else {
         let finding = Finding::cause(format!("image {image} not found on {hosts}"));
         let finding = if is_not_in_registry {
@@ -67,7 +70,11 @@ pub fn missing(s: &ServiceContext<'_>) -> Option<Finding> {
             )
         } else {
             finding
-                .explanation("Docker doesn't report why the pull failed. The name or tag may be wrong, the image may not be pushed, or the registry may be unreachable or need credentials (--with-registry-auth).")
+                .explanation(
+                    "Docker doesn't report why the pull failed. The name or tag may be \
+                    wrong, the image may not be pushed, or the registry may be unreachable or need \
+                    credentials (--with-registry-auth).",
+                )
                 .remedy(Remedy::Manual, pull_by_hand(s, &tasks))
         };
         finding.remedy(Remedy::Update, "use another image")
@@ -88,8 +95,15 @@ pub fn registry_auth(s: &ServiceContext<'_>) -> Option<Finding> {
     let hosts = s.hosts(&tasks);
     Some(
         Finding::cause(format!("the registry denied access to {image} on {hosts}"))
-        .explanation(with_answer(&tasks, "The service's registry credentials are missing, expired or lack pull access, or the repository does not exist."))
-        .remedy(Remedy::Manual, "run docker login, then skep service update --with-registry-auth")
+            .explanation(with_answer(
+                &tasks,
+                "The service's registry credentials are missing, expired \
+            or lack pull access, or the repository does not exist.",
+            ))
+            .remedy(
+                Remedy::Manual,
+                "run docker login, then skep service update --with-registry-auth",
+            )
             .tasks(s.cx, tasks),
     )
 }
@@ -99,7 +113,11 @@ pub fn registry_limit(s: &ServiceContext<'_>) -> Option<Finding> {
     let tasks = s.tasks_with_error(|class| *class == ErrorClass::RateLimit);
     (!tasks.is_empty()).then(|| {
         Finding::cause("registry rate limit reached")
-        .explanation(with_answer(&tasks, "The nodes are pulling from this registry too often. This usually happens with anonymous pulls."))
+            .explanation(with_answer(
+                &tasks,
+                "The nodes are pulling from this registry too often. This usually happens with \
+                 anonymous pulls.",
+            ))
             .remedy(Remedy::Manual, "log in with --with-registry-auth, or use a mirror")
             .tasks(s.cx, tasks)
     })
@@ -110,7 +128,11 @@ pub fn registry_unreachable(s: &ServiceContext<'_>) -> Option<Finding> {
     let tasks = s.tasks_with_error(|class| *class == ErrorClass::RegistryUnreachable);
     (!tasks.is_empty()).then(|| {
         Finding::cause(format!("{} can't reach the registry", s.hosts(&tasks)))
-            .explanation(with_answer(&tasks, "The registry is down, or there is a problem with DNS, routing, a proxy or the registry's certificate."))
+            .explanation(with_answer(
+                &tasks,
+                "The registry is down, or there is a problem with \
+                DNS, routing, a proxy or the registry's certificate.",
+            ))
             .remedy(Remedy::Manual, pull_by_hand(s, &tasks))
             .tasks(s.cx, tasks)
     })

@@ -14,8 +14,8 @@ use crate::{
 /// How long an operation may go without a write before it is reported. A replacement can take
 /// minutes to become healthy.
 const MAX_IDLE_TIME: Duration = Duration::from_secs(300);
-const EXPLANATION: &str =
-    "The skep that started it was interrupted, or is still waiting for a replacement.";
+const EXPLANATION: &str = "The skep that started it was interrupted, or is still waiting for a \
+    replacement.";
 
 /// Reports a node that a graceful drain has paused and not yet drained.
 pub fn drain_unfinished(cx: &Context<'_>, node: &Node) -> Option<Finding> {

@@ -46,11 +46,21 @@ pub fn role_pending(cx: &Context<'_>, node: &Node) -> Option<Finding> {
         // A demotion that would break quorum is deferred (swarmkit `manager/role_manager.go`).
         return Some(
             finding
-                .explanation("Either the demotion would break quorum, or the node can't get a certificate for its new role.")
-                .remedy(Remedy::Node, "bring unreachable managers back, and check the leader's log for what it is waiting on"),
+                .explanation(
+                    "Either the demotion would break quorum, or the node can't get a certificate \
+                     for its new role.",
+                )
+                .remedy(
+                    Remedy::Node,
+                    "bring unreachable managers back, and check the leader's log for what it is \
+                     waiting on",
+                ),
         );
     }
-    let finding = finding.explanation("The node can't get a certificate for its new role. Search its engine log for 'failed to renew the certificate'.");
+    let finding = finding.explanation(
+        "The node can't get a certificate for its new role. Search \
+        its engine log for 'failed to renew the certificate'.",
+    );
     let mut other_versions: Vec<&Node> = cx
         .store
         .nodes()
@@ -63,7 +73,15 @@ pub fn role_pending(cx: &Context<'_>, node: &Node) -> Option<Finding> {
             format!("restart the engine on {}, which stops its containers", node.hostname),
         )
     } else {
-        finding.remedy(Remedy::Node, format!("engine versions differ; if the log shows 'missing selected ALPN property', restart the engine on {}, one node at a time, which stops their containers", hostnames(&other_versions)))
+        finding.remedy(
+            Remedy::Node,
+            format!(
+                "engine versions differ; if the log shows 'missing \
+            selected ALPN property', restart the engine on {}, one node at a time, which stops \
+            their containers",
+                hostnames(&other_versions)
+            ),
+        )
     })
 }
 
@@ -111,7 +129,10 @@ pub fn leader_changes(cx: &Context<'_>) -> Option<Finding> {
     if unreachable.is_empty() {
         return Some(
             finding
-                .explanation("Managers are missing heartbeats because of a slow disk, high load, or a poor network between them.")
+                .explanation(
+                    "Managers are missing heartbeats because of a slow disk, high load, or a poor \
+                     network between them.",
+                )
                 .remedy(Remedy::Node, "check the managers' load and disks"),
         );
     }
@@ -119,8 +140,17 @@ pub fn leader_changes(cx: &Context<'_>) -> Option<Finding> {
     let unreachable = hostnames(&unreachable);
     Some(
         finding
-            .explanation(format!("The other managers temporarily could not reach {unreachable}. Likely causes are a restart, high load or a network partition."))
-            .remedy(Remedy::Node, format!("check the host, engine log and network of {unreachable}")),
+            .explanation(format!(
+                "The other managers temporarily could not reach {unreachable}. \
+                Likely causes are a restart, high load or a network partition."
+            ))
+            .remedy(
+                Remedy::Node,
+                format!(
+                    "check the host, engine log and network of \
+                {unreachable}"
+                ),
+            ),
     )
 }
 
@@ -137,7 +167,10 @@ pub fn even_count(cx: &Context<'_>) -> Option<Finding> {
             pluralize(tolerated, "failure", "failures"),
             total - 1
         ))
-        .explanation("Quorum requires a majority, so an even number of managers only adds another machine that can fail.")
+        .explanation(
+            "Quorum requires a majority, so an even number of managers only adds another machine \
+             that can fail.",
+        )
         .remedy(Remedy::Node, "promote one more node, or demote one")
     })
 }
@@ -174,8 +207,15 @@ pub fn engine_skew(cx: &Context<'_>) -> Option<Finding> {
     groups.shared_sort_by_key(|(n, _)| std::cmp::Reverse(*n));
     let groups: Vec<String> = groups.into_iter().map(|(_, text)| text).collect();
     Some(
-        Finding::advice(format!("nodes run {} engine versions: {}", groups.len(), groups.join("; ")))
-            .explanation("Engine versions can behave differently. Docker supports mixing them only during an upgrade."),
+        Finding::advice(format!(
+            "nodes run {} engine versions: {}",
+            groups.len(),
+            groups.join("; ")
+        ))
+        .explanation(
+            "Engine versions can behave differently. Docker supports mixing them only during an \
+             upgrade.",
+        ),
     )
 }
 
@@ -193,8 +233,17 @@ pub fn load(cx: &Context<'_>, node: &Node) -> Option<Finding> {
         (percent(tally.nano_cpus, node.nano_cpus), percent(tally.memory, node.memory));
     let limit = cx.thresholds.manager_load_percent;
     (cpu >= limit || memory >= limit).then(|| {
-        Finding::advice(predicate(format!("also runs {}, reserving {cpu}% of its CPU and {memory}% of its memory", pluralize(tally.running as usize, "task", "tasks"))).with_noun("manager"))
-        .explanation("A busy manager responds late to heartbeats, which triggers elections and slows down scheduling.")
+        Finding::advice(
+            predicate(format!(
+                "also runs {}, reserving {cpu}% of its CPU and {memory}% of its memory",
+                pluralize(tally.running as usize, "task", "tasks")
+            ))
+            .with_noun("manager"),
+        )
+        .explanation(
+            "A busy manager responds late to heartbeats, which triggers elections and slows down \
+             scheduling.",
+        )
         .remedy(
             Remedy::Manual,
             "see what is running there, then drain it or constrain heavy services to workers",

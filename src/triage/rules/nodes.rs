@@ -66,7 +66,11 @@ pub fn down(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     // A former manager does not need to be demoted after `--force-new-cluster`.
     let was_manager = node.role == Role::Manager && node.manager.is_none();
     let finding = if was_manager {
-        finding.remedy(Remedy::Delete, "remove it if it is gone for good; it was a manager before --force-new-cluster and becomes one again if it returns")
+        finding.remedy(
+            Remedy::Delete,
+            "remove it if it is gone for good; it was a manager before \
+            --force-new-cluster and becomes one again if it returns",
+        )
     } else {
         finding
     };
@@ -85,23 +89,29 @@ pub fn down(cx: &Context<'_>, node: &Node) -> Option<Finding> {
 fn explain_loss(cx: &Context<'_>, node: &Node) -> &'static str {
     let host = cx.store.host(&node.id).filter(|host| Some(host.read_at) >= node.updated);
     let Some(HostReading::Lost(liveness)) = host.map(|host| &host.reading) else {
-        return "The engine stopped, the machine is off, or the network is down. The manager can't tell which.";
+        return "The engine stopped, the machine is off, or the network is down. The manager can't \
+            tell which.";
     };
     match liveness {
         Liveness::NoResponse => {
-            "The host accepts no SSH connection either. If it usually does, the machine is off, still booting or cut off."
+            "The host accepts no SSH connection either. If it usually does, the machine is off, \
+             still booting or cut off."
         }
         Liveness::HostResponds => {
-            "The host responds to SSH, but skep can't log in to check its engine. Run skep nodes --login."
+            "The host responds to SSH, but skep can't log in to check its engine. Run skep nodes \
+             --login."
         }
         Liveness::EngineStopped => {
-            "The host responds, but its Docker engine does not. Check the engine there with systemctl status docker."
+            "The host responds, but its Docker engine does not. Check the engine there with \
+             systemctl status docker."
         }
         Liveness::LeftSwarm => {
-            "The host and its engine respond, but not as this node. The engine has left the Swarm or is locked."
+            "The host and its engine respond, but not as this node. The engine has left the Swarm \
+             or is locked."
         }
         Liveness::EngineResponds => {
-            "The host and its engine respond, but no heartbeat arrives. Check its path to port 2377 of the managers."
+            "The host and its engine respond, but no heartbeat arrives. Check its path to port \
+             2377 of the managers."
         }
     }
 }
@@ -127,7 +137,10 @@ pub fn never_joined(cx: &Context<'_>, node: &Node) -> Option<Finding> {
             n => format!(", {} for it", pluralize(n, "task is waiting", "tasks are waiting")),
         };
         Finding::advice(format!("node entry {} never joined{tasks}", node.hostname))
-            .explanation("The join was interrupted: the engine got a certificate but never connected. A later attempt creates a separate entry.")
+            .explanation(
+                "The join was interrupted: the engine got a certificate but never \
+                connected. A later attempt creates a separate entry.",
+            )
             .fact(node.created, format!("{} was issued a certificate", node.hostname))
             .tasks(cx, waiting())
             .remedy(Remedy::Delete, "remove the entry; nothing is running on it")
@@ -167,7 +180,8 @@ pub fn disconnected(cx: &Context<'_>, node: &Node) -> Option<Finding> {
         return cx.has_elapsed(since, REPORT_TIMEOUT).then(|| {
             Finding::warning(predicate(description).with_noun(role_label(node)), since)
                 .explanation(
-                    "The manager does not report the node as ready, so its tasks may not be running.",
+                    "The manager does not report the node as ready, so its tasks may not be \
+                     running.",
                 )
                 .tasks(cx, stranded_tasks(cx, node))
                 .remedy(Remedy::Tasks, "see what is running there")
@@ -176,7 +190,10 @@ pub fn disconnected(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let is_lost = node.state == NodeState::Disconnected && !is_stale_entry(cx, node);
     (is_lost && cx.has_elapsed(since, cx.thresholds.grace)).then(|| {
         node_loss(node, "is disconnected", since)
-            .explanation("The node lost its connection to the manager. Its tasks may still be running but can't be changed.")
+            .explanation(
+                "The node lost its connection to the manager. Its tasks may still be running but \
+                 can't be changed.",
+            )
             .tasks(cx, stranded_tasks(cx, node))
             .remedy(Remedy::Tasks, "see what is running there")
     })
@@ -195,7 +212,10 @@ pub fn disk_full(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     }
     Some(
         Finding::warning(predicate("has no disk space left").with_noun(role_label(node)), since)
-            .explanation("The node is out of disk space or inodes. New tasks can't start, and running tasks can't write to disk.")
+            .explanation(
+                "The node is out of disk space or inodes. New tasks can't start, and \
+                running tasks can't write to disk.",
+            )
             .tasks(cx, failed)
             .remedy(Remedy::Prune, "remove unused images to free up space")
             .remedy(Remedy::Drain, "drain it until space is available"),
@@ -284,7 +304,8 @@ pub fn task_on_drained(cx: &Context<'_>, node: &Node) -> Option<Finding> {
             node.updated,
         )
         .explanation(
-            "The tasks did not stop within their stop-grace-period, or volumes or jobs are keeping them on the node.",
+            "The tasks did not stop within their stop-grace-period, or volumes or jobs are keeping \
+             them on the node.",
         )
         .tasks(cx, tasks)
         .remedy(Remedy::Tasks, "inspect the remaining tasks"),
@@ -330,11 +351,24 @@ pub fn cert_expiry(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let status = if is_certain { "has expired" } else { "may have expired" };
     Some(
         Finding::warning(
-            format!("{}'s certificate {status}: offline for {}, certificates last {}", node.hostname, format_duration(lost.age(cx.now)), format_duration(lifetime)),
+            format!(
+                "{}'s certificate {status}: offline for {}, certificates last {}",
+                node.hostname,
+                format_duration(lost.age(cx.now)),
+                format_duration(lifetime)
+            ),
             earliest,
         )
-        .explanation("Nodes renew their certificates at 50-80% of their lifetime, but only while connected.")
-        .remedy(Remedy::Manual, "only if it stays down after it starts: check its clock. Then demote it if it is a manager, run docker swarm leave on it, which stops its tasks, rejoin it and restore its labels"),
+        .explanation(
+            "Nodes renew their certificates at 50-80% of their lifetime, but only while \
+            connected.",
+        )
+        .remedy(
+            Remedy::Manual,
+            "only if it stays down after it starts: check its clock. Then \
+            demote it if it is a manager, run docker swarm leave on it, which stops its tasks, \
+            rejoin it and restore its labels",
+        ),
     )
 }
 

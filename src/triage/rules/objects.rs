@@ -97,10 +97,13 @@ pub fn network_full(cx: &Context<'_>) -> Vec<Finding> {
             network.format_subnets()
         );
         Finding::warning(message, Onset::Unknown)
-        .about(Subject::Network(network.id.clone()))
-        .explanation("Every task, service VIP and node with a task uses one address. So do standalone containers, which managers don't report. A subnet can't be resized.")
-        .remedy(Remedy::Scale, "run fewer tasks on this network")
-        .remedy(Remedy::Update, "move services to a network with a larger subnet")
+            .about(Subject::Network(network.id.clone()))
+            .explanation(
+                "Every task, service VIP and node with a task uses one address. So do \
+            standalone containers, which managers don't report. A subnet can't be resized.",
+            )
+            .remedy(Remedy::Scale, "run fewer tasks on this network")
+            .remedy(Remedy::Update, "move services to a network with a larger subnet")
     };
     let mut full: Vec<(&Network, AddressUsage)> =
         store.networks().filter_map(|n| Some((n, is_full(n)?))).collect();
@@ -122,8 +125,14 @@ pub fn subnet_covers_nodes(cx: &Context<'_>) -> Vec<Finding> {
         Some(
             Finding::advice(message)
                 .about(Subject::Network(network.id.clone()))
-                .explanation("The network's subnet contains the node's address, so tasks look for that address on the overlay.")
-                .remedy(Remedy::Update, "if tasks need those hosts, use a network with another subnet"),
+                .explanation(
+                    "The network's subnet contains the node's address, so tasks look for that \
+                     address on the overlay.",
+                )
+                .remedy(
+                    Remedy::Update,
+                    "if tasks need those hosts, use a network with another subnet",
+                ),
         )
     };
     let mut overlays: Vec<&Network> =
@@ -154,7 +163,10 @@ pub fn port_conflict(cx: &Context<'_>) -> Option<Finding> {
         n => format!(" (and {})", pluralize(n, "more port", "more ports")),
     };
     let mut finding = Finding::warning(format!("port {first}{more}"), Onset::Unknown)
-        .explanation("The routing mesh binds the port on every node for a single service. Which service gets it is unpredictable.")
+        .explanation(
+            "The routing mesh binds the port on every node for a single service. Which \
+            service gets it is unpredictable.",
+        )
         .remedy(Remedy::Update, "move one of the services to another port");
     for conflict in others {
         finding = finding.fact(None, format!("port {conflict}"));
@@ -263,7 +275,10 @@ pub fn deploy_unfinished(cx: &Context<'_>) -> Vec<Finding> {
         let text = format!("{}: {}", stack.name, unfinished.describe());
         let finding = Finding::new(Severity::Advice, text, Some(unfinished.deploy.at))
             .about(Subject::Stack(stack.name.clone()))
-            .explanation("The deploy was interrupted or one of its changes failed, so the stack only partly matches its Compose file.")
+            .explanation(
+                "The deploy was interrupted or one of its changes failed, so the stack \
+                only partly matches its Compose file.",
+            )
             .remedy(Remedy::Update, "redeploy the stack; the plan shows the remaining changes");
         let remaining = unfinished.changes.iter().skip(unfinished.applied);
         Some(remaining.fold(finding, |finding, write| finding.fact(None, write.clone())))
@@ -317,8 +332,8 @@ pub fn secret_unused(cx: &Context<'_>) -> Option<Finding> {
     let relations = cx.store.relations();
     let used = |id| !relations.with_secret(id).is_empty();
     let all = cx.store.secrets().map(|s| (s.id.as_str(), &*s.name, s.created, used(&s.id)));
-    let explanation =
-        "Unused secrets are often left over from a rotation and still contain old credentials.";
+    let explanation = "Unused secrets are often left over from a rotation and still contain old \
+        credentials.";
     let names = unused(cx, StatePart::Secrets, all);
     unused_finding(
         names,
@@ -338,7 +353,8 @@ pub fn config_unused(cx: &Context<'_>) -> Option<Finding> {
         .configs()
         .filter(|config| !config.is_silence() && StaleCopy::from_config(config).is_none());
     let all = configs.map(|c| (c.id.as_str(), &*c.name, c.created, used(&c.id)));
-    let explanation = "Every manager stores unused configs and includes them in each snapshot of the Swarm state.";
+    let explanation = "Every manager stores unused configs and includes them in each snapshot of \
+        the Swarm state.";
     let names = unused(cx, StatePart::Configs, all);
     unused_finding(
         names,
@@ -358,8 +374,8 @@ pub fn network_unused(cx: &Context<'_>) -> Option<Finding> {
         n.ingress || n.attachable || n.is_predefined() || joined(&n.id)
     };
     let all = cx.store.networks().map(|n| (n.id.as_str(), &*n.name, n.created, used(n)));
-    let explanation =
-        "An unused network still holds its subnet, so no other network can use that range.";
+    let explanation = "An unused network still holds its subnet, so no other network can use that \
+        range.";
     let names = unused(cx, StatePart::Networks, all);
     unused_finding(names, "network", "networks", explanation, "docker network rm")
 }

@@ -104,8 +104,16 @@ fn cut_off(cx: &Context<'_>, node: &Node, absence: &Absence, fact: String) -> Fi
             .remedy(Remedy::Describe, "check the node's addresses");
     }
     finding
-        .explanation("The node responds to the manager but takes no part in gossip, so its tasks and those on other nodes can't find each other. Overlay networks need TCP and UDP port 7946 and UDP port 4789 between all nodes.")
-        .remedy(Remedy::Manual, "open these ports in the node's firewall, then run skep network check --probe")
+        .explanation(
+            "The node responds to the manager but takes no part in gossip, so its tasks \
+            and those on other nodes can't find each other. Overlay networks need TCP and UDP port \
+            7946 and UDP port 4789 between all nodes.",
+        )
+        .remedy(
+            Remedy::Manual,
+            "open these ports in the node's firewall, then run skep network \
+            check --probe",
+        )
         .remedy(Remedy::Drain, "move its tasks to other nodes until the ports are open")
 }
 

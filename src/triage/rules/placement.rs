@@ -128,7 +128,10 @@ fn not_retried(
     };
     Some(
         Finding::cause(format!("{availability} on {hosts}, but the scheduler has not retried"))
-        .explanation("The error is from the last scheduling attempt. Swarm retries when the service is updated.")
+            .explanation(
+                "The error is from the last scheduling attempt. Swarm retries when the service is \
+             updated.",
+            )
             .remedy(remedy, description)
             .tasks(s.cx, diagnosis.tasks.iter().copied()),
     )
@@ -197,12 +200,18 @@ pub fn resources(s: &ServiceContext<'_>) -> Option<Finding> {
     };
     let mut found = if nodes.iter().any(|node| has_any(node)) {
         found
-            .explanation("The scheduler counts reservations, not actual usage. Reserved resources are unavailable even when idle.")
+            .explanation(
+                "The scheduler counts reservations, not actual usage. Reserved resources \
+                are unavailable even when idle.",
+            )
             .remedy(Remedy::Update, "lower the reservation")
             .remedy(remedy, description)
     } else {
         found
-            .explanation("A node only offers the generic resources listed in its engine config (node-generic-resources).")
+            .explanation(
+                "A node only offers the generic resources listed in its engine config \
+                 (node-generic-resources).",
+            )
             .remedy(Remedy::Edit, "remove the reservation (Resources.Reservations)")
             .remedy(Remedy::Node, "add a node that has it")
     };
@@ -382,7 +391,10 @@ pub fn volume(s: &ServiceContext<'_>) -> Option<Finding> {
     let diagnosis = diagnosis_for(s, PlacementFailure::Volume)?;
     Some(
         finding(s, diagnosis, "no node can reach its CSI volume".to_owned())
-            .explanation("The volume is drained, in use elsewhere, or not accessible from the remaining nodes.")
+            .explanation(
+                "The volume is drained, in use elsewhere, or not accessible from the remaining \
+                 nodes.",
+            )
             .remedy(Remedy::Manual, "run docker volume ls --cluster on a manager"),
     )
 }

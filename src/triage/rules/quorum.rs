@@ -140,10 +140,14 @@ fn leader_lost(cx: &Context<'_>, leaderless: &Leaderless) -> Option<Finding> {
     };
     if response_count >= leaderless.needed() {
         let message = format!(
-            "no leader, although {response_count} of {total} managers {verb}{responder_names}{others_note}"
+            "no leader, although {response_count} of {total} managers \
+             {verb}{responder_names}{others_note}"
         );
         let mut finding = Finding::critical(message, since)
-            .explanation("Enough managers are running. They are still electing a leader, or they can't reach each other.")
+            .explanation(
+                "Enough managers are running. They are still electing a leader, or they can't \
+                 reach each other.",
+            )
             .remedy(
                 Remedy::Node,
                 "wait a minute, then check the network between the managers (port 2377)",
@@ -158,7 +162,8 @@ fn leader_lost(cx: &Context<'_>, leaderless: &Leaderless) -> Option<Finding> {
         _ => String::new(),
     };
     let message = format!(
-        "quorum lost{isolation_note}: no leader, {response_count} of {total} managers {verb}{responder_names}, {} needed{others_note}",
+        "quorum lost{isolation_note}: no leader, {response_count} of {total} managers \
+         {verb}{responder_names}, {} needed{others_note}",
         leaderless.needed()
     );
     Some(quorum_lost_finding(
@@ -176,8 +181,18 @@ fn quorum_lost_finding(
     lost_managers: &str,
 ) -> Finding {
     Finding::critical(message, since)
-        .explanation("Without a majority of managers, Swarm can't schedule, scale or replace tasks. Running tasks keep running.")
-        .remedy(Remedy::Node, format!("check the other managers. If one has a leader, this is a network partition. Otherwise, bring {lost_managers} back. {}", forced_recovery(cx)))
+        .explanation(
+            "Without a majority of managers, Swarm can't schedule, scale or replace \
+            tasks. Running tasks keep running.",
+        )
+        .remedy(
+            Remedy::Node,
+            format!(
+                "check the other managers. If one has a leader, this is a \
+            network partition. Otherwise, bring {lost_managers} back. {}",
+                forced_recovery(cx)
+            ),
+        )
 }
 
 /// Describes the last resort. Forcing a manager that is only partitioned overrides the healthy
@@ -190,7 +205,9 @@ fn forced_recovery(cx: &Context<'_>) -> String {
         None => ("one manager", "<its IP address>".to_owned()),
     };
     format!(
-        "Only if the others are gone for good, not just unreachable, run this on {manager}, which restarts its tasks and drops the other managers: docker swarm init --advertise-addr {address} --force-new-cluster"
+        "Only if the others are gone for good, not just unreachable, run this on {manager}, which \
+         restarts its tasks and drops the other managers: docker swarm init --advertise-addr \
+         {address} --force-new-cluster"
     )
 }
 
@@ -272,17 +289,22 @@ pub fn unreachable(cx: &Context<'_>, node: &Node) -> Option<Finding> {
         .remedy(Remedy::Demote, "demote the stale entry, then remove it"),
         VoteLoss::Unreachable if node.state == NodeState::Ready => {
             let (explanation, step) = explain_running_manager(cx, node);
-            Finding::warning(predicate(format!("is unreachable: {left}")).with_noun("manager"), since)
-                .explanation(explanation)
-                .remedy(Remedy::Node, step)
+            Finding::warning(
+                predicate(format!("is unreachable: {left}")).with_noun("manager"),
+                since,
+            )
+            .explanation(explanation)
+            .remedy(Remedy::Node, step)
         }
-        VoteLoss::Down | VoteLoss::Unreachable => {
-            Finding::warning(predicate(format!("is unreachable: {left}")).with_noun("manager"), since)
-                .explanation(
-                    "Its engine is down, its network is disconnected, or port 2377 is blocked between managers.",
-                )
-                .remedy(Remedy::Describe, "see its address and what was running there")
-        }
+        VoteLoss::Down | VoteLoss::Unreachable => Finding::warning(
+            predicate(format!("is unreachable: {left}")).with_noun("manager"),
+            since,
+        )
+        .explanation(
+            "Its engine is down, its network is disconnected, or port 2377 is blocked between \
+             managers.",
+        )
+        .remedy(Remedy::Describe, "see its address and what was running there"),
     })
 }
 
@@ -300,12 +322,14 @@ fn explain_running_manager(cx: &Context<'_>, node: &Node) -> (String, String) {
         Some((old, new)) => (
             format!("{name} is running at {new}, but the other managers expect it at {old}."),
             format!(
-                "give {name} the address {old} again. Otherwise, demote it, run docker swarm leave on it, which stops its tasks, and join it with --advertise-addr {new}"
+                "give {name} the address {old} again. Otherwise, demote it, run docker swarm leave \
+                 on it, which stops its tasks, and join it with --advertise-addr {new}"
             ),
         ),
         None => (
             format!(
-                "{name} is still listed as ready. Unless it has only just failed, its manager port is blocked or it is overloaded."
+                "{name} is still listed as ready. Unless it has only just failed, its manager port \
+                 is blocked or it is overloaded."
             ),
             format!("check the load of {name}, and port 2377 between the managers"),
         ),

@@ -94,7 +94,8 @@ fn add_context(s: &ServiceContext<'_>, mut finding: Finding) -> Finding {
     }
     if waits_for_unscheduled_task(s) {
         finding = finding.explanation(
-            "Swarm stops the previous task first, and waits up to a minute if that task was never scheduled. The new task then starts automatically.",
+            "Swarm stops the previous task first, and waits up to a minute if that task was never \
+             scheduled. The new task then starts automatically.",
         );
     }
     let tasks = s.task_errors.iter().map(|(t, _)| *t).chain(s.waiting.iter().copied());
@@ -321,10 +322,16 @@ pub fn orphaned(s: &ServiceContext<'_>) -> Option<Finding> {
     let oldest = orphans.iter().map(|t| t.since).min()?;
     Some(
         Finding::warning(
-            predicate(format!("has {}", pluralize(orphans.len(), "orphaned task", "orphaned tasks"))),
+            predicate(format!(
+                "has {}",
+                pluralize(orphans.len(), "orphaned task", "orphaned tasks")
+            )),
             oldest,
         )
-        .explanation("The manager gave up on these tasks after their node was down for a day. They may still be running there as duplicates.")
+        .explanation(
+            "The manager gave up on these tasks after their node was down for a day. They \
+            may still be running there as duplicates.",
+        )
         .tasks(s.cx, orphans)
         .remedy(Remedy::Tasks, "see which nodes they were on"),
     )

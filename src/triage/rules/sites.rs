@@ -94,9 +94,10 @@ pub fn site_failing(cx: &Context<'_>) -> Vec<Finding> {
             _ => format!("{sites} fail: {} {check}", site.address),
         };
         let mut finding = Finding::critical(message, onset)
-.about(Subject::Service(id.clone()))
+            .about(Subject::Service(id.clone()))
             .explanation(format!(
-                "Two requests in a row have failed. The cause may lie in {name}, in a service that it uses, or on the way to it."
+                "Two requests in a row have failed. The cause may lie in {name}, in a service that \
+                 it uses, or on the way to it."
             ))
             .remedy(Remedy::Logs, format!("read the log of {name}"));
         for (site, check) in failures.iter().take(5) {
@@ -109,15 +110,19 @@ pub fn site_failing(cx: &Context<'_>) -> Vec<Finding> {
                 finding.wording.statement =
                     predicate(format!("returns 404 for {sites} since its update"));
                 finding.wording.reason = Some("it has no routes");
-                finding.explanation = "All sites of this proxy get the page that Traefik sends for an unknown host. An API in Go can send the same page, so test a path that should exist.".into();
+                finding.explanation =
+                    "All sites of this proxy get the page that Traefik sends for \
+                    an unknown host. An API in Go can send the same page, so test a path that \
+                    should exist."
+                        .into();
                 finding.logged_error =
                     cx.store.running_errors(&proxy.id).next().map(|logged| logged.error.clone());
             }
             Some(LostRoute::Rejected) => {
                 finding.wording.reason = Some("Traefik has rejected its router");
-                finding.explanation =
-                    "Traefik has rejected the site's router, so no request reaches the service."
-                        .into();
+                finding.explanation = "Traefik has rejected the site's router, so no request \
+                    reaches the service."
+                    .into();
                 finding.remedies =
                     vec![(Remedy::Describe, "check the definition of the router".into())];
                 finding.fixes.extend(rejected_route_fix(cx.store, site));
@@ -163,17 +168,26 @@ pub fn site_certificate(cx: &Context<'_>) -> Vec<Finding> {
     }));
     expiring.shared_sort_by_key(|(site, expiry, _)| (&site.service, *expiry));
     let findings = expiring.chunk_by(|a, b| a.0.service == b.0.service).map(|sites| {
-let (site, expiry, has_expired) = sites[0];
-let alike = sites.iter().filter(|(_, at, is_expired)| *is_expired || *at == expiry);
-let hosts = BTreeSet::from_iter(alike.map(|(site, ..)| site.host.as_deref().unwrap_or(&site.address)));
-let (host, date) = (name_list(hosts), expiry.format_date_time());
+        let (site, expiry, has_expired) = sites[0];
+        let alike = sites.iter().filter(|(_, at, is_expired)| *is_expired || *at == expiry);
+        let hosts = BTreeSet::from_iter(
+            alike.map(|(site, ..)| site.host.as_deref().unwrap_or(&site.address)),
+        );
+        let (host, date) = (name_list(hosts), expiry.format_date_time());
         let finding = match has_expired {
-            true => Finding::warning(format!("the certificate of {host} has expired"), Onset::At(expiry)),
+            true => Finding::warning(
+                format!("the certificate of {host} has expired"),
+                Onset::At(expiry),
+            ),
             false => Finding::advice(format!("the certificate of {host} expires on {date}")),
         };
         finding
             .about(Subject::Service(site.service.clone()))
-            .explanation("Browsers reject an expired certificate, although a CDN may accept it. Renew the certificate. If the proxy should have done so, its log may have the reason.")
+            .explanation(
+                "Browsers reject an expired certificate, although a CDN may accept it. \
+                Renew the certificate. If the proxy should have done so, its log may have the \
+                reason.",
+            )
             .fact(None, format!("the certificate is valid until {date}"))
             .remedy(Remedy::Describe, "see the service's routes and TLS settings")
     });
@@ -216,7 +230,10 @@ pub fn requests_failing(cx: &Context<'_>) -> Vec<Finding> {
         };
         let severity = if failures.is_majority() { Severity::Critical } else { Severity::Warning };
         let mut finding = Finding::new(severity, statement, onset)
-            .explanation("An access log shows these failures. Their cause may lie in a service that it uses.")
+            .explanation(
+                "An access log shows these failures. Their cause may lie in a service that it \
+                 uses.",
+            )
             .fact(first, "the first of these requests failed");
         finding.traffic = logged.map_or(0, |(_, outage, _)| outage.traffic);
         if let Some(at) = last_success {
@@ -308,7 +325,8 @@ pub fn probe_invalid(s: &ServiceContext<'_>) -> Option<Finding> {
             "is not tested as a site, because its label {PROBE_LABEL} is invalid"
         )))
         .explanation(
-            "Use off, a path such as /health, a published port and a path such as :8080/health, or a URL without a port such as https://shop.example/health.",
+            "Use off, a path such as /health, a published port and a path such as :8080/health, or \
+             a URL without a port such as https://shop.example/health.",
         )
         .remedy(Remedy::Edit, "correct the label")
     })

@@ -51,7 +51,9 @@ pub(super) fn with_spec_faults(
         finding = finding.suffix(&format!("; possible cause: {fault}"));
         finding = with_fix(finding, fault.fix());
         if is_own_name(fault) {
-            finding.explanation = "Swarm publishes a service's name only after a task has passed its health check. No start period fixes that.".to_owned();
+            finding.explanation = "Swarm publishes a service's name only after a task has passed \
+                its health check. No start period fixes that."
+                .to_owned();
         }
     }
     let quoted = QuotedVariables::find(&spec, |_, _| s.service.stack.is_some());

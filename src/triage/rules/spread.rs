@@ -66,8 +66,14 @@ pub fn unbalanced(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let average = tasks.checked_div(nodes)?;
     let running = cx.store.node_tally(&node.id).running;
     (average >= 4 && running * 4 <= average).then(|| {
-        Finding::advice(predicate(format!("is back but runs {}, while other nodes average {average}", pluralize(running as usize, "task", "tasks"))))
-        .explanation("The scheduler puts new tasks on the least loaded node but does not move running tasks.")
+        Finding::advice(predicate(format!(
+            "is back but runs {}, while other nodes average {average}",
+            pluralize(running as usize, "task", "tasks")
+        )))
+        .explanation(
+            "The scheduler puts new tasks on the least loaded node but does not move running \
+             tasks.",
+        )
         .remedy(Remedy::Tasks, "force an update (f) of services that are safe to move")
     })
 }
@@ -99,8 +105,14 @@ pub fn pinned(s: &ServiceContext<'_>) -> Option<Finding> {
         *tasks_per_node.entry(task.node.as_ref()?).or_default() += 1;
     }
     (nodes > 1).then(|| {
-        Finding::advice(predicate(format!("uses the local volume {} and starts empty if it moves", volume.source)))
-        .explanation("Each node has its own copy of a local volume, so the data does not move with the task. 'skep service move' takes it along.")
+        Finding::advice(predicate(format!(
+            "uses the local volume {} and starts empty if it moves",
+            volume.source
+        )))
+        .explanation(
+            "Each node has its own copy of a local volume, so the data does not move with \
+            the task. 'skep service move' takes it along.",
+        )
         .remedy(Remedy::Describe, "check the mounts and placement")
     })
 }
@@ -125,24 +137,29 @@ pub fn volume_left(s: &ServiceContext<'_>) -> Option<Finding> {
     let Some(home) = stray.home() else {
         let caveat = if stray.may_have_gaps { " and possibly other nodes" } else { "" };
         let message = predicate(format!(
-            "is running without its data: its task is on {current_host}, but volume {source} was used on {}{caveat}",
+            "is running without its data: its task is on {current_host}, but volume {source} was \
+             used on {}{caveat}",
             format_stays(None)
         ));
         return Some(
             Finding::warning(message, since)
-                .explanation("Each node has its own copy of a local volume. skep can't tell which copy has the data.")
+                .explanation(
+                    "Each node has its own copy of a local volume. skep can't tell which copy has \
+                     the data.",
+                )
                 .remedy(Remedy::Manual, compare),
         );
     };
     let data_host = s.cx.store.hostname(home);
-    let mut reason =
-        "Each node has its own copy of a local volume. The task moved and started with an empty one."
-            .to_owned();
+    let mut reason = "Each node has its own copy of a local volume. The task moved and started \
+        with an empty one."
+        .to_owned();
     if others.len() > 1 {
         reason += &format!(" The same happened earlier on {}.", format_stays(Some(home)));
     }
     let message = predicate(format!(
-        "is running without its data: volume {source} is on {data_host}, but its task is on {current_host}"
+        "is running without its data: volume {source} is on {data_host}, but its task is on \
+         {current_host}"
     ));
     let finding = Finding::warning(message, since);
     let Some(repin) = Repin::to_data(s.service, s.cx.store) else {
@@ -181,9 +198,14 @@ fn older_copy(s: &ServiceContext<'_>) -> Option<Finding> {
     });
     let volume = &copies[0].volume;
     Some(
-        Finding::advice(predicate(format!("uses volume {volume} on {current}, and an older copy is idle on {older}")))
-            .explanation("Unless someone has copied the data, it is still in the older copy. 'skep volume ls' shows the sizes.")
-            .remedy(Remedy::Describe, "check the mounts and placement"),
+        Finding::advice(predicate(format!(
+            "uses volume {volume} on {current}, and an older copy is idle on {older}"
+        )))
+        .explanation(
+            "Unless someone has copied the data, it is still in the older copy. 'skep volume ls' \
+             shows the sizes.",
+        )
+        .remedy(Remedy::Describe, "check the mounts and placement"),
     )
 }
 
@@ -196,10 +218,16 @@ pub fn half_on_one(s: &ServiceContext<'_>) -> Option<Finding> {
     }
     let loss = worst_node_loss(s.cx.store, s.service).filter(|loss| !loss.is_total())?;
     Some(
-        Finding::advice(predicate(format!("drops to {} of {} replicas if {} fails", loss.remaining,
+        Finding::advice(predicate(format!(
+            "drops to {} of {} replicas if {} fails",
+            loss.remaining,
             loss.desired,
-            s.cx.store.hostname(&loss.node))))
-        .explanation("Fewer than half of the replicas would carry the full load until the rest are rescheduled.")
+            s.cx.store.hostname(&loss.node)
+        )))
+        .explanation(
+            "Fewer than half of the replicas would carry the full load until the rest are \
+             rescheduled.",
+        )
         .remedy(Remedy::Force, "rebalance the tasks")
         .remedy(Remedy::Scale, "add replicas if other nodes can run them"),
     )
@@ -250,8 +278,11 @@ pub fn global_nowhere(s: &ServiceContext<'_>) -> Option<Finding> {
     };
     Some(
         Finding::advice(predicate(format!("is not running on any node: {reason}")))
-        .explanation("A global service only gets tasks on nodes that meet its constraints, so no task shows as pending.")
-        .remedy(Remedy::Node, "add the required label to a node (labels)")
-        .remedy(Remedy::Update, "change the constraint"),
+            .explanation(
+                "A global service only gets tasks on nodes that meet its constraints, so no task \
+                 shows as pending.",
+            )
+            .remedy(Remedy::Node, "add the required label to a node (labels)")
+            .remedy(Remedy::Update, "change the constraint"),
     )
 }

@@ -116,7 +116,10 @@ fn with_obstacle(mut finding: Finding, s: &ServiceContext<'_>, obstacle: &Obstac
             finding.fixes.push(Fix::Restart(s.service.id.clone()));
             finding.wording.statement =
                 predicate(format!("still uses an old address of {}", server.name));
-            return finding.explanation("The task that had this address was replaced. A virtual IP would have stayed the same.");
+            return finding.explanation(
+                "The task that had this address was replaced. A virtual IP would have stayed the \
+                 same.",
+            );
         }
         // Grouping names the server.
         Obstacle::Server(..) => return finding.explanation(explanation),
@@ -134,10 +137,14 @@ fn explain(s: &ServiceContext<'_>, error: &StatedError, kind: ErrorKind) -> Stri
     let location = storage_of(s.service, error);
     match kind {
         _ if kind.is_connection_failure() && error.host.as_deref().is_some_and(is_loopback) => {
-            "The process connects to localhost, which is its own container. Another service is reached by its name.".into()
+            "The process connects to localhost, which is its own container. Another service is \
+             reached by its name."
+                .into()
         }
         ErrorKind::NameNotResolved if error.host.is_some() && server.is_none() => {
-            "The process can't resolve a host name, and no other service on its networks has that name.".into()
+            "The process can't resolve a host name, and no other service on its networks has that \
+             name."
+                .into()
         }
         ErrorKind::NameNotResolved => format!("The process could not resolve the name of {name}."),
         ErrorKind::ConnectionRefused => format!("The connection to {name} was refused."),
@@ -149,15 +156,27 @@ fn explain(s: &ServiceContext<'_>, error: &StatedError, kind: ErrorKind) -> Stri
             format!("The login to {name} was rejected.{change}")
         }
         ErrorKind::TooManyConnections => {
-            format!("The connection limit of {name} is reached. Each replica opens its own connections.")
+            format!(
+                "The connection limit of {name} is reached. Each replica opens its own \
+                connections."
+            )
         }
         ErrorKind::Certificate => format!("The process does not trust the certificate of {name}."),
-        ErrorKind::AddressInUse => "The process can't listen on a port that is already in use.".into(),
+        ErrorKind::AddressInUse => "The process can't listen on a port that is already in \
+            use."
+            .into(),
         ErrorKind::DiskFull => format!("The process has run out of disk space{location}."),
         ErrorKind::ReadOnly => format!("The process writes to a read-only file system{location}."),
-        ErrorKind::OutOfMemory => "The process has run out of memory. Its runtime may have a limit of its own.".into(),
+        ErrorKind::OutOfMemory => {
+            "The process has run out of memory. Its runtime may have a limit \
+            of its own."
+                .into()
+        }
         ErrorKind::PermissionDenied => format!("The process lacks a permission{location}."),
-        ErrorKind::FileMissing => format!("The process needs a file that does not exist{location}."),
+        ErrorKind::FileMissing => format!(
+            "The process needs a file that does not \
+            exist{location}."
+        ),
     }
 }
 

@@ -53,7 +53,8 @@ pub fn new(s: &ServiceContext<'_>) -> Option<Finding> {
         s,
         tasks,
         "new",
-        "The manager can't allocate an address or VIP. A network is out of addresses, or the leader is overloaded.",
+        "The manager can't allocate an address or VIP. A network is out of addresses, or the \
+         leader is overloaded.",
     )
 }
 
@@ -64,7 +65,8 @@ pub fn pending(s: &ServiceContext<'_>) -> Option<Finding> {
         s,
         tasks,
         "pending",
-        "The scheduler has not assigned a node yet. Many tasks are queued, or the leader is overloaded.",
+        "The scheduler has not assigned a node yet. Many tasks are queued, or the leader is \
+         overloaded.",
     )
 }
 
@@ -86,8 +88,8 @@ pub fn assigned(s: &ServiceContext<'_>) -> Option<Finding> {
         let node = s.cx.store.node(t.node.as_ref()?)?;
         (node.state != NodeState::Ready).then(|| node.id.clone())
     });
-    let explanation =
-        "The node has not started the task. It is offline, or its engine is busy or hung.";
+    let explanation = "The node has not started the task. It is offline, or its engine is busy or \
+        hung.";
     let mut finding = stuck_finding(s, tasks, "assigned", explanation)?;
     finding.caused_by = offline_node.map(CauseEdge::NodeFailure);
     Some(finding)
@@ -99,7 +101,8 @@ pub fn preparing(s: &ServiceContext<'_>) -> Option<Finding> {
     let tasks = stuck_tasks(s, &[TaskState::Preparing]);
     let image = tasks.first().map_or("", |task| task.image_tag());
     let explanation = format!(
-        "The node is still pulling {image} or setting up a volume or network. The image may be large, or the registry slow or unreachable."
+        "The node is still pulling {image} or setting up a volume or network. The image may be \
+         large, or the registry slow or unreachable."
     );
     stuck_finding(s, tasks, "preparing (image pull or volume setup)", &explanation)
 }
@@ -116,14 +119,16 @@ pub fn starting(s: &ServiceContext<'_>) -> Option<Finding> {
     let (suffix, explanation) = match tasks.first().map(|t| t.spec.health) {
         Some(TaskHealthCheck::Defined(_)) => (
             ", waiting for the health check",
-            "The health check has not passed yet. The application starts slowly, or the check is misconfigured.",
+            "The health check has not passed yet. The application starts slowly, or the check is \
+             misconfigured.",
         ),
         Some(TaskHealthCheck::Disabled) => {
             ("", "The engine has not started the container. It is busy or hung.")
         }
         Some(TaskHealthCheck::Inherited) | None => (
             "",
-            "Either the engine has not started the container, or a health check defined in the image has not passed yet.",
+            "Either the engine has not started the container, or a health check defined in the \
+             image has not passed yet.",
         ),
     };
     let finding = Finding::cause(format!("{task_count} in starting on {location}{suffix}"))
@@ -173,7 +178,11 @@ pub fn node_stalled(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let statement =
         predicate(format!("is ready, but has started none of its {} new tasks", stuck.len()));
     let finding = Finding::warning(statement, since)
-        .explanation(format!("The tasks belong to {}. The node's disk, its engine or its connection to a registry may have stalled.", name_list(services.iter().filter_map(|id| Some(&*store.service(id)?.name)))))
+        .explanation(format!(
+            "The tasks belong to {}. The node's disk, its engine or its \
+            connection to a registry may have stalled.",
+            name_list(services.iter().filter_map(|id| Some(&*store.service(id)?.name)))
+        ))
         .remedy(Remedy::NodeLogs, "read the engine's log")
         .remedy(Remedy::Drain, "move the tasks to other nodes");
     Some(finding.tasks(cx, stuck))

@@ -36,7 +36,8 @@ pub fn stale_volume(s: &ServiceContext<'_>) -> Option<Finding> {
     let message =
         predicate(format!("is running on stale data: volume {} on {host} is {state}", copy.volume));
     let explanation = format!(
-        "New writes go to the wrong copy. 'skep volume ls' shows the others. If this copy is the right one, remove the config {}.",
+        "New writes go to the wrong copy. 'skep volume ls' shows the others. If this copy is the \
+         right one, remove the config {}.",
         copy.config
     );
     Some(
@@ -61,7 +62,10 @@ pub fn split_volume(cx: &Context<'_>) -> Vec<Finding> {
         };
         Finding::warning(message, services.iter().filter_map(|service| service.updated).max())
             .about(Subject::Volume(name.into()))
-            .explanation("Each node has its own copy of a local volume, so services on different nodes don't see each other's files. 'skep volume ls' shows the copies.")
+            .explanation(
+                "Each node has its own copy of a local volume, so services on different \
+                nodes don't see each other's files. 'skep volume ls' shows the copies.",
+            )
             .remedy(Remedy::Manual, "constrain the services to the node with the data")
     };
     split_volumes(cx.store.services(), cx.store).into_iter().map(to_finding).collect()

@@ -31,7 +31,10 @@ pub fn canary(s: &ServiceContext<'_>) -> Option<Finding> {
     let message = predicate("still has the canary update policy of its last rollout");
     let restore = Fix::Update(service.id.clone(), Setting::UpdatePolicy(policy_flags(&original)));
     let finding = Finding::new(Severity::Advice, message, service.updated)
-        .explanation("Every later update replaces one task at a time and waits after each. If you chose this policy yourself, nothing is wrong.")
+        .explanation(
+            "Every later update replaces one task at a time and waits after each. If you \
+            chose this policy yourself, nothing is wrong.",
+        )
         .fix(restore);
     Some(finding)
 }
@@ -108,7 +111,8 @@ fn mixed_versions(
     let uses = Vec::from_iter(uses).join(", ");
     let message = format!("services use different versions of the {kind} {family}: {uses}");
     let explanation = format!(
-        "A rotation was interrupted, or has failed partway. To finish it, run 'skep {kind} rotate {} FILE' with the new content.",
+        "A rotation was interrupted, or has failed partway. To finish it, run 'skep {kind} rotate \
+         {} FILE' with the new content.",
         shell_quote(family)
     );
     let finding = Finding::warning(message, last_write);

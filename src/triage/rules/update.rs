@@ -135,8 +135,8 @@ fn slots_not_updated(s: &ServiceContext<'_>, update: &UpdateStatus) -> Option<us
     Some(newest.filter(|t| !is_new(t)).count())
 }
 
-const ANY_EXIT_EXPLANATION: &str =
-    "The engine treats any task exit during the update's monitor period as a failure, even exit 0.";
+const ANY_EXIT_EXPLANATION: &str = "The engine treats any task exit during the update's monitor \
+    period as a failure, even exit 0.";
 
 /// Returns true if every replica runs the intended spec and has outlived the update's failures.
 /// Docker keeps the state `paused` until the next update.
@@ -260,8 +260,8 @@ pub fn paused(s: &ServiceContext<'_>) -> Option<Finding> {
     )
 }
 
-const STOPPED_TASK_EXPLANATION: &str = "A new task was stopped during the update's monitor period, for example by a node drain. \
-    The engine treats this as a failure.";
+const STOPPED_TASK_EXPLANATION: &str = "A new task was stopped during the update's monitor period, \
+    for example by a node drain. The engine treats this as a failure.";
 
 /// Builds the warning for an update or rollback that paused because a task was stopped.
 fn paused_by_stopped_task(
@@ -313,7 +313,10 @@ pub fn rollback_paused(s: &ServiceContext<'_>) -> Option<Finding> {
     Some(
         Finding::critical(message, stopped_at(s, update))
             .brief("'s rollback is paused")
-            .explanation("The previous spec is failing too. If it used to work, one of its dependencies may have changed.")
+            .explanation(
+                "The previous spec is failing too. If it used to work, one of its dependencies may \
+                 have changed.",
+            )
             .fact(stopped_at(s, update), &*update.message)
             .tasks(s.cx, failed_tasks(s, update))
             .remedy(Remedy::Logs, "read the failed task's output")
@@ -363,7 +366,8 @@ pub fn rolled_back(s: &ServiceContext<'_>) -> Option<Finding> {
     }
     if !done.is_empty() {
         let explanation = format!(
-            "{ANY_EXIT_EXPLANATION} The failure action is rollback, so the previous spec was restored and runs again."
+            "{ANY_EXIT_EXPLANATION} The failure action is rollback, so the previous spec was \
+             restored and runs again."
         );
         return Some(
             finding
@@ -438,12 +442,12 @@ pub fn stuck(s: &ServiceContext<'_>) -> Option<Finding> {
             stall.started_at(),
         )
         .brief(format!(" {}: update stuck: {brief}", s.format_counts()))
-        .explanation("The update order is start-first, so the old task is not stopped until the new one is running.")
-        .tasks(s.cx, [stall.task])
-        .remedy(
-            Remedy::Update,
-            "set the update order to stop-first to unblock the update",
+        .explanation(
+            "The update order is start-first, so the old task is not stopped until the new one is \
+             running.",
         )
+        .tasks(s.cx, [stall.task])
+        .remedy(Remedy::Update, "set the update order to stop-first to unblock the update")
         .remedy(Remedy::Rollback, "undo the update")
     })
 }

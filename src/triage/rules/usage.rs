@@ -56,12 +56,18 @@ pub fn memory_near_limit(s: &ServiceContext<'_>) -> Option<Finding> {
     let (task, at, used, percent) = with_percent.max_by(|a, b| a.3.total_cmp(&b.3))?;
     (percent >= s.cx.thresholds.full_percent as f64).then(|| {
         let (name, limit) = (s.cx.store.task_name(task), format_bytes(task.spec.limits.memory));
-        Finding::warning(format!("{name} uses {percent:.0}% of its {limit} memory limit"), Onset::Unknown)
-            .brief(format!("memory at {percent:.0}% of the limit"))
-            .explanation("The kernel kills the task if it needs more memory than its limit. Steady growth suggests a leak.")
-            .fact(at, format!("{name} used {} of {limit}", format_bytes(used as u64)))
-            .remedy(Remedy::Describe, "see whether memory is growing")
-            .fix(super::exits::higher_memory_limit(s, task.spec.limits.memory))
+        Finding::warning(
+            format!("{name} uses {percent:.0}% of its {limit} memory limit"),
+            Onset::Unknown,
+        )
+        .brief(format!("memory at {percent:.0}% of the limit"))
+        .explanation(
+            "The kernel kills the task if it needs more memory than its limit. Steady growth \
+             suggests a leak.",
+        )
+        .fact(at, format!("{name} used {} of {limit}", format_bytes(used as u64)))
+        .remedy(Remedy::Describe, "see whether memory is growing")
+        .fix(super::exits::higher_memory_limit(s, task.spec.limits.memory))
     })
 }
 
@@ -96,12 +102,18 @@ pub fn cpu_throttled(s: &ServiceContext<'_>) -> Option<Finding> {
     let higher = Setting::CpuLimit(task.spec.limits.nano_cpus.saturating_mul(2));
 
     Some(
-        Finding::warning(format!("{name} is throttled by its limit of {limit} CPU"), Onset::By(since))
-            .brief("CPU throttled")
-            .explanation("The kernel pauses the task whenever it has used its CPU quota, which increases its response time.")
-            .fact(at, format!("{name} was throttled in {percent:.0}% of scheduler periods"))
-            .fix(Fix::Update(s.service.id.clone(), higher))
-            .remedy(Remedy::Scale, "spread the load over more replicas"),
+        Finding::warning(
+            format!("{name} is throttled by its limit of {limit} CPU"),
+            Onset::By(since),
+        )
+        .brief("CPU throttled")
+        .explanation(
+            "The kernel pauses the task whenever it has used its CPU quota, which increases its \
+             response time.",
+        )
+        .fact(at, format!("{name} was throttled in {percent:.0}% of scheduler periods"))
+        .fix(Fix::Update(s.service.id.clone(), higher))
+        .remedy(Remedy::Scale, "spread the load over more replicas"),
     )
 }
 
@@ -111,7 +123,10 @@ pub fn node_memory_low(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     is_nearly_full(cx, free, total).then(|| {
         let amount = format!("{} of {} available", format_bytes(free), format_bytes(total));
         Finding::warning(predicate(format!("is low on memory ({amount})")), Onset::Unknown)
-            .explanation("When memory runs out, the kernel kills processes, including tasks that are within their limits.")
+            .explanation(
+                "When memory runs out, the kernel kills processes, including tasks that are within \
+                 their limits.",
+            )
             .fact(host.at, amount)
             .remedy(Remedy::Tasks, "find the tasks that use the most memory")
     })
@@ -123,17 +138,26 @@ pub fn node_disk_low(cx: &Context<'_>, node: &Node) -> Option<Finding> {
         let statement =
             predicate(format!("is low on inodes ({} of {} free)", inodes.free, inodes.total));
         let finding = Finding::warning(statement, Onset::Unknown)
-            .explanation("Without inodes, no file can be created on Docker's disk, even if it has free space.")
+            .explanation(
+                "Without inodes, no file can be created on Docker's disk, even if it has free \
+                 space.",
+            )
             .remedy(Remedy::Describe, "see what uses the disk");
         return Some(finding);
     }
     host.machine.disks().into_iter().zip(DISK_CONTENTS).find_map(|(disk, directory)| {
-        let disk = disk.filter(|d| d.free < ENOUGH_FREE_DISK && is_nearly_full(cx, d.free, d.total))?;
+        let disk =
+            disk.filter(|d| d.free < ENOUGH_FREE_DISK && is_nearly_full(cx, d.free, d.total))?;
         let amount = format!("{} of {} free", format_bytes(disk.free), format_bytes(disk.total));
-        let finding = Finding::warning(predicate(format!("is low on disk space ({amount})")), Onset::Unknown)
-            .explanation(format!("Image pulls and new tasks fail when the disk with {directory} is full. Old images and container logs are the usual cause."))
-            .fact(host.at, amount)
-            .remedy(Remedy::Prune, "remove unused images").remedy(Remedy::Describe, "see what uses the space");
+        let finding =
+            Finding::warning(predicate(format!("is low on disk space ({amount})")), Onset::Unknown)
+                .explanation(format!(
+                    "Image pulls and new tasks fail when the disk with {directory} is \
+                full. Old images and container logs are the usual cause."
+                ))
+                .fact(host.at, amount)
+                .remedy(Remedy::Prune, "remove unused images")
+                .remedy(Remedy::Describe, "see what uses the space");
         Some(finding)
     })
 }
@@ -151,10 +175,19 @@ pub fn node_disk_filling(cx: &Context<'_>, node: &Node) -> Option<Finding> {
         let time_left = format_duration(Duration::from_secs(time_left.as_secs().max(60) / 60 * 60));
         let hourly = format_bytes((growth * 3_600.0) as u64);
         let amount = format!("{} free, growing by {hourly} per hour", format_bytes(free));
-        Finding::warning(predicate(format!("runs out of disk space in about {time_left} ({amount})")), Onset::Unknown)
-            .explanation(format!("The disk with {directory} has been filling steadily. A container log without rotation is the usual cause."))
-            .fact(host.at, amount)
-            .remedy(Remedy::Describe, "see what uses the space")
-            .remedy(Remedy::Tasks, "find the task that writes the data")
+        Finding::warning(
+            predicate(format!(
+                "runs out of disk space in about {time_left} \
+            ({amount})"
+            )),
+            Onset::Unknown,
+        )
+        .explanation(format!(
+            "The disk with {directory} has been filling steadily. A container \
+                log without rotation is the usual cause."
+        ))
+        .fact(host.at, amount)
+        .remedy(Remedy::Describe, "see what uses the space")
+        .remedy(Remedy::Tasks, "find the task that writes the data")
     })
 }

@@ -39,9 +39,9 @@ impl Cluster {
             CopyOutcome::SentToTmux => {
                 format!("tmux accepts this copy only with 'set -g set-clipboard on'. {note}")
             }
-            CopyOutcome::BlockedByScreen => {
-                "GNU screen blocks copying. Hold Shift and select the text instead.".to_owned()
-            }
+            CopyOutcome::BlockedByScreen => "GNU screen blocks copying. Hold Shift and select the \
+                text instead."
+                .to_owned(),
         };
         self.show_toast(message.trim_end());
     }

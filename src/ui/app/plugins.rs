@@ -47,7 +47,9 @@ impl Workspace<'_> {
         let subject = match self.view_state().action_targets().len() {
             0 => None,
             1 => Some(self.view_state().single_target()?),
-            count => return Err(format!("{count} rows are marked, but a plugin takes one object")),
+            count => {
+                return Err(format!("{count} rows are marked, but a plugin takes one object"));
+            }
         };
         let value_of = |placeholder| match placeholder {
             Placeholder::Cluster => Some(cluster.settings.name.clone()),

@@ -153,10 +153,9 @@ impl DeployArgs {
         files.shared_sort();
         parsed.files = files.into_iter().map(|(_, file)| file).collect();
         if parsed.rollback_on_failure {
-            return Err(
-                "Omit --rollback-on-failure. Here, skep offers a rollback if the deploy fails."
-                    .into(),
-            );
+            return Err("Omit --rollback-on-failure. Here, skep offers a rollback if the deploy \
+                fails."
+                .into());
         }
         Ok(parsed)
     }

@@ -68,7 +68,8 @@ fn yields_to_log(below: ScreenState<'_>) -> bool {
 }
 
 /// Shown after demoting the only manager that skep could use.
-const DEMOTED_WARNING: &str = "skep was connected to this node and can't reach another manager. The Swarm's current state is unknown.";
+const DEMOTED_WARNING: &str = "skep was connected to this node and can't reach another manager. \
+    The Swarm's current state is unknown.";
 
 fn max_height(below: ScreenState<'_>, body: Rect) -> u16 {
     let height = body.height.div_ceil(MAX_HEIGHT_DIVISOR);

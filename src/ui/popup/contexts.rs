@@ -75,8 +75,8 @@ impl PopupBehavior for Contexts {
         let body = Rect { height: inner.height.saturating_sub(1 + DETAIL_ROWS), ..inner };
         let entries = &cluster.others.available_clusters;
         if entries.is_empty() {
-            let message =
-                "No other contexts. Add one with 'docker context create' or in the config file.";
+            let message = "No other contexts. Add one with 'docker context create' or in the \
+                config file.";
             return frame.render_widget(Line::styled(message, cluster.style(Slot::Dim)), body);
         }
         let column_width = |field: fn(&AvailableCluster) -> &str, max: usize| {

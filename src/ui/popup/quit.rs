@@ -61,20 +61,26 @@ impl PopupBehavior for Quit {
         let cluster = view_state.cluster;
         let busy = match self.is_cleaning_up {
             _ if self.has_running_job => {
-                "A transfer or a restart is in progress. If you quit, skep cancels it and starts the services that it has stopped."
+                "A transfer or a restart is in progress. If you quit, skep cancels it and starts \
+                 the services that it has stopped."
             }
             _ if self.is_moving_tasks => {
-                "Tasks are being moved. If you quit, temporary changes remain until you finish or undo them in skep."
+                "Tasks are being moved. If you quit, temporary changes remain until you finish or \
+                 undo them in skep."
             }
             true => "A disk cleanup is in progress. It stops if you quit.",
             false if self.is_rotating => {
-                "A rotation is in progress. If you quit, the remaining services keep the old version."
+                "A rotation is in progress. If you quit, the remaining services keep the old \
+                 version."
             }
             false => "An action is in progress. Swarm will continue it unmonitored.",
         };
         let failed = self.failed_stack.as_ref().map(|stack| {
             let stack = text::clean(stack);
-            format!("If you quit, the failed deploy of {stack} can no longer be rolled back in one step.")
+            format!(
+                "If you quit, the failed deploy of {stack} can no longer be rolled back in one \
+                 step."
+            )
         });
         let forwards = (self.forwards > 0).then(|| {
             format!(

@@ -152,8 +152,8 @@ fn membership_label(row: &ContainerRow) -> (Cow<'static, str>, Slot) {
 }
 
 /// The searchable fields, as listed when a filter matches nothing.
-const SEARCH_FIELDS: &str =
-    "name, ID, task, image, status, ports, command, outside, Compose project";
+const SEARCH_FIELDS: &str = "name, ID, task, image, status, ports, command, outside, Compose \
+    project";
 
 fn texts(row: &ContainerRow) -> Vec<Cow<'_, str>> {
     let container = &row.container;

@@ -76,8 +76,8 @@ impl ListKind for NetworkKind {
         &[DataKind::Swarm, DataKind::Networks, DataKind::Services, DataKind::Tasks];
     const PART: StatePart = StatePart::Networks;
     const EMPTY_MESSAGE: &'static str = "no networks";
-    const SEARCH_FIELDS: &'static str =
-        "name, ID, driver, scope, subnets, options, labels, services";
+    const SEARCH_FIELDS: &'static str = "name, ID, driver, scope, subnets, options, labels, \
+        services";
     const COLUMNS: &'static [Column<NetworkRow>] = &[
         column(
             "NAME",

@@ -54,8 +54,8 @@ fn role(node: &Node) -> &str {
 }
 
 /// The searchable fields, as listed when a filter matches nothing.
-pub(in crate::ui) const SEARCH_FIELDS: &str =
-    "name, ID, role, status, availability, address, engine, system, message, labels";
+pub(in crate::ui) const SEARCH_FIELDS: &str = "name, ID, role, status, availability, address, \
+    engine, system, message, labels";
 
 /// Returns the strings that a filter is matched against.
 pub fn search_texts(node: &Node) -> Vec<Cow<'_, str>> {

@@ -103,7 +103,8 @@ impl<'a> ScreenState<'a> {
             (marked, Some(current)) if marked.contains(&current) => Ok(current),
             ([], _) => Err("Nothing is selected.".into()),
             (marked, _) => Err(format!(
-                "{} rows are marked. Move the cursor to one of them, or press Esc to clear the marks.",
+                "{} rows are marked. Move the cursor to one of them, or press Esc to clear the \
+                 marks.",
                 marked.len()
             )),
         }

@@ -203,8 +203,8 @@ fn format_port(port: &Port) -> String {
 }
 
 /// The searchable fields, as listed when a filter matches nothing.
-const SEARCH_FIELDS: &str = "name, ID, stack, mode, replicas, severity, image and digest, update, ports, \
-    labels, constraints, addresses, networks, secrets, configs, mounts";
+const SEARCH_FIELDS: &str = "name, ID, stack, mode, replicas, severity, image and digest, update, \
+    ports, labels, constraints, addresses, networks, secrets, configs, mounts";
 
 /// Returns the strings that a filter is matched against.
 pub fn search_texts<'a>(service: &'a Service, model: &'a Model, filter: &str) -> Vec<Cow<'a, str>> {

@@ -281,8 +281,8 @@ mod tests {
 
     #[test]
     fn key_is_decoded_after_arbitrary_input() {
-        let fragments =
-            "\x1b \x1b[ \x1b[< \x1b[M \x1bO \x1b] [ ; : ? 0 1 32 99999 ~ u M m R A ä \x07 \0";
+        let fragments = "\x1b \x1b[ \x1b[< \x1b[M \x1bO \x1b] [ ; : ? 0 1 32 99999 ~ u M m R A ä \
+            \x07 \0";
         let fragments: Vec<&str> = fragments.split(' ').collect();
         let mut rng = fastrand::Rng::with_seed(7);
         for _ in 0..20_000 {

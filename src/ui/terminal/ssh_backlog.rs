@@ -113,8 +113,9 @@ mod tests {
 
     #[test]
     fn finds_connection_in_socket_table() {
-        let table = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt\n   \
-                    1: 014D000A:0016 FE4D000A:C001 01 00001A2B:00000000 01:00000014 00000000 0\n";
+        let table = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when \
+            retrnsmt\n   1: 014D000A:0016 FE4D000A:C001 01 00001A2B:00000000 01:00000014 00000000 \
+            0\n";
         let found = |connection: &str| {
             let places = socket_tables(connection).unwrap_or_default();
             places.iter().find_map(|(_, address_pair)| unacknowledged(table, address_pair))

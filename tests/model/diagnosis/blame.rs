@@ -12,8 +12,8 @@ use crate::{
     diagnosis::triage::Simulation,
 };
 
-const NO_NODE: &str = "no suitable node (1 node not available for new tasks; scheduling constraints not satisfied on 1 \
-                       node)";
+const NO_NODE: &str = "no suitable node (1 node not available for new tasks; scheduling \
+    constraints not satisfied on 1 node)";
 
 /// Returns the most urgent problem.
 fn most_urgent_problem(c: &Cluster) -> Arc<Problem> {
@@ -380,8 +380,8 @@ fn task_evicted_by_a_constraint_counts_as_having_run() {
 fn detailed_pull_error_takes_precedence_over_no_such_image() {
     let old = "No such image: reg.example:5000/app:3";
     let new = "failed to resolve reference \"reg.example:5000/app:3\": failed to do request: Head \
-               \"https://reg.example:5000/v2/app/manifests/3\": dial tcp: lookup reg.example on 10.0.0.53:53: dial udp \
-               10.0.0.53:53: connect: network is unreachable";
+        \"https://reg.example:5000/v2/app/manifests/3\": dial tcp: lookup reg.example on \
+        10.0.0.53:53: dial udp 10.0.0.53:53: connect: network is unreachable";
     let mut c = cluster().manager("m1").node("n2").service("app", 2);
     c.tasks.clear();
     let mut c = c.task(1, TaskState::Preparing, new, 60).task(2, TaskState::Rejected, old, 5);

@@ -195,7 +195,8 @@ fn constraint_that_no_node_meets_is_the_primary_cause() {
     assert_eq!(cause, Some(RuleId::NoNodeConstraint));
     assert_eq!(
         message,
-        "web 0/9: no node meets node.labels.disk==ssd; also, on every node, resources are insufficient"
+        "web 0/9: no node meets node.labels.disk==ssd; also, on every node, resources are \
+         insufficient"
     );
 }
 

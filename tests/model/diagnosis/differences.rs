@@ -153,8 +153,8 @@ fn nothing_is_new_in_a_log_that_starts_at_the_moment() {
 
 #[test]
 fn ordinary_line_is_quoted_without_its_values() {
-    let line =
-        "reset link /reset/Zk3hunter2Qw7?code=hunter2 sent to 'hunter2' at hunter2@example.com";
+    let line = "reset link /reset/Zk3hunter2Qw7?code=hunter2 sent to 'hunter2' at \
+        hunter2@example.com";
     let text = failing(500, 60).log(APP, once(61, line)).text();
     assert!(text.contains("reset link") && !text.contains("hunter2"), "{text}");
 }

@@ -350,7 +350,11 @@ fn starting_task_gets_a_grace_period() {
     assert_eq!(alerts(&c), []);
     // A task with an error is reported immediately, because Docker 29 keeps retrying a failed pull.
     let mut c = starting(TaskState::Preparing, 20);
-    c.tasks.last_mut().unwrap().err = "failed to resolve reference \"docker.io/no/such:1\": failed to do request: Head \"https://registry-1.docker.io/v2/no/such/manifests/1\": dial tcp: lookup registry-1.docker.io: no such host".into();
+    c.tasks.last_mut().unwrap().err =
+        "failed to resolve reference \"docker.io/no/such:1\": failed \
+        to do request: Head \"https://registry-1.docker.io/v2/no/such/manifests/1\": dial tcp: \
+        lookup registry-1.docker.io: no such host"
+            .into();
     let message_and_reason = all_problems(&c);
     assert_eq!(
         (message_and_reason[0].rule, message_and_reason[0].cause),

@@ -52,7 +52,8 @@ fn request_is_read_from_each_access_log_format() {
         ),
         (r#"INFO:     10.0.1.4:5 - "GET /cart HTTP/1.1" 502 Bad Gateway"#, details(0, plain)),
         (
-            "2026/01/05 10:00:00 HTTPRequest [I] router: completed GET /cart for 10.0.1.4:0, 502 Bad Gateway in 12.0ms @ web/home.go:32(web.Home)",
+            "2026/01/05 10:00:00 HTTPRequest [I] router: completed GET /cart for 10.0.1.4:0, 502 \
+             Bad Gateway in 12.0ms @ web/home.go:32(web.Home)",
             details(12_000, plain),
         ),
         (

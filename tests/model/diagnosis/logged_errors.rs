@@ -94,16 +94,19 @@ fn stack_trace_is_one_error_named_after_its_last_exception() {
     for (trace, pattern) in [
         (EXCEPTION, "TypeError: no price in cart {}"),
         (
-            "ERROR Exception on /pay\nTraceback (most recent call last):\n  File \"a.py\", line 2\n    pay()\nKeyError: 'id'",
+            "ERROR Exception on /pay\nTraceback (most recent call last):\n  File \"a.py\", line \
+             2\n    pay()\nKeyError: 'id'",
             "KeyError: 'id'",
         ),
         (
-            "Traceback (most recent call last):\n  File \"a.py\"\nKeyError: 'id'\n\nDuring handling of the above \
-             exception, another exception occurred:\n\nTraceback (most recent call last):\n  File \"a.py\"\nshop.Declined: no",
+            "Traceback (most recent call last):\n  File \"a.py\"\nKeyError: 'id'\n\nDuring \
+             handling of the above exception, another exception occurred:\n\nTraceback (most \
+             recent call last):\n  File \"a.py\"\nshop.Declined: no",
             "Declined: no",
         ),
         (
-            "12:00:01 ERROR failed\njava.lang.IllegalStateException: pool\n\tat a.B(B.java:1)\nCaused by: java.io.IOException: closed\n\t... 1 more",
+            "12:00:01 ERROR failed\njava.lang.IllegalStateException: pool\n\tat \
+             a.B(B.java:1)\nCaused by: java.io.IOException: closed\n\t... 1 more",
             "IOException: closed",
         ),
         (
@@ -111,34 +114,42 @@ fn stack_trace_is_one_error_named_after_its_last_exception() {
             "panic: nil map",
         ),
         (
-            "thread 'main' panicked at src/main.rs:2:5:\nno provider\nnote: run with `RUST_BACKTRACE=1`",
+            "thread 'main' panicked at src/main.rs:2:5:\nno provider\nnote: run with \
+             `RUST_BACKTRACE=1`",
             "no provider",
         ),
         (
-            "Traceback (most recent call last):\n  File \"a.py\"\ndb.Error: no table\nLINE 1: SELECT\n\nThe above exception was the \
-             direct cause of the following exception:\n\nTraceback (most recent call last):\n  File \"a.py\"\nOrmError: no table",
+            "Traceback (most recent call last):\n  File \"a.py\"\ndb.Error: no table\nLINE 1: \
+             SELECT\n\nThe above exception was the direct cause of the following \
+             exception:\n\nTraceback (most recent call last):\n  File \"a.py\"\nOrmError: no table",
             "OrmError: no table",
         ),
         (
-            "PHP Fatal error:  Uncaught PDOException: x\nStack trace:\n#0 {main}\n\nNext Db\\DriverException: Connection refused\nStack trace:\n#0 {main}",
+            "PHP Fatal error:  Uncaught PDOException: x\nStack trace:\n#0 {main}\n\nNext \
+             Db\\DriverException: Connection refused\nStack trace:\n#0 {main}",
             "DriverException: Connection refused",
         ),
         (
-            "10:00:00.4 [error] <0.4.0> ** Generic server cart terminating\n10:00:00.4 [error] <0.4.0> ** Last message in was flush\n\
-             10:00:00.4 [error] <0.4.0> ** Reason for termination ==\n10:00:00.4 [error] <0.4.0> ** badarg\n10:00:00.4 [error] <0.4.0>     [{line,12}]",
+            "10:00:00.4 [error] <0.4.0> ** Generic server cart terminating\n10:00:00.4 [error] \
+             <0.4.0> ** Last message in was flush\n10:00:00.4 [error] <0.4.0> ** Reason for \
+             termination ==\n10:00:00.4 [error] <0.4.0> ** badarg\n10:00:00.4 [error] <0.4.0>     \
+             [{line,12}]",
             "Generic server cart terminating: badarg",
         ),
         (
-            "10:00:00.4 [error] <0.4.0> closing connection:\n10:00:00.4 [error] <0.4.0> missed heartbeats",
+            "10:00:00.4 [error] <0.4.0> closing connection:\n10:00:00.4 [error] <0.4.0> missed \
+             heartbeats",
             "closing connection: missed heartbeats",
         ),
         (
-            "10:00:01 ERROR failed\n10:00:02 ERROR Traceback (most recent call last):\n10:00:02 ERROR   File \"a.py\"\n10:00:02 ERROR KeyError: 'id'",
+            "10:00:01 ERROR failed\n10:00:02 ERROR Traceback (most recent call last):\n10:00:02 \
+             ERROR   File \"a.py\"\n10:00:02 ERROR KeyError: 'id'",
             "KeyError: 'id'",
         ),
         ("fail: Shop.Cart[13]\n      The cart is locked", "The cart is locked"),
         (
-            "PHP Fatal error:  Uncaught Oops\nStack trace:\n#0 /a.php(1): f()\n#1 {main}\n  thrown in /a.php",
+            "PHP Fatal error:  Uncaught Oops\nStack trace:\n#0 /a.php(1): f()\n#1 {main}\n  thrown \
+             in /a.php",
             "PHP Fatal error: Uncaught Oops",
         ),
     ] {

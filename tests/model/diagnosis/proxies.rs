@@ -28,7 +28,8 @@ use crate::support::{
     errors_fixture::{Log, answer},
 };
 
-const CRM: &str = "http: {routers: {crm: {rule: 'Host(`crm.test`)', service: crm, middlewares: []}}, services: {crm: {loadBalancer: {servers: [{url: 'http://crm_app:3000'}]}}}}";
+const CRM: &str = "http: {routers: {crm: {rule: 'Host(`crm.test`)', service: crm, middlewares: \
+    []}}, services: {crm: {loadBalancer: {servers: [{url: 'http://crm_app:3000'}]}}}}";
 
 fn with_files(files: &[(&str, &str)]) -> Store {
     let proxy = traefik("v3.7", &["--providers.file.directory=/dynamic"]);
@@ -98,7 +99,9 @@ fn nested_merges_capitalized_sections_and_further_documents_are_accepted() {
 
 #[test]
 fn no_credential_of_a_file_is_stored() {
-    let file = "http: {routers: {a: {rule: 'Host(`a.test`) && Header(`X-Key`, `hunter2`)'}}, middlewares: {b: {basicAuth: {users: ['u:hunter2']}}, c: {forwardAuth: {address: 'http://u:hunter2@sso/?k=hunter2'}}}}";
+    let file = "http: {routers: {a: {rule: 'Host(`a.test`) && Header(`X-Key`, `hunter2`)'}}, \
+        middlewares: {b: {basicAuth: {users: ['u:hunter2']}}, c: {forwardAuth: {address: \
+        'http://u:hunter2@sso/?k=hunter2'}}}}";
     let store = with_files(&[("a.yml", file), ("b.yml", "hunter2: [")]);
     let mut files = store.proxy_files(&"id-of-edge_traefik".into()).unwrap().clone();
     files.add_static_file("traefik.yml", "providers: {redis: {password: hunter2}}");

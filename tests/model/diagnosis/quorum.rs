@@ -95,7 +95,8 @@ fn replaced_voter_is_lost_even_though_it_looks_reachable() {
         reported.iter().find(|p| p.rule == RuleId::QuorumRisk).expect("quorum-risk should fire");
     assert_eq!(
         risk.message,
-        "quorum at risk: 3 of 4 managers reachable, can't lose another (lost: stale entry id-of-m3 of m3)"
+        "quorum at risk: 3 of 4 managers reachable, can't lose another (lost: stale entry id-of-m3 \
+         of m3)"
     );
     assert!(risk.remedies[0].1.starts_with("demote stale entry id-of-m3"), "{:?}", risk.remedies);
     let folded = &risk.related[0];
@@ -297,7 +298,8 @@ fn missing_leader_is_reported_as_lost_quorum_after_the_election_timeout() {
         quorum_lost_problem(&store, ago(-13)).expect("an election should have finished by now");
     assert_eq!(
         late.message,
-        "quorum lost, or m1 is isolated: no leader, 1 of 3 managers responds (m1), 2 needed; not contacted or not responding: 10.0.0.2, 10.0.0.3"
+        "quorum lost, or m1 is isolated: no leader, 1 of 3 managers responds (m1), 2 needed; not \
+         contacted or not responding: 10.0.0.2, 10.0.0.3"
     );
     assert_eq!(late.severity, Severity::Critical);
     // The leader was already missing when skep connected.

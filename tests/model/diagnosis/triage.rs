@@ -38,7 +38,8 @@ fn lost_node_groups_the_services_it_affected() {
     assert_eq!(reported.iter().map(|p| p.rule).collect::<Vec<_>>(), [RuleId::NodeDown]);
     assert_eq!(
         reported[0].message,
-        "node n4 is down (heartbeat failure); db is down; 1 service is missing replicas; 2 tasks affected"
+        "node n4 is down (heartbeat failure); db is down; 1 service is missing replicas; 2 tasks \
+         affected"
     );
     assert_eq!(reported[0].brief, " is down; db is down; 1 service is missing replicas");
     let folded: Vec<_> = reported[0].related.iter().map(|p| (p.rule, &*p.object)).collect();

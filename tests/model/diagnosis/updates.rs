@@ -501,7 +501,9 @@ fn paused_update_is_reported_consistently_while_it_lasts() {
 /// Docker 29 keeps retrying a failed pull and leaves the task in `preparing`.
 #[test]
 fn update_that_cannot_pull_its_image_is_reported_while_old_tasks_run() {
-    let err = "failed to resolve reference \"docker.io/shop/web:2\": failed to do request: Head \"https://registry-1.docker.io/v2/shop/web/manifests/2\": dial tcp: lookup registry-1.docker.io: no such host";
+    let err = "failed to resolve reference \"docker.io/shop/web:2\": failed to do request: Head \
+        \"https://registry-1.docker.io/v2/shop/web/manifests/2\": dial tcp: lookup \
+        registry-1.docker.io: no such host";
     let updating = |age: i64| {
         let mut c = updated(RestartCondition::Any, 5, 1, UpdateState::Updating);
         c = with_task(c, 1, TaskState::Running, 900, false);

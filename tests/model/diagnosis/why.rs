@@ -210,7 +210,8 @@ fn site_whose_database_is_on_a_drained_node() -> World {
     let mut c = world.cluster.node("node3");
     (c.nodes[1].availability, c.nodes[1].updated) = (Availability::Drain, Some(ago(90)));
     c.last().constraints = vec!["node.hostname==node3".into()];
-    let error = "no suitable node (1 node not available for new tasks; scheduling constraints not satisfied on 1 node)";
+    let error = "no suitable node (1 node not available for new tasks; scheduling constraints not \
+        satisfied on 1 node)";
     world.cluster = c.task(1, TaskState::Pending, error, 88);
     let task = world.cluster.tasks.last_mut().unwrap();
     (task.node, task.container) = (None, None);

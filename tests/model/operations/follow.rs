@@ -934,15 +934,15 @@ fn scale_is_stuck_when_replicas_exceed_capacity() {
     assert_eq!(stuck(&limited, 5).as_deref(), Some(reason));
     let mut with_host_port = c.port(8080).update(UpdateState::Completed, "update completed");
     with_host_port.last().ports[0].mode = skep::cluster::PublishMode::Host;
-    let reason = "scheduling is blocked: host port 8080 allows one task per node, with 2 eligible nodes; \
-               scale to 2 or add capacity";
+    let reason = "scheduling is blocked: host port 8080 allows one task per node, with 2 eligible \
+        nodes; scale to 2 or add capacity";
     assert_eq!(stuck(&with_host_port, 5).as_deref(), Some(reason));
     // A paused node keeps its existing task.
     for c in [&mut limited, &mut with_host_port] {
         c.nodes[1].availability = skep::cluster::Availability::Pause;
     }
-    let reason = "scheduling is blocked: host port 8080 allows one task per node, with 1 eligible node; \
-               scale to 2 or add capacity";
+    let reason = "scheduling is blocked: host port 8080 allows one task per node, with 1 eligible \
+        node; scale to 2 or add capacity";
     assert_eq!(stuck(&with_host_port, 5).as_deref(), Some(reason));
     let reason = "scheduling is blocked: the limit is 1 per node, with 1 eligible node; \
                scale to 2 or add capacity";

@@ -121,7 +121,8 @@ fn specs_differ_exactly_when_the_engine_would_store_them_differently() {
                         || descriptions.is_empty() != expected
                     {
                         mismatches.push(format!(
-                            "{path}: {} over {}: same_spec is {is_same}, expected {expected}: {descriptions:?}",
+                            "{path}: {} over {}: same_spec is {is_same}, expected {expected}: \
+                             {descriptions:?}",
                             sent[0], stored[1]
                         ));
                     }

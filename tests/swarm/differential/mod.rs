@@ -140,7 +140,9 @@ fn plan_and_apply(lab: &Lab, case: &Case) -> Attempt {
 /// Returns the first way in which the plan was wrong.
 fn compare(attempt: &Attempt, outcome: &Outcome, next_plan: &Value) -> Option<&'static str> {
     match (attempt.is_blocked, outcome.is_accepted) {
-        (true, true) => return Some("the plan was blocked, but the engine accepted the change"),
+        (true, true) => {
+            return Some("the plan was blocked, but the engine accepted the change");
+        }
         (false, false) => return Some("the plan was not blocked, but the deploy failed"),
         (true, false) => return None,
         (false, true) => {}

@@ -240,9 +240,9 @@ fn start_database(lab: &Lab) {
     let archive = lab.path("images/db.tar").display().to_string();
     lab.docker(2, &["import", "-c", "USER app", &archive, "db"]);
     lab.docker(1, &["network", "create", "--driver=overlay", "back"]);
-    let create = "service create -d --no-resolve-image --name db --network back --endpoint-mode dnsrr \
-                  --constraint node.role==worker --mount source=db,target=/data --stop-signal INT \
-                  --publish mode=host,target=5432,published=5432 --update-monitor 1s db sh -c";
+    let create = "service create -d --no-resolve-image --name db --network back --endpoint-mode \
+        dnsrr --constraint node.role==worker --mount source=db,target=/data --stop-signal INT \
+        --publish mode=host,target=5432,published=5432 --update-monitor 1s db sh -c";
     // Without the pause, a restart can fit between two queries of the client.
     lab.docker(1, &Vec::from_iter(create.split_whitespace().chain(["sleep 4; exec /start"])));
     wait(TIMEOUT, "PostgreSQL is ready", || {

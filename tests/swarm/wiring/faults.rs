@@ -34,14 +34,18 @@ pub const FAULTS: &[ProgramFault] = &[
     ("program: misspelled host", Crash("worker"), "could not translate", "db", "psql -h bd -c 'SELECT 1'"),
     ("program: unknown option", Crash("worker"), "unrecognized option", "app", "httpd -f --colour=80"),
     ("program: unknown setting", Crash("worker"), "shared_bufers", "db", "echo shared_bufers=1 >>/seed/postgresql.conf; /start"),
-    ("program: full volume", Crash("worker"), "No space left", "--mount type=tmpfs,dst=/data,tmpfs-size=1m --user 0 db", "set -e; cp -a /seed /data/pg; /start"),
+    ("program: full volume", Crash("worker"), "No space left", "--mount \
+        type=tmpfs,dst=/data,tmpfs-size=1m --user 0 db", "set -e; cp -a /seed /data/pg; /start"),
     ("program: read-only volume", Crash("worker"), "Read-only file system", "--mount src=frozen,dst=/data,readonly db", "/start"),
     ("program: wrong user", Crash("worker"), "Permission denied", "--user 1000 db", "/start"),
     ("program: missing config file", Crash("worker"), "No such file", "web", "/usr/sbin/nginx -c /run/secrets/site.conf"),
-    ("program: host name in a config file", Crash("worker"), "host not found", "web", "echo 'events {} http { upstream u { server marker; } }' >/c; /usr/sbin/nginx -c /c"),
+    ("program: host name in a config file", Crash("worker"), "host not found", "web", "echo \
+        'events {} http { upstream u { server marker; } }' >/c; /usr/sbin/nginx -c /c"),
     ("program: one replica crashes", Crash("worker"), "Permission denied", "--replicas 2 -e SLOT={{.Task.Slot}} db", "[ $SLOT = 1 ] && sleep 999; cp /start /etc"),
     ("program: keeps retrying another network", Warning("dependency-failing"), "could not translate", "db", "while sleep 1; do psql -h marker; done"),
-    ("program: one node's volume is full", Warning("errors-on-one-node"), "No space left", "--mode global -e NODE={{.Node.Hostname}} --mount type=tmpfs,dst=/node2,tmpfs-size=4k app", "while sleep 0.5; do busybox cp /bin/busybox /$NODE; done"),
+    ("program: one node's volume is full", Warning("errors-on-one-node"), "No space left", "--mode \
+        global -e NODE={{.Node.Hostname}} --mount type=tmpfs,dst=/node2,tmpfs-size=4k app", "while \
+    sleep 0.5; do busybox cp /bin/busybox /$NODE; done"),
     ("program: keeps querying a missing table", Logged, "\"orders\" does not exist", "db", "while sleep 1; do psql -h db -c 'TABLE orders'; done"),
     ("program: optional server is missing", Harmless, "could not translate", "db", "while sleep 1; do psql -h statistics; done"),
 ];
@@ -50,7 +54,8 @@ pub fn judge(site: &Site<'_>, (_, expected, quote, options, script): ProgramFaul
     // The resolver on loopback makes the lookup of an unknown name fail at once.
     let create = format!(
         "service create -d --no-resolve-image --name worker --network shop_back --dns 127.0.0.1 \
-         --endpoint-mode dnsrr --stop-grace-period 0s --restart-delay 3s -e PGDATABASE=postgres {options}"
+         --endpoint-mode dnsrr --stop-grace-period 0s --restart-delay 3s -e PGDATABASE=postgres \
+         {options}"
     );
     site.lab.docker(1, &Vec::from_iter(create.split_whitespace().chain(["sh", "-c", script])));
     let quotes = |item: &Value| item["log_line"].as_str().is_some_and(|line| line.contains(quote));

@@ -17,7 +17,8 @@ type Labels = BTreeMap<String, String>;
 #[rustfmt::skip]
 const VALID_RULES: &[&str] = &[
     "Host(`%.test`)", "host(\"%.test\") && PATHPREFIX(`/a`)", "Host(`%.test`) ||\n Host(`www.%.test`)\n",
-    r"HostRegexp(`^[a-z]{2}\.%\.test$`)", "Host(`%.test`) && !(Method(`PUT`) || ClientIP(`10.0.0.0/8`))",
+    r"HostRegexp(`^[a-z]{2}\.%\.test$`)", "Host(`%.test`) && !(Method(`PUT`) || \
+        ClientIP(`10.0.0.0/8`))",
     "Host(`%.test`) && Header(`A`, `b`) && Query(`c`)", "Pathprefix(`/%`)", "PathRegexp(`^/%/(a|b)`)",
 ];
 
@@ -31,12 +32,15 @@ const FEATURES: &[&str] = &[
     "http.services.%.loadbalancer.responseForwarding.flushInterval=1m30s",
     "http.routers.%.middlewares=%Zip http.middlewares.%Zip.compress=true",
     "http.routers.%.middlewares=%-s@swarm http.middlewares.%-s.stripPrefix.prefixes=/a,/b",
-    "http.routers.%.middlewares=%-r http.middlewares.%-r.redirectScheme.scheme=https http.middlewares.%-r.redirectScheme.permanent=true",
+    "http.routers.%.middlewares=%-r http.middlewares.%-r.redirectScheme.scheme=https \
+     http.middlewares.%-r.redirectScheme.permanent=true",
     "http.routers.%.middlewares=%-i http.middlewares.%-i.ipAllowList.sourceRange=10.0.0.0/8,::1",
     "http.routers.%.middlewares=%-b http.middlewares.%-b.basicAuth.users=a:b",
-    "http.routers.%.middlewares=%-c http.middlewares.%-c.chain.middlewares=%-l http.middlewares.%-l.rateLimit.average=5",
+    "http.routers.%.middlewares=%-c http.middlewares.%-c.chain.middlewares=%-l \
+     http.middlewares.%-l.rateLimit.average=5",
     "http.routers.%.middlewares=%-h http.middlewares.%-h.headers.customResponseHeaders.X-Team=a",
-    "tcp.routers.%.rule=HostSNI(`db.%.test`) tcp.routers.%.tls.passthrough=true tcp.services.%.loadbalancer.server.port=8080",
+    "tcp.routers.%.rule=HostSNI(`db.%.test`) tcp.routers.%.tls.passthrough=true \
+     tcp.services.%.loadbalancer.server.port=8080",
 ];
 
 /// Mistakes that people make. Traefik tolerates some of them.
@@ -49,11 +53,13 @@ const MISTAKES: &[&str] = &[
     "http.routers.%.rule=Host('%.test')", "http.routers.%.rule=Host(`%.test`)\n||Host(`b.test`)",
     "http.routers.%.rule=HostRegexp(`*.%.test`)", r#"http.routers.%.rule=HostRegexp("%\.test")"#,
     "http.routers.%.rule=Host(`bücher.%.test`)", "http.routers.%.rule=ClientIP(`office`)", "http.routers.%.rule=HostSNI(`%.test`)",
-    "http.routers.%.ruleSyntax=v2", "http.routers.%.ruleSyntax=v2 http.routers.%.rule=Host(`%.test`,`www.%.test`)",
+    "http.routers.%.ruleSyntax=v2", "http.routers.%.ruleSyntax=v2 \
+        http.routers.%.rule=Host(`%.test`,`www.%.test`)",
     "http.routers.%.entrypoints=Web", "http.routers.%.entrypoints=web,old", "http.routers.%.entrypoints[0]=old",
     "http.routers.%.middlewares=%zip http.middlewares.%Zip.compress=true", "http.routers.%.middlewares=~Zip",
     "http.routers.%.middlewares=%Zip, http.middlewares.%Zip.compress=true",
-    "http.routers.%.middlewares=%-2 http.middlewares.%-2.compress=true http.middlewares.%-2.addPrefix.prefix=/a",
+    "http.routers.%.middlewares=%-2 http.middlewares.%-2.compress=true \
+     http.middlewares.%-2.addPrefix.prefix=/a",
     "http.routers.%.middlewares=auth@file", "http.routers.%.tls.options=modern", "http.routers.%.tls.certresolver=le",
     "http.routers.%.tls=false", "http.routers.%.service=~", "http.routers.%.service=api@internal",
     "http.routers.~.rule=Host(`other.%.test`)", "http.routers..rule=Host(`%.test`)", "https.routers.%.tls=true",

@@ -97,7 +97,8 @@ pub const MUTATIONS: &[Mutation] = &[
     ("wrong label with one network", Works, |s| { s.set("swarm.network", "proxy"); s.app()["networks"] = json!(["edge"]); s.db()["networks"] = json!(["edge"]) }),
     ("two services and a choice", Works, |s| { s.set("http.services.admin.loadbalancer.server.port", "9090"); s.set("http.routers.shop.service", "shop") }),
     ("one known and one unknown entry point", Works, |s| s.set("http.routers.shop.entrypoints", "web,old")),
-    ("rule with alternatives", Works, |s| s.set(RULE, "(Host(`www.test`) || Host(\"shop.test\")) && !PathPrefix(`/admin`)")),
+    ("rule with alternatives", Works, |s| s.set(RULE, "(Host(`www.test`) || Host(\"shop.test\")) \
+        && !PathPrefix(`/admin`)")),
     ("rule with a pattern", Works, |s| s.set(RULE, r"HostRegexp(`^shop\..+`)")),
     ("middleware with its suffix", Works, |s| { s.set("http.middlewares.gzip.compress", "true"); s.set("http.routers.shop.middlewares", "gzip@swarm") }),
     ("dashboard with a dummy port", Works, |s| { s.traefik()["deploy"]["labels"] = dashboard(); s.env("A", "1") }),

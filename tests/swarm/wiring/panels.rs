@@ -15,7 +15,8 @@ use crate::{
     support::{leading_json, poll},
 };
 
-const CREATE: &str = "service create -d --no-resolve-image --network panel --endpoint-mode dnsrr --stop-grace-period 0s";
+const CREATE: &str = "service create -d --no-resolve-image --network panel --endpoint-mode dnsrr \
+    --stop-grace-period 0s";
 
 /// A Swarm with the applications `shop` and `crm`, and no proxy yet.
 struct Panel {
@@ -116,10 +117,14 @@ pub fn dokploy() {
     }
     // If skep read this file, it would find a third site.
     panel.write("dynamic/acme.json", &route("shop").replace("shop.test", "key.test"));
-    let settings = "{global: {checkNewVersion: false}, entryPoints: {web: {address: ':80'}}, providers: {file: {directory: /etc/dokploy/traefik/dynamic}}}";
+    let settings = "{global: {checkNewVersion: false}, entryPoints: {web: {address: ':80'}}, \
+        providers: {file: {directory: /etc/dokploy/traefik/dynamic}}}";
     panel.docker(&format!(
-        "run -d --name dokploy-traefik --restart always --network panel -p 80:80 -v {}:/traefik:ro -v {}:/etc/traefik/traefik.yml -v {}:/etc/dokploy/traefik/dynamic traefik:v3.7.1",
-        traefik_program().display(), panel.write("traefik.yml", settings), panel.lab.path("dynamic").display(),
+        "run -d --name dokploy-traefik --restart always --network panel -p 80:80 -v {}:/traefik:ro \
+         -v {}:/etc/traefik/traefik.yml -v {}:/etc/dokploy/traefik/dynamic traefik:v3.7.1",
+        traefik_program().display(),
+        panel.write("traefik.yml", settings),
+        panel.lab.path("dynamic").display(),
     ));
     let sites = |state| json!([["crm.test", "crm", state], ["shop.test", "shop", "works"]]);
     assert_eq!(panel.wait_for_sites(&sites("works"))["problems"], json!([]));
@@ -137,7 +142,12 @@ pub fn dokploy() {
 
 pub fn caprover() {
     let panel = Panel::new();
-    let servers = ["shop", "crm"].map(|name| format!("server {{ server_name {name}.test; set $app http://{name}:3000; location / {{ proxy_pass $app; }} }}"));
+    let servers = ["shop", "crm"].map(|name| {
+        format!(
+            "server {{ server_name {name}.test; set $app http://{name}:3000; location / {{ \
+             proxy_pass $app; }} }}"
+        )
+    });
     let config = format!(
         r#"daemon off; user app; pid /tmp/pid; error_log stderr; events {{}} http {{ resolver 127.0.0.11 valid=1s ipv6=off;
         log_format main '$remote_addr - - [$time_local] "$host" "$request" $status $body_bytes_sent "-" "$http_user_agent" "-"';
@@ -145,7 +155,8 @@ pub fn caprover() {
         servers.concat()
     );
     panel.docker(&format!(
-        "{CREATE} --name captain-nginx --constraint node.role==manager -p mode=host,target=80,published=80 --mount type=bind,src={},dst=/etc/nginx.conf web /start",
+        "{CREATE} --name captain-nginx --constraint node.role==manager -p \
+         mode=host,target=80,published=80 --mount type=bind,src={},dst=/etc/nginx.conf web /start",
         panel.write("nginx.conf", &config)
     ));
     let sites = |service, state| {

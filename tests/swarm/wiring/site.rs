@@ -126,7 +126,8 @@ impl Stacks {
 }
 
 /// Inserts the shop's row into a new database, and adds a user that may not connect.
-const SEED: &str = "echo 'INSERT INTO rows VALUES (42); CREATE ROLE batch LOGIN CONNECTION LIMIT 0' | /usr/lib/postgresql/*/bin/postgres --single -D /seed postgres";
+const SEED: &str = "echo 'INSERT INTO rows VALUES (42); CREATE ROLE batch LOGIN CONNECTION LIMIT \
+    0' | /usr/lib/postgresql/*/bin/postgres --single -D /seed postgres";
 
 pub struct Site<'l> {
     pub lab: &'l Lab,

@@ -62,7 +62,7 @@ pub fn judge(site: &mut Site<'_>) {
 
     // Every task keeps running, but the page can't find its row.
     let delete = "service create -d --no-resolve-image --name eraser --network shop_back \
-                  --endpoint-mode dnsrr --restart-condition on-failure db psql -h db -d postgres -c";
+        --endpoint-mode dnsrr --restart-condition on-failure db psql -h db -d postgres -c";
     let delete = delete.split_whitespace().chain(["DELETE FROM rows"]);
     site.lab.docker(1, &Vec::from_iter(delete));
     wait(FAILURE_TIMEOUT, "the page fails", || site.get(&site.stacks.url) == "no database");

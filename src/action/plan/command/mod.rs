@@ -248,8 +248,9 @@ mod tests {
         assert_eq!(
             line,
             "docker service update --env-rm B --env-add A=5 --env-add 'DB_PASSWORD=<hidden>' \
-             --update-parallelism 2 --update-delay 1500ms --label-rm a --label-add 'b=x y' web   \
-             # write the values in place of <hidden>; and, with no flag: TaskTemplate.ContainerSpec.Privileges.NoNewPrivileges"
+             --update-parallelism 2 --update-delay 1500ms --label-rm a --label-add 'b=x y' web   # \
+             write the values in place of <hidden>; and, with no flag: \
+             TaskTemplate.ContainerSpec.Privileges.NoNewPrivileges"
         );
         let mut mounted = document.spec.clone();
         mounted["TaskTemplate"]["ContainerSpec"]["Args"] = json!(["--password", "hunter2", "-x"]);
@@ -261,9 +262,10 @@ mod tests {
         let line = update_command(&document, "web", &mounted);
         assert_eq!(
             line,
-            "docker service update --mount-add 'type=volume,src=v,dst=/v,volume-driver=local,\
-             volume-opt=device=//h/s,\"volume-opt=o=username=x,password=<hidden>\"' \
-             --args '--password '\\''<hidden>'\\'' -x' web   # write the values in place of <hidden>"
+            "docker service update --mount-add \
+             'type=volume,src=v,dst=/v,volume-driver=local,volume-opt=device=//h/s,\"volume-opt=o=username=x,password=<hidden>\"' \
+             --args '--password '\\''<hidden>'\\'' -x' web   # write the values in place of \
+             <hidden>"
         );
         let mut repeated = document.spec.clone();
         repeated["TaskTemplate"]["ContainerSpec"]["Env"] = json!(["DB_PASSWORD=it's hunter2"]);
@@ -276,7 +278,8 @@ mod tests {
         let line = update_command(&document, "web", &hostile);
         assert_eq!(
             line,
-            "docker service update --label-add $'a=1\\n$(reboot)' web   # and, with no flag: x␊reboot"
+            "docker service update --label-add $'a=1\\n$(reboot)' web   # and, with no flag: \
+             x␊reboot"
         );
     }
 }

@@ -84,10 +84,13 @@ pub static FORM_SECTIONS: [FormSection; 12] = [
         setting("name", NAME, "Letters, digits, - and _"),
         setting("image", IMAGE, "An image, such as nginx:1.27"),
         setting("replicas", MODE, "A number, or global for one task on each node"),
-        setting("command", "TaskTemplate.ContainerSpec.Args", "Arguments, quoted as in a shell. Leave it empty for the image's command."),
+        setting("command", "TaskTemplate.ContainerSpec.Args", "Arguments, quoted as in a shell. \
+            Leave it empty for the image's command."),
     ]),
-    section("Environment", &[setting("variable", "TaskTemplate.ContainerSpec.Env", "KEY=value. This replaces a variable with the same key.")]),
-    section("Ports", &[setting("port", "EndpointSpec.Ports", "8080:80, 9000:53/udp, or mode=host,published=8080,target=80")]),
+    section("Environment", &[setting("variable", "TaskTemplate.ContainerSpec.Env", "KEY=value. \
+        This replaces a variable with the same key.")]),
+    section("Ports", &[setting("port", "EndpointSpec.Ports", "8080:80, 9000:53/udp, or \
+        mode=host,published=8080,target=80")]),
     section("Resources", &[
         setting("memory limit", MEMORY_LIMIT, SIZE),
         setting("CPU limit", CPU_LIMIT, CPUS),
@@ -97,22 +100,33 @@ pub static FORM_SECTIONS: [FormSection; 12] = [
     section("Secrets", &[setting("secret", "TaskTemplate.ContainerSpec.Secrets", FILE)]),
     section("Configs", &[setting("config", "TaskTemplate.ContainerSpec.Configs", FILE)]),
     section("Networks", &[setting("network", "TaskTemplate.Networks", "NAME, or name=NAME,alias=ALIAS")]),
-    section("Mounts", &[setting("mount", "TaskTemplate.ContainerSpec.Mounts", "VOLUME:/path, /host/path:/path:ro, or type=tmpfs,dst=/tmp,tmpfs-size=64M")]),
+    section("Mounts", &[setting("mount", "TaskTemplate.ContainerSpec.Mounts", "VOLUME:/path, \
+        /host/path:/path:ro, or type=tmpfs,dst=/tmp,tmpfs-size=64M")]),
     section("Constraints", &[setting("constraint", CONSTRAINTS, "KEY==VALUE or KEY!=VALUE, such as node.labels.zone==a")]),
-    section("Labels", &[setting("label", "Labels", "KEY=value. These are the service's labels, not those of its containers.")]),
+    section("Labels", &[setting("label", "Labels", "KEY=value. These are the service's labels, not \
+        those of its containers.")]),
     section("Health check", &[
-        setting("test", HEALTH_TEST, "A shell command, CMD and arguments to run without a shell, or none to disable the check. Leave it empty for the image's check."),
-        setting("interval", "TaskTemplate.ContainerSpec.Healthcheck.Interval", "The time between checks, such as 10s. Leave it empty for the image's setting or 30s."),
-        setting("timeout", "TaskTemplate.ContainerSpec.Healthcheck.Timeout", "How long one check may take. Leave it empty for the image's setting or 30s."),
-        setting("retries", "TaskTemplate.ContainerSpec.Healthcheck.Retries", "The number of failures in a row that make a task unhealthy. Leave it empty for the image's setting or 3."),
-        setting("start period", "TaskTemplate.ContainerSpec.Healthcheck.StartPeriod", "The time after startup in which failures don't count, such as 1m"),
+        setting("test", HEALTH_TEST, "A shell command, CMD and arguments to run without a shell, \
+            or none to disable the check. Leave it empty for the image's check."),
+        setting("interval", "TaskTemplate.ContainerSpec.Healthcheck.Interval", "The time between \
+            checks, such as 10s. Leave it empty for the image's setting or 30s."),
+        setting("timeout", "TaskTemplate.ContainerSpec.Healthcheck.Timeout", "How long one check \
+            may take. Leave it empty for the image's setting or 30s."),
+        setting("retries", "TaskTemplate.ContainerSpec.Healthcheck.Retries", "The number of \
+            failures in a row that make a task unhealthy. Leave it empty for the image's setting \
+            or 3."),
+        setting("start period", "TaskTemplate.ContainerSpec.Healthcheck.StartPeriod", "The time \
+            after startup in which failures don't count, such as 1m"),
     ]),
     section("Update policy", &[
-        setting("parallelism", "UpdateConfig.Parallelism", "The number of tasks to replace at a time, or 0 for all at once"),
-        setting("delay", "UpdateConfig.Delay", "The pause between two groups of tasks, such as 30s or 1m30s"),
+        setting("parallelism", "UpdateConfig.Parallelism", "The number of tasks to replace at a \
+            time, or 0 for all at once"),
+        setting("delay", "UpdateConfig.Delay", "The pause between two groups of tasks, such as 30s \
+            or 1m30s"),
         setting("order", "UpdateConfig.Order", "stop-first or start-first"),
         setting("failure action", "UpdateConfig.FailureAction", "pause, continue or rollback"),
-        setting("monitor", "UpdateConfig.Monitor", "How long each new task is monitored for failure, such as 30s"),
+        setting("monitor", "UpdateConfig.Monitor", "How long each new task is monitored for \
+            failure, such as 30s"),
         setting("max failure ratio", "UpdateConfig.MaxFailureRatio", "The share of tasks that may fail, from 0 to 1"),
     ]),
 ];

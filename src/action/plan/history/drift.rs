@@ -68,7 +68,8 @@ pub fn detect_drift(store: &Store, stack: &Stack, history: &mut impl SpecHistory
         } else if written(service).is_some_and(|at| at > deploy.at.saturating_add(DEPLOY_WINDOW)) {
             services.extend(image_drift(service));
             warnings.push(format!(
-                "{} was updated since the deploy and has no earlier history, so only its image is compared",
+                "{} was updated since the deploy and has no earlier history, so only its image is \
+                 compared",
                 service.name
             ));
         }

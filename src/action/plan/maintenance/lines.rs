@@ -79,16 +79,15 @@ impl MaintenancePlan {
         let moves = pluralize(self.moved_tasks(), "task moves", "tasks move");
         match (&self.goal.operation, self.goal.direction) {
             (_, Direction::Undo) if self.is_empty() => "There is nothing to undo.".into(),
-            (Maintenance::Drain(_), Direction::Undo) => {
-                "Restores the node and the specs. Tasks that have moved stay where they are.".into()
-            }
+            (Maintenance::Drain(_), Direction::Undo) => "Restores the node and the specs. Tasks \
+                that have moved stay where they are."
+                .into(),
             (Maintenance::Rebalance, Direction::Undo) => {
                 "Removes the extra replicas and restores the specs.".into()
             }
-            (Maintenance::Drain(_), _) if self.is_resumed => {
-                "Waits for the remaining replacements, drains the node and restores the specs."
-                    .into()
-            }
+            (Maintenance::Drain(_), _) if self.is_resumed => "Waits for the remaining \
+                replacements, drains the node and restores the specs."
+                .into(),
             (Maintenance::Drain(_), _) if self.goal.handovers.is_empty() => {
                 "Drains the node. No replacement can start first.".into()
             }

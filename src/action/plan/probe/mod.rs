@@ -78,8 +78,10 @@ pub struct ApprovedProbes {
 impl ProbePlan {
     /// The side effects to show before the probes run.
     const WARNINGS: [&'static str; 2] = [
-        "Each probe pings the network's tasks, resolves its service names, and opens a TCP connection to each service that publishes a port.",
-        "If a task has no sh or ping, a debug container from an image on its node runs the probe as root and is then removed. No image is pulled.",
+        "Each probe pings the network's tasks, resolves its service names, and opens a TCP \
+         connection to each service that publishes a port.",
+        "If a task has no sh or ping, a debug container from an image on its node runs the probe \
+         as root and is then removed. No image is pulled.",
     ];
 
     /// Plans one probe on each node that runs a task of each network.

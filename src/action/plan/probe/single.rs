@@ -65,7 +65,10 @@ impl TaskProbe {
 pub fn host_listeners_command(container: &str, pid: u64) -> Option<String> {
     let is_id = !container.is_empty() && container.bytes().all(|byte| byte.is_ascii_hexdigit());
     is_id.then(|| {
-        format!("grep -qs {container} /proc/{pid}/cgroup || {{ echo hidden; exit; }}\nset -- {pid}\n{LISTENERS_SCRIPT}")
+        format!(
+            "grep -qs {container} /proc/{pid}/cgroup || {{ echo hidden; exit; }}\nset -- \
+             {pid}\n{LISTENERS_SCRIPT}"
+        )
     })
 }
 

@@ -342,7 +342,8 @@ impl fmt::Display for StackWarning {
             }
             Self::HarmlessKeys(keys) => write!(f, "Swarm ignores {}.", list(keys)),
             Self::DroppedKey { key, objects } => {
-                let effect = unsupported_key(key).map_or("Stacks don't support it.", |(_, text)| text);
+                let effect =
+                    unsupported_key(key).map_or("Stacks don't support it.", |(_, text)| text);
                 write!(f, "Drops {key} from {}. {effect}", list(objects))
             }
             Self::BridgeBecomesOverlay { network } => {
@@ -406,7 +407,10 @@ impl fmt::Display for StackWarning {
                 kind.as_str()
             ),
             Self::UsesSeveralVersions { service } => {
-                write!(f, "Skips {service}, which uses several versions. Rotate one of them by name.")
+                write!(
+                    f,
+                    "Skips {service}, which uses several versions. Rotate one of them by name."
+                )
             }
             Self::UncertainVersion { service, version } => write!(
                 f,
@@ -420,11 +424,16 @@ impl fmt::Display for StackWarning {
                 write!(f, "The next deploy reverts this unless the Compose file names {new_name}.")
             }
             Self::RotationSkipsRerun { service } => {
-                write!(f, "Skips {service}, because an update would run it again. It keeps the old version.")
+                write!(
+                    f,
+                    "Skips {service}, because an update would run it again. It keeps the old \
+                     version."
+                )
             }
             Self::NoServiceToRotate => f.write_str("No service is updated."),
             Self::OneServiceAtATime => f.write_str(
-                "Each service must converge before the next is updated. Keep skep running until then.",
+                "Each service must converge before the next is updated. Keep skep running until \
+                 then.",
             ),
             Self::RemovedForPort { successor, port } => {
                 write!(f, "Port {port} is down until {successor} takes it over.")
@@ -444,7 +453,10 @@ impl fmt::Display for StackWarning {
             ),
             Self::StartsStoppedService => f.write_str("Stopped now, and started by this plan."),
             Self::NotInFiles { service } => {
-                write!(f, "Service {service} is not in the Compose files. Use --prune to remove it.")
+                write!(
+                    f,
+                    "Service {service} is not in the Compose files. Use --prune to remove it."
+                )
             }
             Self::UnchangedJob => f.write_str(
                 "Unlike Docker, skep does not rerun an unchanged job. Force an update to run it.",
@@ -479,7 +491,8 @@ impl fmt::Display for StackWarning {
             ),
             Self::CredentialsSkipped { services } => write!(
                 f,
-                "Skips the registry credentials of {}. A refresh would rerun jobs and finished tasks.",
+                "Skips the registry credentials of {}. A refresh would rerun jobs and finished \
+                 tasks.",
                 list(services)
             ),
             Self::RefreshResumesUpdate { tasks } => write!(
@@ -489,7 +502,8 @@ impl fmt::Display for StackWarning {
             ),
             Self::CredentialsLost { service } => write!(
                 f,
-                "{service} is recreated without registry credentials, because skep never stores them."
+                "{service} is recreated without registry credentials, because skep never stores \
+                 them."
             ),
             Self::NoCanary => f.write_str("No service in this deploy can have a canary."),
             Self::CanaryContinues { watch, total } => write!(
@@ -500,7 +514,8 @@ impl fmt::Display for StackWarning {
                 format_duration_exact(*total)
             ),
             Self::CanaryRollsBackAlone => f.write_str(
-                "A failing service rolls back while the others continue. You can undo the whole deploy.",
+                "A failing service rolls back while the others continue. You can undo the whole \
+                 deploy.",
             ),
             Self::CanaryPolicyRemains => {
                 f.write_str("Services keep the canary policy until you restore their own.")

@@ -303,7 +303,8 @@ pub(super) fn restore(
     let redirect = input.map(|path| format!(" < {}", shell_quote(&path.to_string_lossy())));
     // With `-f`, gzip passes an uncompressed archive through.
     draft.command = format!(
-        "gzip -dcf{} | docker run --rm -i -v {volume}:/v busybox tar xC /v{} # on {}, into an empty volume",
+        "gzip -dcf{} | docker run --rm -i -v {volume}:/v busybox tar xC /v{} # on {}, into an \
+         empty volume",
         redirect.unwrap_or_default(),
         strip.map(|count| format!(" --strip-components {count}")).unwrap_or_default(),
         site.name

@@ -29,7 +29,8 @@ pub enum TransferRefusal {
     )]
     AmbiguousSource { service: String, copies: Copies },
     #[error(
-        "{volume} on {node} is {}. Use --stale to select it, or see 'skep volume ls' for all copies",
+        "{volume} on {node} is {}. Use --stale to select it, or see 'skep volume ls' for all \
+         copies",
         .staleness.describe()
     )]
     Stale { volume: String, node: String, staleness: Staleness },
@@ -45,7 +46,8 @@ pub enum TransferRefusal {
         "{volume} on {node} has a driver or driver options, so it may be a share or a host path"
     )]
     NotPlain { volume: String, node: String },
-    #[error("{volume} on {node} is {}. To use another copy, first constrain the service to the node that has it", .staleness.as_str())]
+    #[error("{volume} on {node} is {}. To use another copy, first constrain the service to the \
+        node that has it", .staleness.as_str())]
     StaleSource { volume: String, node: String, staleness: Staleness },
     #[error("{volume} is in use by {users}. Use --stop for a consistent backup, or --live")]
     InUse { volume: String, users: String },
@@ -64,14 +66,16 @@ pub enum TransferRefusal {
     #[error("{service} is already on {node}")]
     AlreadyThere { service: String, node: String },
     #[error(
-        "the move of {service} to {node} is unfinished. Finish it, or use 'skep service move {service} --undo'"
+        "the move of {service} to {node} is unfinished. Finish it, or use 'skep service move \
+         {service} --undo'"
     )]
     MoveUnfinished { service: String, node: String },
     #[error("{0} has no unfinished move")]
     NothingToUndo(String),
     #[error("{node} can't run {service}: {reason}")]
     Unsuitable { service: String, node: String, reason: String },
-    #[error("{node} lacks {image} and can't pull it. Run 'skep image copy {image} --to {node}'{}", unpin_advice(.service, .image, *.has_digest))]
+    #[error("{node} lacks {image} and can't pull it. Run 'skep image copy {image} --to \
+        {node}'{}", unpin_advice(.service, .image, *.has_digest))]
     ImageMissing { service: String, image: String, node: String, has_digest: bool },
     #[error("{node} needs {} of free space and has {}", format_bytes(*.needed), format_bytes(*.free))]
     NoSpace { node: String, needed: u64, free: u64 },
@@ -94,7 +98,8 @@ pub enum TransferWarning {
     #[error("{service} is pinned to this copy with {pin}. Add that to its Compose file.")]
     Pinned { service: String, pin: String },
     #[error(
-        "{0} stays down, because Swarm has given up on it. To start it, run 'skep service update {0} --force'."
+        "{0} stays down, because Swarm has given up on it. To start it, run 'skep service update \
+         {0} --force'."
     )]
     StaysDown(String),
     #[error("The backup may be inconsistent, because {0} can write during the copy.")]

@@ -37,7 +37,8 @@ impl Risk {
             Self::VolumeOptionsIgnored(change) => change.to_string(),
             Self::SubnetOverlaps { subnet, network } => {
                 format!(
-                    "No task can start on this network, because {subnet} overlaps a subnet of {network}."
+                    "No task can start on this network, because {subnet} overlaps a subnet of \
+                     {network}."
                 )
             }
             Self::SubnetHidesNode { subnet, node } => {
@@ -61,7 +62,8 @@ impl Risk {
                 list(nodes)
             ),
             Self::MemoryLimitTooLow { service, limit, usage } => format!(
-                "New tasks of {service} may be killed. The memory limit is {}, and a task uses {} now.",
+                "New tasks of {service} may be killed. The memory limit is {}, and a task uses {} \
+                 now.",
                 format_bytes(*limit),
                 format_bytes(*usage)
             ),
@@ -100,10 +102,12 @@ impl Risk {
                  then stay on the node that it leaves."
             ),
             Self::VolumeGone { service, volume } => format!(
-                "{service} starts empty, because its volume {volume} is gone. Restore a backup first."
+                "{service} starts empty, because its volume {volume} is gone. Restore a backup \
+                 first."
             ),
             Self::VolumeUnmounted { service, volume, path } => format!(
-                "{service} no longer finds its data in {path}. The data stays in the volume {volume}."
+                "{service} no longer finds its data in {path}. The data stays in the volume \
+                 {volume}."
             ),
             Self::VolumeExistsElsewhere { service, volume, nodes, pin } => format!(
                 "{service} may start empty, because the local volume {volume} exists only on {}.{}",
@@ -111,21 +115,23 @@ impl Risk {
                 pin.as_ref().map(|pin| format!(" Pin it with {pin}.")).unwrap_or_default()
             ),
             Self::VolumeSplit { service, volume, others, pin } => format!(
-                "{service} and {} get separate copies of the local volume {volume} on different nodes. {}",
+                "{service} and {} get separate copies of the local volume {volume} on different \
+                 nodes. {}",
                 list(others),
                 pin.as_ref().map_or("Pin them to one node.".into(), |pin| format!(
                     "Pin {service} with {pin}."
                 ))
             ),
             Self::SecondServer { service, other, mount } => format!(
-                "{service} and {other} may write to {mount} at once and corrupt it. Stop {other} first."
+                "{service} and {other} may write to {mount} at once and corrupt it. Stop {other} \
+                 first."
             ),
             Self::UnknownLabelValue { service, value } => format!(
                 "The label skep.overlap={value} of {service} is ignored. Use never or allow."
             ),
             Self::PinRemoved { service, volume, pin } => format!(
-                "{service} loses its pin to the local volume {volume}, and starts empty if it moves. \
-                 Keep the constraint {pin}."
+                "{service} loses its pin to the local volume {volume}, and starts empty if it \
+                 moves. Keep the constraint {pin}."
             ),
             Self::DataNodeRecorded { service, volume, node } => {
                 format!("The volume {volume} is on {node}. A start pins {service} to that node.")
@@ -149,8 +155,8 @@ impl Risk {
                 format!("Two copies of {service} may {consequence}. {advice}")
             }
             Self::AnonymousVolumeLost { service, paths, .. } => format!(
-                "{service} loses its data in {}. An anonymous volume does not outlast its task. Use \
-                 a named volume.",
+                "{service} loses its data in {}. An anonymous volume does not outlast its task. \
+                 Use a named volume.",
                 list(paths)
             ),
             Self::ImageUnavailable {
@@ -162,7 +168,8 @@ impl Risk {
                     _ => format!("New tasks of {service} fail on {nodes}"),
                 };
                 format!(
-                    "{consequence}. The image {image} is missing and can't be pulled: {reason}. Use 'skep image copy'{unpin}."
+                    "{consequence}. The image {image} is missing and can't be pulled: {reason}. \
+                     Use 'skep image copy'{unpin}."
                 )
             }
             Self::TagMoved { service, image, earlier_build: Some(id) } => format!(
@@ -174,17 +181,19 @@ impl Risk {
                 "This only restarts {service}. If {image} was rebuilt, it still runs the new build."
             ),
             Self::BindMountsStay { services } => format!(
-                "Tasks of {} may move without their bind-mounted files, unless those are on shared storage.",
+                "Tasks of {} may move without their bind-mounted files, unless those are on shared \
+                 storage.",
                 list(services)
             ),
             Self::PortsNotApplied { tasks } => format!(
-                "{} the old ports. Docker skips port changes after a placement change. Force an update to apply them.",
+                "{} the old ports. Docker skips port changes after a placement change. Force an \
+                 update to apply them.",
                 pluralize(*tasks, "running task keeps", "running tasks keep"),
             ),
             Self::Unschedulable(shortage) => format!("{}: {shortage}.", shortage.consequence()),
-            Self::UpdateCausesOutage => {
-                "The service goes down because its tasks stop and no replacement can start.".into()
-            }
+            Self::UpdateCausesOutage => "The service goes down because its tasks stop and no \
+                replacement can start."
+                .into(),
             Self::NoCapacityForStartFirst(shortage) => {
                 format!("With start-first, no new task fits next to the old ones: {shortage}.")
             }
@@ -195,7 +204,8 @@ impl Risk {
             ),
             Self::UpdateCannotFinish { is_rollback, is_certain, capacity, desired, can_scale } => {
                 format!(
-                    "The {} {} finish because only {capacity} of {desired} tasks fit. {} capacity first.",
+                    "The {} {} finish because only {capacity} of {desired} tasks fit. {} capacity \
+                     first.",
                     if *is_rollback { "rollback" } else { "update" },
                     if *is_certain { "can't" } else { "may not" },
                     if *can_scale { format!("Scale to {capacity} or add") } else { "Add".into() },
@@ -226,10 +236,9 @@ impl Risk {
                 "This resumes the paused update and replaces {} on the old spec.",
                 pluralize(*tasks, "task that is still", "tasks that are still")
             ),
-            Self::CanaryAdvances => {
-                "A canary rollout is in progress. This change replaces its next task immediately."
-                    .into()
-            }
+            Self::CanaryAdvances => "A canary rollout is in progress. This change replaces its \
+                next task immediately."
+                .into(),
             Self::CanarySchedule { tasks, monitor, total } => format!(
                 "Swarm updates {tasks} tasks, one every {0}, and watches the last for an extra {0} \
                  ({1} in total). A leader change or another update skips the wait.",
@@ -245,9 +254,9 @@ impl Risk {
                  original."
                     .into()
             }
-            Self::RollbackTargetReplaced => {
-                "After this, `docker service rollback` restores only the update policy.".into()
-            }
+            Self::RollbackTargetReplaced => "After this, `docker service rollback` restores only \
+                the update policy."
+                .into(),
             Self::JobRerun { completed } => format!(
                 "Any change reruns the whole job, including {}.",
                 pluralize(*completed, "completed task", "completed tasks")
@@ -268,10 +277,9 @@ impl Risk {
                     OnFailure::Pause => "pauses the update and the other tasks may not run",
                 }
             ),
-            Self::ForceKeepsBuild => {
-                "The image is pinned, so this keeps its build. For a newer one, update the image."
-                    .into()
-            }
+            Self::ForceKeepsBuild => "The image is pinned, so this keeps its build. For a newer \
+                one, update the image."
+                .into(),
             Self::OldDigestDropped { digest } => {
                 format!("The digest {digest}… is removed because it would keep the old image.")
             }
@@ -357,9 +365,9 @@ impl Risk {
                 },
                 if *is_rollback { "rollback" } else { "update" }
             ),
-            Self::NoOtherNode => {
-                "All tasks on this node stay down because no other node is ready and active.".into()
-            }
+            Self::NoOtherNode => "All tasks on this node stay down because no other node is ready \
+                and active."
+                .into(),
             Self::ManagerNeededForQuorum { node, total: 1, .. } => {
                 format!("{node} is the only manager. Don't shut it down after the drain.")
             }
@@ -375,12 +383,12 @@ impl Risk {
                 total - 1
             ),
             Self::NoFaultTolerance { remaining, total } => format!(
-                "One more manager failure would lose quorum ({remaining} of {total} managers reachable)."
+                "One more manager failure would lose quorum ({remaining} of {total} managers \
+                 reachable)."
             ),
-            Self::LeaderElection => {
-                "This node is the leader. The Swarm accepts no changes until it elects a new one."
-                    .into()
-            }
+            Self::LeaderElection => "This node is the leader. The Swarm accepts no changes until \
+                it elects a new one."
+                .into(),
             Self::NodeMayBeRunning(state) => format!(
                 "The node is {state}. If it is still running, its tasks will be duplicated. Wait \
                  until it is down."
@@ -435,7 +443,8 @@ impl Impact {
 pub(in crate::action::plan) fn unpin_advice(service: &str, tag: &str, has_digest: bool) -> String {
     match has_digest {
         true => format!(
-            ", and unpin the digest with 'skep service update {service} --no-resolve-image --image {tag}'"
+            ", and unpin the digest with 'skep service update {service} --no-resolve-image --image \
+             {tag}'"
         ),
         false => String::new(),
     }

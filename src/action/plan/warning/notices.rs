@@ -57,6 +57,7 @@ fn describe_missing_images(group: &[Warning]) -> Option<String> {
     }
     let [services, images, nodes] = [services, images, all_nodes].map(name_list);
     Some(format!(
-        "New tasks of {services} fail on {nodes}. {images} can't be pulled: {reason}. Use 'skep image copy'."
+        "New tasks of {services} fail on {nodes}. {images} can't be pulled: {reason}. Use 'skep \
+         image copy'."
     ))
 }

@@ -9,7 +9,8 @@ pub enum Rejection {
     #[error("the name has {length} characters, and the limit is {max}")]
     NameTooLong { length: usize, max: usize },
     #[error(
-        "the name must start and end with a letter or digit, and may otherwise contain only {punctuation}"
+        "the name must start and end with a letter or digit, and may otherwise contain only \
+         {punctuation}"
     )]
     InvalidName { punctuation: &'static str },
     #[error("the content is empty")]

@@ -170,7 +170,9 @@ impl RuleError {
             Self::InvalidArgument(_) | Self::DoubtfulPattern(_) => {
                 "Use a regular expression in Go's syntax.".into()
             }
-            Self::HostWithoutTls => { "Give the router tls=true, or use HostSNI(`*`) on an entry point of its own, which admits every client.".into() }
+            Self::HostWithoutTls => "Give the router tls=true, or use HostSNI(`*`) on an entry \
+                point of its own, which admits every client."
+                .into(),
             Self::Version2Pattern { .. } => {
                 r"Use a regular expression such as ^.+\.example$.".into()
             }

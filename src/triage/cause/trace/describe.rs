@@ -271,7 +271,9 @@ impl Case<'_> {
         let mut finding = Finding::warning(predicate(condition), since);
         finding.explanation = match sign {
             Some(Sign::LostPackets { .. }) => {
-                "A firewall may drop UDP port 4789, or the network's MTU may be too large.".into()
+                "A firewall may drop UDP port 4789, or the network's \
+                MTU may be too large."
+                    .into()
             }
             None if verdict.leads.is_empty() => {
                 self.attempted_fix().unwrap_or_else(|| self.describe_unknown_cause())
@@ -336,7 +338,8 @@ impl Case<'_> {
         let mut services = self.suspects.iter().filter(|s| !s.is_guess).map(|s| s.service);
         let name = &services.find(|s| self.store.spec_changed_at(s).is_some_and(is_recent))?.name;
         Some(format!(
-            "{name} has just been changed. If that was the fix, the problem should clear within a minute."
+            "{name} has just been changed. If that was the fix, the problem should clear within a \
+             minute."
         ))
     }
 }

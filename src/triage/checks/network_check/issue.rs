@@ -61,36 +61,51 @@ impl IssueKind {
     pub fn hint(self) -> &'static str {
         match self {
             Self::WrongAddress => {
-                "An address behind NAT works only if ports 7946 and 4789 are forwarded and open. Otherwise, rejoin the node with its own address in --advertise-addr, which stops its tasks. The only manager loses all services if it leaves, so add other managers first."
+                "An address behind NAT works only if ports 7946 and 4789 are forwarded and open. \
+                 Otherwise, rejoin the node with its own address in --advertise-addr, which stops \
+                 its tasks. The only manager loses all services if it leaves, so add other \
+                 managers first."
             }
             Self::GossipBlocked => {
-                "Port 7946 is probably blocked. Open TCP and UDP port 7946 and UDP port 4789 between the nodes. A node that has just come back may need a minute to rejoin."
+                "Port 7946 is probably blocked. Open TCP and UDP port 7946 and UDP port 4789 \
+                 between the nodes. A node that has just come back may need a minute to rejoin."
             }
             Self::DataPathBlocked => {
-                "UDP port 4789 (or the Swarm's --data-path-port) is probably blocked. Open it between the nodes. An encrypted network also needs IP protocol 50 (ESP)."
+                "UDP port 4789 (or the Swarm's --data-path-port) is probably blocked. Open it \
+                 between the nodes. An encrypted network also needs IP protocol 50 (ESP)."
             }
             Self::Mtu => {
-                "The MTU between the nodes is lower than the network expects. Raise it, or recreate the network with --opt com.docker.network.driver.mtu=N."
+                "The MTU between the nodes is lower than the network expects. Raise it, or \
+                 recreate the network with --opt com.docker.network.driver.mtu=N."
             }
             Self::StaleEntry | Self::MissingEntry | Self::StaleDns | Self::VirtualIp => {
-                "The node's service discovery is out of date, which is normal for a minute after any node restarts. If it stays that way, run skep node drain and skep node activate. Restarting the engine also works, but stops its containers."
+                "The node's service discovery is out of date, which is normal for a minute after \
+                 any node restarts. If it stays that way, run skep node drain and skep node \
+                 activate. Restarting the engine also works, but stops its containers."
             }
             Self::NoIpvs => {
-                "Virtual IPs and the routing mesh need the ip_vs kernel module. For an LXC guest, load it on the host. Otherwise, use endpoint mode dnsrr and publish ports in host mode."
+                "Virtual IPs and the routing mesh need the ip_vs kernel module. For an LXC guest, \
+                 load it on the host. Otherwise, use endpoint mode dnsrr and publish ports in host \
+                 mode."
             }
             Self::NotListening => {
-                "The server has not opened its port. See the service's logs, or stop publishing the port."
+                "The server has not opened its port. See the service's logs, or stop publishing \
+                 the port."
             }
             Self::BoundAddress => "Configure the server to listen on 0.0.0.0.",
             Self::WrongTargetPort => "Change the target port, or the port that the server uses.",
             Self::BrokenMesh => {
-                "Fix the issues above first, if there are any. Otherwise, a firewall reload may have removed Docker's iptables rules. Drain the node and restart its engine to restore them."
+                "Fix the issues above first, if there are any. Otherwise, a firewall reload may \
+                 have removed Docker's iptables rules. Drain the node and restart its engine to \
+                 restore them."
             }
             Self::PortUnreachable => {
-                "Check that the server listens on the target port, and that the node's firewall allows the published port."
+                "Check that the server listens on the target port, and that the node's firewall \
+                 allows the published port."
             }
             Self::TaskUnreachable => {
-                "The node may have an outdated route to the task. Replace that task with skep task restart."
+                "The node may have an outdated route to the task. Replace that task with skep task \
+                 restart."
             }
         }
     }

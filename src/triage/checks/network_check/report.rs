@@ -106,8 +106,8 @@ impl NetworkReport {
                 lines.extend(network.port_matrix(width));
             }
             if self.is_probed && !is_probed && network.ports.is_empty() {
-                let text =
-                    "Not probed: there is no task to probe from. Only the peers were compared.";
+                let text = "Not probed: there is no task to probe from. Only the peers were \
+                    compared.";
                 lines.push((LineStyle::Note, text.to_owned()));
             }
             let untested = network.untested.iter().map(|text| format!("Not tested: {text}"));

@@ -83,7 +83,8 @@ pub(super) fn describe(
         }
         Fact::OddReplica { replica, status, usual, count, total } => {
             format!(
-                "{} answers {count} of {total} requests with {status}, where the other tasks return {usual}",
+                "{} answers {count} of {total} requests with {status}, where the other tasks \
+                 return {usual}",
                 place(replica)
             )
         }

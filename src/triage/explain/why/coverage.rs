@@ -147,7 +147,8 @@ impl<'s> Gaps<'s> {
                     access_error(cx.store, &check.query.node).unwrap_or(reason)
                 }
                 Ok(_) if check.query.is_starting && check.has_closed_port() => {
-                    "a routed port is closed, but the task has run for less than a minute (see skep routes)"
+                    "a routed port is closed, but the task has run for less than a minute (see \
+                     skep routes)"
                 }
                 Ok(_) => return,
             },

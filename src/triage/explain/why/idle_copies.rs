@@ -74,8 +74,8 @@ impl IdleCopy {
         let first = if self.is_available { "" } else { "make that node available and " };
         format!(
             "Volume {volume} has an idle copy on {node}{created}. {service} uses the copy on \
-             {current_node}{current_created}, whose data would stay there. To switch to the copy on {node}, \
-             {first}run:"
+             {current_node}{current_created}, whose data would stay there. To switch to the copy \
+             on {node}, {first}run:"
         )
     }
 }

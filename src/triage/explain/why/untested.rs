@@ -92,7 +92,8 @@ pub(super) fn unlogged_traffic(cx: &Context<'_>, sites: &[Site]) -> Option<Strin
     let names = name_list(responding.iter().map(|site| &*site.address));
     let step = match responding.iter().any(|site| traefik_lacks_access_log(cx.store, site)) {
         true => {
-            "To see the users' requests, start Traefik with --accesslog, or add accessLog to its static file."
+            "To see the users' requests, start Traefik with --accesslog, or add accessLog to its \
+             static file."
         }
         false => "No access log shows requests from users. If the proxy's log is off, turn it on.",
     };

@@ -299,8 +299,8 @@ impl PopupBehavior for ServiceForm {
         if input.text().len() == kept + text.len() && !text.contains(char::is_control) {
             (self.input, self.choice, self.error) = (input, None, None);
         } else {
-            let error = "Nothing was pasted. A row holds one line of up to 1,024 bytes. Use the YAML \
-                         editor for longer values.";
+            let error = "Nothing was pasted. A row holds one line of up to 1,024 bytes. Use the \
+                YAML editor for longer values.";
             self.error = Some(error.into());
         }
         Reaction::Stay

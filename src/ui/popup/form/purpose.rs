@@ -134,11 +134,15 @@ fn deploy_fields(args: &DeployArgs, asks_for_stack: bool) -> Vec<Field> {
     };
     let mut fields = vec![
         Field::new(Name::File, "files", "Compose files. A later file overrides an earlier one.").paths(&join(&args.files)),
-        Field::new(Name::Stack, "stack", "Leave it empty for the name of the first file's directory.").value(args.name.as_deref().unwrap_or_default()),
-        Field::new(Name::EnvFiles, "env files", "Files with values for the variables in the Compose files").paths(&join(&args.env_files)),
+        Field::new(Name::Stack, "stack", "Leave it empty for the name of the first file's \
+            directory.").value(args.name.as_deref().unwrap_or_default()),
+        Field::new(Name::EnvFiles, "env files", "Files with values for the variables in the \
+            Compose files").paths(&join(&args.env_files)),
         Field::new(Name::Prune, "prune", "Removes the services that are no longer in the files.").switch(args.prune),
-        Field::new(Name::Canary, "canary", "Updates one task at a time, and rolls back if it fails.").switch(args.canary),
-        Field::new(Name::RotateConfigs, "rotate configs", "Creates a new version of each config that has changed.").switch(args.rotate),
+        Field::new(Name::Canary, "canary", "Updates one task at a time, and rolls back if it \
+            fails.").switch(args.canary),
+        Field::new(Name::RotateConfigs, "rotate configs", "Creates a new version of each config \
+            that has changed.").switch(args.rotate),
         Field::new(Name::RotateSecrets, "rotate secrets", "The names of the secrets that get a new version").value(&join(&args.rotate_secret)),
         Field::new(Name::RegistryAuth, "registry auth", "Sends your registry credentials to the nodes.").switch(args.registry_auth),
         Field::new(Name::ResolveImage, "resolve image", "When to ask the registry for an image's digest").one_of(&[RESOLVE_ALWAYS, "changed", "never"], args.resolve_image.as_deref().unwrap_or(RESOLVE_ALWAYS)),

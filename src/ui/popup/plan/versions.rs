@@ -387,8 +387,8 @@ impl Columns {
     fn header(&self, subject_heading: &str) -> String {
         let Self { author, result, subject, .. } = *self;
         format!(
-            "  {:<AGE_WIDTH$}  {:<author$}  {RESULT_HEADING:<result$} │ {subject_heading:<subject$}  \
-             WOULD CHANGE",
+            "  {:<AGE_WIDTH$}  {:<author$}  {RESULT_HEADING:<result$} │ \
+             {subject_heading:<subject$}  WOULD CHANGE",
             "AGE", "BY"
         )
     }

@@ -14,8 +14,8 @@ use crate::{
 };
 
 /// The notice for a plan that can no longer be applied.
-const IMPOSSIBLE_NOTICE: &str =
-    "The Swarm has changed and this plan no longer applies. Nothing was sent.";
+const IMPOSSIBLE_NOTICE: &str = "The Swarm has changed and this plan no longer applies. Nothing \
+    was sent.";
 
 #[derive(Debug)]
 pub(in crate::ui) struct ChangeReview {

@@ -24,8 +24,8 @@ use crate::{
 };
 
 /// The notice for a plan that has become riskier since it was shown.
-const OUTDATED_NOTICE: &str =
-    "The Swarm has changed since this was planned. Nothing was sent. New plan:";
+const OUTDATED_NOTICE: &str = "The Swarm has changed since this was planned. Nothing was sent. New \
+    plan:";
 
 /// The fixes that a plan may offer, each with its action and its label.
 const FIXES: [(Fix, ActionKind, &str); 3] = [

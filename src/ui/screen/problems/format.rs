@@ -60,8 +60,8 @@ pub(in crate::ui) fn since(problem: &Problem, now: Timestamp) -> String {
 }
 
 /// The searchable fields, as listed when a filter matches nothing.
-pub(in crate::ui) const SEARCH_FIELDS: &str =
-    "state, severity, rule, cause, object, message, evidence, recent change, actions";
+pub(in crate::ui) const SEARCH_FIELDS: &str = "state, severity, rule, cause, object, message, \
+    evidence, recent change, actions";
 
 /// Returns the strings that a filter is matched against.
 pub fn search_texts(problem: &Problem, now: Timestamp) -> Vec<&str> {

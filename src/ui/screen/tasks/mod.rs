@@ -58,7 +58,8 @@ fn glyph(task: &Task, store: &Store) -> &'static str {
 }
 
 /// The searchable fields, as listed when a filter matches nothing.
-const SEARCH_FIELDS: &str = "name, ID, node, container ID, address, state, desired state, severity, exit code, error, image and digest";
+const SEARCH_FIELDS: &str = "name, ID, node, container ID, address, state, desired state, \
+    severity, exit code, error, image and digest";
 
 /// How long a running task's row shows the failure of its predecessor.
 const SETTLING_TIME: Duration = Duration::from_secs(60);

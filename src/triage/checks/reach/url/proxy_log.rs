@@ -142,9 +142,9 @@ impl<'s> UrlTrace<'s> {
     /// Adds the lead as the last step, where it explains an open verdict.
     pub(super) fn add_lead(&mut self) {
         if let Some(text) = self.lead.take() {
-            let fix =
-                "That may be why the request failed, unless it is outdated or about another site."
-                    .into();
+            let fix = "That may be why the request failed, unless it is outdated or about another \
+                site."
+                .into();
             self.steps.push(Step { fix, ..Step::new(StepKind::Proxy, StepState::NotTested, text) });
         }
     }

@@ -246,13 +246,15 @@ impl<'s> UrlTrace<'s> {
             }
             503 if has_router => {
                 let fix = format!(
-                    "See the logs of {backend}. {front} also sends that response if its own health check of the tasks fails."
+                    "See the logs of {backend}. {front} also sends that response if its own health \
+                     check of the tasks fails."
                 );
                 Step::failed(kind, text, fix)
             }
             500.. if has_router => {
                 let fix = format!(
-                    "See the logs of {backend}. If no request arrived there, check the scheme, the middlewares and the logs of {front}."
+                    "See the logs of {backend}. If no request arrived there, check the scheme, the \
+                     middlewares and the logs of {front}."
                 );
                 Step::failed(kind, text, fix)
             }

@@ -58,7 +58,8 @@ impl PageBuilder<'_> {
         self.field("properties", flags(network));
         let address_use = store.address_usage(network);
         let parts = format!(
-            "at least {} in use: {} by tasks, {} by services, {} by nodes (standalone containers are not counted)",
+            "at least {} in use: {} by tasks, {} by services, {} by nodes (standalone containers \
+             are not counted)",
             addresses(&address_use),
             address_use.tasks,
             address_use.vips,
@@ -245,7 +246,8 @@ impl PageBuilder<'_> {
                 message += match (local.is_empty(), moves) {
                     (true, _) => " The data remains on the node unless it was removed.",
                     (false, true) => {
-                        " Draining leaves the data behind, and replacement tasks start with an empty volume."
+                        " Draining leaves the data behind, and replacement tasks start with an \
+                         empty volume."
                     }
                     (false, false) => {
                         " Draining stops the service here and leaves the data behind."

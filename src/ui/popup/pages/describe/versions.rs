@@ -85,18 +85,20 @@ impl PageBuilder<'_> {
             let hint = match self.cluster.settings.has_node_access {
                 true => {
                     format!(
-                        "skep is querying up to 50 reachable nodes. Press {key} on a node to see why it is unreachable."
+                        "skep is querying up to 50 reachable nodes. Press {key} on a node to see \
+                         why it is unreachable."
                     )
                 }
                 false => {
                     format!(
-                        "Press {key} on a node to connect to it, or configure [nodes] in the config file to query \
-                     all nodes. See 'skep help nodes'."
+                        "Press {key} on a node to connect to it, or configure [nodes] in the \
+                         config file to query all nodes. See 'skep help nodes'."
                     )
                 }
             };
             self.note(&format!(
-                "Versions marked ? are unknown for {}. Swarm reports only the engine version, and the rest requires node access. {hint}",
+                "Versions marked ? are unknown for {}. Swarm reports only the engine version, and \
+                 the rest requires node access. {hint}",
                 pluralize(unknown_count, "node", "nodes")
             ));
         }
