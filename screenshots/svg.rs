@@ -12,8 +12,8 @@ const CELL_SIZE: (f32, f32) = (8.4, 18.0);
 
 /// Wraps `content` in an image that is as large as a terminal of the given size.
 pub fn document((cols, rows): (u16, u16), (_, background): Colors, content: &str) -> String {
-    let (width, height) =
-        (f32::from(cols) * CELL_SIZE.0 + 16.0, f32::from(rows) * CELL_SIZE.1 + 16.0);
+    let width = f32::from(cols) * CELL_SIZE.0 + 16.0;
+    let height = f32::from(rows) * CELL_SIZE.1 + 16.0;
     format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width:.0}\" height=\"{height:.0}\" \
          font-family=\"DejaVu Sans Mono, Menlo, Consolas, monospace\" font-size=\"14\">\n\
@@ -44,7 +44,8 @@ fn row(screen: &vt100::Screen, y: u16, (foreground, background): Colors) -> Stri
             text.push_str(if next.has_contents() { next.contents() } else { " " });
             x += if next.is_wide() { 2 } else { 1 };
         }
-        let (left, top) = (8.0 + f32::from(start) * CELL_SIZE.0, 8.0 + f32::from(y) * CELL_SIZE.1);
+        let left = 8.0 + f32::from(start) * CELL_SIZE.0;
+        let top = 8.0 + f32::from(y) * CELL_SIZE.1;
         let run_width = f32::from(x - start) * CELL_SIZE.0;
         if style.1 != background {
             let _ = writeln!(

@@ -168,8 +168,8 @@ impl Audit {
         result: AuditResult,
         detail: &str,
     ) -> Option<String> {
-        let (audit, line) =
-            (self.clone(), self.line(cluster, record.with("detail", detail), result));
+        let audit = self.clone();
+        let line = self.line(cluster, record.with("detail", detail), result);
         match tokio::task::spawn_blocking(move || audit.append(&line)).await {
             Ok(appended) => appended.err().map(|error| error.to_string()),
             Err(error) => Some(error.to_string()),
@@ -234,7 +234,8 @@ impl Audit {
     }
 
     fn append(&self, line: &Value) -> io::Result<()> {
-        let (path, line) = (self.path.clone(), format!("{}\n", sanitize_json(&line.to_string())));
+        let path = self.path.clone();
+        let line = format!("{}\n", sanitize_json(&line.to_string()));
         DISK.run(move || append_lines(&path, &line), drop)
             .inspect_err(|error| tracing::error!(%error, "cannot write the audit log"))
     }

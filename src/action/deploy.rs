@@ -40,12 +40,13 @@ impl Executor {
         tokio::pin!(disconnected);
         let mut stop_reason =
             self.cluster_mismatch(approved.plan().cluster(), &approved.plan().swarm).await;
-        let (mut is_disconnected, mut created_ids) = (false, CreatedIds::default());
+        let mut is_disconnected = false;
+        let mut created_ids = CreatedIds::default();
         let user = Some(self.user().into());
         let deploy = StackDeploy { at: jiff::Timestamp::now().into(), who: user };
         let plan = approved.plan();
-        let ((earlier_steps, steps), mut deployed) =
-            (approved.split_steps(), plan.unchanged_services(&deploy));
+        let (earlier_steps, steps) = approved.split_steps();
+        let mut deployed = plan.unchanged_services(&deploy);
         for step in &earlier_steps {
             if let Err(error) = self.record_created_id(step, approved, &mut created_ids).await {
                 stop_reason.get_or_insert(error.to_string());
@@ -60,7 +61,8 @@ impl Executor {
         for _ in &earlier_steps {
             marker.iter_mut().for_each(DeployProgressFile::record_write);
         }
-        let (mut hasher, mut fingerprints) = (CredentialHasher::new(&plan.swarm), BTreeMap::new());
+        let mut hasher = CredentialHasher::new(&plan.swarm);
+        let mut fingerprints = BTreeMap::new();
         for mut step in steps {
             if let Some(reason) = &stop_reason {
                 let outcome = Outcome::Rejected(format!("nothing was sent: {reason}"));

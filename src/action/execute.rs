@@ -292,7 +292,8 @@ impl Executor {
     }
 
     async fn write(&self, step: &Step, version: u64) -> Result<Vec<String>, EngineError> {
-        let (engine, after) = (&self.engine, &step.after);
+        let engine = &self.engine;
+        let after = &step.after;
         let credentials = step.credentials();
         let sent = match (&step.target, step.change.profile().request) {
             (Target::New(kind, _), _) => {
@@ -338,7 +339,8 @@ impl Executor {
                 Err(EngineError::Api { .. }) if started_at.elapsed() < timeout => {
                     // Tasks exit by themselves, but a standalone container does not, so don't wait for one.
                     if let Ok(Some(in_use)) = self.engine.network_in_use(id).await {
-                        let (request, message) = (String::new(), in_use.to_string());
+                        let request = String::new();
+                        let message = in_use.to_string();
                         return Err(EngineError::Api { request, status: 409, message });
                     }
                     tokio::time::sleep(READ_RETRY_DELAYS[0]).await;

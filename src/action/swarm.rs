@@ -28,7 +28,8 @@ pub async fn apply(
     audit: &Audit,
     cluster: &str,
 ) -> SwarmReport {
-    let (change, engine) = (approved.change(), engine.for_writing(approved.grant()));
+    let change = approved.change();
+    let engine = engine.for_writing(approved.grant());
     let sent_error = audit.record_async(cluster, change.into(), AuditResult::Sent, "").await;
     let outcome = match change {
         SwarmChange::RotateToken { swarm, role } => rotate_token(&engine, swarm, *role).await,

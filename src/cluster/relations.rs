@@ -91,7 +91,8 @@ impl Relations {
                 add_user(&mut volume.services, id);
             }
             for port in service.ports.iter().filter(|port| port.published > 0) {
-                let (mode, target) = (port.mode.clone(), port.target);
+                let mode = port.mode.clone();
+                let target = port.target;
                 let key = (port.published, port.protocol.clone());
                 let publisher = Publisher { service: id.clone(), mode, target };
                 relations.ports.entry(key).or_default().push(publisher);

@@ -75,8 +75,11 @@ pub struct Silence {
 impl Silence {
     /// Reads a silence from a config. Returns `None` for an ordinary config or a malformed silence.
     pub fn from_config(config: &Config) -> Option<Self> {
-        let (mut scope, mut version, mut until) = (SilenceScope::default(), None, None);
-        let (mut author, mut comment) = (String::new(), String::new());
+        let mut scope = SilenceScope::default();
+        let mut version = None;
+        let mut until = None;
+        let mut author = String::new();
+        let mut comment = String::new();
         for (key, value) in &config.labels {
             let Some(field) = key.strip_prefix(SILENCE_LABEL) else { continue };
             if value.len() > MAX_SILENCE_FIELD_BYTES {

@@ -266,7 +266,8 @@ fn check_json(snapshots: &[CheckInput], verdict: Verdict) -> serde_json::Value {
 
 /// Returns a site and its latest response as JSON. Fields may be added but never renamed.
 pub(super) fn site_json(site: &Site, store: &Store, now: Timestamp) -> serde_json::Value {
-    let (check, state) = (store.site_check(site), site_state(store, site, now));
+    let check = store.site_check(site);
+    let state = site_state(store, site, now);
     let response = check.and_then(|check| check.result.as_ref().ok());
     json!({
         "site": site.address,

@@ -112,8 +112,11 @@ impl Query {
         let prefix = if line.ends_with(' ') { String::new() } else { words.pop()? };
         let mut root = Cli::command();
         root.build();
-        let (mut command, mut path, mut options) = (&root, Vec::new(), Vec::new());
-        let (mut positionals, mut words) = (0, words.iter().skip(1));
+        let mut command = &root;
+        let mut path = Vec::new();
+        let mut options = Vec::new();
+        let mut positionals = 0;
+        let mut words = words.iter().skip(1);
         let mut arg = None;
         while let Some(word) = words.next() {
             // The demo's objects differ from those of the configured cluster.

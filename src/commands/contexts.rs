@@ -146,7 +146,8 @@ mod tests {
         let expected = |name: &str, source, endpoint: &str| {
             vec![(name.to_owned(), source, endpoint.to_owned())]
         };
-        let (host, context) = (("DOCKER_HOST", "unix:///tmp/d.sock"), ("DOCKER_CONTEXT", "lab"));
+        let host = ("DOCKER_HOST", "unix:///tmp/d.sock");
+        let context = ("DOCKER_CONTEXT", "lab");
         assert_eq!(starred("", &[]), expected("default", "docker", "unix:///var/run/docker.sock"));
         assert_eq!(starred("", &[context]), expected("lab", "docker", "tcp://lab:1"));
         assert_eq!(

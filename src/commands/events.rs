@@ -49,7 +49,8 @@ pub async fn run(
         read_swarms(vec![cluster.clone()], &thresholds, &history, &|_, _| Depth::Light).await;
     print_notices(&read.notices);
     let snapshot = read.into_single("events")?;
-    let (store, incomplete) = (&snapshot.store, snapshot.incomplete_reason());
+    let store = &snapshot.store;
+    let incomplete = snapshot.incomplete_reason();
     if let Some(name) = args
         .names
         .iter()
@@ -86,7 +87,8 @@ async fn follow(
     after: Timestamp,
     args: &EventsArgs,
 ) -> Result<()> {
-    let (mut ticks, mut next_seq) = (tokio::time::interval(PRINT_INTERVAL), 0);
+    let mut ticks = tokio::time::interval(PRINT_INTERVAL);
+    let mut next_seq = 0;
     loop {
         tokio::select! {
             event = sessions.events.recv() => {

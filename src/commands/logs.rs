@@ -57,7 +57,8 @@ pub fn parse_selection(args: &SelectArgs) -> Result<LogSelection> {
     };
     let time =
         |flag, text: &Option<String>| text.as_deref().map(|t| parse_time(flag, t)).transpose();
-    let (since, until) = (time("--since", &args.since)?, time("--until", &args.until)?);
+    let since = time("--since", &args.since)?;
+    let until = time("--until", &args.until)?;
     let selection = LogSelection { criteria, since, until };
     selection.clone().resolve(now()).exit_code(USAGE)?;
     Ok(selection)
@@ -78,7 +79,8 @@ pub async fn run(choice: ClusterSelection, args: &LogsArgs) -> Result<u8> {
         has_context: selection.criteria.has_context(),
         ..LogPrinter::default()
     };
-    let (services, follow) = (args.services.clone(), args.select.follow);
+    let services = args.services.clone();
+    let follow = args.select.follow;
     let query = LogQuery { services, selection, tail, follow, route: args.route };
     let managers =
         choice.clusters.iter().flat_map(|c| c.endpoints.iter().map(|e| (e.clone(), &c.nodes)));
@@ -96,8 +98,8 @@ pub async fn run(choice: ClusterSelection, args: &LogsArgs) -> Result<u8> {
             Err(error) => return Err(error.into()),
         };
         let (event, mut lines) = tokio::sync::mpsc::channel(256);
-        let (connector, nodes) =
-            (Connector::new(endpoints.remove(index)), node_settings.remove(index));
+        let connector = Connector::new(endpoints.remove(index));
+        let nodes = node_settings.remove(index);
         let read = read_logs(connector, all_managers.clone(), nodes.clone(), query.clone(), event);
         let reader = background::spawn(read);
         let mut out = std::io::BufWriter::new(std::io::stdout().lock());
@@ -283,16 +285,28 @@ mod tests {
 
     fn push(printer: &mut LogPrinter, task: &str, at: i64) {
         let line = RawLine { at, kind: LineKind::Stdout, text: at.to_string().into_bytes() };
-        let (service, node, role) = Default::default();
-        let selected = SelectedLine { line, role, order: at, is_match: true, starts_group: false };
+        let selected = SelectedLine {
+            line,
+            role: Default::default(),
+            order: at,
+            is_match: true,
+            starts_group: false,
+        };
 
-        let line = LogLine { service, node, task: task.into(), task_id: task.into(), selected };
+        let line = LogLine {
+            service: Default::default(),
+            node: Default::default(),
+            task: task.into(),
+            task_id: task.into(),
+            selected,
+        };
         printer.push_lines(&task.into(), vec![line], at);
     }
 
     #[test]
     fn followed_lines_wait_for_a_backlog_but_not_for_a_silent_or_live_task() {
-        let (start, mut printer) = (Instant::now(), LogPrinter::default());
+        let start = Instant::now();
+        let mut printer = LogPrinter::default();
         let printed = |printer: &mut LogPrinter, now| {
             let mut out = Vec::new();
             printer.release_live_tasks(Timestamp::from_nanos(100), now);

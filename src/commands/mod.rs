@@ -131,7 +131,8 @@ fn run_cluster_command(cli: Cli) -> Result<u8> {
     if let (None, Some(ignored), Some(used)) = (&cli.config, shadowed_path(), default_path())
         && !is_doctor
     {
-        let (ignored, used) = (ignored.display(), used.display());
+        let ignored = ignored.display();
+        let used = used.display();
         print_notices(&[format!("Ignoring {ignored}, because {used} takes precedence.")]);
     }
     if may_prompt(&cli) {
@@ -341,8 +342,8 @@ async fn dispatch(cli: Cli, mut file: ConfigFile) -> Result<u8> {
             config::run(choice, history(&file, demo.as_ref()), command).await
         }
         Some(CliCommand::Service { command }) => {
-            let (history, credentials) =
-                (history(&file, demo.as_ref()), credential_store(demo.as_ref()));
+            let history = history(&file, demo.as_ref());
+            let credentials = credential_store(demo.as_ref());
             let canary_watch = file.rollout.watch.max(tui::MIN_CANARY_WATCH);
             service::run(choice, history, command, credentials, canary_watch, &thresholds).await
         }

@@ -164,7 +164,8 @@ mod tests {
             (Some("my lab"), "ssh://a", ["--context 'my lab'"; 2]),
             (None, "ssh://a", ["-H ssh://a"; 2]),
         ] {
-            let (name, endpoints) = (name.map(str::to_owned), vec![endpoint.parse().unwrap()]);
+            let name = name.map(str::to_owned);
+            let endpoints = vec![endpoint.parse().unwrap()];
             let target =
                 command_target(&ClusterTarget { name, endpoints, ..Default::default() }, &file);
             let docker = target.docker.first().map_or("", |(_, options)| options);

@@ -66,7 +66,8 @@ pub async fn run(
 
     let manager = without_deadline(&engine).await?;
     let starter = shell_starter(&cluster, manager, &probe, grant, history, OpenShells::new().0);
-    let (nodes, mut signals) = (starter.nodes.clone(), ExitSignals::new()?);
+    let nodes = starter.nodes.clone();
+    let mut signals = ExitSignals::new()?;
     let events = start_forward(starter, &approved);
     tokio::select! {
         code = signals.next() => Ok(code),
@@ -91,7 +92,9 @@ async fn print_events(
         match next_event(&mut events).await? {
             ForwardEvent::Listening(ports) => {
                 for port in ports {
-                    let (local, name, remote) = (port.local, clean(name), port.remote);
+                    let local = port.local;
+                    let name = clean(name);
+                    let remote = port.remote;
                     print(&format!("Forwarding 127.0.0.1:{local} -> {name}:{remote}\n"))?;
                 }
             }

@@ -123,11 +123,12 @@ pub async fn apply(
 /// Returns the plan as JSON, with the results if it was applied. Fields may be added but never
 /// renamed.
 fn to_json(plan: &CleanupPlan, progress: Option<&CleanupProgress>) -> Value {
-    let (mut removals, mut build_cache) = (Vec::new(), Vec::new());
+    let mut removals = Vec::new();
+    let mut build_cache = Vec::new();
     for (index, removal) in plan.removals.iter().enumerate() {
         let outcome = progress.and_then(|progress| progress.outcome(index));
-        let (result, error) =
-            (outcome.map(RemovalOutcome::id), outcome.and_then(RemovalOutcome::error));
+        let result = outcome.map(RemovalOutcome::id);
+        let error = outcome.and_then(RemovalOutcome::error);
         match &removal.object {
             StoredObject::Image(image) => removals.push(json!({
                 "node": removal.host,

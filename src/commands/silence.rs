@@ -89,7 +89,8 @@ async fn list(choice: ClusterSelection, json: bool) -> Result<u8> {
     print_notices(&choice.notices);
     let cluster = single_cluster(choice.clusters, "silence")?;
     let (loaded, ()) = load_cluster(&cluster, async |_| ()).await.map_err(Error::msg)?;
-    let (store, now) = (&loaded.store, loaded.at);
+    let store = &loaded.store;
+    let now = loaded.at;
     if let Some(reason) = store.unavailable().reason(StatePart::Configs) {
         return Err(SilenceError::Unreadable(reason.to_string()).into());
     }

@@ -32,7 +32,8 @@ pub async fn run(
     print_notices(&choice.notices);
     let cluster = single_cluster(choice.clusters, "top")?;
     let (loaded, ()) = load_cluster(&cluster, async |_| ()).await.exit_code(UNKNOWN)?;
-    let (mut store, at) = (loaded.store, loaded.at);
+    let mut store = loaded.store;
+    let at = loaded.at;
     if let Some(names) = store.unavailable().essential_names() {
         return Err(anyhow!("cannot read the {names}")).exit_code(UNKNOWN);
     }

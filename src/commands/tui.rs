@@ -197,7 +197,8 @@ pub(super) async fn run(
         (config, open)
     };
     for (index, cluster) in choice.clusters.into_iter().enumerate() {
-        let (spare_count, read_only) = (cluster.endpoints.len() - 1, cluster.read_only);
+        let spare_count = cluster.endpoints.len() - 1;
+        let read_only = cluster.read_only;
         let spare_count = if cluster.may_span_clusters { spare_count } else { 0 };
         let (config, open) = prepare(index, cluster);
         // Reserve spare sessions for endpoints that turn out to belong to another Swarm.
@@ -220,7 +221,8 @@ pub(super) async fn run(
         open_clusters.push(OpenCluster { grant, shell, cleanup, ..open });
     }
     // Grants are only created at startup, so create them now for clusters that may be opened later.
-    let (mut deferred, mut openable) = (Vec::new(), Vec::new());
+    let mut deferred = Vec::new();
+    let mut openable = Vec::new();
     for candidate in unopened {
         let mut entry = AvailableCluster {
             name: candidate.name,

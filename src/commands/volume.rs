@@ -54,7 +54,8 @@ pub fn backup_request(args: &BackupArgs) -> Result<TransferRequest> {
         (_, true) => BackupMode::Live,
         _ => BackupMode::Unused,
     };
-    let (volume, node) = (args.name.clone(), args.node.clone());
+    let volume = args.name.clone();
+    let node = args.node.clone();
     Ok(TransferRequest::Backup {
         copy: CopyChoice { volume, node, allows_stale: args.stale },
         mode,
@@ -63,7 +64,8 @@ pub fn backup_request(args: &BackupArgs) -> Result<TransferRequest> {
 }
 
 pub fn restore_request(args: &RestoreArgs) -> TransferRequest {
-    let (volume, node) = (args.name.clone(), args.node.clone());
+    let volume = args.name.clone();
+    let node = args.node.clone();
     let copy = CopyChoice { volume, node, allows_stale: args.stale };
     TransferRequest::Restore {
         copy,
@@ -144,8 +146,10 @@ pub async fn list(choice: ClusterSelection, json: bool) -> Result<u8> {
     let surveys = survey_nodes(&engines, SurveyQuery { nodes: nodes.clone(), image: None }).await;
     let facts = NodeFacts { surveys, ..NodeFacts::default() };
     cluster.store.apply(Delta::NodeFacts(facts.into()), cluster.at);
-    let (store, surveys) = (&cluster.store, &cluster.store.node_facts().surveys);
-    let (mut rows, mut skipped) = (Vec::<Row<'_>>::new(), Vec::new());
+    let store = &cluster.store;
+    let surveys = &cluster.store.node_facts().surveys;
+    let mut rows = Vec::<Row<'_>>::new();
+    let mut skipped = Vec::new();
     for (node, survey) in nodes.iter().filter_map(|node| surveys.get_key_value(node)) {
         match survey {
             Ok(survey) => {

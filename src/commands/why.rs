@@ -54,7 +54,8 @@ pub async fn run(
         Ok(target.scope(store, since).around(at, now))
     };
     print_notices(&choice.notices);
-    let (cluster, thresholds) = (single_cluster(choice.clusters, "why")?, file.triage.thresholds());
+    let cluster = single_cluster(choice.clusters, "why")?;
+    let thresholds = file.triage.thresholds();
     let depth = |store: &Store, now| {
         let scope = find_target(store, args).ok().and_then(|t| scope_of(&t, store, now).ok());
         scope.map_or(Depth::Light, Depth::Full)
@@ -149,7 +150,8 @@ fn to_json(explanation: &Explanation, cx: &Context<'_>) -> Value {
     });
     let mut rows = Vec::from_iter(&explanation.differences.rows);
     rows.shared_sort_by_key(|row| row.rank);
-    let (verdict, coverage) = (verdict(explanation), &explanation.coverage);
+    let verdict = verdict(explanation);
+    let coverage = &explanation.coverage;
     json!({
         "status": verdict.label(),
         "code": verdict.code(),

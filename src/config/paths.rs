@@ -80,7 +80,8 @@ mod tests {
     #[test]
     fn state_on_macos_follows_xdg_unless_a_history_exists() {
         let platform = tempfile::tempdir().unwrap();
-        let (platform, xdg) = (platform.path(), Some(PathBuf::from("/state")));
+        let platform = platform.path();
+        let xdg = Some(PathBuf::from("/state"));
         assert_eq!(macos_state_dir(platform, None), platform);
         assert_eq!(macos_state_dir(platform, xdg.clone()), Path::new("/state/skep"));
         fs::write(platform.join("audit.jsonl"), "").unwrap();

@@ -124,7 +124,8 @@ fn parse_argument(argument: &str) -> Result<Vec<Part>, String> {
     static PATTERN: LazyLock<Result<Regex, regex::Error>> =
         LazyLock::new(|| Regex::new(r"[{$]\{|\{([a-z_]+)\}"));
     let pattern = PATTERN.as_ref().map_err(ToString::to_string)?;
-    let (mut parts, mut position) = (Vec::new(), 0);
+    let mut parts = Vec::new();
+    let mut position = 0;
     for name in pattern.captures_iter(argument).filter_map(|captures| captures.get(1)) {
         parts.push(Part::Text(argument[position..name.start() - 1].to_owned()));
         parts.push(Part::Value(Placeholder::parse(name.as_str())?));

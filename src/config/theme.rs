@@ -395,7 +395,8 @@ mod tests {
             let [r, g, b] = linear(hex);
             0.2126 * r + 0.7152 * g + 0.0722 * b
         };
-        let (a, b) = (luminance(a), luminance(b));
+        let a = luminance(a);
+        let b = luminance(b);
         (a.max(b) + 0.05) / (a.min(b) + 0.05)
     }
 

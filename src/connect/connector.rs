@@ -69,8 +69,12 @@ impl Connector {
     }
 
     fn with_ssh(endpoint: Endpoint, ssh: Option<Ssh>) -> Self {
-        let (tls, last_tls_error) = Default::default();
-        Self(Arc::new(Inner { endpoint, tls, last_tls_error, ssh }))
+        Self(Arc::new(Inner {
+            endpoint,
+            tls: Default::default(),
+            last_tls_error: Default::default(),
+            ssh,
+        }))
     }
 
     pub fn endpoint(&self) -> &Endpoint {

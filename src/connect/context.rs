@@ -132,7 +132,8 @@ impl DockerDir {
     /// # Errors
     /// Fails if the context doesn't exist or is invalid.
     pub fn context(&self, name: &str) -> Result<Endpoint, ContextError> {
-        let (all, name) = (self.contexts(), name.to_owned());
+        let all = self.contexts();
+        let name = name.to_owned();
         match all.iter().find(|context| context.name == name) {
             Some(context) => context
                 .endpoint

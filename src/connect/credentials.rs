@@ -296,7 +296,8 @@ impl Login {
             let text = STANDARD.decode(&self.auth).ok().and_then(|b| String::from_utf8(b).ok());
             let (username, password) = (text.as_deref().and_then(|text| text.split_once(':')))
                 .ok_or_else(|| CredentialError::InvalidLogin { server: server.into() })?;
-            (self.username, self.password) = (username.into(), password.trim_matches('\0').into());
+            self.username = username.into();
+            self.password = password.trim_matches('\0').into();
         }
         if [&self.password, &self.identitytoken, &self.registrytoken].iter().all(|s| s.is_empty()) {
             return Ok(None);

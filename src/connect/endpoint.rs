@@ -252,7 +252,8 @@ fn ssh_target(rest: &str, text: &str) -> Result<SshTarget, EndpointError> {
     if !is_valid_host(&host) || user.is_some_and(|user| !is_valid_user(user)) {
         return Err(EndpointError::InvalidUserOrHost(text.into()));
     }
-    let (user, socket) = (user.map(str::to_owned), socket.map(str::to_owned));
+    let user = user.map(str::to_owned);
+    let socket = socket.map(str::to_owned);
     Ok(SshTarget { user, host, port, socket, sudo: false })
 }
 

@@ -34,7 +34,8 @@ impl Process {
         let child = command.kill_on_drop(true).spawn();
         let program = command.as_std().get_program().display();
         let mut child = child.map_err(|e| ssh_error(format!("cannot start {program}: {e}")))?;
-        let (stdin, stderr) = (child.stdin.take(), child.stderr.take());
+        let stdin = child.stdin.take();
+        let stderr = child.stderr.take();
         let stdout = child.stdout.take().ok_or_else(|| ssh_error("cannot open a pipe"))?;
         Ok(Self { stdin, stdout, stderr, child: Some(child), guards: Vec::new() })
     }

@@ -18,7 +18,8 @@ pub(super) fn generate_swarm(sim: &mut Sim, size: Size) {
         _ => 5,
     };
     for i in 0..size.nodes.max(1) {
-        let (a, b) = (i / 250, i % 250 + 1);
+        let a = i / 250;
+        let b = i % 250 + 1;
         let zone = ["a", "b", "c"][i % 3];
         let name = format!("node-{:04}", i + 1);
         sim.add_node(
@@ -43,16 +44,19 @@ pub(super) fn generate_swarm(sim: &mut Sim, size: Size) {
         remaining -= count;
         // Assign consecutive services to the same stack.
         let index = i * stacks / services;
-        let (stack, name) = (format!("stack{index}"), format!("svc{i:04}"));
+        let stack = format!("stack{index}");
+        let name = format!("svc{i:04}");
         let stack_networks: Vec<&String> = networks.iter().skip(index).step_by(stacks).collect();
         let attached_networks: Vec<&str> = stack_networks
             .get(i % stack_networks.len().max(1))
             .map(|name| name.as_str())
             .into_iter()
             .collect();
-        let (secret, config) = (format!("{stack}_key"), format!("{stack}_conf"));
+        let secret = format!("{stack}_key");
+        let config = format!("{stack}_conf");
         let data = format!("{stack}_data{}", i % 3);
-        let (secret, config) = ([secret.as_str()], [config.as_str()]);
+        let secret = [secret.as_str()];
+        let config = [config.as_str()];
         let volume = [(data.as_str(), "/data")];
         let image = format!("registry.local/team{}/{name}:1.{}", i % 20, i % 7);
         let params = ServiceParams {

@@ -164,7 +164,8 @@ impl Demo {
         };
         let clock = tokio::spawn(run_clock(shared.clone()));
         let server = tokio::spawn(http::serve(listener, shared.clone()));
-        let (socket, tasks) = (socket.to_owned(), vec![clock, server]);
+        let socket = socket.to_owned();
+        let tasks = vec![clock, server];
         Ok(Self { socket, node_sockets: Vec::new(), dir: None, shared, tasks })
     }
 

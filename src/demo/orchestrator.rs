@@ -198,7 +198,9 @@ impl Sim {
 
     /// Creates a task that waits in the `ready` state until `delay` has passed, as after a restart.
     pub fn create(&mut self, service: &str, slot: u64, node: Option<String>, delay: Nanos) -> u64 {
-        let (id, version, number) = (self.id(), self.next_version(), self.next_task);
+        let id = self.id();
+        let version = self.next_version();
+        let number = self.next_task;
         self.next_task += 1;
         let addresses = self.allocate_addresses(service);
         let owner = &self.services[service];
@@ -245,7 +247,8 @@ impl Sim {
 
     /// Sets a task's state, releasing its addresses if the state is terminal.
     pub fn set_state(&mut self, number: u64, state: SimState, message: &'static str) {
-        let (index, now) = (self.next_version(), self.now);
+        let index = self.next_version();
+        let now = self.now;
         let Some(mut task) = self.tasks.remove(&number) else { return };
         let was_terminal = task.is_terminal();
         task.state = state;
@@ -260,7 +263,8 @@ impl Sim {
     }
 
     fn set_desired(&mut self, number: u64, desired: SimState) {
-        let (index, now) = (self.next_version(), self.now);
+        let index = self.next_version();
+        let now = self.now;
         if let Some(task) = self.tasks.get_mut(&number) {
             task.desired = desired;
             task.version = index;
@@ -414,7 +418,9 @@ impl Sim {
         let Some(task) = self.tasks.get_mut(&number) else { return };
         task.err = err.to_owned();
         task.exit = exit;
-        let (service, slot, node) = (task.service.clone(), task.slot, task.node.clone());
+        let service = task.service.clone();
+        let slot = task.slot;
+        let node = task.node.clone();
         let is_updating =
             self.services[&service].update.as_ref().is_some_and(|u| u.slots().contains(&slot));
         if let Some(owner) = self.services.get_mut(&service) {

@@ -59,7 +59,8 @@ fn hold_story(sim: &mut Sim) {
 
 fn set_password(sim: &mut Sim, is_set: bool) {
     let Some(cache) = sim.find_service(CACHE) else { return };
-    let (id, mut spec) = (cache.id.clone(), cache.spec.clone());
+    let id = cache.id.clone();
+    let mut spec = cache.spec.clone();
     let variables = Vec::from_iter(is_set.then(|| format!("{PASSWORD_VARIABLE}=beeswax-42")));
     spec["TaskTemplate"]["ContainerSpec"]["Env"] = json!(variables);
     sim.update_service(&id, spec, !is_set);

@@ -18,8 +18,10 @@ pub(super) fn time(at: Nanos) -> String {
 
 /// Appends a time to `out`. Written by hand for speed, since a list may have 300,000 timestamps.
 fn write_time(out: &mut String, at: Nanos) {
-    let (seconds, nanos) = (at.div_euclid(SECOND), at.rem_euclid(SECOND));
-    let (days, of_day) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
+    let seconds = at.div_euclid(SECOND);
+    let nanos = at.rem_euclid(SECOND);
+    let days = seconds.div_euclid(86_400);
+    let of_day = seconds.rem_euclid(86_400);
     // This is Howard Hinnant's `civil_from_days` algorithm, in which years start in March.
     let z = days + 719_468;
     let era = z.div_euclid(146_097);
@@ -30,7 +32,9 @@ fn write_time(out: &mut String, at: Nanos) {
     let day = doy - (153 * mp + 2) / 5 + 1;
     let month = if mp < 10 { mp + 3 } else { mp - 9 };
     let year = yoe + era * 400 + i64::from(month <= 2);
-    let (hour, minute, second) = (of_day / 3_600, of_day / 60 % 60, of_day % 60);
+    let hour = of_day / 3_600;
+    let minute = of_day / 60 % 60;
+    let second = of_day % 60;
     let _ = write!(out, "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}");
     if nanos > 0 {
         let _ = write!(out, ".{nanos:09}");

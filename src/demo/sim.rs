@@ -406,7 +406,8 @@ impl Sim {
 
     /// Powers a node off or on.
     pub fn set_node_up(&mut self, hostname: &str, up: bool) {
-        let (index, now) = (self.next_version(), self.now);
+        let index = self.next_version();
+        let now = self.now;
         let Some(node) = self.nodes.values_mut().find(|n| n.hostname == hostname) else { return };
         if node.up == up {
             return;
@@ -414,7 +415,8 @@ impl Sim {
         node.up = up;
         node.version = index;
         node.updated = now;
-        let (id, name) = (node.id.clone(), node.hostname.clone());
+        let id = node.id.clone();
+        let name = node.hostname.clone();
         let (old, new) = if up { ("down", "ready") } else { ("ready", "down") };
         self.event(
             "node",

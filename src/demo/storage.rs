@@ -103,7 +103,8 @@ fn has_mirrored_name(sim: &Sim, node: &str, name: &str) -> bool {
 }
 
 fn image_json(sim: &Sim, node: &str, name: &str, age_days: i64) -> Value {
-    let (mut tags, mut digests) = (Vec::new(), Vec::new());
+    let mut tags = Vec::new();
+    let mut digests = Vec::new();
     if name.contains('@') {
         digests.push(name.to_owned());
     } else {
@@ -144,7 +145,8 @@ pub(super) fn inspect_image(sim: &Sim, node: &str, encoded_name: &str) -> ApiRes
     if !images(sim, node).contains_key(&*name) {
         return Err(api_error(404, format!("No such image: {name}")));
     }
-    let (id, size) = (image_id(&name), size_of_object(&name));
+    let id = image_id(&name);
+    let size = size_of_object(&name);
     Ok(ok(&json!({ "Id": id, "Os": "linux", "Size": size, "RootFS": { "Layers": [id] } })))
 }
 

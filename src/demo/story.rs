@@ -55,7 +55,8 @@ pub(super) fn build(options: &Options) -> Result<Sim, StartError> {
 
 impl Sim {
     pub fn add_node(&mut self, name: &str, addr: &str, manager: bool, leader: bool, labels: Value) {
-        let (id, version) = (self.id(), self.next_version());
+        let id = self.id();
+        let version = self.next_version();
         let role = if manager { "manager" } else { "worker" };
         let node = SimNode {
             id: id.clone(),
@@ -129,7 +130,8 @@ impl Sim {
 
     fn set_image(&mut self, name: &str, image: &str, is_rollback: bool) {
         let Some(service) = self.find_service(name) else { return };
-        let (id, mut spec) = (service.id.clone(), service.spec.clone());
+        let id = service.id.clone();
+        let mut spec = service.spec.clone();
         spec["TaskTemplate"]["ContainerSpec"]["Image"] = image.into();
         self.update_service(&id, spec, is_rollback);
     }
@@ -255,7 +257,8 @@ fn add_shop_resources(sim: &mut Sim) {
     for (stack, name, age) in
         [("shop", "shop_db_password", 90), ("edge", "edge_tls-1", 90), ("edge", "edge_tls-2", 20)]
     {
-        let (spec, at) = (json!({ "Name": name, "Labels": labels(stack) }), sim.now - age * DAY);
+        let spec = json!({ "Name": name, "Labels": labels(stack) });
+        let at = sim.now - age * DAY;
         sim.add_object(ObjectKind::Secret, &spec, at);
     }
     for (stack, name, age, content) in [
@@ -382,7 +385,8 @@ fn add_route_labels(spec: &mut Value, name: &str) {
 /// Gives the blog a route that can't work, because the blog and Traefik share no network.
 fn publish_blog(sim: &mut Sim) {
     let Some(blog) = sim.find_service("shop_blog") else { return };
-    let (id, mut spec) = (blog.id.clone(), blog.spec.clone());
+    let id = blog.id.clone();
+    let mut spec = blog.spec.clone();
     add_route_labels(&mut spec, "blog");
     if spec != blog.spec {
         sim.update_service(&id, spec, false);
@@ -393,8 +397,9 @@ fn publish_blog(sim: &mut Sim) {
 fn add_routes(sim: &mut Sim) {
     let edit = |sim: &mut Sim, name: &str, change: &dyn Fn(&mut Value)| {
         let Some(service) = sim.find_service(name) else { return };
-        let (id, mut spec, age) =
-            (service.id.clone(), service.spec.clone(), sim.now - service.updated);
+        let id = service.id.clone();
+        let mut spec = service.spec.clone();
+        let age = sim.now - service.updated;
         change(&mut spec);
         sim.remove_service(&id);
         sim.add_service(spec, age);
@@ -529,7 +534,8 @@ mod tests {
 
     fn edit_api(sim: &mut Sim, change: impl Fn(&mut Value)) {
         let api = sim.find_service("shop_api").unwrap();
-        let (id, mut spec) = (api.id.clone(), api.spec.clone());
+        let id = api.id.clone();
+        let mut spec = api.spec.clone();
         change(&mut spec);
         sim.update_service(&id, spec, false);
     }

@@ -135,7 +135,8 @@ pub(super) fn log_stream(shared: &Shared, tasks: Vec<String>, query: &Query) -> 
     let follow = query.is_set("follow") || shared.faults.endless_logs;
     let timestamps = query.is_set("timestamps");
     let details = query.is_set("details");
-    let (out, err) = (query.is_set("stdout"), query.is_set("stderr"));
+    let out = query.is_set("stdout");
+    let err = query.is_set("stderr");
     let suffix: &[u8] = if shared.faults.hostile { hostile::LOG_LINE_SUFFIX } else { b"" };
     let tail = query.get("tail").and_then(|t| t.parse::<usize>().ok());
     let since = query.timestamp("since").unwrap_or(0);

@@ -42,7 +42,8 @@ fn policy(spec: &Value, rollback: bool) -> UpdatePolicy {
 impl Sim {
     /// Sets a new spec, as `POST /services/{id}/update` does, and starts its rollout.
     pub fn update_service(&mut self, id: &str, spec: Value, rollback: bool) {
-        let (index, now) = (self.next_version(), self.now);
+        let index = self.next_version();
+        let now = self.now;
         let Some(old_vips) = self.services.get_mut(id).map(|s| std::mem::take(&mut s.vips)) else {
             return;
         };
@@ -155,7 +156,8 @@ impl Sim {
     }
 
     fn set_status(&mut self, id: &str, state: &str, message: &str, is_complete: bool) {
-        let (index, now) = (self.next_version(), self.now);
+        let index = self.next_version();
+        let now = self.now;
         let Some(service) = self.services.get_mut(id) else { return };
         let old = service.update_status.as_ref().map_or(Value::Null, |s| s["State"].clone());
         let started = service
@@ -273,7 +275,8 @@ impl Sim {
         {
             let Some(service) = self.services.get_mut(id) else { return false };
             // Like the engine, discard the failed spec after an automatic rollback.
-            (service.spec, service.previous) = (previous, None);
+            service.spec = previous;
+            service.previous = None;
             service.template = template_text(&service.spec);
             self.start_update(id, true);
             self.set_status(id, "rollback_started", &format!("update rolled back {reason}"), false);

@@ -70,7 +70,8 @@ impl Engine {
 
 fn decode_manifest(body: &[u8]) -> Option<Manifest> {
     let wire: WireDistribution = serde_json::from_slice(body).ok()?;
-    let (digest, platforms) = (wire.descriptor.digest, wire.platforms.unwrap_or_default());
+    let digest = wire.descriptor.digest;
+    let platforms = wire.platforms.unwrap_or_default();
     let is_word = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_alphanumeric());
     let (algorithm, hex) = digest.split_once(':')?;
     if !is_word(algorithm) || !is_word(hex) || digest.len() > MAX_DIGEST_LEN {

@@ -143,7 +143,8 @@ impl TaskExitStream {
 impl TaskExit {
     /// Returns `None` for any other event, since a proxy may ignore the filters.
     fn from_event(event: &EngineEvent) -> Option<Self> {
-        let (service, task) = (event.attribute(SERVICE_ID_LABEL), event.attribute(TASK_ID_LABEL));
+        let service = event.attribute(SERVICE_ID_LABEL);
+        let task = event.attribute(TASK_ID_LABEL);
         let is_exit = &*event.kind == "container" && &*event.action == "die";
         let has_ids = [service, task].iter().all(|id| (1..=MAX_ID_BYTES).contains(&id.len()));
         (is_exit && has_ids).then(|| Self { service: service.into(), task: task.into() })

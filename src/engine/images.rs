@@ -43,7 +43,8 @@ impl Image {
 
 impl From<ImageSummary> for Image {
     fn from(image: ImageSummary) -> Self {
-        let (tags, digests) = (image.repo_tags, image.repo_digests);
+        let tags = image.repo_tags;
+        let digests = image.repo_digests;
         // Swarm pulls images by digest, so they may have no tag.
         let names = tags.iter().chain(&digests).filter(|name| !name.contains("<none>"));
         let names = names.map(|name| strip_digest(&truncate_message(name))).collect();

@@ -366,7 +366,8 @@ mod tests {
             // Limit the test to about 100,000 chunks so that large inputs stay fast.
             let min_chunk_size = json.len() / 100_000 + 1;
             let mut parser = ArrayParser::default();
-            let (mut rest, mut read) = (json.as_bytes(), Vec::new());
+            let mut rest = json.as_bytes();
+            let mut read = Vec::new();
             for size in chunks.iter().cycle() {
                 let (chunk, more) = rest.split_at((1_usize << size).max(min_chunk_size).min(rest.len()));
                 parser.feed(chunk, |element| collect_element(element, &mut read)).expect("a list");
@@ -453,7 +454,8 @@ mod tests {
         let json =
             [&b"[{\"a\":\"x\xff\xc3\"},{\"b\":\"\xc3\xa9\"},{\"c\":tru},{\"d\":1}]"[..]].concat();
         let read = |chunk: usize| {
-            let (mut parser, mut out) = (ArrayParser::default(), Vec::new());
+            let mut parser = ArrayParser::default();
+            let mut out = Vec::new();
             for bytes in json.chunks(chunk) {
                 parser.feed(bytes, |element| collect_element(element, &mut out)).expect("a list");
             }

@@ -339,7 +339,8 @@ impl LogReader {
         let mut rest = bytes;
         while !rest.is_empty() {
             let end = memchr::memchr(b'\n', rest);
-            let (segment, ends_line) = (&rest[..end.unwrap_or(rest.len())], end.is_some());
+            let segment = &rest[..end.unwrap_or(rest.len())];
+            let ends_line = end.is_some();
             rest = &rest[segment.len() + usize::from(ends_line)..];
             if self.is_truncated[stream] {
                 self.is_truncated[stream] = !ends_line;
@@ -380,7 +381,8 @@ fn starts_new_line(partial: &[u8], frame: &[u8]) -> bool {
     if partial.is_empty() {
         return false;
     }
-    let ((started_at, skip), (at, _)) = (leading_timestamp(partial), leading_timestamp(frame));
+    let (started_at, skip) = leading_timestamp(partial);
+    let (at, _) = leading_timestamp(frame);
     at.is_some() && at != started_at && !(partial.len() - skip).is_multiple_of(LINE_CHUNK_LEN)
 }
 

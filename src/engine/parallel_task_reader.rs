@@ -32,7 +32,8 @@ impl ParallelTaskReader {
             return self.read(&chunks);
         };
         let second_half = chunks.split_off(chunk_index);
-        let (head, rest) = (second_half[0].slice(..offset), second_half[0].slice(offset..));
+        let head = second_half[0].slice(..offset);
+        let rest = second_half[0].slice(offset..);
         let rest: Vec<Bytes> =
             std::iter::once(rest).chain(second_half.into_iter().skip(1)).collect();
         let mut second = std::mem::take(&mut self.second);
@@ -132,7 +133,9 @@ mod tests {
         batch_size: usize,
     ) -> Result<Vec<Task>, DecodeError> {
         let mut reader = ParallelTaskReader::default();
-        let (mut rest, mut tasks, mut chunks) = (json.as_bytes(), Vec::new(), Vec::new());
+        let mut rest = json.as_bytes();
+        let mut tasks = Vec::new();
+        let mut chunks = Vec::new();
         for size in sizes.iter().cycle() {
             let (chunk, more) = rest.split_at(rest.len().min(*size));
             chunks.push(Bytes::copy_from_slice(chunk));

@@ -85,13 +85,15 @@ impl Engine {
             self.restart_overall_timeout();
         }
         let header_probe = self.negotiate(&now).await?;
-        let (mut started_at, mut requested_at) = (Instant::now(), now());
+        let mut started_at = Instant::now();
+        let mut requested_at = now();
         let mut info = self.info().await;
         for _ in 1..if one_shot { 1 } else { INFO_ATTEMPTS } {
             if !info.as_ref().is_err_and(EngineError::is_timeout) {
                 break;
             }
-            (started_at, requested_at) = (Instant::now(), now());
+            started_at = Instant::now();
+            requested_at = now();
             info = self.info().await;
         }
         let info = match info {
@@ -242,7 +244,8 @@ impl Engine {
     /// Selects the lower of the two API versions, as the Docker CLI does, and returns a probe based
     /// on the response headers.
     pub(super) async fn negotiate(&mut self, now: impl Fn() -> Timestamp) -> Result<Probe> {
-        let (started_at, requested_at) = (Instant::now(), now());
+        let started_at = Instant::now();
+        let requested_at = now();
         let response = self.ping().await?;
         let round_trip = started_at.elapsed();
         // The Date header is truncated to whole seconds, so it is half a second behind on average.

@@ -35,7 +35,8 @@ pub(super) fn transport_error(
     let mut source: Option<&(dyn std::error::Error + 'static)> = Some(error);
     let mut root_cause = error.to_string();
     let mut is_parse_error = false;
-    let (mut tls, mut ssh) = (None, None);
+    let mut tls = None;
+    let mut ssh = None;
     while let Some(e) = source {
         if let Some(found) = e.downcast_ref::<std::io::Error>() {
             io = Some(found);

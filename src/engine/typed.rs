@@ -50,7 +50,8 @@ impl Engine {
     {
         // bollard's decoding errors don't name the request, so the transport records it.
         let request_label = Arc::new(OnceLock::new());
-        let (engine, label) = (self.clone(), Arc::clone(&request_label));
+        let engine = self.clone();
+        let label = Arc::clone(&request_label);
         let transport = move |request: BollardRequest| {
             label.get_or_init(|| {
                 format!("{} /{}", request.method(), bare_path(request.uri().path()))

@@ -124,7 +124,8 @@ impl Destination {
                 task.slot,
             )
         });
-        let (mut unreachable, mut first_error) = (HashSet::new(), None);
+        let mut unreachable = HashSet::new();
+        let mut first_error = None;
         for task in tasks {
             let (Some(node), Some(id)) = (task.node, task.container) else { continue };
             if unreachable.contains(&node) || unreachable.len() == MAX_NODES {
@@ -168,7 +169,8 @@ impl Destination {
             && engine.connector().shares_network_with(id, network.pid).await;
         let audit =
             AuditedSession::start(forward, audit_record("port-forward", forward, &container));
-        let (is_direct, helper) = (is_direct.into(), Default::default());
+        let is_direct = is_direct.into();
+        let helper = Default::default();
         let _audit = audit.await;
         Ok(Some(Self { engine, network, is_direct, helper, _audit, container }))
     }
@@ -201,7 +203,8 @@ impl Destination {
 
     /// Returns an error if every connection needs a helper, and the forward may not start one.
     pub fn missing_permission(&self, forward: &Forward) -> Option<ForwardError> {
-        let (task, port) = (self.container.name.clone(), forward.plan.ports.first()?.remote);
+        let task = self.container.name.clone();
+        let port = forward.plan.ports.first()?.remote;
         (!self.is_direct.load(Relaxed) && !forward.approved.allows_helper())
             .then_some(ForwardError::HelperNotAllowed { task, port })
     }
@@ -269,7 +272,8 @@ impl Destination {
                 Ok(container) => {
                     let record = audit_record("port-forward helper", forward, &self.container);
                     let audit = AuditedSession::start(forward, record.with("debug_image", image));
-                    let (addresses, _audit) = (Mutex::default(), audit.await);
+                    let addresses = Mutex::default();
+                    let _audit = audit.await;
                     let helper = Arc::new(Helper { container, addresses, _audit });
                     return Ok(Arc::clone(current.insert(helper)));
                 }
@@ -339,7 +343,8 @@ struct AuditedSession {
 
 impl AuditedSession {
     async fn start(forward: &Forward, record: AuditRecord) -> Self {
-        let (audit, swarm) = (forward.starter.audit.clone(), forward.starter.swarm.clone());
+        let audit = forward.starter.audit.clone();
+        let swarm = forward.starter.swarm.clone();
         let session = Self { audit, swarm, record, started_at: jiff::Timestamp::now().to_string() };
         if let Err(error) = session.write(None) {
             forward.report(ForwardEvent::Failed(ForwardError::Audit(error.to_string()))).await;

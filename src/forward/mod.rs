@@ -124,7 +124,8 @@ pub fn start_forward(
     approved: &ApprovedForward,
 ) -> mpsc::Receiver<ForwardEvent> {
     let (events, receiver) = mpsc::channel(EVENT_CAPACITY);
-    let (plan, approved) = (approved.plan().clone(), approved.clone());
+    let plan = approved.plan().clone();
+    let approved = approved.clone();
     background::spawn(async move {
         let mut forward = Forward {
             starter,
@@ -240,7 +241,8 @@ impl Forward {
         *current = None;
         let previous = known.map(|known| known.container.task.clone());
         let found = Arc::new(Destination::find(self, previous).await?);
-        let (name, host) = (found.container.name.clone(), found.container.host.clone());
+        let name = found.container.name.clone();
+        let host = found.container.host.clone();
         self.report(ForwardEvent::Task { name, host }).await;
         *current = Some(Arc::clone(&found));
         Ok(found)

@@ -56,7 +56,8 @@ pub fn short_help(command: &Command) -> String {
     );
     for (heading, commands) in groups(command) {
         let names: Vec<_> = commands.iter().map(|command| command.get_name()).collect();
-        let (first, rest) = (format!("  {heading:20}"), " ".repeat(22));
+        let first = format!("  {heading:20}");
+        let rest = " ".repeat(22);
         let options = wrap_options(WIDTH).initial_indent(&first).subsequent_indent(&rest);
         let _ = writeln!(text, "{}", textwrap::fill(&names.join(", "), options));
     }
@@ -66,7 +67,8 @@ pub fn short_help(command: &Command) -> String {
 /// Returns a clap help template that lists the subcommands of `command` in groups.
 pub fn help_template(command: &Command) -> String {
     let styles = Styles::default();
-    let (header, literal) = (styles.get_header(), styles.get_literal());
+    let header = styles.get_header();
+    let literal = styles.get_literal();
     let groups = groups(command);
     let commands = groups.iter().flat_map(|(_, commands)| commands);
     let name_width = commands.map(|command| command.get_name().len()).max().unwrap_or(0);

@@ -71,13 +71,15 @@ fn key(sections: &[Section], name: &str) -> Option<Answer> {
     if name.len() > 1 && name.starts_with(':') {
         return None;
     }
-    let (code, mut actions) = (format!("`{name}`"), Vec::new());
+    let code = format!("`{name}`");
+    let mut actions = Vec::new();
     for section in sections.iter().filter(|section| section.topic.name == "keys") {
         for row in section.markdown.lines() {
             if let [_, keys, id, description, _] = Vec::from_iter(row.split('|').map(str::trim))[..]
                 && keys.split(' ').any(|key| key == code)
             {
-                let (place, id) = (section.title(), id.trim_matches('`'));
+                let place = section.title();
+                let id = id.trim_matches('`');
                 actions.push(format!("{code}: {description}. {place}. See `skep help {id}`."));
             }
         }
@@ -114,7 +116,8 @@ fn search(sections: &[Section], wanted: &[String]) -> Option<Answer> {
         let title = terms(&format!("{} {}", section.topic.name, section.title()));
         // The first word is usually the verb, which matters most.
         let has_verb = wanted.first().is_some_and(|verb| listed.contains(verb));
-        let (listed, mentioned) = (count_in(&listed) + usize::from(has_verb), count_in(&text));
+        let listed = count_in(&listed) + usize::from(has_verb);
+        let mentioned = count_in(&text);
         let occurrences = text.iter().filter(|term| wanted.contains(term)).count();
         let is_match = listed > 0 || mentioned == wanted.len() && mentioned > 0;
         let score = 3 * listed + 2 * count_in(&title) + mentioned;

@@ -34,7 +34,8 @@ pub fn start_cleanup(
         let run = Arc::new(CleanupRun { executor, engines, needed, reports });
         let permits = Arc::new(Semaphore::new(MAX_CONCURRENT_NODES));
         for (node, indexes) in batches {
-            let (run, permits) = (Arc::clone(&run), Arc::clone(&permits));
+            let run = Arc::clone(&run);
+            let permits = Arc::clone(&permits);
             background::spawn(async move {
                 let _permit = permits.acquire_owned().await;
                 run.clean_node(node, indexes).await;

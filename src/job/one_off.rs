@@ -190,7 +190,8 @@ async fn wait_for_exit(
         End::Settled(JobOutcome::Unknown(format!("{reason}, so the command's result is unknown")))
     };
     let mut first: Option<Task> = None;
-    let (mut read_at, mut changed_at) = (Instant::now(), Instant::now());
+    let mut read_at = Instant::now();
+    let mut changed_at = Instant::now();
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let tasks = match context.tasks_of(service).await {

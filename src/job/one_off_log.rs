@@ -150,7 +150,8 @@ impl LogCursor {
             _ => {}
         }
         stream.count = if frame.at == stream.last_at { stream.count + 1 } else { 1 };
-        (stream.last_at, stream.repeats) = (frame.at, None);
+        stream.last_at = frame.at;
+        stream.repeats = None;
         true
     }
 }

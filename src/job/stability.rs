@@ -49,7 +49,8 @@ impl JobContext {
         start: Start<'_>,
         is_relevant: impl Fn(&Task) -> bool,
     ) -> Result<(), StartError> {
-        let (started_at, mut running_since) = (Instant::now(), None);
+        let started_at = Instant::now();
+        let mut running_since = None;
         let mut status = "no task was created".to_owned();
         let timeout = START_TIMEOUT.saturating_add(start.delay).saturating_add(start.monitor);
         while started_at.elapsed() < timeout {
@@ -161,7 +162,8 @@ mod tests {
             (Pending, Starting),
             (Starting, Running),
         ] {
-            let (better, worse) = (task("a", better), task("b", worse));
+            let better = task("a", better);
+            let worse = task("b", worse);
             for tasks in [[&worse, &better], [&better, &worse]] {
                 let decided = deciding_task(tasks.into_iter()).unwrap();
                 assert_eq!(decided.state, worse.state, "compared with {}", better.state);

@@ -174,7 +174,10 @@ fn apply_sgr(style: &mut TextStyle, parameters: &str) {
             3 => style.italic = true,
             4 => style.underlined = true,
             7 => style.reversed = true,
-            22 => (style.bold, style.dim) = (false, false),
+            22 => {
+                style.bold = false;
+                style.dim = false;
+            }
             23 => style.italic = false,
             24 => style.underlined = false,
             27 => style.reversed = false,
@@ -189,7 +192,9 @@ fn apply_sgr(style: &mut TextStyle, parameters: &str) {
                 let color = match numbers.next() {
                     Some(5) => byte(numbers.next()).map(AnsiColor::Indexed),
                     Some(2) => {
-                        let (r, g, b) = (numbers.next(), numbers.next(), numbers.next());
+                        let r = numbers.next();
+                        let g = numbers.next();
+                        let b = numbers.next();
                         match (byte(r), byte(g), byte(b)) {
                             (Some(r), Some(g), Some(b)) => Some(AnsiColor::Rgb(r, g, b)),
                             _ => None,

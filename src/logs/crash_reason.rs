@@ -66,7 +66,8 @@ fn has(wording: &Wording, line: &str) -> bool {
 /// of its log as plain text. Returns `None` if no line states a reason.
 pub fn crash_reason(lines: &[&str]) -> Option<(usize, StatedError)> {
     let usage_start = start_of_usage(lines);
-    let (mut best, mut ordinary_lines) = (None, 0);
+    let mut best = None;
+    let mut ordinary_lines = 0;
     for (index, line) in lines.iter().enumerate().rev().take(CRASH_LOG_LINES) {
         let parsed = ParsedLine::parse(line);
         let is_error = parsed.level == LogLevel::Error;

@@ -35,7 +35,8 @@ pub(super) fn value_of<'l>(line: &'l str, keys: &[&'static str]) -> Option<&'l s
 /// Returns the keys of a JSON object without those of nested objects, each with the text after its
 /// colon. The object may be incomplete.
 pub(super) fn top_level_keys(object: &str) -> impl Iterator<Item = (&str, &str)> {
-    let (mut rest, mut depth) = (object, 0);
+    let mut rest = object;
+    let mut depth = 0;
     std::iter::from_fn(move || {
         loop {
             let offset = memchr::memchr3(b'"', b'{', b'}', rest.as_bytes())?;

@@ -146,7 +146,9 @@ pub fn expand(line: &str) -> Option<Vec<String>> {
 /// Gives each line of a JSON string a row of its own. Loggers put a whole stack trace into one string.
 fn split_at_escaped_newlines(field: &str) -> Vec<String> {
     let indent = " ".repeat(field.len() - field.trim_start().len() + 2);
-    let (mut rows, mut row, mut chars) = (Vec::new(), String::new(), field.chars());
+    let mut rows = Vec::new();
+    let mut row = String::new();
+    let mut chars = field.chars();
     while let Some(c) = chars.next() {
         match (c == '\\').then(|| chars.next()).flatten() {
             Some('n') => rows.push(std::mem::replace(&mut row, indent.clone())),

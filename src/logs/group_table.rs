@@ -76,7 +76,9 @@ impl Group for ErrorGroup {
         self.recurrence.merge(&other.recurrence);
         self.trend.iter_mut().zip(other.trend).for_each(|(cell, count)| *cell += count);
         if other.last >= self.last {
-            (self.last, self.example, self.message) = (other.last, other.example, other.message);
+            self.last = other.last;
+            self.example = other.example;
+            self.message = other.message;
         }
     }
 }

@@ -52,8 +52,13 @@ pub struct ErrorGrouper {
 impl ErrorGrouper {
     /// Creates a grouper whose trends cover `period`.
     pub fn new(period: RangeInclusive<i64>) -> Self {
-        let (streams, split_requests, groups) = Default::default();
-        Self { period, streams, split_requests, groups, infos: None }
+        Self {
+            period,
+            streams: Default::default(),
+            split_requests: Default::default(),
+            groups: Default::default(),
+            infos: None,
+        }
     }
 
     /// Also groups the lines below the warning level.
@@ -69,8 +74,8 @@ impl ErrorGrouper {
             .map_or_else(|_| String::from_utf8_lossy(&raw.text), Into::into);
         let state = ansi::last_state(text.trim_end());
         let text = ansi::strip_escapes(prefix_of(&state, MAX_EXAMINED_BYTES));
-        let (completed, rejected) =
-            (self.split_requests.complete(&text), self.split_requests.reject(&text));
+        let completed = self.split_requests.complete(&text);
+        let rejected = self.split_requests.reject(&text);
         let rewritten = completed.or_else(|| without_request_id(&text));
         let line = ParsedLine::parse(rewritten.as_deref().unwrap_or(&text));
         for request in line.request.iter().chain(&rejected.as_deref().and_then(Request::parse)) {
@@ -124,7 +129,8 @@ impl ErrorGrouper {
         };
         let shape = shape_of(line.text);
         if let Some(group) = shapes.get_mut(&shape) {
-            (group.count, group.last) = (group.count + 1, group.last.max(at));
+            group.count = group.count + 1;
+            group.last = group.last.max(at);
             return group.recurrence.add(at);
         }
         if shapes.len() == MAX_SHAPES {
@@ -165,7 +171,8 @@ impl ErrorGrouper {
 
     fn count_failed_request(&mut self, request: &Request<'_>, line: &str, at: i64) {
         let target = mask_credentials(&format!("{} {}", request.method, request.path()));
-        let (status, path) = (request.status, mask_credentials(&error_pattern(&target)));
+        let status = request.status;
+        let path = mask_credentials(&error_pattern(&target));
         let group = self.occurrence(GroupKind::FailedPath(status), line, &path, at);
         let all_paths = ErrorGroup { kind: GroupKind::FailedRequests(status), ..group.clone() };
         self.groups.failed_requests.add(status.to_string(), all_paths);

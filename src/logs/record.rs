@@ -142,7 +142,8 @@ impl Record {
             if self.outer_host.is_none() && self.line.contains("://") {
                 self.outer_host = super::host_in(&self.line);
             }
-            (self.line, self.message) = (line.to_owned(), ParsedLine::parse(line).message());
+            self.line = line.to_owned();
+            self.message = ParsedLine::parse(line).message();
         } else if expected == Expected::Reason
             && !is_stack_trace_start(line)
             && !text.starts_with("at ")
@@ -156,7 +157,8 @@ impl Prefix {
     /// Returns the text after the prefix, if `line` repeats the prefix to continue the message.
     fn continued_by<'l>(&mut self, line: &'l str, accepts_trace: bool) -> Option<&'l str> {
         let body = strip_prefix_with_any_numbers(line, &self.text)?;
-        let (text, is_indented) = (body.trim_start(), indent_of(body) > self.indent);
+        let text = body.trim_start();
+        let is_indented = indent_of(body) > self.indent;
         let is_in_report = self.starts_report && line.starts_with(&self.text);
         // A Python traceback ends with its exception, which is not indented.
         let is_in_trace = accepts_trace && is_stack_trace_start(text)

@@ -33,7 +33,8 @@ impl Run {
 
     #[must_use]
     pub fn join(self, other: Self) -> Self {
-        let (first, last) = (self.first.min(other.first), self.last.max(other.last));
+        let first = self.first.min(other.first);
+        let last = self.last.max(other.last);
         Self { first, last, count: self.count + other.count }
     }
 }

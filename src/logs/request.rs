@@ -131,8 +131,8 @@ impl<'l> Request<'l> {
 
     /// Reads the optional facts, which takes longer than recognizing the request.
     pub fn details(&self) -> RequestDetails<'l> {
-        let (before, after) =
-            (&self.line[..self.status_span.start], &self.line[self.status_span.end..]);
+        let before = &self.line[..self.status_span.start];
+        let after = &self.line[self.status_span.end..];
         let mut details = RequestDetails::default();
         match self.format {
             Format::Common => {
@@ -199,7 +199,8 @@ impl<'l> Request<'l> {
     ) -> Option<Self> {
         let status = parse_status(at_status.split([' ', '"']).next()?)?;
         let offset = at_status.as_ptr() as usize - line.as_ptr() as usize;
-        let (start, status_span) = (start.min(offset), offset..offset + 3);
+        let start = start.min(offset);
+        let status_span = offset..offset + 3;
         Some(Self { method, status, start, status_span, format, target, line })
     }
 
@@ -236,7 +237,8 @@ impl<'l> Request<'l> {
 
     fn from_gin(line: &'l str) -> Option<Self> {
         let mut columns = line.strip_prefix("[GIN] ")?.splitn(5, '|').map(str::trim);
-        let (status, request) = (columns.nth(1)?, columns.nth(2)?);
+        let status = columns.nth(1)?;
+        let request = columns.nth(2)?;
         let (method, target) = request.split_once(' ')?;
         Self::new(Format::Gin, line, line.len(), (method, target.trim().trim_matches('"')), status)
     }
@@ -246,7 +248,8 @@ impl<'l> Request<'l> {
         let (head, rest) =
             line.split_at(memmem::find(line.as_bytes(), b" /").filter(|_| !line.starts_with('{'))?);
         let method = head.rsplit(' ').next().filter(|word| METHODS.contains(word))?;
-        let (start, mut words) = (head.len() - method.len(), rest.split_ascii_whitespace());
+        let start = head.len() - method.len();
+        let mut words = rest.split_ascii_whitespace();
         let target = words.next()?;
         // The client's address may come between the path and the status.
         let is_filler = |word: &&str| {
@@ -342,7 +345,9 @@ fn host_before_request(head: &str) -> Option<&str> {
 
 /// Reads what nginx, Traefik and Envoy append to the common format.
 fn details_after_status(text: &str) -> RequestDetails<'_> {
-    let (mut buffer, mut count, mut start) = ([""; 12], 0, 0);
+    let mut buffer = [""; 12];
+    let mut count = 0;
+    let mut start = 0;
     for end in memchr::memchr_iter(b'"', text.as_bytes()).chain([text.len()]).take(buffer.len()) {
         (buffer[count], count, start) = (&text[start..end], count + 1, end + 1);
     }

@@ -46,7 +46,8 @@ impl Names {
     }
 
     fn add(&mut self, name: &str) -> NameId {
-        let (name, mut hasher) = (prefix_of(name, MAX_NAME_BYTES), DefaultHasher::new());
+        let name = prefix_of(name, MAX_NAME_BYTES);
+        let mut hasher = DefaultHasher::new();
         hasher.write(name.as_bytes());
         let id = NameId(NonZeroU64::MIN | hasher.finish());
         if self.0.len() < MAX_NAMES {
@@ -75,10 +76,8 @@ impl Names {
     /// Returns the ID that `path` shares with its siblings, unless it names a file.
     fn section(method: &str, path: &str) -> Option<NameId> {
         let segments = path.trim_matches('/');
-        let (first, depth) = (
-            segments.split_once('/').map_or("", |(first, _)| first),
-            segments.matches('/').count(),
-        );
+        let first = segments.split_once('/').map_or("", |(first, _)| first);
+        let depth = segments.matches('/').count();
         // A section is never shown, so it needs no name.
         (!segments.contains('.')).then(|| {
             let mut hasher = DefaultHasher::new();
@@ -142,7 +141,8 @@ pub fn streamed_paths<'r>(
     requests: impl IntoIterator<Item = &'r LoggedRequest>,
 ) -> HashSet<NameId> {
     const FIRST_REQUESTS: usize = 5;
-    let (mut counts, mut streams) = (HashMap::new(), HashSet::new());
+    let mut counts = HashMap::new();
+    let mut streams = HashSet::new();
     for request in requests {
         let count = counts.entry(request.path).and_modify(|count| *count += 1).or_insert(1);
         if *count <= FIRST_REQUESTS && request.status == ABANDONED {
@@ -167,7 +167,8 @@ pub struct RequestLog {
 
 impl RequestLog {
     pub fn add(&mut self, request: &Request<'_>, at: i64) {
-        let (path, details) = (request.path(), request.details());
+        let path = request.path();
+        let details = request.details();
         let last_segment = path.trim_end_matches('/').rsplit('/').next().unwrap_or_default();
         let is_own = details.user_agent.is_some_and(|agent| agent.starts_with("skep/"));
         if is_own && !request.is_server_error() && self.own.len() < MAX_REQUESTS {
@@ -203,7 +204,8 @@ impl RequestLog {
         // nginx names the upstream after the request, whose text the client controls.
         let field = line.rsplit_once(", upstream: ").map(|(_, field)| field);
         let Some(upstream) = host_in(field.unwrap_or(message)) else { return };
-        let (host, upstream) = (self.names.add_host(host), self.names.add(&upstream));
+        let host = self.names.add_host(host);
+        let upstream = self.names.add(&upstream);
         let known = self.failed_upstreams.entry(host).or_insert((upstream, 0));
         *known = (upstream, known.1 + 1);
     }

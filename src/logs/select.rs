@@ -209,7 +209,8 @@ mod tests {
 
     /// Selects from comma-separated lines at times 1, 2, …, and puts `|` before each group.
     fn select(criteria: Criteria, lines: &str) -> String {
-        let (mut selector, mut out) = (Selector::new(criteria), Vec::new());
+        let mut selector = Selector::new(criteria);
+        let mut out = Vec::new();
         for (text, at) in lines.split(',').zip(1..) {
             selector.push(RawLine { at, kind: LineKind::Stdout, text: text.into() }, &mut out);
         }

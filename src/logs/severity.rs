@@ -254,7 +254,8 @@ fn find_keyword(text: &str) -> Option<StatedLevel> {
     let words = parts.filter(|part| part.starts_with(char::is_alphabetic));
     words.take(MAX_PREFIX_WORDS).enumerate().find_map(|(index, word)| {
         let offset = word.as_ptr() as usize - text.as_ptr() as usize;
-        let (before, after) = (&text[..offset], &text[offset + word.len()..]);
+        let before = &text[..offset];
+        let after = &text[offset + word.len()..];
         // Monolog puts its channel first: `production.ERROR:`.
         let channel_level = word.rsplit_once('.').filter(|_| after.starts_with(':'));
         // npm shouts: `npm ERR!`.

@@ -66,13 +66,16 @@ fn innermost_cause(message: &str, known: Option<&Range<usize>>) -> Range<usize> 
 
 /// Splits `message` after each colon, dash and tag that is outside of brackets.
 fn clauses(message: &str) -> Vec<Range<usize>> {
-    let (mut clauses, mut start, mut depth) = (Vec::new(), 0, 0_u32);
+    let mut clauses = Vec::new();
+    let mut start = 0;
+    let mut depth = 0_u32;
     for (offset, c) in message.char_indices() {
         match c {
             '(' | '[' | '{' => depth += 1,
             ')' | ']' | '}' => depth = depth.saturating_sub(1),
             ' ' if depth == 0 => {
-                let (before, after) = (&message[..offset], &message[offset + 1..]);
+                let before = &message[..offset];
+                let after = &message[offset + 1..];
                 let follows_tag = before.ends_with(']') && after.starts_with(char::is_uppercase);
                 if before.ends_with(':') || before.ends_with(" -") || follows_tag {
                     clauses.push(start..offset);

@@ -94,7 +94,8 @@ impl MonitoredCluster {
     /// Reads the mutes that a UI with the same state directory has stored. If they are unreadable,
     /// the previous mutes remain.
     pub fn reload_mutes(&mut self, history: &History) {
-        let (history, swarm) = (history.clone(), self.observer.store().info().id.clone());
+        let history = history.clone();
+        let swarm = self.observer.store().info().id.clone();
         if !DISK.is_stalled()
             && let Ok(mutes) = DISK.run(move || history.muted(&swarm), drop)
         {

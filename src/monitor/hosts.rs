@@ -70,7 +70,8 @@ impl HostPoller {
                 self.hosts.insert(node.id.clone(), Host::default());
             }
         }
-        let (mut due, mut room) = (Vec::new(), MAX_CONCURRENT_POLLS);
+        let mut due = Vec::new();
+        let mut room = MAX_CONCURRENT_POLLS;
         for (id, host) in &mut self.hosts {
             let age =
                 host.polled_at.filter(|at| *at <= now).map_or(Duration::MAX, |at| at.age(now));
@@ -83,7 +84,8 @@ impl HostPoller {
         }
         due.shared_sort_by_key(|(id, host)| (host.polled_at, *id));
         let start = |(id, host): (&NodeId, &mut Host)| {
-            (host.polled_at, host.is_polling) = (Some(now), true);
+            host.polled_at = Some(now);
+            host.is_polling = true;
             id.clone()
         };
         due.into_iter().take(room).map(start).collect()

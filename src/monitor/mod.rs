@@ -119,7 +119,8 @@ impl Monitor {
             SessionEvent::Merged { from, into, .. } => {
                 if let Ok([from, into]) = self.clusters.get_disjoint_mut([from.0, into.0]) {
                     from.is_duplicate = true;
-                    let (from, into) = (&from.name, &into.name);
+                    let from = &from.name;
+                    let into = &into.name;
                     (self.log)(format!("{from} is the same Swarm as {into}. Remove one of them."));
                 }
             }

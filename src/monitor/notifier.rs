@@ -71,7 +71,8 @@ impl Notifier {
     ) -> Self {
         let mut routes = Vec::new();
         for (cluster, name) in clusters.iter().enumerate() {
-            let (files, file_name) = (history.clone(), name.clone());
+            let files = history.clone();
+            let file_name = name.clone();
             let stored = DISK.run(move || files.alerts::<RouteState>(&file_name), drop);
             let stored = stored.unwrap_or_else(|error| {
                 log(format!("{name}: open alerts may be sent again: {error}"));
@@ -94,7 +95,8 @@ impl Notifier {
                 });
             }
         }
-        let (clusters, deliveries) = (clusters.to_vec(), FuturesUnordered::new());
+        let clusters = clusters.to_vec();
+        let deliveries = FuturesUnordered::new();
         Self { clusters, routes, deliveries, history, is_save_failing: false, log }
     }
 
@@ -184,7 +186,8 @@ impl Notifier {
                 continue;
             }
             let states: Vec<RouteState> = routes().map(|route| route.state.clone()).collect();
-            let (history, file_name) = (self.history.clone(), name.clone());
+            let history = self.history.clone();
+            let file_name = name.clone();
             let result = DISK.run(move || history.store_alerts(&file_name, &states), drop);
             if let (Err(error), false) = (&result, self.is_save_failing) {
                 (self.log)(format!("{name}: a restart would repeat open alerts: {error}"));

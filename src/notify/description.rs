@@ -74,7 +74,8 @@ fn parts(notice: &Notice) -> Vec<(Priority, String)> {
         (Essential, format!("Started at {since}{bound}.")),
     ];
     if let Some(at) = notice.resolved_at {
-        let (time, duration) = (at.format_date_time(), format_duration(notice.opened_at.age(at)));
+        let time = at.format_date_time();
+        let duration = format_duration(notice.opened_at.age(at));
         parts.push((Essential, format!("Resolved at {time}, {duration} after the alert.")));
         parts.extend(notice.remaining.iter().map(|text| (Cause, format!("Remaining: {text}"))));
         if !notice.still_open.is_empty() {

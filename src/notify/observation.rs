@@ -293,7 +293,8 @@ fn problem_condition(
             is_silenced,
         })
     };
-    let (mut members, mut grouped) = (Vec::from_iter(member(problem)), Vec::new());
+    let mut members = Vec::from_iter(member(problem));
+    let mut grouped = Vec::new();
     for related in &problem.related {
         let is_cause = related.rule.rule().role == Role::Cause;
         if is_cause || alert_key(related) == alert.key {
@@ -306,8 +307,8 @@ fn problem_condition(
             grouped.push(condition);
         }
     }
-    let (log_task, extra_delay) =
-        (evidence_task(store, problem).map(|task| task.id.clone()), Duration::ZERO);
+    let log_task = evidence_task(store, problem).map(|task| task.id.clone());
+    let extra_delay = Duration::ZERO;
     let is_routine = problem.is_routine(store, observer.manager_now());
     Some(Condition {
         alert,
@@ -373,7 +374,8 @@ fn connection_condition(observer: &Observer) -> Option<Condition> {
         }
         None => "no manager has responded".to_owned(),
     };
-    let (key, severity) = (CONNECTION_RULE.to_owned(), AlertSeverity::Critical);
+    let key = CONNECTION_RULE.to_owned();
+    let severity = AlertSeverity::Critical;
     let is_silenced = observer.silences().covers_rule(CONNECTION_RULE, observer.manager_now());
     let member = Member { rule: CONNECTION_RULE, cause: None, severity, stack: None, is_silenced };
     let connection = observer.connection();

@@ -92,7 +92,8 @@ impl OpenAlert {
         policy: &Policy,
         now: Timestamp,
     ) -> Option<Change> {
-        let (sent, seen) = (&self.notice.alert, &mut self.differences);
+        let sent = &self.notice.alert;
+        let seen = &mut self.differences;
         let track = |since: &mut Option<Timestamp>, differs: bool| {
             *since = differs.then(|| since.unwrap_or(now));
         };

@@ -72,7 +72,8 @@ impl Target {
     pub async fn send(self, message: Message) -> Result<(), DeliveryError> {
         match self.0 {
             Transport::Command(command) => {
-                let (env, input) = (message.environment(), format!("{}\n", message.webhook_json()));
+                let env = message.environment();
+                let input = format!("{}\n", message.webhook_json());
                 hook::run(&command, &env, input.as_bytes()).await.map_err(DeliveryError::temporary)
             }
             Transport::Http(receiver) => {

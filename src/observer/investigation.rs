@@ -15,7 +15,8 @@ impl Observer {
     pub fn investigate(&mut self, mut scope: Scope) {
         scope.requests_sites = self.thresholds.site_requests != SiteRequests::Never;
         let depth = Depth::Full(scope);
-        let (time_limit, now) = (depth.time_limit(), self.manager_now());
+        let time_limit = depth.time_limit();
+        let now = self.manager_now();
         self.investigation.start(depth, time_limit, now);
         self.request_evidence();
     }
@@ -60,7 +61,8 @@ impl Observer {
         let Some(task) = self.store.task(task) else { return };
         let output = self.store.task_output(task).filter(|output| output.task.id == task.id);
         if task.is_live() || output.is_none_or(|output| output.tail.is_err()) {
-            let (request, now) = (EvidenceRequest::TaskOutput(task.clone()), self.manager_now());
+            let request = EvidenceRequest::TaskOutput(task.clone());
+            let now = self.manager_now();
             self.commands.extend(self.investigation.demand(request, now).map(collect));
         }
     }

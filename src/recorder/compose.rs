@@ -168,8 +168,8 @@ impl Compose<'_> {
     /// Runs `docker compose config OPTION` with `profiles` enabled.
     async fn config(&self, profiles: &[String], option: &str) -> Result<QueryOutput, CliError> {
         let io = |error: std::io::Error| CliError::Socket(error.to_string());
-        let (deploy, socket) =
-            (self.deploy, RecordingSocket::bind(self.engine.clone()).map_err(io)?);
+        let deploy = self.deploy;
+        let socket = RecordingSocket::bind(self.engine.clone()).map_err(io)?;
         let is_valid = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "_-".contains(c);
         let is_project =
             deploy.stack.chars().all(is_valid) && !deploy.stack.starts_with(['_', '-']);

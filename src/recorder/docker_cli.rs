@@ -363,7 +363,8 @@ impl DeployRun {
     ) -> Result<Vec<String>, CliError> {
         let started_at = Instant::now();
         let output = OutputTail::default();
-        let (out, err) = (self.child.stdout.take(), self.child.stderr.take());
+        let out = self.child.stdout.take();
+        let err = self.child.stderr.take();
         let stderr_lines = output.clone();
         let reading =
             async move { tokio::join!(OutputTail::default().read(out), stderr_lines.read(err)) };
@@ -415,7 +416,8 @@ fn is_boilerplate(line: &str) -> bool {
 pub(super) fn warnings(lines: &[String]) -> Vec<String> {
     let mut out: Vec<String> = Vec::new();
     // A warning about a missing digest spans four lines.
-    let (mut starts_paragraph, mut digest_lines_left) = (true, 0);
+    let mut starts_paragraph = true;
+    let mut digest_lines_left = 0;
     for line in lines {
         if line.starts_with("image ") && line.contains(" could not be accessed on a registry") {
             digest_lines_left = 4;

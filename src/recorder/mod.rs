@@ -87,7 +87,8 @@ async fn record_files(
     deploy: &DeployOptions,
     variables: &Variables,
 ) -> Result<Recording, CliError> {
-    let (mut recorded, mut detach) = (record_once(engine, deploy, variables, true).await, true);
+    let mut recorded = record_once(engine, deploy, variables, true).await;
+    let mut detach = true;
     if recorded.as_ref().is_err_and(CliError::is_detach_unsupported) {
         // Check the version only when needed, because it takes half as long as a small deploy.
         docker_cli_version().await?;

@@ -63,7 +63,8 @@ pub(super) async fn foreign_networks(
 
 /// Waits for the tasks of a removed stack to stop, and then for its networks to disappear.
 async fn wait_for_networks(engine: &Engine, stack: &str, networks: &[String]) -> Option<String> {
-    let (started_at, mut last_task_seen) = (Instant::now(), None);
+    let started_at = Instant::now();
+    let mut last_task_seen = None;
     while !networks.is_empty() && started_at.elapsed() < REMOVAL_TIMEOUT {
         match engine.count_remaining_tasks(stack).await {
             Ok((1.., _)) => last_task_seen = Some(Instant::now()),

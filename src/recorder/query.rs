@@ -64,7 +64,8 @@ pub(super) async fn capture(
             None => std::future::pending().await,
         }
     };
-    let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
+    let stdout = child.stdout.take();
+    let stderr = child.stderr.take();
     let run = async {
         let (stdout, stderr) = tokio::try_join!(read_output(stdout), read_output(stderr))?;
         let is_success = child.wait().await?.success();

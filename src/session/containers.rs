@@ -122,7 +122,8 @@ pub(in crate::session) fn inspect_container(
     token: Token,
     (node, id): (NodeId, ContainerId),
 ) {
-    let (engines, out) = (engines.clone(), out.clone());
+    let engines = engines.clone();
+    let out = out.clone();
     background::spawn(async move {
         let result = async {
             let engine = engines.engine(&node).await.map_err(|error| error.reason)?;

@@ -142,7 +142,9 @@ struct DriftDetector {
 
 impl DriftDetector {
     fn new(versions: SpecHistory) -> Self {
-        let (last_compared, last_seen, pending_checks) = (None, None, 0);
+        let last_compared = None;
+        let last_seen = None;
+        let pending_checks = 0;
         Self {
             versions,
             last_compared,
@@ -172,7 +174,8 @@ impl DriftDetector {
         if is_changing && self.pending_checks < MAX_SETTLE_CHECKS && self.reported.is_some() {
             return None;
         }
-        (self.last_compared, self.pending_checks) = (stamp, 0);
+        self.last_compared = stamp;
+        self.pending_checks = 0;
         let drifts = self.compare(snapshot);
         (self.reported.as_ref() != Some(&drifts)).then(|| {
             self.reported = Some(drifts.clone());

@@ -89,7 +89,8 @@ impl Collector {
         for request in requests {
             let collector = Arc::clone(self);
             responses.push(async move {
-                let (key, endpoint) = (request.key(), collector.access.endpoint());
+                let key = request.key();
+                let endpoint = collector.access.endpoint();
                 let reading = catch_panic(&endpoint, collector.read(request).boxed()).await;
                 (key, reading.ok().flatten().map(Delta::Evidence))
             });

@@ -65,7 +65,8 @@ async fn read_each(
 
 /// Reads `stacks` in the background and sends them as an event.
 pub(super) fn fetch_stacks(engine: &Engine, out: &EventSender, token: Token, stacks: Vec<String>) {
-    let (engine, out) = (engine.clone(), out.clone());
+    let engine = engine.clone();
+    let out = out.clone();
     background::spawn(async move {
         let read = async {
             let mut sources = Vec::new();

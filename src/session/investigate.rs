@@ -29,9 +29,11 @@ impl Collector {
         rules: impl Fn(&Store) -> Vec<Arc<Problem>>,
         on_progress: impl Fn((usize, usize)),
     ) -> Vec<Arc<Problem>> {
-        let (started_at, has_node_access) = (Instant::now(), self.access.settings.config.is_set());
+        let started_at = Instant::now();
+        let has_node_access = self.access.settings.config.is_set();
         let now = || at.saturating_add(started_at.elapsed());
-        let (mut investigation, mut responses) = (Investigation::default(), SelectAll::new());
+        let mut investigation = Investigation::default();
+        let mut responses = SelectAll::new();
         investigation.start(depth, self.deadline - started_at, at);
         loop {
             let problems = rules(store);

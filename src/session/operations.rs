@@ -37,7 +37,8 @@ pub(super) fn fetch_documents(
     token: Token,
     targets: Vec<Target>,
 ) {
-    let (engine, out) = (engine.clone(), out.clone());
+    let engine = engine.clone();
+    let out = out.clone();
     background::spawn(async move {
         let result = async {
             let mut documents = Vec::with_capacity(targets.len());
@@ -67,7 +68,8 @@ pub(super) fn versions(
     service: ServiceId,
     (spec_store, swarm): (SpecHistory, String),
 ) {
-    let (engine, out) = (engine.clone(), out.clone());
+    let engine = engine.clone();
+    let out = out.clone();
     background::spawn(async move {
         let target = Target::Service(service.clone());
         let stored = tokio::task::spawn_blocking(move || match spec_store.is_enabled() {
@@ -116,7 +118,8 @@ pub(super) fn past_deploys(
 
 /// Reads each object back. A failure to read one object does not affect the others.
 pub(super) fn read_back(engine: &Engine, out: &EventSender, token: Token, targets: Vec<Target>) {
-    let (engine, out) = (engine.clone(), out.clone());
+    let engine = engine.clone();
+    let out = out.clone();
     background::spawn(async move {
         let endpoint = engine.endpoint().to_string();
         let mut results = Vec::with_capacity(targets.len());
@@ -137,7 +140,8 @@ pub(super) fn fetch_raw_document(
     kind: RawKind,
     id: String,
 ) {
-    let (engine, out) = (engine.clone(), out.clone());
+    let engine = engine.clone();
+    let out = out.clone();
     background::spawn(async move {
         let result = engine.inspect_raw(kind.path(), &id);
         let result =
@@ -160,7 +164,8 @@ pub(super) struct PlanRunner {
 
 impl PlanRunner {
     pub fn new(executor: Executor, out: &EventSender) -> Self {
-        let (executor, connection) = (Arc::new(executor), watch::channel(()).0);
+        let executor = Arc::new(executor);
+        let connection = watch::channel(()).0;
         Self { executor, out: out.clone(), connection, in_progress: Arc::default() }
     }
 
@@ -190,11 +195,13 @@ impl PlanRunner {
     /// Determines and reports the outcome of writes that were pending when an earlier skep process
     /// exited.
     pub fn resolve_pending_writes(&self, history: History, swarm: String) {
-        let (executor, out) = (Arc::clone(&self.executor), self.out.clone());
+        let executor = Arc::clone(&self.executor);
+        let out = self.out.clone();
         background::spawn(async move {
             let started_at = wall_clock();
             let load_pending = async || {
-                let (history, swarm) = (history.clone(), swarm.clone());
+                let history = history.clone();
+                let swarm = swarm.clone();
                 let user = executor.user().to_owned();
                 let load_pending = move || history.unresolved_writes(&swarm, &user, wall_clock());
                 tokio::task::spawn_blocking(load_pending).await.unwrap_or_default()
@@ -224,11 +231,14 @@ impl PlanRunner {
     ) where
         F: Future<Output = ()> + Send + 'static,
     {
-        let (out, mut connection) = (self.out.clone(), self.connection.subscribe());
-        let (endpoint, in_progress) = (self.executor.endpoint(), Arc::clone(&self.in_progress));
+        let out = self.out.clone();
+        let mut connection = self.connection.subscribe();
+        let endpoint = self.executor.endpoint();
+        let in_progress = Arc::clone(&self.in_progress);
         let (sender, mut receiver) = mpsc::unbounded_channel();
         let finished = Arc::new(AtomicUsize::new(0));
-        let (finished_count, step_sender) = (Arc::clone(&finished), sender.clone());
+        let finished_count = Arc::clone(&finished);
+        let step_sender = sender.clone();
         // Nothing is sent on this channel. It only closes when the connection is lost.
         let disconnected = Box::pin(async move { while connection.changed().await.is_ok() {} });
         let work = work(

@@ -216,7 +216,8 @@ impl PluginProcess {
     async fn record(&self, started_at: &str, end: Option<ShellRecord>) -> io::Result<()> {
         let audit =
             self.audit.clone().ok_or_else(|| io::Error::other("the cluster is not open"))?;
-        let (plan, started_at) = (self.plan.clone(), started_at.to_owned());
+        let plan = self.plan.clone();
+        let started_at = started_at.to_owned();
         let append = move || audit.record_session(&plan.swarm, &plan, &started_at, end.as_ref());
         tokio::task::spawn_blocking(append).await.map_err(io::Error::other)?
     }

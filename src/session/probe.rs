@@ -35,7 +35,8 @@ pub async fn describe_endpoint(connector: Connector) -> Result<String, ProbeErro
             endpoint: connector.endpoint().to_string(),
             error,
         })?;
-    let (round_trip, transport) = (format_elapsed(probe.round_trip), connector.transport());
+    let round_trip = format_elapsed(probe.round_trip);
+    let transport = connector.transport();
     Ok(match &probe.info_error {
         Some(reason) => format!(
             "API {}, {round_trip}, via {transport}, Swarm unknown: {reason}",

@@ -47,7 +47,8 @@ impl Collector {
         login: Login,
         gaps: &mut Vec<String>,
     ) -> BTreeMap<PathBuf, String> {
-        let (location, mut files) = (Path::new("/").join(location), BTreeMap::new());
+        let location = Path::new("/").join(location);
+        let mut files = BTreeMap::new();
         if query.configs.iter().all(|(path, _)| *path != location) {
             let mounted = async {
                 let (node, container) = query.container.as_ref().ok_or("no task is running")?;

@@ -53,7 +53,8 @@ impl Sessions {
         let (out, events) = mpsc::channel(64);
         let (claims, requests) = SwarmClaims::new();
         let (shells, shell_warnings) = OpenShells::new();
-        let (commands, first_deferred) = (HashMap::new(), configs.len());
+        let commands = HashMap::new();
+        let first_deferred = configs.len();
         let deferred = deferred.into_iter().enumerate();
         let deferred =
             deferred.map(|(index, config)| (ClusterNo(first_deferred + index), config)).collect();
@@ -117,7 +118,8 @@ impl Sessions {
     /// Probes the endpoints of a deferred session without starting it.
     pub fn probe(&self, cluster_no: ClusterNo) {
         let Some(config) = self.deferred.get(&cluster_no) else { return };
-        let (out, managers) = (self.out.clone(), config.managers.clone());
+        let out = self.out.clone();
+        let managers = config.managers.clone();
         background::spawn(async move {
             let mut result = Err("no endpoints configured".to_owned());
             // Stop at the first manager that responds.
@@ -259,7 +261,8 @@ mod tests {
     async fn startup_does_not_wait_for_a_merged_cluster() {
         let mut sessions = Sessions::start(Vec::new(), Vec::new());
         sessions.initial_count = 1;
-        let (from, into) = (ClusterNo(1), ClusterNo(0));
+        let from = ClusterNo(1);
+        let into = ClusterNo(0);
         let merged = SessionEvent::Merged { from, into, read_only: false };
         sessions.out.send(merged).await.expect("the channel should be open");
         let startup = sessions.wait_for_startup(Duration::from_secs(600));

@@ -178,7 +178,8 @@ impl StackRequest {
             Self::Removal(stack) => record_removal(engine, stack).await,
             Self::Content(request) => Ok(record_content(engine, request).await?),
             Self::Silence(request) => {
-                let (kind, mut configs) = (StackObject::Config, KnownObjects::default());
+                let kind = StackObject::Config;
+                let mut configs = KnownObjects::default();
                 configs.extend(kind, engine.list_json(kind.path()).await?);
                 Ok(request.record(&configs))
             }
@@ -318,7 +319,8 @@ impl StackRecorder {
         request: StackRequest,
     ) {
         self.stop();
-        let (engine, out) = (engine.clone(), out.clone());
+        let engine = engine.clone();
+        let out = out.clone();
         self.0.spawn(async move {
             let endpoint = engine.endpoint().to_string();
             let record = async {

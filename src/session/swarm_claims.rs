@@ -93,7 +93,8 @@ impl SwarmClaims {
         join_sender: &mpsc::Sender<Join>,
     ) -> Option<(ClusterNo, mpsc::Sender<Join>)> {
         let (reply, response) = oneshot::channel();
-        let (swarm, join_sender) = (swarm.to_owned(), join_sender.clone());
+        let swarm = swarm.to_owned();
+        let join_sender = join_sender.clone();
         self.0.send(Request::Claim { swarm, cluster_no, join_sender, reply }).await.ok()?;
         response.await.ok().flatten()
     }
@@ -111,7 +112,8 @@ mod tests {
     async fn swarm_is_owned_by_one_session_until_that_session_ends() {
         let (claims, requests) = SwarmClaims::new();
         tokio::spawn(SwarmClaims::serve(requests, Vec::new()));
-        let ((first, first_receiver), (second, _b)) = (join_sender(), join_sender());
+        let (first, first_receiver) = join_sender();
+        let (second, _b) = join_sender();
         let claim = async |swarm: &str, cluster_no, join_sender: &JoinSender| {
             claims
                 .claim(swarm, ClusterNo(cluster_no), join_sender)
@@ -132,7 +134,8 @@ mod tests {
     #[tokio::test]
     async fn foreign_managers_join_the_owning_session_or_a_spare() {
         let (claims, requests) = SwarmClaims::new();
-        let ((spare, _s), (first, _a)) = (join_sender(), join_sender());
+        let (spare, _s) = join_sender();
+        let (first, _a) = join_sender();
         tokio::spawn(SwarmClaims::serve(requests, vec![spare.clone()]));
         let session =
             async |swarm: &str, cluster_no| claims.find_session(swarm, ClusterNo(cluster_no)).await;
@@ -155,7 +158,8 @@ mod tests {
     #[tokio::test]
     async fn ended_session_does_not_receive_managers() {
         let (claims, requests) = SwarmClaims::new();
-        let ((spare, _s), (first, first_receiver)) = (join_sender(), join_sender());
+        let (spare, _s) = join_sender();
+        let (first, first_receiver) = join_sender();
         tokio::spawn(SwarmClaims::serve(requests, vec![spare.clone()]));
         claims.claim("red", ClusterNo(1), &first).await;
         drop(first_receiver);

@@ -132,7 +132,9 @@ fn action(line: &Value) -> Option<Entry> {
 /// changes no spec, but it may explain a later change.
 fn shell_entry(line: &Value, at: Timestamp) -> Entry {
     let text = |key: &str| line[key].as_str().unwrap_or_default();
-    let (node, command, user) = (text("node"), text("command"), text("who"));
+    let node = text("node");
+    let command = text("command");
+    let user = text("who");
     let outcome = match (line["exit"].as_i64(), AuditResult::of_line(line)) {
         (Some(code), _) => format!(" (exit {code})"),
         (None, Some(AuditResult::Sent)) => " (result unknown)".into(),
@@ -201,7 +203,8 @@ mod tests {
             json!({ "at": at, "action": "scale", "command": format!("docker service scale web={replicas}"),
                 "service": "web", "service_id": "w", "version": replicas, "result": result })
         };
-        let (sent, next_day) = ("2026-12-23T07:00:00Z", "2026-12-24T06:00:00Z");
+        let sent = "2026-12-23T07:00:00Z";
+        let next_day = "2026-12-24T06:00:00Z";
         let others = (100..200).map(|replicas| line(next_day, replicas, "taken"));
         let lines = std::iter::once(line(sent, 2, "sent")).chain(others);
         let entries = timeline_entries(lines.chain([line(next_day, 2, "taken")]));

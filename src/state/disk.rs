@@ -82,7 +82,8 @@ mod tests {
     #[test]
     fn stalled_disk_blocks_only_once_and_loses_no_jobs() {
         let mut disk = DiskThread::new(Duration::from_millis(1));
-        let ((thaw, frozen), (late_sender, late_results)) = (mpsc::channel(), mpsc::channel());
+        let (thaw, frozen) = mpsc::channel();
+        let (late_sender, late_results) = mpsc::channel();
         let on_late_result = || {
             let late_sender = late_sender.clone();
             move |n: u8| late_sender.send(n).unwrap()

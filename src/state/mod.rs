@@ -103,7 +103,8 @@ mod tests {
     #[test]
     fn symlinked_directory_is_used_only_if_already_private() {
         let dir = tempfile::tempdir().unwrap();
-        let (target, link) = (dir.path().join("disk"), dir.path().join("skep"));
+        let target = dir.path().join("disk");
+        let link = dir.path().join("skep");
         std::fs::create_dir(&target).unwrap();
         std::os::unix::fs::symlink(&target, &link).unwrap();
         for (target_mode, allowed) in [(0o755, false), (0o770, false), (0o700, true)] {

@@ -95,7 +95,8 @@ impl ShellStore {
     pub fn register(&self, note: StoredShell) -> (LockedShell, Option<String>) {
         let Some(dir) = &self.dir else { return (LockedShell { record: note, file: None }, None) };
         let path = dir.join(format!("{}.json", note.mark));
-        let (dir, text) = (dir.clone(), format::write(&note));
+        let dir = dir.clone();
+        let text = format::write(&note);
         let write = move || {
             ensure_private_dir(&dir)?;
             let mut file = open_private(OpenOptions::new().create_new(true).write(true), &path)?;

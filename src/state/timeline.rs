@@ -276,7 +276,8 @@ impl History {
     fn prune(&self, swarm: &str, dir: &Path, now: Timestamp) -> io::Result<()> {
         let [first, last] = [self.retention.start(now), now.add_nanos(DAY_NANOS)]
             .map(|at| dir.join(format!("{}.jsonl", hour(at))));
-        let (mut total, mut newest_oversize) = (0_u64, None);
+        let mut total = 0_u64;
+        let mut newest_oversize = None;
         for file in hour_files(dir).into_iter().rev() {
             if (&first..=&last).contains(&&file) {
                 total = total.saturating_add(file.symlink_metadata().map_or(0, |meta| meta.len()));

@@ -35,7 +35,8 @@ pub async fn relay_job(
     // A migration must not be killed halfway because `head` has closed the pipe.
     let needs_output = matches!(job.plan().operation, TaskOperation::ExecAll(_));
     let (cancel, canceled) = watch::channel(false);
-    let (events, error) = (job.start(canceled), None);
+    let events = job.start(canceled);
+    let error = None;
     let mut printer = Printer { events, cancel, needs_output, has_progress: false, error };
     let finished = tokio::select! {
         outcome = printer.print_until_finished() => Some(outcome),

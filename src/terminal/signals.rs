@@ -128,7 +128,8 @@ impl JobControl {
     /// Installs the handlers for SIGTSTP and SIGCONT.
     pub fn new() -> io::Result<Self> {
         let kind = |number: process::Signal| SignalKind::from_raw(number.as_raw());
-        let (stop, resume) = (kind(process::Signal::TSTP), kind(process::Signal::CONT));
+        let stop = kind(process::Signal::TSTP);
+        let resume = kind(process::Signal::CONT);
         Ok(Self { stop: signal(stop)?, resume: signal(resume)? })
     }
 

@@ -25,9 +25,11 @@ pub fn format_bytes_ratio(part: u64, whole: u64) -> String {
 
 /// Formats a configured byte count without rounding, such as `1536 MiB` or `2 GiB`.
 pub fn format_bytes_exact(n: u64) -> String {
-    let (mut value, mut unit) = (n, 0);
+    let mut value = n;
+    let mut unit = 0;
     while value > 0 && value.is_multiple_of(1024) && unit + 1 < UNITS.len() {
-        (value, unit) = (value / 1024, unit + 1);
+        value = value / 1024;
+        unit = unit + 1;
     }
     format!("{value} {}", UNITS[unit])
 }

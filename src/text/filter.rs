@@ -52,7 +52,8 @@ fn ignores_case(pattern: &str) -> bool {
 
 /// Splits a regular expression at each `.`. Returns `None` if it uses any other operator.
 fn regex_literals(pattern: &str) -> Option<Vec<String>> {
-    let (mut literals, mut chars) = (vec![String::new()], pattern.chars());
+    let mut literals = vec![String::new()];
+    let mut chars = pattern.chars();
     while let Some(c) = chars.next() {
         match c {
             '.' => literals.push(String::new()),
@@ -248,7 +249,8 @@ impl Needle {
             return text.to_lowercase().contains(&self.text);
         };
         // Compare only at the positions where the first byte matches.
-        let (text, needle) = (text.as_bytes(), self.text.as_bytes());
+        let text = text.as_bytes();
+        let needle = self.text.as_bytes();
         text.len() >= needle.len()
             && memchr::memchr2_iter(first, first.to_ascii_uppercase(), text).any(|at| {
                 let part = text.get(at..at + needle.len());

@@ -74,7 +74,8 @@ fn resolve_plugin(
         }
         let context = screens.get(*view).context();
         keymap.release(key, context).map_err(|owner| {
-            let (id, location) = (action(owner).id, context.location_phrase());
+            let id = action(owner).id;
+            let location = context.location_phrase();
             (*line, format!("{key} is bound to {id} {location} (use another key, or rebind {id})"))
         })?;
     }

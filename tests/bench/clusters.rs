@@ -23,7 +23,8 @@ fn open(prefix: &str, count: usize, args: &[&str]) -> (Vec<DemoServer>, Skep) {
     let mut servers = Vec::new();
     let mut config = String::new();
     for index in 0..count {
-        let (seed, name) = (index.to_string(), format!("{prefix}{index:02}"));
+        let seed = index.to_string();
+        let name = format!("{prefix}{index:02}");
         let args = [args, &["--seed", &seed]].concat();
         servers.push(DemoServer::start_with_socket(&format!("{name}.sock"), &args));
         let socket = servers[index].socket.display();
@@ -45,7 +46,8 @@ pub fn clusters() {
 fn failing() {
     let (_servers, skep) = open("f", 30, &["--nodes", "100", "--tasks", "1000", "--churn", "1"]);
     std::thread::sleep(SETTLE_TIME);
-    let (used, started_at) = (cpu_time(skep.pid()), Instant::now());
+    let used = cpu_time(skep.pid());
+    let started_at = Instant::now();
     std::thread::sleep(MEASURE_TIME);
     let used = (cpu_time(skep.pid()) - used).div_duration_f64(started_at.elapsed());
     let detail = format!("{:.1}% of a core", used * 100.0);
@@ -71,7 +73,9 @@ fn mostly_idle() {
         &detail,
     );
     std::thread::sleep(SETTLE_TIME);
-    let (used, written, started_at) = (cpu_time(skep.pid()), skep.bytes_written(), Instant::now());
+    let used = cpu_time(skep.pid());
+    let written = skep.bytes_written();
+    let started_at = Instant::now();
     std::thread::sleep(MEASURE_TIME);
     let elapsed = started_at.elapsed().as_secs_f64();
     let used = (cpu_time(skep.pid()) - used).as_secs_f64() / elapsed;

@@ -44,7 +44,8 @@ pub fn changed_real() {
     let skep = Skep::start(&relay.socket, &[]);
     skep.wait_for(skep.started_at, "a live connection", |s| s.contains("● live"));
     std::thread::sleep(SETTLE_TIME);
-    let (before, started_at) = (relay.traffic(), Instant::now());
+    let before = relay.traffic();
+    let started_at = Instant::now();
     for (i, id) in (1..=6).zip(docker(&["service", "ls", "-q"]).lines()) {
         docker(&["service", "update", "-d", "--force", id]);
         std::thread::sleep((MINUTE / 6 * i).saturating_sub(started_at.elapsed()));
@@ -87,8 +88,10 @@ fn idle(swarm_kind: &str, socket: &Path) {
     let skep = Skep::start(&relay.socket, &[]);
     skep.wait_for(skep.started_at, "a live connection", |s| s.contains("● live"));
     std::thread::sleep(SETTLE_TIME);
-    let (used, before, started_at, terminal_bytes) =
-        (cpu_time(skep.pid()), relay.traffic(), Instant::now(), skep.bytes_written());
+    let used = cpu_time(skep.pid());
+    let before = relay.traffic();
+    let started_at = Instant::now();
+    let terminal_bytes = skep.bytes_written();
     std::thread::sleep(MINUTE);
     let cpu_share =
         (cpu_time(skep.pid()) - used).as_secs_f64() / started_at.elapsed().as_secs_f64();
@@ -103,13 +106,15 @@ fn idle(swarm_kind: &str, socket: &Path) {
     }
     let theirs = other.traffic();
     let per_minute = |n: u64| n as f64 * 30.0 / f64::from(RUNS);
-    let (a, b) = ((after.requests - before.requests) as f64, per_minute(theirs.requests));
+    let a = (after.requests - before.requests) as f64;
+    let b = per_minute(theirs.requests);
     print_row(
         &format!("{swarm_kind}, idle: requests / `watch -n2 docker service ls`"),
         a / b,
         &format!("{a:.0} / {b:.0} per minute"),
     );
-    let (a, b) = ((after.bytes - before.bytes) as f64, per_minute(theirs.bytes));
+    let a = (after.bytes - before.bytes) as f64;
+    let b = per_minute(theirs.bytes);
     print_row(
         &format!("{swarm_kind}, idle: response bytes / `watch -n2 docker service ls`"),
         a / b,
@@ -133,7 +138,8 @@ fn idle(swarm_kind: &str, socket: &Path) {
 pub fn pending() {
     let Some(socket) = real_engine() else { return };
     let engine_cpu = |duration: Duration| {
-        let (before, started_at) = (total_cpu_time("dockerd"), Instant::now());
+        let before = total_cpu_time("dockerd");
+        let started_at = Instant::now();
         std::thread::sleep(duration);
         (total_cpu_time("dockerd").saturating_sub(before)).as_secs_f64()
             / started_at.elapsed().as_secs_f64()
@@ -174,7 +180,8 @@ pub fn pending() {
     let with_watch = engine_cpu(MINUTE);
     let _ = watch.kill();
     let _ = watch.wait();
-    let (ours, theirs) = (with_skep - baseline, with_watch - baseline);
+    let ours = with_skep - baseline;
+    let theirs = with_watch - baseline;
     let detail = format!(
         "{:.1}% / {:.1}% of a core (baseline {:.1}%); {task_requests} requests per minute for \
          visible tasks; skep's peak memory {resident:.0} MiB",
@@ -231,7 +238,8 @@ pub fn preview_real() {
     let mut names = (2..).map(|number| format!("svc{number}"));
     let mut same_names = names.clone();
     let ours = super::median(9, || {
-        let (title, pressed_at) = (format!("{} [Logs]", names.next().unwrap()), Instant::now());
+        let title = format!("{} [Logs]", names.next().unwrap());
+        let pressed_at = Instant::now();
         skep.keys("j");
         skep.wait_for(pressed_at, "an empty preview", |screen| {
             screen.contains(&title) && !screen.contains("GET /cart")
@@ -239,7 +247,8 @@ pub fn preview_real() {
         skep.wait_for(pressed_at, "the first line", |screen| screen.contains("GET /cart"));
     });
     let theirs = super::median(9, || {
-        let (host, name) = (format!("unix://{}", socket.display()), same_names.next().unwrap());
+        let host = format!("unix://{}", socket.display());
+        let name = same_names.next().unwrap();
         let output = Command::new("docker")
             .args(["-H", &host, "service", "logs", "--tail=50", &name])
             .output();

@@ -192,7 +192,8 @@ fn measure(
     skep.wait_for(skep.started_at, "a live connection", |s| s.contains("● live"));
     // Let the polling slow down after the initial load.
     std::thread::sleep(Duration::from_secs(25));
-    let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+    let mut ours = Vec::new();
+    let mut theirs = Vec::new();
     for trial in 0..TRIALS {
         std::thread::sleep(scenario.pause());
         let (service, killed_at) = kill();
@@ -211,7 +212,8 @@ fn measure(
     }
     ours.sort();
     theirs.sort();
-    let (our_median, their_median) = (ours[TRIALS / 2], theirs[TRIALS / 2]);
+    let our_median = ours[TRIALS / 2];
+    let their_median = theirs[TRIALS / 2];
     let detail = format!(
         "{:.2} s / {:.2} s (median of {TRIALS}); skep's slowest {:.2} s",
         our_median.as_secs_f64(),

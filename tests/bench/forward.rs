@@ -69,13 +69,15 @@ pub fn against_ssh() {
         (0..ROUNDS).map(|_| (download(forward.ports[0]), download(theirs[0]))).unzip();
     by_skep.sort();
     by_ssh.sort();
-    let (by_skep, by_ssh) = (by_skep[ROUNDS / 2], by_ssh[ROUNDS / 2]);
+    let by_skep = by_skep[ROUNDS / 2];
+    let by_ssh = by_ssh[ROUNDS / 2];
     let [ours, baseline] = [by_skep, by_ssh].map(|time| MIB as f64 / time.as_secs_f64());
     let detail = format!("{ours:.0} / {baseline:.0} MiB/s; target at least 0.8");
     print_row("port forward: throughput / `ssh -L`", ratio(by_ssh, by_skep), &detail);
 
     let round_trip = |port| median(21, || assert_eq!(exchange(port, b"ping").unwrap(), "ping"));
-    let (ours, baseline) = (round_trip(forward.ports[1]), round_trip(theirs[1]));
+    let ours = round_trip(forward.ports[1]);
+    let baseline = round_trip(theirs[1]);
     let detail = format!("{ours:.1?} to connect, echo and close; `ssh -L` takes {baseline:.1?}");
     print_row("port forward: one connection / 250 ms", ratio(ours, CONNECTION_TARGET), &detail);
     let _ = ssh.kill();

@@ -55,7 +55,8 @@ fn create_service(endpoint: &str, lines: usize, edit: &str) -> usize {
 fn measure(endpoint: &str, args: &[&str]) -> (Duration, u64) {
     let mut skep = skep_command();
     skep.env("XDG_STATE_HOME", scratch_dir()).args(["-H", endpoint]).args(args);
-    let (started_at, mut peak) = (Instant::now(), 0);
+    let started_at = Instant::now();
+    let mut peak = 0;
     let mut child = skep.stdout(Stdio::null()).spawn().unwrap();
     while child.try_wait().unwrap().is_none() {
         peak = memory(child.id(), "VmHWM").max(peak);
@@ -75,11 +76,13 @@ pub fn error_groups() {
     let group = || measure(&endpoint, &["errors", SERVICE, "--since", "1h"]);
     create_service(&endpoint, LINES / 10, tenth_fails);
     let print = || measure(&endpoint, &["logs", SERVICE, "--tail", "all"]).1;
-    let ((_, small_peak), small_print_peak) = (group(), print());
+    let (_, small_peak) = group();
+    let small_print_peak = print();
     docker(&endpoint, &format!("service rm {SERVICE}"));
     create_service(&endpoint, LINES, tenth_fails);
     let (search, _) = measure(&endpoint, &["logs", SERVICE, "--since", "1h", "--level", "error"]);
-    let ((grouping, peak), print_peak) = (group(), print());
+    let (grouping, peak) = group();
+    let print_peak = print();
     docker(&endpoint, &format!("service rm {SERVICE}"));
     let detail = format!("{grouping:.1?} / {search:.1?}; target 1.2 or less");
     print_row("`skep errors` / `skep logs --level error`", ratio(grouping, search), &detail);

@@ -89,7 +89,8 @@ fn json(count: usize) -> String {
 }
 
 fn decode(json: &[u8]) -> Vec<Task> {
-    let (mut reader, mut out) = (TaskReader::default(), Vec::new());
+    let mut reader = TaskReader::default();
+    let mut out = Vec::new();
     for chunk in json.chunks(64 << 10) {
         out.extend(reader.feed(chunk).unwrap());
     }
@@ -153,7 +154,8 @@ fn applying(small: &Cluster, large: &Cluster) {
             apply_batch(&mut store, &c.tasks, round);
         })
     };
-    let (a, b) = (time(large), time(small));
+    let a = time(large);
+    let b = time(small);
     let detail = format!("{:.2} ms / {:.2} ms", a.as_secs_f64() * 1e3, b.as_secs_f64() * 1e3);
     print_row("apply 500 changed tasks to 100,000 / to 1,000", ratio(a, b), &detail);
 }
@@ -175,7 +177,8 @@ fn drawing(small: &Cluster, large: &Cluster) {
                 terminal.draw(|frame| draw(&driver.app, frame)).unwrap();
             })
         };
-        let (a, b) = (time(large), time(small));
+        let a = time(large);
+        let b = time(small);
         let detail = format!("{:.2} ms / {:.2} ms", a.as_secs_f64() * 1e3, b.as_secs_f64() * 1e3);
         print_row(&format!("draw {name} with 100,000 tasks / with 1,000"), ratio(a, b), &detail);
     }
@@ -258,7 +261,8 @@ fn triage() {
     nodes[4_000].state = NodeState::Down;
     nodes[4_000].version += 1_000_000;
     store.apply(Delta::Nodes(nodes), NOW);
-    let (mut batches, mut worst) = (0, Duration::ZERO);
+    let mut batches = 0;
+    let mut worst = Duration::ZERO;
     loop {
         let started_at = Instant::now();
         triage.update(&mut store, NOW);
@@ -351,7 +355,8 @@ fn logs() {
             buffer.filter_batch(lines, |line| line.text.contains("took 976"));
         })
     };
-    let (partial_time, batch_time) = (time_filter(50_000), time_filter(100_000));
+    let partial_time = time_filter(50_000);
+    let batch_time = time_filter(100_000);
     print_row(
         "filter 50,000 lines / one frame",
         ratio(partial_time, frame),
@@ -378,7 +383,8 @@ fn main() {
         decoding();
     }
     if is_selected("screens") {
-        let (small, large) = (large_cluster(20, 50), large_cluster(2_000, 50));
+        let small = large_cluster(20, 50);
+        let large = large_cluster(2_000, 50);
         applying(&small, &large);
         drawing(&small, &large);
         tables::tables(&large);

@@ -131,15 +131,19 @@ impl Relay {
         let _ = std::fs::remove_file(&socket);
         let listener = UnixListener::bind(&socket).unwrap();
         let counter = || Arc::new(AtomicU64::new(0));
-        let (requests, task_requests, bytes) = (counter(), counter(), counter());
+        let requests = counter();
+        let task_requests = counter();
+        let bytes = counter();
         let counters = (Arc::clone(&requests), Arc::clone(&task_requests), Arc::clone(&bytes));
         let connections = Arc::new(Mutex::new(Vec::new()));
-        let (engine, held) = (engine.to_owned(), Arc::clone(&connections));
+        let engine = engine.to_owned();
+        let held = Arc::clone(&connections);
         std::thread::spawn(move || {
             for client in listener.incoming().flatten() {
                 let Ok(server) = UnixStream::connect(&engine) else { continue };
                 let (r, t, b) = counters.clone();
-                let (from, to) = (client.try_clone().unwrap(), server.try_clone().unwrap());
+                let from = client.try_clone().unwrap();
+                let to = server.try_clone().unwrap();
                 held.lock().unwrap().extend([client.try_clone().unwrap()]);
                 // Count requests by the end of their request line. None of these clients uses
                 // pipelining.

@@ -40,7 +40,8 @@ pub fn measure_load(socket: &Path, label: &str) -> u64 {
         loads.push((ratio(load_time, curl_time), load_time, curl_time, first_frame));
     }
     loads.sort_by(|a, b| a.0.total_cmp(&b.0));
-    let (min_ratio, max_ratio) = (loads[0].0, loads[PAIRS - 1].0);
+    let min_ratio = loads[0].0;
+    let max_ratio = loads[PAIRS - 1].0;
     let (median_ratio, load_time, curl_time, first_frame) = loads[PAIRS / 2];
     let detail = format!(
         "{:.0} ms / {:.0} ms, median of {PAIRS} pairs (ratios {min_ratio:.2} to {max_ratio:.2}); \
@@ -68,8 +69,9 @@ pub fn largest() {
     skep.wait_for(skep.started_at, "all tasks to load", all_tasks_loaded);
     // Let the engine and skep settle after startup.
     std::thread::sleep(Duration::from_secs(5));
-    let (skep_cpu, engine_cpu, started_at) =
-        (cpu_time(skep.pid()), cpu_time(server.pid()), Instant::now());
+    let skep_cpu = cpu_time(skep.pid());
+    let engine_cpu = cpu_time(server.pid());
+    let started_at = Instant::now();
     std::thread::sleep(Duration::from_secs(20));
     let used = (cpu_time(skep.pid()) - skep_cpu).as_secs_f64() / started_at.elapsed().as_secs_f64();
     let engine =
@@ -86,7 +88,8 @@ pub fn largest() {
 
     // By then, most services have failed tasks and a problem.
     std::thread::sleep(Duration::from_secs(180).saturating_sub(skep.started_at.elapsed()));
-    let (skep_cpu, started_at) = (cpu_time(skep.pid()), Instant::now());
+    let skep_cpu = cpu_time(skep.pid());
+    let started_at = Instant::now();
     print_key_latency(&mut skep, "after three minutes of that");
     let used = ratio(cpu_time(skep.pid()) - skep_cpu, started_at.elapsed());
     println!("| after three minutes: CPU while typing | | {:.0}% of a core |", used * 100.0);
@@ -186,7 +189,8 @@ pub fn open_nodes() {
         times.push(skep.wait_for(started_at, "the node list", |s| s.contains("AVAIL")));
     }
     times.sort();
-    let (median, worst) = (times[times.len() / 2], times[times.len() - 1]);
+    let median = times[times.len() / 2];
+    let worst = times[times.len() - 1];
     let detail = format!("median {:.1} ms, max {:.1} ms", ms(median), ms(worst));
     print_row(
         "open Nodes with 5,000 nodes / 16 ms",

@@ -37,7 +37,8 @@ fn tasks(store: &Store) -> Vec<Task> {
 
 /// Asserts that two stores describe the same Swarm state.
 fn assert_same_state(ours: &Store, fresh: &Store) {
-    let (a, b) = (tasks(ours), tasks(fresh));
+    let a = tasks(ours);
+    let b = tasks(fresh);
     assert_eq!(a.len(), b.len(), "task counts differ");
     for (a, b) in a.iter().zip(&b) {
         assert_eq!(a, b);
@@ -67,8 +68,10 @@ async fn run() {
     let mut live = HeadlessUi::open_endpoints(vec![(vec![endpoint], true)]);
     live.wait_for("● live").await;
     let mut rng = fastrand::Rng::with_seed(5);
-    let (started_at, pid) = (Instant::now(), std::process::id());
-    let (mut changes, mut connections) = (0, 1);
+    let started_at = Instant::now();
+    let pid = std::process::id();
+    let mut changes = 0;
+    let mut connections = 1;
     let mut last_revision = live.app.cluster().model.store().revision();
     let mut samples: Vec<u64> = Vec::new();
     while changes < CHANGES {
@@ -112,8 +115,8 @@ async fn run() {
         part.sort_unstable();
         part[part.len() / 2]
     };
-    let (early, late) =
-        (median(&samples[quarter..2 * quarter]), median(&samples[samples.len() - quarter..]));
+    let early = median(&samples[quarter..2 * quarter]);
+    let late = median(&samples[samples.len() - quarter..]);
     let detail = format!(
         "{changes} changes, {connections} connections, {} tasks including history, {:.0} s; {:.0} \
          MiB in the second quarter, {:.0} MiB in the last; the model matches a fresh load",

@@ -102,11 +102,13 @@ pub fn open_view() {
     skep.wait_for(skep.started_at, "a live connection", |screen| screen.contains("● live"));
     skep.keys(":sites\r");
     sleep(HALF);
-    let (used, resident, started_at) =
-        (cpu_time(skep.pid()), memory(skep.pid(), "VmRSS"), Instant::now());
+    let used = cpu_time(skep.pid());
+    let resident = memory(skep.pid(), "VmRSS");
+    let started_at = Instant::now();
     sleep(HALF);
     let share = ratio(cpu_time(skep.pid()) - used, started_at.elapsed());
-    let (later, screen) = (memory(skep.pid(), "VmRSS"), skep.screen());
+    let later = memory(skep.pid(), "VmRSS");
+    let screen = skep.screen();
     docker(&endpoint, &format!("service rm {SERVICE}"));
     assert!(screen.lines().any(|row| row.contains(SERVICE) && row.contains("2%")), "{screen}");
     print_row(

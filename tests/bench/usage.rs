@@ -27,7 +27,8 @@ pub fn sampler_memory() {
         std::thread::sleep(SETTLE_TIME);
         memory(skep.pid(), "VmRSS") as f64 / MIB
     };
-    let (without, with) = (resident("overview", "Services"), resident("usage", "K/s"));
+    let without = resident("overview", "Services");
+    let with = resident("usage", "K/s");
     let detail = format!("{with:.1} MiB with sampling, {without:.1} MiB without");
     print_row("extra memory for 5,000 sampled tasks / 10 MiB", (with - without) / 10.0, &detail);
 }

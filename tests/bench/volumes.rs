@@ -41,7 +41,8 @@ fn back_up(host: &str) -> Backup {
         str::from_utf8(&node).unwrap().trim(),
     ]);
     command.arg("-o").arg(scratch_dir().join("skep.tar.gz")).stderr(Stdio::piped());
-    let (started_at, mut child) = (Instant::now(), command.spawn().unwrap());
+    let started_at = Instant::now();
+    let mut child = command.spawn().unwrap();
     let lines = BufReader::new(child.stderr.take().unwrap()).lines().map_while(Result::ok);
     let reader = std::thread::spawn(move || {
         let times = lines.filter(|line| line.starts_with("skep: verifying"));
@@ -69,7 +70,8 @@ pub fn backup() {
         run(&format!("head -c {size} /dev/urandom >{directory}/file"));
         back_up(&host)
     });
-    let (started_at, mut tar) = (Instant::now(), ssh(&host, &format!("tar -C {directory} -c .")));
+    let started_at = Instant::now();
+    let mut tar = ssh(&host, &format!("tar -C {directory} -c ."));
     let mut tar = tar.stdout(Stdio::piped()).spawn().unwrap();
     let output = std::fs::File::create(scratch_dir().join("tar.tar.gz")).unwrap();
     let gzip =

@@ -279,7 +279,8 @@ async fn dead_endpoint_among_several_swarms_makes_the_check_unknown() {
     let (first, dir) = serve("calm", &[]);
     let (other, _b) = serve_seed(8, "calm", &[]);
     let missing = format!("unix://{}", dir.path().join("gone.sock").display());
-    let (first, other) = (host(&first), host(&other));
+    let first = host(&first);
+    let other = host(&other);
     let (code, out, _) = skep(&["-H", &first, "-H", &other, "check"]).await;
     assert!(code < 3, "{code} {out}");
     let (code, out, _) = skep(&["-H", &first, "-H", &missing, "-H", &other, "check"]).await;
@@ -294,7 +295,8 @@ async fn exit_causes_do_not_depend_on_which_manager_responds_first() {
     let managers = [MockProxy::new(demo.socket()), MockProxy::new(demo.socket())];
     let read =
         async |path| serde_json::from_str::<Value>(&managers[0].get_body(path).await).unwrap();
-    let (info, nodes) = (read("/info").await, read("/nodes").await);
+    let info = read("/info").await;
+    let nodes = read("/nodes").await;
     let own = info["Swarm"]["NodeID"].clone();
     let is_other = |node: &&Value| node["Spec"]["Role"] == "manager" && node["ID"] != own;
     let other = nodes.as_array().unwrap().iter().find(is_other).unwrap()["ID"].clone();
@@ -315,7 +317,8 @@ async fn exit_causes_do_not_depend_on_which_manager_responds_first() {
         }
     }
     let response = |status: &str, body: &Value| {
-        let (body, head) = (body.to_string(), format!("HTTP/1.1 {status}"));
+        let body = body.to_string();
+        let head = format!("HTTP/1.1 {status}");
         ProxyAction::Respond(format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()))
     };
     let oom_killed = response("200 OK", &json!({ "State": { "OOMKilled": true } }));
@@ -325,8 +328,10 @@ async fn exit_causes_do_not_depend_on_which_manager_responds_first() {
         let mut info = info.clone();
         info["Swarm"]["NodeID"] = node;
         let info = response("200 OK", &info);
-        let (engine, tasks) = (ProxyAction::Forward(demo.socket().to_owned()), tasks.clone());
-        let (oom_killed, not_found) = (oom_killed.clone(), not_found.clone());
+        let engine = ProxyAction::Forward(demo.socket().to_owned());
+        let tasks = tasks.clone();
+        let oom_killed = oom_killed.clone();
+        let not_found = not_found.clone();
         manager.handler(move |line| match line {
             _ if line.contains("/info") => info.clone(),
             _ if line.contains("/tasks") => tasks.clone(),

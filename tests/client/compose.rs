@@ -41,11 +41,13 @@ secrets: {{ pw: {{ environment: SKEP_TEST_PW }} }}
 #[tokio::test(flavor = "multi_thread")]
 async fn export_writes_private_files_and_overwrites_none() {
     let (demo, dir) = serve("calm", &[]);
-    let (host, out) = (host(&demo), dir.path().join("out"));
+    let host = host(&demo);
+    let out = dir.path().join("out");
     let args = ["-H", &host, "--read-only", "stack", "export", "shop", "-o", out.to_str().unwrap()];
     let (code, _, err) = skep(&args).await;
     assert_eq!(code, 0, "{err}");
-    let (file, config) = (out.join("compose.yml"), out.join("configs/proxy_conf-2"));
+    let file = out.join("compose.yml");
+    let config = out.join("configs/proxy_conf-2");
     for path in [&file, &config] {
         assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
     }
@@ -81,7 +83,8 @@ async fn docker_cli_with_compose_names_objects_like_a_plain_deploy() {
         return;
     }
     let (demo, dir) = serve("calm", &[]);
-    let (host, file) = (host(&demo), project(dir.path(), "true"));
+    let host = host(&demo);
+    let file = project(dir.path(), "true");
     let (code, _, err) = skep(&["-H", &host, "stack", "plan", "new", "-c", &file]).await;
     assert!(code == 1 && err.contains("--compose-spec"), "{err}");
     // Compose rejects project names with capital letters.
@@ -154,7 +157,8 @@ async fn docker_cli_with_compose_deploys_zeros_like_a_plain_deploy() {
         return;
     }
     let (demo, dir) = serve("calm", &[]);
-    let (host, file) = (host(&demo), dir.path().join("compose.yml"));
+    let host = host(&demo);
+    let file = dir.path().join("compose.yml");
     let text = "version: '3.9'
 services:
   app:
@@ -190,7 +194,8 @@ services:
 #[tokio::test(flavor = "multi_thread")]
 async fn misread_env_file_is_named_without_its_content() {
     let (demo, dir) = serve("calm", &[]);
-    let (host, file) = (host(&demo), dir.path().join("compose.yml"));
+    let host = host(&demo);
+    let file = dir.path().join("compose.yml");
     std::fs::write(&file, "services: { app: { image: 'lab/app:1.0', env_file: app.env } }")
         .unwrap();
     let mut errors = String::new();
@@ -229,7 +234,8 @@ async fn docker_cli_with_defective_compose_rejects_only_affected_files() {
         return;
     }
     let (demo, dir) = serve("calm", &[]);
-    let (host, file) = (host(&demo), project(dir.path(), "true"));
+    let host = host(&demo);
+    let file = project(dir.path(), "true");
     let args = ["-H", &host, "stack", "plan", "new", "-c", &file, "--compose-spec", "--profile=on"];
     let config = |key: &str, value: Value| {
         json!({ "services": { "app": { "image": "lab/app:1.0", key: value } } }).to_string()

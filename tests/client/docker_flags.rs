@@ -86,8 +86,8 @@ async fn docker_command_has_the_same_effect_as_the_plan() {
     docker(&host, "secret create key /etc/hostname").await;
     let network_one = docker(&host, &id("network", "one")).await;
     let network_two = docker(&host, &id("network", "two")).await;
-    let (conf, key) =
-        (docker(&host, &id("config", "conf")).await, docker(&host, &id("secret", "key")).await);
+    let conf = docker(&host, &id("config", "conf")).await;
+    let key = docker(&host, &id("secret", "key")).await;
     docker(&host, "service create --detach --no-resolve-image --name flags app:1").await;
     let bare = inspect(&host).await["Spec"].clone();
 

@@ -117,7 +117,8 @@ fn request(reader: &mut impl BufRead) -> Option<Request> {
         }
     }
     let mut fields = head.split(' ');
-    let (method, path) = (fields.next()?.to_owned(), fields.next()?.to_owned());
+    let method = fields.next()?.to_owned();
+    let path = fields.next()?.to_owned();
     let length = head.lines().find_map(|line| {
         let (name, value) = line.split_once(':')?;
         name.eq_ignore_ascii_case("content-length").then(|| value.trim().parse().ok())?
@@ -203,7 +204,8 @@ fn resize(state: &State, index: usize, query: &str) -> String {
         let all = query.split('&').filter_map(|pair| pair.split_once('='));
         all.filter(|(key, _)| *key == name).find_map(|(_, value)| value.parse().ok()).unwrap()
     };
-    let (rows, cols) = (value("h"), value("w"));
+    let rows = value("h");
+    let cols = value("w");
     let mut execs = state.execs();
     execs[index].sizes.push((rows, cols));
     if let Some(master) = &execs[index].master {
@@ -263,8 +265,8 @@ fn start(
         builder.env("PS1", "# ");
         let mut child = pair.slave.spawn_command(builder).unwrap();
         drop(pair.slave);
-        let (mut output, input) =
-            (pair.master.try_clone_reader().unwrap(), pair.master.take_writer().unwrap());
+        let mut output = pair.master.try_clone_reader().unwrap();
+        let input = pair.master.take_writer().unwrap();
         {
             let exec = &mut state.execs()[no];
             exec.master = Some(pair.master);

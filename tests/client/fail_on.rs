@@ -7,7 +7,8 @@ async fn plan_with_a_severe_enough_warning_fails_before_the_first_write() {
     let (demo, dir) = serve("calm", &[]);
     let config = dir.path().join("config.toml");
     std::fs::write(&config, "fail_on = \"danger\"\n").unwrap();
-    let (host, config) = (host(&demo), config.to_str().unwrap());
+    let host = host(&demo);
+    let config = config.to_str().unwrap();
     let run = async |line: &str, expected: i32| {
         let args: Vec<&str> = ["-H", &host].into_iter().chain(line.split(' ')).collect();
         let (code, out, err) = skep(&args).await;

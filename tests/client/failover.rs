@@ -43,7 +43,8 @@ impl Managers {
 
     /// Overrides how one manager handles `path`. All other requests are forwarded.
     fn override_path(&self, manager: usize, path: &'static str, action: ProxyAction) {
-        let (engine, watched) = (self.demo.socket().to_owned(), Arc::clone(&self.watched));
+        let engine = self.demo.socket().to_owned();
+        let watched = Arc::clone(&self.watched);
         self.proxies[manager].handler(move |line| {
             watched.lock().unwrap().extend(line.contains("/events?since=").then_some(manager));
             if line.contains(path) { action.clone() } else { ProxyAction::Forward(engine.clone()) }

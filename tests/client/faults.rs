@@ -174,7 +174,8 @@ async fn two_swarms_at_one_address_are_detected_and_not_evaluated() {
     let (first, _one) = serve_seed(1, "calm", &[]);
     let (second, _other) = serve_seed(2, "calm", &[]);
     let proxy = MockProxy::new(first.socket());
-    let (first, second) = (first.socket().to_owned(), second.socket().to_owned());
+    let first = first.socket().to_owned();
+    let second = second.socket().to_owned();
     let mut turn = 0;
     proxy.handler(move |_| {
         turn += 1;
@@ -288,7 +289,8 @@ fn sigterm_exits_even_when_terminal_output_is_blocked() {
 async fn read_is_retried_once_when_its_connection_is_closed() {
     let (demo, _dir) = serve("calm", &[]);
     for (closed, succeeds) in [(1, true), (2, false)] {
-        let (proxy, upstream) = (MockProxy::new(demo.socket()), demo.socket().to_owned());
+        let proxy = MockProxy::new(demo.socket());
+        let upstream = demo.socket().to_owned();
         let mut actions = std::iter::repeat_n(ProxyAction::Respond(String::new()), closed);
         proxy.handler(move |_| actions.next().unwrap_or(ProxyAction::Forward(upstream.clone())));
         assert_eq!(Engine::new(Connector::new(proxy.endpoint())).nodes().await.is_ok(), succeeds);

@@ -50,7 +50,8 @@ async fn forward_relays_survives_a_refusal_and_is_audited() {
 #[tokio::test(flavor = "multi_thread")]
 async fn forward_that_cannot_start_exits_without_a_write() {
     let (demo, _dir) = serve("calm", &[]);
-    let (host, (service, _)) = (host(&demo), local_service(&demo).await);
+    let host = host(&demo);
+    let (service, _) = local_service(&demo).await;
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     for (arguments, expected) in [
         (format!("{service} {}:80", taken.local_addr().unwrap().port()), 1),

@@ -40,7 +40,8 @@ impl Swarm {
         let (mut demo, dir) = serve("calm", &[]);
         demo.serve_nodes(dir.path()).unwrap();
         let proxy = |socket: &std::path::Path| (MockProxy::new(socket), socket.to_owned());
-        let (mut proxies, mut config) = (vec![proxy(demo.socket())], String::new());
+        let mut proxies = vec![proxy(demo.socket())];
+        let mut config = String::new();
         for (name, socket) in demo.node_sockets() {
             proxies.push(proxy(socket));
             let endpoint = proxies.last().unwrap().0.endpoint();
@@ -77,7 +78,8 @@ impl Swarm {
     fn reject_write(&self, index: usize) -> Arc<AtomicUsize> {
         let count = Arc::new(AtomicUsize::new(0));
         for (proxy, engine) in &self.proxies {
-            let (count, engine) = (Arc::clone(&count), engine.clone());
+            let count = Arc::clone(&count);
+            let engine = engine.clone();
             proxy.handler(move |line| {
                 let is_write = !line.starts_with("GET ") && !line.starts_with("HEAD ");
                 match is_write && count.fetch_add(1, Ordering::SeqCst) == index {
@@ -107,9 +109,11 @@ impl Swarm {
 async fn run_with_failure(action: &str, line: &str, index: usize) -> (AuditResult, usize) {
     let swarm = Swarm::new();
     swarm.expect_success("volume backup shop_db_data --live -o in.tgz --yes").await;
-    let (before, writes) = (swarm.database().await, swarm.reject_write(index));
+    let before = swarm.database().await;
+    let writes = swarm.reject_write(index);
     let (code, text) = swarm.run(&format!("{line} --yes")).await;
-    let (after, result) = (swarm.database().await, swarm.result_of(action).unwrap());
+    let after = swarm.database().await;
+    let result = swarm.result_of(action).unwrap();
     let context = format!("{line}, write {index}: {result}: {text}");
     let is_running = after["Mode"]["Replicated"]["Replicas"] == 1;
     let has_moved = after["TaskTemplate"]["Placement"].to_string().contains("node-4");
@@ -173,12 +177,11 @@ async fn fail_each_write(line: &str, check: impl AsyncFn(&Swarm, usize)) {
         let swarm = Swarm::new();
         let writes = swarm.reject_write(index);
         let (code, text) = swarm.run(&format!("{line} --yes")).await;
-        let (results, writes) = (swarm.results(), writes.load(Ordering::SeqCst));
+        let results = swarm.results();
+        let writes = writes.load(Ordering::SeqCst);
         let count = |wanted| results.iter().filter(|result| **result == wanted).count();
-        let (applied, rejected) = (
-            count(AuditResult::Applied),
-            count(AuditResult::Rejected) + count(AuditResult::Conflict),
-        );
+        let applied = count(AuditResult::Applied);
+        let rejected = count(AuditResult::Rejected) + count(AuditResult::Conflict);
         assert_eq!(code, i32::from(rejected > 0), "{line}, write {index}: {text}");
         // One record covers the retry of a network's removal, or the second name of an image.
         assert!(matches!(writes - applied - rejected, 0 | 1), "{line}, write {index}: {text}");
@@ -200,7 +203,8 @@ async fn fail_each_write(line: &str, check: impl AsyncFn(&Swarm, usize)) {
 async fn failed_drain_is_undone_or_can_be_finished_whichever_write_fails() {
     fail_each_write("node drain --graceful node-4", async |swarm, rejected| {
         let state = async || {
-            let (nodes, services) = (swarm.list("/nodes").await, swarm.list("/services").await);
+            let nodes = swarm.list("/nodes").await;
+            let services = swarm.list("/services").await;
             let node = nodes.iter().find(|node| node["Description"]["Hostname"] == "node-4");
             let spec = &node.unwrap()["Spec"];
             let is_marked = spec["Labels"].get("skep.drain").is_some()
@@ -262,7 +266,8 @@ async fn transfer_fails_if_the_engine_cannot_look_into_an_empty_directory() {
     let download = format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     let respond_to_lookups = |status: &'static str| {
         for (proxy, engine) in &swarm.proxies {
-            let (download, engine) = (download.clone(), engine.clone());
+            let download = download.clone();
+            let engine = engine.clone();
             proxy.handler(move |line| {
                 match line.starts_with("GET ") && line.contains("/archive") {
                     true if line.contains(".skep-") => {
@@ -274,8 +279,8 @@ async fn transfer_fails_if_the_engine_cannot_look_into_an_empty_directory() {
             });
         }
     };
-    let (backup, file) =
-        ("volume backup shop_db_data --live -o in.tgz", swarm.dir.path().join("in.tgz"));
+    let backup = "volume backup shop_db_data --live -o in.tgz";
+    let file = swarm.dir.path().join("in.tgz");
     respond_to_lookups("404 Not Found");
     swarm.expect_success(&format!("{backup} --yes")).await;
     let inode = || std::os::unix::fs::MetadataExt::ino(&fs::metadata(&file).unwrap());
@@ -318,7 +323,8 @@ async fn ui_stays_on_screen_during_a_backup_and_starts_the_service_before_it_qui
     // Hold the download, so that the service is stopped when the user quits.
     let (_held, released) = tokio::sync::watch::channel(());
     for (proxy, engine) in &swarm.proxies {
-        let (released, engine) = (released.clone(), engine.clone());
+        let released = released.clone();
+        let engine = engine.clone();
         proxy.handler(move |line| match line.starts_with("GET ") && line.contains("/archive") {
             true => ProxyAction::Hold(released.clone(), engine.clone()),
             false => ProxyAction::Forward(engine.clone()),

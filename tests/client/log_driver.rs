@@ -33,7 +33,8 @@ async fn logs_fails_with_an_explanation_when_the_log_driver_is_none() {
 #[tokio::test(flavor = "multi_thread")]
 async fn log_that_the_node_cannot_read_is_not_taken_for_an_empty_log() {
     let (demo, _dir) = serve("calm", &[]);
-    let (proxy, engine) = (MockProxy::new(demo.socket()), demo.socket().to_owned());
+    let proxy = MockProxy::new(demo.socket());
+    let engine = demo.socket().to_owned();
     let body =
         json!({ "message": "configured logging driver does not support reading" }).to_string();
     let rejection =

@@ -37,8 +37,10 @@ fn api_node(store: &Store) -> &Node {
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_drain_activate_and_rebalance_and_restore_every_spec() {
     let (demo, _dir) = serve("calm", &[]);
-    let (host, before) = (host(&demo), load(&demo).await);
-    let (id, name) = (&api_node(&before).id, &*api_node(&before).hostname);
+    let host = host(&demo);
+    let before = load(&demo).await;
+    let id = &api_node(&before).id;
+    let name = &*api_node(&before).hostname;
     let run = async |args: &[&str], expected: i32| {
         let (code, out, err) = skep(&[&["-H", host.as_str()], args].concat()).await;
         assert_eq!(code, expected, "{args:?}: {out}{err}");

@@ -89,7 +89,8 @@ impl MockProxy {
     /// order of responses on a machine of any speed.
     #[must_use]
     pub fn hold(&self, path: &'static str) -> HeldRequests {
-        let (upstream, (sender, released)) = (self.engine.clone(), watch::channel(()));
+        let upstream = self.engine.clone();
+        let (sender, released) = watch::channel(());
         self.handler(move |line| match line.contains(path) {
             true => ProxyAction::Hold(released.clone(), upstream.clone()),
             false => ProxyAction::Forward(upstream.clone()),

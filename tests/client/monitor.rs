@@ -54,7 +54,9 @@ fn sample_message_reaches_each_kind_of_target() {
         kinds.map(|kind| target(kind, kind, &format!("{}/{kind}", receiver.url))).concat();
     fs::write(path("url"), format!("{}/ntfy\n", receiver.url)).unwrap();
     fs::write(path("token"), format!("{SECRET}\n")).unwrap();
-    let (url, token, out) = (path("url"), path("token"), path("out"));
+    let url = path("url");
+    let token = path("token");
+    let out = path("out");
     config += &format!("[[notify]]\ntype = 'ntfy'\nurl_file = {url:?}\ntoken_file = {token:?}\n");
     let script = r#"cat > "$0.$SKEP_STATUS.$SKEP_RULE""#;
     config += &format!("[[notify]]\ntype = 'command'\ncommand = ['sh', '-c', '{script}', {out:?}]");
@@ -105,7 +107,8 @@ async fn alert_is_sent_once_despite_a_busy_receiver_a_hung_receiver_and_a_restar
         &target("slack", "hung", &format!("http://{}/{SECRET}", hung.local_addr().unwrap())),
         &target("webhook", "busy", &format!("{}/{SECRET}", receiver.url)),
     ];
-    let (config, hosts) = (config.concat(), [host(&demo)]);
+    let config = config.concat();
+    let hosts = [host(&demo)];
     let monitor = MonitorProcess::start(dir.path(), &hosts, &config);
     let opened = receiver.wait_for_alert("open", BROKEN);
     assert!(
@@ -187,7 +190,8 @@ async fn prometheus_scrapes_the_monitor_and_alertmanager_follows_an_alert() {
         }
     }
     let (demo, dir) = serve("incidents", &[]);
-    let (dir, examples) = (dir.path(), Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/monitor"));
+    let dir = dir.path();
+    let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/monitor");
     let alertmanager = free_address();
     fs::write(dir.join("am.yml"), "{route: {receiver: none}, receivers: [{name: none}]}").unwrap();
     let args = "--config.file=am.yml --storage.path=am --cluster.listen-address=";

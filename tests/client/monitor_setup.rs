@@ -25,7 +25,8 @@ fn has_credentials(receiver: &Receiver, credentials: &str) -> bool {
 
 #[test]
 fn url_may_have_spaces_a_byte_order_mark_a_tilde_and_an_encoded_password() {
-    let (dir, receiver) = (tempfile::tempdir().unwrap(), Receiver::start(&[]));
+    let dir = tempfile::tempdir().unwrap();
+    let receiver = Receiver::start(&[]);
     let url = |user: &str| receiver.url.replace("//", &format!("//{user}:a%2Fb%40c@"));
     fs::write(dir.path().join("url"), format!("\u{feff}{}\r\n", url("file"))).unwrap();
     let config = format!(
@@ -76,7 +77,8 @@ fn no_proxy_is_read_as_curl_reads_it() {
         ("a.example, .LOCALHOST", "localhost", false),
         ("host", "localhost", true),
     ] {
-        let ((proxy, proxied), (receiver, _)) = (accept_once(), accept_once());
+        let (proxy, proxied) = accept_once();
+        let (receiver, _) = accept_once();
         let url = format!("https://{}", receiver.replace("127.0.0.1", host));
         let mut command =
             test_command(dir.path(), &format!("[[notify]]\ntype = 'slack'\nurl = '{url}'"));
@@ -102,7 +104,8 @@ async fn monitor_logs_the_rules_that_cannot_fire() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn password_in_the_url_of_a_usage_source_is_decoded() {
-    let ((demo, dir), receiver) = (serve("calm", &[]), Receiver::start(&[]));
+    let (demo, dir) = serve("calm", &[]);
+    let receiver = Receiver::start(&[]);
     let url = receiver.url.replace("//", "//ops:a%2Fb@");
     let config = format!("prometheus = '{url} '\n[monitor]\nusage = true");
     let _monitor = MonitorProcess::start(dir.path(), &[host(&demo)], &config);

@@ -38,7 +38,8 @@ async fn stale_entry_is_reported_only_if_it_persists() {
     view["Services"]["old"] =
         json!({ "Tasks": [{ "Name": "old.1.gone", "EndpointIP": "10.0.1.99" }] });
     for (mut stale_responses, expected) in [(1, 0), (usize::MAX, 2)] {
-        let (view, engine) = (view.clone(), ProxyAction::Forward(demo.socket().to_owned()));
+        let view = view.clone();
+        let engine = ProxyAction::Forward(demo.socket().to_owned());
         proxy.handler(move |line| {
             if !line.contains("verbose") || stale_responses == 0 {
                 return engine.clone();

@@ -220,7 +220,8 @@ async fn write_denied_by_a_read_only_proxy_is_reported() {
 #[tokio::test(flavor = "multi_thread")]
 async fn closed_event_stream_is_reopened_silently() {
     let (demo, _dir) = serve("calm", &["cut-events=700"]);
-    let (proxy, engine) = (MockProxy::new(demo.socket()), demo.socket().to_owned());
+    let proxy = MockProxy::new(demo.socket());
+    let engine = demo.socket().to_owned();
     let opened = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&opened);
     proxy.handler(move |line| {

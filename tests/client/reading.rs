@@ -485,7 +485,8 @@ async fn read_only_engine_client_sends_no_writes() {
     let (demo, _dir) = serve("calm", &[]);
     let engine = Engine::new(Connector::new(Endpoint::Unix(demo.socket().to_owned())));
     let spec = serde_json::json!({ "Name": "x" });
-    let (service, node) = (ServiceId::from("s1"), NodeId::from("n1"));
+    let service = ServiceId::from("s1");
+    let node = NodeId::from("n1");
     let attempts = [
         engine.update_service(&service, 1, &spec, false).await.map(drop),
         engine.update_service(&service, 1, &spec, true).await.map(drop),

@@ -64,10 +64,12 @@ impl FaultyProxy {
         let socket = dir.path().join("between.sock");
         let listener = UnixListener::bind(&socket).unwrap();
         let bytes_sent: Arc<AtomicU64> = Arc::default();
-        let (upstream, count) = (demo.socket().to_owned(), Arc::clone(&bytes_sent));
+        let upstream = demo.socket().to_owned();
+        let count = Arc::clone(&bytes_sent);
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let (upstream, count) = (upstream.clone(), Arc::clone(&count));
+                let upstream = upstream.clone();
+                let count = Arc::clone(&count);
                 tokio::spawn(async move {
                     let _ = handle_request(stream, &upstream, paths, body, &count).await;
                 });
@@ -499,7 +501,8 @@ async fn briefly_unreachable_manager_is_not_a_problem() {
 #[tokio::test(flavor = "multi_thread")]
 async fn manager_without_a_swarm_id_is_not_counted_as_a_second_cluster() {
     let proxy = FaultyProxy::new(&["/info"], Body::ProxyResponse("403 Forbidden", "not for you"));
-    let (silent, open) = (proxy.endpoint.to_string(), host(&proxy._demo));
+    let silent = proxy.endpoint.to_string();
+    let open = host(&proxy._demo);
     for endpoints in [[&*silent, &*open], [&*open, &*silent]] {
         let args = ["-H", endpoints[0], "-H", endpoints[1], "snapshot", "--json"];
         let (_, json, stderr) = skep(&args).await;

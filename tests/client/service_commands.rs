@@ -204,7 +204,8 @@ async fn current_tag_that_cannot_be_resolved_counts_as_a_warning() {
 #[tokio::test(flavor = "multi_thread")]
 async fn login_is_renewed_without_changing_the_spec() {
     let (demo, _dir) = serve("calm", &[]);
-    let (before, host) = (spec(&demo, "shop_api").await, host(&demo));
+    let before = spec(&demo, "shop_api").await;
+    let host = host(&demo);
     let image = before["TaskTemplate"]["ContainerSpec"]["Image"].as_str().unwrap();
     for (auth, flags, expected) in [
         ("not-base64", vec![], (1, 0)),

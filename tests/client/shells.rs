@@ -41,7 +41,8 @@ fn is_gone(pid: u32) -> bool {
 /// Equivalent to `skep exec web.1 -- yes | head -1`.
 #[tokio::test(flavor = "multi_thread")]
 async fn exec_exits_with_141_when_stdout_is_closed() {
-    let (engine, state) = (ExecEngine::start(), tempfile::tempdir().unwrap());
+    let engine = ExecEngine::start();
+    let state = tempfile::tempdir().unwrap();
     let mut exec = tokio::process::Command::from(skep_command())
         .args(["-H", &engine.host(), "exec", "-y", TASK, "--", "yes"])
         .env("XDG_STATE_HOME", state.path())
@@ -72,7 +73,8 @@ fn assert_cleaned_up(state: &Path, result: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn signal_during_startup_terminates_the_shell() {
     for (signal, code) in [(Signal::INT, 130), (Signal::TERM, 143), (Signal::HUP, 129)] {
-        let (engine, state) = (ExecEngine::start(), tempfile::tempdir().unwrap());
+        let engine = ExecEngine::start();
+        let state = tempfile::tempdir().unwrap();
         engine.hold(true);
         let mut tui = start_exec(&engine, state.path(), &[]);
         wait("the shell is running", || engine.pid().is_some());
@@ -88,7 +90,8 @@ async fn signal_during_startup_terminates_the_shell() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn interrupt_at_the_confirmation_prompt_starts_nothing() {
-    let (engine, state) = (ExecEngine::start(), tempfile::tempdir().unwrap());
+    let engine = ExecEngine::start();
+    let state = tempfile::tempdir().unwrap();
     let config = state.path().join("config.toml");
     let cluster = format!("[[cluster]]\nname = \"p\"\nendpoints = [\"{}\"]\n", engine.host());
     fs::write(&config, format!("{cluster}production = true\n")).unwrap();
@@ -104,7 +107,8 @@ async fn interrupt_at_the_confirmation_prompt_starts_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn exiting_the_ui_during_startup_terminates_the_shell() {
     for keys in [None, Some("\x1b\x03y")] {
-        let (engine, state) = (ExecEngine::start(), tempfile::tempdir().unwrap());
+        let engine = ExecEngine::start();
+        let state = tempfile::tempdir().unwrap();
         engine.hold(true);
         let args = ["-H", &*engine.host()];
         let mut tui = Tui::start_with_env(100, 30, &args, &state_env(state.path()));
@@ -137,7 +141,8 @@ async fn exiting_the_ui_during_startup_terminates_the_shell() {
 /// the terminal and skep's process ID.
 fn start_in_shell(engine: &ExecEngine) -> (Tui, u32) {
     let mut tui = Tui::shell(80, 24);
-    let (skep, host) = (binary(), engine.host());
+    let skep = binary();
+    let host = engine.host();
     tui.keys(&format!("PS1='shell''> '; {skep} -H {host} exec {TASK} -- sh\r"));
     // Wait for the container's prompt, not the outer shell's.
     tui.wait_until(LONG_TIMEOUT, "a prompt", |screen| {
@@ -200,7 +205,8 @@ async fn suspending_exec_restores_the_terminal_until_resumed() {
 async fn ui_suspended_during_a_shell_resumes_in_that_shell() {
     let engine = ExecEngine::start();
     let mut tui = Tui::shell(100, 30);
-    let (skep, host) = (binary(), engine.host());
+    let skep = binary();
+    let host = engine.host();
     tui.keys(&format!("PS1='shell''> '; {skep} -H {host}\r"));
     tui.wait_for_text(LONG_TIMEOUT, "● live");
     let skep =
@@ -227,7 +233,8 @@ async fn ui_suspended_during_a_shell_resumes_in_that_shell() {
 /// The program never reads its input, so a large paste fills every buffer along the way.
 #[tokio::test(flavor = "multi_thread")]
 async fn escape_sequence_works_when_the_program_reads_no_input() {
-    let (engine, state) = (ExecEngine::start(), tempfile::tempdir().unwrap());
+    let engine = ExecEngine::start();
+    let state = tempfile::tempdir().unwrap();
     for size in [1 << 20, 10 << 20] {
         let mut tui = start_exec(&engine, state.path(), &["--", "sh"]);
         tui.wait_until(LONG_TIMEOUT, "a prompt", |screen| screen.trim_end().ends_with('#'));
@@ -279,7 +286,8 @@ async fn child_without_the_marker_is_terminated_with_its_shell() {
     let orphan = format!("(env -i {sleep} &)");
     let session = format!("sh -c 'env -i setsid {sleep}; :' &");
     for command in [child, orphan, session] {
-        let (engine, state) = (ExecEngine::start(), tempfile::tempdir().unwrap());
+        let engine = ExecEngine::start();
+        let state = tempfile::tempdir().unwrap();
         let mut tui = start_exec(&engine, state.path(), &["--", "sh"]);
         tui.wait_until(LONG_TIMEOUT, "a prompt", |screen| screen.trim_end().ends_with('#'));
         tui.keys(&format!("{command}\r"));
@@ -294,7 +302,8 @@ async fn child_without_the_marker_is_terminated_with_its_shell() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn process_that_survives_its_shell_is_reported() {
-    let (engine, state) = (ExecEngine::start(), tempfile::tempdir().unwrap());
+    let engine = ExecEngine::start();
+    let state = tempfile::tempdir().unwrap();
     let mut tui = start_exec(&engine, state.path(), &["--", "sh"]);
     tui.wait_until(LONG_TIMEOUT, "a prompt", |screen| screen.trim_end().ends_with('#'));
     let shell = engine.pid().unwrap();
@@ -317,7 +326,8 @@ async fn process_that_survives_its_shell_is_reported() {
 #[tokio::test(flavor = "multi_thread")]
 async fn gateway_404_does_not_mean_that_a_container_was_removed() {
     for (message, is_gone) in [("No such container: c1", true), ("no route matched", false)] {
-        let (engine, state) = (ExecEngine::start(), tempfile::tempdir().unwrap());
+        let engine = ExecEngine::start();
+        let state = tempfile::tempdir().unwrap();
         let mut tui = start_exec(&engine, state.path(), &["--", "sh"]);
         tui.wait_until(LONG_TIMEOUT, "a prompt", |screen| screen.trim_end().ends_with('#'));
         engine.inject_error("exec", 404, message);
@@ -336,7 +346,8 @@ async fn gateway_404_does_not_mean_that_a_container_was_removed() {
 /// Exit code 126 means "never ran", so a script could run the command a second time.
 #[tokio::test(flavor = "multi_thread")]
 async fn unanswered_start_request_exits_with_125() {
-    let (engine, state) = (ExecEngine::start(), tempfile::tempdir().unwrap());
+    let engine = ExecEngine::start();
+    let state = tempfile::tempdir().unwrap();
     engine.inject_error("start", 502, "no answer from upstream");
     let mut tui = start_exec(&engine, state.path(), &["--", "true"]);
     assert_eq!(tui.wait_for_exit(LONG_TIMEOUT), 125, "{}", tui.screen());
@@ -357,7 +368,8 @@ fn write_record(state: &Path, swarm: &str, node: &str) -> std::path::PathBuf {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stale_shell_records_are_reported_and_eventually_dropped() {
-    let (engine, state) = (ExecEngine::start(), tempfile::tempdir().unwrap());
+    let engine = ExecEngine::start();
+    let state = tempfile::tempdir().unwrap();
     let host = engine.host();
     fs::create_dir_all(state.path().join("skep")).unwrap();
     let unreachable_config = "[nodes.node-4]\nendpoint = \"tcp://127.0.0.1:1\"\n";
@@ -376,8 +388,8 @@ async fn stale_shell_records_are_reported_and_eventually_dropped() {
     let audit = fs::read_to_string(state.path().join("skep/audit.jsonl")).unwrap();
     let line: serde_json::Value = serde_json::from_str(audit.lines().next().unwrap()).unwrap();
     let swarm = line["cluster"].as_str().unwrap();
-    let (record_path, other_swarm) =
-        (write_record(state.path(), swarm, "nosuchnode"), "a-swarm-that-is-gone");
+    let record_path = write_record(state.path(), swarm, "nosuchnode");
+    let other_swarm = "a-swarm-that-is-gone";
     let output = exec();
     assert!(
         output.contains("processes may still be running in old.1: its node has left the Swarm"),
@@ -412,7 +424,8 @@ async fn stale_shell_records_are_reported_and_eventually_dropped() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_shell_wrote_is_not_written_over_afterwards() {
-    let (engine, state) = (ExecEngine::start(), tempfile::tempdir().unwrap());
+    let engine = ExecEngine::start();
+    let state = tempfile::tempdir().unwrap();
     let mut tui = Tui::start_with_env(100, 30, &["-H", &engine.host()], &state_env(state.path()));
     tui.wait_for_text(LONG_TIMEOUT, "● live");
     tui.keys(&format!("4/\x15{TASK}\r"));

@@ -52,7 +52,8 @@ fn every_terminating_signal_restores_the_terminal() {
 fn hangup_during_an_ssh_login_leaves_no_socket_directory() {
     // The path must be short enough for a socket.
     let dir = tempfile::tempdir_in("/tmp").unwrap();
-    let (home, runtime) = (dir.path(), dir.path().join("run"));
+    let home = dir.path();
+    let runtime = dir.path().join("run");
     fs::create_dir(&runtime).unwrap();
     let stalled_login = "#!/bin/sh\ncase \" $* \" in *' -M '*) exec sleep 60 ;; esac\n";
     fs::write(home.join("ssh"), stalled_login).unwrap();
@@ -310,7 +311,8 @@ fn background_process_waits_for_the_terminal_and_can_be_killed() {
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn input_typed_during_shutdown_goes_to_the_shell() {
     let dir = tempfile::tempdir().unwrap();
-    let (file, pipe) = (dir.path().join("log"), dir.path().join("pipe"));
+    let file = dir.path().join("log");
+    let pipe = dir.path().join("pipe");
     let (mut tui, _) = start_in_shell();
     tui.select_service("edge_proxy");
     tui.keys("l");

@@ -34,7 +34,8 @@ fn writes(demo: &Demo) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn silence_is_planned_audited_listed_and_removed_together_with_expired_ones() {
     let (demo, dir) = serve("calm", &[]);
-    let (demo, dir) = (&demo, dir.path());
+    let demo = &demo;
+    let dir = dir.path();
     let add = "silence add --node node-5 --stack shop --for 2h --comment kernel";
     assert_eq!(run(demo, dir, &format!("{add} --dry-run --fail-on warning")).0, 0);
     assert_eq!(writes(demo), [""; 0]);

@@ -23,7 +23,8 @@ configs: { cfg: { file: ./cfg.txt } }
 async fn shell(host: &str, dir: &Path, script: &str) -> (i32, String, String) {
     std::fs::write(dir.join("s.yml"), COMPOSE).unwrap();
     std::fs::write(dir.join("cfg.txt"), "a = 1").unwrap();
-    let (skep, dir) = (binary(), dir.display());
+    let skep = binary();
+    let dir = dir.display();
     let setup = format!(
         "cd {dir}; export XDG_STATE_HOME={dir}/state; stack() {{ {skep} -H {host} stack \"$@\"; }}"
     );
@@ -36,7 +37,8 @@ async fn pipes_and_windows_files_produce_the_same_plan() {
         return;
     }
     let (demo, dir) = serve("calm", &[]);
-    let (host, dir) = (host(&demo), dir.path());
+    let host = host(&demo);
+    let dir = dir.path();
     let windows = format!("\u{feff}{}", COMPOSE.replace('\n', "\r\n"));
     let utf16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
     std::fs::write(dir.join("bom.yml"), windows).unwrap();
@@ -73,7 +75,8 @@ async fn env_file_sets_variables_without_revealing_values() {
         return;
     }
     let (demo, dir) = serve("calm", &[]);
-    let (host, dir) = (host(&demo), dir.path());
+    let host = host(&demo);
+    let dir = dir.path();
     std::fs::write(dir.join(".env"), "SKEP_TEST_PW='hunter2'\r\nSKEP_TEST_TAG=1.1\r\n").unwrap();
 
     let (_, out, _) = shell(&host, dir, "stack plan new -c s.yml").await;
@@ -99,7 +102,8 @@ async fn docker_pipeline_runs_with_only_yes_added() {
         return;
     }
     let (demo, dir) = serve("calm", &[]);
-    let (host, dir) = (host(&demo), dir.path());
+    let host = host(&demo);
+    let dir = dir.path();
     let script = "stack up -d -c s.yml one --yes && DOCKER_CONTEXT=other stack deploy \
         --detach=false -q -c s.yml two --yes";
     let (code, out, err) = shell(&host, dir, script).await;

@@ -396,7 +396,8 @@ async fn nothing_is_written_without_a_confirmed_plan() {
 #[tokio::test(flavor = "multi_thread")]
 async fn misbehaving_docker_cli_is_reported() {
     let (demo, dir) = serve("calm", &[]);
-    let (host, file) = (host(&demo), file(dir.path(), "a.yml", &[]));
+    let host = host(&demo);
+    let file = file(dir.path(), "a.yml", &[]);
     let bin = dir.path().join("bin");
     std::fs::create_dir(&bin).unwrap();
     let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap());
@@ -466,7 +467,8 @@ async fn concurrent_deploys_of_the_same_stack_both_succeed() {
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 async fn next_run_cleans_up_after_a_killed_recording() {
     let (demo, dir) = serve("calm", &[]);
-    let (host, file) = (host(&demo), file(dir.path(), "a.yml", &[]));
+    let host = host(&demo);
+    let file = file(dir.path(), "a.yml", &[]);
     // Socket paths are limited in length, so use a short directory.
     let runtime = tempfile::tempdir_in("/tmp").unwrap();
     let cli = runtime.path().join("docker");

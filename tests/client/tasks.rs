@@ -59,7 +59,8 @@ async fn run_warns_only_if_input_is_waiting() {
 #[tokio::test(flavor = "multi_thread")]
 async fn demo_containers_run_simple_commands() {
     let (demo, _dir) = serve("calm", &[]);
-    let (host, task) = (host(&demo), local_task(&demo).await);
+    let host = host(&demo);
+    let task = local_task(&demo).await;
     let (code, out, err) = skep_at(&host, &format!("exec {task} -- ls /etc")).await;
     assert_eq!((code, &*out), (0, "hostname\nhosts\n"), "{err}");
     let (code, out, err) = skep_at(&host, &format!("exec {task} -- cat /missing")).await;
@@ -74,7 +75,8 @@ async fn demo_containers_run_simple_commands() {
 async fn run_does_not_repeat_a_request_whose_response_was_lost() {
     let (demo, _dir) = serve("calm", &[]);
     let proxy = MockProxy::new(demo.socket());
-    let (engine, (sent, creations)) = (demo.socket().to_owned(), std::sync::mpsc::channel());
+    let engine = demo.socket().to_owned();
+    let (sent, creations) = std::sync::mpsc::channel();
     proxy.handler(move |line| match line.contains("/services/create") {
         true => {
             sent.send(()).unwrap();
@@ -121,7 +123,8 @@ async fn task_restart_stops_one_container_and_waits_for_the_new_task() {
 #[tokio::test(flavor = "multi_thread")]
 async fn cp_follows_the_path_rules_of_docker_in_both_directions() {
     let (demo, dir) = serve("calm", &[]);
-    let (task, local) = (local_task(&demo).await, dir.path().display());
+    let task = local_task(&demo).await;
+    let local = dir.path().display();
     fs::create_dir_all(dir.path().join("in/sub")).unwrap();
     fs::write(dir.path().join("in/sub/a"), "a".repeat(300_000)).unwrap();
     for (paths, expected) in [

@@ -54,7 +54,8 @@ fn terminal_without_a_size_gets_80_columns() {
 #[test]
 fn copy_goes_to_tmux_or_names_the_setting_that_it_needs() {
     let dir = tempfile::tempdir().unwrap();
-    let (tmux, buffer) = (dir.path().join("tmux"), dir.path().join("tmux.load-buffer"));
+    let tmux = dir.path().join("tmux");
+    let buffer = dir.path().join("tmux.load-buffer");
     fs::write(&tmux, "#!/bin/sh\n/bin/cat >\"$0.$1\"\n").unwrap();
     fs::set_permissions(&tmux, fs::Permissions::from_mode(0o755)).unwrap();
     let mut tui = start(&[("TMUX", "test"), ("PATH", dir.path().to_str().unwrap())]);

@@ -110,7 +110,8 @@ async fn prometheus_replaces_the_stats_requests() {
     let snapshot: Value = serde_json::from_str(&snapshot).unwrap();
     let id =
         |name| named(&snapshot["clusters"][0]["tasks"], name)["id"].as_str().unwrap().to_owned();
-    let (task, lost_task) = (id("shop_web.1"), id("shop_web.2"));
+    let task = id("shop_web.1");
+    let lost_task = id("shop_web.2");
     let cadvisor = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let target = cadvisor.local_addr().unwrap().to_string();
     let metrics = move || std::future::ready(cadvisor_metrics(&task, &lost_task));

@@ -13,7 +13,8 @@ async fn volume(host: &str, line: &str) -> (i32, String, String) {
 #[tokio::test(flavor = "multi_thread")]
 async fn backup_is_private_and_restores_only_if_it_is_whole() {
     let (demo, dir) = serve("calm", &[]);
-    let (host, file) = (host(&demo), dir.path().join("backup.tar.gz"));
+    let host = host(&demo);
+    let file = dir.path().join("backup.tar.gz");
     let list = async || {
         let listing: Value = serde_json::from_str(&volume(&host, "ls --json").await.1).unwrap();
         listing["volumes"].as_array().unwrap().clone()
@@ -72,7 +73,8 @@ async fn backup_checks_its_output_in_a_dry_run_and_removes_only_abandoned_partia
 #[tokio::test(flavor = "multi_thread")]
 async fn archive_inside_one_directory_replaces_other_data_only_with_strip_components() {
     let (demo, dir) = serve("calm", &[]);
-    let (host, file) = (host(&demo), dir.path().join("wrapped.tar"));
+    let host = host(&demo);
+    let file = dir.path().join("wrapped.tar");
     let mut archive = tar::Builder::new(fs::File::create(&file).unwrap());
     // A restore verifies owners and modes, and the simulated engine has only these.
     for (path, kind) in
@@ -92,7 +94,8 @@ async fn archive_inside_one_directory_replaces_other_data_only_with_strip_compon
     let node = listing["volumes"][0]["node"].as_str().unwrap();
     let restore =
         format!("restore shop_db_data_old {} --node {node} --replace --yes", file.display());
-    let (keep, strip) = (" --strip-components 0", " --strip-components 1");
+    let keep = " --strip-components 0";
+    let strip = " --strip-components 1";
     // Once the volume has the directory, the archive matches it.
     for (flag, expected) in [("", 1), (keep, 0), ("", 0), (strip, 0), ("", 1)] {
         let (code, _, err) = volume(&host, &format!("{restore}{flag}")).await;

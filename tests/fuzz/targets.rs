@@ -371,7 +371,8 @@ fn check_large(input: &[u8]) {
     let json = format!("[{}]", tasks.join(","));
     let min_chunk_len = json.len() / 20_000 + 1;
     let mut reader = TaskReader::default();
-    let (mut rest, mut slots) = (json.as_bytes(), Vec::new());
+    let mut rest = json.as_bytes();
+    let mut slots = Vec::new();
     for size in input.iter().rev().cycle() {
         let (chunk, more) =
             rest.split_at((1_usize << (size % 19)).max(min_chunk_len).min(rest.len()));

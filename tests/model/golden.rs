@@ -396,7 +396,8 @@ fn specs() -> Vec<CurrentSpec> {
 fn golden_specs() {
     let dir = tempfile::tempdir().unwrap();
     SpecHistory::new(Some(dir.path().into())).add("swarm1", &specs(), NOW).unwrap();
-    let (name, state) = ("swarm1/s1.jsonl.gz", golden_path("state/versions"));
+    let name = "swarm1/s1.jsonl.gz";
+    let state = golden_path("state/versions");
     if should_update_golden() {
         fs::create_dir_all(state.join("swarm1")).unwrap();
         fs::copy(dir.path().join(name), state.join(name)).unwrap();

@@ -19,7 +19,8 @@ use skep::{
 use super::cluster_fixture::{Cluster, NOW, ago, cluster};
 
 fn snapshot_of(store: Store) -> ClusterSnapshot {
-    let (name, endpoint) = ("prod".into(), "unix:///x".into());
+    let name = "prod".into();
+    let endpoint = "unix:///x".into();
     ClusterSnapshot::new(store, NOW, name, endpoint, Duration::ZERO, &Thresholds::default())
 }
 
@@ -35,7 +36,9 @@ fn entry(age: i64, (kind, name): (&str, &str), text: &str, meaning: EntryCategor
     };
     let gravity =
         if meaning == EntryCategory::Failure { EntryLevel::Bad } else { EntryLevel::Note };
-    let (kind, name, text) = (kind.into(), name.into(), text.into());
+    let kind = kind.into();
+    let name = name.into();
+    let text = text.into();
     Entry {
         seq: 0,
         kept: true,
@@ -173,7 +176,8 @@ fn unavailable_lists_are_shown_as_unknown_instead_of_zero() {
 #[test]
 fn relative_report_period_uses_the_managers_clock() {
     let store = cluster().manager("m1").service("web", 1).store();
-    let (name, endpoint) = ("prod".into(), "unix:///x".into());
+    let name = "prod".into();
+    let endpoint = "unix:///x".into();
     let snapshot =
         ClusterSnapshot::new(store, NOW, name, endpoint, Duration::ZERO, &Thresholds::default());
     let period_start = |since| snapshot.incident(since).since;
@@ -193,7 +197,8 @@ fn report_date_uses_the_local_clock() {
     assert!(!text(&snapshot).contains("| clock |"));
     let years = 5 * 365 * 24 * 3_600;
     snapshot.skew = years * 1_000_000_000;
-    let (output, local_time) = (text(&snapshot), ago(years).format_date_time());
+    let output = text(&snapshot);
+    let local_time = ago(years).format_date_time();
     assert!(output.contains(&format!("| generated | {local_time} by skep")), "{output}");
     assert!(output.contains("| clock | local clock is 5y behind; all other times use"), "{output}");
     assert!(check(&[Ok(snapshot)], false).1.contains("; local clock is 5y behind"));

@@ -80,7 +80,8 @@ fn key_values_are_not_truncated_at_80_columns() {
     swarm.configs.iter_mut().for_each(|config| config.labels = stack(&config.name));
     swarm.secrets.iter_mut().for_each(|secret| secret.labels = stack(&secret.name));
     for node in &mut swarm.nodes {
-        (node.nano_cpus, node.memory) = (16_000_000_000, 64 << 30);
+        node.nano_cpus = 16_000_000_000;
+        node.memory = 64 << 30;
     }
     for (view, expected) in [
         ("3", &["swarm-manager-1", "swarm-worker-01", "manager"][..]),

@@ -537,7 +537,8 @@ fn shell_is_offered_only_for_the_container_of_a_running_task() {
 
 #[test]
 fn container_that_outlives_its_task_is_marked_and_sorts_first() {
-    let (c, mut driver) = (swarm(), open(&swarm()));
+    let c = swarm();
+    let mut driver = open(&swarm());
     let running = [0, 3].map(|index| task_container(&c, index, "Up 9 minutes"));
     send_containers(&mut driver, &c.nodes[1].id, &running);
     insta::assert_snapshot!(rows(&driver, 80)[..2].join("\n"));

@@ -37,7 +37,8 @@ fn driver() -> Driver {
 
 /// Drains the effects and returns the numbers of the clusters to open and of those to probe.
 fn take_opened_and_probed(driver: &mut Driver) -> (Vec<usize>, Vec<usize>) {
-    let (mut opened, mut probed) = (Vec::new(), Vec::new());
+    let mut opened = Vec::new();
+    let mut probed = Vec::new();
     for effect in driver.effects.drain(..) {
         match effect {
             Effect::Open(index) => opened.push(index.0),
@@ -111,7 +112,8 @@ fn context_for_an_already_open_swarm_switches_to_that_swarm() {
     let mut driver = driver();
     driver.keys(":contexts<enter><enter>");
     assert_eq!(take_opened_and_probed(&mut driver).0, [1]);
-    let (gone, into) = (ClusterNo(1), ClusterNo(0));
+    let gone = ClusterNo(1);
+    let into = ClusterNo(0);
     driver.send_session_event(SessionEvent::Merged { from: gone, into, read_only: false });
     assert!(header(&driver).contains("prod"), "{}", header(&driver));
     driver.keys(":ctx<enter>");

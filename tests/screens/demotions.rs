@@ -117,7 +117,8 @@ fn demotion_without_a_failover_manager_warns_before_and_after() {
         ssh://10.0.0.2 -H ssh://10.0.0.3";
     let reason =
         format!("{LOCAL_ENDPOINT}: this node is a worker and can't see the Swarm; {remedy}");
-    let (endpoint, wait) = (LOCAL_ENDPOINT.to_owned(), Duration::from_secs(4));
+    let endpoint = LOCAL_ENDPOINT.to_owned();
+    let wait = Duration::from_secs(4);
     let lost = ConnectionStatus::Lost {
         endpoint,
         reason: reason.clone(),

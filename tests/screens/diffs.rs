@@ -86,6 +86,7 @@ fn changed_argument_is_shown_with_its_flag() {
 
 #[test]
 fn added_empty_object_is_shown() {
-    let (before, after) = (json!({ "Config": {} }), json!({ "Config": { "Runtime": {} } }));
+    let before = json!({ "Config": {} });
+    let after = json!({ "Config": { "Runtime": {} } });
     assert_eq!(diff(&before, &after), ["@Config", "+Runtime: {}"]);
 }

@@ -56,7 +56,8 @@ fn events_age_out_of_the_time_range() {
 fn scrolling_up_pauses_the_events_view() {
     let mut driver = Driver::new(&shop(), true);
     driver.keys("5");
-    let (title, footer) = ("Events 5", 39);
+    let title = "Events 5";
+    let footer = 39;
     let screen = driver.screen(120, 40);
     assert!(!line_containing(&screen, title).contains("PAUSED"));
     assert!(!screen.lines().nth(footer).unwrap().contains("follow"));
@@ -155,7 +156,8 @@ fn steps_of_a_starting_task_are_one_row_until_its_service_is_selected() {
     c = c.task(2, TaskState::New, "", 0);
     for (list, state) in (2..).zip([TaskState::Accepted, TaskState::Preparing, TaskState::Ready]) {
         let task = c.tasks.last_mut().unwrap();
-        (task.state, task.version) = (state, task.version + 1);
+        task.state = state;
+        task.version = task.version + 1;
         driver.advance_secs(1);
         driver.send_deltas(c.deltas(list));
     }

@@ -55,7 +55,8 @@ fn recorded(name: &str) -> Vec<Value> {
 /// Returns the recorded services, tasks and nodes, extended with every numeric field that skep
 /// reads.
 fn lists() -> [Vec<Value>; 3] {
-    let (mut services, mut tasks) = (recorded("services"), recorded("tasks"));
+    let mut services = recorded("services");
+    let mut tasks = recorded("tasks");
     let states = ["updating", "paused", "rollback_started", "completed", "updating", "updating"];
     for (service, state) in services.iter_mut().zip(states) {
         let resources = json!({ "NanoCPUs": 1, "MemoryBytes": 1, "GenericResources": [
@@ -117,7 +118,8 @@ fn decode([services, tasks, nodes]: &[Vec<Value>; 3]) -> Cluster {
 
 /// Generates every non-interactive report and every kind of plan.
 fn run_reports_and_plans(cluster: &Cluster, [services, _, nodes]: &[Vec<Value>; 3]) {
-    let (name, thresholds) = (String::from("prod"), Thresholds::default());
+    let name = String::from("prod");
+    let thresholds = Thresholds::default();
     let snapshot =
         ClusterSnapshot::new(cluster.store(), NOW, name.clone(), name, Duration::ZERO, &thresholds);
     let _ = snapshot.incident(Since::At(ago(7_200))).markdown();

@@ -50,7 +50,8 @@ fn variable_limit_or_port_changes_within_eight_keys_plus_the_value() {
         (&["<tab>", "<tab>"], "128M", format!("{LIMITS}/MemoryBytes"), json!(128 << 20)),
         (&["<tab>", "<tab>", "<down>"], "0.5", format!("{LIMITS}/NanoCPUs"), json!(500_000_000)),
     ] {
-        let (opening, closing) = (["u", "<tab>"], ["<enter>", "<enter>", "y"]);
+        let opening = ["u", "<tab>"];
+        let closing = ["<enter>", "<enter>", "y"];
         assert!(opening.len() + navigation.len() + closing.len() <= 8);
         let mut driver = open(&opening.concat());
         driver.keys(&format!("{}{value}", navigation.concat()));

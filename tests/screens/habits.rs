@@ -39,7 +39,8 @@ enum Access {
 }
 
 fn start_with(config: &str, cluster: &Cluster, access: Access) -> Driver {
-    let (read_only, production) = (access == Access::ReadOnly, access == Access::Production);
+    let read_only = access == Access::ReadOnly;
+    let production = access == Access::Production;
     let open = OpenCluster {
         grant: write_grant(ClusterNo(0), read_only, production),
         shell: shell_grant(ClusterNo(0), read_only, production),
@@ -75,7 +76,8 @@ fn footer(driver: &Driver) -> String {
 
 #[test]
 fn k9s_preset_leaves_every_action_a_key() {
-    let (default, k9s) = (Keymap::default(), Keymap::new(Some("k9s"), &[]).unwrap());
+    let default = Keymap::default();
+    let k9s = Keymap::new(Some("k9s"), &[]).unwrap();
     for action in ACTIONS.iter() {
         for context in action.contexts {
             let has_key = |map: &Keymap| map.first_key(action.kind, *context).is_some();

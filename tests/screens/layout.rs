@@ -135,7 +135,8 @@ fn header_distinguishes_clusters_with_a_common_prefix() {
     deltas.extend(shop.deltas(1));
     driver.send_deltas(deltas);
     for index in 16..30 {
-        let (endpoint, reason) = (format!("ssh://region-{}", index + 1), "gone".to_owned());
+        let endpoint = format!("ssh://region-{}", index + 1);
+        let reason = "gone".to_owned();
         let wait = std::time::Duration::from_secs(1);
         let lost = ConnectionStatus::Lost { endpoint, reason, retry_in: wait, leaderless: None };
         driver.send_to(index, Event::Connection(Generation(1), lost));

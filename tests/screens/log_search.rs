@@ -26,7 +26,8 @@ pub fn running_searches(driver: &Driver) -> Vec<(Token, LogSearch)> {
 /// with its age in seconds, and the others are empty. The last log fails with `error`, if given.
 pub fn finish_search(driver: &mut Driver, history: &[(i64, &str)], error: Option<&str>) {
     let (token, search) = running_searches(driver).pop().expect("a search should be running");
-    let (mut selector, mut lines) = (Selector::new(search.criteria), Vec::new());
+    let mut selector = Selector::new(search.criteria);
+    let mut lines = Vec::new();
     for (secs, text) in history {
         let line = RawLine { at: ago(*secs).nanos(), kind: LineKind::Stdout, text: (*text).into() };
         selector.push(line, &mut lines);

@@ -279,7 +279,8 @@ fn task_waiting_to_restart_shows_the_logs_of_its_predecessors() {
     }
     c = c.task(1, TaskState::Ready, "", 2);
     let waiting = c.tasks.last_mut().unwrap();
-    (waiting.container, waiting.desired) = (None, TaskState::Ready);
+    waiting.container = None;
+    waiting.desired = TaskState::Ready;
     let mut driver = Driver::new(&c, false);
     driver.keys("2<enter>l");
     let (token, tasks) = logs_request(&driver);

@@ -83,7 +83,8 @@ fn two_slow_clicks_are_not_a_double_click() {
 fn dragging_a_border_resizes_panes() {
     let mut driver = Driver::new(&shop(), false);
     let top = |d: &Driver| d.find("╭ Tasks", LARGE).1;
-    let (original_top, column) = (top(&driver), driver.find("╭ Nodes", LARGE).0);
+    let original_top = top(&driver);
+    let column = driver.find("╭ Nodes", LARGE).0;
     driver.mouse(MouseEventKind::Down(MouseButton::Left), (20, original_top), LARGE);
     driver.mouse(MouseEventKind::Drag(MouseButton::Left), (20, original_top - 5), LARGE);
     driver.mouse(MouseEventKind::Up(MouseButton::Left), (20, original_top - 5), LARGE);

@@ -111,7 +111,8 @@ fn newest_of_several_new_problems_comes_first() {
         c.tasks.retain(|t| t.service != id);
         let mut c = c.task(1, TaskState::Rejected, "No such image: shop/late:9", 2);
         let task = c.tasks.last_mut().unwrap();
-        (task.since, task.created) = (Some(driver.now), Some(driver.now));
+        task.since = Some(driver.now);
+        task.created = Some(driver.now);
         c
     };
     let mut driver = Driver::new(&with_old_problems(), false);

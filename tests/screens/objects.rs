@@ -46,7 +46,8 @@ fn objects() -> Cluster {
         filesystem: "".into(),
         device: "".into(),
     });
-    let (mounts, id) = (service.mounts.clone(), service.id.clone());
+    let mounts = service.mounts.clone();
+    let id = service.id.clone();
     for task in cluster.tasks.iter_mut().filter(|task| task.service == id) {
         let mut spec = (*task.spec).clone();
         spec.mounts.clone_from(&mounts);

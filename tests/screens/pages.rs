@@ -75,8 +75,9 @@ fn page_of_a_service_scaled_to_zero_shows_the_time_and_previous_count() {
     let spec_with_replicas =
         |n: u64| format!(r#"{{"Mode":{{"Replicated":{{"Replicas":{n}}}}}}}"#).as_str().into();
     let service = c.last();
-    (service.spec, service.previous, service.updated) =
-        (spec_with_replicas(0), Some(spec_with_replicas(3)), Some(ago(240)));
+    service.spec = spec_with_replicas(0);
+    service.previous = Some(spec_with_replicas(3));
+    service.updated = Some(ago(240));
     let mut driver = Driver::new(&c, true);
     driver.keys("2d");
     let screen = driver.screen(120, 60);
@@ -105,7 +106,8 @@ fn invalid_image_error_is_not_truncated() {
 fn service_page_names_the_time_and_the_author_of_the_last_change() {
     let document = document("web", 1);
     let mut c = cluster().manager("m1").service("web", 1);
-    (c.last().previous, c.last().spec) = (Some("{}".into()), document.spec.to_string().into());
+    c.last().previous = Some("{}".into());
+    c.last().spec = document.spec.to_string().into();
     let mut driver = Driver::new(&c, true);
     driver.keys("2d");
     let token = driver.effects.iter().find_map(|effect| match effect {

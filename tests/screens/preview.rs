@@ -45,7 +45,8 @@ fn rollout(old: u64) -> Cluster {
     (api.template, api.image, api.previous) = (2, "shop/api:1.9".into(), Some("{ }".into()));
     c = c.task(1, TaskState::Running, "", 100);
     let spec = Arc::make_mut(&mut c.tasks.last_mut().unwrap().spec);
-    (spec.template, spec.image) = (2, "shop/api:1.9".into());
+    spec.template = 2;
+    spec.image = "shop/api:1.9".into();
     with_containers(c)
 }
 

@@ -68,8 +68,10 @@ fn check_report_and_ui_list_problems_in_the_same_order() {
         [front, rest].concat()
     };
     assert!(!new.is_empty() && new.len() < 6, "{new:?}");
-    let (name, endpoint) = ("prod".into(), "unix:///x".into());
-    let (age, limits) = (Duration::ZERO, Thresholds::default());
+    let name = "prod".into();
+    let endpoint = "unix:///x".into();
+    let age = Duration::ZERO;
+    let limits = Thresholds::default();
     let snapshot = ClusterSnapshot::new(c.store(), driver.now, name, endpoint, age, &limits);
     let report = snapshot.incident(Since::At(ago(3_600))).markdown();
     let summary = report.split("## Findings").next().unwrap();

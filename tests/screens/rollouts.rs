@@ -45,7 +45,8 @@ fn canary_in_progress() -> Cluster {
     c = c.update(UpdateState::Updating, "update in progress").task(2, TaskState::Running, "", 60);
     Arc::make_mut(&mut c.tasks.last_mut().unwrap().spec).template = 2;
     let service = c.last();
-    (service.version, service.template) = (100, 2);
+    service.version = 100;
+    service.template = 2;
     let monitor = Duration::from_secs(300);
     service.update_config = UpdateConfig {
         parallelism: 1,
@@ -149,7 +150,8 @@ fn completed_canary_offers_to_restore_the_update_policy() {
         Arc::make_mut(&mut task.spec).template = 2;
     }
     let update = c.last().update.as_mut().unwrap();
-    (update.state, update.completed) = (UpdateState::Completed, Some(ago(0)));
+    update.state = UpdateState::Completed;
+    update.completed = Some(ago(0));
     c.last().version = 101;
     driver.send_deltas(c.deltas(2));
     let screen = driver.screen(80, 24);
@@ -190,7 +192,8 @@ fn card_counts_old_tasks_after_a_rollback() {
     let mut list = 3;
     let mut send_update = |driver: &mut Driver, state, missing_slot: Option<u64>| {
         let mut c = shop().update(state, failed);
-        (c.last().version, c.last().image) = (100 + list, "shop/api:1.8".into());
+        c.last().version = 100 + list;
+        c.last().image = "shop/api:1.8".into();
         c.last().spec = spec("shop/api:1.8", false).to_string().as_str().into();
         c.tasks.retain(|task| Some(task.slot) != missing_slot);
         driver.send_deltas(c.deltas(list));
@@ -220,7 +223,8 @@ fn shortage_that_the_plan_predicted_is_not_marked_as_a_failure() {
     driver.keys("y");
     let outcome = Outcome::Applied { version: 43, warnings: Vec::new() };
     driver.send(Event::Outcome(target, Box::new(outcome)));
-    (c.last().version, c.last().mode) = (43, skep::cluster::Mode::Replicated(2));
+    c.last().version = 43;
+    c.last().mode = skep::cluster::Mode::Replicated(2);
     c = c.task(2, TaskState::Pending, "no suitable node (max replicas per node limit exceed)", 60);
     c.tasks[1].node = None;
     driver.send_deltas(c.deltas(2));

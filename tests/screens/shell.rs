@@ -145,7 +145,8 @@ fn shell_error_stays_fully_visible_until_a_key_is_pressed() {
     driver.advance_secs(600);
     assert!(is_fully_visible(&driver), "{}", driver.screen(80, 24));
     // A transient message covers the error only briefly.
-    let (endpoint, round_trip) = ("ssh://m2".to_owned(), std::time::Duration::ZERO);
+    let endpoint = "ssh://m2".to_owned();
+    let round_trip = std::time::Duration::ZERO;
     driver.send(Event::Connection(
         Generation(2),
         ConnectionStatus::Live { endpoint, skew: 0, round_trip },

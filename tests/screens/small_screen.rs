@@ -27,7 +27,8 @@ fn error_in_the_log_of_a_crash_is_visible_and_bold() {
     let mut driver = driver_after("7");
     driver.advance_secs(1);
     driver.respond_with_log(&["starting", "FATAL no database", "at a", "at b", "at c"]);
-    let (screen, buffer) = (driver.screen(80, 24), driver.buffer(80, 24));
+    let screen = driver.screen(80, 24);
+    let buffer = driver.buffer(80, 24);
     let is_bold = |text: &str| {
         let row = screen.lines().position(|line| line.contains(text)).expect(&screen);
         buffer[(22, row as u16)].modifier.contains(Modifier::BOLD)
@@ -48,7 +49,9 @@ fn selection_stays_on_its_problem_when_a_worse_one_arrives() {
     driver.advance_secs(400);
     let mut worse = swarm();
     let node = worse.nodes.last_mut().unwrap();
-    (node.version, node.state, node.updated) = (9_000, NodeState::Down, Some(driver.now));
+    node.version = 9_000;
+    node.state = NodeState::Down;
+    node.updated = Some(driver.now);
     driver.send_deltas(worse.deltas(2));
     driver.advance_secs(1);
     driver.advance_secs(11);

@@ -132,7 +132,8 @@ fn stored_specs_are_offered_when_the_engine_cannot_roll_back() {
 
 #[test]
 fn usual_rollback_is_planned_at_once_and_offers_the_other_versions() {
-    let (current, before) = (spec("shop/api:1.9", 3), spec("shop/api:1.8", 3));
+    let current = spec("shop/api:1.9", 3);
+    let before = spec("shop/api:1.8", 3);
     let history = vec![version(&current, 60, None), version(&before, 600, None)];
     let driver = open_rollback(document(&current, Some(before.clone())), history.clone());
     let screen = driver.screen(120, 40);
@@ -166,7 +167,8 @@ fn failures_are_attributed_to_the_failed_spec_not_the_restored_one() {
     let mut record_spec =
         |spec: &Value, before: Option<&Value>, state, started, written, by: Option<&str>| {
             service.version += 1;
-            (service.spec, service.previous) = (text(spec), before.map(text));
+            service.spec = text(spec);
+            service.previous = before.map(text);
             service.updated = Some(ago(written));
             service.update = Some(UpdateStatus {
                 state,

@@ -440,7 +440,8 @@ fn rolling_out() -> Cluster {
     c = c.update(UpdateState::Updating, "update in progress");
     let monitor = Duration::from_secs(300);
     let service = c.last();
-    (service.version, service.template) = (100, 2);
+    service.version = 100;
+    service.template = 2;
     service.update_config = UpdateConfig {
         parallelism: 1,
         delay: monitor,
@@ -521,7 +522,8 @@ fn blocked_deploy_cannot_be_confirmed() {
     let config = |data: &str| json!({ "Name": "shop_cfg", "Data": data });
     recording.known_objects.insert(StackObject::Config, object_json("shop_cfg", config("b2xk")));
     let target = WriteTarget::Existing { id: "id-of-shop_cfg".into(), version: 7 };
-    let (kind, body) = (StackObject::Config, config("bmV3"));
+    let kind = StackObject::Config;
+    let body = config("bmV3");
     recording.writes.push(RecordedWrite { kind, target, body, credentials: None });
     record(&mut driver, Ok(recording));
     let screen = driver.screen(80, 24);
@@ -549,7 +551,8 @@ fn changed_secret_produces_a_plan_that_rotates_it() {
             object_json("shop_db_pass", json!({ "Name": "shop_db_pass" })),
         );
         let target = WriteTarget::Existing { id: "id-of-shop_db_pass".into(), version: 7 };
-        let (kind, body) = (StackObject::Secret, secret("bmV3"));
+        let kind = StackObject::Secret;
+        let body = secret("bmV3");
         recording.writes.insert(0, RecordedWrite { kind, target, body, credentials: None });
         recording
     };
@@ -694,7 +697,8 @@ fn deploy_write_with_a_lost_response_is_resolved_once() {
         driver.keys("y");
         driver.send(Event::Outcome(service("shop_api"), Box::new(Outcome::Unknown("lost".into()))));
         let api = swarm.services.iter_mut().find(|service| &*service.name == "shop_api").unwrap();
-        (api.version, api.spec) = (version, spec("shop_api", image, 3).to_string().into());
+        api.version = version;
+        api.spec = spec("shop_api", image, 3).to_string().into();
         for list in 2..5 {
             driver.send_deltas(swarm.deltas(list));
             driver.advance_secs(40);

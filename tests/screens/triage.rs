@@ -96,11 +96,15 @@ fn scale_key_on_a_problem_targets_the_stopped_dependency() {
     )
     .into();
     let db = &mut c.services[0];
-    (db.previous, db.spec, db.updated) = (Some(spec(1)), spec(0), Some(ago(20)));
+    db.previous = Some(spec(1));
+    db.spec = spec(0);
+    db.updated = Some(ago(20));
     let task = &mut c.tasks[0];
-    (task.state, task.desired, task.since) =
-        (TaskState::Failed, TaskState::Shutdown, Some(ago(15)));
-    (task.err, task.exit_code) = ("task: non-zero exit (1)".into(), Some(1));
+    task.state = TaskState::Failed;
+    task.desired = TaskState::Shutdown;
+    task.since = Some(ago(15));
+    task.err = "task: non-zero exit (1)".into();
+    task.exit_code = Some(1);
     let mut driver = Driver::new(&c, false);
     driver.keys("7");
     let screen = driver.screen(120, 40);
@@ -169,7 +173,8 @@ fn stale_data_does_not_become_a_problem_while_disconnected() {
     let mut fresh = cluster.tasks[index].clone();
     fresh.version += 1_000;
     fresh.state = TaskState::Preparing;
-    (fresh.created, fresh.since) = (Some(driver.now), Some(driver.now));
+    fresh.created = Some(driver.now);
+    fresh.since = Some(driver.now);
     cluster.tasks[index] = fresh;
     driver.send_deltas(cluster.deltas(9));
     driver.advance_secs(1);

@@ -165,7 +165,8 @@ fn large_swarm_is_not_sampled_in_the_background() {
 fn slow_samples_leave_no_gaps_in_the_history() {
     let c = shop();
     let mut store = c.store();
-    let (task, mut now) = (&c.tasks[0], crate::cluster_fixture::NOW);
+    let task = &c.tasks[0];
+    let mut now = crate::cluster_fixture::NOW;
     let subject = Subject::Task(task.id.clone(), task.service.clone());
     let gaps = |store: &skep::cluster::Store, now| {
         let history = store.usage().history(store.usage_tasks(&subject), Metric::Memory, 90, now);
@@ -188,8 +189,10 @@ fn charts_show_the_limit_restarts_and_deploys() {
     let mut driver = sampled(&c);
     let mut services = c.services.clone();
     let web = services.last_mut().unwrap();
-    (web.version, web.updated) = (web.version + 1_000, Some(driver.now));
-    (web.image, web.spec) = ("shop/web:2".into(), r#"{"Name":"shop_web"}"#.into());
+    web.version = web.version + 1_000;
+    web.updated = Some(driver.now);
+    web.image = "shop/web:2".into();
+    web.spec = r#"{"Name":"shop_web"}"#.into();
     driver.send_deltas(vec![listed(&services)]);
     driver.keys("%/web<enter>");
     let screen = driver.screen(160, 45);
@@ -236,7 +239,8 @@ fn charts_draw_at_any_size() {
 #[test]
 fn limit_history_follows_the_number_of_sampled_tasks() {
     let c = shop();
-    let (mut store, now) = (c.store(), crate::cluster_fixture::NOW);
+    let mut store = c.store();
+    let now = crate::cluster_fixture::NOW;
     let later = now.add_nanos(30_000_000_000);
     for (at, tasks) in [(now, &c.tasks[..2]), (later, &c.tasks[..1])] {
         let sample = Sample::default().with(Metric::Memory, 1e6);
@@ -255,7 +259,8 @@ fn service_stays_in_the_usage_view_after_its_only_task_has_failed() {
     driver.keys("%/db<enter>");
     let db = c.services[1].id.clone();
     for task in c.tasks.iter_mut().filter(|task| task.service == db) {
-        (task.state, task.version) = (TaskState::Failed, task.version + 1_000);
+        task.state = TaskState::Failed;
+        task.version = task.version + 1_000;
     }
     let list = ListId(99);
     let begin = Delta::TasksBegin(list, ListScope::All);

@@ -633,7 +633,8 @@ fn incremental_filter_matches_a_fresh_filter() {
     };
     let mut typed = Driver::new(&cluster, true);
     typed.keys("4H");
-    let (mut max_rows, mut list) = (0, 100);
+    let mut max_rows = 0;
+    let mut list = 100;
     for text in crate::support::Sweep::Ordinary
         .one_in(3, ["shop_w", "api:1.8", "node-4", "task0000", "weird", "!run", "!weird"])
     {
@@ -684,8 +685,10 @@ fn runs_of_job_slot_zero_share_one_row() {
     c.tasks.truncate(1);
     let mut before = c.tasks[0].clone();
     c.tasks[0].slot = 0;
-    (before.id, before.slot) = ("before".into(), 0);
-    (before.state, before.desired) = (TaskState::Complete, TaskState::Shutdown);
+    before.id = "before".into();
+    before.slot = 0;
+    before.state = TaskState::Complete;
+    before.desired = TaskState::Shutdown;
     before.node = c.nodes.iter().map(|n| n.id.clone()).find(|id| Some(id) != before.node.as_ref());
     c.tasks.push(before);
     let mut driver = Driver::new(&c, false);
@@ -709,7 +712,8 @@ fn long_cluster_names_do_not_hide_a_lost_connection_in_the_header() {
     driver.connect(0);
     driver.send_deltas(shop().deltas(1));
     for index in 0..2 {
-        let (reason, wait) = ("no route".into(), std::time::Duration::ZERO);
+        let reason = "no route".into();
+        let wait = std::time::Duration::ZERO;
         let lost = ConnectionStatus::Lost {
             endpoint: "ssh://m".into(),
             reason,

@@ -412,14 +412,17 @@ const STEP: i64 = 10;
 fn wall_stays_correct_and_bounded_for_ten_days() {
     let mut c = shop();
     let mut driver = open_wall(&c, WallSettings::default());
-    let (cols, rows) = (120_u16, 40_u16);
+    let cols = 120_u16;
+    let rows = 40_u16;
     let cells = |n: u16| n.try_into().unwrap();
     let parser = Rc::new(RefCell::new(vt100::Parser::new(cells(rows), cells(cols), 0)));
     let writer = EmulatorWriter(Rc::clone(&parser), Rc::default());
     let options = TerminalOptions { viewport: Viewport::Fixed(Rect::new(0, 0, cols, rows)) };
     let mut terminal =
         Terminal::with_options(CrosstermBackend::new(writer.clone()), options).unwrap();
-    let (mut generation, mut lost_until, mut losses) = (1, 0, 0);
+    let mut generation = 1;
+    let mut lost_until = 0;
+    let mut losses = 0;
     let mut offsets = std::collections::BTreeSet::new();
     let mut rng = fastrand::Rng::with_seed(3);
     for minute in (0..10 * 24 * 60_i64).step_by(STEP as usize) {
@@ -533,7 +536,8 @@ fn clusters(count: usize, is_wall: bool) -> Driver {
         StartupOptions { wall, ..StartupOptions::default() },
         (0..count).map(open).collect(),
     );
-    let (endpoint, wait) = ("unix:///test.sock".to_owned(), Duration::from_secs(1));
+    let endpoint = "unix:///test.sock".to_owned();
+    let wait = Duration::from_secs(1);
     for index in 0..count - 1 {
         let mut c = cluster().manager("m1").service("web", 1).service("db", 1);
         c.tasks.retain(|_| index != count - 3);

@@ -114,7 +114,8 @@ fn drained_database() -> Cluster {
         satisfied on 2 nodes)";
     c = c.task(1, TaskState::Pending, error, 88);
     let task = c.tasks.last_mut().unwrap();
-    (task.node, task.container) = (None, None);
+    task.node = None;
+    task.container = None;
     c
 }
 

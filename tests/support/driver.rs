@@ -94,7 +94,8 @@ impl Driver {
 
     /// Simulates a lost connection.
     pub fn disconnect(&mut self) {
-        let (endpoint, reason) = ("unix:///test.sock".to_owned(), "gone".to_owned());
+        let endpoint = "unix:///test.sock".to_owned();
+        let reason = "gone".to_owned();
         let lost = ConnectionStatus::Lost {
             endpoint,
             reason,

@@ -21,20 +21,26 @@ pub fn repeated(text: &str, count: i64, last: i64) -> Log {
 /// Replaces the tasks of the last service with tasks of version 1.9, `age` seconds ago.
 pub fn released(mut c: Cluster, age: i64) -> Cluster {
     let service = c.last();
-    (service.template, service.version, service.image) = (2, 100, "shop/api:1.9".into());
-    (service.previous, service.updated) = (Some("{ }".into()), Some(ago(age + 2)));
+    service.template = 2;
+    service.version = 100;
+    service.image = "shop/api:1.9".into();
+    service.previous = Some("{ }".into());
+    service.updated = Some(ago(age + 2));
     let id = service.id.clone();
     let mut slots = Vec::new();
     for task in c.tasks.iter_mut().filter(|task| task.service == id) {
-        (task.state, task.desired) = (TaskState::Shutdown, TaskState::Shutdown);
-        (task.since, task.updated) = (Some(ago(age)), Some(ago(age)));
+        task.state = TaskState::Shutdown;
+        task.desired = TaskState::Shutdown;
+        task.since = Some(ago(age));
+        task.updated = Some(ago(age));
         task.version += 1_000;
         slots.push(task.slot);
     }
     for slot in slots {
         c = c.task(slot, TaskState::Running, "", age);
         let spec = Arc::make_mut(&mut c.tasks.last_mut().unwrap().spec);
-        (spec.template, spec.image) = (2, "shop/api:1.9".into());
+        spec.template = 2;
+        spec.image = "shop/api:1.9".into();
     }
     c
 }

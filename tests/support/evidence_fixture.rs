@@ -43,7 +43,8 @@ pub fn investigate_at(
     now: Timestamp,
     mut respond: impl FnMut(&Store, &EvidenceRequest) -> Option<Delta>,
 ) -> Vec<EvidenceRequest> {
-    let (mut investigation, mut requests) = (Investigation::default(), Vec::new());
+    let mut investigation = Investigation::default();
+    let mut requests = Vec::new();
     investigation.start(depth.clone(), depth.time_limit(), now);
     while investigation.progress(now).is_some() {
         let problems = &problems(store, now, &Thresholds::default());

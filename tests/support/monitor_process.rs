@@ -149,7 +149,8 @@ impl Receiver {
 }
 
 fn read_request(stream: &TcpStream) -> Option<Received> {
-    let (mut reader, mut head) = (BufReader::new(stream), String::new());
+    let mut reader = BufReader::new(stream);
+    let mut head = String::new();
     while !head.ends_with("\r\n\r\n") {
         reader.read_line(&mut head).ok().filter(|length| *length > 0)?;
     }

@@ -76,8 +76,9 @@ impl Tui {
             pair.master.try_clone_reader().expect("failed to get the terminal's reader");
         let writer = pair.master.take_writer().expect("failed to get the terminal's writer");
         let writer: SharedWriter = Arc::new(Mutex::new(writer));
-        let (thread_parser, thread_raw, thread_writer) =
-            (Arc::clone(&parser), Arc::clone(&raw), Arc::clone(&writer));
+        let thread_parser = Arc::clone(&parser);
+        let thread_raw = Arc::clone(&raw);
+        let thread_writer = Arc::clone(&writer);
         let reader_thread = std::thread::spawn(move || {
             let mut buffer = [0; 1 << 16];
             while let Ok(n) = reader.read(&mut buffer) {

@@ -70,11 +70,10 @@ pub fn reports_endpoint_errors(lab: &Lab) {
     std::thread::spawn(move || {
         for client in listener.incoming().flatten() {
             let Ok(engine) = std::os::unix::net::UnixStream::connect(&path) else { continue };
-            let (mut client_reader, mut engine_reader) = (
-                client.try_clone().expect("failed to clone the socket"),
-                engine.try_clone().expect("failed to clone the socket"),
-            );
-            let (mut engine_writer, mut client_writer) = (engine, client);
+            let mut client_reader = client.try_clone().expect("failed to clone the socket");
+            let mut engine_reader = engine.try_clone().expect("failed to clone the socket");
+            let mut engine_writer = engine;
+            let mut client_writer = client;
             std::thread::spawn(move || std::io::copy(&mut client_reader, &mut engine_writer));
             std::thread::spawn(move || std::io::copy(&mut engine_reader, &mut client_writer));
         }

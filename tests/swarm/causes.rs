@@ -150,8 +150,10 @@ fn import_foreign_image(lab: &Lab, dir: &Path) {
 
 /// Plans and deploys [`FAULTY_STACK`]. The plan and the diagnosis must name the same causes.
 fn predicted_failures_come_true(lab: &Lab) {
-    let (ssh, dir) = (Ssh::new(&[lab]), tempfile::tempdir().unwrap());
-    let (endpoint, config) = (lab.endpoint(1), config(&ssh, lab, "ssh = \"root@{addr}\"", &[]));
+    let ssh = Ssh::new(&[lab]);
+    let dir = tempfile::tempdir().unwrap();
+    let endpoint = lab.endpoint(1);
+    let config = config(&ssh, lab, "ssh = \"root@{addr}\"", &[]);
     let skep =
         |args: &[&str]| ssh.skep(&[&["--config", &config, "-H", &endpoint], args].concat()).1;
     fs::write(dir.path().join("pw"), "x").unwrap();

@@ -21,7 +21,8 @@ fn import_images(lab: &Lab) {
     let archive = lab.path("img.tar").display().to_string();
     for node in NODES {
         for tag in TAGS {
-            let (change, name) = (format!("ENV VERSION={tag}"), format!("prune/app:{tag}"));
+            let change = format!("ENV VERSION={tag}");
+            let name = format!("prune/app:{tag}");
             lab.docker(node, &["import", "--change", &change, &archive, &name]);
         }
         lab.docker(node, &["tag", "prune/app:twice", "prune/copy:twice"]);
@@ -128,7 +129,8 @@ fn fill_build_cache(lab: &Lab, node: u32) {
 
 pub fn finds_and_frees_disk_space(lab: &Lab) {
     const MANAGERS: [u32; 3] = [1, 2, 3];
-    let (ssh, registry) = (Ssh::new(&[lab]), Registry::start(lab));
+    let ssh = Ssh::new(&[lab]);
+    let registry = Registry::start(lab);
     let config = config(&ssh, lab, "ssh = \"root@{addr}\"", &[]);
     let skep = |line: &str| {
         let line = format!("{line} --node node1 --node node2 --node node3");

@@ -93,7 +93,8 @@ pub fn exports_match_their_stacks(lab: &Lab) {
     let mut rng = Rng::with_seed(seed);
     std::fs::write(lab.path("content.bin"), b"\xff\x00$x\n").unwrap();
     for case in 0..if is_full() { 30 } else { 3 } {
-        let (stack, file) = (format!("export{case}"), lab.path("generated.json"));
+        let stack = format!("export{case}");
+        let file = lab.path("generated.json");
         let services: Value = (0..4)
             .map(|n| (format!("s{n}"), generate_service(&mut rng, 19_000 + 10 * case + 2 * n)))
             .collect();

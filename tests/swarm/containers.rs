@@ -101,7 +101,8 @@ pub fn lists_containers_and_logs(lab: &Lab) {
     for (host, version) in lab.versions() {
         let screen = tui.screen();
         let mut rows = screen.lines().skip_while(|line| !line.contains(&version));
-        let (row, names) = (rows.next().unwrap_or_default(), rows.next().unwrap_or_default());
+        let row = rows.next().unwrap_or_default();
+        let names = rows.next().unwrap_or_default();
         assert!(row.contains("Linux") || row.contains("Debian"), "{screen}");
         assert!(names.contains(&host), "{host}: {screen}");
     }

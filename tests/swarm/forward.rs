@@ -74,7 +74,8 @@ fn clients_exceed_the_sessions_of_sshd(lab: &Lab, ssh: &Ssh) {
 
 pub fn forward_follows_its_service_and_no_other(lab: &Lab) {
     let ssh = Ssh::new(&[lab]);
-    let (endpoint, env) = (lab.endpoint(1), ssh.env());
+    let endpoint = lab.endpoint(1);
+    let env = ssh.env();
     let start = |settings: &str, target: &str, ports: &[u16]| {
         let config = config(&ssh, lab, &format!("ssh = \"root@{{addr}}\"\n{settings}"), &[]);
         let options = ["--config", &config, "-H", &endpoint];

@@ -41,7 +41,8 @@ impl Hosts {
     /// Runs skep until its JSON output meets `condition`.
     #[track_caller]
     fn wait_for(&self, args: &str, condition: impl Fn(&Value) -> bool) -> Value {
-        let (config, endpoint) = (config(&self.ssh, &self.lab, "", &[]), self.lab.ssh_endpoint(1));
+        let config = config(&self.ssh, &self.lab, "", &[]);
+        let endpoint = self.lab.ssh_endpoint(1);
         let args = Vec::from_iter(
             ["--config", &config, "-H", &endpoint]
                 .into_iter()
@@ -193,7 +194,8 @@ pub fn reads_the_kernel_and_the_addresses() {
 
     [2, 1].iter().for_each(|node| drop(hosts.docker(*node, "swarm leave --force")));
     // The worker reaches the manager's port through NAT, but nothing forwards the overlay's ports.
-    let (real, advertised) = (hosts.lab.address(1), hosts.lab.address(99));
+    let real = hosts.lab.address(1);
+    let advertised = hosts.lab.address(99);
     assert!(hosts.lab.run_in_network(
         2,
         &format!(
@@ -214,7 +216,8 @@ pub fn reads_the_kernel_and_the_addresses() {
 
 pub fn recognizes_a_manager_with_a_new_address() {
     let hosts = Hosts::start([3, 0]);
-    let (old, new) = (hosts.lab.address(3), hosts.lab.address(33));
+    let old = hosts.lab.address(3);
+    let new = hosts.lab.address(33);
     hosts.lab.crash(3);
     assert!(hosts.lab.run_in_network(3, &format!("ip address del {old}/24 dev eth0")));
     assert!(hosts.lab.run_in_network(3, &format!("ip address add {new}/24 dev eth0")));

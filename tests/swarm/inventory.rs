@@ -60,7 +60,8 @@ impl Inventory {
     /// Removes the objects that were created since this inventory was taken, and checks that
     /// nothing else has changed.
     pub fn restore(&self, lab: &Lab) -> Result<(), RestoreError> {
-        let (mut current, started_at) = (objects(lab), Instant::now());
+        let mut current = objects(lab);
+        let started_at = Instant::now();
         while !current.is_subset(&self.objects) {
             let added = Vec::from_iter(current.difference(&self.objects));
             if started_at.elapsed() > REMOVAL_TIMEOUT {
@@ -151,7 +152,8 @@ fn is_active(task: &Value) -> bool {
 
 fn settings(lab: &Lab) -> BTreeSet<String> {
     let describe_node = |node: &Value| {
-        let (name, state) = (&node["Description"]["Hostname"], &node["Status"]["State"]);
+        let name = &node["Description"]["Hostname"];
+        let state = &node["Status"]["State"];
         format!("{name} is {state}: {} {}", node["Spec"], node["ManagerStatus"]["Reachability"])
     };
     let describe_file = |name| format!("{name}: {:?}", std::fs::read_to_string(lab.path(name)));

@@ -133,7 +133,8 @@ impl Lab {
             .collect::<Vec<_>>()
             .join(" ");
         let (number, dir, lock) = lock_lab_dir();
-        let (net, bridge) = (format!("10.79.{number}"), format!("swskep{number}"));
+        let net = format!("10.79.{number}");
+        let bridge = format!("swskep{number}");
         let lab = Self {
             dir,
             net,
@@ -402,7 +403,8 @@ impl Lab {
         let read = |name: &str| {
             std::fs::read(format!("/proc/{old_pid}/{name}")).expect("dockerd should be running")
         };
-        let (args, environment) = (read("cmdline"), read("environ"));
+        let args = read("cmdline");
+        let environment = read("environ");
         let path = environment.split(|b| *b == 0).find_map(|v| v.strip_prefix(b"PATH="));
         let path = String::from_utf8_lossy(path.expect("dockerd should have a PATH")).into_owned();
         Command::new("kill").args(["-TERM", &old_pid]).status().expect("failed to run kill");

@@ -56,7 +56,8 @@ pub fn all_routes_find_the_same_lines(lab: &Lab) {
         create_logging_service(lab, name, 1, SCRIPT, &options.split(' ').collect::<Vec<_>>());
     }
     let ssh = Ssh::new(&[lab]);
-    let (config, host) = (config(&ssh, lab, "ssh = \"root@{addr}\"", &[]), lab.endpoint(1));
+    let config = config(&ssh, lab, "ssh = \"root@{addr}\"", &[]);
+    let host = lab.endpoint(1);
     let logs =
         |args: &[&str]| ssh.skep(&[&["--config", &config, "-H", &host, "logs"], args].concat());
     let search = |args: &[&str]| -> Vec<Value> {
@@ -145,7 +146,8 @@ fn install_journal(lab: &Lab, entries: &[JournalEntry<'_>]) {
     let mut export = String::new();
     for (boot, age, selector, message) in entries {
         let uptime = if *boot == 'a' { 86_400 - age } else { 2 - age };
-        let (at, boot) = (now - age, boot.to_string().repeat(32));
+        let at = now - age;
+        let boot = boot.to_string().repeat(32);
         export += &format!(
             "__REALTIME_TIMESTAMP={at}000000\n__MONOTONIC_TIMESTAMP={uptime}000000\n\
              _BOOT_ID={boot}\n{selector}\nMESSAGE={message}\n\n"
@@ -165,7 +167,8 @@ fn install_journal(lab: &Lab, entries: &[JournalEntry<'_>]) {
 
 pub fn journal_explains_an_outage(lab: &Lab) {
     let ssh = Ssh::new(&[lab]);
-    let (direct, host) = ("ssh = \"root@{addr}\"", lab.endpoint(1));
+    let direct = "ssh = \"root@{addr}\"";
+    let host = lab.endpoint(1);
     let config_path = config(&ssh, lab, direct, &[]);
     let skep = |args: &[&str]| ssh.skep(&[&["--config", &config_path, "-H", &host], args].concat());
     let mut tui = ssh.open(&["--config", &config_path, "-H", &host, "--view", "problems"]);

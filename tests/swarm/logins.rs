@@ -35,7 +35,8 @@ impl<'a> Sshd<'a> {
         let sshd = Self { lab, node, dir: tempfile::tempdir().unwrap() };
         let dir = sshd.dir.path();
         fs::set_permissions(dir, fs::Permissions::from_mode(0o755)).unwrap();
-        let (home, lab_dir) = (dir.display(), lab.path("").display().to_string());
+        let home = dir.display();
+        let lab_dir = lab.path("").display().to_string();
         let config = format!(
             "{settings}\nPort 2222\nHostKey {lab_dir}hostkey\nAuthorizedKeysFile {home}/keys\n\
              PidFile {home}/pid\nStrictModes no\nUsePAM no\nKexAlgorithms curve25519-sha256\n"
@@ -85,7 +86,8 @@ impl Drop for Sshd<'_> {
 /// Returns a client whose alias `prod` leads to the second sshd of node 1, with `settings`.
 fn client(lab: &Lab, settings: &str) -> Ssh {
     let ssh = Ssh::new(&[lab]);
-    let (manager, known) = (lab.address(1), ssh.path("known"));
+    let manager = lab.address(1);
+    let known = ssh.path("known");
     let config = format!(
         "Host prod\nHostName {manager}\nPort 2222\n{settings}\n\
          Host bastion\nHostName {}\nUser root\nIdentityFile {}\n\
@@ -165,7 +167,8 @@ fn daily_loop(sshd: &Sshd, ssh: &Ssh, options: &[&str], needs_prompt: bool) -> T
 }
 
 fn password(lab: &Lab) {
-    let (sshd, _worker) = (Sshd::start(lab, 1, ""), Sshd::start(lab, 4, ""));
+    let sshd = Sshd::start(lab, 1, "");
+    let _worker = Sshd::start(lab, 4, "");
     let ssh = client(lab, PASSWORD_LOGIN);
     let mut tui = daily_loop(&sshd, &ssh, &[], true);
     // Ctrl-c cancels only the worker's login, which then still has the manager as its jump host.
@@ -382,7 +385,8 @@ fn few_sessions(lab: &Lab) {
 }
 
 fn sudo(lab: &Lab) {
-    let (sshd, ssh) = (Sshd::start(lab, 1, ""), client(lab, &key_login(lab, "admin")));
+    let sshd = Sshd::start(lab, 1, "");
+    let ssh = client(lab, &key_login(lab, "admin"));
     let (code, text) = ssh.skep(&["-H", "ssh://prod", "check"]);
     assert!(code == 3 && text.contains("sudo = true"), "{text}");
     let config = ssh.path("skep.toml").display().to_string();

@@ -46,7 +46,8 @@ fn count_on(lab: &Lab, node: &str) -> usize {
 
 /// Runs skep, and returns its exit code and the lowest number of running tasks.
 fn run_and_poll(lab: &Lab, args: &str) -> (Option<i32>, usize) {
-    let (mut child, mut lowest) = (confirmed_command(lab, args).spawn().unwrap(), usize::MAX);
+    let mut child = confirmed_command(lab, args).spawn().unwrap();
+    let mut lowest = usize::MAX;
     loop {
         let count = running(lab).len();
         if count < lowest.min(REPLICAS) {
@@ -177,7 +178,8 @@ pub fn documented_loop_reboots_every_node() {
     std::os::unix::fs::symlink(binary(), bin.join("skep")).unwrap();
     let config = lab.path("docker").display().to_string();
     for node in 1..=3 {
-        let (name, host) = (format!("node{node}"), format!("host={}", lab.endpoint(node)));
+        let name = format!("node{node}");
+        let host = format!("host={}", lab.endpoint(node));
         lab.docker(1, &["--config", &config, "context", "create", &name, "--docker", &host]);
     }
     let manual = include_str!("../../docs/guides/maintenance.md");

@@ -34,7 +34,8 @@ impl Setup {
     }
 
     fn start_now(lab: &Lab, settings: &str) -> Self {
-        let (dir, receiver) = (tempfile::tempdir().unwrap(), Receiver::start(&[]));
+        let dir = tempfile::tempdir().unwrap();
+        let receiver = Receiver::start(&[]);
         let hosts: Vec<String> = (1..=3).map(|node| lab.endpoint(node)).collect();
         let url = &receiver.url;
         let config = format!(
@@ -82,7 +83,8 @@ pub fn lost_node_is_one_alert(lab: &Lab) {
         lab.docker(1, &["node", "inspect", &format!("node{node}"), "--format", format]) == "true"
     };
     for node in [5, (1..=3).find(is_leader).unwrap()] {
-        let (names, constraint) = (["pinned1", "pinned2"], format!("node.hostname==node{node}"));
+        let names = ["pinned1", "pinned2"];
+        let constraint = format!("node.hostname==node{node}");
         for name in names {
             lab.service(name, 1, &["--constraint", &constraint]);
         }
@@ -159,7 +161,8 @@ fn states(receiver: &Receiver, object: &str) -> Vec<String> {
 /// An automatic rollback leaves a warning, which must neither hide an outage nor its end.
 pub fn targets_follow_an_outage(lab: &Lab) {
     const NAME: &str = "paged";
-    let (alertmanager, pager) = (Alertmanager::start(), Receiver::start(&[]));
+    let alertmanager = Alertmanager::start();
+    let pager = Receiver::start(&[]);
     let settings = format!(
         "open_after = '2s'\nresolve_after = '4s'\n\
          [[notify]]\ntype = 'alertmanager'\nurl = '{}'\n\
@@ -293,8 +296,8 @@ pub fn routine_work_sends_nothing(lab: &Lab) {
     lab.docker(4, &["swarm", "leave"]);
     wait_for_node(lab, 4, "down");
     docker("node rm node4");
-    let (token, manager) =
-        (docker("swarm join-token -q worker"), format!("{}:2377", lab.address(1)));
+    let token = docker("swarm join-token -q worker");
+    let manager = format!("{}:2377", lab.address(1));
     lab.docker(4, &["swarm", "join", "--token", &token, &manager]);
     lab.start(5);
     wait_for_node(lab, 5, "ready");

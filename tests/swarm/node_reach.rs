@@ -107,12 +107,13 @@ pub fn command_reaches_every_node(lab: &Lab) {
     reload_sshd(lab, &sshd_config);
 
     // If two nodes' addresses are swapped, both connections are rejected and reported.
-    let (node2_socket, node3_socket) = (lab.path("n2/docker.sock"), lab.path("n3/docker.sock"));
+    let node2_socket = lab.path("n2/docker.sock");
+    let node3_socket = lab.path("n3/docker.sock");
     let node_settings = |node: u32, socket: &std::path::Path| {
         format!("ssh = \"root@{}\"\nsocket = \"{}\"", lab.address(node), socket.display())
     };
-    let (node3_settings, node2_settings) =
-        (node_settings(3, &node3_socket), node_settings(2, &node2_socket));
+    let node3_settings = node_settings(3, &node3_socket);
+    let node2_settings = node_settings(2, &node2_socket);
     let swapped = config(&ssh, lab, direct, &[(2, &node3_settings), (3, &node2_settings)]);
     let found = nodes(&ssh, &swapped, &lab.endpoint(1));
     for (node, other) in [(&found[1], "node3"), (&found[2], "node2")] {

@@ -41,7 +41,8 @@ pub fn stored_specs_match_fixtures(lab: &Lab) {
     };
     let mut groups: Value = serde_json::from_str(&text).unwrap();
     let ids = create_objects(lab);
-    let (mut mismatches, mut field_count) = (Vec::new(), 0);
+    let mut mismatches = Vec::new();
+    let mut field_count = 0;
     for group in groups.as_array_mut().unwrap() {
         let path = group["path"].as_str().unwrap().to_owned();
         for case in group["cases"].as_array_mut().unwrap() {

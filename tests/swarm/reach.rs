@@ -640,7 +640,8 @@ pub fn reports_interrupted_writes(lab: &Lab) {
     let attempts = if crate::is_full() { 20 } else { 3 };
     let ssh = Ssh::new(&[lab]);
     let hosts: Vec<String> = (1..=3).map(|n| lab.ssh_endpoint(n)).collect();
-    let (mut applied, mut not_applied) = (0, 0);
+    let mut applied = 0;
+    let mut not_applied = 0;
     for attempt in 0..attempts {
         let mut tui = ssh.open(&["-H", &hosts[0], "-H", &hosts[1], "-H", &hosts[2]]);
         tui.wait_for_text(LONG_TIMEOUT, "● live");

@@ -35,7 +35,8 @@ pub struct Registry<'l> {
 
 impl<'l> Registry<'l> {
     pub fn start(lab: &'l Lab) -> Self {
-        let (host, dir) = (lab.address(254), tempfile::tempdir().unwrap());
+        let host = lab.address(254);
+        let dir = tempfile::tempdir().unwrap();
         let address = format!("{host}:5443");
         let write = |name: &str, text: &str| {
             fs::write(dir.path().join(name), text).unwrap();
@@ -144,7 +145,8 @@ pub fn updates_private_image(lab: &Lab) {
     lab.wait_for_replicas("rebuilt", "1");
 
     let ssh = Ssh::new(&[lab]);
-    let (config, endpoint) = (config(&ssh, lab, "ssh = \"root@{addr}\"", &[]), lab.endpoint(1));
+    let config = config(&ssh, lab, "ssh = \"root@{addr}\"", &[]);
+    let endpoint = lab.endpoint(1);
     let args = ["--config", config.as_str(), "-H", endpoint.as_str()];
     let docker_home = tempfile::tempdir().unwrap();
     let mut env = ssh.env();

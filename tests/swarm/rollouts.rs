@@ -82,7 +82,8 @@ pub fn service_canary(lab: &Lab) {
     start_canary(&mut tui);
     // Kill only the canary. Killing its replacement as well would pause the rollback.
     let canary = (1..=NODES).find_map(|node| {
-        let (filter, format) = (format!("name={NAME}."), "{{.Image}} {{.ID}}");
+        let filter = format!("name={NAME}.");
+        let format = "{{.Image}} {{.ID}}";
         let containers = lab.docker(node, &["ps", "--filter", &filter, "--format", format]);
         let id = containers.lines().find_map(|line| line.strip_prefix("lab/app:1.1 "))?;
         Some((node, id.to_owned()))

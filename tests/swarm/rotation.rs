@@ -27,7 +27,8 @@ fn secret_of(lab: &Lab, service: &str) -> (String, String) {
 }
 
 pub fn rotates_secret_under_three_services(lab: &Lab) {
-    let (endpoint, file) = (lab.endpoint(1), lab.path("rotated-secret"));
+    let endpoint = lab.endpoint(1);
+    let file = lab.path("rotated-secret");
     let run = |verb: &str, value: &str| {
         std::fs::write(&file, value).unwrap();
         skep(&["-H", &endpoint, "secret", verb, "rot_key", file.to_str().unwrap(), "--yes"])

@@ -30,18 +30,21 @@ enum Outcome {
 
 /// Runs the scenarios whose titles contain any of `filters`, or else those of the current tier.
 pub fn run(filters: &[String]) -> ExitCode {
-    let (seed, started_at) = (crate::seed(), Instant::now());
+    let seed = crate::seed();
+    let started_at = Instant::now();
     let selected = order(select(filters), seed);
     assert!(!selected.is_empty(), "no scenario matches {filters:?}");
     let is_regular = |scenario: &&Scenario| {
         scenarios::REGULAR.iter().any(|regular| regular.title == scenario.title)
     };
     crate::tools::install(if selected.iter().all(is_regular) { &[] } else { &["traefik", "full"] });
-    let (count, jobs) = (selected.len(), crate::setting("SKEP_JOBS").unwrap_or(DEFAULT_JOBS));
+    let count = selected.len();
+    let jobs = crate::setting("SKEP_JOBS").unwrap_or(DEFAULT_JOBS);
     assert!(jobs > 0, "SKEP_JOBS must be at least 1");
     println!("running {count} scenarios with SKEP_SEED={seed} SKEP_JOBS={jobs}");
 
-    let (queue, failed) = (Mutex::new(selected.into_iter()), Mutex::new(Vec::new()));
+    let queue = Mutex::new(selected.into_iter());
+    let failed = Mutex::new(Vec::new());
     let next = || queue.lock().unwrap().next();
     thread::scope(|scope| {
         for _ in 0..jobs {
@@ -56,7 +59,8 @@ pub fn run(filters: &[String]) -> ExitCode {
         }
     });
 
-    let (failed, seconds) = (failed.into_inner().unwrap(), started_at.elapsed().as_secs());
+    let failed = failed.into_inner().unwrap();
+    let seconds = started_at.elapsed().as_secs();
     failed.iter().for_each(|title| println!("FAILED  {title}"));
     let passed = count - failed.len();
     println!("{passed} scenarios passed, {} failed (seed {seed}, {seconds} s)", failed.len());

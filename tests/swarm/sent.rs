@@ -30,10 +30,12 @@ impl RecordingProxy {
         let _ = std::fs::remove_file(&path);
         let listener = UnixListener::bind(&path).unwrap();
         let writes = Arc::new(Mutex::new(Vec::new()));
-        let (recorded, manager) = (Arc::clone(&writes), lab.endpoint(1).replace("unix://", ""));
+        let recorded = Arc::clone(&writes);
+        let manager = lab.endpoint(1).replace("unix://", "");
         std::thread::spawn(move || {
             for client in listener.incoming().flatten() {
-                let (recorded, manager) = (Arc::clone(&recorded), manager.clone());
+                let recorded = Arc::clone(&recorded);
+                let manager = manager.clone();
                 std::thread::spawn(move || forward_request(client, &manager, &recorded));
             }
         });
@@ -81,7 +83,8 @@ impl RecordingProxy {
 fn forward_request(client: UnixStream, manager: &str, recorded: &Mutex<Vec<(String, Value)>>) {
     let Ok(mut server) = UnixStream::connect(manager) else { return };
     let mut reader = BufReader::new(client.try_clone().unwrap());
-    let (mut head, mut length) = (Vec::new(), 0);
+    let mut head = Vec::new();
+    let mut length = 0;
     loop {
         let mut line = String::new();
         if reader.read_line(&mut line).unwrap_or(0) == 0 {

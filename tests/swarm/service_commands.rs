@@ -168,8 +168,8 @@ pub fn update_flags_match_docker(lab: &Lab) {
 
 pub fn moved_tag_and_renewed_login_match_docker(lab: &Lab) {
     let registry = Registry::start(lab);
-    let (image, config) =
-        (format!("{}/team/moving:latest", registry.address), registry.config_dir());
+    let image = format!("{}/team/moving:latest", registry.address);
+    let config = registry.config_dir();
     let endpoint = lab.endpoint(MANAGER);
     let skep = |line: &str| {
         let args = [vec!["-H", &endpoint, "service"], words(line), vec!["--yes"]].concat();

@@ -73,7 +73,8 @@ fn shell_records_dir() -> PathBuf {
 
 /// Runs `skep exec` on a terminal and waits for a shell in the task on `node`.
 fn open_shell(lab: &Lab, node: u32, cols: u16, rows: u16) -> Tui {
-    let (host, task) = (lab.endpoint(node), format!("shells.node{node}"));
+    let host = lab.endpoint(node);
+    let task = format!("shells.node{node}");
     let tui = Tui::start(cols, rows, &["-H", &host, "exec", &task]);
     tui.wait_until(SHORT_TIMEOUT, "a prompt", |screen| screen.trim_end().ends_with('#'));
     tui
@@ -394,7 +395,8 @@ fn import_shell_less_image(lab: &Lab, node: u32) {
 pub fn starts_debug_container(lab: &Lab) {
     for node in 1..=3 {
         import_shell_less_image(lab, node);
-        let (name, constraint) = (format!("bare{node}"), format!("node.hostname==node{node}"));
+        let name = format!("bare{node}");
+        let constraint = format!("node.hostname==node{node}");
         let args = ["service", "create", "--detach", "--no-resolve-image", "--name", &name];
         let extra_args = ["--constraint", &constraint, "--stop-grace-period", "1s", "lab/bare:1.0"];
         lab.docker(1, &[&args[..], &extra_args, &["/busybox", "sleep", "100000"]].concat());

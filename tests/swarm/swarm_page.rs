@@ -22,7 +22,9 @@ pub fn rotates_token_and_unlocks() {
     let token = |role: &str| lab.docker(1, &["swarm", "join-token", "--quiet", role]);
     let spec = || lab.docker(1, &["info", "--format", "{{json .Swarm.Cluster.Spec}}"]);
     let key = lab.docker(1, &["swarm", "unlock-key", "--quiet"]);
-    let (worker, manager, before) = (token("worker"), token("manager"), spec());
+    let worker = token("worker");
+    let manager = token("manager");
+    let before = spec();
 
     let mut tui = open_page(&lab, "● live");
     tui.wait_for_line(SHORT_TIMEOUT, &["Task history", "7"]);

@@ -38,7 +38,8 @@ pub fn run_executes_once_and_cleans_up(lab: &Lab) {
 }
 
 pub fn run_sees_what_the_task_sees(lab: &Lab) {
-    let (ssh, endpoint) = (Ssh::new(&[lab]), lab.endpoint(1));
+    let ssh = Ssh::new(&[lab]);
+    let endpoint = lab.endpoint(1);
     let mut create = vec!["service", "create", "--detach", "--no-resolve-image", "--name", "same"];
     create.extend(["--stop-grace-period", "1s", "--entrypoint", "sh -c"]);
     create.extend(["--mount", "source={{.Service.Name}}-{{.Task.Slot}},target=/volume"]);
@@ -68,14 +69,16 @@ pub fn restart_exec_all_and_copy(lab: &Lab) {
         skep(&["exec", "each", "--all", "--", "sh", "-c", "printf $SLOT; exit $SLOT"]);
     assert_eq!(code, 5, "{text}");
 
-    let (source, data) = (ssh.path("upload"), "0123456789".repeat(100_000));
+    let source = ssh.path("upload");
+    let data = "0123456789".repeat(100_000);
     fs::create_dir_all(source.join("sub")).unwrap();
     fs::write(source.join("sub/data"), &data).unwrap();
     std::os::unix::fs::symlink("/copied/sub", source.join("link")).unwrap();
     for slot in 1..=5 {
         let line = format!("each.{slot} | {slot}");
         assert!(text.lines().any(|actual| actual == line), "{text}");
-        let (remote, back) = (format!("each.{slot}:/copied"), ssh.path(&format!("back{slot}")));
+        let remote = format!("each.{slot}:/copied");
+        let back = ssh.path(&format!("back{slot}"));
         let (code, text) = skep(&["cp", "--yes", source.to_str().unwrap(), &remote]);
         assert_eq!(code, 0, "{text}");
         let (code, text) = skep(&["cp", &format!("{remote}/link"), back.to_str().unwrap()]);

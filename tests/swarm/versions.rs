@@ -16,7 +16,8 @@ fn write_compose_file(lab: &Lab, image: &str) -> String {
              {{ replicas: {replicas}, update_config: {{ monitor: 1s }} }} }}"
         )
     };
-    let (web, api) = (service(image, 2), service("1.0", 1));
+    let web = service(image, 2);
+    let api = service("1.0", 1);
     let text = format!("version: \"3.8\"\nservices:\n  web: {web}\n  api: {api}\n");
     let path = lab.path(&format!("past-{image}.yml"));
     std::fs::write(&path, text).unwrap();
@@ -150,7 +151,8 @@ pub fn crash_loop_never_converges(lab: &Lab) {
     let service = "{ image: \"lab/app:1.0\", command: [sh, -c, \"sleep 2; exit 3\"] }";
     let path = lab.path("loop.yml");
     std::fs::write(&path, format!("version: \"3.8\"\nservices:\n  web: {service}\n")).unwrap();
-    let (endpoint, file) = (lab.endpoint(1), path.display().to_string());
+    let endpoint = lab.endpoint(1);
+    let file = path.display().to_string();
     let args = ["stack", "deploy", "loop", "-c", &file, "--yes", "--timeout", "60s"];
     let (code, output) = skep(&[&["-H", &endpoint][..], &args].concat());
     assert!(

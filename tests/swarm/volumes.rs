@@ -49,8 +49,8 @@ impl<'l> Session<'l> {
         let mut command = skep_command();
         command.envs(self.ssh.env());
         let mut child = command.args(self.args(line)).stderr(Stdio::piped()).spawn().unwrap();
-        let (mut errors, mut text) =
-            (BufReader::new(child.stderr.as_mut().unwrap()), String::new());
+        let mut errors = BufReader::new(child.stderr.as_mut().unwrap());
+        let mut text = String::new();
         while !text.contains(&format!("skep: {step}")) {
             assert!(errors.read_line(&mut text).unwrap() > 0, "{line}: {text}");
         }
@@ -73,7 +73,8 @@ impl<'l> Session<'l> {
     /// Starts a service on `node` with a filled volume of the same name, and describes the volume.
     fn service(&self, name: &str, node: u32, extra: &str) -> String {
         let original = self.shell(node, name, &format!("{FILL}; {extra}; {DESCRIBE}"));
-        let (mount, pin) = (format!("src={name},dst=/v"), format!("node.hostname==node{node}"));
+        let mount = format!("src={name},dst=/v");
+        let pin = format!("node.hostname==node{node}");
         self.lab.service(name, 1, &["--mount", &mount, "--constraint", &pin]);
         original
     }
@@ -114,7 +115,8 @@ pub fn data_survives_backup_move_and_restore(lab: &Lab) {
     let file = session.ssh.path("kept.tar.gz").display().to_string();
     session.expect(1, &format!("volume backup kept -o {file}"));
     session.expect(0, &format!("volume backup kept --stop -o {file}"));
-    let (archive, truncated) = (fs::read(&file).unwrap(), format!("{file}.cut"));
+    let archive = fs::read(&file).unwrap();
+    let truncated = format!("{file}.cut");
     fs::write(&truncated, &archive[..archive.len() / 2]).unwrap();
     for (code, input) in [(0, &file), (1, &truncated), (1, &format!("{file}.missing"))] {
         session.expect(code, &format!("volume restore kept --replace --dry-run {input}"));
@@ -277,7 +279,8 @@ pub fn failed_transfers_lose_nothing(lab: &Lab) {
     // The file makes each copy last long enough to be interrupted.
     let size = if crate::is_full() { "400M" } else { "32M" };
     let original = session.service("safe", 4, &format!("busybox truncate -s {size} large"));
-    let (to_node5, file) = ("service move safe --to node5", session.ssh.path("safe.tar.gz"));
+    let to_node5 = "service move safe --to node5";
+    let file = session.ssh.path("safe.tar.gz");
 
     // The check of the free space does not see this small file system.
     let volumes = lab.path("n5/data/volumes").display().to_string();

@@ -98,7 +98,8 @@ pub fn rolls_back_missing_image(lab: &Lab) {
     set_image(&mut tui, "lab/app:9.9-missing");
     tui.wait_for_text(SHORT_TIMEOUT, "type \"web\" to confirm");
     tui.keys("web\r");
-    let (rejected, retried) = ("image lab/app:9.9-missing not found", "can't reach the registry");
+    let rejected = "image lab/app:9.9-missing not found";
+    let retried = "can't reach the registry";
     tui.wait_until(LONG_TIMEOUT, "the cause is shown", |s| {
         s.contains(rejected) || s.contains(retried)
     });
@@ -197,7 +198,8 @@ pub fn edits_every_field(lab: &Lab) {
             ],
         )
     };
-    let (secret, config) = (create_object("secret"), create_object("config"));
+    let secret = create_object("secret");
+    let config = create_object("config");
     let mut spec: serde_json::Value =
         serde_json::from_str(&lab.inspect("all", "{{json .Spec}}")).expect("invalid spec");
     let container = &mut spec["TaskTemplate"]["ContainerSpec"];

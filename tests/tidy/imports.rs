@@ -287,7 +287,8 @@ fn layers_import_only_allowed_modules() {
         };
         used.insert(*layer);
         for path in &source.paths.found {
-            let (head, first_two) = (path[0].as_str(), path[..path.len().min(2)].join("::"));
+            let head = path[0].as_str();
+            let first_two = path[..path.len().min(2)].join("::");
             let inside = path.iter().map(String::as_str).zip(layer.split("/")).all(|(a, b)| a == b);
             let allowed = inside
                 || ["background", "sort"].contains(&head)

@@ -74,7 +74,8 @@ impl<'a> Visit<'a> for KeyedWrites {
 fn external_json_is_not_modified_by_indexing() {
     /// Paths that are exempt because they build their own documents.
     const EXEMPT_PATHS: [&str; 4] = ["demo", "commands", "action/audit.rs", "engine/shell/exec.rs"];
-    let (mut violations, mut used) = (Vec::new(), BTreeSet::new());
+    let mut violations = Vec::new();
+    let mut used = BTreeSet::new();
     for (file, source) in SOURCES.iter().filter(|(_, source)| !source.keyed_writes.is_empty()) {
         let name = file.strip_prefix(root().join("src")).unwrap();
         match EXEMPT_PATHS.iter().find(|exempt| name.starts_with(exempt)) {

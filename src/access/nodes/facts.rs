@@ -51,7 +51,8 @@ pub async fn read_node_facts(engines: NodeEngines, query: NodeQuery) -> NodeFact
             );
             let mut contents = contents.ok()?.ok()?;
             let paths = paths.unwrap_or_default();
-            (contents.paths, contents.shared_paths) = (paths.exists, paths.shared);
+            contents.paths = paths.exists;
+            contents.shared_paths = paths.shared;
             contents.memory = memory;
             let _ = timeout_at(deadline, inspect_images(&engine, images, &mut contents)).await;
             Some((node, contents))

@@ -115,7 +115,9 @@ impl NodeEntry {
     pub fn set_state(&mut self, state: ConnectionState) {
         self.generation += 1;
         self.state_changed_at = Instant::now();
-        (self.last_check, self.last_metrics, self.is_checking) = (None, None, false);
+        self.last_check = None;
+        self.last_metrics = None;
+        self.is_checking = false;
         self.state = state;
         self.exit_feed = None;
         if !matches!(self.state, ConnectionState::Connected(_)) {

@@ -107,7 +107,8 @@ where
         updates: mpsc::UnboundedSender<NodeAccessUpdate>,
         timings: PoolTimings,
     ) -> Self {
-        let (nodes, polled) = (HashMap::new(), Vec::new());
+        let nodes = HashMap::new();
+        let polled = Vec::new();
         Self {
             login,
             updates,
@@ -250,7 +251,8 @@ where
     fn log_in(&mut self, node: &NodeId) {
         let Some(entry) = self.nodes.get_mut(node) else { return };
         entry.set_state(ConnectionState::Connecting);
-        let (generation, id) = (entry.generation, node.clone());
+        let generation = entry.generation;
+        let id = node.clone();
         let login = (self.login)(self.manager.clone(), node.clone());
         self.jobs.spawn(async move {
             let result = catch_panic(id.short(), login).await;
@@ -306,11 +308,14 @@ where
         let Some(entry) = self.nodes.get_mut(node) else { return };
         let ConnectionState::Connected(connection) = &entry.state else { return };
         let now = Instant::now();
-        (entry.is_checking, entry.last_check) = (true, Some(now));
+        entry.is_checking = true;
+        entry.last_check = Some(now);
         if with_metrics {
             entry.last_metrics = Some(now);
         }
-        let (connection, generation, id) = (Arc::clone(connection), entry.generation, node.clone());
+        let connection = Arc::clone(connection);
+        let generation = entry.generation;
+        let id = node.clone();
         self.jobs.spawn(async move {
             let check = async {
                 connection.engine.sign_of_life().await?;
@@ -456,8 +461,8 @@ mod tests {
                 }
             }
         };
-        let ((requests, request_rx), (update_tx, update_rx)) =
-            (mpsc::unbounded_channel(), mpsc::unbounded_channel());
+        let (requests, request_rx) = mpsc::unbounded_channel();
+        let (update_tx, update_rx) = mpsc::unbounded_channel();
         tokio::spawn(NodePool::new(login, update_tx, timings).run(request_rx));
         (NodeEngines(requests), update_rx, count)
     }
@@ -559,7 +564,8 @@ mod tests {
         let (requests, request_rx) = mpsc::unbounded_channel();
         let (update_tx, _update_rx) = mpsc::unbounded_channel();
         tokio::spawn(NodePool::new(login, update_tx, PoolTimings::default()).run(request_rx));
-        let (engines, node) = (NodeEngines(requests), NodeId::from("n1"));
+        let engines = NodeEngines(requests);
+        let node = NodeId::from("n1");
         let (exit_tx, mut exit_rx) = mpsc::channel(1);
         engines.report_exits(exit_tx);
         assert!(engines.engine(&node).await.is_ok());

@@ -67,7 +67,8 @@ where
     let permits = Arc::new(Semaphore::new(MAX_CONCURRENT_NODES));
     let mut reads = JoinSet::new();
     for node in nodes {
-        let (engines, permits) = (engines.clone(), Arc::clone(&permits));
+        let engines = engines.clone();
+        let permits = Arc::clone(&permits);
         reads.spawn(async move {
             let _permit = permits.acquire_owned().await;
             let listing = match engines.engine(&node).await {

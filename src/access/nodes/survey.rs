@@ -21,7 +21,8 @@ pub async fn survey_nodes(
 ) -> BTreeMap<NodeId, Result<NodeSurvey, String>> {
     let SurveyQuery { nodes, image } = query;
     let read = |node: NodeId| {
-        let (engines, image) = (engines.clone(), image.clone());
+        let engines = engines.clone();
+        let image = image.clone();
         async move {
             let survey = survey_node(&engines, &node, image).await;
             (node, survey)

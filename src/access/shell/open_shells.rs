@@ -188,7 +188,8 @@ impl OpenShellGuard {
 impl ShellReporter {
     /// Reports a warning about this shell.
     pub fn report(&self, kind: ShellWarningKind) {
-        let (cluster, name) = (self.cluster, self.name.clone());
+        let cluster = self.cluster;
+        let name = self.name.clone();
         let _ = self.shells.warnings.send(ShellWarning { cluster, name, kind });
     }
 }

@@ -67,7 +67,8 @@ impl ShellStarter {
         let shutting_down = || ShellError::NotStarted("skep is shutting down".into());
         let guard =
             self.open_shells.open(shell.cluster(), &shell.name).ok_or_else(shutting_down)?;
-        let (starter, shell) = (self.clone(), shell.clone());
+        let starter = self.clone();
+        let shell = shell.clone();
         let startup =
             background::spawn(async move { starter.launch(engine, shell, io, guard).await });
         startup.await.unwrap_or_else(|_| Err(shutting_down()))
@@ -98,7 +99,8 @@ impl ShellStarter {
         };
         let (shell_error, leftover) = match started {
             Ok((output, started, writer, shell_record)) => {
-                let (sweeper, audit) = (self.cleaner(), self.audit.clone());
+                let sweeper = self.cleaner();
+                let audit = self.audit.clone();
                 let tracked = TrackedShell { record: shell_record, guard };
                 let running = RunningCommand {
                     engine,
@@ -130,7 +132,8 @@ impl ShellStarter {
     /// Cleans up shells that an earlier run of skep left in this Swarm. Returns a message for each
     /// shell that could not be cleaned up.
     pub async fn clean_up(&self) -> Vec<String> {
-        let (records, swarm) = (self.records.clone(), self.swarm.clone());
+        let records = self.records.clone();
+        let swarm = self.swarm.clone();
         let leftovers = tokio::task::spawn_blocking(move || records.claim_orphaned(&swarm)).await;
         let cleanups = leftovers
             .unwrap_or_default()
@@ -330,7 +333,8 @@ impl ShellStarter {
             ShellError::NotStarted(format!("{image} is no longer on {}", shell.host));
         for image in &images[first..] {
             let attempt = async {
-                let (target, command) = (&shell.container, shell.argv());
+                let target = &shell.container;
+                let command = shell.argv();
                 let container = engine.create_debug(image, target, &command, &marker).await?;
                 let stream = engine.start_debug(&container, size).await?;
                 Ok((container, stream))

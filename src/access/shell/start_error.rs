@@ -26,7 +26,9 @@ pub(super) fn describe_start_error(message: &str) -> String {
 
 /// Converts an API error from creating or starting a command into a user-facing error.
 pub(super) fn from_engine_error(error: &EngineError, shell: &ShellPlan) -> ShellError {
-    let (name, host, id) = (&shell.name, &shell.host, shell.short_container_id());
+    let name = &shell.name;
+    let host = &shell.host;
+    let id = shell.short_container_id();
     match error {
         error if error.is_container_not_found() => ShellError::NotStarted(format!(
             "{name}: container {id} no longer exists on {host}; the task may have been replaced"

@@ -58,7 +58,8 @@ impl CanaryUndo {
         }
         // If the change also edits the update policy, the edited policy is the one to restore.
         let policy_source = step.change.replacement_spec().unwrap_or(&step.before);
-        let (written, before) = (step.after.clone(), step.before.clone());
+        let written = step.after.clone();
+        let before = step.before.clone();
         Some(Self { written, before, policy: update_policy(policy_source).clone() })
     }
 
@@ -142,7 +143,8 @@ pub(super) fn step_of_running_canary(service: &Service) -> Option<Step> {
         return None;
     }
     let parse = |spec: &str| serde_json::from_str::<Value>(spec).ok();
-    let (before, after) = (parse(service.previous.as_ref()?)?, parse(&service.spec)?);
+    let before = parse(service.previous.as_ref()?)?;
+    let after = parse(&service.spec)?;
     // If the previous spec had the same kind of policy, this is a normal update for the service.
     if has_canary_policy(&before) {
         return None;

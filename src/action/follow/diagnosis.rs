@@ -61,7 +61,8 @@ pub(super) fn describe_failure(task: &Task, service: &Service, store: &Store) ->
         false => &*task.err,
     };
     let location = task.node.as_ref().map(|node| format!(" on {}", store.hostname(node)));
-    let (name, location) = (store.task_name(task), location.unwrap_or_default());
+    let name = store.task_name(task);
+    let location = location.unwrap_or_default();
     let output = store.container_exit(&task.id).map(|exit| &*exit.health_output);
     let output = output.filter(|output| !output.is_empty());
     let output = output.map_or(String::new(), |output| format!("; check output: {output}"));

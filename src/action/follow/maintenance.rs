@@ -167,8 +167,10 @@ impl MaintenanceTracker {
     pub fn fail(&mut self, failure: Failure, now: Timestamp) {
         if self.can_be_canceled() {
             self.goal.direction = Direction::Undo;
-            (self.failure, self.awaited) = (Some(failure), None);
-            (self.direction_since, self.progressed_at) = (now, now);
+            self.failure = Some(failure);
+            self.awaited = None;
+            self.direction_since = now;
+            self.progressed_at = now;
         } else if !self.is_finished() {
             self.status = MaintenanceStatus::Interrupted(failure);
         }
@@ -244,7 +246,8 @@ impl MaintenanceTracker {
             (!names.is_empty()).then(|| name_list(names))
         };
         if let Some(changing) = names(|state| state.is_changing).filter(|_| !is_overdue) {
-            (self.awaited, self.settled_at) = (Some(changing), None);
+            self.awaited = Some(changing);
+            self.settled_at = None;
         } else if let Some(short) = names(ServiceState::is_short) {
             if self.settled_at.get_or_insert(now).age(now) >= SETTLE_TIME {
                 self.status = MaintenanceStatus::Degraded(Failure::TasksMissing(short));
@@ -328,7 +331,8 @@ impl MaintenanceTracker {
         match outcome {
             Outcome::Applied { version, .. } => {
                 self.written.insert(step.target.clone(), (*version, now));
-                (self.progressed_at, self.retry_at) = (now, now);
+                self.progressed_at = now;
+                self.retry_at = now;
                 self.has_drained |= write == MaintenanceWrite::DrainNode;
                 if let Some(service) = step.target.service() {
                     self.affected.insert(service.clone());
@@ -357,7 +361,8 @@ impl MaintenanceTracker {
 
     /// Restarts the timeout, because the cluster can't be observed while disconnected.
     pub fn on_disconnect(&mut self, now: Timestamp) {
-        (self.direction_since, self.progressed_at) = (now, now);
+        self.direction_since = now;
+        self.progressed_at = now;
     }
 }
 

@@ -58,7 +58,8 @@ pub(super) struct NodeProgress {
 
 impl NodeProgress {
     pub fn new(change: &NodeChange, leaving: &[EvictionImpact], started_at: Timestamp) -> Self {
-        let (change, leaving) = (change.clone(), leaving.to_vec());
+        let change = change.clone();
+        let leaving = leaving.to_vec();
         Self { moved: 0, to_move: 0, note: None, unready: None, change, leaving, started_at }
     }
 
@@ -89,7 +90,8 @@ impl NodeProgress {
             |t: &&Task| is_drain || is_affected(t) && violates_constraints(store, node, t);
         let remaining = store.tasks_on(&node.id).filter(|t| node.is_up() && may_be_running(t));
         let remaining = remaining.filter(must_leave).count();
-        let (mut done, mut warnings) = (0, Vec::new());
+        let mut done = 0;
+        let mut warnings = Vec::new();
         for leaving in &self.leaving {
             let Some(service) = store.service(&leaving.service) else {
                 done += leaving.successful_moves();
@@ -107,7 +109,8 @@ impl NodeProgress {
             let is_settled = remaining == 0 && (!is_short || blocked.is_some());
             done += if is_settled { leaving.successful_moves() } else { moved };
             if let Some(reason) = leaving.no_restart.filter(|_| is_short) {
-                let (running, desired) = (progress.running, progress.desired);
+                let running = progress.running;
+                let desired = progress.desired;
                 warnings.push(format!("{} {running}/{desired}: {reason}", service.name));
             } else if is_short
                 && (leaving.unschedulable > 0 || leaving.spec_error.is_some() || blocked.is_some())
@@ -115,7 +118,8 @@ impl NodeProgress {
                 let predicted =
                     leaving.spec_error.as_deref().unwrap_or("no other node can run its task");
                 let cause = blocked.map_or(predicted, |t| &*t.err);
-                let (running, desired) = (progress.running, progress.desired);
+                let running = progress.running;
+                let desired = progress.desired;
                 warnings.push(format!("{} {running}/{desired}: {cause}", service.name));
             }
         }

@@ -225,7 +225,8 @@ impl PlanTracker {
     pub fn continue_from(&mut self, earlier: &Self) {
         let is_rewritten =
             |name: &str| self.steps.iter().any(|step| is_service(step) && step.name == name);
-        let (mut services, mut awaited) = (earlier.services.clone(), earlier.awaited.clone());
+        let mut services = earlier.services.clone();
+        let mut awaited = earlier.awaited.clone();
         services.retain(|service| !is_rewritten(&service.name));
         awaited.retain(|step| !is_rewritten(&step.name));
         self.awaited.retain(|step| {
@@ -312,7 +313,8 @@ impl PlanTracker {
             let step = step.clone();
             self.await_service(&step, version);
             let written = service.zip(spec).map(|(service, spec)| {
-                let (target, name) = (Target::Service(service.id.clone()), step.name.clone());
+                let target = Target::Service(service.id.clone());
+                let name = step.name.clone();
                 Document { target, name, version, spec, previous: None }
             });
             let detail = "read back: the service matches the plan".into();
@@ -321,7 +323,8 @@ impl PlanTracker {
             && unchanged_since.get_or_insert(now).age(now) >= LATE_WRITE_WINDOW
         {
             stop.cause = StopCause::Rejected;
-            let (step, detail) = (step.clone(), NOT_APPLIED_DETAIL.into());
+            let step = step.clone();
+            let detail = NOT_APPLIED_DETAIL.into();
             Some(ResolvedOutcome { step, result: AuditResult::NotApplied, detail, written: None })
         } else {
             None
@@ -402,7 +405,8 @@ impl PlanTracker {
         if let Some(Stop { cause: StopCause::Unknown { unchanged_since }, .. }) = &mut self.stop {
             *unchanged_since = None;
         }
-        (self.awaited_since, self.stall) = (None, None);
+        self.awaited_since = None;
+        self.stall = None;
         self.services.iter_mut().for_each(ActionTracker::on_disconnect);
     }
 

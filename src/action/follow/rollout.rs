@@ -160,7 +160,8 @@ impl Rollout {
 
     pub(super) fn on_disconnect(&mut self, phase: &mut Phase) {
         if matches!(phase, Phase::Verifying(_)) {
-            (*phase, self.stability) = (Phase::Converging, Stability::Unsettled);
+            *phase = Phase::Converging;
+            self.stability = Stability::Unsettled;
         }
     }
 
@@ -174,7 +175,8 @@ impl Rollout {
         if *phase == Phase::Done && is_same_spec && keeps_running {
             self.tasks = TaskCounts::new(service, store);
             if self.tasks.done < self.tasks.total {
-                (*phase, self.stability) = (Phase::Converging, Stability::Unsettled);
+                *phase = Phase::Converging;
+                self.stability = Stability::Unsettled;
             }
         }
     }
@@ -307,7 +309,8 @@ impl Rollout {
         if self.stability == Stability::CrashLooping
             && confirmed_crash_loop(service, store, self.ignore_failures_until, now).is_none()
         {
-            (*phase, self.stability) = (Phase::Converging, Stability::Unsettled);
+            *phase = Phase::Converging;
+            self.stability = Stability::Unsettled;
         } else if let Some(verdict) = self.engine_verdict(service, store) {
             *phase = verdict;
         }
@@ -437,7 +440,8 @@ fn spec_change(old: &str, new: &str) -> Option<String> {
         return None;
     }
     let parse = |spec: &str| serde_json::from_str::<Value>(spec).ok();
-    let (old, new) = (parse(old)?, parse(new)?);
+    let old = parse(old)?;
+    let new = parse(new)?;
     (!same_spec(&old, &new)).then(|| describe_difference(&old, &new))
 }
 

@@ -79,7 +79,9 @@ fn object_contains_change(
 /// Returns true if `current` has every element that the plan added and none that it removed.
 fn set_contains_change(field: &Field, before: &Value, after: &Value, current: &Value) -> bool {
     let items = |list: &Value| list.as_array().cloned().unwrap_or_default();
-    let (before, after, current) = (items(before), items(after), items(current));
+    let before = items(before);
+    let after = items(after);
+    let current = items(current);
     let contains = |list: &[Value], item: &Value| {
         let item = Value::from(vec![item.clone()]);
         list.iter().any(|other| same_field(field, &item, &vec![other.clone()].into()))

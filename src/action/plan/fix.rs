@@ -74,7 +74,8 @@ impl Plan {
 
     /// Returns a change that writes this plan's spec with `fix` applied.
     pub fn fixed_change(&self, fix: Fix) -> Option<Change> {
-        let (value, step) = (self.fix_value(fix)?, self.steps.first()?);
+        let value = self.fix_value(fix)?;
+        let step = self.steps.first()?;
         // A canary policy must not become permanent.
         let mut spec = match step.change.split_canary() {
             (change, Some(_)) => change.apply(self.documents.first()?).ok()?,

@@ -15,7 +15,9 @@ pub(super) fn resolve_edited_references(
     store: &Store,
 ) -> Result<(), Refusal> {
     for (kind, part) in [("Secret", StatePart::Secrets), ("Config", StatePart::Configs)] {
-        let (list, id, name) = (format!("{kind}s"), format!("{kind}ID"), format!("{kind}Name"));
+        let list = format!("{kind}s");
+        let id = format!("{kind}ID");
+        let name = format!("{kind}Name");
         let references_in = |spec: &Value| spec["TaskTemplate"]["ContainerSpec"][&list].clone();
         let old = references_in(before);
         let old = old.as_array().map_or(&[][..], Vec::as_slice);

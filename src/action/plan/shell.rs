@@ -42,7 +42,8 @@ impl TaskContainer {
         let (Some(container), Some(node)) = (task.container.clone(), task.node.clone()) else {
             return Err(ShellRefusal::NoContainer { task: name });
         };
-        let (service, host) = (task.service.clone(), store.node_label(&node));
+        let service = task.service.clone();
+        let host = store.node_label(&node);
         Ok(Self { task: task.id.clone(), service, name, node, host, id: container })
     }
 

@@ -25,7 +25,9 @@ fn walk(path: &str, section: &Field, before: &Value, after: &Value, diffs: &mut 
     let mut names = field_names(before, after);
     names.sort_unstable();
     for name in names {
-        let (field, old, new) = (section.child(name), &before[name], &after[name]);
+        let field = section.child(name);
+        let old = &before[name];
+        let new = &after[name];
         if same_field(field, old, new) {
             continue;
         }

@@ -76,7 +76,8 @@ pub fn drops_only_digest(before: &str, image: &str) -> bool {
 /// Nodes pull by digest, so the new tag would otherwise run the old image. Returns `None` if the
 /// digest should stay, as when the same tag moves to another registry or there is no tag.
 pub fn strip_stale_digest<'i>(before: &str, image: &'i str) -> Option<&'i str> {
-    let (old, new) = (ImageReference::parse(before), ImageReference::parse(image));
+    let old = ImageReference::parse(before);
+    let new = ImageReference::parse(image);
     let same_digest = new.digest.is_some() && new.digest == old.digest;
     let tag_changed = new.tag.is_some() && new.tag != old.tag;
     (same_digest && tag_changed).then(|| image.split('@').next().unwrap_or(image))

@@ -72,7 +72,8 @@ mod tests {
     #[test]
     fn rebase_preserves_concurrent_changes() {
         let container = |image: &str, env: [&str; 2], args: &[&str], labels: &Value| json!({ "Image": image, "Env": env, "Args": args, "Labels": labels });
-        let (one, two) = (json!({ "a": "1" }), json!({ "a": "1", "team": "hive" }));
+        let one = json!({ "a": "1" });
+        let two = json!({ "a": "1", "team": "hive" });
         let before = spec(container("x:1", ["A=1", "K=v"], &["run"], &one), &[1, 2], 1);
         let edited = spec(container("x:1", ["A=2", "K=v"], &["run", "-x"], &two), &[1, 2], 1);
         let current = |env| spec(container("x:2", env, &["run"], &one), &[2], 3);

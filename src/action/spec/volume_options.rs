@@ -35,7 +35,8 @@ impl VolumeChange {
         for (volume, new) in volumes(spec) {
             let mut in_use = current.iter().flat_map(|spec| volumes(spec));
             let Some((_, old)) = in_use.find(|(name, _)| *name == volume) else { continue };
-            let (old, new) = (options(old), options(new));
+            let old = options(old);
+            let new = options(new);
             let names = old.keys().chain(new.keys().filter(|name| !old.contains_key(*name)));
             let options = names.filter(|name| old.get(*name) != new.get(*name)).map(|name| {
                 let masked_value = |options: &Map<String, Value>| {

@@ -87,7 +87,8 @@ fn line_at(text: &str, byte: usize) -> usize {
 pub fn find_line(text: &str, path: &[PathSegment]) -> usize {
     let lines: Vec<&str> = text.lines().collect();
     let indent = |l: &str| l.len() - l.trim_start().len();
-    let (mut from, mut found) = (0, 1);
+    let mut from = 0;
+    let mut found = 1;
     let mut parent_indent: isize = -1;
     for segment in path {
         let mut level = None;

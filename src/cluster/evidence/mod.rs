@@ -269,7 +269,8 @@ impl Store {
                 self.record_site(site, result, Some(path), at)
             }
             Reading::EarlierResponses(responses) => {
-                (self.earlier_responses, self.dirty.swarm) = (responses, true)
+                self.earlier_responses = responses;
+                self.dirty.swarm = true;
             }
             Reading::ProxyFiles(proxy, files) => {
                 self.record_proxy_files(proxy.clone(), *files);

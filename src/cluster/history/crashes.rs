@@ -122,8 +122,11 @@ impl<'t> ServiceHistory<'t> {
         clock: &Clock,
         unresolved: &mut Vec<Crash<'t>>,
     ) {
-        let (mut running, mut longest_run, mut required) = (None, Duration::ZERO, Duration::MAX);
-        let (mut has_failed_since, mut has_worked_since) = (false, false);
+        let mut running = None;
+        let mut longest_run = Duration::ZERO;
+        let mut required = Duration::MAX;
+        let mut has_failed_since = false;
+        let mut has_worked_since = false;
         for (index, task) in slot.tasks().enumerate().rev() {
             let run_time = slot.run_time(index);
             if !crashed.contains(&task.id) {
@@ -247,7 +250,8 @@ impl<'t> ServiceHistory<'t> {
     pub fn unproven_slots(&self, count: usize, clock: &Clock) -> Vec<&[Crash<'t>]> {
         let is_unproven = |crashes: &[Crash<'_>]| {
             let last = crashes.get(..count)?;
-            let (newest, run_time) = (last.first()?.task, last.iter().map(|c| c.run_time).max()?);
+            let newest = last.first()?.task;
+            let run_time = last.iter().map(|c| c.run_time).max()?;
             let slot = self.tasks.slot(newest.slot_key());
             let current = slot.newest(|task| task.is_wanted() && !task.state.is_terminal())?;
             Some(
@@ -324,7 +328,8 @@ impl<'t> ServiceHistory<'t> {
         // Skip the first crash of each slot, because that task may have been healthy for long.
         let retries = streaks.iter().flat_map(|streak| &streak[..streak.len() - 1]);
         let run_time = retries.map(|crash| crash.run_time).max()?;
-        let (mut stable, mut recovered) = (Vec::new(), 0);
+        let mut stable = Vec::new();
+        let mut recovered = 0;
         for task in self.tasks.tasks().iter().copied().filter(|t| self.store.is_running(t)) {
             let streak = slot_range(&streaks, task.slot_key(), |s| s[0].task.slot_key()).first();
             // A replica that was added after the loop started may crash in the same way.

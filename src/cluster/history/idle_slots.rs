@@ -91,7 +91,8 @@ impl<'t> TaskHistory<'t> {
     /// Returns the idle slots. Unlike [`classify_idle_slots`], this also uses the service's routes,
     /// clients and replica count to find slots that should be running and never will be.
     pub fn idle_slots(&self, service: &Service, store: &Store) -> HashMap<SlotKey<'t>, IdleState> {
-        let (mut idle, mut stopped) = (HashMap::new(), Vec::new());
+        let mut idle = HashMap::new();
+        let mut stopped = Vec::new();
         for slot in self.slots().filter_map(VacantSlot::new) {
             let last = slot.last;
             let state = match slot.idle_state() {

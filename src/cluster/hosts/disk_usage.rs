@@ -101,7 +101,8 @@ impl LogOwner {
 impl LogUsage {
     /// Describes a log on `host` that is not rotated, and how to rotate it.
     pub fn rotation_advice(&self, host: &str) -> String {
-        let (name, size) = (self.owner.name(), format_bytes(self.size));
+        let name = self.owner.name();
+        let size = format_bytes(self.size);
         let action = match self.owner {
             LogOwner::Service(_) => {
                 format!(

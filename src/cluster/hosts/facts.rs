@@ -185,7 +185,8 @@ impl Store {
     pub(crate) fn record_host(&mut self, id: NodeId, mut reading: HostReading, at: Timestamp) {
         self.hosts.retain(|id, _| self.nodes.contains_key(id));
         let Some(node) = self.node(&id) else { return };
-        let (mut leftovers, mut proxies) = (Vec::new(), Vec::new());
+        let mut leftovers = Vec::new();
+        let mut proxies = Vec::new();
         if let HostReading::Contents(contents) = &mut reading {
             // A light reading has no facts, which doesn't make the earlier ones wrong.
             contents.facts = contents.facts.take().or_else(|| self.host_facts(&id).cloned());

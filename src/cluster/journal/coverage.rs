@@ -117,7 +117,8 @@ impl Store {
         let mut entries = self.journal().iter();
         let is_full = entries.len() >= Journal::MAX_ENTRIES;
         let oldest = entries.next().filter(|_| is_full).map(|entry| entry.at);
-        let (mut gaps, mut from) = (Vec::new(), period.from);
+        let mut gaps = Vec::new();
+        let mut from = period.from;
         for covered in coverage.iter().filter(|covered| Some(covered.to) >= oldest) {
             let start = oldest.map_or(covered.from, |oldest| oldest.max(covered.from));
             gaps.push(Period { from, to: start.min(period.to) });

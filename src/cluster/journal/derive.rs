@@ -179,7 +179,9 @@ impl Store {
             true => (service.created.unwrap_or(at).min(at), CREATED, EntryCategory::Change),
             false => (at, "no longer listed", EntryCategory::Other),
         };
-        let (name, text, level) = (&*service.name, text.into(), EntryLevel::Note);
+        let name = &*service.name;
+        let text = text.into();
+        let level = EntryLevel::Note;
         self.record_entry(
             at,
             NewEntry {
@@ -213,7 +215,9 @@ impl Store {
                 Some(EnteredState::Update(_)) => (EntryLevel::Note, EntryCategory::Update),
                 None => (EntryLevel::Note, EntryCategory::Change),
             };
-            let (kind, name, text) = (kind.into(), name.into(), text.into());
+            let kind = kind.into();
+            let name = name.into();
+            let text = text.into();
             past.push(Entry {
                 seq: 0,
                 kept: false,
@@ -244,7 +248,8 @@ impl Store {
             let subject = Subject::Service(service.id.clone());
             let description = service.last_changes();
             if let Some((at, from)) = self.scaled_to_zero(service) {
-                let (text, kind) = (description.join(", "), DisruptionKind::Stopped(from));
+                let text = description.join(", ");
+                let kind = DisruptionKind::Stopped(from);
                 disruptions.push(Disruption::new(service, kind, &text, at));
                 if service.update.is_none() {
                     entry(at, "service", &service.name, text, subject.clone(), None);
@@ -366,14 +371,16 @@ impl Store {
         {
             return;
         }
-        let (level, name) = (event_level(&event), event_name(&event));
+        let level = event_level(&event);
+        let name = event_name(&event);
         let category = match (&*event.kind, update_only) {
             ("service", true) => EntryCategory::Update,
             // A removed object needs no change history.
             ("service", false) if &*event.action != "remove" => EntryCategory::Change,
             _ => EntryCategory::Other,
         };
-        let (kind, state) = (&*event.kind, event_state(&event));
+        let kind = &*event.kind;
+        let state = event_state(&event);
         self.record_entry(
             event.at,
             NewEntry { kind, name: &name, text, subject, level, category, state, user: None },

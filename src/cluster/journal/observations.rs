@@ -287,7 +287,8 @@ impl Observations {
                 .filter(|_| update.is_some_and(|status| !status.is_rollback())),
         };
         let Some(before) = before.filter(|_| !current.is_unreadable) else { return };
-        let (before, after) = (endpoint_fingerprint(before), endpoint_fingerprint(&current.spec));
+        let before = endpoint_fingerprint(before);
+        let after = endpoint_fingerprint(&current.spec);
         if before == after {
             return;
         }
@@ -367,7 +368,8 @@ impl Observations {
             (EntryCategory::Change | EntryCategory::Labels | EntryCategory::Action, _) => {
                 let changes = self.changes.entry(subject.clone()).or_default();
                 let index = changes.partition_point(|c| c.at <= at);
-                let (text, user) = (Arc::clone(&entry.text), entry.who.clone());
+                let text = Arc::clone(&entry.text);
+                let user = entry.who.clone();
                 changes.insert(index, PastChange { at, category, text, user });
                 if changes.len() > MAX_HISTORY {
                     changes.pop_front();

@@ -98,7 +98,8 @@ pub fn failures_after(
     (start, next): (SpecStart, Option<SpecStart>),
 ) -> u32 {
     let journal = store.journal();
-    let (created, template) = (creation_times(store), template_fingerprint(spec));
+    let created = creation_times(store);
+    let template = template_fingerprint(spec);
     // The first tasks of a spec may be created before skep notices the change.
     let is_before = |created: Timestamp, start: SpecStart| {
         let margin = if start.is_auto_rollback { 0 } else { DETECTION_DELAY_NANOS };
@@ -113,7 +114,8 @@ pub fn failures_after(
             None => created >= start.at,
         }
     };
-    let (since, until) = (start.at, next.map(|next| next.at));
+    let since = start.at;
+    let until = next.map(|next| next.at);
     let later = journal.iter().skip_while(|entry| entry.at < since);
     let service_entries = later.filter(|entry| entry.subject.service() == Some(service));
     // The entry for the change itself is recorded within seconds of `since`, so skip it.

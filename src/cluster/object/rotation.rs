@@ -58,7 +58,8 @@ pub fn rotation_base_name<'a>(name: &'a str, labels: &'a [(Arc<str>, Arc<str>)])
 /// become `db`. A name without such a suffix is returned unchanged.
 fn strip_version(name: &str) -> &str {
     let Some(separator) = name.rfind(['-', '_', '.']) else { return name };
-    let (stem, tail) = (&name[..separator], &name[separator + 1..]);
+    let stem = &name[..separator];
+    let tail = &name[separator + 1..];
     let number = tail.strip_prefix(['v', 'V']).unwrap_or(tail);
     let is_number = !number.is_empty() && number.bytes().all(|b| b.is_ascii_digit());
     let has_digit = tail.bytes().any(|b| b.is_ascii_digit());

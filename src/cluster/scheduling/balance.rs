@@ -167,10 +167,12 @@ impl Spread {
 
     /// Returns the number of single moves after which no further move improves the spread.
     fn useful_moves(&self) -> u64 {
-        let (mut spread, mut moves) = (self.clone(), 0);
+        let mut spread = self.clone();
+        let mut moves = 0;
         while let Some(next) = spread.after(1).filter(|next| next.imbalance() < spread.imbalance())
         {
-            (spread, moves) = (next, moves + 1);
+            spread = next;
+            moves = moves + 1;
         }
         moves
     }
@@ -311,7 +313,8 @@ impl<'s> Balancer<'s> {
         for task in self.store.tasks_of(&service.id).filter(|task| task.is_wanted()) {
             if let Some(node) = &task.node {
                 let (count, last_slot) = on_node.entry(node).or_default();
-                (*count, *last_slot) = (*count + 1, task.slot.max(*last_slot));
+                *count = *count + 1;
+                *last_slot = task.slot.max(*last_slot);
             }
         }
         for (node, (_, count)) in &applied.changes {

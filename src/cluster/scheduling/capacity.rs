@@ -162,7 +162,8 @@ fn limits(service: &Service, candidates: &[Candidate<'_>]) -> Vec<CapacityLimit>
             let by_name = || b.node.hostname.cmp(&a.node.hostname);
             a.free.get(&kind).cmp(&b.free.get(&kind)).then_with(by_name)
         })?;
-        let (available, best) = (best.free.get(&kind), Arc::clone(&best.node.hostname));
+        let available = best.free.get(&kind);
+        let best = Arc::clone(&best.node.hostname);
         Some(CapacityLimit::Resource { kind, best_node: best, available })
     };
     let mut limits: Vec<CapacityLimit> =

@@ -35,7 +35,8 @@ impl<'a> Constraint<'a> {
             Some(parts) => (parts, false),
             None => (text.split_once("!=")?, true),
         };
-        let (key, value) = (key.trim(), value.trim());
+        let key = key.trim();
+        let value = value.trim();
         let is_valid_key = key.len() > 1
             && key.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
             && key.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));

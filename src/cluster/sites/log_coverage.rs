@@ -94,7 +94,8 @@ impl Store {
     /// Removes the conclusions that need all requests, if `log` is filtered. Its errors remain.
     pub(crate) fn without_filtered_shares(&self, mut log: RecentErrors) -> RecentErrors {
         if self.logging_of(&log.service) == Some(Logging::Filtered) {
-            (log.failing_requests, log.may_have_failed_earlier) = (None, false);
+            log.failing_requests = None;
+            log.may_have_failed_earlier = false;
             log.observations.retain(|observation| {
                 !matches!(
                     observation.fact,
@@ -105,7 +106,8 @@ impl Store {
                 )
             });
             for requests in &mut log.forwarded {
-                (requests.failing, requests.is_sustained) = (None, false);
+                requests.failing = None;
+                requests.is_sustained = false;
                 requests.observations.clear();
             }
         }

@@ -152,7 +152,8 @@ fn may_be_unrouted(check: &SiteCheck) -> bool {
 fn has_new_settings(proxy: &Service) -> bool {
     let settings = |spec: &str| {
         let spec: serde_json::Value = serde_json::from_str(spec).unwrap_or_default();
-        let (task, container) = (&spec["TaskTemplate"], &spec["TaskTemplate"]["ContainerSpec"]);
+        let task = &spec["TaskTemplate"];
+        let container = &spec["TaskTemplate"]["ContainerSpec"];
         (
             crate::cluster::wiring::ContainerWiring::read(container).proxy,
             [&container["Image"], &container["Configs"], &task["Networks"]].map(Clone::clone),

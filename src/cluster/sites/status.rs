@@ -179,7 +179,8 @@ impl Store {
             SiteEvent::OutageEnded => ("outage ended", EntryLevel::Good),
             SiteEvent::OutageFoundOver => ("outage ended at an unknown time", EntryLevel::Note),
         };
-        let (subject, category) = (Subject::Other, EntryCategory::Other);
+        let subject = Subject::Other;
+        let category = EntryCategory::Other;
         let entry = NewEntry {
             kind: SITE_ENTRY,
             name: address,
@@ -205,7 +206,8 @@ impl Store {
 
     /// Returns the outages in the timeline. An outage whose end is unknown has no length.
     pub fn site_outages(&self, now: Timestamp) -> Vec<Period> {
-        let (mut open, mut outages) = (BTreeMap::new(), Vec::new());
+        let mut open = BTreeMap::new();
+        let mut outages = Vec::new();
         for entry in self.site_entries() {
             match event_of(entry) {
                 SiteEvent::OutageStarted => _ = open.entry(&entry.name).or_insert(entry.at),

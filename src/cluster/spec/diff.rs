@@ -117,7 +117,9 @@ fn diff_section(
     let mut names = field_names(before, after);
     names.sort_unstable();
     for name in names {
-        let (field, old, new) = (section.child(name), &before[name], &after[name]);
+        let field = section.child(name);
+        let old = &before[name];
+        let new = &after[name];
         if same_field(field, old, new) {
             continue;
         }
@@ -469,7 +471,8 @@ mod tests {
             let spec = |ports: Value| json!({ "EndpointSpec": { "Ports": ports } }).to_string();
             changes(&spec(before), &spec(after))
         };
-        let (tcp, udp) = (port(53, 18053, "tcp"), port(53, 18053, "udp"));
+        let tcp = port(53, 18053, "tcp");
+        let udp = port(53, 18053, "udp");
         assert_eq!(describe(json!([tcp, udp]), json!([tcp])), ["port 18053/udp removed"]);
         let unpublished = port(80, 0, "tcp");
         assert_eq!(

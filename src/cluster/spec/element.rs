@@ -80,7 +80,8 @@ impl Element {
             Self::Secret => part("SecretName"),
             Self::Config => part("ConfigName"),
             Self::Port => {
-                let (target, published) = (part("TargetPort"), part("PublishedPort"));
+                let target = part("TargetPort");
+                let published = part("PublishedPort");
                 format!("{target}/{}/{published}/{}", protocol(item), publish_mode(item))
             }
             _ => return None,

@@ -109,7 +109,9 @@ pub fn split_assignment(text: &str) -> Result<(&str, &str)> {
 
 /// Splits the long syntax, which is a CSV record of `key=value` options.
 fn options(text: &str) -> Result<Vec<(String, String)>> {
-    let (mut fields, mut field, mut is_quoted) = (Vec::new(), String::new(), false);
+    let mut fields = Vec::new();
+    let mut field = String::new();
+    let mut is_quoted = false;
     let mut chars = text.chars().peekable();
     while let Some(c) = chars.next() {
         match c {
@@ -186,7 +188,8 @@ fn expand_ports(text: &str) -> Result<Vec<String>> {
     let Some((published, targets)) = ranges.split_once(':') else {
         return Ok(port_range(ranges)?.map(|target| format!("{target}/{protocol}")).collect());
     };
-    let (published, targets) = (port_range(published)?, port_range(targets)?);
+    let published = port_range(published)?;
+    let targets = port_range(targets)?;
     if published.len() != targets.len() {
         return Err(ParseElementError::Expected("two ranges with the same number of ports"));
     }
@@ -315,8 +318,10 @@ fn parse_file_reference(name_field: &str, text: &str) -> Result<Value> {
         let (name, target) = text.split_once(':').unwrap_or((text, ""));
         vec![("source".to_owned(), name.to_owned()), ("target".to_owned(), target.to_owned())]
     };
-    let (mut source, mut target) = (String::new(), String::new());
-    let (mut uid, mut gid) = ("0".to_owned(), "0".to_owned());
+    let mut source = String::new();
+    let mut target = String::new();
+    let mut uid = "0".to_owned();
+    let mut gid = "0".to_owned();
     let mut mode = Value::from(DEFAULT_FILE_MODE);
     for (key, value) in options {
         match key.as_str() {

@@ -121,8 +121,10 @@ pub fn health_check_hosts(spec: &Value) -> Vec<String> {
 }
 
 fn own_name_in_health_check(spec: &Value) -> Option<SpecFault> {
-    let (template, name) = (&spec["TaskTemplate"], spec["Name"].as_str()?);
-    let (container, networks) = (&template["ContainerSpec"], items(&template["Networks"]));
+    let template = &spec["TaskTemplate"];
+    let name = spec["Name"].as_str()?;
+    let container = &template["ContainerSpec"];
+    let networks = items(&template["Networks"]);
     // Without a network, the name is looked up outside the Swarm.
     if networks.is_empty() {
         return None;
@@ -187,7 +189,8 @@ fn unreadable_secrets(container: &Value, user: &str) -> Vec<SpecFault> {
     let groups: Option<Vec<u32>> = strings(&container["Groups"]).chain([group]).map(id).collect();
     let fault = |secret: &Value| {
         let file = &secret["File"];
-        let (uid, gid) = (id(file["UID"].as_str()?)?, id(file["GID"].as_str()?)?);
+        let uid = id(file["UID"].as_str()?)?;
+        let gid = id(file["GID"].as_str()?)?;
         let mode = file["Mode"].as_u64()?;
         let may_be_owner = id(name).map_or(uid != 0, |own| own == uid);
         let may_be_in_group = groups.as_ref().is_none_or(|groups| groups.contains(&gid));
@@ -195,7 +198,8 @@ fn unreadable_secrets(container: &Value, user: &str) -> Vec<SpecFault> {
             || may_be_owner && mode & 0o400 != 0
             || may_be_in_group && mode & 0o040 != 0;
         let secret = secret["SecretName"].as_str()?.to_owned();
-        let (user, owner) = (name.to_owned(), uid.to_string());
+        let user = name.to_owned();
+        let owner = uid.to_string();
         (!may_read).then_some(SpecFault::SecretUnreadable { secret, user, owner, mode })
     };
     items(&container["Secrets"]).iter().filter_map(fault).collect()

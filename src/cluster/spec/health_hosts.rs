@@ -77,8 +77,8 @@ fn hosts_of_command<'w>(command: &[&'w str]) -> Vec<&'w str> {
     let Some(program) = command.first().and_then(|path| path.rsplit('/').next()) else {
         return Vec::new();
     };
-    let (has_option, has_argument) =
-        (HOST_OPTION_PROGRAMS.contains(&program), HOST_ARGUMENT_PROGRAMS.contains(&program));
+    let has_option = HOST_OPTION_PROGRAMS.contains(&program);
+    let has_argument = HOST_ARGUMENT_PROGRAMS.contains(&program);
     if command.iter().any(|word| REDIRECTING_OPTIONS.contains(word)) && program == "curl" {
         return Vec::new();
     }

@@ -105,7 +105,10 @@ impl CurrentSpec {
     /// Creates a record of `spec` with no information about its origin.
     pub fn new(service: ServiceId, version: u64, spec: &Value) -> Self {
         let spec = spec.to_string().into();
-        let (since, previous, applied_by, deployed) = (None, None, None, None);
+        let since = None;
+        let previous = None;
+        let applied_by = None;
+        let deployed = None;
         Self { service, version, since, spec, previous, applied_by, is_rollback: false, deployed }
     }
 

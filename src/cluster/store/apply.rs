@@ -111,7 +111,8 @@ impl Store {
 
     /// Adds a journal entry about skep itself, such as a change in the connection.
     pub fn record_note(&mut self, at: Timestamp, name: &str, text: String, level: EntryLevel) {
-        let (subject, category) = (Subject::Other, EntryCategory::Other);
+        let subject = Subject::Other;
+        let category = EntryCategory::Other;
         self.record_entry(
             at,
             NewEntry {
@@ -136,7 +137,9 @@ impl Store {
         text: String,
         user: &str,
     ) {
-        let (level, category, user) = (EntryLevel::Note, EntryCategory::Action, Some(user));
+        let level = EntryLevel::Note;
+        let category = EntryCategory::Action;
+        let user = Some(user);
         self.record_entry(
             at,
             NewEntry { kind: "action", name, text, subject, level, category, state: None, user },
@@ -191,7 +194,8 @@ impl Store {
             let journal = std::mem::take(&mut self.journal);
             let mut tasks = std::mem::take(&mut self.tasks);
             tasks.clear();
-            let (revision, names_revision) = (self.revision, self.names_revision + 1);
+            let revision = self.revision;
+            let names_revision = self.names_revision + 1;
             *self = Self { journal, tasks, revision, names_revision, ..Self::default() };
             self.bump_all_revisions();
             self.dirty.all = true;

@@ -95,7 +95,8 @@ impl NodeStatus {
         let is_desired = task.is_wanted() && !self.never_joined;
         let (nano_cpus, memory) =
             if is_desired { (reserved.nano_cpus, reserved.memory) } else { (0, 0) };
-        let (nano_cpus, memory) = (nano_cpus.min(MAX_SUMMAND), memory.min(MAX_SUMMAND));
+        let nano_cpus = nano_cpus.min(MAX_SUMMAND);
+        let memory = memory.min(MAX_SUMMAND);
         Tally {
             running: u64::from(task.state == TaskState::Running && self.is_up),
             desired: u64::from(is_desired),
@@ -154,7 +155,8 @@ impl Store {
             }
         }
         let quorum = self.quorum();
-        (health.managers, health.reachable) = (quorum.total(), quorum.reachable());
+        health.managers = quorum.total();
+        health.reachable = quorum.reachable();
         health.lost_managers = quorum.lost().iter().map(|voter| voter.node.id.clone()).collect();
         self.health = health;
     }
@@ -197,7 +199,8 @@ impl Store {
         self.bump_revision(DataKind::Tasks);
         for index in indexes {
             let Some(row) = self.tasks.row(index) else { continue };
-            let (old, new) = (old.tally_task(&row.task), new.tally_task(&row.task));
+            let old = old.tally_task(&row.task);
+            let new = new.tally_task(&row.task);
             if old == new {
                 continue;
             }
@@ -218,7 +221,8 @@ impl Store {
     /// Recounts the tasks of a job's current iteration, ignoring those from earlier iterations.
     fn recount_job(&mut self, id: &ServiceId) {
         let Some(service) = self.services.get(id).filter(|s| s.mode.is_job()) else { return };
-        let (mut done, mut desired) = (0, 0);
+        let mut done = 0;
+        let mut desired = 0;
         for task in self.tasks_of(id).filter(|t| service.is_current_iteration(t)) {
             done += u64::from(task.state == TaskState::Complete);
             desired += u64::from(task.is_wanted() && !self.is_on_unjoined_node(task));
@@ -241,14 +245,15 @@ impl Store {
                 let missing = if progress.is_satisfied() { 0 } else { progress.shortfall() };
                 let converged = usize::from(self.is_converged(service));
                 let updating = usize::from(service.is_updating());
-                let (running, missing) =
-                    (progress.running.min(MAX_SUMMAND), missing.min(MAX_SUMMAND));
+                let running = progress.running.min(MAX_SUMMAND);
+                let missing = missing.min(MAX_SUMMAND);
                 SwarmHealth { converged, updating, running, missing, ..SwarmHealth::default() }
             });
             let is_removed = fresh.is_none();
             let group = self.by_service.entry_ref(&id).or_default();
             let before = std::mem::replace(&mut group.health, fresh.unwrap_or_default());
-            let (after, sum) = (&group.health, &mut self.health);
+            let after = &group.health;
+            let sum = &mut self.health;
             sum.converged = sum.converged + after.converged - before.converged;
             sum.updating = sum.updating + after.updating - before.updating;
             sum.running = sum.running + after.running - before.running;

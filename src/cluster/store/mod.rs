@@ -389,7 +389,8 @@ impl Store {
     /// the node has any.
     pub fn reserved_on(&self, node: &Node) -> Resources {
         let tally = self.node_tally(&node.id);
-        let (nano_cpus, memory_bytes) = (tally.nano_cpus, tally.memory);
+        let nano_cpus = tally.nano_cpus;
+        let memory_bytes = tally.memory;
         let mut sum = Resources { nano_cpus, memory: memory_bytes, generic: Vec::new() };
         // Few nodes have generic resources, so this scan rarely runs.
         if !node.generic.is_empty() {

@@ -23,8 +23,8 @@ impl Store {
             match old.remove(&node.id) {
                 Some(before) => {
                     same_names &= before.hostname == node.hostname;
-                    let (old_status, new_status) =
-                        (NodeStatus::from_node(Some(&before)), NodeStatus::from_node(Some(&node)));
+                    let old_status = NodeStatus::from_node(Some(&before));
+                    let new_status = NodeStatus::from_node(Some(&node));
                     if old_status != new_status {
                         to_recount.push((node.id.clone(), old_status, new_status));
                     }

@@ -21,9 +21,11 @@ impl Store {
             return;
         }
         let before = std::mem::replace(&mut row.task, task.clone());
-        let (in_service, in_node) = (row.service_position, row.node_position);
+        let in_service = row.service_position;
+        let in_node = row.node_position;
         self.bump_revision(DataKind::Tasks);
-        let (old_tally, new_tally) = (self.tally_task(&before), self.tally_task(&task));
+        let old_tally = self.tally_task(&before);
+        let new_tally = self.tally_task(&task);
         self.total.replace(old_tally, new_tally);
         if before.service == task.service {
             let group = self.by_service.entry_ref(&task.service).or_default();
@@ -72,10 +74,12 @@ impl Store {
             self.journal_task(None, &task, at);
         }
         self.mark_dirty(&task);
-        let (service, node, tally) =
-            (task.service.clone(), task.node.clone(), self.tally_task(&task));
+        let service = task.service.clone();
+        let node = task.node.clone();
+        let tally = self.tally_task(&task);
         self.total.add(tally, true);
-        let (ended_at, index) = (abnormal_end(&task), self.tasks.insert(task, list));
+        let ended_at = abnormal_end(&task);
+        let index = self.tasks.insert(task, list);
         self.abnormal_ends.extend(ended_at.map(|at| (at, index)));
         self.add_to_service(&service, index, tally);
         self.add_to_node(node.as_ref(), index, tally);
@@ -106,7 +110,8 @@ impl Store {
                 let mut removed = Vec::new();
                 for service in services {
                     let Some(group) = self.by_service.get_mut(service) else { continue };
-                    (group.latest_list, group.listed_at) = (list, Some(at));
+                    group.latest_list = list;
+                    group.listed_at = Some(at);
                     let unseen =
                         |at: &&u32| self.tasks.row(**at).is_some_and(|r| r.last_seen < list);
                     removed.extend(group.tasks.iter().filter(unseen).copied());
@@ -137,7 +142,8 @@ impl Store {
         }
         let mut task = row.task.clone();
         if !task.state.is_terminal() {
-            (task.state, task.since) = (TaskState::Shutdown, Some(at));
+            task.state = TaskState::Shutdown;
+            task.since = Some(at);
         }
         self.observations.record_removed_task(task);
     }
@@ -150,8 +156,9 @@ impl Store {
 
     pub(super) fn remove_task(&mut self, index: u32) {
         let Some(row) = self.tasks.row(index) else { return };
-        let (task, in_service, in_node) =
-            (row.task.clone(), row.service_position, row.node_position);
+        let task = row.task.clone();
+        let in_service = row.service_position;
+        let in_node = row.node_position;
         self.bump_revision(DataKind::Tasks);
         let tally = self.tally_task(&task);
         self.total.add(tally, false);

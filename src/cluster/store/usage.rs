@@ -51,9 +51,13 @@ impl Store {
 
     /// Returns one metric, summed over the tasks of a task, service, stack or node.
     pub fn usage_of(&self, subject: &Subject, metric: Metric, now: Timestamp) -> UsageTotal {
-        let (mut running, mut sampled, mut sum) = (0, 0, 0.0);
-        let (mut limit, mut reserved) = (Some(0.0), None);
-        let (mut stale_sum, mut max_limit_ratio) = (None, None::<f64>);
+        let mut running = 0;
+        let mut sampled = 0;
+        let mut sum = 0.0;
+        let mut limit = Some(0.0);
+        let mut reserved = None;
+        let mut stale_sum = None;
+        let mut max_limit_ratio = None::<f64>;
         // A task on a lost node is still listed as running, and its last sample is shown as stale.
         for task in self.usage_tasks(subject).filter(|task| task.state == TaskState::Running) {
             let is_running = self.is_running(task);

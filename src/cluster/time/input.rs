@@ -58,7 +58,8 @@ fn time_with_zone_name(text: &str, now: &Zoned) -> Option<jiff::Timestamp> {
 
 /// Parses a time without an offset. A day starts at midnight, and a time of day is its last occurrence.
 fn civil_time(text: &str, now: &Zoned) -> Option<DateTime> {
-    let (today, yesterday) = (now.date(), now.date().yesterday().ok()?);
+    let today = now.date();
+    let yesterday = now.date().yesterday().ok()?;
     if let Some(time) = time_of_day(text) {
         return Some(if time <= now.time() { today } else { yesterday }.to_datetime(time));
     }

@@ -165,7 +165,8 @@ mod tests {
 
     #[test]
     fn negating_extreme_values_does_not_overflow() {
-        let (first, last) = (Timestamp::from_nanos(i64::MIN), Timestamp::from_nanos(i64::MAX));
+        let first = Timestamp::from_nanos(i64::MIN);
+        let last = Timestamp::from_nanos(i64::MAX);
         assert_eq!(last.nanos_until(first), -i64::MAX);
         assert_eq!(first.nanos(), -i64::MAX);
     }

@@ -31,7 +31,8 @@ impl DiskTrend {
         let steps = self.0.len().checked_sub(1).filter(|steps| *steps >= PERIODS)?;
         let boundary = |period: usize| self.0[period * steps / PERIODS];
         let rate = |period: usize| {
-            let ((start, before), (end, after)) = (boundary(period), boundary(period + 1));
+            let (start, before) = boundary(period);
+            let (end, after) = boundary(period + 1);
             before.saturating_sub(after) as f64 / start.age(end).as_secs_f64()
         };
         let span = boundary(0).0.age(boundary(PERIODS).0);

@@ -233,7 +233,8 @@ impl UsageSamples {
         if usage.is_current(at) && usage.at.age(at) > USAGE_HISTORY_STEP {
             usage.history.record(&usage.latest, usage.at.saturating_add(USAGE_HISTORY_STEP));
         }
-        (usage.latest, usage.at) = (sample, at);
+        usage.latest = sample;
+        usage.at = at;
         usage.history.record(&sample, at);
     }
 

@@ -35,10 +35,12 @@ impl Metric {
         let number =
             |n: f64| if (0.05..9.95).contains(&n) { format!("{n:.1}") } else { format!("{n:.0}") };
         let bytes = || {
-            let (mut value, mut unit) = (value, 'B');
+            let mut value = value;
+            let mut unit = 'B';
             for larger in ['K', 'M', 'G', 'T', 'P', 'E'] {
                 if value >= 999.5 {
-                    (value, unit) = (value / 1024.0, larger);
+                    value = value / 1024.0;
+                    unit = larger;
                 }
             }
             if unit == 'B' { format!("{value:.0}B") } else { format!("{}{unit}", number(value)) }

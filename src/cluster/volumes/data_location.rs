@@ -97,7 +97,8 @@ impl DataLocation {
 /// Locates the data of `service`. Each step applies only if the stronger evidence before it is
 /// missing.
 pub fn locate_data(service: &Service, store: &Store) -> DataLocation {
-    let (running, allowed) = (running_nodes(service, store), allowed_nodes(service, store));
+    let running = running_nodes(service, store);
+    let allowed = allowed_nodes(service, store);
     // A global service has its own data on every node.
     if service.mode.is_global() {
         return DataLocation::Current(&running | &allowed);
@@ -210,7 +211,8 @@ pub fn started_tasks<'s>(service: &'s Service, store: &'s Store) -> impl Iterato
 /// deletes the running task, but not its predecessors.
 pub fn last_task_node(service: &Service, store: &Store) -> Option<NodeId> {
     let task = started_tasks(service, store).max_by_key(|task| task.created)?;
-    let (node, ended) = (task.node.as_ref()?, task.updated.max(task.since)?);
+    let node = task.node.as_ref()?;
+    let ended = task.updated.max(task.since)?;
     let later = all_tasks(service, store).filter_map(|other| other.created);
     let is_newest = match later.filter(|created| Some(*created) > task.created).min() {
         _ if service.mode == Mode::Replicated(0) => service.updated <= Some(ended),

@@ -86,7 +86,8 @@ impl Stray {
                 None => left.push((stay.node.clone(), stay.since.age(until))),
             }
         }
-        let (since, may_have_gaps) = (stays.last()?.since, may_have_gaps(service, &stays, store));
+        let since = stays.last()?.since;
+        let may_have_gaps = may_have_gaps(service, &stays, store);
         (!left.is_empty()).then(|| Self { volume: name.into(), node, since, left, may_have_gaps })
     }
 
@@ -118,7 +119,8 @@ impl Repin {
     pub fn command(&self, service: &str) -> String {
         let removals =
             self.remove.iter().map(|old| format!(" --constraint-rm {}", shell_quote(old)));
-        let (name, pin) = (shell_quote(service), shell_quote(&self.add));
+        let name = shell_quote(service);
+        let pin = shell_quote(&self.add);
         format!("skep service update {name}{} --constraint-add {pin}", String::from_iter(removals))
     }
 }

@@ -39,8 +39,8 @@ pub(super) fn add_routes(topology: &Topology<'_>, services: &[&Service], routes:
         if topology.service(service).is_some() && !routes.iter().any(|route| has_host(route, host))
         {
             let mut router = Router::for_host(RouteSource::Log, host, None);
-            (router.proxy, router.has_tls) =
-                (Some(proxy.id.clone()), web_port(proxy, false).is_none());
+            router.proxy = Some(proxy.id.clone());
+            router.has_tls = web_port(proxy, false).is_none();
             routes.push(route(service, router));
         }
     }
@@ -61,8 +61,8 @@ fn front_of<'a>(topology: &Topology<'a>, service: &Service, is_https: bool) -> O
     let all = topology.services.iter().chain(&topology.standalone_proxies).copied();
     let fronts = all.filter(|front| front.wants_tasks()).filter_map(|front| {
         let is_standard = web_port(front, is_https)?.published == standard_port;
-        let (is_own, is_in_stack) =
-            (front.id == service.id, front.stack.is_some() && front.stack == service.stack);
+        let is_own = front.id == service.id;
+        let is_in_stack = front.stack.is_some() && front.stack == service.stack;
         let is_neighbor = front.networks.iter().any(|id| service.networks.contains(id));
         (is_standard || is_own || is_neighbor).then_some((
             (is_own || is_neighbor, is_standard, is_own, is_in_stack, &front.name),

@@ -109,7 +109,8 @@ impl<'a> Topology<'a> {
 
     /// Returns the names of the Swarm networks that both services are attached to.
     pub fn shared_networks(&self, a: &Service, b: &Service) -> Option<Vec<&str>> {
-        let (a, b) = (self.networks_of(a)?, self.networks_of(b)?);
+        let a = self.networks_of(a)?;
+        let b = self.networks_of(b)?;
         let shared = a.into_iter().filter(|network| network.is_swarm_scoped && b.contains(network));
         Some(shared.map(|network| &*network.name).collect())
     }
@@ -411,7 +412,8 @@ impl Store {
         let mut queue: Vec<&ServiceId> = down.into_iter().collect();
         let down: HashSet<&ServiceId> = queue.iter().copied().collect();
         let mut visited = down.clone();
-        let (mut sites, mut clients) = (BTreeSet::new(), BTreeSet::new());
+        let mut sites = BTreeSet::new();
+        let mut clients = BTreeSet::new();
         while let Some(id) = queue.pop() {
             // A proxy that loses a dependency, such as a tracing backend, still serves other sites.
             let is_affected = |route: &&Route| route.service == *id || down.contains(id);
@@ -437,7 +439,8 @@ impl Store {
                 }
             }
         }
-        let (sites, clients) = (Vec::from_iter(sites), Vec::from_iter(clients));
+        let sites = Vec::from_iter(sites);
+        let clients = Vec::from_iter(clients);
         (!sites.is_empty() || !clients.is_empty()).then_some(Affected { sites, clients })
     }
 }

@@ -47,8 +47,10 @@ impl StandaloneProxy {
             is_unreadable: false,
             ..Service::unreadable(container.id.as_str().into(), container.name.clone(), None)
         };
-        let (state, error) = (container.state.clone(), details.error.clone());
-        let (stopped_at, has_lost_networks) = (details.stopped_at, container.has_lost_networks);
+        let state = container.state.clone();
+        let error = details.error.clone();
+        let stopped_at = details.stopped_at;
+        let has_lost_networks = container.has_lost_networks;
         Some(Self { node: node.clone(), state, stopped_at, service, error, has_lost_networks })
     }
 
@@ -79,7 +81,8 @@ impl StandaloneProxy {
 
     /// Returns instructions for starting the container.
     pub fn fix(&self, store: &Store) -> String {
-        let (host, name) = (store.hostname(&self.node), shell_quote(&self.service.name));
+        let host = store.hostname(&self.node);
+        let name = shell_quote(&self.service.name);
         if self.has_lost_networks {
             let first = if self.error.is_empty() { "" } else { "fix that error and " };
             return format!(

@@ -96,7 +96,8 @@ impl Store {
         service: &Service,
         check: Option<&SocketCheck>,
     ) -> RouteStatus {
-        let (proxy, stopped_proxy) = (self.proxy_of(route), self.stopped_proxy_of(route));
+        let proxy = self.proxy_of(route);
+        let stopped_proxy = self.stopped_proxy_of(route);
         let progress = self.service_progress(service);
         let mut status = RouteStatus {
             route: route.clone(),
@@ -119,7 +120,8 @@ impl Store {
         if !service.wants_tasks() || service.mode.is_job() || route.is_disabled() {
             return status;
         }
-        let (mut state, mut faults) = (RouteState::Ok, Vec::new());
+        let mut state = RouteState::Ok;
+        let mut faults = Vec::new();
         let mut add = |worse: RouteState, id, cause, fix: &str| {
             state = state.min(worse);
             faults.push(RouteFault { id, cause, fix: fix.to_owned() });
@@ -185,8 +187,8 @@ impl Store {
         if route.is_discovered()
             && let Some(fault) = faults.drain(..).next()
         {
-            (state, status.not_checked) =
-                (RouteState::Unchecked, Some(format!("a possible fault ({})", fault.cause)));
+            state = RouteState::Unchecked;
+            status.not_checked = Some(format!("a possible fault ({})", fault.cause));
         }
         status.not_checked = status.not_checked.or(gap).or_else(|| self.mesh_gap(route));
         let best =
@@ -216,7 +218,8 @@ impl Store {
             let Some(service) = self.service(&check.query.service) else { continue };
             for route in self.wiring().routes_to(&service.id) {
                 let Some(fault) = check.route_fault(route) else { continue };
-                let (address, name) = (route.address(), &service.name);
+                let address = route.address();
+                let name = &service.name;
                 warnings.push(match check.may_be_starting(&fault) {
                     true => format!(
                         "{address} is not served yet: {name} {fault}. If it starts slowly, check \

@@ -84,7 +84,8 @@ async fn check_endpoint(number: usize, endpoint: &Endpoint) -> (bool, Vec<Check>
     let is_usable = matches!(result, Ok(Ok(_)));
     checks.push(match result {
         Ok(Ok((_, probe))) => {
-            let (engine, api) = (identifier(&probe.info.engine), identifier(&probe.info.api));
+            let engine = identifier(&probe.info.engine);
+            let api = identifier(&probe.info.api);
             let time = format_elapsed(probe.round_trip);
             let message = format!("{label}: engine {engine}, API {api}, {time}");
             match transport.is_secure() {

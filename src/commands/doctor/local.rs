@@ -19,7 +19,8 @@ const SSH_TIMEOUT: Duration = Duration::from_secs(5);
 const MIN_SIZE: (u16, u16) = (80, 24);
 
 pub(super) fn version() -> Check {
-    let (os, arch) = (std::env::consts::OS, std::env::consts::ARCH);
+    let os = std::env::consts::OS;
+    let arch = std::env::consts::ARCH;
     Check::ok("skep", format!("{} on {os} {arch}", env!("SKEP_VERSION")))
 }
 

@@ -49,14 +49,18 @@ pub async fn run(choice: ClusterSelection, args: &NodeLogsArgs) -> Result<u8> {
     };
     let read_error =
         |error| anyhow!("cannot read the {} log of {}: {error}", kind.as_str(), args.name);
-    let (separates_groups, on_terminal) = (criteria.has_context(), std::io::stdout().is_terminal());
-    let (mut selector, mut count, mut newest) = (Selector::new(criteria), 0, None);
+    let separates_groups = criteria.has_context();
+    let on_terminal = std::io::stdout().is_terminal();
+    let mut selector = Selector::new(criteria);
+    let mut count = 0;
+    let mut newest = None;
     loop {
         let mut stream = access.open(&source, request).await.map_err(read_error)?;
         while !selector.is_done()
             && let Some(frames) = stream.next().await.map_err(read_error)?
         {
-            let (mut lines, mut text) = (Vec::new(), Vec::new());
+            let mut lines = Vec::new();
+            let mut text = Vec::new();
             newest = frames.last().and_then(|frame| frame.at).or(newest);
             frames.into_iter().for_each(|frame| selector.push(frame.into(), &mut lines));
             for selected in lines {

@@ -37,7 +37,8 @@ pub async fn run(choice: ClusterSelection, login: bool, json: bool) -> Result<u8
         bail!("--login requires stdin to be a terminal");
     }
     print_notices(&choice.notices);
-    let (mut swarms, mut errors) = (Vec::new(), Vec::new());
+    let mut swarms = Vec::new();
+    let mut errors = Vec::new();
     let mut seen_ids = HashSet::new();
     for cluster in choice.clusters {
         for swarm in read_cluster_nodes(cluster, login).await {
@@ -109,7 +110,8 @@ async fn read_swarm_nodes(
 
 /// Returns a node as JSON, with null for unknown values. Fields may be added but never renamed.
 pub fn node_json(row: &NodeRow) -> Value {
-    let (node, access) = (&row.node, &row.details.access);
+    let node = &row.node;
+    let access = &row.details.access;
     let machine = row.details.machine.as_deref().cloned().unwrap_or_default();
     let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());
     let (reason, hint) = match access {

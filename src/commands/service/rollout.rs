@@ -38,7 +38,8 @@ use crate::{
 
 fn applier(cluster: ClusterTarget, history: History, args: &RolloutArgs) -> Result<PlanApplier> {
     let mut applier = PlanApplier::for_cluster(cluster, history, &args.apply)?;
-    (applier.runner.options.detach, applier.runner.options.quiet) = (args.detach, args.quiet);
+    applier.runner.options.detach = args.detach;
+    applier.runner.options.quiet = args.quiet;
     applier.is_all_or_nothing = true;
     Ok(applier)
 }

@@ -49,9 +49,10 @@ impl ClusterSnapshot {
 
     /// Creates a snapshot of the observer's current state. `name` is the cluster's configured name.
     pub fn from_observer(observer: Observer, name: Option<&str>, age: Duration) -> Self {
-        let (at, connection) = (observer.manager_now(), observer.connection());
-        let (skew, endpoint) =
-            (connection.skew, connection.last_endpoint.clone().unwrap_or_default());
+        let at = observer.manager_now();
+        let connection = observer.connection();
+        let skew = connection.skew;
+        let endpoint = connection.last_endpoint.clone().unwrap_or_default();
         let thresholds = observer.thresholds().clone();
         let (store, problems) = observer.into_parts();
         let mut snapshot = Self {

@@ -22,11 +22,13 @@ pub async fn investigate(
     own_requests: OwnRequests,
     mut depth: Depth,
 ) -> Vec<Arc<Problem>> {
-    let (at, thresholds) = (observer.manager_now(), observer.thresholds().clone());
+    let at = observer.manager_now();
+    let thresholds = observer.thresholds().clone();
     if let Depth::Full(scope) = &mut depth {
         scope.requests_sites = thresholds.site_requests != SiteRequests::Never;
     }
-    let (store, mut manager) = (observer.store_mut(), manager.clone());
+    let store = observer.store_mut();
+    let mut manager = manager.clone();
     manager.restart_overall_timeout();
     let manager_node = NodeId::from(&*store.info().manager_id);
     let mut access = LogAccess::new(manager, manager_node, cluster.nodes.clone());

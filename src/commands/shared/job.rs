@@ -79,7 +79,8 @@ pub async fn run(
     check_files(&mut plan, args).await?;
 
     let mut reviewer = Reviewer::new(&cluster, args);
-    (reviewer.refusal, reviewer.refusal_code) = ("nothing was started".into(), codes.not_started);
+    reviewer.refusal = "nothing was started".into();
+    reviewer.refusal_code = codes.not_started;
     // Standard output is for the archive, also in a dry run.
     if matches!(request, TaskRequest::Transfer(TransferRequest::Backup { output: None, .. })) {
         reviewer.output = PlanOutput::Stderr;
@@ -89,14 +90,16 @@ pub async fn run(
         Some((grant, _)) if is_routine(&plan) && !grant.requires_typed_confirmation() => {
             target::warn_about_ignored_variables(&cluster);
             print_notices(&plan.warnings.iter().map(ToString::to_string).collect::<Vec<_>>());
-            (reviewer.output, reviewer.yes) = (PlanOutput::Hidden, true);
+            reviewer.output = PlanOutput::Hidden;
+            reviewer.yes = true;
         }
         Some(_) => {
             target::announce(&cluster);
             reviewer.output = PlanOutput::Stderr;
         }
     }
-    let (outline, grant) = (plan.outline(&store), grants.as_ref().map(|(grant, _)| grant));
+    let outline = plan.outline(&store);
+    let grant = grants.as_ref().map(|(grant, _)| grant);
     let doubt = defer_doubt(&mut reviewer, &plan, &store);
     let approved = reviewer
         .review(&outline, grant, |grant, answer| plan.clone().approve(grant, answer))
@@ -110,7 +113,8 @@ pub async fn run(
         shell_starter(&cluster, engine.clone(), &probe, shell_grant, &history, open_shells.clone());
     shells.nodes.log_in(&plan.operation.container_nodes()).await;
     let job = Job::new(JobServices { manager: engine, grant, shells, credentials }, approved);
-    let (mut signals, mut signal_code) = (ExitSignals::new()?, None);
+    let mut signals = ExitSignals::new()?;
+    let mut signal_code = None;
     let interrupted = async || signal_code = Some(signals.next().await);
     let (outcome, write_error) = relay_job(job, interrupted).await;
     terminate_shells(open_shells, shell_warnings, TERMINATE_TIMEOUT).await;
@@ -184,7 +188,8 @@ fn defer_doubt(reviewer: &mut Reviewer, plan: &TaskPlan, store: &Store) -> Resul
     {
         return Ok(());
     }
-    let (refusal, fail_on) = ("the copy may be the wrong one".into(), reviewer.fail_on);
+    let refusal = "the copy may be the wrong one".into();
+    let fail_on = reviewer.fail_on;
     reviewer.fail_on = FailOn::Never;
     Reviewer { refusal, fail_on, ..*reviewer }.check_warnings(&plan.outline(store))
 }

@@ -160,7 +160,8 @@ pub fn write_new_file(path: &Path, content: impl AsRef<[u8]>) -> io::Result<()> 
 /// Installs a panic hook that prints one line to stderr and writes the details to the log.
 pub fn install_panic_hook() {
     std::panic::set_hook(Box::new(|info| {
-        let (thread, trace) = (std::thread::current(), Backtrace::capture());
+        let thread = std::thread::current();
+        let trace = Backtrace::capture();
         tracing::error!(%info, thread = thread.name(), %trace, "skep panicked");
         let log = tracing::enabled!(tracing::Level::ERROR).then(state_dir);
         let message = panic_line(&info.to_string(), log.as_deref());

@@ -190,7 +190,8 @@ async fn read_cluster(
     if swarms.is_empty() {
         // Without a leader there are no objects, so triage is based only on the managers' errors.
         let snapshot = leaderless.map(|status| {
-            let (mut store, at) = (Store::default(), now());
+            let mut store = Store::default();
+            let at = now();
             store.apply(Delta::Leaderless(status), at);
             let endpoint = cluster.endpoints.first().map(ToString::to_string).unwrap_or_default();
             let mut observer = Observer::with_store(store, endpoint, thresholds.clone(), at, 0);
@@ -212,7 +213,8 @@ async fn read_cluster(
         } else {
             add_peer_lists(&mut store, &manager.engine, at).await;
         }
-        let (endpoint, skew) = (manager.engine.endpoint().clone(), manager.probe.skew);
+        let endpoint = manager.engine.endpoint().clone();
+        let skew = manager.probe.skew;
         let mut observer =
             Observer::with_store(store, endpoint.to_string(), thresholds.clone(), at, skew);
         snapshots
@@ -244,7 +246,8 @@ async fn read_cluster(
 
 /// Adds the stored timeline and the manager's recent events. Returns the errors of reading files.
 async fn add_history(observer: &mut Observer, manager: &Engine, history: History) -> Vec<String> {
-    let (swarm, at) = (observer.store().info().id.to_string(), observer.manager_now());
+    let swarm = observer.store().info().id.to_string();
+    let at = observer.manager_now();
     let retained = Period { from: history.retention.start(at), to: at };
     let load = tokio::task::spawn_blocking(move || history.load(&swarm, at));
     let (past, events) =

@@ -184,8 +184,8 @@ impl Deployer {
     }
 
     async fn remove_stack(&mut self, name: &str) -> Result<ApplyOutcome> {
-        let (cluster, request) =
-            (&self.applier.cluster.clone(), StackRequest::Removal(name.into()));
+        let cluster = &self.applier.cluster.clone();
+        let request = StackRequest::Removal(name.into());
         let outcome =
             self.apply(&request, async || plan_without_files(cluster, &request).await).await?;
         if outcome != ApplyOutcome::Converged {
@@ -236,7 +236,8 @@ impl Deployer {
         };
         let (approved, plan) =
             reviewed.await.inspect_err(|_| self.applier.runner.report_steps())?;
-        let (mut steps, mut commands) = (Vec::new(), Vec::new());
+        let mut steps = Vec::new();
+        let mut commands = Vec::new();
         if let Some(approved) = approved {
             self.original_policies.extend(plan.original_policies());
             steps = plan.steps();
@@ -247,7 +248,8 @@ impl Deployer {
             return Ok(ApplyOutcome::NoChanges);
         } else {
             let records = unchanged_records(&plan, &whoami(), now());
-            let (history, swarm) = (self.applier.history.clone(), plan.swarm.clone());
+            let history = self.applier.history.clone();
+            let swarm = plan.swarm.clone();
             let store = move || records.iter().try_for_each(|r| r.store(&history, &swarm, now()));
             if let Err(error) = DISK.run(store, drop) {
                 tracing::error!(%error, "cannot store service specs");
@@ -257,7 +259,8 @@ impl Deployer {
                 return Ok(ApplyOutcome::NoChanges);
             }
         }
-        let (config, steps) = (self.applier.session_config(), (steps, plan.unconverged()));
+        let config = self.applier.session_config();
+        let steps = (steps, plan.unconverged());
         self.applier.runner.run(config, steps, commands, &mut self.applier.signals).await
     }
 }

@@ -86,7 +86,8 @@ pub(super) fn drifts<'s>(
 ) -> (Vec<Drift>, Vec<String>) {
     let current_specs: Vec<CurrentSpec> =
         store.services().filter(|s| !s.is_unreadable).map(Into::into).collect();
-    let (versions, swarm) = (history.clone(), store.info().id.clone());
+    let versions = history.clone();
+    let swarm = store.info().id.clone();
     if let Err(error) = DISK.run(move || versions.add(&swarm, &current_specs, now), drop) {
         tracing::error!(%error, "cannot store service specs");
     }

@@ -146,8 +146,10 @@ async fn plan(
 ) -> Result<StackPlan> {
     let record = async |engine: &Engine| request.record(engine).await;
     let (mut loaded, recording) = load_cluster(cluster, record).await.map_err(Error::msg)?;
-    let (store, now) = (&mut loaded.store, loaded.at);
-    let (recording, swarm) = (recording?, store.info().id.to_string());
+    let store = &mut loaded.store;
+    let now = loaded.at;
+    let recording = recording?;
+    let swarm = store.info().id.to_string();
     let mut recording = with_sent_credentials(recording, versions.clone(), swarm).await?;
     if versions.is_enabled() {
         let (drifts, read_errors) = {

@@ -44,8 +44,8 @@ pub(super) async fn offer_rollback(
     if !is_automatic && (applier.reviewer.yes || !std::io::stdin().is_terminal()) {
         return Ok(FAILED);
     }
-    let (cluster, written) =
-        (&applier.cluster.clone(), applier.runner.tracker.written_objects().clone());
+    let cluster = &applier.cluster.clone();
+    let written = applier.runner.tracker.written_objects().clone();
     let healthy = healthy_new_services(&applier.runner.tracker);
     let is_all_new = written.is_all_new() && !is_automatic;
     print_notices(&[rollback_heading(is_all_new, &healthy, stack)?]);

@@ -67,7 +67,8 @@ mod tests {
 
     /// Returns the seconds within an hour at which a caller that never gives up may connect.
     fn connections(kind: SshErrorKind, logins_per_attempt: usize) -> Vec<u64> {
-        let (mut attempts, mut seconds) = (Attempts::default(), Vec::new());
+        let mut attempts = Attempts::default();
+        let mut seconds = Vec::new();
         let mut error = SshError::new(kind, "");
         for second in 0..3_600 {
             error.at += Duration::from_secs(1);

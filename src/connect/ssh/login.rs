@@ -66,7 +66,9 @@ pub fn reset_login_backoff() {
 
 impl Host {
     pub fn get(destination: Destination) -> Arc<Self> {
-        let (key, turn, state) = (destination.clone(), Default::default(), Mutex::default());
+        let key = destination.clone();
+        let turn = Default::default();
+        let state = Mutex::default();
         Arc::clone(lock(&HOSTS).entry(key).or_insert(Arc::new(Self { destination, turn, state })))
     }
 
@@ -179,7 +181,8 @@ impl Host {
         let preferred = accepted.clone().or(prompting);
         candidates.shared_sort_by_key(|options| Some(options) != preferred.as_ref());
         let is_first_attempt = accepted.is_none() && lock(&self.state).attempts.failure.is_none();
-        let (mut errors, mut failed_ports) = (Vec::new(), HashSet::new());
+        let mut errors = Vec::new();
+        let mut failed_ports = HashSet::new();
         for options in candidates {
             let is_limited = is_unasked && !lock(&self.state).attempts.may_connect(Instant::now());
             if is_limited || failed_ports.contains(&options.port) {

@@ -189,7 +189,8 @@ impl SshSessions {
                 return Ok(admission);
             }
         }
-        let (others, error) = (extra.connections.clone(), self.limit_error(extra.error.as_ref()));
+        let others = extra.connections.clone();
+        let error = self.limit_error(extra.error.as_ref());
         drop(extra);
 
         // Wait for the first permit that any connection releases.
@@ -197,7 +198,8 @@ impl SshSessions {
         let spare = (usage != SessionUse::Log).then_some((&self, &self.budget.spare));
         let mut waits = Vec::new();
         for (connection, permits) in queues.chain(spare) {
-            let (connection, permit) = (connection.clone(), Arc::clone(permits).acquire_owned());
+            let connection = connection.clone();
+            let permit = Arc::clone(permits).acquire_owned();
             waits.push(Box::pin(async move { (connection, permit.await.ok()) }));
         }
         let limit = if usage == SessionUse::Log { LOG_WAIT_TIMEOUT } else { WAIT_TIMEOUT };

@@ -34,8 +34,10 @@ pub(in crate::connect) async fn open(control: &Path, address: SocketAddr) -> io:
         return Err(io::Error::other("unexpected response from ssh"));
     }
     let host = address.ip().to_string();
-    let (request_id, reserved) = (0_u32.to_be_bytes(), 0_u32.to_be_bytes());
-    let (host_len, port) = (host.len() as u32, u32::from(address.port()));
+    let request_id = 0_u32.to_be_bytes();
+    let reserved = 0_u32.to_be_bytes();
+    let host_len = host.len() as u32;
+    let port = u32::from(address.port());
     let request: [&[u8]; 6] = [
         &NEW_STDIO_FORWARD.to_be_bytes(),
         &request_id,

@@ -186,8 +186,8 @@ impl LogSource {
         if let Some((name, node)) = id.split_once('@') {
             let status = name.strip_suffix(".site").and_then(|service| site_status(sim, service));
             let node = sim.nodes.get(node)?;
-            let (started, ended) =
-                (sim.now - sim.now % DAY - DAY, (!node.up).then_some(node.updated));
+            let started = sim.now - sim.now % DAY - DAY;
+            let ended = (!node.up).then_some(node.updated);
             return Some(Self {
                 image: name.into(),
                 started,
@@ -259,7 +259,8 @@ pub(in crate::demo) fn lines(
     // A container that fails immediately logs only its exit messages.
     let has_normal_output = !(exited && end - started < 3 * SECOND);
     if has_normal_output {
-        let (mut first, last) = (count(from), count(end));
+        let mut first = count(from);
+        let last = count(end);
         let kept = tail.unwrap_or(usize::MAX).min(RETAINED_LINES);
         first = first.max(last - i64::try_from(kept).unwrap_or(i64::MAX));
         for k in first..last {

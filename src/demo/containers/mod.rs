@@ -393,7 +393,8 @@ pub(super) fn find_standalone(sim: &Sim, id: &str) -> Option<(&'static str, Nano
 
 /// Formats a duration the way the engine does in container statuses.
 fn human_duration(nanos: Nanos) -> String {
-    let (seconds, hours) = (nanos / SECOND, (nanos / SECOND + 1_800) / 3_600);
+    let seconds = nanos / SECOND;
+    let hours = (nanos / SECOND + 1_800) / 3_600;
     match seconds {
         ..1 => "Less than a second".into(),
         1 => "1 second".into(),

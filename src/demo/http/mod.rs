@@ -236,10 +236,12 @@ async fn route_containers(
     query: &Query,
     body: &Bytes,
 ) -> ApiResult {
-    let (file, node) = (query.get("path").unwrap_or_default(), &shared.node_id());
+    let file = query.get("path").unwrap_or_default();
+    let node = &shared.node_id();
     match (method.as_str(), path) {
         ("GET", ["json"]) => {
-            let (include_stopped, node) = (query.is_set("all"), node.clone());
+            let include_stopped = query.is_set("all");
+            let node = node.clone();
             list(shared, query, move |sim, _| containers::list(sim, &node, include_stopped)).await
         }
         ("GET", [id, "json"]) => containers::inspect(&shared.sim(), node, id),
@@ -311,7 +313,8 @@ async fn list(
     query: &Query,
     write: impl FnOnce(&Sim, &Filters) -> String + Send + 'static,
 ) -> ApiResult {
-    let (filters, model) = (query.filters()?, shared.clone());
+    let filters = query.filters()?;
+    let model = shared.clone();
     let body = tokio::task::spawn_blocking(move || write(&model.sim(), &filters)).await;
     let body = body.map_err(|error| api_error(500, error.to_string()))?;
     if shared.faults.garbage {
@@ -380,8 +383,11 @@ fn update_node(shared: &Shared, id: &str, query: &Query, body: &Bytes) -> ApiRes
     let mut sim = shared.sim_mut();
     let node = sim.find_node(id).ok_or_else(|| api_error(404, format!("node {id} not found")))?;
     check_version(query, node.version, shared.faults.conflict)?;
-    let (id, name, old) = (node.id.clone(), node.hostname.clone(), node.spec.clone());
-    let (index, now) = (sim.next_version(), sim.now);
+    let id = node.id.clone();
+    let name = node.hostname.clone();
+    let old = node.spec.clone();
+    let index = sim.next_version();
+    let now = sim.now;
     if let Some(node) = sim.nodes.get_mut(&id) {
         node.spec = spec.clone();
         node.version = index;
@@ -402,7 +408,8 @@ fn update_node(shared: &Shared, id: &str, query: &Query, body: &Bytes) -> ApiRes
 fn remove_node(shared: &Shared, id: &str, query: &Query) -> ApiResult {
     let mut sim = shared.sim_mut();
     let node = sim.find_node(id).ok_or_else(|| api_error(404, format!("node {id} not found")))?;
-    let (id, name) = (node.id.clone(), node.hostname.clone());
+    let id = node.id.clone();
+    let name = node.hostname.clone();
     let precondition = |message: String| {
         api_error(400, format!("rpc error: code = FailedPrecondition desc = {message}"))
     };

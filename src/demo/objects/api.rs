@@ -105,7 +105,8 @@ pub(in crate::demo) fn update(
         return Err(api_error(404, "page not found"));
     }
     let object = find(sim, kind, name_or_id)?;
-    let (id, name) = (id_of(object).to_owned(), name_of(object).to_owned());
+    let id = id_of(object).to_owned();
+    let name = name_of(object).to_owned();
     let data = match kind {
         ObjectKind::Secret => sim.secret_data.get(&id),
         _ => Some(&object["Spec"]["Data"]),
@@ -117,7 +118,8 @@ pub(in crate::demo) fn update(
             "rpc error: code = InvalidArgument desc = only updates to Labels are allowed",
         ));
     }
-    let (index, at) = (sim.next_version(), render::time(sim.now));
+    let index = sim.next_version();
+    let at = render::time(sim.now);
     let found = kind.all_mut(sim).iter_mut().find(|o| id_of(o) == id);
     if let Some(object) = found {
         object["Spec"]["Labels"] = spec["Labels"].clone();
@@ -131,7 +133,8 @@ pub(in crate::demo) fn update(
 /// Deletes an object, unless a service uses it.
 pub(in crate::demo) fn remove(sim: &mut Sim, kind: ObjectKind, name_or_id: &str) -> ApiResult {
     let object = find(sim, kind, name_or_id)?;
-    let (id, name) = (id_of(object).to_owned(), name_of(object).to_owned());
+    let id = id_of(object).to_owned();
+    let name = name_of(object).to_owned();
     let uses = |spec: &Value| {
         let template = &spec["TaskTemplate"];
         let (list, key) = match kind {

@@ -23,7 +23,9 @@ impl Sim {
 
     /// Adds a secret or config and returns its ID.
     pub fn add_object(&mut self, kind: ObjectKind, spec: &Value, created: Nanos) -> String {
-        let (id, index, at) = (self.id(), self.next_version(), render::time(created));
+        let id = self.id();
+        let index = self.next_version();
+        let at = render::time(created);
         let mut spec = spec.clone();
         if spec["Labels"].is_null() {
             spec["Labels"] = json!({});
@@ -45,7 +47,8 @@ impl Sim {
 impl Sim {
     /// Adds a Swarm network and returns its ID. Allocates the next subnet if none is specified.
     pub fn add_network(&mut self, request: &Value, created: Nanos) -> String {
-        let (id, index) = (self.id(), self.next_version());
+        let id = self.id();
+        let index = self.next_version();
         let mut config = request["IPAM"]["Config"].as_array().cloned().unwrap_or_default();
         if config.is_empty() {
             let subnet = format!("10.{}.{}.0/24", self.pools.len() / 256, self.pools.len() % 256);
@@ -96,7 +99,8 @@ impl Sim {
             .into_iter()
             .chain([("docker_gwbridge", "bridge")])
         {
-            let (id, created) = (self.new_container_id(), render::time(created));
+            let id = self.new_container_id();
+            let created = render::time(created);
             self.networks.push(json!({
                 "Name": name, "Id": id, "Created": created, "Scope": "local", "Driver": driver,
                 "EnableIPv4": true, "EnableIPv6": false,
@@ -107,7 +111,8 @@ impl Sim {
             }));
         }
         for name in ["bridge", "host"] {
-            let (id, created) = (self.id(), render::time(created));
+            let id = self.id();
+            let created = render::time(created);
             self.networks.push(json!({
                 "Name": name, "Id": id, "Created": created, "Scope": "swarm", "Driver": name,
                 "EnableIPv4": true, "EnableIPv6": false,
@@ -139,7 +144,8 @@ impl Sim {
         for id in ids {
             let Some(pool) = self.pools.get_mut(&id) else { continue };
             if let Some(number) = pool.allocate() {
-                let (network, text) = (Arc::clone(&pool.network), pool.text(number));
+                let network = Arc::clone(&pool.network);
+                let text = pool.text(number);
                 allocated.push(Address { network_id: id.into(), network, text, number });
             }
         }

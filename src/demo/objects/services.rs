@@ -40,7 +40,8 @@ pub(in crate::demo) fn create(sim: &mut Sim, body: &[u8]) -> ApiResult {
 impl Sim {
     /// Adds a service that has no tasks yet.
     pub fn insert_service(&mut self, spec: Value, created: Nanos, updated: Nanos) -> String {
-        let (id, version) = (self.id(), self.next_version());
+        let id = self.id();
+        let version = self.next_version();
         let vips = self.vips(&spec, &[]);
         let service = SimService {
             id: id.clone(),
@@ -66,7 +67,8 @@ pub(in crate::demo) fn remove(sim: &mut Sim, name_or_id: &str) -> ApiResult {
     let service = sim.find_service(name_or_id);
     let service =
         service.ok_or_else(|| api_error(404, format!("service {name_or_id} not found")))?;
-    let (id, name) = (service.id.clone(), service.name().to_owned());
+    let id = service.id.clone();
+    let name = service.name().to_owned();
     sim.remove_service(&id);
     sim.event("service", "remove", &id, json!({ "name": name }));
     Ok(build_response(StatusCode::OK, ""))

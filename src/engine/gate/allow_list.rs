@@ -133,7 +133,8 @@ pub(super) fn is_allowed(access: Access, method: &Method, path: &str) -> bool {
             let name = path.strip_prefix(before).and_then(|rest| rest.strip_suffix(after));
             return name.is_some_and(|name| !name.is_empty());
         }
-        let (mut parts, mut pattern) = (path.split('/'), bare_path(pattern).split('/'));
+        let mut parts = path.split('/');
+        let mut pattern = bare_path(pattern).split('/');
         let is_same = pattern.by_ref().all(|p| parts.next().is_some_and(|q| p == "{id}" || p == q));
         is_same && parts.next().is_none()
     };

@@ -138,8 +138,8 @@ impl Limits {
     pub const LOG: Self = Self { is_log: true, ..Self::STREAM };
 
     const fn new(max_bytes: u64, idle_timeout: u64, total_timeout: u64) -> Self {
-        let (idle_timeout, total_timeout) =
-            (Duration::from_secs(idle_timeout), Duration::from_secs(total_timeout));
+        let idle_timeout = Duration::from_secs(idle_timeout);
+        let total_timeout = Duration::from_secs(total_timeout);
         Self {
             max_bytes,
             idle_timeout,
@@ -528,7 +528,8 @@ impl EngineResponse {
             return Ok(self);
         }
         self.limits = Limits::ERROR_BODY;
-        let (endpoint, request_label) = (self.endpoint.clone(), self.request_label.clone());
+        let endpoint = self.endpoint.clone();
+        let request_label = self.request_label.clone();
         let body = self.read_body().await?;
         Err(from_response(&endpoint, request_label, status.as_u16(), &body))
     }

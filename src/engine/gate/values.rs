@@ -14,7 +14,9 @@ pub(in crate::engine) fn too_many_values(json: &[u8]) -> Option<String> {
     {
         return None;
     }
-    let (mut values, mut objects, mut last) = (0, 0, 0);
+    let mut values = 0;
+    let mut objects = 0;
+    let mut last = 0;
     let mut bytes = json.iter().copied().filter(|byte| !byte.is_ascii_whitespace());
     while let Some(byte) = bytes.next() {
         if byte == b'"' {

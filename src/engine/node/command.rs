@@ -61,7 +61,8 @@ impl HostCommand {
         script: &str,
         inputs: &[(&'static str, &str)],
     ) -> Result<Self> {
-        let (mut reads, mut values) = (String::new(), String::new());
+        let mut reads = String::new();
+        let mut values = String::new();
         for (name, value) in inputs {
             if value.len() > MAX_INPUT_BYTES || value.contains(['\n', '\0']) {
                 return Err(host_error(format!("{name} is too long or contains a line break")));
@@ -81,7 +82,8 @@ impl HostCommand {
         // shells would not fork for the subshell.
         let input = format!("{reads}{PRELUDE} ( {script} {WAIT} ); exit\n{values}");
         stdin.write_all(input.as_bytes()).await.map_err(start_error)?;
-        let (stderr, _connector) = (background::spawn(read_stderr(stderr)), connector.clone());
+        let stderr = background::spawn(read_stderr(stderr));
+        let _connector = connector.clone();
         Ok(Self { shell, stderr, partial: Vec::new(), _connector })
     }
 

@@ -183,7 +183,8 @@ impl Engine {
         // The engine lists the newest first, so each log is paired with its owner's newest container.
         let mut logs: Vec<(LogUsage, String)> = Vec::new();
         for container in self.container_summaries().await? {
-            let (owner, id) = (log_owner(&container), container.id.unwrap_or_default());
+            let owner = log_owner(&container);
+            let id = container.id.unwrap_or_default();
             let size = id.get(..12).and_then(|id| sizes.get(id)).copied().unwrap_or(0);
             match logs.iter_mut().find(|(log, _)| log.owner == owner) {
                 Some((log, _)) => log.size = log.size.saturating_add(size),

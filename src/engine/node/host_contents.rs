@@ -72,10 +72,11 @@ fn may_be_proxy(container: &Container) -> bool {
 }
 
 fn details(container: &Container, inspection: ContainerInspectResponse) -> ContainerDetails {
-    let (state, host) =
-        (inspection.state.unwrap_or_default(), inspection.host_config.unwrap_or_default());
+    let state = inspection.state.unwrap_or_default();
+    let host = inspection.host_config.unwrap_or_default();
     let config = inspection.config.unwrap_or_default();
-    let (image, env) = (config.image.unwrap_or_default(), config.env.unwrap_or_default());
+    let image = config.image.unwrap_or_default();
+    let env = config.env.unwrap_or_default();
     let mounts = inspection.mounts.into_iter().flatten().filter_map(|mount| mount.destination);
     let policy = host.restart_policy.and_then(|policy| policy.name);
     ContainerDetails {
@@ -99,8 +100,8 @@ fn published_ports(bindings: &PortMap) -> Vec<Port> {
     let ports = bindings.iter().flat_map(|(port, bindings)| {
         bindings.iter().flatten().filter_map(move |binding| {
             let (target, protocol) = port.split_once('/')?;
-            let (target, published) =
-                (target.parse().ok()?, binding.host_port.as_ref()?.parse().ok()?);
+            let target = target.parse().ok()?;
+            let published = binding.host_port.as_ref()?.parse().ok()?;
             Some(Port { protocol: protocol.into(), target, published, mode: PublishMode::Host })
         })
     });

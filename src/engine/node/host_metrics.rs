@@ -102,7 +102,8 @@ pub(super) async fn collect_local(socket: &Path, info: &NodeInfo) -> Result<Stri
     for (name, path) in [("df", Some(&info.root)), ("containerd", containerd_root.as_ref())] {
         if let Some(Ok(stats)) = path.map(|path| rustix::fs::statvfs(path.as_str())) {
             let blocks = |n: u64| u128::from(n) * u128::from(stats.f_frsize) / 1024;
-            let (total, free) = (blocks(stats.f_blocks), blocks(stats.f_bavail));
+            let total = blocks(stats.f_blocks);
+            let free = blocks(stats.f_bavail);
             let _ = writeln!(output, "@{name}\n{} {total} - {free} 0% /", stats.f_fsid);
         }
     }

@@ -145,7 +145,9 @@ mod tests {
     fn only_paths_that_certainly_do_not_exist_are_missing() {
         let dir = tempfile::tempdir().unwrap();
         let path = |name: &str| Arc::<str>::from(format!("{}/{name}", dir.path().display()));
-        let (present, missing, unreadable) = (path("it's $(here)"), path("a; b"), path("loop/x"));
+        let present = path("it's $(here)");
+        let missing = path("a; b");
+        let unreadable = path("loop/x");
         std::fs::write(&*present, "").unwrap();
         // A permission would not stop root, so use a link that can't be followed.
         std::os::unix::fs::symlink("loop", &*path("loop")).unwrap();

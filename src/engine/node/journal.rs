@@ -201,7 +201,8 @@ mod tests {
     fn boot_is_reported_if_it_happened_in_the_requested_period() {
         let outputs = |since: i64| {
             let since = Some(Timestamp::from_secs(since));
-            let (mut decoder, mut frames) = (JournalDecoder { since, previous: None }, Vec::new());
+            let mut decoder = JournalDecoder { since, previous: None };
+            let mut frames = Vec::new();
             for (boot, secs) in [("a", 100), ("a", 101), ("b", 200)] {
                 let entry = json!({
                     "_BOOT_ID": boot,

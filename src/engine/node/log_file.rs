@@ -186,7 +186,8 @@ mod tests {
         for (suffix, content) in files {
             std::fs::write(dir.path().join(format!("log{suffix}")), content).unwrap();
         }
-        let (local, path) = (Connector::new(Endpoint::default_socket()), dir.path().join("log"));
+        let local = Connector::new(Endpoint::default_socket());
+        let path = dir.path().join("log");
         let text = RequiredText::of(&Filter::new(filter), true).unwrap_or_default();
         let mut search = FileSearch::start(&local, path.to_str().unwrap(), &text, None).await?;
         let mut lines = Vec::new();

@@ -120,7 +120,8 @@ impl WireStats {
     /// Returns `None` for the empty response that a stopped container produces.
     fn into_counters(self) -> Option<ContainerCounters> {
         let read_at = Timestamp::parse(&self.read)?;
-        let (cpu, memory) = (self.cpu_stats, self.memory_stats);
+        let cpu = self.cpu_stats;
+        let memory = self.memory_stats;
         let is_cgroup_v2 = memory.stats.as_ref().is_some_and(|stats| {
             stats.inactive_file.is_some() && stats.total_inactive_file.is_none()
         });
@@ -129,7 +130,8 @@ impl WireStats {
         let cache = memory.stats.and_then(|s| s.total_inactive_file.or(s.inactive_file));
         let without_cache = |usage| usage - cache.filter(|cache| *cache < usage).unwrap_or(0);
         let network = self.networks.map(|interfaces| {
-            let (received, sent) = (interfaces.values(), interfaces.values());
+            let received = interfaces.values();
+            let sent = interfaces.values();
             [sum(received.map(|i| i.rx_bytes)), sum(sent.map(|i| i.tx_bytes))]
         });
         let disk = block_io.map(|entries| {

@@ -114,7 +114,8 @@ fn lasting(mut table: SocketTable, earlier: &SocketTable) -> SocketTable {
 
 /// Parses the script's output. Returns `None` if the script did not run to its end.
 fn parse(output: &str, targets: &[Arc<str>]) -> Option<Vitals> {
-    let (mut vitals, mut table) = (Vitals::default(), SocketTable::default());
+    let mut vitals = Vitals::default();
+    let mut table = SocketTable::default();
     for line in output.lines() {
         if line == "end" {
             return Some(Vitals { sockets: Some(table), ..vitals });

@@ -45,7 +45,9 @@ impl Engine {
 /// Parses a row of `ps` output. Returns `None` if it is malformed and `Some(None)` for a zombie.
 fn parse_process(row: &[String]) -> Option<Option<Process>> {
     let [pid, parent, session, state, name] = row else { return None };
-    let (pid, parent, session) = (pid.parse().ok()?, parent.parse().ok()?, session.parse().ok()?);
+    let pid = pid.parse().ok()?;
+    let parent = parent.parse().ok()?;
+    let session = session.parse().ok()?;
     let is_dead = state.starts_with(['Z', 'X']);
     Some((!is_dead).then(|| Process { pid, parent, session, name: name.clone() }))
 }

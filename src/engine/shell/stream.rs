@@ -158,7 +158,8 @@ mod tests {
         }
         for size in 1..=input.len() {
             let mut frames = OutputFrames::default();
-            let (mut out, mut err) = (Vec::new(), Vec::new());
+            let mut out = Vec::new();
+            let mut err = Vec::new();
             for part in input.chunks(size) {
                 for (output, chunk) in frames.feed(&mut BytesMut::from(part)).unwrap() {
                     if output == Output::Stderr { &mut err } else { &mut out }.extend(chunk);

@@ -301,7 +301,8 @@ fn list<T>(
     mut extract_name: impl FnMut(&str) -> Option<Arc<str>>,
 ) -> Result<DecodedList<T>, DecodeError> {
     let mut parser = ArrayParser::default();
-    let (mut items, mut names) = (Vec::new(), Vec::new());
+    let mut items = Vec::new();
+    let mut names = Vec::new();
     let mut is_too_long = false;
     parser.feed(json, |text| {
         let (item, length) = decode(text).inspect_err(|_| names.extend(extract_name(text)))?;

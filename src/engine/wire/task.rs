@@ -262,7 +262,9 @@ mod tests {
         let json_for = |version| {
             format!(r#"[{{"Network":{},"Addresses":["10.0.1.{version}/24"]}}]"#, network(version))
         };
-        let (first, again, changed) = (json_for(1), json_for(1), json_for(2));
+        let first = json_for(1);
+        let again = json_for(1);
+        let changed = json_for(2);
         let two = format!(
             r#"[ {{ "Addresses" : ["10.0.0.7/16", "fd00::1/64", "odd"] , "Network" : {{"ID":"short"}} }} , {{"Network":{},"Addresses":null}},{{"Addresses":["10.0.9.9"]}} ]"#,
             network(1)

@@ -128,7 +128,8 @@ async fn download(context: &JobContext, engine: &Engine, copy: &FileCopy) -> Res
     let (chunks, receiver) = mpsc::channel(CHANNEL_CAPACITY);
     let root = root.to_owned();
     let unpacking = spawn_blocking(move || staging.unpack(ChunkReader::new(receiver), &root));
-    let (counter, total) = (AtomicU64::new(0), (!is_directory).then_some(archive.stat.size));
+    let counter = AtomicU64::new(0);
+    let total = (!is_directory).then_some(archive.stat.size);
     let received = &counter;
     let transfer = async move {
         while let Some(chunk) = archive.next().await? {
@@ -235,7 +236,8 @@ pub(super) async fn monitor<T>(
 ) -> Result<T> {
     let stall = async {
         let started_at = Instant::now();
-        let (mut last, mut advanced_at) = (0, started_at);
+        let mut last = 0;
+        let mut advanced_at = started_at;
         while advanced_at.elapsed() < STALL_TIMEOUT {
             tokio::time::sleep(PROGRESS_INTERVAL).await;
             let done = counter.load(Ordering::Relaxed);

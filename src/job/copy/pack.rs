@@ -89,7 +89,8 @@ impl Manifest {
         let writer = BufWriter::with_capacity(CHUNK_LEN, ChunkWriter { chunks, counter });
         let mut builder = Builder::new(writer);
         for (relative, metadata) in &self.entries {
-            let (path, name) = (join(&self.source, relative), join(root, relative));
+            let path = join(&self.source, relative);
+            let name = join(root, relative);
             if name.as_os_str().is_empty() {
                 continue;
             }

@@ -62,12 +62,14 @@ impl Staging {
     /// # Errors
     /// Fails if the archive is malformed or truncated, or has an entry outside `root`.
     pub fn unpack(self, archive: impl Read, root: &str) -> io::Result<Unpacked> {
-        let (mut bytes, mut skipped) = (0, 0);
+        let mut bytes = 0;
+        let mut skipped = 0;
         let mut archive = Archive::new(RejectEof(archive));
         archive.set_mask(MODE_MASK);
         for entry in archive.entries()? {
             let mut entry = entry?;
-            let (path, kind) = (entry.path()?.into_owned(), entry.header().entry_type());
+            let path = entry.path()?.into_owned();
+            let kind = entry.header().entry_type();
             let is_plain = path.components().all(|part| matches!(part, Component::Normal(_)));
             // A link in place of the root would redirect the next copy to the same destination.
             let is_root_link =

@@ -167,7 +167,8 @@ impl Manifest {
         output: impl Write,
         lineage: &Lineage,
     ) -> io::Result<Self> {
-        let (mut root, mut start) = (Entry::read_root(&mut input)?, Vec::new());
+        let mut root = Entry::read_root(&mut input)?;
+        let mut start = Vec::new();
         let comment = [LINEAGE_PREFIX, &serde_json::to_vec(lineage)?].concat();
         root.records.push((b"comment".to_vec(), comment));
         root.write_header(&mut start, from)?;
@@ -240,7 +241,8 @@ impl Manifest {
     /// Adds an entry to `top_level` and `empty_directories`. Relies on the engine listing a
     /// directory's contents right after the directory.
     fn record_layout(&mut self, Entry { path, header, .. }: &Entry) -> io::Result<()> {
-        let (is_directory, slash) = (header.entry_type().is_dir(), memchr::memchr(b'/', path));
+        let is_directory = header.entry_type().is_dir();
+        let slash = memchr::memchr(b'/', path);
         if !path.is_empty() && self.top_level.len() < MAX_TOP_LEVEL {
             let name = String::from_utf8_lossy(&path[..slash.unwrap_or(path.len())]);
             let suffix = if is_directory || slash.is_some() { "/" } else { "" };
@@ -377,7 +379,8 @@ impl Entry {
 
     /// Reads the next header and its extensions. Returns `None` at the end-of-archive marker.
     fn read(input: &mut impl Read) -> io::Result<Option<Self>> {
-        let (mut records, mut extension_len) = (Vec::new(), 0_u64);
+        let mut records = Vec::new();
+        let mut extension_len = 0_u64;
         loop {
             let mut header = Header::new_old();
             read_exact(input, header.as_mut_bytes())?;
@@ -389,7 +392,8 @@ impl Entry {
             if header.cksum().ok() != expected.cksum().ok() {
                 return Err(invalid("the data is damaged, or is not a .tar or .tar.gz archive"));
             }
-            let (kind, size) = (header.entry_type(), header.entry_size()?);
+            let kind = header.entry_type();
+            let size = header.entry_size()?;
             let long_key: &[u8] = match kind {
                 EntryType::GNULongName => b"path",
                 EntryType::GNULongLink => b"linkpath",
@@ -418,7 +422,8 @@ impl Entry {
     fn new(mut header: Header, all_records: Vec<(Vec<u8>, Vec<u8>)>) -> io::Result<Self> {
         let mut path = header.path_bytes().into_owned();
         let mut link = header.link_name_bytes().unwrap_or_default().into_owned();
-        let (mut size, mut records) = (header.entry_size()?, Vec::new());
+        let mut size = header.entry_size()?;
+        let mut records = Vec::new();
         let mut is_sparse = header.entry_type().is_gnu_sparse();
         for (key, value) in all_records {
             let number =
@@ -453,7 +458,8 @@ impl Entry {
 
     /// Hashes the entry's metadata. The caller adds the content to the returned hash.
     fn hash_metadata(&self) -> io::Result<Context> {
-        let (header, kind) = (&self.header, self.header.entry_type());
+        let header = &self.header;
+        let kind = self.header.entry_type();
         // Linux ignores the mode of a symbolic link.
         let mode = if kind.is_symlink() { 0 } else { header.mode()? & 0o7777 };
         let device = match kind {
@@ -474,7 +480,8 @@ impl Entry {
 
     /// Writes the header, preceded by a PAX header for whatever does not fit.
     fn write_header(&self, output: &mut impl Write, root: Root) -> io::Result<()> {
-        let (mut header, kind) = (self.header.clone(), self.header.entry_type());
+        let mut header = self.header.clone();
+        let kind = self.header.entry_type();
         let rooted = |path: &[u8]| [root.0.as_bytes(), b"/", path].concat();
         let mut path = rooted(&self.path);
         path.extend((kind.is_dir() && !self.path.is_empty()).then_some(b'/'));

@@ -164,7 +164,8 @@ impl Run<'_> {
         };
         if let Some((partial, path)) = partial.zip(output.clone()) {
             self.status("verifying the archive".to_owned()).await;
-            let (file, expected) = (partial.reopen()?, Arc::clone(&manifest));
+            let file = partial.reopen()?;
+            let expected = Arc::clone(&manifest);
             let verify = move |pipes: Pipes| {
                 let archive = MultiGzDecoder::new(BufReader::with_capacity(CHUNK_LEN, file));
                 expected.verify(pipes.meter.count(archive), Root::CONTENTS)

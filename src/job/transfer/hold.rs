@@ -37,7 +37,8 @@ const MAX_CONFLICTS: usize = 5;
 
 impl Run<'_> {
     async fn read_service(self, hold: &Hold) -> Result<Document> {
-        let (target, started_at) = (Target::from(hold.id.clone()), Instant::now());
+        let target = Target::from(hold.id.clone());
+        let started_at = Instant::now();
         let manager = self.context.manager.connector();
         let mut has_prompted = false;
         loop {
@@ -141,7 +142,8 @@ impl Run<'_> {
 
     /// Waits until the service has no task on its nodes, and no container uses `volumes`.
     pub(super) async fn wait_until_stopped(self, hold: &Hold, volumes: &[&Helper]) -> Result<()> {
-        let (started_at, timeout) = (Instant::now(), hold.stop_grace.saturating_add(STOP_TIMEOUT));
+        let started_at = Instant::now();
+        let timeout = hold.stop_grace.saturating_add(STOP_TIMEOUT);
         let is_active = |task: &Task| {
             task.node.as_ref().is_some_and(|node| hold.nodes.contains(node))
                 && !task.state.is_terminal()
@@ -168,7 +170,8 @@ impl Run<'_> {
         holds: &[Hold],
         volumes: &[&Helper],
     ) -> Result<Vec<Document>> {
-        let (mut documents, exits) = (Vec::new(), subscribe_to_exits(volumes).await);
+        let mut documents = Vec::new();
+        let exits = subscribe_to_exits(volumes).await;
         for hold in holds {
             documents.push(self.stop(hold, None).await?);
         }
@@ -219,7 +222,9 @@ impl Run<'_> {
 
     async fn wait_for_tasks(self, hold: &Hold, before: &[Task]) -> Result<()> {
         self.status(format!("starting {}", hold.name)).await;
-        let (delay, monitor, may_complete) = (Duration::ZERO, hold.monitor, hold.may_complete);
+        let delay = Duration::ZERO;
+        let monitor = hold.monitor;
+        let may_complete = hold.may_complete;
         let start =
             Start { service: &hold.id, before, replaces: None, delay, monitor, may_complete };
         let is_here = |task: &Task| task.node.as_ref().is_none_or(|node| hold.nodes.contains(node));
@@ -250,7 +255,8 @@ impl Run<'_> {
 
     /// Starts every service that this transfer has stopped, even after an interruption.
     pub(super) async fn start_all(self, holds: &[Hold]) -> Result<()> {
-        let (mut started, mut failures) = (Vec::new(), Vec::new());
+        let mut started = Vec::new();
+        let mut failures = Vec::new();
         for hold in holds {
             match self.uncancelable().release(hold).await {
                 Ok(before) => started.extend(before.map(|before| (hold, before))),

@@ -45,11 +45,13 @@ impl Run<'_> {
     async fn send_image(self, copy: &ImageCopy, target: &Site) -> Result<()> {
         let ImageCopy { image, build, source, .. } = copy;
         self.status(format!("copying {image} from {} to {}", source.name, target.name)).await;
-        let (from, to) = (self.engine(source).await?, self.engine(target).await?);
+        let from = self.engine(source).await?;
+        let to = self.engine(target).await?;
         let is_planned = from.image_build(image).await?.is_some_and(|now| now.is_same(build));
         ensure!(is_planned, "{image} has changed on {} since the plan was made", source.name);
         let mut archive = self.interruptible(from.save_image(image)).await??;
-        let ((chunks, body), counter) = (mpsc::channel(CHANNEL_CAPACITY), &AtomicU64::new(0));
+        let (chunks, body) = mpsc::channel(CHANNEL_CAPACITY);
+        let counter = &AtomicU64::new(0);
         let forward = async move {
             while let Some(chunk) = archive.next().await? {
                 counter.fetch_add(chunk.len() as u64, Ordering::Relaxed);

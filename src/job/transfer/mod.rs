@@ -76,7 +76,8 @@ pub(super) async fn run(context: &JobContext, plan: &TransferPlan) -> JobOutcome
         Ok(transfer) => transfer,
         Err(refusal) => return JobOutcome::NotStarted(refusal.to_string()),
     };
-    let ((shielded, _never_canceled), owner) = (context.shielded(), owner::current());
+    let (shielded, _never_canceled) = context.shielded();
+    let owner = owner::current();
     let run = Run { context, shielded: &shielded, id: &plan.id, owner: &owner };
     let record = audit_record(context, transfer).with("transfer", plan.id.as_str());
     context.audit(&record, AuditResult::Sent, "").await;

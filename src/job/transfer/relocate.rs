@@ -31,7 +31,8 @@ fn volume_names(plan: &Move) -> Vec<&str> {
 impl Run<'_> {
     pub(super) async fn relocate(self, plan: &Move) -> Result<String> {
         let Move { hold, source, target, .. } = plan;
-        let (moved, volumes) = (hold.relocated(&target.id, &plan.pin)?, volume_names(plan));
+        let moved = hold.relocated(&target.id, &plan.pin)?;
+        let volumes = volume_names(plan);
         for site in [source, target] {
             self.remove_helpers(site, &volumes).await.context("nothing was changed")?;
         }

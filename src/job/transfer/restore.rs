@@ -157,7 +157,8 @@ impl Run<'_> {
         let opened =
             self.interruptible(spawn_blocking(move || open_input(path.as_deref()))).await?;
         let file = opened?.context("can't read the archive")?;
-        let (input, strip) = (file.try_clone()?, restore.strip.unwrap_or(0));
+        let input = file.try_clone()?;
+        let strip = restore.strip.unwrap_or(0);
         let check = move |pipes: Pipes| {
             let archive = pipes.meter.count(decompress(input)?);
             Manifest::import(archive, strip, io::sink(), Root::CONTENTS)

@@ -42,7 +42,8 @@ pub struct ClusterMetrics {
 impl ClusterMetrics {
     /// Creates the metrics of a cluster. Failures are counted from the local time `started_at`.
     pub fn new(name: &str, started_at: Timestamp) -> Self {
-        let (services, nodes) = (ServiceMetrics::default(), NodeMetrics::default());
+        let services = ServiceMetrics::default();
+        let nodes = NodeMetrics::default();
         Self { cluster: labels(&[("cluster", name)]), started_at, services, nodes }
     }
 
@@ -94,7 +95,8 @@ impl ClusterMetrics {
     }
 
     fn write_connection(&self, out: &mut Exposition, observer: &Observer) {
-        let (cluster, connection) = (self.cluster.as_str(), observer.connection());
+        let cluster = self.cluster.as_str();
+        let connection = observer.connection();
         out.add(Family::Health, &[cluster], u8::from(has_current_data(observer)));
         if connection.last_update.is_some() {
             out.add(Family::DataAge, &[cluster], observer.data_age().as_secs_f64());
@@ -111,7 +113,8 @@ impl ClusterMetrics {
             out.add(Family::EndpointUp, &[cluster, &endpoint], u8::from(is_up));
         }
         for stats in connection.usage.iter().flat_map(|usage| &usage.stats) {
-            let (request, time) = (labels(&[("request", stats.name)]), stats.time.as_secs_f64());
+            let request = labels(&[("request", stats.name)]);
+            let time = stats.time.as_secs_f64();
             out.add_summary(Family::RequestTime, &[cluster, &request], time, stats.requests);
         }
     }

@@ -67,7 +67,8 @@ impl Actor {
             }
             Command::UserActive => poller.record_keypress(),
             Command::Usage => {
-                let (out, usage) = (self.out.clone(), Box::new(poller.usage()));
+                let out = self.out.clone();
+                let usage = Box::new(poller.usage());
                 background::spawn(async move { out.send(Event::Usage(usage)).await });
             }
             Command::Documents(token, ids) => {
@@ -181,7 +182,8 @@ impl Actor {
             self.persist(Record::Specs(vec![spec]));
         }
         let audit = Audit::new(self.config.history.audit.clone(), self.config.user.clone());
-        let (out, cluster) = (self.out.clone(), self.swarm.clone().unwrap_or_default());
+        let out = self.out.clone();
+        let cluster = self.swarm.clone().unwrap_or_default();
         background::spawn(async move {
             let target = outcome.step.target.clone();
             let append = move || {

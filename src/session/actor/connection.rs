@@ -38,7 +38,8 @@ impl Actor {
                 self.split_endpoint = None;
             }
             let id = winner.manager.probe.info.id.to_string();
-            let (cluster_no, join_sender) = (self.out.cluster_no(), &self.join_sender);
+            let cluster_no = self.out.cluster_no();
+            let join_sender = &self.join_sender;
             if !id.is_empty() {
                 if let Some((into, join_sender)) =
                     self.claims.claim(&id, cluster_no, join_sender).await
@@ -77,7 +78,8 @@ impl Actor {
         winner: Winner,
         backoff: &mut Backoff,
     ) -> ConnectionEnd {
-        let (Manager { index, engine, probe }, mut poller) = (winner.manager, *winner.data);
+        let Manager { index, engine, probe } = winner.manager;
+        let mut poller = *winner.data;
         let writes = self.plan_runner(&engine, &probe);
         let is_writing = || writes.as_ref().is_some_and(PlanRunner::is_busy);
         self.nodes.use_manager(engine.clone(), (&*probe.info.manager_id).into());
@@ -85,7 +87,8 @@ impl Actor {
         self.clean_up_shells(starter.as_ref());
         self.resolve_pending_writes(writes.as_ref());
         poller.activate(self.generation).await;
-        let (skew, round_trip) = (probe.skew, probe.round_trip);
+        let skew = probe.skew;
+        let round_trip = probe.round_trip;
         self.report_connection_status(ConnectionStatus::Live {
             endpoint: engine.endpoint().to_string(),
             skew,

@@ -47,7 +47,8 @@ impl Actor {
 
     /// Reads the ports that a container exposes. Nothing is reported if that fails.
     pub(super) fn read_exposed_ports(&self, token: Token, node: NodeId, container: Arc<str>) {
-        let (nodes, out) = (self.nodes.clone(), self.out.clone());
+        let nodes = self.nodes.clone();
+        let out = self.out.clone();
         background::spawn(async move {
             let engine = nodes.engine(&node).await.ok()?;
             let network = engine.container_network(&container).await.ok()??;

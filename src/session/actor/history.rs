@@ -19,9 +19,11 @@ impl Actor {
             return;
         }
         self.history_loaded_for.clone_from(&self.swarm);
-        let (history, out) = (self.config.history.clone(), self.out.clone());
+        let history = self.config.history.clone();
+        let out = self.out.clone();
         let Some(swarm) = self.swarm.clone() else { return };
-        let (engine, retention) = (engine.clone(), history.retention);
+        let engine = engine.clone();
+        let retention = history.retention;
         background::spawn(async move {
             let load = tokio::task::spawn_blocking(move || {
                 (
@@ -48,7 +50,8 @@ impl Actor {
 
     /// Reloads the list of files that each stack was last deployed from and sends it to the UI.
     pub(super) fn read_deployed_files(&self) {
-        let (history, out) = (self.config.history.clone(), self.out.clone());
+        let history = self.config.history.clone();
+        let out = self.out.clone();
         let Some(swarm) = self.swarm.clone() else { return };
         background::spawn(async move {
             let read = tokio::task::spawn_blocking(move || history.deployed_files(&swarm)).await;

@@ -27,7 +27,8 @@ impl Actor {
             let credentials = self.config.credentials.clone();
             Job::new(JobServices { manager: manager.clone(), grant, shells, credentials }, approved)
         });
-        let (out, nodes) = (self.out.clone(), self.nodes.clone());
+        let out = self.out.clone();
+        let nodes = self.nodes.clone();
         background::spawn(async move {
             let Some(job) = job else {
                 let outcome = JobOutcome::NotStarted("this cluster is read-only".into());

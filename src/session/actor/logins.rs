@@ -16,7 +16,8 @@ impl Actor {
     /// Prompts for the managers that need it, and then for the nodes that a view is missing.
     pub(super) fn log_in_again(&self) {
         reset_login_backoff();
-        let (managers, nodes) = (self.manager_connectors(), self.nodes.pending_logins());
+        let managers = self.manager_connectors();
+        let nodes = self.nodes.pending_logins();
         background::spawn(async move {
             let (mut logins, is_disconnected) = try_logins(&managers).await;
             if !is_disconnected {

@@ -20,7 +20,8 @@ use crate::{
 impl Actor {
     /// Returns log access through this manager and through the individual nodes.
     pub(super) fn log_reader(&self, engine: &Engine) -> LogAccess {
-        let (nodes, settings) = (self.nodes.clone(), self.node_settings.clone());
+        let nodes = self.nodes.clone();
+        let settings = self.node_settings.clone();
         LogAccess {
             manager: engine.clone(),
             nodes,
@@ -54,7 +55,8 @@ impl Actor {
 
     pub(super) fn collect(&self, mut requests: Vec<EvidenceRequest>, time_limit: Duration) {
         let (Some(access), out) = (self.last_log_access.clone(), self.out.clone()) else { return };
-        let (budget, started_at) = (self.config.budget, Instant::now());
+        let budget = self.config.budget;
+        let started_at = Instant::now();
         let is_search = |request: &EvidenceRequest| {
             matches!(request, EvidenceRequest::RecentErrors(_) | EvidenceRequest::EarlierErrors(_))
         };

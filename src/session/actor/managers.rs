@@ -33,7 +33,8 @@ impl Actor {
 
     /// Hands this session's managers to the session that already owns the Swarm.
     pub(super) async fn merge(mut self, into: ClusterNo, join_sender: &mpsc::Sender<Join>) {
-        let (managers, read_only) = (self.managers.take_all(), self.config.grant.is_none());
+        let managers = self.managers.take_all();
+        let read_only = self.config.grant.is_none();
         let _ = join_sender.send(Join { managers, read_only }).await;
         self.out.report_merged(into, read_only).await;
     }

@@ -194,7 +194,8 @@ impl Actor {
         open_shells: OpenShells,
     ) -> Self {
         let (join_sender, joins) = mpsc::channel(8);
-        let (sender, runtime) = (out.clone(), tokio::runtime::Handle::current());
+        let sender = out.clone();
+        let runtime = tokio::runtime::Handle::current();
         let debug_image = config.nodes.config.debug_image.clone();
         let prometheus = config.nodes.prometheus.take();
         let node_settings = Arc::new(config.nodes.clone());
@@ -344,8 +345,8 @@ impl Actor {
         // If the Swarm ID is unknown, record writes under the endpoint instead.
         let id = &probe.info.id;
         let cluster = if id.is_empty() { engine.endpoint().to_string() } else { id.to_string() };
-        let (history_writer, versions) =
-            (self.history_writer.clone(), self.config.history.versions.clone());
+        let history_writer = self.history_writer.clone();
+        let versions = self.config.history.versions.clone();
         let executor =
             Executor::new(engine, grant, audit, cluster).with_history(history_writer, versions);
         Some(PlanRunner::new(executor, &self.out))

@@ -28,7 +28,9 @@ impl Actor {
         starter: Option<&ShellStarter>,
     ) {
         let starter = starter.filter(|_| self.config.shell.is_some()).cloned();
-        let (out, mut manager, nodes) = (self.out.clone(), manager.clone(), self.nodes.clone());
+        let out = self.out.clone();
+        let mut manager = manager.clone();
+        let nodes = self.nodes.clone();
         let endpoint = manager.endpoint().to_string();
         let access = self.log_reader(&manager);
         let trace = async move {
@@ -40,7 +42,8 @@ impl Actor {
                 let depth = Depth::of_request(&store, url.port());
                 add_route_evidence(&mut store, at, access.clone(), depth).await;
             }
-            let (manager, starter) = (manager.connector(), starter.as_ref());
+            let manager = manager.connector();
+            let starter = starter.as_ref();
             Tracer { store: &store, at, manager, nodes: &nodes, logs: &access, starter }
                 .trace(&query)
                 .await
@@ -53,7 +56,8 @@ impl Actor {
     }
 
     pub(super) fn read_sockets(&self, token: Token, queries: Vec<SocketQuery>, waits: bool) {
-        let (out, checks) = (self.out.clone(), read_sockets(self.nodes.clone(), queries, waits));
+        let out = self.out.clone();
+        let checks = read_sockets(self.nodes.clone(), queries, waits);
         background::spawn(async move { out.send(Event::Sockets(token, checks.await)).await });
     }
 
@@ -67,7 +71,9 @@ impl Actor {
     ) {
         // Another configured cluster may have turned out to be the same Swarm and read-only.
         let starter = starter.filter(|_| self.config.shell.is_some()).cloned();
-        let (out, manager, nodes) = (self.out.clone(), manager.clone(), self.nodes.clone());
+        let out = self.out.clone();
+        let manager = manager.clone();
+        let nodes = self.nodes.clone();
         let endpoint = manager.endpoint().to_string();
         let check = async move {
             let runs = match (probes, starter) {

@@ -17,7 +17,8 @@ use crate::{
 impl Actor {
     /// Resolves `image` in the background.
     pub(super) fn resolve_image(&self, token: Token, image: String, engine: &Engine) {
-        let (engine, out) = (engine.clone(), self.out.clone());
+        let engine = engine.clone();
+        let out = self.out.clone();
         let credentials = self.config.credentials.clone();
         background::spawn(async move {
             let resolve = resolve_image(&engine, &credentials, image.clone());
@@ -43,7 +44,9 @@ impl Actor {
 
     /// Reads the facts for an image check in the background.
     pub(super) fn check_tags(&self, token: Token, query: ImageQuery, engine: &Engine) {
-        let (engine, nodes, out) = (engine.clone(), self.nodes.clone(), self.out.clone());
+        let engine = engine.clone();
+        let nodes = self.nodes.clone();
+        let out = self.out.clone();
         let credentials = self.config.credentials.clone();
         background::spawn(async move {
             let read = read_image_facts(&engine, &nodes, &credentials, query);

@@ -16,7 +16,8 @@ use crate::{
 impl Actor {
     /// Reads the Swarm's settings in the background. A read-only UI never receives the join tokens.
     pub(super) fn read_swarm(&self, engine: &Engine) {
-        let (engine, out) = (engine.clone(), self.out.clone());
+        let engine = engine.clone();
+        let out = self.out.clone();
         let is_read_only = self.config.grant.is_none();
         background::spawn(async move {
             let read = catch_panic(&engine.endpoint().to_string(), read_settings(&engine)).await;
@@ -32,7 +33,8 @@ impl Actor {
     pub(super) fn change_swarm(&self, approved: ApprovedSwarmChange, manager: Option<&Engine>) {
         let engine = self.engine_for(&approved, manager);
         let audit = Audit::new(self.config.history.audit.clone(), self.config.user.clone());
-        let (swarm, out) = (self.swarm.clone(), self.out.clone());
+        let swarm = self.swarm.clone();
+        let out = self.out.clone();
         background::spawn(async move {
             let change = approved.change().clone();
             let result = match engine {

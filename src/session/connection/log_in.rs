@@ -17,7 +17,9 @@ pub async fn try_logins(managers: &[Connector]) -> (Vec<PendingLogin>, bool) {
         let connector = connector.clone();
         attempts.spawn(async move { connector.log_in().await });
     }
-    let (started_at, mut timeout, mut failures) = (Instant::now(), LOGIN_TIMEOUT, 0);
+    let started_at = Instant::now();
+    let mut timeout = LOGIN_TIMEOUT;
+    let mut failures = 0;
     while let Ok(Some(Ok(result))) =
         tokio::time::timeout_at((started_at + timeout).into(), attempts.join_next()).await
     {

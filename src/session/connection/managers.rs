@@ -296,7 +296,8 @@ mod tests {
     }
 
     fn timeout(index: usize) -> (usize, EngineError) {
-        let (endpoint, request) = (format!("tcp://m{index}"), "GET /info".to_owned());
+        let endpoint = format!("tcp://m{index}");
+        let request = "GET /info".to_owned();
         (index, EngineError::Timeout { endpoint, request, after: Duration::from_secs(4) })
     }
 
@@ -364,7 +365,8 @@ mod tests {
         assert_eq!(statuses(&mut managers), [first, Reachability::Ready { round_trip: nine }]);
         managers.mark_failed(1, "no".into());
         assert_eq!(statuses(&mut managers)[1], Reachability::Unreachable { reason: "no".into() });
-        let (endpoint, names) = ("tcp://m1".into(), Vec::new());
+        let endpoint = "tcp://m1".into();
+        let names = Vec::new();
         managers.record_error(
             1,
             &EngineError::Worker { endpoint, managers: names.clone(), suggested_endpoints: names },
@@ -380,7 +382,8 @@ mod tests {
 
     #[test]
     fn detached_manager_is_excluded_until_it_rejoins() {
-        let (mut ours, mut theirs) = (managers(3), Managers::new(Vec::new()));
+        let mut ours = managers(3);
+        let mut theirs = Managers::new(Vec::new());
         probe_in_millis(&mut ours, 1, 7);
         ours.set_current(Some(1));
         let detached = ours.detach(1).expect("the manager is attached");

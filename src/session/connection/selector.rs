@@ -116,7 +116,8 @@ impl<T> Selection<T> {
     /// Returns true if a manager of `swarm` can no longer win.
     fn is_decided(&self, swarm: &str, scope: &SwarmScope) -> bool {
         self.winners.iter().any(|winner| {
-            let (is_good, decided) = (winner.rating == Rating::Good, winner.manager.swarm());
+            let is_good = winner.rating == Rating::Good;
+            let decided = winner.manager.swarm();
             match scope {
                 SwarmScope::All => is_good && (swarm.is_empty() || swarm == decided),
                 SwarmScope::Only(_) | SwarmScope::First => {

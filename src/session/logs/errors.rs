@@ -133,7 +133,8 @@ impl ErrorReader {
     }
 
     pub async fn read_access_log(&self, reading: &AccessLogQuery) -> AccessLog {
-        let (query, started_at) = (&reading.query, Instant::now());
+        let query = &reading.query;
+        let started_at = Instant::now();
         let mut scans = Vec::new();
         for (log, &limit) in query.logs.iter().zip(&reading.limits) {
             scans.push(async move {
@@ -148,7 +149,8 @@ impl ErrorReader {
                 (scan, lines)
             });
         }
-        let (scans, cost) = (futures_util::future::join_all(scans).await, started_at.elapsed());
+        let scans = futures_util::future::join_all(scans).await;
+        let cost = started_at.elapsed();
         let own = self.sent_requests().await.into_iter().filter_map(SentRequest::into_own);
         reading.finish(scans, &Vec::from_iter(own), cost)
     }
@@ -196,7 +198,8 @@ impl ErrorReader {
         {
             let longer = self.group(query, &[(log, Extent::Last(MAX_LINES))], time_limit).await;
             if longer.0.failure.is_none() {
-                ((scan, lines), limit) = (longer, MAX_LINES);
+                (scan, lines) = longer;
+                limit = MAX_LINES;
             }
         }
         let Some(oldest) = scan.oldest else { return scan };
@@ -210,8 +213,8 @@ impl ErrorReader {
                 .age(scan.newest.unwrap_or(oldest))
                 .mul_f64(SAMPLE_LINES as f64 / lines as f64);
             let mut around = log.clone();
-            (around.since, around.until) =
-                (log.since.max(Some(Since::Ago(time_per_sample).resolve(moment))), Some(oldest));
+            around.since = log.since.max(Some(Since::Ago(time_per_sample).resolve(moment)));
+            around.until = Some(oldest);
             if around.since < around.until {
                 let parts =
                     [(&around, Extent::First(2 * SAMPLE_LINES)), (log, Extent::Last(limit))];
@@ -237,7 +240,8 @@ impl ErrorReader {
         if !log.may_be_rotated(oldest, lines, *query.period.end()) {
             return false;
         }
-        let (mut whole, mut first) = (log.clone(), None);
+        let mut whole = log.clone();
+        let mut first = None;
         whole.since = None;
         let _ = self
             .read(&whole, (Extent::First(1), true), time_limit, |line| {
@@ -261,15 +265,19 @@ impl ErrorReader {
         if is_routine {
             grouper = grouper.with_all_levels();
         }
-        let (mut scan, mut lines, mut newest) = (LogScan::default(), 0, None);
+        let mut scan = LogScan::default();
+        let mut lines = 0;
+        let mut newest = None;
         for (log, extent) in parts {
             scan.skipped_after = newest;
             let read = self.read(log, (*extent, is_routine), time_limit, |line| {
                 grouper.push(line);
-                (lines, newest) = (lines + 1, Some(Timestamp::from_nanos(line.at)));
+                lines = lines + 1;
+                newest = Some(Timestamp::from_nanos(line.at));
             });
             let (oldest, failure) = read.await;
-            (scan.oldest, scan.failure) = (scan.oldest.or(oldest), scan.failure.or(failure));
+            scan.oldest = scan.oldest.or(oldest);
+            scan.failure = scan.failure.or(failure);
         }
         (LogScan { groups: grouper.finish(), newest, ..scan }, lines)
     }

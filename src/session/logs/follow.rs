@@ -249,7 +249,8 @@ pub(in crate::session) fn load_older_lines(
     logs: Vec<(LogSourceId, Timestamp, usize)>,
 ) {
     for (source, before, loaded_count) in logs {
-        let (access, out) = (access.clone(), out.clone());
+        let access = access.clone();
+        let out = out.clone();
         background::spawn(async move {
             let request = LogRequest {
                 follow: false,

@@ -404,7 +404,8 @@ impl LogContext {
         search: LogSearch,
         output: &mpsc::Sender<LogEvent>,
     ) -> Result<usize, ReadLogsError> {
-        let (mut unreadable, mut pending) = (HashMap::new(), Vec::new());
+        let mut unreadable = HashMap::new();
+        let mut pending = Vec::new();
         let deltas = self.list(false).await?;
         let tasks = self.tasks(deltas, false, &mut unreadable, &mut pending);
         let list_warning = self.incomplete_list_warning();
@@ -457,7 +458,8 @@ impl LogContext {
                 .store
                 .pruned_before(self.store.tasks_of(id))
                 .filter(|at| Some(at.nanos()) > criteria.since)?;
-            let (name, before) = (&self.store.service(id)?.name, before.format_date_time());
+            let name = &self.store.service(id)?.name;
+            let before = before.format_date_time();
             Some(LogEvent::Warning(format!(
                 "Logs of {name} before {before} may be missing, because Swarm has pruned older \
                  tasks."
@@ -467,7 +469,8 @@ impl LogContext {
     }
 
     fn rotation_warning(&self, task: &TaskId, start: Timestamp) -> LogEvent {
-        let (name, start) = (self.name(task), start.format_date_time());
+        let name = self.name(task);
+        let start = start.format_date_time();
         LogEvent::Warning(format!(
             "The log of {name} starts only at {start}. The engine may have rotated older lines \
              away."
@@ -509,7 +512,8 @@ impl LogContext {
         let list = ListId(self.list);
         // A socket proxy may reject the long URL of a filter with more services.
         const MAX_FILTERED_SERVICES: usize = 100;
-        let (engine, mut ids) = (self.engine.clone(), self.services.ids());
+        let engine = self.engine.clone();
+        let mut ids = self.services.ids();
         async move {
             let mut deltas = Vec::new();
             if with_services {
@@ -601,7 +605,8 @@ impl LogContext {
     fn lines(&self, id: TaskId, lines: Vec<SelectedLine>, position: i64) -> LogEvent {
         let service = self.store.task(&id).and_then(|t| self.store.service(&t.service));
         let service = service.map_or_else(String::new, |s| s.name.to_string());
-        let (name, node) = (self.name(&id), self.node(&id));
+        let name = self.name(&id);
+        let node = self.node(&id);
         let line = |selected| LogLine {
             service: service.clone(),
             task: name.clone(),

@@ -206,7 +206,8 @@ impl Searcher {
         if self.search.route.is_none() {
             routes.push(LogRoute::Manager);
         }
-        let (mut result, mut has_sent_lines) = (Ok(()), false);
+        let mut result = Ok(());
+        let mut has_sent_lines = false;
         for route in routes {
             result = self.search_by(route, log, &mut has_sent_lines).await;
             tracing::debug!(log = log.source.short(), ?route, ?result, "searched a log");
@@ -247,10 +248,12 @@ impl Searcher {
         let mut selector = Selector::new(criteria.clone());
         let mut delivered = DeliveredLines::default();
         let paced = self.search.is_paced.then(|| self.pace.join(&log.source));
-        let (mut oldest, mut updated_at) = (None, Instant::now());
+        let mut oldest = None;
+        let mut updated_at = Instant::now();
         loop {
             let batch = if selector.is_done() { None } else { reader.next().await? };
-            let (is_last, mut lines) = (batch.is_none(), Vec::new());
+            let is_last = batch.is_none();
+            let mut lines = Vec::new();
             for line in batch.into_iter().flatten() {
                 oldest = oldest.or((line.at != 0).then_some(line.at));
                 selector.push(line, &mut lines);
@@ -260,7 +263,8 @@ impl Searcher {
             }
             if is_last || !lines.is_empty() || updated_at.elapsed() >= PROGRESS_INTERVAL {
                 *has_sent_lines |= !lines.is_empty();
-                let (oldest, position) = (oldest.unwrap_or(0), selector.position());
+                let oldest = oldest.unwrap_or(0);
+                let position = selector.position();
                 self.send(log, SearchUpdate::Progress { lines, oldest, position }).await;
                 updated_at = Instant::now();
                 if let Some(paced) = paced.as_ref().filter(|_| !is_last) {
@@ -385,7 +389,8 @@ impl Reader {
                 break;
             }
         }
-        (self.stream, self.tail) = (None, Some(tail.into()));
+        self.stream = None;
+        self.tail = Some(tail.into());
         Ok(())
     }
 }

@@ -37,7 +37,9 @@ mod tests {
     /// Returns the bytes per second that pass in an hour, if 1 KiB is offered after each `interval`.
     fn throughput(interval: Duration) -> u64 {
         let start = Instant::now();
-        let (mut throttle, mut now, mut bytes) = (Throttle::new(start), start, 0);
+        let mut throttle = Throttle::new(start);
+        let mut now = start;
+        let mut bytes = 0;
         while now - start < Duration::from_secs(3_600) {
             now += throttle.record(1_024, now).unwrap_or(interval);
             bytes += 1_024;

@@ -32,7 +32,8 @@ pub async fn add_peer_lists(store: &mut Store, manager: &Engine, at: Timestamp) 
     let mut tests = Vec::new();
     for node in absent {
         let Some(task) = store.tasks_on(node).find(|task| store.is_serving(task)) else { continue };
-        let (node, task) = (node.clone(), task.id.clone());
+        let node = node.clone();
+        let task = task.id.clone();
         tests.push(async move { manager.reaches_node_of(&task).await.then_some(node) });
     }
     tests.truncate(MAX_CONTACTED_NODES);

@@ -48,7 +48,8 @@ pub async fn run_probes(starter: &ShellStarter, approved: &ApprovedProbes) -> Pr
 
 async fn probe_ports(starter: &ShellStarter, approved: &ApprovedProbes) -> Option<PortRun> {
     let targets = approved.ports()?.clone();
-    let (mut connects, mut reads) = (Vec::new(), Vec::new());
+    let mut connects = Vec::new();
+    let mut reads = Vec::new();
     for node in targets.nodes.keys() {
         connects.push(async move { (node.clone(), probe_node(starter, approved, node).await) });
     }

@@ -256,7 +256,8 @@ impl Pacer {
 
     /// Returns the budget needed to poll at the desired interval.
     fn demand(&self) -> Budget {
-        let (price, interval_secs) = (self.cost(), self.desired_interval.as_secs_f64());
+        let price = self.cost();
+        let interval_secs = self.desired_interval.as_secs_f64();
         Budget {
             share: price.time.as_secs_f64() * self.utilization / interval_secs,
             rate: price.bytes as f64 * self.utilization / interval_secs,
@@ -266,7 +267,8 @@ impl Pacer {
     /// Assigns a new budget. If `reschedule_at` is set, the last request is charged again under the new
     /// budget and the next one is rescheduled.
     fn set_budget(&mut self, budget: Budget, reschedule_at: Option<Instant>) {
-        (self.share, self.rate) = (budget.share, budget.rate);
+        self.share = budget.share;
+        self.rate = budget.rate;
         if let Some(now) = reschedule_at
             .filter(|_| self.in_flight_since.is_none() && !self.recent_costs.is_empty())
         {
@@ -310,7 +312,8 @@ pub(in crate::session) fn distribute_budget(
             pacers.iter().map(|p| (field(p.demand()), p.schedule.weight)).collect();
         fair_shares(field(budget), &demands)
     };
-    let (shares, rates) = (allocate(|budget| budget.share), allocate(|budget| budget.rate));
+    let shares = allocate(|budget| budget.share);
+    let rates = allocate(|budget| budget.rate);
     for ((pacer, share), rate) in pacers.iter_mut().zip(shares).zip(rates) {
         pacer.set_budget(Budget { share, rate }, reschedule_at);
     }
@@ -365,11 +368,13 @@ mod tests {
         for responses in [[large, large], [large, cost(2)]] {
             let start = Instant::now();
             let schedule = PollSchedule { max_interval: Duration::from_secs(30), ..SCHEDULE };
-            let (mut pacer, mut now, mut busy) =
-                (Pacer::new(schedule, BUDGET, start), start, Duration::ZERO);
+            let mut pacer = Pacer::new(schedule, BUDGET, start);
+            let mut now = start;
+            let mut busy = Duration::ZERO;
             for response in responses.into_iter().cycle().take(40) {
                 pacer.in_flight_since(now);
-                (now, busy) = (now + response.time, busy + response.time);
+                now = now + response.time;
+                busy = busy + response.time;
                 pacer.record_response(response, now);
                 pacer.expedite(now);
                 now = pacer.due().unwrap();
@@ -498,11 +503,13 @@ mod tests {
             pacer.record_response(cost(ms), now);
             pacer
         };
-        let (mut cheap, mut expensive) = (pacer_with_cost(2), pacer_with_cost(500));
+        let mut cheap = pacer_with_cost(2);
+        let mut expensive = pacer_with_cost(500);
         distribute_budget(BUDGET, &mut [&mut cheap, &mut expensive], None);
         assert!((expensive.share - 0.048).abs() < 1e-9, "{}", expensive.share);
         assert_eq!(cheap.interval(), Duration::from_secs(1));
-        let (mut a, mut b) = (pacer_with_cost(500), pacer_with_cost(500));
+        let mut a = pacer_with_cost(500);
+        let mut b = pacer_with_cost(500);
         distribute_budget(BUDGET, &mut [&mut a, &mut b], None);
         assert!((a.share - 0.025).abs() < 1e-9 && (b.share - 0.025).abs() < 1e-9);
     }
@@ -516,7 +523,8 @@ mod tests {
             pacer.record_response(ResponseCost { bytes, ..cost(1) }, now);
             pacer
         };
-        let (mut small, mut large) = (pacer_with_cost(100), pacer_with_cost(50_000));
+        let mut small = pacer_with_cost(100);
+        let mut large = pacer_with_cost(50_000);
         let budget = Budget { rate: 1_100.0, ..BUDGET };
         distribute_budget(budget, &mut [&mut small, &mut large], None);
         assert_eq!((small.interval(), large.interval()).1, Duration::from_secs(50));
@@ -564,7 +572,8 @@ mod tests {
 
     #[test]
     fn unix_socket_is_rate_limited_only_in_low_bandwidth_mode() {
-        let (socket, tcp) = (Endpoint::Unix("/s".into()), "tcp://10.0.0.1:2375");
+        let socket = Endpoint::Unix("/s".into());
+        let tcp = "tcp://10.0.0.1:2375";
         let tcp = Endpoint::parse(tcp, None).expect("an endpoint");
         let rate = |budget: Budget, endpoint| budget.for_endpoint(endpoint).rate;
         assert!(rate(Budget::default(), &socket).is_infinite());

@@ -59,9 +59,11 @@ mod tests {
 
     #[test]
     fn service_is_polled_after_event_until_removed_or_idle() {
-        let (mut services, start) = (ChangedServices::default(), Instant::now());
+        let mut services = ChangedServices::default();
+        let start = Instant::now();
         let mut record = |action: &str, id: &str, now| {
-            let (kind, attributes) = ("service".into(), Vec::new());
+            let kind = "service".into();
+            let attributes = Vec::new();
             let at = Timestamp::from_secs(1);
             let event = EngineEvent { at, kind, action: action.into(), id: id.into(), attributes };
             services.record_event(&event, now);

@@ -65,7 +65,8 @@ impl Feed {
             }
             Err(error) => return Err(error),
         };
-        let (recent, backoff) = (VecDeque::new(), Backoff::default());
+        let recent = VecDeque::new();
+        let backoff = Backoff::default();
         let skew = wall_clock().nanos_until(since);
         Ok((Self { engine, since, skew, state, recent, backoff }, forbidden_reason))
     }
@@ -141,7 +142,8 @@ impl Feed {
     /// Starts reopening the stream. The engine is checked first, because it often reveals why the
     /// stream ended: the Swarm lost its leader, or the engine is shutting down.
     fn reopen(&mut self) {
-        let (engine, since) = (self.engine.clone(), self.since);
+        let engine = self.engine.clone();
+        let since = self.since;
         self.state = FeedState::Opening(Box::pin(async move {
             engine.diagnose_stall().await?;
             engine.events(since).await

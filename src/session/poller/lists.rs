@@ -125,7 +125,9 @@ pub(in crate::session) async fn stream_list(
         ListScope::Services(ids) => ids.iter().map(|id| (id.clone(), 0)).collect(),
     };
     let mut batch = vec![Delta::TasksBegin(list, scope)];
-    let (mut batch_len, mut stopping, mut sample) = (0, HashSet::new(), Vec::new());
+    let mut batch_len = 0;
+    let mut stopping = HashSet::new();
+    let mut sample = Vec::new();
     let mut started = HashSet::new();
     let mut counts = hashbrown::HashMap::<ServiceId, ServiceTaskCounts>::new();
     let result = loop {
@@ -211,7 +213,8 @@ pub(in crate::session) async fn stream_list(
 /// Returns the deltas that finish a task list and report any entries that could not be decoded.
 /// If no entry could be decoded, the list is aborted and the existing tasks stay unchanged.
 pub(in crate::session) fn task_list_end_deltas(tasks: &TaskList, list: ListId) -> Vec<Delta> {
-    let (decoded, gaps) = (tasks.count(), tasks.decode_errors());
+    let decoded = tasks.count();
+    let gaps = tasks.decode_errors();
     match describe_gaps(decoded, gaps) {
         None => vec![Delta::TasksEnd(list)],
         Some(reason) => vec![

@@ -212,7 +212,8 @@ mod tests {
     /// The response sizes are those of a Swarm with 5 nodes and 20 services of 3 tasks.
     #[test]
     fn quiet_swarm_affords_the_idle_pulse_within_the_idle_budget() {
-        let (now, service_list_bytes) = (Instant::now(), 12_400_u64);
+        let now = Instant::now();
+        let service_list_bytes = 12_400_u64;
         let rate = service_list_bytes as f64 / BASELINE_INTERVAL_SECS * IDLE_BASELINE_SHARE;
         let budget = Budget { rate, ..Budget::default() };
         let mut pacers = RequestKind::ALL.map(|kind| {

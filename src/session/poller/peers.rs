@@ -29,9 +29,11 @@ impl Poller {
             return self.pacer(kind).skip(now);
         }
         self.pacer(kind).in_flight_since(now);
-        let (engine, networks) = (self.engine.clone(), self.peer_networks.clone());
+        let engine = self.engine.clone();
+        let networks = self.peer_networks.clone();
         self.in_flight.spawn(async move {
-            let (mut deltas, mut total) = (Vec::new(), ResponseCost::default());
+            let mut deltas = Vec::new();
+            let mut total = ResponseCost::default();
             for network in networks {
                 match engine.network_view(&network, false).await {
                     Ok((view, cost)) => {

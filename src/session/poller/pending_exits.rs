@@ -118,7 +118,8 @@ mod tests {
 
     #[test]
     fn exit_is_pending_until_its_service_is_listed_without_the_task() {
-        let (mut exits, now) = (PendingExits::default(), Instant::now());
+        let mut exits = PendingExits::default();
+        let now = Instant::now();
         exits.add(exit("web", "t1"), now);
         assert!(exits.confirm(&list("db", &[])).is_empty());
         assert!(exits.confirm(&list("web", &["t1", "t2"])).is_empty());
@@ -129,7 +130,8 @@ mod tests {
 
     #[test]
     fn unconfirmed_exit_is_dropped_after_the_last_request() {
-        let (mut exits, mut now) = (PendingExits::default(), Instant::now());
+        let mut exits = PendingExits::default();
+        let mut now = Instant::now();
         exits.add(exit("web", "t1"), now);
         for delay in REQUEST_DELAYS {
             now += delay;
@@ -142,7 +144,8 @@ mod tests {
 
     #[test]
     fn burst_of_exits_is_limited_and_shares_one_request() {
-        let (mut exits, now) = (PendingExits::default(), Instant::now());
+        let mut exits = PendingExits::default();
+        let now = Instant::now();
         for index in 0..MAX_PENDING_EXITS * 2 {
             exits.add(exit(["db", "web"][index % 2], &format!("t{index}")), now);
         }

@@ -166,7 +166,8 @@ mod tests {
 
     #[test]
     fn rejected_list_is_retried_periodically() {
-        let (mut refusals, now) = (Refusals::default(), Instant::now());
+        let mut refusals = Refusals::default();
+        let now = Instant::now();
         assert_eq!(refusals.retry_at(RequestKind::Secrets), None);
         assert!(refusals.add(StatePart::Secrets, true, now), "the first rejection is new");
         assert_eq!(refusals.retry_at(RequestKind::Secrets), Some(now + FORBIDDEN_RETRY_INTERVAL));
@@ -190,7 +191,8 @@ mod tests {
 
     #[test]
     fn repeated_failures_return_time_of_first_failure() {
-        let (mut refusals, now) = (Refusals::default(), Instant::now());
+        let mut refusals = Refusals::default();
+        let now = Instant::now();
         let later = now + MIN_RETRY_INTERVAL;
         assert!(!refusals.record_success(RequestKind::Hot));
         assert_eq!(refusals.record_failure(RequestKind::Hot, now), None);

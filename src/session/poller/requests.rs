@@ -169,7 +169,8 @@ impl Poller {
         self.pending_task_requests.push((kind, scope.clone()));
         let list = ListId(self.next_list_id);
         self.next_list_id += 1;
-        let (engine, at) = (self.engine.clone(), wall_clock().add_nanos(self.delta_sender.skew));
+        let engine = self.engine.clone();
+        let at = wall_clock().add_nanos(self.delta_sender.skew);
         self.in_flight.spawn(async move {
             let fetched = async {
                 let tasks = engine.tasks(&scope).await?;
@@ -188,7 +189,8 @@ impl Poller {
     fn request_objects(&mut self, kind: RequestKind, now: Instant) {
         let Some(part) = kind.object_part() else { return };
         self.pacer(kind).in_flight_since(now);
-        let (engine, unresolved) = (self.engine.clone(), self.references.unresolved_ids(part));
+        let engine = self.engine.clone();
+        let unresolved = self.references.unresolved_ids(part);
         let removed = self.references.removed_ids();
         self.in_flight.spawn(async move {
             match read_objects(&engine, part, unresolved, &removed).await {

@@ -177,7 +177,8 @@ fn validity_for(host: &ServerName<'_>, certificate: &CertificateDer<'_>) -> Opti
     verify_server_name(&parsed, host).ok()?;
     // rustls reveals each date only in the error for a time beyond that date.
     let date_nearest_to = |time| {
-        let (roots, time) = (RootCertStore::empty(), UnixTime::since_unix_epoch(time));
+        let roots = RootCertStore::empty();
+        let time = UnixTime::since_unix_epoch(time);
         match verify_server_cert_signed_by_trust_anchor(&parsed, &roots, &[], time, &[]) {
             Err(rustls::Error::InvalidCertificate(
                 CertificateError::ExpiredContext { not_after: date, .. }
@@ -235,8 +236,9 @@ struct BodyStart {
 }
 
 async fn read_start(mut body: Incoming) -> BodyStart {
-    let (mut bytes, mut started_at, mut deadline) =
-        (Vec::new(), None, Instant::now() + FIRST_BYTE_TIMEOUT);
+    let mut bytes = Vec::new();
+    let mut started_at = None;
+    let mut deadline = Instant::now() + FIRST_BYTE_TIMEOUT;
     while bytes.len() < MAX_BODY_BYTES
         && let Ok(frame) = timeout_at(deadline, body.frame()).await
     {

@@ -195,7 +195,8 @@ async fn poll(
     mut targets: watch::Receiver<Vec<SampleTarget>>,
     out: EventSender,
 ) {
-    let (mut next_round, mut round) = (Instant::now(), 0_u64);
+    let mut next_round = Instant::now();
+    let mut round = 0_u64;
     loop {
         let started_at = Instant::now();
         let is_regular = started_at >= next_round;
@@ -209,7 +210,8 @@ async fn poll(
             (targets.iter().filter(is_due).cloned().collect(), targets.is_empty())
         };
         if is_regular && !is_idle {
-            (next_round, round) = (started_at + SAMPLE_INTERVAL, round + 1);
+            next_round = started_at + SAMPLE_INTERVAL;
+            round = round + 1;
         }
         if due.is_empty() {
             tokio::select! {

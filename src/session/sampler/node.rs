@@ -63,7 +63,8 @@ impl NodeSampler {
         let mut responses = stream::iter(0..targets.len())
             .map(request)
             .buffer_unordered(engine.stats_concurrency());
-        let (mut samples, mut last_error) = (Vec::with_capacity(targets.len()), None);
+        let mut samples = Vec::with_capacity(targets.len());
+        let mut last_error = None;
         while let Some((task, response)) = responses.next().await {
             let counters = match response {
                 Ok(counters) => counters,

@@ -99,7 +99,9 @@ impl Prometheus {
         self.queried.extend(targets.iter().map(|target| target.task.clone()));
         let mut samples = Vec::new();
         for chunk in targets.chunks(TASKS_PER_QUERY) {
-            let (agent, url, query) = (agent.clone(), Arc::clone(&self.url), query(chunk));
+            let agent = agent.clone();
+            let url = Arc::clone(&self.url);
+            let query = query(chunk);
             let authorization = self.authorization.clone();
             let request = move || send(&agent, &url, authorization, &query);
             let response = tokio::task::spawn_blocking(request).await;

@@ -197,7 +197,8 @@ mod tests {
         assert_eq!(status(), Some((deploy(1), 1, false)));
 
         // A new deploy replaces the file, and an older deploy does not remove the new file.
-        let (first, second) = (begin(2), begin(3));
+        let first = begin(2);
+        let second = begin(3);
         first.remove();
         assert_eq!(status(), Some((deploy(3), 0, true)));
         second.remove();

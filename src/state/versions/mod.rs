@@ -248,7 +248,9 @@ fn anonymous_version(
     (at, is_exact): (Timestamp, bool),
 ) -> SpecVersion {
     let image = spec["TaskTemplate"]["ContainerSpec"]["Image"].as_str().unwrap_or_default().into();
-    let (author, action, deploys) = (None, None, Vec::new());
+    let author = None;
+    let action = None;
+    let deploys = Vec::new();
     SpecVersion { hash, version, at, exactly: is_exact, who: author, action, deploys, image, spec }
 }
 

@@ -43,7 +43,8 @@ impl<'s> Focus<'s> {
             let traced = roots.iter().take(MAX_TRACED_SERVICES);
             let behind = traced.flat_map(|root| suspects_of(store, root, None, now));
             let suspects = distinct(roots.iter().copied().chain(behind.map(|s| s.service)));
-            let (services, is_asked) = (with_neighbors(store, &suspects), scope.at.is_some());
+            let services = with_neighbors(store, &suspects);
+            let is_asked = scope.at.is_some();
             Self { moment, is_current, is_asked, named: &[], services, suspects }
         };
         let in_scope =

@@ -44,7 +44,8 @@ pub(super) fn read_hosts(
     login: Login,
     is_wanted: impl Fn(&NodeId, Login) -> bool,
 ) {
-    let (store, mut suspects) = (plan.cx.store, suspects(&plan.cx));
+    let store = plan.cx.store;
+    let mut suspects = suspects(&plan.cx);
     // Only the other nodes can show whether a stopped proxy was the only one.
     let has_stopped_proxy = open_problems(&plan.cx).any(|p| p.rule == RuleId::ProxyStopped);
     let mut nodes = Vec::new();

@@ -114,15 +114,21 @@ impl Investigation {
             new.services = new.services.take().zip(old.services).map(|(new, old)| &new | &old);
             new.is_cluster_wide |= old.is_cluster_wide;
         }
-        let (keys, counts) = Default::default();
-        self.round = Some(Round { depth, started_at: now, time_limit, keys, counts });
+        self.round = Some(Round {
+            depth,
+            started_at: now,
+            time_limit,
+            keys: Default::default(),
+            counts: Default::default(),
+        });
         self.is_outdated = true;
     }
 
     /// Changes the evidence that a continuous investigation reads regularly.
     pub fn read_in_background(&mut self, reads: BackgroundReads) {
         if let Some(background) = self.background.as_mut().filter(|b| b.reads != reads) {
-            (background.reads, background.scanned_at) = (reads, None);
+            background.reads = reads;
+            background.scanned_at = None;
         }
     }
 
@@ -179,7 +185,8 @@ impl Investigation {
 
     /// Returns a request that a user has asked for, regardless of the limits, unless it is pending.
     pub fn demand(&mut self, request: EvidenceRequest, now: Timestamp) -> Option<Batch> {
-        let (key, time_limit) = (request.key(), BACKGROUND_TIME_LIMIT);
+        let key = request.key();
+        let time_limit = BACKGROUND_TIME_LIMIT;
         (!self.is_pending(&key, now)).then(|| {
             self.sent.insert(
                 key,

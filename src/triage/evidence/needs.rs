@@ -245,8 +245,8 @@ fn search_logs(plan: &mut Plan<'_>, service: &Service, scope: &Scope, need: LogN
         query.moment = moment;
         query
     };
-    let (key, known) =
-        (EvidenceKey::RecentErrors(service.id.clone()), store.recent_errors(&service.id));
+    let key = EvidenceKey::RecentErrors(service.id.clone());
+    let known = store.recent_errors(&service.id);
     // While a symptom lasts, keep reading from the same start. A shorter period could miss the
     // onset, and the problem would disappear.
     let has_symptom = |known: &&RecentErrors| {

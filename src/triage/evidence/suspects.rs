@@ -44,7 +44,8 @@ pub(super) struct LogNeed {
 
 impl<'s> Suspects<'s> {
     pub fn find(cx: &Situation<'s>, scope: &Scope) -> Self {
-        let (Situation { store, now, .. }, mut found) = (*cx, Self::default());
+        let Situation { store, now, .. } = *cx;
+        let mut found = Self::default();
         let problems =
             open_problems(cx).map(|p| p.trace.as_ref().map_or(p, |trace| &trace.symptom));
         for symptom in problems.filter_map(|problem| Symptom::of(store, problem)).take(MAX_TRACES) {

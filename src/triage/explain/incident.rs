@@ -397,7 +397,8 @@ impl Incident<'_> {
             let _ = writeln!(out, "- {}", pluralize(omitted, "earlier period", "earlier periods"));
         }
         for gap in &gaps[omitted..] {
-            let (from, to) = (gap.from.format_utc(), gap.to.format_utc());
+            let from = gap.from.format_utc();
+            let to = gap.to.format_utc();
             let _ = writeln!(out, "- {from} to {to} ({})", format_duration(gap.duration()));
         }
         out.push('\n');
@@ -416,7 +417,8 @@ impl Incident<'_> {
             );
         }
         // When rows must be dropped, prefer to keep those that may explain the incident.
-        let (mut routine, mut significant) = (0, 0);
+        let mut routine = 0;
+        let mut significant = 0;
         for row in &rows {
             *if may_explain_incident(row.entry) { &mut significant } else { &mut routine } += 1;
         }
@@ -443,8 +445,9 @@ impl Incident<'_> {
                 (n, true) => format!(" ({n} times until {})", format_utc_time(e.at)),
                 (n, false) => format!(" ({n} times until {}, latest shown)", format_utc_time(e.at)),
             };
-            let (at, kind, name) =
-                (row.first.format_utc(), escape_markdown(&e.kind), escape_markdown(&e.name));
+            let at = row.first.format_utc();
+            let kind = escape_markdown(&e.kind);
+            let name = escape_markdown(&e.name);
             let _ = writeln!(
                 out,
                 "| {at} | {kind} | {name} | {bad}{}{repeats} |",

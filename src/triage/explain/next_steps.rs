@@ -144,8 +144,8 @@ fn look_at(store: &Store, lead: &Lead) -> Option<NextStep> {
         false => (Remedy::Describe, "inspect"),
     };
     let subject = Subject::Service(lead.service.clone());
-    let (command, description) =
-        (command(store, &subject, remedy), format!("{verb} {}", lead.name));
+    let command = command(store, &subject, remedy);
+    let description = format!("{verb} {}", lead.name);
     Some(NextStep { remedy, subject, fix: None, description, cautions: Vec::new(), command })
 }
 
@@ -238,7 +238,8 @@ fn remedy_step(store: &Store, problem: &Problem, remedy: Remedy, text: &str) -> 
     match fix {
         Some(fix) => NextStep::of_fix(store, fix),
         None => {
-            let (command, description) = (command(store, &subject, remedy), text.to_owned());
+            let command = command(store, &subject, remedy);
+            let description = text.to_owned();
             NextStep { remedy, subject, fix: None, description, cautions: Vec::new(), command }
         }
     }

@@ -184,7 +184,8 @@ impl BlastRadius {
             ));
         }
         for impact in self.services.iter().filter(|h| h.replacements_fail()) {
-            let (name, error) = (&impact.name, impact.spec_error.as_deref().unwrap_or_default());
+            let name = &impact.name;
+            let error = impact.spec_error.as_deref().unwrap_or_default();
             lines.push(format!("{name}: replacement tasks will fail like the last one: {error}"));
         }
         let global =

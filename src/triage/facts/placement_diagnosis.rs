@@ -67,7 +67,8 @@ impl<'a> PlacementDiagnosis<'a> {
             nodes.iter().map(|node| (*node, requirements.rejection_reasons(node))).collect();
         let (primary_reason, is_unexplained, secondary_reasons) =
             rank_reasons(&rejections, reported_reasons);
-        let (cx, grace) = (s.cx, s.cx.thresholds.grace);
+        let cx = s.cx;
+        let grace = s.cx.thresholds.grace;
         let is_new = |n: &Node| !cx.has_elapsed(cx.state_since(n).max(n.updated), grace);
         let is_about_to_resolve =
             rejections.iter().any(|(node, reasons)| reasons.is_empty() && is_new(node));

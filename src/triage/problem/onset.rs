@@ -113,8 +113,10 @@ mod tests {
 
     #[test]
     fn earlier_start_time_wins_and_exact_time_breaks_ties() {
-        let (early, late) = (Timestamp::from_secs(10), Timestamp::from_secs(20));
-        let (at, by) = (Onset::At, Onset::By);
+        let early = Timestamp::from_secs(10);
+        let late = Timestamp::from_secs(20);
+        let at = Onset::At;
+        let by = Onset::By;
         for (first, other, expected) in [
             (Onset::Unknown, by(late), by(late)),
             (by(late), by(early), by(early)),

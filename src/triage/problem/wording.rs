@@ -79,8 +79,16 @@ pub struct Wording {
 
 impl From<Statement> for Wording {
     fn from(statement: Statement) -> Self {
-        let (brief, cause, brief_cause, after, details) = Default::default();
-        Self { statement, brief, condition: None, reason: None, cause, brief_cause, after, details }
+        Self {
+            statement,
+            brief: Default::default(),
+            condition: None,
+            reason: None,
+            cause: Default::default(),
+            brief_cause: Default::default(),
+            after: Default::default(),
+            details: Default::default(),
+        }
     }
 }
 
@@ -111,7 +119,8 @@ impl Problem {
     /// Renders the message and its short form from the wording and the grouped problems.
     pub(crate) fn render(&mut self) {
         let Wording { statement, brief, cause, brief_cause, after, details, .. } = &self.wording;
-        let (after, consequences) = (optional(", after ", after.as_ref()), self.consequences());
+        let after = optional(", after ", after.as_ref());
+        let consequences = self.consequences();
         self.message = format!(
             "{}{}{after}{consequences}{}",
             self.summary(),

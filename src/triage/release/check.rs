@@ -100,7 +100,8 @@ impl ReleaseCheck {
         let open = std::mem::take(&mut self.ports).into_iter();
         let open = open.filter(|(_, (_, state))| matches!(state, PortState::Open));
         self.served_before = open.map(|(address, (port, _))| (address, port)).collect();
-        (self.sockets_queried_at, self.is_reading_sockets) = (None, false);
+        self.sockets_queried_at = None;
+        self.is_reading_sockets = false;
         let ended = converged.tasks_of(&self.watch.service).filter(|task| task.state.is_terminal());
         self.ended_tasks = ended.map(|task| task.id.clone()).collect();
     }
@@ -227,7 +228,8 @@ impl ReleaseCheck {
         let report = self.final_report(end)?;
         let repeated = report.new_errors().filter(|error| error.count >= MIN_RECURRENCES);
         let error = repeated.max_by_key(|error| error.last)?;
-        let (usual, silence) = (&report.baseline.other_lines, error.last.nanos_until(end));
+        let usual = &report.baseline.other_lines;
+        let silence = error.last.nanos_until(end);
         let is_overdue = |line: &Recurrence| {
             let was_steady =
                 line.times().len() >= 5 && !line.has_ceased(report.period.start().nanos());

@@ -118,9 +118,15 @@ impl fmt::Display for RequestFault {
 
 impl RequestWatch {
     pub fn new(site_requests: SiteRequests) -> Self {
-        let (changed, sites, skipped, logs, converged_at) = Default::default();
         let sends_requests = site_requests != SiteRequests::Never;
-        Self { changed, sends_requests, sites, skipped, logs, converged_at }
+        Self {
+            changed: Default::default(),
+            sends_requests,
+            sites: Default::default(),
+            skipped: Default::default(),
+            logs: Default::default(),
+            converged_at: Default::default(),
+        }
     }
 
     /// Watches the sites and the access logs that depend on the `changed` services.
@@ -251,7 +257,8 @@ impl RequestWatch {
     /// Returns the requests that are due. The caller applies their responses to the store.
     pub fn next_requests(&mut self, store: &Store, now: Timestamp) -> Vec<EvidenceRequest> {
         self.collect_responses(store);
-        let (has_converged, mut requests) = (self.converged_at.is_some(), Vec::new());
+        let has_converged = self.converged_at.is_some();
+        let mut requests = Vec::new();
         for site in &mut self.sites {
             let is_due = match site.after.last() {
                 _ if !has_converged => !site.has_baseline(),
@@ -400,7 +407,8 @@ impl RequestWatch {
         store: &Store,
         decisive_from: Timestamp,
     ) -> bool {
-        let (stated, times) = (error.stated(), error.recurrence.times());
+        let stated = error.stated();
+        let times = error.recurrence.times();
         let is_changed = |host: &String| {
             services_at(store, caller, host).iter().any(|server| self.changed.contains(&server.id))
         };

@@ -73,15 +73,14 @@ impl fmt::Display for SiteVerdict {
 
 impl SiteComparison {
     pub fn new(site: &Site, is_guess: bool) -> Self {
-        let (before, after, requested_at) = Default::default();
         Self {
             address: site.address.clone(),
             service: site.service.clone(),
             may_be_default_page: site.may_be_default_page,
             is_guess,
-            before,
-            after,
-            requested_at,
+            before: Default::default(),
+            after: Default::default(),
+            requested_at: Default::default(),
         }
     }
 
@@ -152,7 +151,8 @@ impl SiteComparison {
             (false, _) => SiteVerdict::Untested(describe(last)),
             (true, false) => unless_default_page(SiteVerdict::Works),
             (true, true) => {
-                let (before, after) = (median_time(&self.before), median_time(&self.after));
+                let before = median_time(&self.before);
+                let after = median_time(&self.after);
                 match Slowdown::new(before, after).is_some() {
                     true if self.after.len() < TIMED_REQUESTS => SiteVerdict::Pending,
                     true => SiteVerdict::Slower { before, after },

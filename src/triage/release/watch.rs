@@ -131,7 +131,8 @@ impl ReleaseWatch {
                 query.is_for_baseline = true;
             }
         }
-        (self.template, self.queried_at) = (Some(service.template), Some(now));
+        self.template = Some(service.template);
+        self.queried_at = Some(now);
         Some(query)
     }
 
@@ -142,7 +143,8 @@ impl ReleaseWatch {
         // The query for the baseline has no logs of new tasks.
         if result.logs > 0 {
             let pause = queried_at.age(now).saturating_mul(PAUSE_FACTOR).max(MIN_PAUSE);
-            (self.report, self.next_read_at) = (Some(result), now.saturating_add(pause));
+            self.report = Some(result);
+            self.next_read_at = now.saturating_add(pause);
         }
     }
 

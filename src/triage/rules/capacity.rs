@@ -16,7 +16,8 @@ use crate::{
 /// Reports that reservations use almost all capacity of the available nodes, so new tasks may stay
 /// pending. For generic resources this is only advice, since GPUs are meant to be fully allocated.
 pub fn full(cx: &Context<'_>) -> Option<Finding> {
-    let (mut used, mut total) = (Resources::default(), Resources::default());
+    let mut used = Resources::default();
+    let mut total = Resources::default();
     for node in cx.schedulable_nodes() {
         used.add(&cx.store.reserved_on(node));
         total.add(&node.capacity());

@@ -43,7 +43,8 @@ pub fn leftover(cx: &Context<'_>) -> Vec<Finding> {
         }
     }
     let findings = by_service.into_iter().filter_map(|(id, containers)| {
-        let (service, (node, container)) = (cx.store.service(id)?, *containers.first()?);
+        let service = cx.store.service(id)?;
+        let (node, container) = *containers.first()?;
         let has_data = !service.is_disposable() && service.mounts.iter().any(Mount::holds_data);
         let (severity, consequence, remedy) = match has_data {
             // PostgreSQL's shutdown writes a checkpoint, which discards the other copy's commits.
@@ -87,7 +88,8 @@ pub fn paused(cx: &Context<'_>) -> Vec<Finding> {
     }
     let findings = by_service.into_iter().filter_map(|(id, containers)| {
         let (node, container) = *containers.first()?;
-        let (count, running) = (containers.len() as u64, cx.store.tally(id).running);
+        let count = containers.len() as u64;
+        let running = cx.store.tally(id).running;
         let severity = if count >= running { Severity::Critical } else { Severity::Warning };
         let tasks = pluralize(running, "task", "tasks");
         let message =

@@ -192,7 +192,8 @@ pub fn disk_full(s: &ServiceContext<'_>) -> Option<Finding> {
 /// conflicts between tasks, so something outside Swarm must be using the port.
 pub fn port_taken(s: &ServiceContext<'_>) -> Option<Finding> {
     let tasks = s.tasks_with_error(|class| *class == ErrorClass::PortInUse);
-    let (store, newest) = (s.cx.store, *tasks.first()?);
+    let store = s.cx.store;
+    let newest = *tasks.first()?;
     let port = taken_port(store, newest);
     let holder = port.and_then(|port| port_holder(store, newest, port)).zip(newest.node.as_ref());
     let port = port.map_or("port".to_owned(), |port| format!("port {port}"));

@@ -119,7 +119,8 @@ pub fn crash_loop(s: &ServiceContext<'_>) -> Option<Finding> {
         return unconfirmed_recovery(s);
     }
     let recent = &s.retained_loop_tasks();
-    let (newest, oldest) = (recent.first()?, recent.last()?);
+    let newest = recent.first()?;
+    let oldest = recent.last()?;
     let since = oldest.since?;
     let duration = since.age(newest.since?);
     let mut codes: BTreeMap<i64, usize> = BTreeMap::new();

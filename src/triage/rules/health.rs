@@ -151,7 +151,8 @@ pub(super) fn with_check_diagnosis(
         finding = finding.fix(tasks.first().and_then(|task| longer_start_period(s, task)));
     }
     if let Some(peer) = waiting_peer(s).filter(|_| failure != HealthFailure::MissingCommand) {
-        let (name, other) = (&s.service.name, &peer.name);
+        let name = &s.service.name;
+        let other = &peer.name;
         finding.caused_by = Some(CauseEdge::Server(peer.id.clone(), ServerFault::Down));
         finding.explanation = format!(
             "The health checks of {name} and {other} wait for each other. A service's name \
@@ -173,7 +174,8 @@ fn checked_hosts(service: &Service) -> Vec<String> {
 /// Returns a service that is deadlocked with this one. The health check of each calls the other,
 /// and neither has a healthy task.
 fn waiting_peer<'s>(s: &ServiceContext<'s>) -> Option<&'s Service> {
-    let (store, hosts) = (s.cx.store, checked_hosts(s.service));
+    let store = s.cx.store;
+    let hosts = checked_hosts(s.service);
     if hosts.is_empty() || !s.running.is_empty() {
         return None;
     }

@@ -147,7 +147,8 @@ pub fn platform(s: &ServiceContext<'_>) -> Option<Finding> {
         }
         _ => (rejected, String::new()),
     };
-    let (image, hosts) = (tasks.first()?.image_tag(), s.hosts(&tasks));
+    let image = tasks.first()?.image_tag();
+    let hosts = s.hosts(&tasks);
     Some(
         Finding::cause(format!("image {image} has the wrong platform{built_for} for {hosts}"))
             .explanation("The image was built for a different architecture than these nodes have.")

@@ -80,7 +80,8 @@ pub fn image_differs(s: &ServiceContext<'_>) -> Option<Finding> {
     }
     let images = comparable.into_values().find(|images| images.len() > 1)?;
     let images = images.into_iter().map(|(id, nodes)| format!("{id:.12} on {}", name_list(nodes)));
-    let (tag, images) = (s.service.image_tag(), Vec::from_iter(images).join("; "));
+    let tag = s.service.image_tag();
+    let images = Vec::from_iter(images).join("; ");
     let finding = Finding::advice(predicate(format!("runs different images as {tag}: {images}")))
         .explanation(
             "Without a digest in the spec, each node runs the image that it has under the tag.",

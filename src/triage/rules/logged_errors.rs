@@ -92,7 +92,8 @@ pub fn errors_on_one_node(s: &ServiceContext<'_>) -> Option<Finding> {
 /// Returns the service's most telling error, if it has the distinction `expected`. One fault often
 /// causes several errors, which would otherwise become several problems.
 fn leading_error<'a>(s: &ServiceContext<'a>, expected: Distinction) -> Option<&'a RunningError> {
-    let (store, id) = (s.cx.store, &s.service.id);
+    let store = s.cx.store;
+    let id = &s.service.id;
     let is_current = s.cx.is_recent(store.recent_errors(id)?.read_at, EVIDENCE_VALIDITY);
     // The rules for exits explain a service that crashes.
     if !is_current || s.has_own_failures || !s.looping.is_empty() {

@@ -92,7 +92,8 @@ const OUTAGE_WINDOW: Duration = Duration::from_secs(60);
 /// (Raft `ElectionTick` is 10), so likely causes are a manager that keeps restarting or losing its
 /// connection, slow disks, or a poor network.
 pub fn leader_changes(cx: &Context<'_>) -> Option<Finding> {
-    let (limit, within) = (cx.thresholds.leader_changes, cx.thresholds.leader_changes_within);
+    let limit = cx.thresholds.leader_changes;
+    let within = cx.thresholds.leader_changes_within;
     let memory = cx.store.observations();
     let managers: Vec<_> = cx
         .store
@@ -229,8 +230,8 @@ pub fn load(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let tally = cx.store.node_tally(&node.id);
     let percent =
         |used: u64, capacity: u64| (used.saturating_mul(100)).checked_div(capacity).unwrap_or(0);
-    let (cpu, memory) =
-        (percent(tally.nano_cpus, node.nano_cpus), percent(tally.memory, node.memory));
+    let cpu = percent(tally.nano_cpus, node.nano_cpus);
+    let memory = percent(tally.memory, node.memory);
     let limit = cx.thresholds.manager_load_percent;
     (cpu >= limit || memory >= limit).then(|| {
         Finding::advice(

@@ -32,7 +32,8 @@ fn status_suffix(node: &Node) -> String {
 /// planned maintenance, so that is a warning. Grouping makes it critical if quorum or a service
 /// suffers.
 fn node_loss(node: &Node, condition: &'static str, since: Option<Timestamp>) -> Finding {
-    let (text, role) = (predicate(format!("{condition}{}", status_suffix(node))), role_label(node));
+    let text = predicate(format!("{condition}{}", status_suffix(node)));
+    let role = role_label(node);
     let finding = match node.availability {
         Availability::Drain => Finding::warning(text.with_noun(format!("drained {role}")), since),
         _ => Finding::critical(text.with_noun(role), since),
@@ -225,7 +226,8 @@ pub fn disk_full(cx: &Context<'_>, node: &Node) -> Option<Finding> {
 /// Reports a node that went down several times within minutes, even if it is up now. Every outage
 /// reschedules its tasks.
 pub fn flapping(cx: &Context<'_>, node: &Node) -> Option<Finding> {
-    let (limit, within) = (cx.thresholds.flaps, cx.thresholds.flaps_within);
+    let limit = cx.thresholds.flaps;
+    let within = cx.thresholds.flaps_within;
     let memory = cx.store.observations().node(&node.id).filter(|_| !is_stale_entry(cx, node))?;
     let lost: Vec<Timestamp> =
         memory.losses.iter().copied().filter(|at| cx.is_recent(*at, within)).collect();
@@ -381,7 +383,9 @@ pub fn cert_expiry(cx: &Context<'_>, node: &Node) -> Option<Finding> {
 /// that the node's clock is ahead, and one earlier than `CreatedAt` means that it is behind.
 pub fn clock_skew(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let limit = nanos(cx.thresholds.clock_skew);
-    let (mut ahead, mut behind, mut seen) = (0_i64, 0_i64, 0);
+    let mut ahead = 0_i64;
+    let mut behind = 0_i64;
+    let mut seen = 0;
     let mut skewed_tasks: Vec<&Task> = Vec::new();
     for task in cx.store.tasks_on(&node.id) {
         let uses_node_clock =
@@ -389,7 +393,8 @@ pub fn clock_skew(cx: &Context<'_>, node: &Node) -> Option<Finding> {
         let times = task.created.zip(task.updated).zip(task.since).filter(|_| uses_node_clock);
         let Some(((created, updated), since)) = times else { continue };
         seen += 1;
-        let (fast, slow) = (updated.nanos_until(since), since.nanos_until(created));
+        let fast = updated.nanos_until(since);
+        let slow = since.nanos_until(created);
         if fast > limit || slow > limit {
             skewed_tasks.push(task);
         }

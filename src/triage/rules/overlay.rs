@@ -58,7 +58,8 @@ pub fn peer_missing(cx: &Context<'_>) -> Vec<Finding> {
         let missing = name_list(absent.iter().map(|(node, _)| &*node.hostname));
         for (node, absence) in absent {
             let node = if is_manager_cut_off { manager } else { node };
-            let (network, manager) = (&network.name, &manager.hostname);
+            let network = &network.name;
+            let manager = &manager.hostname;
             let fact = format!("the peers of {network} on {manager} don't include {missing}");
             findings.entry(&node.id).or_insert_with(|| cut_off(cx, node, absence, fact));
         }

@@ -166,7 +166,8 @@ pub fn resources(s: &ServiceContext<'_>) -> Option<Finding> {
     if let Some(found) = not_retried(s, diagnosis, "enough resources are now free") {
         return Some(found);
     }
-    let (required, store) = (&diagnosis.spec.reserved, s.cx.store);
+    let required = &diagnosis.spec.reserved;
+    let store = s.cx.store;
     let mut nodes = eligible_nodes(diagnosis);
     // Report the resource that the most nodes lack.
     let lacking = |kind: &Resource, n: u64| {
@@ -251,7 +252,8 @@ fn format_remaining(kind: &Resource, n: u64) -> String {
 /// Explains `host-mode port already in use on N nodes` and names the services that use the port.
 pub fn port(s: &ServiceContext<'_>) -> Option<Finding> {
     let diagnosis = diagnosis_for(s, PlacementFailure::Port)?;
-    let (ports, store) = (host_ports(s.service), s.cx.store);
+    let ports = host_ports(s.service);
+    let store = s.cx.store;
     if let Some(found) =
         not_retried(s, diagnosis, &format!("host port {} is free", format_ports(&ports)))
     {

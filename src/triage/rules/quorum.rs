@@ -48,7 +48,8 @@ fn effective_quorum<'a>(cx: &Context<'a>) -> Quorum<'a> {
 /// Returns when `node` lost leadership, if it was replaced because it became unreachable.
 fn lost_leadership_at(cx: &Context<'_>, node: &Node) -> Option<Timestamp> {
     let seen = cx.store.observations().node(&node.id)?;
-    let (led_until, unreachable_at) = (seen.leader_until?, seen.reachability_since?);
+    let led_until = seen.leader_until?;
+    let unreachable_at = seen.reachability_since?;
     (led_until <= unreachable_at && led_until.age(unreachable_at) <= MAX_LEADER_FAILOVER_TIME)
         .then_some(led_until)
 }
@@ -121,7 +122,8 @@ fn leader_lost(cx: &Context<'_>, leaderless: &Leaderless) -> Option<Finding> {
     responding.sort_unstable();
     let others = leaderless.missing_managers(cx.store);
     let others = name_list(others.iter().map(String::as_str));
-    let (response_count, total) = (leaderless.responding.len(), leaderless.total());
+    let response_count = leaderless.responding.len();
+    let total = leaderless.total();
     // A manager waits up to 30 seconds for the old leader before it reports that there is none.
     let since = Onset::By(leaderless.since);
     if total == 0 {

@@ -68,7 +68,8 @@ pub fn site_failing(cx: &Context<'_>) -> Vec<Finding> {
         }
     }
     let finding = |(id, failures): (&ServiceId, Vec<(&Site, &SiteCheck)>)| {
-        let (name, (site, check)) = (&cx.store.service(id)?.name, *failures.first()?);
+        let name = &cx.store.service(id)?.name;
+        let (site, check) = *failures.first()?;
         let own = || outages.iter().filter(|(other, _)| other.service == site.service);
         let onset = onset_of(own().map(|(_, outage)| outage));
         let (_, outage) = own().find(|(other, _)| other.address == site.address)?;
@@ -173,7 +174,8 @@ pub fn site_certificate(cx: &Context<'_>) -> Vec<Finding> {
         let hosts = BTreeSet::from_iter(
             alike.map(|(site, ..)| site.host.as_deref().unwrap_or(&site.address)),
         );
-        let (host, date) = (name_list(hosts), expiry.format_date_time());
+        let host = name_list(hosts);
+        let date = expiry.format_date_time();
         let finding = match has_expired {
             true => Finding::warning(
                 format!("the certificate of {host} has expired"),
@@ -247,7 +249,8 @@ pub fn requests_failing(cx: &Context<'_>) -> Vec<Finding> {
 
 /// Returns the failures that belong to no site's outage, such as those of an internal API, and their onset.
 fn failures_without_site(cx: &Context<'_>, service: &Service) -> Option<(FailingRequests, Onset)> {
-    let (store, id) = (cx.store, &service.id);
+    let store = cx.store;
+    let id = &service.id;
     let failures = failing_requests(cx, id)?;
     let has_no_task = store.service(id).is_some() && store.tally(id).running == 0;
     // A site's failures are in the logs of both its service and its proxy, which are read at different times.

@@ -58,7 +58,8 @@ pub fn unbalanced(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     {
         return None;
     }
-    let (mut nodes, mut tasks) = (0, 0);
+    let mut nodes = 0;
+    let mut tasks = 0;
     for other in cx.schedulable_nodes().filter(|n| n.id != node.id) {
         nodes += 1;
         tasks += cx.store.node_tally(&other.id).running;
@@ -124,8 +125,11 @@ pub fn volume_left(s: &ServiceContext<'_>) -> Option<Finding> {
     if !s.cx.is_recent(stray.since, STRAY_WARNING_PERIOD) {
         return older_copy(s);
     }
-    let (name, source, others) = (&s.service.name, &stray.volume, &stray.left);
-    let (current_host, since) = (s.cx.store.hostname(&stray.node), Some(stray.since));
+    let name = &s.service.name;
+    let source = &stray.volume;
+    let others = &stray.left;
+    let current_host = s.cx.store.hostname(&stray.node);
+    let since = Some(stray.since);
     let compare = "check the mounts and placement, and compare the volumes before choosing one";
     let format_stays = |excluded: Option<&NodeId>| {
         let stays = others.iter().filter(|(node, _)| Some(node) != excluded);

@@ -193,10 +193,11 @@ fn storage_of(service: &Service, error: &StatedError) -> String {
 
 /// Names the variables and secrets that the last update of `service` has changed.
 fn credential_change(service: &Service) -> Option<(Timestamp, String)> {
-    let (before, after) =
-        (variables_and_secrets(service.previous.as_ref()?), variables_and_secrets(&service.spec));
+    let before = variables_and_secrets(service.previous.as_ref()?);
+    let after = variables_and_secrets(&service.spec);
     let changed = before.symmetric_difference(&after).filter_map(|entry| entry.split('=').next());
-    let (names, at) = (BTreeSet::from_iter(changed), service.spec_changed_at()?);
+    let names = BTreeSet::from_iter(changed);
+    let at = service.spec_changed_at()?;
     (!names.is_empty()).then(|| {
         (
             at,

@@ -32,7 +32,8 @@ pub fn stale_volume(s: &ServiceContext<'_>) -> Option<Finding> {
         let mut volumes = task.spec.mounts.iter().filter(|mount| mount.is_local_volume());
         Some((task, volumes.find_map(|mount| store.stale_copy(&mount.source, node))?))
     })?;
-    let (host, state) = (store.hostname(&copy.node), copy.staleness.as_str());
+    let host = store.hostname(&copy.node);
+    let state = copy.staleness.as_str();
     let message =
         predicate(format!("is running on stale data: volume {} on {host} is {state}", copy.volume));
     let explanation = format!(

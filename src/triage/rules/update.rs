@@ -141,7 +141,8 @@ const ANY_EXIT_EXPLANATION: &str = "The engine treats any task exit during the u
 /// Returns true if every replica runs the intended spec and has outlived the update's failures.
 /// Docker keeps the state `paused` until the next update.
 fn has_recovered(s: &ServiceContext<'_>, update: &UpdateStatus) -> bool {
-    let (store, grace) = (s.cx.store, s.cx.thresholds.grace);
+    let store = s.cx.store;
+    let grace = s.cx.thresholds.grace;
     let is_intended = |task: &&Task| {
         // A task's template doesn't include its placement.
         let node = task.node.as_ref().and_then(|id| store.node(id));

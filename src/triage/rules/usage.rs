@@ -55,7 +55,8 @@ pub fn memory_near_limit(s: &ServiceContext<'_>) -> Option<Finding> {
     });
     let (task, at, used, percent) = with_percent.max_by(|a, b| a.3.total_cmp(&b.3))?;
     (percent >= s.cx.thresholds.full_percent as f64).then(|| {
-        let (name, limit) = (s.cx.store.task_name(task), format_bytes(task.spec.limits.memory));
+        let name = s.cx.store.task_name(task);
+        let limit = format_bytes(task.spec.limits.memory);
         Finding::warning(
             format!("{name} uses {percent:.0}% of its {limit} memory limit"),
             Onset::Unknown,
@@ -98,7 +99,8 @@ pub fn cpu_throttled(s: &ServiceContext<'_>) -> Option<Finding> {
     );
     let (task, at, percent, since) =
         throttled.chain(measured).min_by_key(|(task, .., since)| (*since, &task.id))?;
-    let (name, limit) = (s.cx.store.task_name(task), format_cpus(task.spec.limits.nano_cpus));
+    let name = s.cx.store.task_name(task);
+    let limit = format_cpus(task.spec.limits.nano_cpus);
     let higher = Setting::CpuLimit(task.spec.limits.nano_cpus.saturating_mul(2));
 
     Some(
@@ -119,7 +121,8 @@ pub fn cpu_throttled(s: &ServiceContext<'_>) -> Option<Finding> {
 
 pub fn node_memory_low(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let host = host(cx, node)?;
-    let (free, total) = (host.machine.available_memory?, host.machine.memory?);
+    let free = host.machine.available_memory?;
+    let total = host.machine.memory?;
     is_nearly_full(cx, free, total).then(|| {
         let amount = format!("{} of {} available", format_bytes(free), format_bytes(total));
         Finding::warning(predicate(format!("is low on memory ({amount})")), Onset::Unknown)
@@ -167,7 +170,8 @@ pub fn node_disk_filling(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let host = host(cx, node)?;
     let disks = host.machine.disks().into_iter().zip(&host.disk_trends).zip(DISK_CONTENTS);
     let forecasts = disks.filter_map(|((disk, trend), directory)| {
-        let (free, growth) = (disk?.free, trend.growth()?);
+        let free = disk?.free;
+        let growth = trend.growth()?;
         Some((Duration::try_from_secs_f64(free as f64 / growth).ok()?, free, growth, directory))
     });
     let (time_left, free, growth, directory) = forecasts.min_by_key(|forecast| forecast.0)?;

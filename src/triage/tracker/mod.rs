@@ -521,7 +521,8 @@ impl Triage {
         });
         let grouped: Vec<_> = grouped.collect();
         let is_initial = !self.is_initialized;
-        let (cx, mut heads) = (Context::new(store, now, &self.thresholds), HashSet::new());
+        let cx = Context::new(store, now, &self.thresholds);
+        let mut heads = HashSet::new();
         let records_chains = open.len() <= UNTHROTTLED_PROBLEMS;
         for problem in open {
             // A proxy takes a while to notice a fix, so an outage can outlast the problem that has reported it.

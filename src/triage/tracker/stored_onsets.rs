@@ -41,7 +41,8 @@ impl OnsetWriter {
         if all == self.written && !is_due {
             return None;
         }
-        (self.written_at, self.written) = (Some(now), all);
+        self.written_at = Some(now);
+        self.written = all;
         let to_record = |(key, onset): &(String, Onset)| {
             let since = onset.at_latest()?;
             let exactly = onset.exact().is_some();

@@ -320,7 +320,8 @@ impl Cluster {
 
     /// Updates the progress of operations, and resolves writes whose outcome was unknown.
     pub(in crate::ui) fn update_operations(&mut self) {
-        let (now, manager_now) = (self.now(), self.manager_now());
+        let now = self.now();
+        let manager_now = self.manager_now();
         let is_connected = self.connection().is_connected();
         if is_connected {
             self.discover_canary_rollouts();
@@ -371,7 +372,8 @@ impl Cluster {
 
     /// Updates the trackers that follow the cluster's state, and sends their next requests.
     fn advance_drivers(&mut self) {
-        let (now, is_live) = (self.manager_now(), self.is_live());
+        let now = self.manager_now();
+        let is_live = self.is_live();
         let store = Some(self.model.live()).filter(|_| self.connection().is_connected());
         let Operations { follows, stacks, maintenance, .. } = &mut self.operations;
         let mut commands = Vec::from_iter(follows.iter_mut().filter_map(|f| f.advance(store, now)));

@@ -132,7 +132,9 @@ impl Model {
         };
         match result {
             Ok((list, unreadable)) => {
-                (current.list, current.unreadable, current.error) = (Some(list), unreadable, None);
+                current.list = Some(list);
+                current.unreadable = unreadable;
+                current.error = None;
             }
             Err(error) => current.error = Some(error),
         }

@@ -66,7 +66,8 @@ fn strip_height(cluster: &Cluster, area: Rect) -> u16 {
 }
 
 fn screen(app: &App, frame: &mut Frame<'_>, area: Rect) {
-    let (view_state, cx) = (app.view_state(), Cx::new(&app.clusters, app.current));
+    let view_state = app.view_state();
+    let cx = Cx::new(&app.clusters, app.current);
     let Layers { screens, popups } = &app.layers[app.current];
     let cluster = view_state.cluster;
     let overlay = app.multi_cluster.screen();

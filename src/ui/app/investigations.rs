@@ -43,8 +43,8 @@ impl Cluster {
 
     /// Investigates the cluster when the Problems view is opened.
     pub(super) fn set_problems_shown(&mut self, is_shown: bool) {
-        let (now, is_shown) =
-            (self.now(), is_shown && self.is_live() && self.model.live().is_loaded());
+        let now = self.now();
+        let is_shown = is_shown && self.is_live() && self.model.live().is_loaded();
         let state = &mut self.follow_ups;
         let was_shown = std::mem::replace(&mut state.are_problems_shown, is_shown);
         let is_due = state.problems_investigated_at.is_none_or(|at| at.age(now) >= INTERVAL);
@@ -96,7 +96,8 @@ impl Cluster {
     }
 
     fn changed_services(&mut self) -> BTreeSet<ServiceId> {
-        let (store, now) = (self.model.live(), self.manager_now());
+        let store = self.model.live();
+        let now = self.manager_now();
         // A change is remembered, because scaling the service would hide it.
         let changes = &mut self.follow_ups.changes;
         for service in store.services() {

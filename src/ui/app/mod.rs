@@ -158,7 +158,8 @@ impl App {
     /// Returns mutable access to a cluster and its screens and popups.
     pub(in crate::ui) fn workspace(&mut self, index: usize) -> Workspace<'_> {
         let Layers { screens, popups } = &mut self.layers[index];
-        let (cluster, multi_cluster) = (&mut self.clusters[index], &mut self.multi_cluster);
+        let cluster = &mut self.clusters[index];
+        let multi_cluster = &mut self.multi_cluster;
         Workspace { cluster, screens, popups, multi_cluster }
     }
 
@@ -246,8 +247,10 @@ impl App {
         let has_running_job = self.open_clusters().any(|other| other.operations.has_running_job());
         let forwards = self.open_clusters().map(|cluster| cluster.forwards.len()).sum();
         let others = &mut self.clusters[self.current].others;
-        (others.has_running_job, others.forwards) = (has_running_job, forwards);
-        (others.busy, others.failed_stack) = (busy, failed_stack);
+        others.has_running_job = has_running_job;
+        others.forwards = forwards;
+        others.busy = busy;
+        others.failed_stack = failed_stack;
     }
 
     /// Passes user input to the selected cluster's workspace.
@@ -386,7 +389,8 @@ impl App {
             screens.refresh(Cx::new(&self.clusters, index));
         }
         self.workspace(index).refresh(is_shown);
-        let (screens, cx) = (&self.layers[index].screens, Cx::new(&self.clusters, index));
+        let screens = &self.layers[index].screens;
+        let cx = Cx::new(&self.clusters, index);
         let mut polled_services = Vec::new();
         if is_shown {
             screens.collect_polled_services(cx, &mut polled_services);
@@ -533,7 +537,8 @@ impl App {
                     if let Some(path) =
                         self.help_marker.clone().filter(|_| self.cluster().settings.show_help_hint)
                     {
-                        let (text, success_message) = (String::new(), String::new());
+                        let text = String::new();
+                        let success_message = String::new();
                         let write = Effect::Write { path, text, create_new: true, success_message };
                         self.clusters[self.current].effects.push(write);
                     }

@@ -258,7 +258,8 @@ impl Model {
         }
         let nodes = self.store().nodes().map(|node| self.versions(node));
         let majority = majority_versions(nodes).map(|version| version.map(Arc::from));
-        (self.majority_versions, self.majority_versions_key) = (majority, key);
+        self.majority_versions = majority;
+        self.majority_versions_key = key;
     }
 
     /// Returns a cache key that changes whenever objects of the given kinds, service severities or

@@ -38,7 +38,8 @@ impl Workspace<'_> {
     }
 
     fn confirm_or_start(&mut self, plugin: &Plugin) -> Result<(), String> {
-        let (config, cluster) = (&plugin.config, &*self.cluster);
+        let config = &plugin.config;
+        let cluster = &*self.cluster;
         if !config.safe && cluster.is_read_only() {
             return Err(PluginRefusal::ReadOnly.to_string());
         }
@@ -87,7 +88,8 @@ impl Workspace<'_> {
                 PluginRun::Background
             }
             PluginMode::Pager => {
-                let (token, (stop, closed)) = (self.cluster.new_token(), oneshot::channel());
+                let token = self.cluster.new_token();
+                let (stop, closed) = oneshot::channel();
                 let output = PluginOutput::new(token, plan.display_command(), stop);
                 let page = Page::new(plan.name.clone(), PageKind::Plugin(output));
                 self.popups.push(Popup::Page(page));
@@ -103,7 +105,8 @@ impl Workspace<'_> {
         report: &PluginReport,
         token: Option<Token>,
     ) {
-        let (name, outcome) = (&report.plan.name, &report.outcome);
+        let name = &report.plan.name;
+        let outcome = &report.outcome;
         if token.is_some() {
             for popup in &mut *self.popups {
                 if let Popup::Page(Page { kind: PageKind::Plugin(output), .. }) = popup
@@ -132,7 +135,8 @@ impl Workspace<'_> {
 /// Returns the value of a placeholder for `subject`. A service with exactly one running task has
 /// the values of that task too.
 fn object_value(cluster: &Cluster, subject: &Subject, placeholder: Placeholder) -> Option<String> {
-    let (model, store) = (&cluster.model, cluster.model.store());
+    let model = &cluster.model;
+    let store = cluster.model.store();
     let task = model.task_of(subject).and_then(|id| store.task(&id));
     let service = match subject {
         Subject::Service(id) | Subject::Task(_, id) => store.service(id),

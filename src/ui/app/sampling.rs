@@ -96,7 +96,8 @@ impl Sampling {
         if self.samples_all && !self.is_idle(now) && is_small_swarm(store) {
             targets.extend(targets_of(&[Subject::Other]));
         }
-        (self.subjects, self.refreshed_at) = (subjects, Some(now));
+        self.subjects = subjects;
+        self.refreshed_at = Some(now);
         if targets.len() == self.targets.len() && targets.iter().all(|t| self.targets.contains(t)) {
             return None;
         }

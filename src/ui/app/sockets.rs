@@ -32,7 +32,8 @@ impl Cluster {
     }
 
     pub(super) fn handle_sockets(&mut self, checks: Vec<SocketCheck>) {
-        let (warnings, now) = (self.model.live().closed_port_warnings(&checks), self.manager_now());
+        let warnings = self.model.live().closed_port_warnings(&checks);
+        let now = self.manager_now();
         warnings.into_iter().for_each(|warning| self.show_warning(warning));
         // Store the sockets, so that Problems uses the same evidence as these warnings.
         for check in checks {

@@ -134,7 +134,8 @@ pub(in crate::ui) struct Workspace<'a> {
 impl Workspace<'_> {
     /// Returns a read-only view of the workspace.
     pub(in crate::ui) fn view_state(&self) -> ScreenState<'_> {
-        let (screens, multi_cluster) = (&*self.screens, &*self.multi_cluster);
+        let screens = &*self.screens;
+        let multi_cluster = &*self.multi_cluster;
         ScreenState { cluster: self.cluster, screens, multi_cluster, parent_popup: None }
     }
 

@@ -41,7 +41,8 @@ fn summary(problem: &Problem) -> String {
 /// Returns the current situation, the action to suggest, and the purpose of that action. A problem
 /// that a rollback fixes comes first, so that the hints lead to one complete fix.
 fn suggestion(state: ScreenState<'_>) -> Option<(String, ActionKind, &str)> {
-    let (cluster, view) = (state.cluster, state.screens.view);
+    let cluster = state.cluster;
+    let view = state.screens.view;
     let is_fixable = |problem: &&Problem| {
         !cluster.is_read_only() && problem.remedies.iter().any(|(r, _)| *r == Remedy::Rollback)
     };
@@ -56,8 +57,8 @@ fn suggestion(state: ScreenState<'_>) -> Option<(String, ActionKind, &str)> {
         return None;
     }
     // The daily loop: select the service, read its log and its changes, and act by key.
-    let (preview, is_list) =
-        (&state.screens.preview, matches!(view, View::Overview | View::Services));
+    let preview = &state.screens.preview;
+    let is_list = matches!(view, View::Overview | View::Services);
     if fixable.is_some() && is_list && !preview.is_hidden {
         let (act, purpose) = match preview.tab() {
             _ if state.subject().as_ref() != Some(&problem.subject) => {

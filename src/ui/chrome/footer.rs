@@ -65,7 +65,8 @@ fn drop_until_fit(hints: &mut Vec<KeyHint>, width: usize) {
 }
 
 pub(in crate::ui) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
-    let (cluster, screen) = (state.cluster, state.screen());
+    let cluster = state.cluster;
+    let screen = state.screen();
     let mut spans = Vec::new();
     let marks = screen.rows().map_or((0, 0), |rows| rows.mark_counts());
     if let Some(label) = marks_label(marks) {

@@ -182,7 +182,8 @@ fn metric_groups(cluster: &Cluster, width: usize) -> Vec<Vec<Span<'static>>> {
         }
         groups.push(nodes);
         // Show an unreachable manager before the services, because losing another may break quorum.
-        let (reachable, managers) = (health.reachable, health.managers);
+        let reachable = health.reachable;
+        let managers = health.managers;
         let managers = match (leaderless.is_some(), store.nodes_known()) {
             (true, _) => None,
             (false, true) => {
@@ -454,7 +455,8 @@ fn problem_line(cluster: &Cluster, available: usize) -> Line<'static> {
     let hint = format!("  press {} ", cluster.key_hint(ActionKind::GoTo(View::Problems)));
     let tails = [(&*since, &*more, &*hint), (&*since, &*others, &*hint), ("", &*others, &*hint)];
     let tail = tails.iter().find(|tail| message_width <= available(tail)).unwrap_or(&tails[2]);
-    let (available, (since, more, key)) = (available(tail), *tail);
+    let available = available(tail);
+    let (since, more, key) = *tail;
     let message = cause_first.unwrap_or_else(|| format::fit_message(worst, names, available));
     let style = cluster.style(format::slot(worst.severity));
     Line::from(vec![

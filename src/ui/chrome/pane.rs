@@ -203,7 +203,8 @@ pub(in crate::ui) fn popup(
     title: Line<'_>,
 ) -> Rect {
     let area = frame.area();
-    let (width, height) = (width.min(area.width), height.min(area.height));
+    let width = width.min(area.width);
+    let height = height.min(area.height);
     let centered = |width: u16| Rect {
         x: area.x + (area.width - width) / 2,
         y: area.y + (area.height - height) / 2,

@@ -71,7 +71,8 @@ impl ScreenState<'_> {
 
     /// Checks the preconditions that are specific to `act`.
     fn meets_preconditions(&self, act: ActionKind) -> bool {
-        let (screens, cluster) = (self.screens, self.cluster);
+        let screens = self.screens;
+        let cluster = self.cluster;
         if let Some(available) = self.screen().is_action_enabled(act, cluster) {
             return available;
         }

@@ -41,9 +41,11 @@ impl Chord {
         let mut rest = text;
         loop {
             if let Some(after) = rest.strip_prefix("Ctrl-").filter(|r| !r.is_empty()) {
-                (chord.ctrl, rest) = (true, after);
+                chord.ctrl = true;
+                rest = after;
             } else if let Some(after) = rest.strip_prefix("Alt-").filter(|r| !r.is_empty()) {
-                (chord.alt, rest) = (true, after);
+                chord.alt = true;
+                rest = after;
             } else {
                 break;
             }

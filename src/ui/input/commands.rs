@@ -405,7 +405,9 @@ fn find_node(store: &Store, name: &str) -> Result<NodeId, String> {
 
 /// Splits the arguments of `:why` into the name and the value of `--at`.
 fn split_moment(arguments: &str, now: Timestamp) -> Result<(String, Option<Timestamp>), String> {
-    let (mut words, mut name, mut at) = (arguments.split_whitespace(), Vec::new(), None);
+    let mut words = arguments.split_whitespace();
+    let mut name = Vec::new();
+    let mut at = None;
     while let Some(word) = words.next() {
         let Some(value) = word
             .strip_prefix("--at=")

@@ -249,7 +249,8 @@ impl Keymap {
                 } else {
                     (other, binding)
                 };
-                let (id, location) = (action(existing.act).id, changed.context.location_phrase());
+                let id = action(existing.act).id;
+                let location = changed.context.location_phrase();
                 return Err(KeymapError {
                     change: changed.change,
                     message: format!(
@@ -280,7 +281,8 @@ impl Keymap {
 
     fn rebuild_index(&mut self) {
         let keys = |b: &Binding| {
-            let (act, context) = (b.act, b.context);
+            let act = b.act;
+            let context = b.context;
             b.keys.iter().map(move |(key, _)| ((context, *key), act)).collect::<Vec<_>>()
         };
         self.actions_by_key = self.bindings.iter().flat_map(keys).collect();

@@ -66,7 +66,8 @@ impl MouseState {
             return;
         }
         // Terminals can report coordinates outside the screen.
-        let (x, y) = (event.column.min(area.right()), event.row.min(area.bottom()));
+        let x = event.column.min(area.right());
+        let y = event.row.min(area.bottom());
         if wheel != 0 {
             if workspace.screens.preview.contains(x, y) {
                 workspace.screens.preview.navigable_mut().step(wheel);

@@ -131,7 +131,8 @@ impl Operator<'_> {
 
     /// Shows one plan for each node that the volume can be removed from, stale copies first.
     fn open_volume_plans(&mut self, name: &Arc<str>, nodes: &[NodeId]) {
-        let (store, storage) = (self.cluster.model.live(), &self.cluster.model.storage);
+        let store = self.cluster.model.live();
+        let storage = &self.cluster.model.storage;
         let mut plans = Vec::new();
         let mut refusal = format!("No reachable node has the volume {name}.");
         let mut nodes = nodes.to_vec();
@@ -153,7 +154,8 @@ impl Operator<'_> {
 
     /// Sends an approved cleanup and shows its progress.
     pub(in crate::ui) fn start_cleanup(&mut self, approved: ApprovedCleanup) {
-        let (token, progress) = (self.cluster.new_token(), CleanupProgress::new(approved.plan()));
+        let token = self.cluster.new_token();
+        let progress = CleanupProgress::new(approved.plan());
         let title = approved.plan().title.clone();
         self.cluster.operations.cleanup = Some(CleanupOperation { token, title, progress });
         let request = StorageRequest::Apply(Box::new(approved));
@@ -220,7 +222,8 @@ impl Cluster {
 
     /// Reads the volumes of the nodes that have not been read recently.
     pub(in crate::ui) fn refresh_volumes(&mut self) {
-        let (nodes, now) = (self.readable_nodes(self.listed_nodes()), self.now());
+        let nodes = self.readable_nodes(self.listed_nodes());
+        let now = self.now();
         let nodes = self.model.storage.volumes.take_due(nodes, now);
         if !nodes.is_empty() {
             let request = StorageRequest::Volumes { nodes, with_sizes: false };

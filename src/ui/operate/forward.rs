@@ -38,7 +38,8 @@ impl Operator<'_> {
             Ok(target) => target,
             Err(reason) => return self.cluster.show_toast(reason),
         };
-        let (token, store) = (self.cluster.new_token(), self.cluster.model.live());
+        let token = self.cluster.new_token();
+        let store = self.cluster.model.live();
         // The manager's own node needs no login.
         let running = store.tasks_of(&target.service).filter(|task| store.is_running(task));
         let container = running
@@ -76,7 +77,8 @@ impl Operator<'_> {
             && let Some(forward) = self.cluster.forwards.iter_mut().find(|f| f.token == token)
             && let Some(approved) = forward.approved.take()
         {
-            (forward.error, forward.is_failing) = (Some(error.to_string()), true);
+            forward.error = Some(error.to_string());
+            forward.is_failing = true;
             return self.review(approved, None);
         }
         self.cluster.handle_forward_event(token, event);
@@ -84,7 +86,8 @@ impl Operator<'_> {
 
     pub(in crate::ui) fn start_forward(&mut self, approved: ApprovedForward) {
         self.popups.clear();
-        let (token, plan) = (self.cluster.new_token(), approved.plan());
+        let token = self.cluster.new_token();
+        let plan = approved.plan();
         let forward = OpenForward {
             token,
             target: plan.target.name.clone(),
@@ -125,7 +128,8 @@ impl Cluster {
                 self.show_toast(format!("Forwarding {local} to {name}. :forwards lists it."));
             }
             ForwardEvent::Task { name, host } => {
-                (forward.task, forward.error) = (Some((name, host)), None);
+                forward.task = Some((name, host));
+                forward.error = None;
                 forward.is_failing = false;
             }
             ForwardEvent::Traffic(traffic) => {

@@ -58,8 +58,12 @@ impl BackgroundJob {
 impl Cluster {
     /// Adds a job to the Actions panel. Returns the receiver that tells the job to cancel.
     pub(super) fn track_job(&mut self, token: Token, title: String) -> watch::Receiver<bool> {
-        let ((cancel, canceled), started_at) = (watch::channel(false), self.manager_now());
-        let (status, progress, warnings, outcome) = (None, None, Vec::new(), None);
+        let (cancel, canceled) = watch::channel(false);
+        let started_at = self.manager_now();
+        let status = None;
+        let progress = None;
+        let warnings = Vec::new();
+        let outcome = None;
         let job =
             BackgroundJob { token, title, started_at, cancel, status, progress, warnings, outcome };
         self.operations.jobs.push(job);
@@ -71,7 +75,8 @@ impl Cluster {
         match (job, event) {
             (Some(job), JobEvent::Progress(progress)) => job.progress = Some(progress),
             (Some(job), JobEvent::Status(status)) => {
-                (job.status, job.progress) = (Some(status), None)
+                job.status = Some(status);
+                job.progress = None;
             }
             (Some(job), JobEvent::Warning(warning)) => job.warnings.push(warning),
             (Some(job), JobEvent::Finished(outcome)) => {

@@ -67,7 +67,8 @@ impl Operator<'_> {
     }
 
     fn plan_recovery(&mut self, operation: Maintenance, direction: Direction) {
-        let (cluster, store) = (self.cluster.no, self.cluster.model.live());
+        let cluster = self.cluster.no;
+        let store = self.cluster.model.live();
         let may_finish = direction == Direction::Finish
             && self.cluster.operations.running_maintenance().is_none();
         let finish = may_finish.then(|| self.finish_plan(&operation)).flatten();
@@ -76,7 +77,8 @@ impl Operator<'_> {
     }
 
     fn finish_plan(&self, operation: &Maintenance) -> Option<MaintenancePlan> {
-        let (cluster, store) = (self.cluster.no, self.cluster.model.live());
+        let cluster = self.cluster.no;
+        let store = self.cluster.model.live();
         match operation {
             Maintenance::Drain(node) => MaintenancePlan::drain(cluster, node, store).ok(),
             Maintenance::Rebalance => {
@@ -92,7 +94,8 @@ impl Operator<'_> {
             Ok(plan) => plan,
             Err(reason) => return self.cluster.show_sticky_toast(reason.to_string()),
         };
-        let (operation, direction) = (&plan.goal.operation, plan.goal.direction);
+        let operation = &plan.goal.operation;
+        let direction = plan.goal.direction;
         let running = self.cluster.operations.running_maintenance();
         if let Some(running) = running
             && !(running.can_be_canceled()

@@ -50,7 +50,8 @@ pub(super) fn unfinished_lines(
     width: usize,
     max_lines: usize,
 ) -> Vec<Line<'static>> {
-    let (operations, mut cards) = (&cluster.operations, Vec::new());
+    let operations = &cluster.operations;
+    let mut cards = Vec::new();
     let running = operations.running_maintenance().map(MaintenanceTracker::operation);
     let key = cluster.key_for(ActionKind::Recover, KeyContext::Table);
     let hint = key.filter(|_| !cluster.is_read_only());

@@ -135,7 +135,8 @@ impl Operator<'_> {
 
     /// Prompts for the replica count of the selected services.
     pub fn prompt_for_scale(&mut self, selection: &[Subject]) {
-        let (ids, store) = (self.services(selection), self.cluster.model.live());
+        let ids = self.services(selection);
+        let store = self.cluster.model.live();
         let services: Vec<_> = ids.iter().filter_map(|id| store.service(id)).collect();
         if let Some(first) = services.first()
             && services.iter().all(|service| !service.mode.can_scale() && !service.is_unreadable)

@@ -105,7 +105,8 @@ impl Operator<'_> {
             return self.stack_outcome(target, outcome);
         };
         let follow = &self.cluster.operations.follows[index];
-        let (started_at, step) = (follow.started_at, follow.step().clone());
+        let started_at = follow.started_at;
+        let step = follow.step().clone();
         self.cluster.record_outcome(started_at, &step, &outcome);
         match outcome {
             Outcome::Applied { version, warnings } => {

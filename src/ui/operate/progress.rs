@@ -58,7 +58,8 @@ fn yields_to_diagnosis(below: ScreenState<'_>, body: Rect) -> bool {
 
 /// Returns true if the panel follows only single services, below a log that shows the details.
 fn yields_to_log(below: ScreenState<'_>) -> bool {
-    let (screens, operations) = (below.screens, &below.cluster.operations);
+    let screens = below.screens;
+    let operations = &below.cluster.operations;
     let has_other_cards = !operations.stacks.is_empty()
         || !operations.jobs.is_empty()
         || operations.maintenance.is_some();
@@ -385,7 +386,8 @@ fn exact_seconds(remaining: Duration) -> String {
 
 /// Compares the newest task of a canary rollout with the old tasks.
 pub(super) fn canary_comparison(cluster: &Cluster, canary: &CanaryStatus) -> String {
-    let (store, now) = (cluster.model.live(), cluster.manager_now());
+    let store = cluster.model.live();
+    let now = cluster.manager_now();
     let failures = |n: usize| match n {
         0 => String::new(),
         n => format!(", {}", pluralize(n as u64, "failure", "failures")),
@@ -420,7 +422,8 @@ fn done_label(follow: &ActionTracker) -> &'static str {
 
 /// Returns the progress line: one cell per slot, or a single bar if there are many slots.
 fn progress_line(cluster: &Cluster, follow: &ActionTracker, width: usize) -> Line<'static> {
-    let (done, total) = (follow.done(), follow.total());
+    let done = follow.done();
+    let total = follow.total();
     let rollout = follow.rollout();
     // Old tasks keep running while an update replaces them.
     let with_old_tasks = rollout.map(|rollout| &rollout.tasks).filter(|tasks| tasks.running > done);
@@ -536,8 +539,8 @@ impl Operator<'_> {
     pub(in crate::ui) fn restore_policy(&mut self) {
         let store = self.cluster.model.live();
         if let Some((operation, policies)) = self.cluster.operations.canary_stack(store) {
-            let (stack, is_promotion) =
-                (operation.request.stack().to_owned(), !operation.follow.is_finished());
+            let stack = operation.request.stack().to_owned();
+            let is_promotion = !operation.follow.is_finished();
             let request = StackRequest::RestorePolicies { stack, policies, is_promotion };
             return self.plan_stack(StackPlanOptions::new(request));
         }

@@ -133,8 +133,10 @@ impl Cluster {
     /// Starts reading the baselines of the services whose tasks `steps` replace. The write follows
     /// at once, because a slow log must not delay a change during an incident.
     pub(super) fn watch_releases(&mut self, steps: &[Step], is_undo: bool) {
-        let (token, now) = (self.new_token(), self.manager_now());
-        let (store, releases) = (self.model.live(), &mut self.operations.releases);
+        let token = self.new_token();
+        let now = self.manager_now();
+        let store = self.model.live();
+        let releases = &mut self.operations.releases;
         let mut queries = Vec::new();
         for step in steps {
             let Some(service) = step.target.service().and_then(|id| store.service(id)) else {
@@ -170,7 +172,9 @@ impl Cluster {
 
     /// Watches a canary rollout that was started elsewhere.
     pub(super) fn adopt_release(&mut self, id: &ServiceId, started_at: Timestamp) {
-        let (token, now, store) = (self.new_token(), self.manager_now(), self.model.live());
+        let token = self.new_token();
+        let now = self.manager_now();
+        let store = self.model.live();
         let releases = &mut self.operations.releases;
         releases.retain(|release| release.service() != id);
         let watch = store.service(id).map(|service| ReleaseWatch::after_write(service, store, now));
@@ -180,7 +184,8 @@ impl Cluster {
 
     /// Forgets the rollouts that have left the panel, and reads the logs that are due.
     pub(in crate::ui) fn update_releases(&mut self, is_shown: bool) {
-        let (store, now) = (self.model.live(), self.manager_now());
+        let store = self.model.live();
+        let now = self.manager_now();
         if !self.is_live() || !store.is_loaded() {
             return;
         }
@@ -211,7 +216,8 @@ impl Cluster {
             releases.iter().any(|release| own.followed.services.contains(release.service()))
         });
         commands.extend(requests.iter_mut().flat_map(|requests| requests.advance(self)));
-        (self.operations.releases, self.operations.release_requests) = (releases, requests);
+        self.operations.releases = releases;
+        self.operations.release_requests = requests;
         for index in 0..self.operations.stacks.len() {
             let mut services = self.operations.stacks[index].follow.services.iter();
             let has_new_errors = services.any(|service| self.operations.has_new_errors(service));

@@ -53,8 +53,8 @@ impl Cluster {
             connection_status: connection_status.as_deref(),
             thresholds: &self.settings.thresholds,
         };
-        let (path, text) =
-            (self.settings.working_dir.join(incident.file_name()), incident.markdown());
+        let path = self.settings.working_dir.join(incident.file_name());
+        let text = incident.markdown();
         let success_message =
             format!("Saved a report of the last hour to {}", self.display_path(&path));
         self.effects.push(Effect::Write { path, text, create_new: true, success_message });

@@ -19,7 +19,8 @@ impl Operator<'_> {
                 .cluster
                 .show_toast("Read-only: running commands in containers is disabled.");
         };
-        let (model, store) = (&self.cluster.model, self.cluster.model.live());
+        let model = &self.cluster.model;
+        let store = self.cluster.model.live();
         // The plan explains why a task that is not running has no shell.
         let task = subject.and_then(|subject| {
             model.shell_task(&subject).or_else(|| store.task(&model.task_of(&subject)?))

@@ -14,7 +14,8 @@ use crate::{
 impl Operator<'_> {
     /// Prompts for a silence that covers `problem`, or plans the removal of the one that does.
     pub(in crate::ui) fn toggle_silence(&mut self, problem: &Problem) {
-        let (store, now) = (self.cluster.model.live(), self.cluster.manager_now());
+        let store = self.cluster.model.live();
+        let now = self.cluster.manager_now();
         if let Some(silence) = &problem.silence {
             match SilenceRequest::remove(&[silence.name.to_string()], store, now) {
                 Ok(request) => self.plan_silence(request),

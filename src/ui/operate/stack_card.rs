@@ -39,7 +39,8 @@ pub(super) fn lines_with_limit(
     width: usize,
     max_lines: usize,
 ) -> Vec<Line<'static>> {
-    let ((written, total), (converged, services)) = (plan.write_progress(), plan.converged());
+    let (written, total) = plan.write_progress();
+    let (converged, services) = plan.converged();
     let progress =
         format!("{converged} of {} converged", pluralize(services, "service", "services"));
     let (glyph, slot, message) = match plan.status() {
@@ -142,8 +143,8 @@ fn service_line(cluster: &Cluster, service: &ActionTracker) -> (String, Slot) {
     } else if rollout.is_some_and(Rollout::is_rolling_back) {
         (format!("◐ {progress}, rolling back"), Slot::Warn)
     } else if let Some(canary) = rollout.and_then(|rollout| rollout.canary.as_ref()) {
-        let (next, comparison) =
-            (next_step(cluster, canary.next), canary_comparison(cluster, canary));
+        let next = next_step(cluster, canary.next);
+        let comparison = canary_comparison(cluster, canary);
         (format!("◐ {progress} new, {next}; {comparison}"), Slot::Busy)
     } else if matches!(service.phase, Phase::Verifying(_)) {
         (format!("◑ {progress}, verifying"), Slot::Dim)

@@ -158,8 +158,9 @@ impl Operator<'_> {
         };
         match (recorded, prompt) {
             (Err(reason), Some(prompt)) => {
-                (prompt.waiting, prompt.error, prompt.is_from_command) =
-                    (None, Some(reason), false);
+                prompt.waiting = None;
+                prompt.error = Some(reason);
+                prompt.is_from_command = false;
             }
             (Err(reason), None) => self.cluster.show_warning(reason),
             (Ok(recording), prompt) => {
@@ -170,10 +171,12 @@ impl Operator<'_> {
                     Some(prompt) => prompt.waiting = None,
                     None => {}
                 }
-                let (can_apply, notice) = (options.can_apply, options.notice.clone());
+                let can_apply = options.can_apply;
+                let notice = options.notice.clone();
                 let review = StackReview::new(self.cluster, *recording, options);
                 if can_apply && !review.plan.has_changes() && !self.cluster.is_read_only() {
-                    let (user, now) = (&self.cluster.settings.user, self.cluster.now());
+                    let user = &self.cluster.settings.user;
+                    let now = self.cluster.now();
                     let records = unchanged_records(&review.plan, user, now);
                     self.cluster.send_commands(records.into_iter().map(Command::Store));
                 }
@@ -188,8 +191,8 @@ impl Operator<'_> {
         let Some(operation) = stacks.find(|operation| operation.follow.expects(target)) else {
             return;
         };
-        let (started_at, step) =
-            (operation.follow.started_at, operation.follow.next_step().cloned());
+        let started_at = operation.follow.started_at;
+        let step = operation.follow.next_step().cloned();
         let event = operation.follow.record_outcome(target, outcome.clone());
         let new_plan = match &event {
             Some(PlanEvent::Stopped(stop)) => operation.replan_after(stop),

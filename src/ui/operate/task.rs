@@ -75,8 +75,8 @@ impl Operator<'_> {
             }
             ("cp", _) => TaskPromptKind::Copy.parse(arguments, home),
             _ => {
-                let (kind, dirs) =
-                    (TransferKind::from_verb(verb)?, self.cluster.settings.base_dirs());
+                let kind = TransferKind::from_verb(verb)?;
+                let dirs = self.cluster.settings.base_dirs();
                 let words = shlex::split(arguments).ok_or_else(|| "A quote is not closed.".into());
                 let request = words.and_then(|words| kind.parse(words, |path| dirs.resolve(path)));
                 request.map(TaskRequest::Transfer)
@@ -91,7 +91,8 @@ impl Operator<'_> {
 
     pub(in crate::ui) fn start_task(&mut self, approved: ApprovedTaskPlan) {
         self.popups.clear();
-        let (token, plan) = (self.cluster.new_token(), approved.plan());
+        let token = self.cluster.new_token();
+        let plan = approved.plan();
         let has_output =
             matches!(plan.operation, TaskOperation::Run(_) | TaskOperation::ExecAll(_));
         let canceled = (!has_output).then(|| self.cluster.track_job(token, plan.title.clone()));

@@ -222,7 +222,8 @@ pub(in crate::ui) fn input_spans(
 /// Returns the text before and after the cursor, truncated to fit in `max_width` with the cursor.
 pub(in crate::ui) fn visible_input(input: &LineEditor, max_width: usize) -> (String, String) {
     let (before, after) = input.split_at_cursor();
-    let (before, after) = (text::clean(before), text::clean(after));
+    let before = text::clean(before);
+    let after = text::clean(after);
     let max_width = max_width.saturating_sub(1);
     // If both sides overflow, reserve a quarter of the width for the text after the cursor.
     let after_width = text::width(&after).min(max_width / 4);

@@ -106,7 +106,8 @@ impl PopupBehavior for Help {
             (Some(act), _) if self.scroll.navigate(act) => {}
             (_, KeyCode::Enter) if self.is_typing => self.is_typing = false,
             (_, KeyCode::Char('/')) => {
-                (self.search, self.is_typing) = (LineEditor::default(), true)
+                self.search = LineEditor::default();
+                self.is_typing = true;
             }
             _ => return Reaction::Cancel,
         }
@@ -121,7 +122,8 @@ impl PopupBehavior for Help {
     }
 
     fn draw(&self, view_state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
-        let (max_width, max_height) = (area.width - 4, area.height - 2);
+        let max_width = area.width - 4;
+        let max_height = area.height - 2;
         let matching = |search| lines(view_state, self.page.as_ref(), max_width.into(), search);
         // The size depends on the whole list, so that it doesn't change during a search.
         let all = matching("");

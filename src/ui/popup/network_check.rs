@@ -78,7 +78,9 @@ impl NetworkCheckPopup {
     }
 
     pub(in crate::ui) fn start_probe(&mut self, approved: ApprovedProbes, cluster: &mut Cluster) {
-        (self.result, self.is_probing, self.scroll) = (None, true, Scroll::default());
+        self.result = None;
+        self.is_probing = true;
+        self.scroll = Scroll::default();
         let network = self.network.clone();
         cluster.send_command(Command::CheckNetwork(self.token, network, Some(approved.into())));
     }

@@ -72,7 +72,8 @@ struct SearchCache {
 impl SearchCache {
     /// Returns the objects that match `text`, searching again if the cache is out of date.
     fn search(&mut self, text: &str, sources: &CompletionSources<'_>) -> &[SearchResult] {
-        let (store, now) = (sources.store, sources.now);
+        let store = sources.store;
+        let now = sources.now;
         let is_outdated = self.revision != store.revision()
             && self.searched_at.is_none_or(|searched_at| searched_at.age(now) >= SEARCH_INTERVAL);
         if is_outdated || self.text != text {

@@ -40,7 +40,8 @@ impl ServiceMenu {
 impl PopupBehavior for ServiceMenu {
     fn key(&mut self, key: &KeyEvent, _: ScreenState<'_>) -> Reaction {
         self.cursor = move_cursor(key, self.cursor, self.services.len()).unwrap_or(self.cursor);
-        let (act, id) = (self.act, self.services[self.cursor].clone());
+        let act = self.act;
+        let id = self.services[self.cursor].clone();
         match key.code {
             KeyCode::Enter => Reaction::close_and(move |host| host.act_on_service(act, id)),
             KeyCode::Esc => Reaction::Cancel,

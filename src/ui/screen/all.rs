@@ -102,7 +102,8 @@ impl Screen for All {
     }
 
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
-        let (cluster, table) = (cx.cluster, &self.table);
+        let cluster = cx.cluster;
+        let table = &self.table;
         let heading = title(cluster, "All kinds", table.rows().len(), table.total, &table.filter);
         let inner = draw_border(cluster, frame, area, heading, cx.focused);
         draw_rows(cluster, frame, inner, (table, COLUMNS, cx.focused), Some);

@@ -355,7 +355,8 @@ impl Screen for Containers {
     fn refresh(&mut self, cx: Cx<'_>) {
         let Some(node) = self.node(cx.cluster) else { return };
         self.switch_node(&node);
-        let (model, table) = (&cx.cluster.model, &mut self.table);
+        let model = &cx.cluster.model;
+        let table = &mut self.table;
         let Some(containers) = model.containers_of(&node).and_then(|listing| listing.list.as_ref())
         else {
             return;
@@ -380,7 +381,8 @@ impl Screen for Containers {
     }
 
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
-        let (cluster, table) = (cx.cluster, &self.table);
+        let cluster = cx.cluster;
+        let table = &self.table;
         let node = self.node(cluster);
         let listing = node.as_ref().and_then(|node| cluster.model.containers_of(node));
         let is_listed = listing.is_some_and(|listing| listing.list.is_some());

@@ -138,7 +138,9 @@ impl Default for Errors {
 impl Errors {
     /// Starts over with these services, or with all if there are none.
     pub fn set_scope(&mut self, scope: Vec<ServiceId>) {
-        (self.scope, self.results, self.next_search_at) = (scope, None, None);
+        self.scope = scope;
+        self.results = None;
+        self.next_search_at = None;
         self.table.reset();
         self.table.invalidate();
     }
@@ -155,7 +157,8 @@ impl Errors {
         if let Some(search) = self.search.take_if(|_| !is_shown || self.next_search_at.is_none()) {
             cluster.send_command(Command::StopReadingErrors(search.token));
         }
-        let (store, now) = (cluster.model.live(), cluster.manager_now());
+        let store = cluster.model.live();
+        let now = cluster.manager_now();
         let is_due = self.next_search_at.is_none_or(|at| at <= now && !cluster.model.is_paused());
         if !is_shown || !is_due || self.search.is_some() || !cluster.is_live() || !store.is_loaded()
         {
@@ -223,7 +226,8 @@ impl Errors {
                 .map(|s| format!(" {} of {} services", s.results.len(), s.services));
             return (format!("searching…{}", progress.unwrap_or_default()), Slot::Busy);
         };
-        let (from, tasks) = (self.coverage.since.unwrap_or(*at), self.coverage.task_count());
+        let from = self.coverage.since.unwrap_or(*at);
+        let tasks = self.coverage.task_count();
         let from = from.format_time_or_date(*at);
         let slot = if self.coverage.is_complete { Slot::Dim } else { Slot::Warn };
         (format!("searched {from} to {}, {tasks}; :since 1h searches more", at.format_time()), slot)
@@ -255,10 +259,8 @@ impl Errors {
             line
         };
         let coverage = Coverage::of(results, cluster.model.store());
-        let (result, from) = (
-            if errors.is_empty() { "No errors from" } else { "Searched" },
-            coverage.since.unwrap_or(*at),
-        );
+        let result = if errors.is_empty() { "No errors from" } else { "Searched" };
+        let from = coverage.since.unwrap_or(*at);
         let summary = format!(
             "{result} {} to {}, {}.",
             from.format_time_or_date(*at),
@@ -295,7 +297,8 @@ impl Screen for Errors {
         if self.table.is_built() {
             return;
         }
-        let (model, results) = (&cx.cluster.model, self.shown_results());
+        let model = &cx.cluster.model;
+        let results = self.shown_results();
         let row = |(service, error): (&ServiceErrors, &LoggedError)| ErrorRow {
             service: service.service.clone(),
             name: service.name.to_string(),
@@ -307,7 +310,8 @@ impl Screen for Errors {
         let mut rows = Vec::from_iter(ranked(results, ServiceErrors::rows).into_iter().map(row));
         self.coverage = Coverage::of(results, model.store());
         self.one_line_width = one_line_width(&rows);
-        let (total, table) = (rows.len(), &mut self.table);
+        let total = rows.len();
+        let table = &mut self.table;
         rows.retain(|ErrorRow { name, note, text, error, .. }| {
             table.filter.passes(
                 [&**name, note, text, &error.example]
@@ -336,7 +340,8 @@ impl Screen for Errors {
     }
 
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
-        let (cluster, table) = (cx.cluster, &self.table);
+        let cluster = cx.cluster;
+        let table = &self.table;
         let heading =
             title(cluster, &self.heading(cluster), table.rows().len(), table.total, &table.filter);
         let inner = draw_border(cluster, frame, area, heading, cx.focused);

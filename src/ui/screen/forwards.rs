@@ -84,7 +84,8 @@ impl Screen for Forwards {
     }
 
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
-        let (cluster, table) = (cx.cluster, &self.table);
+        let cluster = cx.cluster;
+        let table = &self.table;
         let heading = title(cluster, "Forwards", table.rows().len(), table.total, &table.filter);
         let inner = draw_border(cluster, frame, area, heading, cx.focused);
         if table.rows().is_empty() {

@@ -177,7 +177,8 @@ fn notes(cluster: &Cluster) -> Vec<(String, Slot)> {
 
 impl Screen for Images {
     fn refresh(&mut self, cx: Cx<'_>) {
-        let (model, table) = (&cx.cluster.model, &mut self.table);
+        let model = &cx.cluster.model;
+        let table = &mut self.table;
         let version = model.cache_key(&[DataKind::Nodes]);
         if table.is_fresh(version, cx.cluster.now()) {
             return;
@@ -201,7 +202,8 @@ impl Screen for Images {
     }
 
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
-        let (cluster, table) = (cx.cluster, &self.table);
+        let cluster = cx.cluster;
+        let table = &self.table;
         let listings = &cluster.model.storage.images.by_node;
         let is_listed = listings.values().any(|listing| listing.is_ok());
         let heading = match is_listed {

@@ -422,7 +422,8 @@ fn titles() -> Vec<&'static str> {
 
 impl Screen for Nodes {
     fn refresh(&mut self, cx: Cx<'_>) {
-        let (model, table) = (&cx.cluster.model, &mut self.table);
+        let model = &cx.cluster.model;
+        let table = &mut self.table;
         if table.is_fresh(model.cache_key(SOURCE_KINDS), cx.cluster.now()) {
             return;
         }
@@ -442,7 +443,8 @@ impl Screen for Nodes {
     }
 
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
-        let (cluster, table) = (cx.cluster, &self.table);
+        let cluster = cx.cluster;
+        let table = &self.table;
         let mut heading = title(cluster, "Nodes", table.rows().len(), table.total, &table.filter);
         if !cluster.model.store().nodes_known() {
             heading = Line::styled(" Nodes ? ", cluster.style(Slot::Title));

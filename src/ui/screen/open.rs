@@ -175,7 +175,8 @@ impl Workspace<'_> {
                 let Some(container) = model.container(&node, &id) else {
                     return Err("no logs: this container no longer exists".into());
                 };
-                let (name, alive) = (model.container_name(&node, &id), container.is_alive());
+                let name = model.container_name(&node, &id);
+                let alive = container.is_alive();
                 let title = name.clone();
                 (LogSource::Container(LoggedContainer { node, id, name, alive }), title)
             }
@@ -442,7 +443,8 @@ impl Workspace<'_> {
         target: why::Target,
         at: Option<crate::cluster::Timestamp>,
     ) {
-        let (token, store) = (self.cluster.new_token(), self.cluster.model.live());
+        let token = self.cluster.new_token();
+        let store = self.cluster.model.live();
         self.cluster.investigate(
             target.scope(store, Scope::default().since).around(at, self.cluster.manager_now()),
         );
@@ -461,7 +463,8 @@ impl Workspace<'_> {
 
     /// Starts a trace, and opens the page that shows its result.
     pub(in crate::ui) fn open_reach(&mut self, query: ReachQuery) {
-        let (title, token) = (query.to_string(), self.cluster.new_token());
+        let title = query.to_string();
+        let token = self.cluster.new_token();
         self.cluster.send_command(Command::Reach(token, query.into()));
         self.popups.push(Popup::Page(Page::new(title, PageKind::Reach { token, result: None })));
     }

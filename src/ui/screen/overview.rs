@@ -300,7 +300,8 @@ impl Screens {
         middle: u16,
         desired: (u16, u16),
     ) -> (u16, u16) {
-        let (split, total_height) = (self.overview.split, area.height);
+        let split = self.overview.split;
+        let total_height = area.height;
         let has_charts = area.width >= WIDE_MIN_WIDTH && self.overview.needs.get().has_usage;
         let min_height = if has_charts { CHARTS_HEIGHT } else { 6 };
         let events = pane_height(self.events.table.rows().len()).max(min_height);

@@ -113,7 +113,8 @@ fn replicas(service: &Service, model: &Model) -> String {
 
 /// Explains why a healthy service runs fewer tasks than desired: `1 done`, `0/1 next in 3h`.
 pub fn idle_summary(counts: &ServiceProgress, now: Timestamp) -> Option<String> {
-    let (current, total) = (counts.running, counts.desired);
+    let current = counts.running;
+    let total = counts.desired;
     if counts.idle.waiting > 0 {
         Some(format!("{current}/{total} {}", meaning(counts, now)?))
     } else {
@@ -195,7 +196,8 @@ fn format_ports_compact(service: &Service, width: usize) -> String {
 }
 
 fn format_port(port: &Port) -> String {
-    let (from, to) = (port.published, port.target);
+    let from = port.published;
+    let to = port.target;
     match port.mode {
         PublishMode::Host => format!("{from}→{to}/{} host", port.protocol),
         _ => format!("*:{from}→{to}/{}", port.protocol),
@@ -224,7 +226,9 @@ pub fn search_texts<'a>(service: &'a Service, model: &'a Model, filter: &str) ->
     for port in &service.ports {
         texts.push(Cow::Owned(format_port(port)));
         // Also match the Docker CLI's output and `--publish` formats.
-        let (from, to, protocol) = (port.published, port.target, &port.protocol);
+        let from = port.published;
+        let to = port.target;
+        let protocol = &port.protocol;
         texts.push(Cow::Owned(format!("*:{from}->{to}/{protocol} {from}:{to}")));
         texts.push(borrowed(if port.mode == PublishMode::Host { "host" } else { "ingress" }));
     }
@@ -472,7 +476,8 @@ fn titles() -> Vec<&'static str> {
 
 impl Screen for Services {
     fn refresh(&mut self, cx: Cx<'_>) {
-        let (model, table) = (&cx.cluster.model, &mut self.table);
+        let model = &cx.cluster.model;
+        let table = &mut self.table;
         if table.is_fresh(model.cache_key(SOURCE_KINDS), cx.cluster.now()) {
             return;
         }
@@ -500,7 +505,8 @@ impl Screen for Services {
     }
 
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
-        let (cluster, table) = (cx.cluster, &self.table);
+        let cluster = cx.cluster;
+        let table = &self.table;
         let name = match &self.scope {
             None => "Services".to_owned(),
             Some(Subject::Stack(stack)) if stack.is_empty() => {

@@ -201,7 +201,8 @@ impl ListKind for SiteKind {
 
 /// Returns the lines about the faults of `row`, and about what was not checked.
 fn notes(row: &SiteRow, width: usize) -> Vec<(String, Slot)> {
-    let (status, slot) = (&row.status, state_slot(row.state()));
+    let status = &row.status;
+    let slot = state_slot(row.state());
     let mut notes =
         Vec::from_iter(status.faults.iter().map(|f| (format!("{}. {}", f.cause, f.fix), slot)));
     notes.extend(
@@ -290,7 +291,8 @@ impl Sites {
     }
 
     fn request_lines(&self, cluster: &Cluster) -> Option<RequestLines> {
-        let (traffic, part) = (self.sites.table.current()?.traffic.as_ref()?, self.part());
+        let traffic = self.sites.table.current()?.traffic.as_ref()?;
+        let part = self.part();
         let mut log = match cluster.model.store().standalone_proxy(&traffic.source) {
             Some(proxy) => Subject::Container(proxy.node.clone(), traffic.source.as_str().into()),
             None => Subject::Service(traffic.source.clone()),

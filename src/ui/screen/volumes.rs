@@ -188,7 +188,8 @@ impl ListKind for VolumeKind {
     ];
 
     fn rows(cluster: &Cluster) -> Vec<VolumeRow> {
-        let (store, stored) = (cluster.model.store(), &cluster.model.storage.volumes);
+        let store = cluster.model.store();
+        let stored = &cluster.model.storage.volumes;
         let mut rows: HashMap<Arc<str>, VolumeRow> = HashMap::new();
         for volume in store.relations().volumes().iter() {
             let name = |id: &_| store.service(id).map(|s| s.name.clone());
@@ -226,7 +227,8 @@ impl ListKind for VolumeKind {
     }
 
     fn notes(cluster: &Cluster) -> Vec<(String, Slot)> {
-        let (model, storage) = (&cluster.model, &cluster.model.storage);
+        let model = &cluster.model;
+        let storage = &cluster.model.storage;
         if storage.volumes.by_node.is_empty() {
             return Vec::new();
         }

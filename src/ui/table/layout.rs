@@ -29,7 +29,8 @@ impl ColumnChoices {
         if let Some(label) = entry.strip_prefix("label:") {
             let last_segment = label.rsplit(['.', '/']).next().unwrap_or(label);
             let (key, title) = label.split_once(" as ").unwrap_or((label, last_segment));
-            let (key, title) = (key.trim().to_owned(), title.trim().to_uppercase());
+            let key = key.trim().to_owned();
+            let title = title.trim().to_uppercase();
             return match (self.has_labels, key.is_empty() || title.is_empty()) {
                 (false, _) => Err("this view has no label columns".into()),
                 (true, true) => {

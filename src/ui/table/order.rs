@@ -138,24 +138,29 @@ impl<'a> TextInterner<'a> {
 
 /// Compares names in natural order, so that `node2` sorts before `node10`.
 pub fn natural_cmp(a: &str, b: &str) -> Ordering {
-    let (mut a, mut b) = (a.as_bytes(), b.as_bytes());
+    let mut a = a.as_bytes();
+    let mut b = b.as_bytes();
     let digits = |text: &[u8]| text.iter().take_while(|c| c.is_ascii_digit()).count();
     loop {
         let (Some(x), Some(y)) = (a.first(), b.first()) else { return a.len().cmp(&b.len()) };
         if x.is_ascii_digit() && y.is_ascii_digit() {
-            let ((n, rest_a), (m, rest_b)) = (a.split_at(digits(a)), b.split_at(digits(b)));
+            let (n, rest_a) = a.split_at(digits(a));
+            let (m, rest_b) = b.split_at(digits(b));
             let zeros = |n: &[u8]| n.iter().take_while(|c| **c == b'0').count();
-            let (n, m) = (&n[zeros(n)..], &m[zeros(m)..]);
+            let n = &n[zeros(n)..];
+            let m = &m[zeros(m)..];
             let order = n.len().cmp(&m.len()).then_with(|| n.cmp(m));
             if order.is_ne() {
                 return order;
             }
-            (a, b) = (rest_a, rest_b);
+            a = rest_a;
+            b = rest_b;
         } else {
             if x != y {
                 return x.cmp(y);
             }
-            (a, b) = (&a[1..], &b[1..]);
+            a = &a[1..];
+            b = &b[1..];
         }
     }
 }

@@ -143,7 +143,9 @@ impl<R: Row> Rows for Table<R> {
     fn sort_by(&mut self, key: SortKey) -> Option<String> {
         let index = self.column_for(key)?;
         let is_sorted = self.sort == index && self.label_sort.is_none();
-        (self.sort, self.label_sort, self.reverse) = (index, None, is_sorted && !self.reverse);
+        self.sort = index;
+        self.label_sort = None;
+        self.reverse = is_sorted && !self.reverse;
         Some(self.apply_sort(&self.column_choices()?.titles))
     }
 

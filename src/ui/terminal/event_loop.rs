@@ -225,7 +225,8 @@ pub async fn run(
             performance.frames += 1;
             performance.bytes += pacer.bytes;
             performance.draw_times.push(draw_start.elapsed());
-            (dirty, urgent) = (false, false);
+            dirty = false;
+            urgent = false;
             is_delayed = false;
         } else if dirty && (!idle || is_throttled) && !std::mem::replace(&mut is_delayed, true) {
             performance.delayed_frames += 1;
@@ -241,94 +242,96 @@ pub async fn run(
         let mut should_suspend = false;
         let wakes_in = app.wakes_at().map(|at| clock.now().age(at));
         let effects = tokio::select! {
-            biased;
-            _ = exit_signals.next() => return Ok(ExitReason::Signal),
-            job = job_control.next() => {
-                iteration_start = Instant::now();
-                match job {
-                    JobSignal::Stop => should_suspend = true,
-                    JobSignal::Resume => screen.reacquire()?,
-                }
-                (dirty, urgent) = (true, true);
-                Vec::new()
-            }
-            key = keys.next() => {
-                iteration_start = Instant::now();
-                urgent = true;
-                match key? {
-                    // The terminal was closed.
-                    None => return Ok(ExitReason::Signal),
-                    Some(TermEvent::Key(key)) if key.kind != KeyEventKind::Release => {
-                        if key.code == KeyCode::Char('z') && key.modifiers.contains(KeyModifiers::CONTROL) {
-                            (should_suspend, dirty) = (true, true);
-                            Vec::new()
-                        } else {
-                            app.update(Msg::Key(key), clock.now())
+                    biased;
+                    _ = exit_signals.next() => return Ok(ExitReason::Signal),
+                    job = job_control.next() => {
+                        iteration_start = Instant::now();
+                        match job {
+                            JobSignal::Stop => should_suspend = true,
+                            JobSignal::Resume => screen.reacquire()?,
                         }
-                    }
-                    Some(TermEvent::Mouse(event)) => app.update(Msg::Mouse(event, area()), clock.now()),
-                    Some(TermEvent::Paste(text)) => app.update(Msg::Paste(text), clock.now()),
-                    // On a resize, the next draw adjusts the buffer.
-                    Some(_) => {
                         dirty = true;
+        urgent = true;
                         Vec::new()
                     }
-                }
-            }
-            () = screen.monitor.done(), if dirty && !screen.monitor.is_idle() => {
-                iteration_start = Instant::now();
-                continue;
-            }
-            () = tokio::time::sleep_until(frame_due.into()), if dirty && screen.monitor.is_idle() => {
-                iteration_start = Instant::now();
-                continue;
-            }
-            Some(request) = logins.recv() => vec![Effect::LogIn(request)],
-            Some(update) = files.next() => {
-                iteration_start = Instant::now();
-                app.update(Msg::File(update), clock.now())
-            }
-            Some(Ok(report)) = programs.join_next() => {
-                iteration_start = Instant::now();
-                app.update(report, clock.now())
-            }
-            Some(update) = sessions.shell_warnings.recv() => {
-                iteration_start = Instant::now();
-                app.update(Msg::ShellEvent(update), clock.now())
-            }
-            event = sessions.events.recv() => {
-                iteration_start = Instant::now();
-                let mut next = event;
-                let loading = app.is_loading();
-                // Apply queued events until the time budget runs out, then let input through.
-                while let Some(event) = next {
-                    app.handle_session_event(event, clock.now());
-                    performance.events_applied += 1;
-                    next = if iteration_start.elapsed() < EVENT_BATCH_BUDGET { sessions.events.try_recv().ok() } else { None };
-                }
-                performance.apply_times.push(iteration_start.elapsed());
-                // Draw immediately when the initial load completes.
-                urgent |= loading && !app.is_loading();
-                app.catch_up(clock.now())
-            }
-            () = std::future::ready(()), if app.has_work(!dirty) => {
-                iteration_start = Instant::now();
-                app.run_deferred_work(clock.now())
-            }
-            () = tokio::time::sleep(wakes_in.unwrap_or_default()), if wakes_in.is_some() => {
-                iteration_start = Instant::now();
-                app.update(Msg::Tick, clock.now())
-            }
-            _ = tick.tick() => {
-                iteration_start = Instant::now();
-                if app.wants_performance() {
-                    performance.memory = resident_memory();
-                    performance.frame_interval = pacer.interval(screen.monitor.last_write_time());
-                    app.set_performance(performance.clone());
-                }
-                app.update(Msg::Tick, clock.now())
-            }
-        };
+                    key = keys.next() => {
+                        iteration_start = Instant::now();
+                        urgent = true;
+                        match key? {
+                            // The terminal was closed.
+                            None => return Ok(ExitReason::Signal),
+                            Some(TermEvent::Key(key)) if key.kind != KeyEventKind::Release => {
+                                if key.code == KeyCode::Char('z') && key.modifiers.contains(KeyModifiers::CONTROL) {
+                                    should_suspend = true;
+        dirty = true;
+                                    Vec::new()
+                                } else {
+                                    app.update(Msg::Key(key), clock.now())
+                                }
+                            }
+                            Some(TermEvent::Mouse(event)) => app.update(Msg::Mouse(event, area()), clock.now()),
+                            Some(TermEvent::Paste(text)) => app.update(Msg::Paste(text), clock.now()),
+                            // On a resize, the next draw adjusts the buffer.
+                            Some(_) => {
+                                dirty = true;
+                                Vec::new()
+                            }
+                        }
+                    }
+                    () = screen.monitor.done(), if dirty && !screen.monitor.is_idle() => {
+                        iteration_start = Instant::now();
+                        continue;
+                    }
+                    () = tokio::time::sleep_until(frame_due.into()), if dirty && screen.monitor.is_idle() => {
+                        iteration_start = Instant::now();
+                        continue;
+                    }
+                    Some(request) = logins.recv() => vec![Effect::LogIn(request)],
+                    Some(update) = files.next() => {
+                        iteration_start = Instant::now();
+                        app.update(Msg::File(update), clock.now())
+                    }
+                    Some(Ok(report)) = programs.join_next() => {
+                        iteration_start = Instant::now();
+                        app.update(report, clock.now())
+                    }
+                    Some(update) = sessions.shell_warnings.recv() => {
+                        iteration_start = Instant::now();
+                        app.update(Msg::ShellEvent(update), clock.now())
+                    }
+                    event = sessions.events.recv() => {
+                        iteration_start = Instant::now();
+                        let mut next = event;
+                        let loading = app.is_loading();
+                        // Apply queued events until the time budget runs out, then let input through.
+                        while let Some(event) = next {
+                            app.handle_session_event(event, clock.now());
+                            performance.events_applied += 1;
+                            next = if iteration_start.elapsed() < EVENT_BATCH_BUDGET { sessions.events.try_recv().ok() } else { None };
+                        }
+                        performance.apply_times.push(iteration_start.elapsed());
+                        // Draw immediately when the initial load completes.
+                        urgent |= loading && !app.is_loading();
+                        app.catch_up(clock.now())
+                    }
+                    () = std::future::ready(()), if app.has_work(!dirty) => {
+                        iteration_start = Instant::now();
+                        app.run_deferred_work(clock.now())
+                    }
+                    () = tokio::time::sleep(wakes_in.unwrap_or_default()), if wakes_in.is_some() => {
+                        iteration_start = Instant::now();
+                        app.update(Msg::Tick, clock.now())
+                    }
+                    _ = tick.tick() => {
+                        iteration_start = Instant::now();
+                        if app.wants_performance() {
+                            performance.memory = resident_memory();
+                            performance.frame_interval = pacer.interval(screen.monitor.last_write_time());
+                            app.set_performance(performance.clone());
+                        }
+                        app.update(Msg::Tick, clock.now())
+                    }
+                };
         if should_suspend {
             tokio::select! {
                 _ = exit_signals.next() => return Ok(ExitReason::Signal),
@@ -362,7 +365,8 @@ pub async fn run(
                 Effect::Bell => screen.ring_bell()?,
                 Effect::Redraw => {
                     screen.clear()?;
-                    (dirty, urgent) = (true, true);
+                    dirty = true;
+                    urgent = true;
                 }
                 Effect::Plugin(approved, PluginRun::Background) => {
                     let process = sessions.plugin_process(&approved);
@@ -392,7 +396,8 @@ pub async fn run(
                     // The user no longer expects the logins that had to wait for the terminal.
                     while logins.try_recv().is_ok() {}
                     effects.extend(app.update(result, clock.now()));
-                    (dirty, urgent) = (true, true);
+                    dirty = true;
+                    urgent = true;
                     iteration_start = Instant::now();
                 }
             }

@@ -137,7 +137,8 @@ impl KeyDecoder {
         self.recent_bytes.copy_within(1.., 0);
         self.recent_bytes[PASTE_START.len() - 1] = byte;
         if self.recent_bytes == PASTE_START && !self.partial.starts_with(PASTE_START) {
-            (self.partial, self.waited) = (PASTE_START.into(), Duration::ZERO);
+            self.partial = PASTE_START.into();
+            self.waited = Duration::ZERO;
             return;
         }
         if self.interrupts_sequence(byte) {

@@ -64,12 +64,14 @@ impl SshBacklog {
 fn socket_tables(connection: &str) -> Option<Vec<(&'static str, String)>> {
     let mut fields = connection.split_whitespace();
     let mut endpoint = || {
-        let (address, port) = (fields.next()?, fields.next()?);
+        let address = fields.next()?;
+        let port = fields.next()?;
         // A link-local address has a `%interface` suffix.
         let address: IpAddr = address.split('%').next()?.parse().ok()?;
         Some((address, port.parse::<u16>().ok()?))
     };
-    let (client, server) = (endpoint()?, endpoint()?);
+    let client = endpoint()?;
+    let server = endpoint()?;
     let address_pair = |format_address: fn(IpAddr) -> Option<String>| {
         let endpoint = |(address, port): (IpAddr, u16)| {
             Some(format!("{}:{port:04X}", format_address(address)?))

@@ -123,7 +123,8 @@ mod tests {
         assert_eq!(old, ["  Image: …rvice/api:1.8"]);
         assert_eq!(new, ["  Image: …rvice/api:1.9"]);
         // Test a change in the middle of a long value, then a value that lost its suffix.
-        let (a, b) = ("a".repeat(9_000), "b".repeat(9_000));
+        let a = "a".repeat(9_000);
+        let b = "b".repeat(9_000);
         let [old, new] = render(&format!("- K={a}x{b}"), &format!("- K={a}y{b}"), 40);
         assert!(old.len() == 1 && old[0].contains("aaaxbbb"), "{old:?}");
         assert!(new.len() == 1 && new[0].contains("aaaybbb"), "{new:?}");

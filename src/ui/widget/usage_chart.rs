@@ -46,7 +46,8 @@ fn min_scale(metric: Metric) -> f64 {
 /// Stretches or compresses `history` to `cells` values. Each is the peak of the steps that it covers.
 pub fn resample(history: &[Option<f64>], cells: usize) -> Vec<Option<f64>> {
     let cell = |cell: usize| {
-        let (start, end) = (cell * history.len() / cells, (cell + 1) * history.len() / cells);
+        let start = cell * history.len() / cells;
+        let end = (cell + 1) * history.len() / cells;
         history.get(start..end.max(start + 1))?.iter().flatten().copied().reduce(f64::max)
     };
     (0..cells).map(cell).collect()

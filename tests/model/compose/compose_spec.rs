@@ -352,7 +352,8 @@ fn failed_or_rolled_back_migration_stops_the_deploy() {
 fn undo_removes_new_services_only_after_a_new_migration_has_ended() {
     let mut deploy = Recording { known_objects: Default::default(), ..recording(&[]) };
     deploy.writes.iter_mut().for_each(|write| write.target = WriteTarget::New(String::new()));
-    let (mut written, mut found) = (WrittenObjects::default(), Vec::new());
+    let mut written = WrittenObjects::default();
+    let mut found = Vec::new();
     for step in &plan(&deploy, &cluster().manager("m1")).steps()[..2] {
         written.record(step, true);
         found.push(existing_object(StackObject::Service, &step.name, &step.after));
@@ -410,7 +411,8 @@ fn variable_that_compose_reads_differently_is_named() {
 #[test]
 fn undo_leaves_the_database_alone_only_while_a_migration_runs() {
     let deploy = plan(&recording(&["shop_db", "shop_migrate"]), &shop(TaskState::Complete));
-    let (mut written, mut found) = (WrittenObjects::default(), Vec::new());
+    let mut written = WrittenObjects::default();
+    let mut found = Vec::new();
     for step in &deploy.steps() {
         written.record(step, true);
         found.push(existing_object(StackObject::Service, &step.name, &step.after));

@@ -85,7 +85,8 @@ fn with_service(cluster: Cluster, name: &str, history: &[SpecVersion]) -> Cluste
     let service = cluster.last();
     let last = history.last().unwrap();
     service.created = Some(ago(90_000));
-    (service.updated, service.spec) = (Some(last.at), last.spec.to_string().into());
+    service.updated = Some(last.at);
+    service.spec = last.spec.to_string().into();
     service.previous = history.iter().rev().nth(1).map(|entry| entry.spec.to_string().into());
     cluster
 }
@@ -189,7 +190,8 @@ fn service_created_by_skep_belongs_to_its_deploy_despite_clock_skew() {
     let web = vec![version(ago(60), &spec("web:1", 2), Some(("ann", "deploy")))];
     let mut all = with_service(cluster(), "shop_web", &web);
     let service = all.last();
-    (service.created, service.updated) = (Some(ago(10)), Some(ago(10)));
+    service.created = Some(ago(10));
+    service.updated = Some(ago(10));
     let drift = stack_drift(&all, &[("shop_web", web)]);
     assert!(!drift.has_drifted(), "{drift:?}");
     assert_eq!(drift.deploy.unwrap().who.as_deref(), Some("ann"));
@@ -323,7 +325,8 @@ fn deploy_is_recognized_by_the_image_label_or_by_identical_writes() {
     let api = vec![confirmed_by_deploy(api, ago(20), None)];
     let mut all = with_service(with_service(cluster(), "shop_api", &api), "shop_web", &web);
     for service in &mut all.services {
-        (service.previous, service.updated) = (Some(service.spec.clone()), Some(ago(20)));
+        service.previous = Some(service.spec.clone());
+        service.updated = Some(ago(20));
     }
     assert!(drift(&all, &[("shop_api", api), ("shop_web", web)]).is_empty());
 }

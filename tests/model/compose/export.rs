@@ -157,7 +157,8 @@ fn config_name_cannot_leave_the_directory() {
 
 #[test]
 fn diff_ignores_the_prefix_and_masks_sensitive_values() {
-    let (staging, mut production) = (stack("staging", "hunter2"), stack("prod", "hunter2"));
+    let staging = stack("staging", "hunter2");
+    let mut production = stack("prod", "hunter2");
     let same = staging.diff(&production, false);
     assert!(same.lines.is_empty() && same.changed_configs.is_empty(), "{same:?}");
 

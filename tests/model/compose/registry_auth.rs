@@ -38,7 +38,8 @@ fn unchanged_server_is_written_but_does_not_count_as_a_change() {
 
 #[test]
 fn jobs_and_finished_one_shots_are_skipped() {
-    let (mut job, mut one_shot) = (swarm(), swarm());
+    let mut job = swarm();
+    let mut one_shot = swarm();
     job.last().mode = Mode::GlobalJob;
     one_shot.last().restart.condition = RestartCondition::OnFailure;
     one_shot.tasks.clear();
@@ -63,7 +64,8 @@ fn same_credentials_are_sent_again_only_after_another_write() {
     };
     assert_eq!(writes(deploy(TOKEN_A)), 0);
     assert_eq!(writes(deploy(TOKEN_B)), 1);
-    let (mut redeployed, mut service) = (deploy(TOKEN_A), service);
+    let mut redeployed = deploy(TOKEN_A);
+    let mut service = service;
     service["PreviousSpec"] = stored();
     redeployed.known_objects.insert(StackObject::Service, service);
     assert_eq!(writes(redeployed), 1);

@@ -40,8 +40,9 @@ fn specs_the_engine_would_reject_block_the_deploy() {
     let port = json!({ "TargetPort": 80, "PublishedPort": 9000 });
     let mount = json!({ "Type": "volume", "Source": "a", "Target": "/a" });
     let long = "x".repeat(64);
-    let (service_, secret, config) =
-        (StackObject::Service, StackObject::Secret, StackObject::Config);
+    let service_ = StackObject::Service;
+    let secret = StackObject::Secret;
+    let config = StackObject::Config;
     let name = |punctuation| Rejection::InvalidName { punctuation };
     let too_long = || Rejection::NameTooLong { length: 64, max: 63 };
     let minimum =
@@ -267,7 +268,8 @@ fn new_service_description_lists_everything_it_uses() {
 /// A leftover policy without its parallelism would replace all tasks at once.
 #[test]
 fn update_policy_removed_from_the_file_is_removed_entirely() {
-    let (mut body, mut current) = (sent_spec(), stored());
+    let mut body = sent_spec();
+    let mut current = stored();
     body.as_object_mut().unwrap().remove("UpdateConfig");
     current["UpdateConfig"]["Parallelism"] = 2.into();
     current["RollbackConfig"] =

@@ -391,8 +391,9 @@ fn deployed() -> Deployed {
     let mut steps = plan(&recording).steps();
     let mut take_step =
         |name: &str| steps.remove(steps.iter().position(|s| s.name == name).unwrap());
-    let (network, created, changed) =
-        (take_step("shop_back"), take_step("shop_new"), take_step("shop_web"));
+    let network = take_step("shop_back");
+    let created = take_step("shop_new");
+    let changed = take_step("shop_web");
     let mut written = WrittenObjects::default();
     written.record(&network, true);
     written.record(&created, false);
@@ -636,7 +637,8 @@ fn plan_reports_which_reachable_nodes_have_a_new_image() {
         body["TaskTemplate"]["ContainerSpec"]["Image"] = image.into();
         let mut recording = recording(body, stored());
         recording.unresolved = vec![(image.into(), "no such host".into())];
-        let (mut store, nodes) = (swarm().store(), nodes.into_iter().collect());
+        let mut store = swarm().store();
+        let nodes = nodes.into_iter().collect();
         store.apply(Delta::NodeFacts(NodeFacts { nodes, ..NodeFacts::default() }.into()), ago(0));
         let plan = StackPlan::new(ClusterNo(0), &recording, &store);
         let warns_of_missing_image = plan.warnings.iter().any(|warning| {
@@ -673,7 +675,8 @@ fn plan_warns_when_it_reverts_drift() {
         let mut warnings = plan.changes[0].warnings.iter();
         warnings.find(|warning| matches!(warning, StackWarning::RevertsDrift { .. })).cloned()
     };
-    let (changes, by) = (vec!["image web:1 → web:2".into()], Some("ann: update image".into()));
+    let changes = vec!["image web:1 → web:2".into()];
+    let by = Some("ann: update image".into());
     assert_eq!(
         warnings("Mode.Replicated.Replicas"),
         Some(StackWarning::RevertsDrift { changes, by })

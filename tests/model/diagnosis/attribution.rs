@@ -86,7 +86,8 @@ fn alert_has_no_rollback_command_that_is_harmful_or_useless() {
     let has_command = |change: fn(&mut Cluster)| {
         let mut c = with_failing(healthy(), "web", 1, 1);
         set_specs(&mut c, &spec("web:1", 1), &spec("web:2", 1));
-        (c.last().previous_template, c.last().updated) = (Some(99), Some(ago(610)));
+        c.last().previous_template = Some(99);
+        c.last().updated = Some(ago(610));
         c.last().mounts.clear();
         change(&mut c);
         let mut sim = webhook();
@@ -190,7 +191,8 @@ fn scale_does_not_bring_back_the_rollback_of_a_template_that_ran_for_hours() {
     c.tasks.clear();
     c = c.task(1, TaskState::Failed, "task: non-zero exit (3)", 20);
     set_specs(&mut c, &spec("web:1", 2), &spec("web:1", 1));
-    (c.last().previous_template, c.last().updated) = (Some(c.last().template), Some(ago(40)));
+    c.last().previous_template = Some(c.last().template);
+    c.last().updated = Some(ago(40));
     let offers_rollback = |c: &Cluster| {
         first_problem(&c.store()).remedies.iter().any(|(remedy, _)| *remedy == Remedy::Rollback)
     };

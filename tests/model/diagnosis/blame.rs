@@ -36,13 +36,15 @@ fn cluster_with_pinned_db() -> Cluster {
 /// Stops the first task `age` seconds ago and adds a replacement that no node can run.
 fn with_unschedulable_task(mut c: Cluster, age: i64) -> Cluster {
     let old = &mut c.tasks[0];
-    (old.state, old.desired, old.since) =
-        (TaskState::Shutdown, TaskState::Shutdown, Some(ago(age)));
+    old.state = TaskState::Shutdown;
+    old.desired = TaskState::Shutdown;
+    old.since = Some(ago(age));
     old.message = "shutdown".into();
     let spec = old.spec.clone();
     c = c.task(1, TaskState::Pending, NO_NODE, age);
     let new = c.tasks.last_mut().unwrap();
-    (new.node, new.spec) = (None, spec);
+    new.node = None;
+    new.spec = spec;
     c
 }
 
@@ -99,8 +101,10 @@ fn change_made_after_a_problem_started_is_not_blamed() {
     let spec_with_image = |image: &str| {
         format!(r#"{{"TaskTemplate":{{"ContainerSpec":{{"Image":"{image}"}}}}}}"#).as_str().into()
     };
-    (service.spec, service.previous) = (spec_with_image("web:2"), Some(spec_with_image("web:1")));
-    (service.template, service.updated) = (77, Some(ago(-30)));
+    service.spec = spec_with_image("web:2");
+    service.previous = Some(spec_with_image("web:1"));
+    service.template = 77;
+    service.updated = Some(ago(-30));
     service.update.as_mut().unwrap().started = Some(ago(-30));
     Arc::make_mut(&mut w.cluster.tasks.last_mut().unwrap().spec).template = 77;
     let problem = w.advance(40)[0].clone();
@@ -152,7 +156,8 @@ fn lost_node_with_pinned_service_suggests_restoring_it_or_labeling_another() {
     let spec = c.tasks[0].spec.clone();
     c = c.task(1, TaskState::Pending, NO_NODE, 60);
     let new: &mut Task = c.tasks.last_mut().unwrap();
-    (new.node, new.spec) = (None, spec);
+    new.node = None;
+    new.spec = spec;
     let problem = most_urgent_problem(&c);
     assert_eq!(problem.rule, RuleId::NodeDown);
     let hint = "bring the node back, or add the label to another node (db can't run anywhere else)";
@@ -171,7 +176,8 @@ pub fn shop_with(dependents: &[&str]) -> Cluster {
     for name in dependents {
         c = c.service(name, 1).update(UpdateState::Completed, "update completed");
         let service = c.last();
-        (service.spec, service.previous) = (spec_with_replicas(1), Some(spec_with_replicas(2)));
+        service.spec = spec_with_replicas(1);
+        service.previous = Some(spec_with_replicas(2));
         Arc::make_mut(&mut service.wiring).references =
             skep::cluster::wiring::find_config_references("database shop_db:5432;");
     }
@@ -182,8 +188,9 @@ pub fn shop_with(dependents: &[&str]) -> Cluster {
 pub fn scale_db(c: &mut Cluster, replicas: u64, age: i64) {
     let db = &mut c.services[0];
     db.previous = Some(db.spec.clone());
-    (db.mode, db.spec, db.updated) =
-        (Mode::Replicated(replicas), spec_with_replicas(replicas), Some(ago(age)));
+    db.mode = Mode::Replicated(replicas);
+    db.spec = spec_with_replicas(replicas);
+    db.updated = Some(ago(age));
     db.version += 100;
     let id = db.id.clone();
     c.tasks.retain(|task| task.service != id);
@@ -194,9 +201,11 @@ pub fn scale_db(c: &mut Cluster, replicas: u64, age: i64) {
 pub fn fail_dependents(c: &mut Cluster, age: i64) {
     let db = "id-of-shop_db".into();
     for (index, task) in (0..).zip(c.tasks.iter_mut().filter(|task| task.service != db)) {
-        (task.state, task.desired, task.since) =
-            (TaskState::Failed, TaskState::Shutdown, Some(ago(age - index)));
-        (task.err, task.exit_code) = ("task: non-zero exit (1)".into(), Some(1));
+        task.state = TaskState::Failed;
+        task.desired = TaskState::Shutdown;
+        task.since = Some(ago(age - index));
+        task.err = "task: non-zero exit (1)".into();
+        task.exit_code = Some(1);
         task.updated = task.since;
         task.version += 100;
     }
@@ -225,11 +234,16 @@ fn failures_after_a_dependency_is_scaled_to_zero_become_one_problem() {
     scale_db(&mut w.cluster, 1, -21);
     let db = w.cluster.services[0].id.clone();
     let mut running_task = w.cluster.tasks[0].clone();
-    (running_task.id, running_task.service, running_task.version) = ("new".into(), db, 900);
-    (running_task.state, running_task.desired) = (TaskState::Running, TaskState::Running);
-    (running_task.err, running_task.exit_code, running_task.since) =
-        ("".into(), None, Some(ago(-21)));
-    (running_task.created, running_task.updated) = (running_task.since, running_task.since);
+    running_task.id = "new".into();
+    running_task.service = db;
+    running_task.version = 900;
+    running_task.state = TaskState::Running;
+    running_task.desired = TaskState::Running;
+    running_task.err = "".into();
+    running_task.exit_code = None;
+    running_task.since = Some(ago(-21));
+    running_task.created = running_task.since;
+    running_task.updated = running_task.since;
     w.cluster.tasks.push(running_task);
     let reported = w.advance(3).iter().find(|p| p.needs_attention()).cloned();
     assert!(
@@ -251,8 +265,10 @@ fn stopped_service_with_its_own_symptom_is_one_problem() {
     scale_db(&mut c, 0, 10);
     c.services[0].update = c.services[1].update.clone();
     let update = c.services[0].update.as_mut().unwrap();
-    (update.state, update.message) = (UpdateState::RollbackCompleted, "due to failure".into());
-    (update.started, update.completed) = (Some(ago(10)), Some(ago(10)));
+    update.state = UpdateState::RollbackCompleted;
+    update.message = "due to failure".into();
+    update.started = Some(ago(10));
+    update.completed = Some(ago(10));
     fail_dependents(&mut c, 5);
     let problem = most_urgent_problem(&c);
     assert_eq!((problem.object.as_str(), problem.affected_count()), ("shop_db", 2));
@@ -333,8 +349,9 @@ fn node_label_change_is_not_blamed_for_unrelated_problems() {
     w.cluster.nodes[node_index].labels.clear();
     w.advance(5);
     let task = &mut w.cluster.tasks[0];
-    (task.state, task.desired, task.since) =
-        (TaskState::Failed, TaskState::Shutdown, Some(ago(-70)));
+    task.state = TaskState::Failed;
+    task.desired = TaskState::Shutdown;
+    task.since = Some(ago(-70));
     task.err = "task: non-zero exit (137): dockerexec: unhealthy container".into();
     task.version += 100;
     let problem =
@@ -461,7 +478,8 @@ fn disk_full_problem_resolves_once_a_task_starts_on_the_node() {
     let disk_full_error = "write /data/containers/d0/.tmp-config.json: no space left on device";
     let mut c = cluster().manager("m1").node("n2").service("shop_db", 1).service("cleanup", 1);
     let node = c.nodes[1].id.clone();
-    let (db, cleanup) = (c.services[0].clone(), c.services[1].clone());
+    let db = c.services[0].clone();
+    let cleanup = c.services[1].clone();
     let mut w = Simulation::new(c.clone());
     c.tasks.clear();
     for service in [&db, &cleanup] {
@@ -484,11 +502,14 @@ fn disk_full_problem_resolves_once_a_task_starts_on_the_node() {
     };
     assert_eq!(active(w.advance(29)), [RuleId::DiskFull]);
     let mut running_task = w.cluster.tasks[0].clone();
-    (running_task.id, running_task.state, running_task.desired) =
-        ("new".into(), TaskState::Running, TaskState::Running);
-    (running_task.err, running_task.since, running_task.created) =
-        ("".into(), Some(ago(-34)), Some(ago(-33)));
-    (running_task.updated, running_task.container) = (running_task.since, Some("c0ffee".into()));
+    running_task.id = "new".into();
+    running_task.state = TaskState::Running;
+    running_task.desired = TaskState::Running;
+    running_task.err = "".into();
+    running_task.since = Some(ago(-34));
+    running_task.created = Some(ago(-33));
+    running_task.updated = running_task.since;
+    running_task.container = Some("c0ffee".into());
     w.cluster.tasks.push(running_task);
     assert_eq!(active(w.advance(6)), [RuleId::DiskFull], "the new task may still fail");
     for secs in [4, 1, 20] {
@@ -496,8 +517,11 @@ fn disk_full_problem_resolves_once_a_task_starts_on_the_node() {
     }
     // The problem does not return when the new task is stopped, for example by a drain.
     let stopped = w.cluster.tasks.last_mut().unwrap();
-    (stopped.state, stopped.desired) = (TaskState::Shutdown, TaskState::Shutdown);
-    (stopped.since, stopped.updated, stopped.version) = (Some(w.now), Some(w.now), 900);
+    stopped.state = TaskState::Shutdown;
+    stopped.desired = TaskState::Shutdown;
+    stopped.since = Some(w.now);
+    stopped.updated = Some(w.now);
+    stopped.version = 900;
     assert!(!active(w.advance(1)).contains(&RuleId::DiskFull));
 }
 
@@ -542,7 +566,9 @@ fn update_db(c: &mut Cluster, tag: &str, age: i64) {
     let image = format!(r#"{{"TaskTemplate":{{"ContainerSpec":{{"Image":"db:{tag}"}}}}}}"#);
     db.previous = Some(std::mem::replace(&mut db.spec, image.as_str().into()));
     db.previous_template = Some(db.template);
-    (db.template, db.updated, db.version) = (db.template + 1, Some(ago(age)), db.version + 100);
+    db.template = db.template + 1;
+    db.updated = Some(ago(age));
+    db.version = db.version + 100;
 }
 
 /// Replaces the tasks of the last service with one task per `(created, failed)` pair, in seconds

@@ -65,7 +65,9 @@ fn make_ineligible(c: &mut Cluster, index: usize, reason: Reason) {
     let running_task = |service| {
         let mut task = c.tasks[0].clone();
         task.id = TaskId::from(format!("{reason:?}{index}").as_str());
-        (task.service, task.node, task.state) = (service, Some(id.clone()), TaskState::Running);
+        task.service = service;
+        task.node = Some(id.clone());
+        task.state = TaskState::Running;
         task.slot = 90 + index as u64;
         task
     };
@@ -105,8 +107,10 @@ fn with_rejected_nodes(rejections: &[&[Reason]]) -> Cluster {
     // Use more replicas than the nodes can hold, so that the service is always short of tasks.
     web.mode = Mode::Replicated(9);
     let mut spec = (*c.tasks[0].spec).clone();
-    (spec.constraints, spec.platforms) = (web.constraints.clone(), web.platforms.clone());
-    (spec.reserved, spec.max_per_node) = (web.reserved.clone(), 1);
+    spec.constraints = web.constraints.clone();
+    spec.platforms = web.platforms.clone();
+    spec.reserved = web.reserved.clone();
+    spec.max_per_node = 1;
     c.tasks[0].spec = Arc::new(spec);
     let mut counts = [0_u64; REASONS.len()];
     for (index, reasons) in rejections.iter().enumerate() {
@@ -333,7 +337,8 @@ fn job() -> Cluster {
     let mut c = cluster().manager("n1").node("n2").service("nightly", 2);
     c.last().mode = Mode::ReplicatedJob { concurrent: 2, total: 2 };
     for task in &mut c.tasks {
-        (task.state, task.desired) = (TaskState::Complete, TaskState::Complete);
+        task.state = TaskState::Complete;
+        task.desired = TaskState::Complete;
     }
     c
 }
@@ -508,7 +513,8 @@ fn global_service_port_conflict_names_the_service_using_the_port() {
     }
     let pending_index = c.tasks[1..].iter().position(|task| task.node == node).unwrap() + 1;
     let task = &mut c.tasks[pending_index];
-    (task.state, task.err) = (TaskState::Pending, "host-mode port already in use on 1 node".into());
+    task.state = TaskState::Pending;
+    task.err = "host-mode port already in use on 1 node".into();
     let (cause, message) = cause(&c);
     assert_eq!(cause, Some(RuleId::NoNodePort), "{message}");
     assert!(message.contains("host port 9100 is in use by proxy on "), "{message}");

@@ -61,7 +61,8 @@ fn service_without_a_stable_task_is_never_ok_until_one_stays_up() {
         [TaskState::Pending, TaskState::Preparing, TaskState::Starting, TaskState::Running];
     for seed in crate::support::Sweep::Ordinary.one_in(10, 0..500) {
         let mut rng = Rng::with_seed(seed);
-        let (current, age) = (rng.choice(&states).unwrap(), rng.i64(0..3));
+        let current = rng.choice(&states).unwrap();
+        let age = rng.i64(0..3);
         assert_ne!(alarms(&short_lived_tasks(&mut rng, current, age)), [], "seed {seed}");
         let mut recovered = alarms(&short_lived_tasks(&mut rng, &TaskState::Running, 60));
         recovered.retain(|(rule, _)| *rule != RuleId::OomRepeated);

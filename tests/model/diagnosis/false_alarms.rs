@@ -34,7 +34,8 @@ fn one_shot(condition: RestartCondition, replicas: u64) -> Cluster {
 fn with_waiting_task(mut c: Cluster, slot: u64, age: i64) -> Cluster {
     c = c.task(slot, TaskState::Ready, "", age);
     let task = c.tasks.last_mut().unwrap();
-    (task.desired, task.created) = (TaskState::Ready, Some(ago(age)));
+    task.desired = TaskState::Ready;
+    task.created = Some(ago(age));
     c
 }
 
@@ -130,7 +131,8 @@ fn global_one_shot_service_is_reported_only_where_it_failed() {
         if state == TaskState::Running {
             last.desired = TaskState::Running;
         }
-        (last.state, last.err) = (state, err.into());
+        last.state = state;
+        last.err = err.into();
         c
     };
     let done = global(TaskState::Complete, "");
@@ -165,7 +167,8 @@ fn periodic_service_waiting_for_its_next_run_is_not_reported() {
     // waits for the full delay again.
     let mut lost = c.clone();
     let waiting = lost.tasks.last_mut().unwrap();
-    (waiting.state, waiting.err) = (TaskState::Orphaned, "".into());
+    waiting.state = TaskState::Orphaned;
+    waiting.err = "".into();
     waiting.message = "Task belonged to a node that has been deleted".into();
     assert_eq!(alerts(&lost), []);
     let store = lost.store();
@@ -209,10 +212,12 @@ fn repeatedly_exiting(condition: RestartCondition, delay: u64, run_secs: i64) ->
         let exited_ago = i * (run_secs + 5) + 4;
         c = c.task(1, TaskState::Complete, "", exited_ago);
         let task = c.tasks.last_mut().unwrap();
-        (task.created, task.desired) = (Some(ago(exited_ago + run_secs)), TaskState::Shutdown);
+        task.created = Some(ago(exited_ago + run_secs));
+        task.desired = TaskState::Shutdown;
         task.exit_code = Some(0);
     }
-    (c.last().updated, c.last().health_check) = (Some(ago(3_600)), false);
+    c.last().updated = Some(ago(3_600));
+    c.last().health_check = false;
     with_waiting_task(c, 1, 4)
 }
 
@@ -249,7 +254,8 @@ fn repeated_zero_exits_are_critical_only_for_services_with_ports() {
 fn short_periodic_work_gets_a_stable_verdict_when_run_times_vary() {
     let verdict = |run_times: &[i64], is_waiting: bool| {
         let mut c = with_policy("cron", 1, RestartCondition::Any, Duration::from_secs(5));
-        (c.last().updated, c.last().health_check) = (Some(ago(3_600)), false);
+        c.last().updated = Some(ago(3_600));
+        c.last().health_check = false;
         let mut exited_ago = 4;
         for run_secs in run_times {
             c = c.task(1, TaskState::Complete, "", exited_ago);
@@ -386,12 +392,15 @@ fn task_waiting_for_its_predecessor_to_stop_is_not_reported() {
             task.slot = 0;
         }
         let old = c.tasks.last_mut().unwrap();
-        (old.desired, old.updated) = (TaskState::Shutdown, Some(ago(stopping_for)));
+        old.desired = TaskState::Shutdown;
+        old.updated = Some(ago(stopping_for));
         Arc::make_mut(&mut old.spec).stop_grace = Duration::from_secs(60);
         let node = old.node.clone();
         c = c.task(0, TaskState::Pending, port, stopping_for);
         let new = c.tasks.last_mut().unwrap();
-        (new.desired, new.created, new.node) = (TaskState::Ready, Some(ago(stopping_for)), node);
+        new.desired = TaskState::Ready;
+        new.created = Some(ago(stopping_for));
+        new.node = node;
         c
     };
     assert_eq!(alerts(&updating(1)), []);
@@ -408,7 +417,8 @@ fn task_on_a_drained_node_may_use_its_stop_grace_period() {
         c.nodes[3].availability = Availability::Drain;
         c.nodes[3].updated = Some(ago(stopping_for));
         for task in c.tasks.iter_mut().filter(|t| t.node.as_ref() == Some(&c.nodes[3].id)) {
-            (task.desired, task.updated) = (TaskState::Shutdown, Some(ago(stopping_for)));
+            task.desired = TaskState::Shutdown;
+            task.updated = Some(ago(stopping_for));
             Arc::make_mut(&mut task.spec).stop_grace = Duration::from_secs(600);
         }
         alerts(&c)
@@ -436,7 +446,8 @@ fn task_waiting_for_its_next_run_may_stay_on_a_drained_node() {
     // The run became due a moment ago, so the task is about to be moved.
     let mut c = drained(86_405);
     let due = c.tasks.last_mut().unwrap();
-    (due.desired, due.updated) = (TaskState::Running, Some(ago(1)));
+    due.desired = TaskState::Running;
+    due.updated = Some(ago(1));
     assert_eq!(alerts(&c), []);
 }
 
@@ -448,7 +459,8 @@ fn stale_task_on_a_lost_node_does_not_count_as_a_run() {
     let with_stale_task = |c: Cluster, state: TaskState, age: i64| {
         let mut c = c.task(1, state, "", age);
         let task = c.tasks.last_mut().unwrap();
-        (task.desired, task.created) = (TaskState::Shutdown, Some(ago(age)));
+        task.desired = TaskState::Shutdown;
+        task.created = Some(ago(age));
         task.node = Some(c.nodes[3].id.clone());
         c.down("n4", "heartbeat failure")
     };
@@ -486,7 +498,8 @@ fn replacement_for_a_task_on_a_lost_node_gets_a_grace_period() {
         c.nodes[3].updated = Some(ago(70));
         let n4 = c.nodes[3].id.clone();
         let lost = c.tasks.iter_mut().find(|t| t.node.as_ref() == Some(&n4)).unwrap();
-        (lost.desired, lost.created) = (TaskState::Shutdown, Some(ago(3_600)));
+        lost.desired = TaskState::Shutdown;
+        lost.created = Some(ago(3_600));
         let slot = lost.slot;
         if let Some(age) = age {
             c = c.task(slot, TaskState::Starting, "", age);
@@ -582,7 +595,8 @@ fn next_run_is_overdue_only_if_the_task_list_is_recent() {
     let mut c = with_policy("cron", 1, RestartCondition::Any, Duration::from_secs(20));
     c = c.task(1, TaskState::Complete, "", 60).task(1, TaskState::Ready, "", 60);
     let waiting_task = c.tasks.last_mut().unwrap();
-    (waiting_task.desired, waiting_task.created) = (TaskState::Ready, Some(ago(60)));
+    waiting_task.desired = TaskState::Ready;
+    waiting_task.created = Some(ago(60));
     let is_reported = |list_age: i64| {
         let all = problems(&c.store_at(ago(list_age)), NOW, &Thresholds::default());
         all.iter().any(|problem| problem.severity > Severity::Advice)
@@ -679,7 +693,8 @@ fn drain_does_not_revive_a_resolved_crash_loop() {
 #[test]
 fn nodes_in_unknown_state_are_eligible_for_a_global_service() {
     let mut c = cluster().manager("m1").node("n2").service("agent", 0);
-    (c.last().mode, c.last().constraints) = (Mode::Global, vec!["node.labels.disk==ssd".into()]);
+    c.last().mode = Mode::Global;
+    c.last().constraints = vec!["node.labels.disk==ssd".into()];
     for (state, is_nowhere) in [(NodeState::Unknown, false), (NodeState::Down, true)] {
         c.nodes.iter_mut().for_each(|node| node.state = state.clone());
         assert_eq!(

@@ -25,7 +25,8 @@ fn web(networks: &[&str]) -> Value {
 
 fn changed(previous: &Value, current: Value) -> Cluster {
     let mut c = swarm(&[traefik_3(), current]);
-    (c.last().previous, c.last().updated) = (Some(previous.to_string().into()), Some(ago(100)));
+    c.last().previous = Some(previous.to_string().into());
+    c.last().updated = Some(ago(100));
     c
 }
 
@@ -120,7 +121,8 @@ fn health_checks_that_call_each_other_are_one_problem() {
 
 #[test]
 fn every_fix_has_a_valid_command_in_which_values_stay_text() {
-    let (store, id) = (swarm(&[web(&[])]).store(), || "id-of-shop_web".into());
+    let store = swarm(&[web(&[])]).store();
+    let id = || "id-of-shop_web".into();
     for fix in [
         Fix::Rollback(id()),
         Fix::Restart(id()),
@@ -150,7 +152,8 @@ fn every_fix_has_a_valid_command_in_which_values_stay_text() {
 fn memory_limit_of_a_killed_task_is_doubled_unless_the_service_has_more_by_now() {
     for (current, is_offered) in [(8 << 20, true), (64 << 20, false), (0, false)] {
         let mut c = swarm(&[spec("shop_web", &[])]);
-        (c.last().limits.memory, c.tasks) = (8 << 20, Vec::new());
+        c.last().limits.memory = 8 << 20;
+        c.tasks = Vec::new();
         c = c.task(1, TaskState::Failed, "task: non-zero exit (137)", 20);
         c.last().limits.memory = current;
         assert_eq!(first_fix(c), is_offered.then(|| update(Setting::MemoryLimit(16 << 20))));

@@ -106,7 +106,8 @@ fn since_onset(text: &str) -> Log {
 fn change(service: &mut Service, age: i64, pointer: &str, old: Value) {
     let mut previous: Value = serde_json::from_str(&service.spec).unwrap();
     *previous.pointer_mut(pointer).unwrap() = old;
-    (service.previous, service.updated) = (Some(previous.to_string().into()), Some(ago(age)));
+    service.previous = Some(previous.to_string().into());
+    service.updated = Some(ago(age));
     service.previous_template = Some(u64::from(pointer == REPLICAS));
 }
 
@@ -214,8 +215,9 @@ impl Incident {
                 || is_unused && self.has(Harmless::StopIfUnused, index)
             {
                 change(service, ONSET + 2, REPLICAS, json!(2));
-                (service.mode, task.state, task.desired) =
-                    (Mode::Replicated(0), TaskState::Shutdown, TaskState::Shutdown);
+                service.mode = Mode::Replicated(0);
+                task.state = TaskState::Shutdown;
+                task.desired = TaskState::Shutdown;
             } else if fault == Some(Fault::BadRelease) || self.has(Harmless::Release, index) {
                 change(service, ONSET + 3, IMAGE, json!("old:1"));
             } else if self.has(Harmless::ScaleUp, index) {
@@ -225,10 +227,12 @@ impl Incident {
         if self.fault == Fault::BadRelease && self.is_fixed {
             c = c.update(UpdateState::RollbackStarted, "manually requested rollback");
             let mut rollback = c.last().update.take().unwrap();
-            (rollback.started, rollback.completed) = (Some(ago(3)), None);
+            rollback.started = Some(ago(3));
+            rollback.completed = None;
             c.services[self.faulty()].update = Some(rollback);
             let task = &mut c.tasks[self.faulty()];
-            (task.created, Arc::make_mut(&mut task.spec).template) = (Some(ago(ONSET + 3)), 0);
+            task.created = Some(ago(ONSET + 3));
+            Arc::make_mut(&mut task.spec).template = 0;
         }
         c
     }
@@ -408,7 +412,8 @@ fn blame_stays_in_the_true_chain_whatever_else_happens() {
         .filter(|rule| !relevant.contains(&rule.id))
         .map(|rule| rule.id.to_string())
         .collect();
-    let (thresholds, mut violations) = (Thresholds { ignore, ..Thresholds::default() }, Vec::new());
+    let thresholds = Thresholds { ignore, ..Thresholds::default() };
+    let mut violations = Vec::new();
     for seed in Sweep::Ordinary.one_in(20, 0..INCIDENTS).into_iter().chain(RARE_SEEDS) {
         let mut rng = Rng::with_seed(seed);
         let incident = Incident::generate(&mut rng);

@@ -21,7 +21,8 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 pub fn machine(free_mib: u64) -> Arc<Machine> {
     let disk = Some(Disk { total: 500 << 30, free: free_mib << 20 });
-    let (memory, available_memory) = (Some(8 << 30), Some(4 << 30));
+    let memory = Some(8 << 30);
+    let available_memory = Some(4 << 30);
     Arc::new(Machine { disk, memory, available_memory, ..Machine::default() })
 }
 
@@ -95,7 +96,8 @@ fn repeated_oom_kills_are_reported_although_the_service_is_up() {
     assert_eq!(active_rules(&leaking.store()), [RuleId::OomRepeated]);
     let mut rolled_back = leaking.clone().update(UpdateState::RollbackCompleted, "due to failure");
     let update = rolled_back.last().update.as_mut().unwrap();
-    (update.started, update.completed) = (Some(ago(36_000)), Some(ago(35_990)));
+    update.started = Some(ago(36_000));
+    update.completed = Some(ago(35_990));
     assert_eq!(active_rules(&rolled_back.store()), [RuleId::OomRepeated]);
 
     let mut sim = webhook();
@@ -112,7 +114,8 @@ fn repeated_oom_kills_are_reported_although_the_service_is_up() {
         "the cause stays the same"
     );
 
-    let (mut updated, mut unlimited) = (leaking.clone(), leaking);
+    let mut updated = leaking.clone();
+    let mut unlimited = leaking;
     updated.last().template += 1;
     unlimited.tasks.iter_mut().for_each(|task| Arc::make_mut(&mut task.spec).limits.memory = 0);
     for harmless in [killed_at(&[170, 100]), killed_at(&[900, 500, 100]), updated, unlimited] {
@@ -123,7 +126,8 @@ fn repeated_oom_kills_are_reported_although_the_service_is_up() {
 #[test]
 fn nodes_are_polled_a_few_at_a_time_and_once_per_interval() {
     let c = (0..20).fold(cluster().manager("m1"), |c, n| c.node(&format!("w{n}")));
-    let (store, mut poller) = (c.down("w0", "").store(), HostPoller::new(MINUTE));
+    let store = c.down("w0", "").store();
+    let mut poller = HostPoller::new(MINUTE);
     let status = NodeAccessStatus { access: NodeAccess::Local, machine: Some(machine(1)) };
     let mut polled = Vec::new();
     for second in 0..120 {
@@ -140,10 +144,12 @@ fn nodes_are_polled_a_few_at_a_time_and_once_per_interval() {
 
 #[test]
 fn unreachable_node_is_logged_once_and_retried_less_and_less_often() {
-    let (store, mut poller) = (cluster().manager("m1").store(), HostPoller::new(MINUTE));
+    let store = cluster().manager("m1").store();
+    let mut poller = HostPoller::new(MINUTE);
     let access = NodeAccess::Unreachable { reason: "denied".into(), hint: "add a key".into() };
     let status = NodeAccessStatus { access, machine: None };
-    let (mut minutes, mut lines) = (Vec::new(), Vec::new());
+    let mut minutes = Vec::new();
+    let mut lines = Vec::new();
     for minute in 0..100 {
         for node in poller.take_due(&store, ago(-60 * minute)) {
             minutes.push(minute);
@@ -158,7 +164,8 @@ fn unreachable_node_is_logged_once_and_retried_less_and_less_often() {
 
 #[test]
 fn disk_alert_stays_open_while_the_node_is_not_measured() {
-    let (mut sim, key) = (webhook(), "node-disk-low id-of-w1");
+    let mut sim = webhook();
+    let key = "node-disk-low id-of-w1";
     let measure = |sim: &mut Simulation, free_mib| {
         sim.apply(vec![Delta::Machine("id-of-w1".into(), machine(free_mib))]);
         sim.wait(60)

@@ -94,8 +94,11 @@ proptest! {
         happenings in prop::collection::vec(happening(), 0..60),
     ) {
         let depth = if is_full { Depth::Full(Scope::default()) } else { Depth::Light };
-        let ((mut store, manager), deadline) = (troubled(), NOW.saturating_add(depth.time_limit()));
-        let (mut investigation, mut now, mut requests) = (Investigation::default(), NOW, Vec::new());
+        let (mut store, manager) = troubled();
+        let deadline = NOW.saturating_add(depth.time_limit());
+        let mut investigation = Investigation::default();
+        let mut now = NOW;
+        let mut requests = Vec::new();
         investigation.start(depth.clone(), depth.time_limit(), NOW);
         for happening in happenings {
             let problems = &problems(&store, NOW, &Thresholds::default());

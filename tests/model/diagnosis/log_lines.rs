@@ -14,7 +14,8 @@ fn details(micros: u64, texts: [&str; 3]) -> RequestDetails<'_> {
 #[test]
 fn request_is_read_from_each_access_log_format() {
     let common = r#"10.0.1.4 - - [05/Jan/2026:10:00:00 +0000] "GET /cart?a=1 HTTP/1.1" 502 11"#;
-    let (plain, proxied) = (["", "", ""], ["shop.test", "10.0.2.5:80", "curl/8"]);
+    let plain = ["", "", ""];
+    let proxied = ["shop.test", "10.0.2.5:80", "curl/8"];
     for (line, expected) in [
         (common, details(0, plain)),
         (&format!(r#"{common} "-" "curl/8" "-""#), details(0, ["", "", "curl/8"])),

@@ -245,7 +245,8 @@ fn failed_requests_have_one_row_for_each_status_after_their_cause() {
         repeated("GET / 200 1ms", 40, 1),
     ]);
     let rows = ranked(std::slice::from_ref(&result), ServiceErrors::rows);
-    let (error, failed) = (GroupKind::Error, GroupKind::FailedRequests);
+    let error = GroupKind::Error;
+    let failed = GroupKind::FailedRequests;
     let kinds = Vec::from_iter(rows.iter().map(|(_, row)| (row.kind, row.count)));
     assert_eq!(kinds, [(error, 1), (failed(502), 3_010), (failed(503), 2)]);
     assert_eq!(
@@ -397,8 +398,8 @@ fn merged_error_is_new_only_if_the_old_tasks_logged_none_of_its_variants() {
         Vec::from_iter(users.map(|n| (age, format!("ERROR login failed for {}", word(n)))))
     };
     let novelty = |old_users: usize, new_users: usize| {
-        let (old, new) =
-            ([startup(), logins(0..old_users, 700)].concat(), logins(50..50 + new_users, 5));
+        let old = [startup(), logins(0..old_users, 700)].concat();
+        let new = logins(50..50 + new_users, 5);
         recent(&c, |log| Some(if is_new_task(&c, log) { &new } else { &old }.clone())).errors[0]
             .novelty
     };

@@ -66,13 +66,15 @@ fn paused_update_of_an_already_degraded_service_is_new() {
     let tasks = &mut w.cluster.tasks;
     let task = tasks.iter_mut().find(|t| t.service.as_str() == "id-of-shop").unwrap();
     task.version += 1_000;
-    (task.state, task.desired) = (TaskState::Failed, TaskState::Shutdown);
+    task.state = TaskState::Failed;
+    task.desired = TaskState::Shutdown;
     (task.since, task.err) = (Some(NOW), "task: non-zero exit (3)".into());
     w.advance(5);
     let all = w.advance(20 * 60).to_vec();
     assert!(active_problems(&all).iter().all(|p| !p.is_new(w.now)), "{all:?}");
     w.cluster = w.cluster.clone().update(UpdateState::Paused, "update paused");
-    let (now, service) = (w.now, w.cluster.last());
+    let now = w.now;
+    let service = w.cluster.last();
     service.version += 1_000;
     service.update.as_mut().unwrap().started = Some(now);
     let all = w.advance(1).to_vec();

@@ -77,7 +77,9 @@ fn one_node() -> Cluster {
 /// Gives the last task of `c` a container in `state`.
 fn with_task_container(c: Cluster, state: &str) -> Setup {
     let task = c.tasks.last().unwrap();
-    let (id, node, created) = (Some(task.id.clone()), task.node.clone(), task.created);
+    let id = Some(task.id.clone());
+    let node = task.node.clone();
+    let created = task.created;
     let containers =
         vec![Container { task: id, task_name: "db.1".into(), node, created, ..container(state) }];
     Setup(c, HostContents { containers, ..HostContents::default() })
@@ -181,7 +183,8 @@ fn proxy_without_route_labels_is_a_problem_only_if_it_is_the_only_one_and_fails(
     let severity = |state, others: &[serde_json::Value]| {
         let Setup(_, mut contents) = rule_scenario(RuleId::ProxyStopped).unwrap();
         let proxy = &mut contents.standalone[0];
-        (proxy.container.state, proxy.error) = (container(state).state, "".into());
+        proxy.container.state = container(state).state;
+        proxy.error = "".into();
         Setup(swarm(others), contents).severity(RuleId::ProxyStopped)
     };
     assert_eq!(severity("restarting", &[]), Some(Severity::Critical));
@@ -288,8 +291,8 @@ fn container_that_lost_its_networks_in_a_failed_start_must_be_recreated() {
         [("traefik:v3.7", RuleId::ProxyStopped), ("redis:7", RuleId::ContainerFailed)]
     {
         for (networks, is_lost) in [(json!({}), true), (json!({ "proxy": {} }), false)] {
-            let (mut setup, container) =
-                (with_standalone(image, "port is already allocated"), listed("exited", networks));
+            let mut setup = with_standalone(image, "port is already allocated");
+            let container = listed("exited", networks);
             assert_eq!(container.networks, [Arc::from("proxy")]);
             assert_eq!(container.has_lost_networks, is_lost);
             setup.1.standalone[0].container = container;

@@ -180,7 +180,8 @@ fn shared_port_conflicts_only_if_the_routing_mesh_is_involved() {
         publish(&mut c, second.0, second.1);
         is_reported(&c, RuleId::PortTwice)
     };
-    let (mesh, host) = (PublishMode::Ingress, PublishMode::Host);
+    let mesh = PublishMode::Ingress;
+    let host = PublishMode::Host;
     assert!(conflicts(("tcp", mesh.clone()), ("tcp", mesh.clone())));
     assert!(conflicts(("tcp", host.clone()), ("tcp", mesh.clone())));
     assert!(
@@ -313,7 +314,8 @@ fn lack_of_redundancy_is_reported_per_service_and_per_node() {
     let mut c =
         healthy_cluster().service("db", 1).service("job", 1).service("agent", 2).service("pair", 2);
     let node = |index: usize| c.nodes[index].id.clone();
-    let (m1, m2) = (node(0), node(1));
+    let m1 = node(0);
+    let m2 = node(1);
     for service in &mut c.services {
         match &*service.name {
             "job" => service.mode = Mode::ReplicatedJob { concurrent: 1, total: 1 },

@@ -118,7 +118,8 @@ fn issues(result: &NetworkResult) -> Vec<(IssueKind, &str)> {
 #[test]
 fn views_reveal_missing_peers_and_wrong_entries() {
     let c = overlay_cluster();
-    let (store, good) = (c.store(), view(&c, &ALL));
+    let store = c.store();
+    let good = view(&c, &ALL);
     assert_eq!(diagnose(&store, &[], None).status, NetworkStatus::Unknown);
     assert_eq!(diagnose(&store, std::slice::from_ref(&good), None).status, NetworkStatus::Healthy);
 
@@ -163,7 +164,8 @@ fn crosses(node: u8, from: u8, to: u8) -> bool {
 #[test]
 fn probes_name_the_node_and_the_cause() {
     let c = overlay_cluster();
-    let (store, views) = (c.store(), vec![view(&c, &ALL); 3]);
+    let store = c.store();
+    let views = vec![view(&c, &ALL); 3];
     let check = |runs: Vec<ProbeRun>| diagnose(&store, &views, Some(&runs));
     assert_eq!(check(probes(&c, |_, _| "ok", [RECORDS; 3])).status, NetworkStatus::Healthy);
     let result =
@@ -179,7 +181,8 @@ fn probes_name_the_node_and_the_cause() {
 #[test]
 fn network_is_unknown_if_a_pair_of_nodes_was_not_probed() {
     let c = overlay_cluster();
-    let (store, views) = (c.store(), vec![view(&c, &ALL); 3]);
+    let store = c.store();
+    let views = vec![view(&c, &ALL); 3];
     let mut runs = probes(&c, |_, _| "ok", [RECORDS; 3]);
     runs[2].output = Err("no ping".into());
     assert_eq!(diagnose(&store, &views, Some(&runs)).status, NetworkStatus::Healthy);
@@ -214,7 +217,8 @@ fn probe_plan_needs_confirmation_and_passes_only_plain_names() {
 fn network_is_only_partly_tested_until_every_path_was_probed() {
     let mut c = overlay_cluster();
     c.last().vips.clear();
-    let (store, views) = (c.store(), vec![view(&c, &ALL); 3]);
+    let store = c.store();
+    let views = vec![view(&c, &ALL); 3];
     let verdict = |views: &[NetworkView], runs: Option<&[ProbeRun]>| {
         let result = diagnose(&store, views, runs);
         (result.status, result.is_partly_tested)

@@ -49,7 +49,8 @@ fn freed_node_is_reported_when_the_scheduler_does_not_retry() {
     // A task that is being stopped still holds the port.
     let mut stopping = c.tasks[0].clone();
     stopping.id = "stops".into();
-    (stopping.desired, stopping.slot) = (TaskState::Shutdown, 9);
+    stopping.desired = TaskState::Shutdown;
+    stopping.slot = 9;
     stopping.node = c.nodes.iter().find(|n| n.hostname == free).map(|n| n.id.clone());
     c.tasks.push(stopping);
     assert!(!most_urgent_problem(&c).message.contains("is free"), "{:?}", most_urgent_problem(&c));
@@ -72,12 +73,15 @@ fn scheduler_gets_time_to_place_a_task_on_a_reactivated_node() {
             .unwrap();
         let set_availability = |w: &mut Simulation, availability: Availability| {
             let node = &mut w.cluster.nodes[index];
-            (node.availability, node.updated) = (availability, Some(w.now));
+            node.availability = availability;
+            node.updated = Some(w.now);
             node.version += 100;
         };
         set_availability(&mut w, Availability::Drain);
         let old = &mut w.cluster.tasks[2];
-        (old.state, old.desired, old.since) = (TaskState::Shutdown, TaskState::Shutdown, Some(NOW));
+        old.state = TaskState::Shutdown;
+        old.desired = TaskState::Shutdown;
+        old.since = Some(NOW);
         old.version += 100;
         w.cluster = w.cluster.clone().task(3, TaskState::Pending, REPLICA_LIMIT, 0);
         w.cluster.tasks[3].node = None;
@@ -87,9 +91,12 @@ fn scheduler_gets_time_to_place_a_task_on_a_reactivated_node() {
         assert_eq!(w.advance(1)[0].message, "one-each 2/3: tasks are not starting");
         if is_placed {
             let new = &mut w.cluster.tasks[3];
-            (new.state, new.node, new.since, new.err) =
-                (TaskState::Running, drained_node, Some(w.now), "".into());
-            (new.updated, new.version) = (new.since, new.version + 100);
+            new.state = TaskState::Running;
+            new.node = drained_node;
+            new.since = Some(w.now);
+            new.err = "".into();
+            new.updated = new.since;
+            new.version = new.version + 100;
             let resolved = w.advance(2).iter().find(|p| p.resolved_at.is_some()).unwrap();
             assert_eq!(resolved.message, cause);
         } else {

@@ -428,7 +428,8 @@ fn responding_majority_gets_time_to_elect_a_leader() {
 fn lost_quorum_appears_in_check_snapshot_and_report() {
     let mut store = Store::default();
     store.apply(leaderless(2, 5), NOW);
-    let (name, endpoint) = ("default".to_owned(), "unix:///d".to_owned());
+    let name = "default".to_owned();
+    let endpoint = "unix:///d".to_owned();
     let mut snapshot = ClusterSnapshot::new(
         store,
         NOW,

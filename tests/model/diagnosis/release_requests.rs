@@ -52,8 +52,8 @@ fn verify_with_log_of(
             watch.record_log(answer(&query, |_| Some(lines.clone())));
         }
     };
-    let (mut watch, mut store) =
-        (RequestWatch::new(SiteRequests::default()), healthy().cluster.store());
+    let mut watch = RequestWatch::new(SiteRequests::default());
+    let mut store = healthy().cluster.store();
     watch.add(["id-of-shop_db".into()], &store, ago(50));
     run(&mut watch, &mut store, 50, 40);
     assert!(watch.has_baseline());

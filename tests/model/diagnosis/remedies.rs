@@ -42,7 +42,8 @@ fn rollback_is_offered_only_to_a_different_spec_that_did_not_fail() {
     c.last().previous = Some(spec("api:1.9"));
     assert!(!offers(&c, Remedy::Rollback), "the previous spec is identical");
     c.last().previous = Some(spec("api:1.8"));
-    (c.last().previous_template, c.last().updated) = (Some(2), Some(ago(30)));
+    c.last().previous_template = Some(2);
+    c.last().updated = Some(ago(30));
     assert!(offers(&c, Remedy::Rollback));
     // After a manual rollback, the previous spec is the one that failed.
     let mut c = c.task(1, TaskState::Failed, "task: non-zero exit (7)", 90);
@@ -255,8 +256,10 @@ fn rollback_remedy_notes_when_the_problem_predates_the_change() {
             c = c.task(1, TaskState::Failed, "task: non-zero exit (3)", age);
         }
         let web = c.last();
-        (web.spec, web.previous) = (spec("api:1.9"), Some(spec("api:1.8")));
-        (web.previous_template, web.updated) = (Some(template), Some(ago(changed)));
+        web.spec = spec("api:1.9");
+        web.previous = Some(spec("api:1.8"));
+        web.previous_template = Some(template);
+        web.updated = Some(ago(changed));
         let problem = most_urgent_problem(&c);
         problem.remedies.iter().find(|(remedy, _)| *remedy == Remedy::Rollback).unwrap().1.clone()
     };
@@ -282,10 +285,12 @@ fn rollback_warns_if_the_previous_spec_was_failing_when_replaced() {
             Arc::make_mut(&mut c.tasks.last_mut().unwrap().spec).template = 2;
         }
         let web = c.last();
-        (web.previous, web.previous_template) = (Some(spec("api:1.8")), Some(2));
+        web.previous = Some(spec("api:1.8"));
+        web.previous_template = Some(2);
         web.updated = Some(ago(30));
         let spec_json = |image| serde_json::from_str(&spec(image)).unwrap();
-        let (target, name) = (web.id.clone().into(), "web".into());
+        let target = web.id.clone().into();
+        let name = "web".into();
         let document = Document {
             target,
             name,
@@ -311,7 +316,8 @@ fn rollback_of_a_scale_notes_that_failing_tasks_stay() {
             }
         }
         let web = c.last();
-        (web.previous, web.previous_template) = (Some(spec("api:1.9")), Some(previous_template));
+        web.previous = Some(spec("api:1.9"));
+        web.previous_template = Some(previous_template);
         let scaled =
             |replicas| serde_json::json!({ "Mode": { "Replicated": { "Replicas": replicas } } });
         let document = Document {
@@ -333,7 +339,8 @@ fn with_current_task(c: Cluster, slot: u64, state: TaskState, err: &str) -> Clus
     let age = if state == TaskState::Running { 300 } else { 20 };
     let mut c = c.task(slot, state, err, age);
     let spec = Arc::make_mut(&mut c.tasks.last_mut().unwrap().spec);
-    (spec.image, spec.template) = ("shop/api:1.O".into(), 3);
+    spec.image = "shop/api:1.O".into();
+    spec.template = 3;
     c
 }
 
@@ -345,8 +352,11 @@ fn paused_twice(running: u64) -> Cluster {
     c.tasks.truncate(1);
     Arc::make_mut(&mut c.tasks[0].spec).template = running;
     let web = c.last();
-    (web.template, web.previous_template, web.image) = (3, Some(2), "shop/api:1.O".into());
-    (web.spec, web.previous) = (spec("shop/api:1.O"), Some("{}".into()));
+    web.template = 3;
+    web.previous_template = Some(2);
+    web.image = "shop/api:1.O".into();
+    web.spec = spec("shop/api:1.O");
+    web.previous = Some("{}".into());
     let c = with_current_task(c, 2, TaskState::Rejected, "No such image: shop/api:1.O");
     let mut c = c.update(UpdateState::Paused, "update paused");
     c.last().update.as_mut().unwrap().started = Some(ago(23));

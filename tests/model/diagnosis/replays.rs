@@ -42,7 +42,8 @@ static RECORDING: LazyLock<Recording> = LazyLock::new(|| {
         tar::Archive::new(flate2::read::GzDecoder::new(std::fs::File::open(path).unwrap()));
     let mut recording = Recording::default();
     for mut entry in archive.entries().unwrap().map(Result::unwrap) {
-        let (name, mut bytes) = (entry.path().unwrap().display().to_string(), Vec::new());
+        let name = entry.path().unwrap().display().to_string();
+        let mut bytes = Vec::new();
         entry.read_to_end(&mut bytes).unwrap();
         if bytes.starts_with(b"{") {
             recording.cases.insert(name, bytes);
@@ -55,8 +56,10 @@ static RECORDING: LazyLock<Recording> = LazyLock::new(|| {
 });
 
 fn load(case: &Value, now: Timestamp) -> Store {
-    let (list, id) = (|name: &str| case[name].to_string().into_bytes(), ListId(1));
-    let (mut store, mut info) = (Store::default(), cluster().manager("m1").info());
+    let list = |name: &str| case[name].to_string().into_bytes();
+    let id = ListId(1);
+    let mut store = Store::default();
+    let mut info = cluster().manager("m1").info();
     info.manager_id = case["manager"].as_str().unwrap().into();
     for delta in [
         Delta::Cluster(info),
@@ -132,13 +135,14 @@ fn respond(case: &Value, request: &EvidenceRequest, now: Timestamp) -> Option<Re
 #[allow(clippy::print_stdout, reason = "a failed test shows the screen")]
 fn replay(name: &str) -> (Explanation, String) {
     let case: Value = serde_json::from_slice(&RECORDING.cases[&name.replace('_', "-")]).unwrap();
-    let (now, thresholds) =
-        (Timestamp::parse(case["now"].as_str().unwrap()).unwrap(), Thresholds::default());
+    let now = Timestamp::parse(case["now"].as_str().unwrap()).unwrap();
+    let thresholds = Thresholds::default();
     let mut store = load(&case, now);
     investigate_at(&mut store, &Depth::Full(Scope::default()), now, |_, request| {
         respond(&case, request, now).map(Delta::Evidence)
     });
-    let (cx, found) = (Context::new(&store, now, &thresholds), problems(&store, now, &thresholds));
+    let cx = Context::new(&store, now, &thresholds);
+    let found = problems(&store, now, &thresholds);
     let answer = Explanation::new(&cx, &found, &Target::Cluster, Scope::default(), None);
     let screen =
         String::from_iter(answer.lines(80).into_iter().take(24).map(|(_, line)| line + "\n"));

@@ -19,7 +19,8 @@ const EXIT: &str = "task: non-zero exit (1)";
 fn new_service(replicas: u64, age: i64) -> Cluster {
     let mut c = cluster().manager("m1").manager("m2").manager("m3").service("api", replicas);
     c.tasks.clear();
-    (c.last().created, c.last().updated) = (Some(ago(age)), Some(ago(age)));
+    c.last().created = Some(ago(age));
+    c.last().updated = Some(ago(age));
     c
 }
 
@@ -107,7 +108,8 @@ fn replicas_that_each_fail_once_are_not_a_crash_loop() {
     assert_eq!(alerts(&given_up)[0].1, Severity::Critical, "the tasks will not be restarted");
     let mut no_image = starting_service(7, 1);
     for task in no_image.tasks.iter_mut().filter(|t| t.state == TaskState::Failed) {
-        (task.state, task.err) = (TaskState::Rejected, "No such image: shop/api:9".into());
+        task.state = TaskState::Rejected;
+        task.err = "No such image: shop/api:9".into();
     }
     assert_eq!(alerts(&no_image)[0].1, Severity::Critical, "a retry cannot fix a missing image");
     let mut no_program = starting_service(7, 1);
@@ -154,7 +156,9 @@ fn moved(mut c: Cluster, slots: &[u64], step: u8) -> Cluster {
             |t: &&mut skep::cluster::Task| t.slot == *slot && t.state == TaskState::Running;
         let old = c.tasks.iter_mut().find(is_running).unwrap();
         // The node reports the running state again when it starts to stop the task.
-        (old.desired, old.updated, old.since) = (TaskState::Shutdown, Some(ago(1)), Some(ago(1)));
+        old.desired = TaskState::Shutdown;
+        old.updated = Some(ago(1));
+        old.since = Some(ago(1));
         old.node = Some(node.clone());
         if step > 0 {
             old.state = TaskState::Shutdown;
@@ -194,7 +198,9 @@ fn lost_node_does_not_revive_startup_failures() {
     let mut c = running(4, 300);
     let lost = c.tasks.last().unwrap().node.clone();
     let node = c.nodes.iter_mut().find(|n| Some(&n.id) == lost.as_ref()).unwrap();
-    (node.state, node.updated, node.manager) = (NodeState::Down, Some(ago(3)), None);
+    node.state = NodeState::Down;
+    node.updated = Some(ago(3));
+    node.manager = None;
     let c = task(c, 3, TaskState::Preparing, 2, 2);
     let rules: Vec<_> = alerts(&c).into_iter().map(|s| s.0).collect();
     assert_eq!(rules, [RuleId::NodeDown]);
@@ -207,9 +213,11 @@ fn failures_reported_again_after_an_engine_restart_stay_old() {
     c.nodes[0].updated = Some(ago(15));
     for task in &mut c.tasks {
         task.node = Some(c.nodes[0].id.clone());
-        (task.since, task.updated) = (Some(ago(16)), Some(ago(16)));
+        task.since = Some(ago(16));
+        task.updated = Some(ago(16));
         if task.state == TaskState::Running {
-            (task.state, task.desired) = (TaskState::Failed, TaskState::Shutdown);
+            task.state = TaskState::Failed;
+            task.desired = TaskState::Shutdown;
             (task.exit_code, task.err) = (Some(255), "task: non-zero exit (255)".into());
         }
     }
@@ -277,7 +285,8 @@ fn old_failure_is_not_blamed_after_a_scale_up() {
     // The old failure is not blamed during a drain shortly afterward either.
     let mut c = scaled(&[1], 25);
     for task in c.tasks.iter_mut().filter(|t| t.state == TaskState::Pending) {
-        (task.state, task.since) = (TaskState::Running, Some(ago(24)));
+        task.state = TaskState::Running;
+        task.since = Some(ago(24));
     }
     for step in 0..3 {
         assert_eq!(alerts(&moved(c.clone(), &[2], step)), [], "{step}");
@@ -342,8 +351,10 @@ fn severity_never_increases_during_recovery() {
 fn failure_long_after_an_outage_starts_a_new_count() {
     let mut c = recovered_service(190);
     for task in c.tasks.iter_mut().filter(|t| t.state == TaskState::Running) {
-        (task.state, task.desired) = (TaskState::Failed, TaskState::Shutdown);
-        (task.since, task.err) = (Some(ago(4)), EXIT.into());
+        task.state = TaskState::Failed;
+        task.desired = TaskState::Shutdown;
+        task.since = Some(ago(4));
+        task.err = EXIT.into();
     }
     for slot in [1, 2] {
         c = retry(c, slot, 4);
@@ -366,7 +377,9 @@ fn service_scaled_up_from_zero_gets_the_grace_period_of_a_new_service() {
             format!(r#"{{"Mode":{{"Replicated":{{"Replicas":{replicas}}}}}}}"#).as_str().into()
         };
         let api = c.last();
-        (api.previous, api.spec, api.updated) = (Some(spec(before)), spec(1), Some(ago(age)));
+        api.previous = Some(spec(before));
+        api.spec = spec(1);
+        api.updated = Some(ago(age));
         for failed in [300, 305, 310] {
             c = task(c, 1, TaskState::Failed, age + failed + 3, age + failed);
         }
@@ -388,7 +401,8 @@ fn service_scaled_up_from_zero_gets_the_grace_period_of_a_new_service() {
 fn updated_in_a_loop(failed_since: i64, uptime: i64) -> Cluster {
     let mut c = running(3, uptime);
     let changed = ago(uptime + 1 + 9 * failed_since);
-    (c.last().created, c.last().updated) = (Some(ago(3_600)), Some(changed));
+    c.last().created = Some(ago(3_600));
+    c.last().updated = Some(changed);
     c.last().previous = Some(r#"{"Name":"api"}"#.into());
     for task in c.tasks.iter_mut().filter(|task| task.since < Some(changed)) {
         Arc::make_mut(&mut task.spec).template += 1;
@@ -451,7 +465,9 @@ fn replica_that_failed_twice_recovers_only_after_outliving_both_failures() {
     let mut periodic = failing_slowly(1, 3, 10);
     periodic.last().health_check = false;
     let between = &mut periodic.tasks[1];
-    (between.state, between.err, between.exit_code) = (TaskState::Complete, "".into(), Some(0));
+    between.state = TaskState::Complete;
+    between.err = "".into();
+    between.exit_code = Some(0);
     assert!(!is_too_early(&periodic));
 }
 
@@ -461,8 +477,10 @@ fn update_whose_tasks_all_failed_recovers_only_once_a_task_outlives_them() {
         let mut c = failing_slowly(replicas, 1, uptime).update(UpdateState::Completed, "");
         let api = c.last();
         let update = api.update.as_mut().unwrap();
-        (update.started, update.completed) = (Some(ago(uptime + 46)), Some(ago(uptime + 35)));
-        (api.previous, api.previous_template) = (Some(r#"{"Name":"api"}"#.into()), Some(2));
+        update.started = Some(ago(uptime + 46));
+        update.completed = Some(ago(uptime + 35));
+        api.previous = Some(r#"{"Name":"api"}"#.into());
+        api.previous_template = Some(2);
         api.updated = Some(ago(uptime + 35));
         c
     };
@@ -490,7 +508,8 @@ fn change_that_replaces_no_task_does_not_affect_a_crash_loop() {
     c.last().created = Some(ago(3_600));
     let before = alerts(&c);
     let api = c.last();
-    (api.previous, api.previous_template) = (Some(r#"{"Name":"api"}"#.into()), Some(api.template));
+    api.previous = Some(r#"{"Name":"api"}"#.into());
+    api.previous_template = Some(api.template);
     api.updated = Some(ago(1));
     assert_eq!(alerts(&c), before);
 }
@@ -512,7 +531,8 @@ fn update_does_not_immediately_resolve_a_slow_crash_loop() {
 #[test]
 fn adding_a_replica_does_not_resolve_a_crash_loop() {
     let mut c = task(running(3, 2), 4, TaskState::Running, 2, 1);
-    (c.last().created, c.last().mode) = (Some(ago(3_600)), Mode::Replicated(4));
+    c.last().created = Some(ago(3_600));
+    c.last().mode = Mode::Replicated(4);
     assert_eq!(alerts(&c)[0].1, Severity::Critical, "{:?}", alerts(&c));
 }
 
@@ -523,7 +543,8 @@ fn crash_loop_stays_critical_after_two_failures_since_an_update() {
         c = task(c, 1, TaskState::Failed, end + 25, end);
     }
     c = task(c, 1, TaskState::Running, 15, 10);
-    (c.last().previous, c.last().updated) = (Some(r#"{"Name":"api"}"#.into()), Some(ago(62)));
+    c.last().previous = Some(r#"{"Name":"api"}"#.into());
+    c.last().updated = Some(ago(62));
     assert_eq!(alerts(&c)[0].1, Severity::Critical, "{:?}", alerts(&c));
 }
 

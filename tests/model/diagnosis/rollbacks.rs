@@ -28,7 +28,8 @@ fn spec(tag: &str) -> Arc<str> {
 fn before_update() -> Cluster {
     let mut c = cluster().manager("m1").manager("m2").manager("m3").service("web", 2);
     let web = c.last();
-    (web.image, web.spec) = ("lab/app:1.0".into(), spec("1.0"));
+    web.image = "lab/app:1.0".into();
+    web.spec = spec("1.0");
     for task in &mut c.tasks {
         Arc::make_mut(&mut task.spec).image = "lab/app:1.0".into();
     }
@@ -40,10 +41,13 @@ fn updating(mut c: Cluster) -> Cluster {
     c = c.update(UpdateState::Updating, "update in progress");
     let web = c.last();
     web.version += 1_000;
-    (web.image, web.spec) = ("lab/app:1.1".into(), spec("1.1"));
-    (web.previous, web.previous_template) = (Some(spec("1.0")), Some(1));
+    web.image = "lab/app:1.1".into();
+    web.spec = spec("1.1");
+    web.previous = Some(spec("1.0"));
+    web.previous_template = Some(1);
     web.template = 77;
-    (web.updated, web.update.as_mut().unwrap().started) = (Some(ago(60)), Some(ago(60)));
+    web.updated = Some(ago(60));
+    web.update.as_mut().unwrap().started = Some(ago(60));
     c
 }
 
@@ -52,7 +56,8 @@ fn with_failed_task(mut c: Cluster) -> Cluster {
     c = c.task(1, TaskState::Failed, "task: non-zero exit (3)", 50);
     let task = c.tasks.last_mut().unwrap();
     let spec = Arc::make_mut(&mut task.spec);
-    (spec.template, spec.image) = (77, "lab/app:1.1".into());
+    spec.template = 77;
+    spec.image = "lab/app:1.1".into();
     c
 }
 
@@ -60,8 +65,11 @@ fn with_failed_task(mut c: Cluster) -> Cluster {
 fn rolled_back(mut c: Cluster) -> Cluster {
     let web = c.last();
     web.version += 1_000;
-    (web.image, web.spec, web.template) = ("lab/app:1.0".into(), spec("1.0"), 1);
-    (web.previous, web.previous_template) = (None, None);
+    web.image = "lab/app:1.0".into();
+    web.spec = spec("1.0");
+    web.template = 1;
+    web.previous = None;
+    web.previous_template = None;
     web.updated = Some(ago(45));
     web.update = Some(UpdateStatus {
         state: UpdateState::RollbackCompleted,
@@ -160,8 +168,11 @@ fn manual_rollback_is_recorded_as_a_change() {
     let mut store = c.store();
     let web = c.last();
     web.version += 1_000;
-    (web.image, web.spec, web.template) = ("lab/app:1.0".into(), spec("1.0"), 1);
-    (web.previous, web.previous_template) = (Some(spec("1.1")), Some(77));
+    web.image = "lab/app:1.0".into();
+    web.spec = spec("1.0");
+    web.template = 1;
+    web.previous = Some(spec("1.1"));
+    web.previous_template = Some(77);
     web.update = Some(UpdateStatus {
         state: UpdateState::RollbackStarted,
         message: "manually requested rollback".into(),
@@ -219,7 +230,8 @@ fn rollback_stays_reported_while_the_service_is_degraded() {
     for age in [10, 45, 3_600] {
         let mut c = rolled_back(before_update());
         let update = c.last().update.as_mut().unwrap();
-        (update.started, update.completed) = (Some(ago(age + 10)), Some(ago(age)));
+        update.started = Some(ago(age + 10));
+        update.completed = Some(ago(age));
         c.tasks.pop();
         // The task's node was lost and its replacement was just created, so the update is not to
         // blame for the missing replica.
@@ -248,9 +260,12 @@ fn rolled_back_update_is_not_blamed_for_a_later_failure() {
         let is_running =
             |t: &&mut skep::cluster::Task| t.slot == slot && t.state == TaskState::Running;
         let task = c.tasks.iter_mut().find(is_running).unwrap();
-        (task.state, task.desired, task.since) =
-            (TaskState::Failed, TaskState::Shutdown, Some(ago(-at)));
-        (task.err, task.exit_code, task.version) = (exit.into(), Some(1), task.version + 500);
+        task.state = TaskState::Failed;
+        task.desired = TaskState::Shutdown;
+        task.since = Some(ago(-at));
+        task.err = exit.into();
+        task.exit_code = Some(1);
+        task.version = task.version + 500;
     };
     fail_task(&mut w.cluster, 1, 303);
     let problem = alerts(w.advance(3))[0].clone();
@@ -286,11 +301,13 @@ fn rolled_back_update_is_not_blamed_for_a_later_failure() {
 fn unrelated_old_failures_are_not_reported_as_the_cause_of_a_rollback() {
     let mut c = rolled_back(with_failed_task(before_update()));
     let update = c.last().update.as_mut().unwrap();
-    (update.started, update.completed) = (Some(ago(910)), Some(ago(900)));
+    update.started = Some(ago(910));
+    update.completed = Some(ago(900));
     for task in &mut c.tasks {
         let is_new = task.state == TaskState::Failed;
         let (created_ago, end) = if is_new { (908, 905) } else { (290, 2) };
-        (task.created, task.since) = (Some(ago(created_ago)), Some(ago(end)));
+        task.created = Some(ago(created_ago));
+        task.since = Some(ago(end));
         (task.state, task.desired) = match is_new {
             true => (TaskState::Failed, TaskState::Shutdown),
             false => (TaskState::Shutdown, TaskState::Shutdown),
@@ -311,9 +328,12 @@ fn rollback_is_not_offered_to_a_spec_that_was_rolled_back() {
         let web = c.last();
         let state = if is_undone { UpdateState::RollbackCompleted } else { UpdateState::Completed };
         let update = web.update.as_mut().unwrap();
-        (update.state, update.started, web.updated) = (state, Some(ago(30)), Some(ago(30)));
+        update.state = state;
+        update.started = Some(ago(30));
+        web.updated = Some(ago(30));
         update.completed = Some(ago(25));
-        (web.template, web.previous_template) = (1, Some(2));
+        web.template = 1;
+        web.previous_template = Some(2);
         c.tasks.clear();
         for (slot, age) in [(1, 20), (2, 20), (1, 10), (2, 10)] {
             c = c.task(slot, TaskState::Failed, "task: non-zero exit (1)", age);
@@ -332,7 +352,8 @@ fn rollback_is_not_offered_to_a_spec_that_was_rolled_back() {
 fn rollback_stays_reported_at_the_moment_it_completes() {
     let mut c = rolled_back(with_failed_task(updating(before_update())));
     let update = c.last().update.as_mut().unwrap();
-    (update.message, update.completed) = ("rollback completed".into(), Some(ago(1)));
+    update.message = "rollback completed".into();
+    update.completed = Some(ago(1));
     let all = problems(&c.store_at(ago(3)), NOW, &Thresholds::default());
     assert_eq!(alerts(&all).first().map(|p| p.rule), Some(RuleId::UpdateRolledBack));
 }
@@ -367,11 +388,13 @@ fn update_is_not_blamed_if_the_service_failed_the_same_way_before() {
         let since = alerts(watched.advance(1))[0].since;
         c = updating(c).update(UpdateState::Paused, "update paused");
         let web = c.last();
-        (web.updated, web.update.as_mut().unwrap().started) = (Some(ago(-25)), Some(ago(-20)));
+        web.updated = Some(ago(-25));
+        web.update.as_mut().unwrap().started = Some(ago(-20));
         for slot in [1, 2] {
             c = c.task(slot, TaskState::Failed, "task: non-zero exit (3)", -25);
             let task = c.tasks.last_mut().unwrap();
-            (Arc::make_mut(&mut task.spec).template, task.created) = (77, Some(ago(-22)));
+            Arc::make_mut(&mut task.spec).template = 77;
+            task.created = Some(ago(-22));
         }
         c.tasks.retain(|task| task.spec.template == 77);
         watched.cluster = c;
@@ -396,7 +419,8 @@ fn rollback_is_offered_if_the_new_image_cannot_be_pulled() {
     let offers_rollback = |changed: i64| {
         let mut c = updating(before_update());
         let update = c.last().update.as_mut().unwrap();
-        (update.state, update.started) = (UpdateState::Completed, Some(ago(changed)));
+        update.state = UpdateState::Completed;
+        update.started = Some(ago(changed));
         c.tasks.clear();
         let err = "Get \"https://registry/v2/\": dial tcp: lookup registry: no such host";
         c = c.task(1, TaskState::Rejected, &format!("failed to resolve reference: {err}"), 20);

@@ -568,8 +568,9 @@ pub fn cases() -> Vec<(RuleId, Scenario, &'static str)> {
                 |c| {
                     let template = c.last().template;
                     for t in &mut c.tasks {
-                        (t.state, t.desired, t.created) =
-                            (TaskState::Complete, TaskState::Shutdown, Some(ago(125)));
+                        t.state = TaskState::Complete;
+                        t.desired = TaskState::Shutdown;
+                        t.created = Some(ago(125));
                         let s = spec(t);
                         s.restart.condition = RestartCondition::None;
                         s.template = template;
@@ -1337,7 +1338,8 @@ fn node_that_stays_unknown_after_an_election_is_reported() {
     for (age, is_reported) in [(5, false), (33, false), (36, true)] {
         let mut c = healthy_cluster();
         for node in &mut c.nodes {
-            (node.state, node.updated) = (NodeState::Unknown, Some(ago(age)));
+            node.state = NodeState::Unknown;
+            node.updated = Some(ago(age));
         }
         let all = problems(&c.store(), NOW, &Thresholds::default());
         let found = find(&all, RuleId::NodeDisconnected).map(|found| found.message.as_str());
@@ -1453,7 +1455,8 @@ fn data_is_located_on_the_original_node_not_on_nodes_passed_through() {
             c = c.task(1, TaskState::Shutdown, "", end);
             let node = c.nodes[*node].id.clone();
             let task = c.tasks.last_mut().unwrap();
-            (task.node, task.created) = (Some(node), Some(ago(end + time)));
+            task.node = Some(node);
+            task.created = Some(ago(end + time));
             end += time;
         }
         let all = problems(&c.store(), NOW, &Thresholds::default());

@@ -142,7 +142,8 @@ fn rate_ignores_the_tasks_from_before_the_log_was_turned_on_or_off() {
     let rate = |before: &[&str], after: &[&str], new_log: Log| {
         let mut cluster = released(swarm(&[web(), proxy(after)]), 30);
         cluster.last().previous = Some(proxy(before).to_string().into());
-        let (mut store, new_task) = (cluster.store(), &cluster.tasks.last().unwrap().id);
+        let mut store = cluster.store();
+        let new_task = &cluster.tasks.last().unwrap().id;
         read_with(&mut store, PROXY, &[], |log| match log.task == *new_task {
             true => scan(new_log.clone(), [None; 2]),
             false => scan(proxied("web@swarm", 200, (200, 100)), [None; 2]),

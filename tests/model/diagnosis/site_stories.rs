@@ -59,8 +59,8 @@ fn time(second: i64) -> Timestamp {
 
 impl Story {
     fn new(rng: &mut Rng) -> Self {
-        let (mut troubles, mut start) =
-            ([Trouble::Outage, Trouble::PartialFailure, Trouble::Slowdown], rng.i64(10..70));
+        let mut troubles = [Trouble::Outage, Trouble::PartialFailure, Trouble::Slowdown];
+        let mut start = rng.i64(10..70);
         rng.shuffle(&mut troubles);
         Self(Vec::from(troubles.map(|trouble| {
             let period = start..start + rng.i64(100..130);
@@ -157,7 +157,8 @@ fn is_outage_of(problem: &Problem, service: &str) -> bool {
 
 /// Asserts that the screen, the rows of Sites and the problems agree with the states. Returns the states.
 fn assert_agreement(driver: &Driver, screen: Screen) -> [SiteState; 2] {
-    let (cluster, text) = (driver.app.cluster(), driver.screen(110, 18));
+    let cluster = driver.app.cluster();
+    let text = driver.screen(110, 18);
     let store = cluster.model.store();
     let open =
         Vec::from_iter(cluster.problems().iter().filter(|problem| problem.needs_attention()));
@@ -264,7 +265,8 @@ fn play(seed: u64, screen: Screen) {
         Screen::Sites => "@",
         Screen::Wall => ":wall<enter>",
     });
-    let (mut in_transit, mut records) = (Vec::new(), Vec::new());
+    let mut in_transit = Vec::new();
+    let mut records = Vec::new();
     for second in 1..story.0[2].1.end + 90 {
         for effect in std::mem::take(&mut driver.effects) {
             let Effect::Session(_, Command::Collect(requests, _)) = effect else { continue };

@@ -46,13 +46,15 @@ fn read(store: &mut Store, log: &Log, now: Timestamp) {
 
 fn read_log_of(service: &str, store: &mut Store, log: &Log, now: Timestamp) {
     let reading = AccessLogQuery::next(store.service_by_name(service).unwrap(), store, now);
-    let (since, limit) = (reading.query.logs[0].since, reading.limits[0]);
+    let since = reading.query.logs[0].since;
+    let limit = reading.limits[0];
     let mut lines = Vec::from_iter(
         log.iter().filter(|(age, _)| Some(ago(*age)) >= since && ago(*age) <= now).cloned(),
     );
     lines.sort_by_key(|(age, _)| *age);
     lines.truncate(limit);
-    let (count, newest) = (lines.len(), lines.first().map(|(age, _)| ago(*age)));
+    let count = lines.len();
+    let newest = lines.first().map(|(age, _)| ago(*age));
     let scan = LogScan { newest, is_sample: count == limit, ..scan(lines, [None; 2]) };
     store.apply(
         Delta::Evidence(Reading::AccessLog(
@@ -70,7 +72,8 @@ fn after_readings(log: &Log, ages: impl IntoIterator<Item = i64>) -> Store {
 
 /// Like [`after_readings`], but also updates the problems after each reading.
 fn watched(log: &Log, ages: impl IntoIterator<Item = i64>) -> (Store, Triage) {
-    let (mut store, mut triage) = (healthy().cluster.store(), Triage::new(Thresholds::default()));
+    let mut store = healthy().cluster.store();
+    let mut triage = Triage::new(Thresholds::default());
     for age in ages {
         read(&mut store, log, ago(age));
         triage.update(&mut store, ago(age));

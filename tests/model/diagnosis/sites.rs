@@ -91,7 +91,8 @@ pub fn rules(store: &Store) -> Vec<RuleId> {
 
 pub fn why(store: &Store, target: &Target) -> Explanation {
     let thresholds = Thresholds::default();
-    let (cx, found) = (Context::new(store, NOW, &thresholds), problems(store, NOW, &thresholds));
+    let cx = Context::new(store, NOW, &thresholds);
+    let found = problems(store, NOW, &thresholds);
     Explanation::new(&cx, &found, target, target.scope(cx.store, Scope::default().since), None)
 }
 
@@ -186,7 +187,8 @@ fn gateway_error_is_excused_only_just_after_tasks_were_replaced() {
     let started = |age| {
         let mut c = shop();
         let task = c.tasks.last_mut().unwrap();
-        (task.since, task.updated) = (Some(ago(age)), Some(ago(age)));
+        task.since = Some(ago(age));
+        task.updated = Some(ago(age));
         c
     };
     assert_eq!(rules(&after(&started(5), status(502))), []);
@@ -253,7 +255,8 @@ fn title_of_an_error_page_is_quoted_but_stays_out_of_messages() {
 
 /// Runs an observer for `minutes`, and returns the number of requests to each site.
 fn watch(specs: &[Value], sites: bool, code: u16, minutes: i64) -> HashMap<String, usize> {
-    let (mut store, mut counts) = (swarm(specs).store(), HashMap::new());
+    let mut store = swarm(specs).store();
+    let mut counts = HashMap::new();
     let mut investigation = Investigation::continuous();
     investigation.read_in_background(BackgroundReads { sites, ..BackgroundReads::default() });
     for now in (0..minutes * 60).map(|second| ago(-second)) {
@@ -322,7 +325,8 @@ fn site_that_fails_while_its_tasks_start_gets_no_all_clear() {
 #[test]
 fn site_failure_is_unexplained_only_if_no_rule_reports_or_ignores_it() {
     let is_unexplained = |store: &Store, thresholds: &Thresholds| {
-        let (cx, found) = (Context::new(store, NOW, thresholds), problems(store, NOW, thresholds));
+        let cx = Context::new(store, NOW, thresholds);
+        let found = problems(store, NOW, thresholds);
         Explanation::new(&cx, &found, &Target::Cluster, Scope::default(), None)
             .has_unexplained_site_failure
     };

@@ -71,8 +71,15 @@ pub fn healthy() -> Shop {
             [Attachment { network: "id-of-shop_back".into(), address: address(&service.name) }]
                 .into();
     }
-    let (logs, vitals, kills, events) = Default::default();
-    Shop { cluster: c, logs, vitals, kills, events, response: status(200), last_line: "GET / 500" }
+    Shop {
+        cluster: c,
+        logs: Default::default(),
+        vitals: Default::default(),
+        kills: Default::default(),
+        events: Default::default(),
+        response: status(200),
+        last_line: "GET / 500",
+    }
 }
 
 /// Returns the shop, whose requests have failed with `code` for `age` seconds.
@@ -130,7 +137,8 @@ impl Shop {
         let service = self.cluster.services.iter_mut().find(|s| *s.name == *name).unwrap();
         let mut previous: Value = serde_json::from_str(&service.spec).unwrap();
         *pointer.split('/').fold(&mut previous, |value, key| &mut value[key]) = old;
-        (service.previous, service.updated) = (Some(previous.to_string().into()), Some(ago(age)));
+        service.previous = Some(previous.to_string().into());
+        service.updated = Some(ago(age));
         service.previous_template = Some(if pointer.starts_with("TaskTemplate") { 0 } else { 1 });
         self
     }
@@ -161,7 +169,8 @@ impl Shop {
     }
 
     pub fn investigate(&self) -> (Store, Vec<(Delta, Timestamp)>) {
-        let (mut store, mut evidence) = (self.cluster.store(), Vec::new());
+        let mut store = self.cluster.store();
+        let mut evidence = Vec::new();
         for event in &self.events {
             store.apply(Delta::Event(event.clone()), NOW);
         }
@@ -207,9 +216,10 @@ impl Shop {
     }
 
     pub fn why_at(&self, at: Option<Timestamp>) -> Explanation {
-        let (store, thresholds) = (self.investigate().0, Thresholds::default());
-        let (cx, found) =
-            (Context::new(&store, NOW, &thresholds), problems(&store, NOW, &thresholds));
+        let store = self.investigate().0;
+        let thresholds = Thresholds::default();
+        let cx = Context::new(&store, NOW, &thresholds);
+        let found = problems(&store, NOW, &thresholds);
         Explanation::new(&cx, &found, &Target::Cluster, Scope::default().around(at, NOW), None)
     }
 
@@ -413,7 +423,8 @@ fn rollback_is_not_offered_if_it_would_lower_a_limit_that_is_too_low() {
         let service = &mut shop.cluster.services[1];
         let mut spec: Value = serde_json::from_str(&service.spec).unwrap();
         spec["TaskTemplate"]["Resources"]["Limits"]["MemoryBytes"] = json!(14 << 20);
-        (service.spec, service.limits.memory) = (spec.to_string().into(), 14 << 20);
+        service.spec = spec.to_string().into();
+        service.limits.memory = 14 << 20;
         let shop = shop.changed(
             APP,
             62,
@@ -457,8 +468,9 @@ fn client_that_keeps_an_old_address_is_offered_a_restart() {
         let error = format!("ERROR connect to {}:5432: No route to host", address(DB));
         let mut shop = healthy().log(APP, repeated(&error, 100 - last, last));
         let old = &mut shop.cluster.tasks[2];
-        (old.state, old.desired, old.since) =
-            (TaskState::Shutdown, TaskState::Shutdown, Some(ago(100)));
+        old.state = TaskState::Shutdown;
+        old.desired = TaskState::Shutdown;
+        old.since = Some(ago(100));
         shop.cluster.services.sort_by_key(|service| *service.name == *DB);
         shop.cluster = shop.cluster.task(1, TaskState::Running, "", 98);
         shop
@@ -600,8 +612,9 @@ fn server_whose_crashes_were_just_fixed_stays_the_cause_for_a_minute() {
         let mut shop =
             failing(500, 200).logs_since(WEB, "ERROR no response", 200).released(APP, fixed_age);
         let mut crashed = shop.cluster.tasks[1].clone();
-        (crashed.id, crashed.state, crashed.desired) =
-            ("crashed".into(), TaskState::Failed, TaskState::Shutdown);
+        crashed.id = "crashed".into();
+        crashed.state = TaskState::Failed;
+        crashed.desired = TaskState::Shutdown;
         crashed.since = Some(ago(190));
         shop.cluster.tasks.push(crashed);
         shop.cause()
@@ -635,7 +648,9 @@ fn release_is_found_although_the_service_was_scaled_afterward() {
         .changed(APP, 40, "Mode/Replicated/Replicas", json!(4))
         .logs_since(APP, "ERROR undefined function", 60);
     let old = &mut shop.cluster.tasks[1];
-    (old.state, old.desired, old.since) = (TaskState::Shutdown, TaskState::Shutdown, Some(ago(61)));
+    old.state = TaskState::Shutdown;
+    old.desired = TaskState::Shutdown;
+    old.since = Some(ago(61));
     let fix = Fix::Update(old.service.clone(), Setting::Image(old.spec.image.clone()));
     shop.cluster.services.sort_by_key(|service| *service.name == *APP);
     shop.cluster = shop.cluster.task(1, TaskState::Running, "", 60);
@@ -950,9 +965,8 @@ fn full_disk_of_a_server_rivals_a_release_but_a_rejected_query_does_not() {
             .released(WEB, age)
             .logs_since(WEB, error, 60)
             .logs_since(APP, error, 60);
-        let (found, web) = (problems(&shop.investigate().0, NOW, &Thresholds::default()), || {
-            "id-of-shop_web".into()
-        });
+        let found = problems(&shop.investigate().0, NOW, &Thresholds::default());
+        let web = || "id-of-shop_web".into();
         (shop.leads().len(), has_outside_cause(&found, &web(), &[web()].into()))
     };
     assert_eq!(judge("ERROR could not extend the file: No space left on device", 62), (2, true));

@@ -52,7 +52,8 @@ fn unknown_option_is_certain_only_for_a_version_whose_options_are_known() {
 
 #[test]
 fn rule_is_judged_by_the_syntax_that_the_proxy_uses() {
-    let (headers, pattern) = ("Host(`a`) && Headers(`b`, `c`)", "HostRegexp(`{sub:[a-z]+}.test`)");
+    let headers = "Host(`a`) && Headers(`b`, `c`)";
+    let pattern = "HostRegexp(`{sub:[a-z]+}.test`)";
     for (tag, flags, rule, effect) in [
         ("latest", &[SWARM][..], headers, Some(Down)),
         ("v3.7", &[SWARM], pattern, Some(Down)),
@@ -211,8 +212,8 @@ fn trace_with_log(host: &str, line: &str, age: i64) -> ReachReport {
 
 #[test]
 fn error_of_the_proxy_decides_only_if_it_is_current_and_about_the_router() {
-    let (cause, lead) =
-        ((Verdict::No, Some(StepKind::Router)), (Verdict::NotFullyTested, Some(StepKind::Proxy)));
+    let cause = (Verdict::No, Some(StepKind::Router));
+    let lead = (Verdict::NotFullyTested, Some(StepKind::Proxy));
     let ignored = (Verdict::NotFullyTested, None);
     let console = |fields: &str| format!("2026-01-02T03:04:05Z ERR error=\"it broke\" {fields}");
     for (host, line, age, expected) in [
@@ -301,7 +302,8 @@ fn error_about_another_file_router_is_not_the_answer() {
 fn plain_tcp_catch_all_takes_a_site_down_unless_it_has_its_own_entry_point() {
     let proxy =
         traefik("v3.7", &[SWARM, "--entrypoints.a.address=:80", "--entrypoints.db.address=:5432"]);
-    let (rule, port) = ("tcp.routers.db.rule", "tcp.services.db.loadbalancer.server.port");
+    let rule = "tcp.routers.db.rule";
+    let port = "tcp.services.db.loadbalancer.server.port";
     for (db_label, web_tls, is_down) in [
         (("enable", "true"), "false", true),
         (("enable", "true"), "true", false),

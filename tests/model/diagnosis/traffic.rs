@@ -35,7 +35,8 @@ pub fn pages(status: u16, period: (i64, i64)) -> Log {
 
 /// Investigates a cluster whose current tasks have written `log`.
 fn investigated(c: &Cluster, log: &[Log]) -> (Store, Vec<(Delta, Timestamp)>) {
-    let (mut store, mut evidence) = (c.store(), Vec::new());
+    let mut store = c.store();
+    let mut evidence = Vec::new();
     let was_released = c.services[0].previous.is_some();
     investigate(&mut store, &Depth::Full(Scope::default()), |_, request| {
         let (EvidenceRequest::RecentErrors(query) | EvidenceRequest::EarlierErrors(query)) =
@@ -71,7 +72,8 @@ fn reported(c: &Cluster, log: &[Log]) -> Vec<(RuleId, Severity)> {
 fn failures_are_counted_from_their_onset_and_not_from_an_earlier_episode() {
     let log =
         [pages(200, (900, 400)), pages(502, (400, 90)), pages(200, (90, 20)), pages(500, (20, 0))];
-    let (first, last_success) = (ago(19), Some(ago(20)));
+    let first = ago(19);
+    let last_success = Some(ago(20));
     let expected = FailingRequests { failed: 20, total: 20, status: 500, first, last_success };
     assert_eq!(failures(&log), Some(expected));
 }
@@ -140,8 +142,8 @@ fn new_error_is_no_warning_if_scanners_cause_it() {
 #[test]
 fn error_has_ended_once_it_is_long_overdue() {
     let keeps_occurring = |ages: Vec<i64>| {
-        let (c, log) =
-            (web(), Vec::from_iter(ages.into_iter().map(|age| (age, "ERROR no table".into()))));
+        let c = web();
+        let log = Vec::from_iter(ages.into_iter().map(|age| (age, "ERROR no table".into())));
         investigated(&c, &[log]).0.running_errors(&c.services[0].id).any(|e| e.keeps_occurring)
     };
     assert!(!keeps_occurring(vec![44, 43, 43, 42, 42]));
@@ -170,7 +172,8 @@ fn watcher_searches_a_log_again_only_while_its_requests_fail() {
 
 #[test]
 fn failing_pages_rank_before_the_errors_that_scanners_cause() {
-    let (c, period) = (web(), (290, 1));
+    let c = web();
+    let period = (290, 1);
     let errors = Vec::from_iter((1..290).step_by(10).map(|age| (age, "ERROR no script".into())));
     let log = [
         requests("/", 200, (290, 33), 10),

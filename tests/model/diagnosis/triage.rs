@@ -166,7 +166,8 @@ fn start_time_survives_a_restart_of_skep() {
     let problem = &later.problems()[0];
     assert_eq!(problem.since, Onset::By(ago(8)), "the manager has pruned the older tasks");
     assert_eq!(problem.since.format_age(NOW), ">8s");
-    let (by, created) = (ago(8).format_moment(NOW), ago(90).format_moment(NOW));
+    let by = ago(8).format_moment(NOW);
+    let created = ago(90).format_moment(NOW);
     let expected = format!("{by}, 8s ago, or earlier; the service was created at {created}");
     assert_eq!(describe_inexact_onset(&store, problem, NOW), expected);
     assert_eq!(
@@ -446,7 +447,8 @@ fn former_leader_gets_a_grace_period_after_its_promotion() {
     w.cluster.nodes[0].role = Role::Worker;
     w.cluster.nodes[1].manager.as_mut().expect("a manager").leader = true;
     w.advance(8);
-    (status.leader, status.reachability) = (false, Reachability::Unreachable);
+    status.leader = false;
+    status.reachability = Reachability::Unreachable;
     (w.cluster.nodes[0].role, w.cluster.nodes[0].manager) = (Role::Manager, Some(status));
     assert!(w.advance(1).iter().all(|p| p.rule != RuleId::QuorumRisk));
     assert_eq!(w.advance(60)[0].rule, RuleId::QuorumRisk);
@@ -556,7 +558,9 @@ fn crash_loop_keeps_its_start_time_when_its_task_moves() {
     // The problem is not resolved while the next task is still young enough to fail.
     c.tasks.retain(|t| t.since != Some(ago(400)));
     let last = c.tasks.last_mut().unwrap();
-    (last.state, last.err, last.exit_code) = (TaskState::Shutdown, "".into(), None);
+    last.state = TaskState::Shutdown;
+    last.err = "".into();
+    last.exit_code = None;
     c = c.task(4, TaskState::Running, "", 20);
     assert_eq!(rules_and_severities(&c), [(RuleId::ServiceBelow, Severity::Warning)]);
     c.tasks.last_mut().unwrap().since = Some(ago(200));
@@ -643,7 +647,8 @@ fn many_problems_delay_the_report_of_a_failed_task_but_not_of_a_lost_node() {
     let services = (0..1_000).map(|index| format!("broken{index}"));
     let mut w = Simulation::new(services.fold(healthy_cluster(), |c, name| c.service(&name, 1)));
     let fail = |task: &mut Task| {
-        (task.state, task.desired) = (TaskState::Failed, TaskState::Shutdown);
+        task.state = TaskState::Failed;
+        task.desired = TaskState::Shutdown;
         task.version += 1;
     };
     let count =

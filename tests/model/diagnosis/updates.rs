@@ -183,7 +183,8 @@ fn rollback_caused_by_completed_work_mentions_the_zero_exit() {
     let c = with_task(c, 1, TaskState::Complete, 125, false);
     let mut c = with_task(c, 1, TaskState::Complete, 120, true);
     let update = c.last().update.as_mut().unwrap();
-    (update.message, update.completed) = ("rollback completed".into(), Some(ago(118)));
+    update.message = "rollback completed".into();
+    update.completed = Some(ago(118));
     let expected = "migrate 0/1, 1 done: update rolled back although its tasks exited with code 0";
     assert_eq!(alerts(&c), [(RuleId::UpdateRolledBack, Severity::Warning, expected.to_owned())]);
 }
@@ -195,8 +196,9 @@ fn failed_update_is_reported_while_it_is_being_rolled_back() {
         c = c.service("web", 4).update(UpdateState::RollbackStarted, message);
         let mut c = with_task(c, 1, TaskState::Failed, 100, false);
         for task in c.tasks.iter_mut().filter(|t| t.state == TaskState::Running) {
-            (task.created, task.updated, task.since) =
-                (Some(ago(99)), Some(ago(99)), Some(ago(99)));
+            task.created = Some(ago(99));
+            task.updated = Some(ago(99));
+            task.since = Some(ago(99));
         }
         alerts(&c)
     };
@@ -239,7 +241,8 @@ fn update_whose_tasks_all_fail_is_reported_in_every_phase_of_the_loop() {
         let mut c = crash_loop(3, 1, phase).update(state, "update completed");
         c.last().update_config.on_failure = FailureAction::Continue;
         let update = c.last().update.as_mut().unwrap();
-        (update.started, update.completed) = (Some(ago(age + 12)), Some(ago(age)));
+        update.started = Some(ago(age + 12));
+        update.completed = Some(ago(age));
         alerts(&c)
     };
     for phase in 0..6 {

@@ -21,7 +21,8 @@ fn limited() -> Cluster {
     for (index, task) in c.tasks.iter_mut().enumerate() {
         task.container = Some(format!("container{index}").into());
         let limits = &mut Arc::make_mut(&mut task.spec).limits;
-        (limits.memory, limits.nano_cpus) = (100 << 20, 500_000_000);
+        limits.memory = 100 << 20;
+        limits.nano_cpus = 500_000_000;
     }
     c
 }
@@ -146,7 +147,8 @@ fn values_fit_in_four_characters() {
 #[test]
 fn memory_finding_follows_the_samples_and_expires() {
     let c = limited();
-    let (mut store, mut triage) = (c.store(), Triage::new(Thresholds::default()));
+    let mut store = c.store();
+    let mut triage = Triage::new(Thresholds::default());
     let mut is_open_at = |store: &mut Store, at| {
         triage.update(store, at);
         triage

@@ -57,7 +57,8 @@ fn problem_never_yields_a_healthy_banner_or_tile() {
     };
     for (rule, scenario, _) in cases() {
         let app = open_wall(rule, &scenario);
-        let (problems, store) = (app.cluster().problems(), app.cluster().model.store());
+        let problems = app.cluster().problems();
+        let store = app.cluster().model.store();
         if rule.rule().family == Family::Log {
             assert_eq!(find(problems, rule), None, "logged errors never reach the wall");
             continue;
@@ -78,7 +79,8 @@ fn problem_never_yields_a_healthy_banner_or_tile() {
         {
             let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
             let buffer = terminal.draw(|frame| draw(&app, frame)).unwrap().buffer;
-            let (allowed, context) = (allowed(problem.severity), format!("{rule} at {width}"));
+            let allowed = allowed(problem.severity);
+            let context = format!("{rule} at {width}");
             assert!(allowed.contains(&buffer[(2, 3)].bg), "{context}: {buffer:?}");
             let Some(name) = &name else { continue };
             let mut colors = tile_colors(buffer, name);

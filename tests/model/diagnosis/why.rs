@@ -88,7 +88,8 @@ impl World {
 
     /// Answers the rules' requests until they have no more. Returns the store and the evidence.
     fn investigate(&self, depth: &Depth) -> (Store, Vec<(Delta, Timestamp)>) {
-        let (mut store, mut evidence) = (self.cluster.store(), Vec::new());
+        let mut store = self.cluster.store();
+        let mut evidence = Vec::new();
         investigate(&mut store, depth, |store, request| {
             let delta = self.respond(store, request.clone())?;
             evidence.push((delta.clone(), NOW));
@@ -102,10 +103,11 @@ impl World {
     }
 
     pub fn why(&self, name: Option<&str>) -> Explanation {
-        let (store, since) = (self.cluster.store(), Scope::default().since);
+        let store = self.cluster.store();
+        let since = Scope::default().since;
         let target = name.map_or(Target::Cluster, |name| Target::find(&store, name).unwrap());
-        let (store, thresholds) =
-            (self.investigate(&Depth::Full(target.scope(&store, since))).0, Thresholds::default());
+        let store = self.investigate(&Depth::Full(target.scope(&store, since))).0;
+        let thresholds = Thresholds::default();
         let found = problems(&store, NOW, &thresholds);
         Explanation::new(
             &Context::new(&store, NOW, &thresholds),
@@ -214,7 +216,8 @@ fn site_whose_database_is_on_a_drained_node() -> World {
         satisfied on 1 node)";
     world.cluster = c.task(1, TaskState::Pending, error, 88);
     let task = world.cluster.tasks.last_mut().unwrap();
-    (task.node, task.container) = (None, None);
+    task.node = None;
+    task.container = None;
     world
 }
 
@@ -254,8 +257,9 @@ fn chain_ends_at_a_server_that_is_scaled_to_zero() {
         .crashing("shop_worker", NO_DB)
         .without_tasks("shop_db");
     let db = world.cluster.last();
-    (db.mode, db.updated, db.previous) =
-        (Mode::Replicated(0), Some(ago(7_200)), Some(db.spec.clone()));
+    db.mode = Mode::Replicated(0);
+    db.updated = Some(ago(7_200));
+    db.previous = Some(db.spec.clone());
     db.spec = db.spec.replace("\"Replicas\":1", "\"Replicas\":0").into();
     assert_eq!(world.chains(None), ["shop_api shop_db"]);
     assert_eq!(
@@ -312,7 +316,8 @@ fn rejected_login_points_to_the_changed_variable_without_its_value() {
     let mut world = World::of(swarm(&[api("hunter3")]))
         .crashing("shop_api", "FATAL: password authentication failed");
     let service = world.cluster.last();
-    (service.previous, service.updated) = (Some(api("hunter2").to_string().into()), Some(ago(40)));
+    service.previous = Some(api("hunter2").to_string().into());
+    service.updated = Some(ago(40));
     let root = &world.why(None).chains[0].root;
     assert_eq!(root.logged_error.as_ref().unwrap().kind, Some(ErrorKind::LoginRejected));
     assert!(
@@ -348,7 +353,8 @@ fn check_quotes_the_reason_without_a_pipe_and_searches_no_logs() {
         Duration::ZERO,
         &Thresholds::default(),
     ))];
-    let (text, as_json) = (check(&snapshot, false).1, check(&snapshot, true).1);
+    let text = check(&snapshot, false).1;
+    let as_json = check(&snapshot, true).1;
     assert!(text.contains("MODE must be") && !text.contains('|'), "{text}");
     let as_json: serde_json::Value = serde_json::from_str(&as_json).unwrap();
     assert_eq!(as_json["problems"][0]["log_line"], json!("fatal: MODE must be a|b"));
@@ -389,7 +395,8 @@ fn closed_port_breaks_a_route_unless_it_is_spare_or_the_task_is_starting() {
     let mut world = World::of(swarm(&[traefik_3(), site("shop_web", &["proxy"], "web")]));
     assert_eq!(world.rules(), [RuleId::RouteBroken]);
     let task = world.cluster.tasks.last_mut().unwrap();
-    (task.since, task.updated) = (Some(ago(5)), Some(ago(5)));
+    task.since = Some(ago(5));
+    task.updated = Some(ago(5));
     assert_eq!((world.rules(), world.why(None).is_complete()), (Vec::new(), false));
     assert_eq!(rule_scenario(RuleId::PortClosed).unwrap().rules(), []);
 }
@@ -399,7 +406,8 @@ fn label_that_leads_away_from_an_open_port_breaks_the_route_to_a_new_task() {
     let rules = |previous_port: &str, previous_template| {
         let mut world = World::of(swarm(&[traefik_3(), site("shop_web", &["proxy"], "web")]));
         let task = world.cluster.tasks.last_mut().unwrap();
-        (task.since, task.updated) = (Some(ago(5)), Some(ago(5)));
+        task.since = Some(ago(5));
+        task.updated = Some(ago(5));
         let web = world.cluster.last();
         web.previous = Some(web.spec.replace("8080", previous_port).into());
         web.previous_template = Some(previous_template);

@@ -221,10 +221,8 @@ fn faults_that_depend_on_an_unknown_configuration_raise_no_alert() {
 #[test]
 fn swarm_prefix_counts_only_from_the_version_that_reads_it() {
     let labeled = |labels| with_labels(site("shop_web", &["proxy", "shop_back"], "web"), labels);
-    let (new, both) = (
-        labeled(&[("swarm.network", "proxy")]),
-        labeled(&[("swarm.network", "proxy"), ("docker.network", "proxy")]),
-    );
+    let new = labeled(&[("swarm.network", "proxy")]);
+    let both = labeled(&[("swarm.network", "proxy"), ("docker.network", "proxy")]);
     for (tag, service, expected) in [
         ("v3.1", &new, vec![("arbitrary-network", Effect::Degraded)]),
         ("v3.2.2", &new, vec![]),
@@ -334,7 +332,8 @@ fn shared_names_are_harmless_unless_they_can_mislead_a_client() {
     let mut member = spec("shop_db2", &["proxy"]);
     member["TaskTemplate"]["Networks"][0]["Aliases"] = json!(["db"]);
     let api = || client("shop_api", &["proxy"], "DB_HOST=db");
-    let (own, other) = (|| spec("shop_db", &["proxy"]), || spec("staging_db", &["proxy"]));
+    let own = || spec("shop_db", &["proxy"]);
+    let other = || spec("staging_db", &["proxy"]);
     for specs in [
         vec![own(), other()],
         vec![api(), own(), member],
@@ -448,8 +447,10 @@ fn task_that_exited_zero_is_down_only_with_evidence_of_a_server() {
         c.services[0].restart.condition = RestartCondition::OnFailure;
         let task = &mut c.tasks[0];
         Arc::make_mut(&mut task.spec).restart.condition = RestartCondition::OnFailure;
-        (task.state, task.desired) = (TaskState::Complete, TaskState::Shutdown);
-        (task.created, task.since) = (Some(ago(days * 86_400 + 700)), Some(ago(600)));
+        task.state = TaskState::Complete;
+        task.desired = TaskState::Shutdown;
+        task.created = Some(ago(days * 86_400 + 700));
+        task.since = Some(ago(600));
         task.updated = task.since;
         let rules: Vec<RuleId> = alerts(&c.store()).into_iter().map(|(rule, ..)| rule).collect();
         assert_eq!(
@@ -519,7 +520,8 @@ fn failed_lookup_is_attributed_to_the_server_only_if_it_is_crash_looping() {
         let api = store.service_by_name("shop_api").unwrap();
         let source = (api, store.representative_task(api));
         let trace = ServiceTrace::new(&store, source, ("db", Some(5432)));
-        let (names, ports) = ([("db".to_owned(), [].into())].into(), [(5432, result)].into());
+        let names = [("db".to_owned(), [].into())].into();
+        let ports = [(5432, result)].into();
         let test = trace.connection_test().unwrap();
         let output = ProbeOutput { names, ports, ..ProbeOutput::default() };
         let report = trace.finish(Some((test, Ok(output))));

@@ -44,7 +44,8 @@ struct Route {
 
 impl Route {
     fn new(kind: &str, settings: &str) -> Self {
-        let (policy, state) = (Simulation::new(kind, settings).policy, Default::default());
+        let policy = Simulation::new(kind, settings).policy;
+        let state = Default::default();
         Self { policy, state, now: NOW, messages: 0, last: None, firing: BTreeMap::new() }
     }
 
@@ -54,7 +55,9 @@ impl Route {
 
     fn tick(&mut self, seen: &Observation, result: &Result<(), DeliveryError>) {
         self.now = self.now.saturating_add(TICK);
-        let ((tracker, outbox), policy, now) = (&mut self.state, &self.policy, self.now);
+        let (tracker, outbox) = &mut self.state;
+        let policy = &self.policy;
+        let now = self.now;
         outbox.push(tracker.update(seen, policy, now));
         outbox.push_resends(tracker.take_resends(policy, now));
         let Some(notices) = outbox.start(policy.kind, now) else { return };
@@ -88,9 +91,12 @@ fn every_target_ends_up_with_the_real_state_after_a_bounded_number_of_messages()
         let targets =
             [("webhook", ""), ("webhook", critical), ("command", ""), ("alertmanager", "")];
         for (kind, settings) in targets {
-            let (mut rng, mut route) = (Rng::with_seed(seed), Route::new(kind, settings));
+            let mut rng = Rng::with_seed(seed);
+            let mut route = Route::new(kind, settings);
             let longest_phase = *rng.choice(&[3, 15, 100]).unwrap();
-            let (mut state, mut ticks, mut changes) = (&states[0], 0, 0);
+            let mut state = &states[0];
+            let mut ticks = 0;
+            let mut changes = 0;
             while ticks < TICKS_PER_HOUR {
                 state = rng.choice(&states).unwrap();
                 changes += 1;
@@ -124,7 +130,8 @@ fn every_target_ends_up_with_the_real_state_after_a_bounded_number_of_messages()
 
 #[test]
 fn flapping_severity_stays_critical_until_it_is_stable() {
-    let (states, mut route) = (states(), Route::new("webhook", ""));
+    let states = states();
+    let mut route = Route::new("webhook", "");
     for state in [1, 3].repeat(12) {
         (0..12).for_each(|_| route.tick(&states[state], &Ok(())));
     }
@@ -136,7 +143,8 @@ fn flapping_severity_stays_critical_until_it_is_stable() {
 
 #[test]
 fn outage_is_sent_after_a_command_has_failed_three_times() {
-    let (states, mut route) = (states(), Route::new("command", ""));
+    let states = states();
+    let mut route = Route::new("command", "");
     (0..10).for_each(|_| route.tick(&states[3], &Err(DeliveryError::temporary("failed"))));
     assert_eq!((route.messages, route.state.1.pending()), (0, 0));
     (0..20).for_each(|_| route.tick(&states[3], &Ok(())));

@@ -57,7 +57,8 @@ pub fn with_services_on_worker(mut c: Cluster) -> Cluster {
         c.tasks.last_mut().unwrap().node = Some("id-of-w1".into());
     }
     for node in &mut c.nodes {
-        (node.nano_cpus, node.memory) = (1 << 40, 1 << 40);
+        node.nano_cpus = 1 << 40;
+        node.memory = 1 << 40;
     }
     c
 }
@@ -111,7 +112,9 @@ impl Simulation {
     }
 
     pub fn disconnect(&mut self, leaderless: Option<Box<Leaderless>>) {
-        let (endpoint, reason, retry_in) = ("m1".into(), "gone".into(), Duration::ZERO);
+        let endpoint = "m1".into();
+        let reason = "gone".into();
+        let retry_in = Duration::ZERO;
         let status = ConnectionStatus::Lost { endpoint, reason, retry_in, leaderless };
         self.observer.handle_event(Event::Connection(Generation(1), status));
     }
@@ -315,7 +318,8 @@ fn flapping_service_stays_open_until_it_is_stable() {
 #[test]
 fn muted_problem_is_silent_until_the_mute_ends() {
     let mut sim = webhook();
-    let (key, quiet) = ("lost id-of-w1".to_owned(), Quiet::Muted(ago(-300)));
+    let key = "lost id-of-w1".to_owned();
+    let quiet = Quiet::Muted(ago(-300));
     sim.mutes.push(SuppressedProblem { key, quiet, like: String::new() });
     assert_eq!(sim.run(&with_services_on_worker(worker_down()), 299), []);
     assert_eq!(sim.wait(20), one(OPEN, "lost id-of-w1"));
@@ -324,7 +328,8 @@ fn muted_problem_is_silent_until_the_mute_ends() {
 #[test]
 fn filters_match_causes_and_grouped_problems() {
     let c = with_failing(with_services_on_worker(worker_down()), "blog_web", 2, 1);
-    let (node, blog) = ("lost id-of-w1", "trouble id-of-blog_web");
+    let node = "lost id-of-w1";
+    let blog = "trouble id-of-blog_web";
     for (filter, expected) in [
         ("", vec![node, blog]),
         ("severity = 'critical'", vec![node]),
@@ -392,7 +397,8 @@ fn alertmanager_gets_the_end_of_a_replaced_alert_and_regular_resends() {
     let mut sim = Simulation::new("alertmanager", "");
     sim.run(&with_failing(healthy(), "web", 2, 2), 20);
     sim.load(&with_failing(healthy(), "web", 2, 1));
-    let (notices, sent_at) = (sim.notices(60), sim.observer.now());
+    let notices = sim.notices(60);
+    let sent_at = sim.observer.now();
     let json = Message { cluster: "prod".into(), notices, sent_at }.alertmanager_json();
     let summary = |alert: &Value| {
         (alert["labels"]["severity"].clone(), alert["endsAt"] == sent_at.to_string())
@@ -402,7 +408,8 @@ fn alertmanager_gets_the_end_of_a_replaced_alert_and_regular_resends() {
     let resend = |secs: i64| sim.tracker.take_resends(&sim.policy, at(1_000 + secs)).len();
     assert_eq!([0, 59, 60].map(resend), [1, 0, 1]);
 
-    let (key, quiet) = ("trouble id-of-web".to_owned(), Quiet::Muted(at(9_000)));
+    let key = "trouble id-of-web".to_owned();
+    let quiet = Quiet::Muted(at(9_000));
     sim.mutes.push(SuppressedProblem { key, quiet, like: String::new() });
     assert_eq!(sim.run(&with_failing(healthy(), "web", 2, 2), 60), []);
     assert_eq!(sim.tracker.take_resends(&sim.policy, at(2_000)), []);
@@ -500,7 +507,8 @@ fn log_lines_are_read_once_and_sent_only_on_request() {
     for (logs, expected) in [(true, vec!["boom: Permission denied"]), (false, vec![])] {
         let mut sim = Simulation::new("webhook", &format!("logs = {logs}"));
         sim.load(&with_failing(healthy(), "web", 1, 1));
-        let (mut requests, mut notices) = (0, Vec::new());
+        let mut requests = 0;
+        let mut notices = Vec::new();
         for _ in 0..20 {
             let mut observation = sim.observe();
             observation.attach_logs(&sim.observer);
@@ -576,7 +584,9 @@ fn full_outbox_drops_the_oldest_notices_and_resends_do_not_pile_up() {
 #[test]
 fn retries_back_off_honor_retry_after_and_end() {
     let delays = |kind, error: DeliveryError| {
-        let (mut outbox, mut now, mut delays) = (Outbox::default(), NOW, Vec::new());
+        let mut outbox = Outbox::default();
+        let mut now = NOW;
+        let mut delays = Vec::new();
         outbox.push(vec![notice("a", OPEN)]);
         while outbox.start(kind, now).is_some() {
             if let DeliveryOutcome::RetryIn(delay) = outbox.finish(&Err(error.clone()), kind, now) {

@@ -96,7 +96,8 @@ fn stale_and_unknown_values_have_no_series() {
 #[test]
 fn values_follow_changes_and_only_new_failures_count_as_restarts() {
     let old = cluster().manager("m1").service("web", 2).task(1, TaskState::Failed, "exit (1)", 600);
-    let (mut observer, mut metrics) = (watch(&old), ClusterMetrics::new("prod", ago(10)));
+    let mut observer = watch(&old);
+    let mut metrics = ClusterMetrics::new("prod", ago(10));
     assert_eq!(replicas(&scrape_with(&mut metrics, &observer), "web"), [2.0, 2.0, 1.0, 1.0]);
     let mut new = old.node("w1").task(2, TaskState::Failed, "exit (1)", 1);
     new.tasks.remove(1);

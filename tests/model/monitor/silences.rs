@@ -184,7 +184,8 @@ fn lost_drained_node_is_a_warning_unless_quorum_or_a_service_suffers() {
     for state in [NodeState::Down, NodeState::Disconnected] {
         let lost = |mut c: Cluster, index: usize| {
             let node = &mut c.nodes[index];
-            (node.availability, node.state) = (Availability::Drain, state.clone());
+            node.availability = Availability::Drain;
+            node.state = state.clone();
             node.updated = Some(ago(300));
             problems(&c.store(), NOW, &Thresholds::default()).remove(0)
         };

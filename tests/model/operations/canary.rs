@@ -307,7 +307,8 @@ fn canary_started_by_someone_else_is_recognized_by_its_policy() {
     assert!(matches!(tracker.rollout().unwrap().canary.as_ref().unwrap().next, NextStep::At(_)));
     let policy = tracker.restore_policy_change(&c.store()).unwrap();
     assert_eq!(policy, Change::PromoteCanary(own_policy().into()));
-    let (written, before) = (spec("api:2", canary_policy()), spec("api:1", own_policy()));
+    let written = spec("api:2", canary_policy());
+    let before = spec("api:1", own_policy());
     assert_eq!(tracker.undo_change().unwrap(), Change::Undo(written.into(), before.into()));
     // A newer spec supersedes the rollout.
     let mut c = c;

@@ -40,7 +40,8 @@ struct DataCopy {
 
 impl DataCopy {
     fn new(age: i64, labels: BTreeMap<String, String>, rows: Rows) -> Self {
-        let (name, created) = ("data".into(), Some(ago(age)));
+        let name = "data".into();
+        let created = Some(ago(age));
         Self {
             volume: VolumeCopy { name, is_plain: true, created, labels, ..Default::default() },
             rows,
@@ -68,7 +69,9 @@ impl History {
     fn new(seed: u64) -> Self {
         let mut swarm = transfers::swarm().node("n3");
         let model = swarm.tasks.remove(0);
-        let (rng, spec, copies) = (Rng::with_seed(seed), Value::Null, BTreeMap::new());
+        let rng = Rng::with_seed(seed);
+        let spec = Value::Null;
+        let copies = BTreeMap::new();
         Self {
             rng,
             swarm,
@@ -104,11 +107,14 @@ impl History {
     }
 
     fn write(&mut self, edit: impl FnOnce(&mut Value)) {
-        let (db, previous) = (self.swarm.last(), self.spec.clone());
+        let db = self.swarm.last();
+        let previous = self.spec.clone();
         edit(&mut self.spec);
-        let (spec, text) = (&self.spec, |value: &Value| value.as_str().unwrap().into());
+        let spec = &self.spec;
+        let text = |value: &Value| value.as_str().unwrap().into();
         db.previous = (!previous.is_null()).then(|| previous.to_string().into());
-        (db.spec, db.updated) = (spec.to_string().into(), Some(ago(self.age)));
+        db.spec = spec.to_string().into();
+        db.updated = Some(ago(self.age));
         db.mode = Mode::Replicated(spec["Mode"]["Replicated"]["Replicas"].as_u64().unwrap());
         let labels = spec["Labels"].as_object().into_iter().flatten();
         db.labels = labels.map(|(key, value)| (key.as_str().into(), text(value))).collect();
@@ -119,14 +125,17 @@ impl History {
 
     fn end_task(&mut self, state: TaskState) {
         for task in self.swarm.tasks.iter_mut().filter(|task| task.state == TaskState::Running) {
-            (task.state, task.desired) = (state.clone(), TaskState::Shutdown);
-            (task.since, task.updated) = (Some(ago(self.age)), Some(ago(self.age)));
+            task.state = state.clone();
+            task.desired = TaskState::Shutdown;
+            task.since = Some(ago(self.age));
+            task.updated = Some(ago(self.age));
         }
     }
 
     /// Does what the orchestrator and the scheduler do. Each task writes to its node's copy.
     fn schedule(&mut self) {
-        let (db, now) = (self.swarm.last().clone(), Some(ago(self.age)));
+        let db = self.swarm.last().clone();
+        let now = Some(ago(self.age));
         if db.mode == Mode::Replicated(0) {
             return self.swarm.tasks.retain(|task| task.state.is_terminal());
         }
@@ -137,14 +146,18 @@ impl History {
         }
         if self.swarm.tasks.iter().all(|task| task.state.is_terminal()) {
             let id = format!("task{}", self.age).as_str().into();
-            let (state, model) = (TaskState::Pending, self.model.clone());
+            let state = TaskState::Pending;
+            let model = self.model.clone();
             let task = Task { id, state, node: None, container: None, created: now, ..model };
             self.swarm.tasks.push(task);
         }
         let task = self.swarm.tasks.last_mut().unwrap();
         if let Some(node) = self.rng.choice(eligible).filter(|_| task.node.is_none()) {
-            (task.state, task.since, task.updated) = (TaskState::Running, now, now);
-            (task.node, task.container) = (Some(node.clone()), Some("c".into()));
+            task.state = TaskState::Running;
+            task.since = now;
+            task.updated = now;
+            task.node = Some(node.clone());
+            task.container = Some("c".into());
             self.copies.entry(node.clone()).or_insert(DataCopy::new(
                 self.age,
                 BTreeMap::new(),
@@ -166,7 +179,8 @@ impl History {
     fn step(&mut self) {
         self.age -= 60;
         let index = self.rng.usize(..3);
-        let (node, host) = (self.swarm.nodes[index].id.clone(), format!("n{}", index + 1));
+        let node = self.swarm.nodes[index].id.clone();
+        let host = format!("n{}", index + 1);
         let is_pinned = self.rng.bool();
         let pin = json!({ "Constraints": [format!("node.hostname=={host}")] });
         let placement = if is_pinned { pin.clone() } else { json!({}) };
@@ -232,7 +246,8 @@ impl History {
 
     /// Loses a node, the access to one, the service or a volume.
     fn fault(&mut self) {
-        (self.age, self.has_faults) = (self.age - 60, true);
+        self.age = self.age - 60;
+        self.has_faults = true;
         let index = self.rng.usize(..3);
         let node = self.swarm.nodes[index].id.clone();
         let fault = self.rng.choice(["lose", "hide", "recreate", "remove"]).unwrap();
@@ -283,7 +298,8 @@ impl History {
     }
 
     fn backup(&self, mode: BackupMode, output: &Path) -> Option<Backup> {
-        let (copy, output) = (transfers::choice(None, false), Some(output.into()));
+        let copy = transfers::choice(None, false);
+        let output = Some(output.into());
         let request = TaskRequest::Transfer(TransferRequest::Backup { copy, mode, output });
         let plan = TaskPlan::new(ClusterNo(0), &request, &self.store(true), ago(self.age)).ok()?;
         let TaskOperation::Transfer(plan) = plan.operation else { return None };
@@ -294,7 +310,8 @@ impl History {
 
 #[test]
 fn location_is_the_copy_that_was_written_last_or_is_ambiguous() {
-    let (mut ambiguous, mut found_among_several) = (0, 0);
+    let mut ambiguous = 0;
+    let mut found_among_several = 0;
     let seeds = Sweep::Essential.one_in(16, 0..1_000);
     for &seed in &seeds {
         let mut history = History::new(seed);
@@ -328,7 +345,9 @@ fn location_is_the_copy_that_was_written_last_or_is_ambiguous() {
 
 #[test]
 fn backup_to_one_file_loses_no_rows_and_works_whenever_the_service_has_them() {
-    let (nightly, mut replaced, mut diverted) = (Path::new("nightly.tgz"), 0, 0);
+    let nightly = Path::new("nightly.tgz");
+    let mut replaced = 0;
+    let mut diverted = 0;
     let seeds = Sweep::Essential.one_in(16, 0..500);
     for &seed in &seeds {
         let mut history = History::new(seed);
@@ -362,13 +381,17 @@ fn backup_to_one_file_loses_no_rows_and_works_whenever_the_service_has_them() {
 
 #[test]
 fn archive_without_a_source_loses_no_rows_while_any_evidence_remains() {
-    let (nightly, mut replaced, mut saved) = (Path::new("nightly.tgz"), 0, 0);
+    let nightly = Path::new("nightly.tgz");
+    let mut replaced = 0;
+    let mut saved = 0;
     let seeds = Sweep::Essential.one_in(16, 0..500);
     for &seed in &seeds {
-        let (mut history, mut last) = (History::new(seed), None::<(ArchiveInfo, Rows)>);
+        let mut history = History::new(seed);
+        let mut last = None::<(ArchiveInfo, Rows)>;
         for _ in 0..25 {
             let Some(node) = history.next_night() else { continue };
-            let (here, others) = (&history.copies[&node], history.other_copies(&node));
+            let here = &history.copies[&node];
+            let others = history.other_copies(&node);
             let context = format!("seed {seed}: {:?}", history.steps);
             let backup = history.backup(BackupMode::Live, nightly).expect(&context);
             if let Some((info, rows)) = &last {
@@ -399,7 +422,8 @@ fn archive_without_a_source_loses_no_rows_while_any_evidence_remains() {
 
 #[test]
 fn backup_to_dated_files_never_pins_a_service_that_has_left_older_rows_behind() {
-    let (mut pinned, mut unpinned) = (0, 0);
+    let mut pinned = 0;
+    let mut unpinned = 0;
     let seeds = Sweep::Essential.one_in(16, 0..500);
     for &seed in &seeds {
         let mut history = History::new(seed);
@@ -409,7 +433,8 @@ fn backup_to_dated_files_never_pins_a_service_that_has_left_older_rows_behind() 
             let context = format!("seed {seed}: {:?}", history.steps);
             let backup = history.backup(BackupMode::Stop, &output).expect(&context);
             let Some(hold) = backup.holds.iter().find(|hold| hold.pin.is_some()) else { continue };
-            let (here, others) = (&history.copies[&node], history.other_copies(&node));
+            let here = &history.copies[&node];
+            let others = history.other_copies(&node);
             let has_older_rows = |copy: &&DataCopy| {
                 let mut written = copy.rows.iter().map(|age| Some(ago(*age)));
                 here.volume.labels.is_empty() && written.any(|at| at < here.volume.created)

@@ -129,7 +129,8 @@ fn concurrent_change_fails_a_deploy_only_if_it_overwrites_a_deployed_field() {
         let mut changed = deployed_cluster();
         let mut new_spec = spec("shop_web", "a:2");
         *new_spec.pointer_mut(path).unwrap() = value;
-        (changed.last().version, changed.last().spec) = (101, new_spec.to_string().into());
+        changed.last().version = 101;
+        changed.last().spec = new_spec.to_string().into();
         deploy.update(&changed.store_at(later(2)), later(2));
         deploy.update(&changed.store_at(later(20)), later(20));
         (deploy.converged(), deploy.has_failed())
@@ -240,7 +241,9 @@ fn unschedulable_task_fails_the_plan_until_it_is_scheduled() {
     (0..3).for_each(|_| apply_next(&mut deploy, 100));
     let mut blocked = deployed_cluster();
     let task = blocked.tasks.last_mut().unwrap();
-    (task.state, task.node, task.err) = (TaskState::Pending, None, "no suitable node".into());
+    task.state = TaskState::Pending;
+    task.node = None;
+    task.err = "no suitable node".into();
     // The 30 seconds start once the other service has converged.
     for (cluster, second, status) in [
         (&blocked, 1, PlanStatus::Converging),
@@ -263,8 +266,11 @@ fn pending_task_does_not_fail_the_plan_while_an_old_task_is_stopping() {
     let mut stopped = deployed_cluster();
     let task = stopped.tasks.last_mut().unwrap();
     let mut old_task = task.clone();
-    (task.state, task.node, task.err) = (TaskState::Pending, None, "no suitable node".into());
-    (old_task.id, old_task.desired) = ("old".into(), TaskState::Shutdown);
+    task.state = TaskState::Pending;
+    task.node = None;
+    task.err = "no suitable node".into();
+    old_task.id = "old".into();
+    old_task.desired = TaskState::Shutdown;
     old_task.created = Some(later(-600));
     let mut stopping = stopped.clone();
     stopping.tasks.push(old_task);

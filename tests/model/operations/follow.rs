@@ -114,7 +114,8 @@ fn spec(replicas: u64) -> Arc<str> {
 #[test]
 fn service_write_fails_when_a_later_write_overrides_it() {
     let mut c = swarm();
-    (c.last().version, c.last().spec) = (100, spec(3));
+    c.last().version = 100;
+    c.last().spec = spec(3);
     let mut f = follow();
     f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
@@ -123,7 +124,8 @@ fn service_write_fails_when_a_later_write_overrides_it() {
     c.last().version = 101;
     f.update(&c.store_at(later(2)), later(2));
     assert!(matches!(f.phase, Phase::Verifying(_)), "{:?}", f.phase);
-    (c.last().version, c.last().spec) = (102, spec(2));
+    c.last().version = 102;
+    c.last().spec = spec(2);
     c.last().mode = skep::cluster::Mode::Replicated(2);
     for second in [3, 60] {
         f.update(&c.store_at(later(second)), later(second));
@@ -155,7 +157,8 @@ fn service_write_fails_when_a_later_write_overrides_it() {
 #[test]
 fn engine_rollback_is_reported_as_a_failure() {
     let mut c = swarm().update(UpdateState::RollbackCompleted, "rollback completed");
-    (c.last().version, c.last().spec) = (100, spec(2));
+    c.last().version = 100;
+    c.last().spec = spec(2);
     let mut f = follow();
     f.mark_applied(99);
     f.update(&c.store_at(later(1)), later(1));
@@ -303,7 +306,9 @@ fn port_update_counts_only_tasks_created_after_it() {
     c = c.update(UpdateState::Updating, "update in progress");
     c.tasks.retain(|task| task.slot != 3);
     c = c.task(3, TaskState::Running, "", 60);
-    (c.last().version, c.last().spec, c.last().previous) = (100, text(8081), Some(text(8080)));
+    c.last().version = 100;
+    c.last().spec = text(8081);
+    c.last().previous = Some(text(8080));
     for task in &mut c.tasks {
         Arc::make_mut(&mut task.spec).template = template;
     }
@@ -323,7 +328,9 @@ fn port_update_counts_only_tasks_created_after_it() {
         assert!(touches.starts_with("1 running task is replaced"), "{touches}");
     }
     // During the rollback, the tasks that were never replaced are up to date.
-    (c.last().version, c.last().spec, c.last().previous) = (110, text(8080), Some(text(8081)));
+    c.last().version = 110;
+    c.last().spec = text(8080);
+    c.last().previous = Some(text(8081));
     c.last().update.as_mut().unwrap().started = Some(later(2));
     c.deltas(3).into_iter().for_each(|delta| observing_store.apply(delta, later(3)));
     let service = observing_store.service(&"id-of-web".into()).unwrap();
@@ -333,7 +340,8 @@ fn port_update_counts_only_tasks_created_after_it() {
     assert_eq!(outdated.map(|task| task.slot).collect::<Vec<_>>(), [3]);
     // Once the update has completed, every running task is up to date.
     let update = c.last().update.as_mut().unwrap();
-    (update.state, update.completed) = (UpdateState::Completed, Some(later(9)));
+    update.state = UpdateState::Completed;
+    update.completed = Some(later(9));
     c.last().version = 111;
     c.deltas(4).into_iter().for_each(|delta| observing_store.apply(delta, later(9)));
     let service = observing_store.service(&"id-of-web".into()).unwrap();
@@ -387,7 +395,8 @@ fn tracking_resumes_when_tasks_fail_after_convergence() {
     let (mut c, mut f) = converged();
     let mut failed = c.clone();
     let task = &mut failed.tasks[0];
-    (task.state, task.desired) = (TaskState::Failed, TaskState::Shutdown);
+    task.state = TaskState::Failed;
+    task.desired = TaskState::Shutdown;
     (task.since, task.err) = (Some(later(20)), "task: non-zero exit (3)".into());
     let mut much_later = f.clone();
     f.update(&failed.store_at(later(21)), later(21));
@@ -411,7 +420,8 @@ fn converged_rollback_is_final_at_once() {
     let spec = |user| serde_json::json!({ "Name": "web", "TaskTemplate": { "ContainerSpec": { "User": user } } });
     let raw = serde_json::json!({ "ID": "id-of-web", "Version": { "Index": 1 },
         "Spec": spec("2"), "PreviousSpec": spec("1") });
-    let (mut c, document) = (converged().0, Document::from_service(&raw).unwrap());
+    let mut c = converged().0;
+    let document = Document::from_service(&raw).unwrap();
     let plan = Plan::new(ClusterNo(0), &[document], &Change::Rollback, &c.store());
     let mut f = ActionTracker::new(&plan.steps[0], NOW);
     f.mark_applied(100);
@@ -419,7 +429,8 @@ fn converged_rollback_is_final_at_once() {
         f.update(&c.store_at(later(second)), later(second));
     }
     let task = &mut c.tasks[0];
-    (task.state, task.desired) = (TaskState::Failed, TaskState::Shutdown);
+    task.state = TaskState::Failed;
+    task.desired = TaskState::Shutdown;
     (task.since, task.err) = (Some(later(20)), "task: non-zero exit (3)".into());
     f.update(&c.store_at(later(21)), later(21));
     assert_eq!((&f.phase, f.failing()), (&Phase::Done, None));
@@ -429,7 +440,8 @@ fn converged_rollback_is_final_at_once() {
 fn tracking_resumes_when_an_earlier_failure_is_reported_after_convergence() {
     let (mut c, mut f) = converged();
     let task = &mut c.tasks[0];
-    (task.state, task.desired) = (TaskState::Failed, TaskState::Shutdown);
+    task.state = TaskState::Failed;
+    task.desired = TaskState::Shutdown;
     (task.since, task.err) = (Some(later(6)), "task: non-zero exit (3)".into());
     let id = task.id.clone();
     f.update(&c.store_at(later(9)), later(9));
@@ -439,7 +451,8 @@ fn tracking_resumes_when_an_earlier_failure_is_reported_after_convergence() {
 #[test]
 fn finished_action_ignores_failures_from_a_later_write() {
     let mut c = swarm();
-    (c.last().version, c.last().spec) = (100, spec(3));
+    c.last().version = 100;
+    c.last().spec = spec(3);
     let mut f = follow();
     f.mark_applied(100);
     for second in [1, 7, 8] {
@@ -447,13 +460,16 @@ fn finished_action_ignores_failures_from_a_later_write() {
     }
     assert_eq!(f.phase, Phase::Done);
     let task = &mut c.tasks[0];
-    (task.state, task.desired) = (TaskState::Rejected, TaskState::Shutdown);
-    (task.since, task.err) = (Some(later(20)), "No such image: app:9".into());
+    task.state = TaskState::Rejected;
+    task.desired = TaskState::Shutdown;
+    task.since = Some(later(20));
+    task.err = "No such image: app:9".into();
     Arc::make_mut(&mut task.spec).template = 2;
     let reason = format!("update paused due to failure or early termination of task {}", task.id);
     c = c.update(UpdateState::Paused, &reason);
     let web = c.last();
-    (web.version, web.template) = (101, 2);
+    web.version = 101;
+    web.template = 2;
     web.spec = web.spec.replace("container", "other").into();
     for second in [21, 22, 40] {
         f.update(&c.store_at(later(second)), later(second));
@@ -466,8 +482,9 @@ fn finished_action_ignores_failures_from_a_later_write() {
 fn finished_action_stays_finished_when_a_node_is_drained() {
     let (mut c, mut f) = converged();
     let task = &mut c.tasks[0];
-    (task.state, task.desired, task.since) =
-        (TaskState::Shutdown, TaskState::Shutdown, Some(later(20)));
+    task.state = TaskState::Shutdown;
+    task.desired = TaskState::Shutdown;
+    task.since = Some(later(20));
     c = c.task(1, TaskState::Rejected, "context canceled", -21);
     c = c.task(1, TaskState::Pending, "no suitable node (max replicas per node limit exceed)", -22);
     c.tasks.last_mut().unwrap().node = None;
@@ -480,13 +497,15 @@ fn finished_action_stays_finished_when_a_node_is_drained() {
 #[test]
 fn unrelated_later_change_only_adds_a_note() {
     let mut c = swarm();
-    (c.last().version, c.last().spec) = (100, spec(3));
+    c.last().version = 100;
+    c.last().spec = spec(3);
     let mut f = follow();
     f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
     let mut labeled: serde_json::Value = serde_json::from_str(&spec(3)).unwrap();
     labeled["Labels"] = serde_json::json!({ "race": "3" });
-    (c.last().version, c.last().spec) = (101, labeled.to_string().into());
+    c.last().version = 101;
+    c.last().spec = labeled.to_string().into();
     for second in [2, 9] {
         f.update(&c.store_at(later(second)), later(second));
     }
@@ -536,13 +555,15 @@ fn failed_update_keeps_counting_tasks_and_reports_its_rollback() {
 #[test]
 fn failed_update_offers_no_rollback_after_a_later_fix() {
     let mut c = swarm().update(UpdateState::Paused, "update paused due to failure of task x");
-    (c.last().version, c.last().spec) = (100, spec(3));
+    c.last().version = 100;
+    c.last().spec = spec(3);
     let mut f = follow();
     f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
     assert!(matches!(f.phase, Phase::Failed(_)) && f.can_be_undone());
     c = c.update(UpdateState::Completed, "update completed");
-    (c.last().version, c.last().spec) = (101, spec(7));
+    c.last().version = 101;
+    c.last().spec = spec(7);
     f.update(&c.store_at(later(60)), later(60));
     assert!(!f.can_be_undone());
     assert!(
@@ -562,13 +583,17 @@ fn label_added_after_a_rollback_preserves_the_failure_cause() {
         "task: non-zero exit (1)",
         -3,
     );
-    (c.last().version, c.last().spec, c.last().template) = (100, spec(3), 2);
+    c.last().version = 100;
+    c.last().spec = spec(3);
+    c.last().template = 2;
     Arc::make_mut(&mut c.tasks.last_mut().unwrap().spec).template = 2;
     let mut f = follow();
     f.mark_applied(100);
     f.update(&c.store_at(later(4)), later(4));
     c = c.update(UpdateState::RollbackCompleted, "rollback completed");
-    (c.last().version, c.last().spec, c.last().template) = (101, spec(2), 1);
+    c.last().version = 101;
+    c.last().spec = spec(2);
+    c.last().template = 1;
     let mut during_rollback = f.clone();
     f.update(&c.store_at(later(5)), later(5));
     assert_eq!(f.phase, Phase::Failed("rolled back by the engine".into()));
@@ -578,7 +603,9 @@ fn label_added_after_a_rollback_preserves_the_failure_cause() {
     assert_eq!(during_rollback.phase, Phase::Converging);
     let mut labeled: serde_json::Value = serde_json::from_str(&spec(2)).unwrap();
     labeled["Labels"] = serde_json::json!({ "z": "1" });
-    (c.last().version, c.last().spec, c.last().update) = (102, labeled.to_string().into(), None);
+    c.last().version = 102;
+    c.last().spec = labeled.to_string().into();
+    c.last().update = None;
     for (mut f, expected_prefix) in
         [(f, "rolled back by the engine"), (during_rollback, "the engine was rolling it back")]
     {
@@ -606,7 +633,8 @@ fn failed_update_counts_no_tasks_after_the_service_is_removed() {
 #[test]
 fn global_service_without_eligible_nodes_finishes_with_a_note() {
     let mut c = swarm();
-    (c.last().version, c.last().mode) = (100, skep::cluster::Mode::Global);
+    c.last().version = 100;
+    c.last().mode = skep::cluster::Mode::Global;
     c.last().constraints = vec!["node.labels.gpu==yes".into()];
     c.tasks.clear();
     let mut f = follow();
@@ -623,9 +651,11 @@ fn global_service_without_eligible_nodes_finishes_with_a_note() {
 #[test]
 fn global_service_waits_for_nodes_in_unknown_state() {
     let mut c = swarm().node("n3");
-    (c.last().version, c.last().mode) = (100, skep::cluster::Mode::Global);
+    c.last().version = 100;
+    c.last().mode = skep::cluster::Mode::Global;
     for (task, node) in c.tasks.iter_mut().zip(&c.nodes) {
-        (task.slot, task.node) = (0, Some(node.id.clone()));
+        task.slot = 0;
+        task.node = Some(node.id.clone());
     }
     let mut unknown = c.clone();
     unknown.nodes.iter_mut().for_each(|node| node.state = NodeState::Unknown);
@@ -678,9 +708,11 @@ fn update_completed_by_a_new_leader_is_verified() {
 #[test]
 fn paused_node_counts_only_if_its_task_is_up_to_date() {
     let mut c = swarm().node("n3");
-    (c.last().version, c.last().mode) = (100, skep::cluster::Mode::Global);
+    c.last().version = 100;
+    c.last().mode = skep::cluster::Mode::Global;
     for (task, node) in c.tasks.iter_mut().zip(&c.nodes) {
-        (task.slot, task.node) = (0, Some(node.id.clone()));
+        task.slot = 0;
+        task.node = Some(node.id.clone());
     }
     c.nodes[2].availability = skep::cluster::Availability::Pause;
     for (template, counts) in [(1, (3, 3)), (2, (2, 2))] {
@@ -697,7 +729,8 @@ fn paused_node_counts_only_if_its_task_is_up_to_date() {
 fn completed_update_fails_when_its_tasks_crash_loop() {
     let crashing = |state: UpdateState, failures: i64| {
         let mut c = swarm().update(state, "");
-        (c.last().version, c.last().template) = (100, 2);
+        c.last().version = 100;
+        c.last().template = 2;
         for slot in 1..=3 {
             for n in 0..failures {
                 c = c.task(slot, TaskState::Failed, "task: non-zero exit (5)", -1 - 6 * n);
@@ -706,7 +739,8 @@ fn completed_update_fails_when_its_tasks_crash_loop() {
         for task in c.tasks.iter_mut() {
             Arc::make_mut(&mut task.spec).template = 2;
             if task.state == TaskState::Running {
-                (task.state, task.created) = (TaskState::Starting, Some(later(20)));
+                task.state = TaskState::Starting;
+                task.created = Some(later(20));
             }
         }
         c
@@ -737,7 +771,8 @@ fn completed_update_fails_when_its_tasks_crash_loop() {
     // Tracking resumes once the tasks are running.
     let mut recovered = crashes.clone();
     for task in recovered.tasks.iter_mut().filter(|t| t.state == TaskState::Starting) {
-        (task.state, task.since) = (TaskState::Running, Some(later(22)));
+        task.state = TaskState::Running;
+        task.since = Some(later(22));
     }
     observe(&mut f, &recovered, 23);
     assert!(matches!(f.phase, Phase::Failed(_)), "{:?}", f.phase);
@@ -752,11 +787,13 @@ fn completed_update_fails_when_its_tasks_crash_loop() {
 fn service_whose_tasks_quickly_exit_zero_does_not_converge() {
     let exiting = |exits: i64, run_secs: i64| {
         let mut c = swarm().update(UpdateState::Completed, "update completed");
-        (c.last().version, c.last().health_check) = (100, false);
+        c.last().version = 100;
+        c.last().health_check = false;
         if exits > 0 {
             // The replacement tasks are waiting for the restart delay.
             for task in &mut c.tasks {
-                (task.state, task.desired) = (TaskState::Ready, TaskState::Ready);
+                task.state = TaskState::Ready;
+                task.desired = TaskState::Ready;
             }
         }
         for (slot, n) in (1..=3).flat_map(|slot| (0..exits).map(move |n| (slot, n))) {
@@ -828,7 +865,8 @@ fn bars_are_labeled_with_existing_slots() {
     c.last().version = 100;
     c.last().mode = skep::cluster::Mode::Replicated(4);
     let removed = c.tasks.iter_mut().find(|t| t.slot == 4).unwrap();
-    (removed.desired, removed.state) = (TaskState::Remove, TaskState::Shutdown);
+    removed.desired = TaskState::Remove;
+    removed.state = TaskState::Shutdown;
     let mut f = follow();
     f.mark_applied(100);
     f.update(&c.store_at(later(1)), later(1));
@@ -883,8 +921,10 @@ fn update_is_stuck_when_replicas_exceed_capacity() {
         .task(3, TaskState::Pending, "no suitable node (max replicas per node limit exceed)", 1);
     c.tasks.last_mut().unwrap().node = None;
     let service = c.last();
-    (service.mode, service.max_per_node) = (skep::cluster::Mode::Replicated(3), 1);
-    (service.version, service.template) = (100, 2);
+    service.mode = skep::cluster::Mode::Replicated(3);
+    service.max_per_node = 1;
+    service.version = 100;
+    service.template = 2;
     Arc::make_mut(&mut c.tasks.last_mut().unwrap().spec).template = 2;
     let stuck = |c: &Cluster, at| {
         let mut f = follow();
@@ -917,7 +957,8 @@ fn scale_is_stuck_when_replicas_exceed_capacity() {
     c.tasks.last_mut().unwrap().node = None;
     c.tasks[0].since = Some(NOW);
     let service = c.last();
-    (service.mode, service.version) = (skep::cluster::Mode::Replicated(3), 100);
+    service.mode = skep::cluster::Mode::Replicated(3);
+    service.version = 100;
     service.update_config.delay = std::time::Duration::from_secs(60);
     let stuck = |c: &Cluster, at| {
         let mut f = follow();
@@ -1224,14 +1265,16 @@ fn spec_formatting_by_another_manager_is_not_a_change() {
 fn scale_up_fails_when_no_node_accepts_the_new_tasks() {
     for (max_per_node, rejecting_node, fails) in [(0, 0, true), (0, 1, false), (2, 1, true)] {
         let mut c = swarm().update(UpdateState::Completed, "");
-        (c.last().version, c.last().max_per_node) = (100, max_per_node);
+        c.last().version = 100;
+        c.last().max_per_node = max_per_node;
         for attempt in 0..3 {
             c = c.task(3, TaskState::Rejected, "No such image: web:1", -1 - 6 * attempt);
         }
         for task in &mut c.tasks {
             task.node = Some(c.nodes[if task.slot == 3 { rejecting_node } else { 0 }].id.clone());
             if task.slot == 3 && task.state == TaskState::Running {
-                (task.state, task.created) = (TaskState::Preparing, Some(later(20)));
+                task.state = TaskState::Preparing;
+                task.created = Some(later(20));
             }
         }
         let mut f = follow();

@@ -143,9 +143,11 @@ impl Swarm {
     fn add_task(&mut self, slot: u64) {
         let c = std::mem::take(&mut self.c);
         self.c = c.task(slot, TaskState::Pending, "", 0);
-        let (template, is_blocked) = (self.c.services[0].template, self.is_blocked());
+        let template = self.c.services[0].template;
+        let is_blocked = self.is_blocked();
         let task = self.c.tasks.last_mut().unwrap();
-        (task.node, task.created) = (None, Some(self.now));
+        task.node = None;
+        task.created = Some(self.now);
         Arc::make_mut(&mut task.spec).template = template;
         task.err = if is_blocked { "no suitable node" } else { "" }.into();
     }
@@ -161,10 +163,12 @@ impl Swarm {
     }
 
     fn write(&mut self, step: &Step) -> u64 {
-        let (spec, version) = (&step.after, step.version + 1);
+        let spec = &step.after;
+        let version = step.version + 1;
         if let Some(node) = self.c.nodes.iter_mut().find(|n| n.id.as_str() == step.target.id()) {
             node.availability = Availability::from_api(spec["Availability"].as_str().unwrap());
-            (node.labels, node.version) = (labels(spec), version);
+            node.labels = labels(spec);
+            node.version = version;
             if node.availability == Availability::Drain {
                 let is_evicted = |task: &mut Task| task.node.as_ref() == step.target.node();
                 let evicted: Vec<Task> = self.c.tasks.extract_if(.., is_evicted).collect();
@@ -182,8 +186,10 @@ impl Swarm {
         let service = self.c.last();
         service.constraints =
             constraints.into_iter().flatten().map(|c| c.as_str().unwrap().into()).collect();
-        (service.labels, service.version) = (labels(spec), version);
-        (service.spec, service.mode) = (spec.to_string().into(), Mode::Replicated(replicas));
+        service.labels = labels(spec);
+        service.version = version;
+        service.spec = spec.to_string().into();
+        service.mode = Mode::Replicated(replicas);
         service.template = 1 + spec["TaskTemplate"]["ForceUpdate"].as_u64().unwrap_or(0);
         self.scale(replicas as usize);
         self.update();
@@ -247,7 +253,8 @@ impl Swarm {
                 };
                 let nodes = self.c.nodes.iter().filter(|n| is_eligible(&self.c.services[0], n));
                 next.node = nodes.map(|node| node.id.clone()).min_by_key(load);
-                (next.state, next.err) = (TaskState::Starting, "".into());
+                next.state = TaskState::Starting;
+                next.err = "".into();
                 self.c.tasks.retain(|other| other.id != task.id);
             } else if task.state == TaskState::Starting && !self.is_stuck {
                 next.state = TaskState::Running;
@@ -700,7 +707,8 @@ fn rebalance_skips_local_volumes_and_slot_templates() {
 fn graceful_drain_warns_about_writable_bind_mounts() {
     let mut c = web_on("abc");
     let mount = &mut c.last().mounts[0];
-    (mount.kind, mount.source) = ("bind".into(), "/srv/data".into());
+    mount.kind = "bind".into();
+    mount.source = "/srv/data".into();
     let plan = MaintenancePlan::drain(CLUSTER, &id("c"), &c.store()).unwrap();
     assert_eq!(
         plan.services[0].treatment,
@@ -713,7 +721,8 @@ fn graceful_drain_warns_about_writable_bind_mounts() {
 fn rebalance_skips_writable_bind_mounts() {
     let mut c = web_on("aaa");
     let mount = &mut c.last().mounts[0];
-    (mount.kind, mount.source) = ("bind".into(), "/srv/data".into());
+    mount.kind = "bind".into();
+    mount.source = "/srv/data".into();
     let skipped = Treatment::Skipped(Obstacle::BindMount("/srv/data".into()));
     assert_eq!(rebalance(&c).services[0].treatment, skipped);
     c.last().mounts[0].read_only = true;

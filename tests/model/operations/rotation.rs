@@ -288,7 +288,8 @@ fn stop_and_start_leave_the_history_unchanged() {
         history.load("swarm", &"web".into()).unwrap()
     };
     let original = add(CurrentSpec::new("web".into(), 1, &stored()));
-    let (running, stopped) = (stored(), Change::Stop.apply(&document(stored())).unwrap());
+    let running = stored();
+    let stopped = Change::Stop.apply(&document(stored())).unwrap();
     for (version, previous, spec) in [(2, &running, &stopped), (3, &stopped, &running)] {
         let record = CurrentSpec {
             previous: Some(Arc::from(previous.to_string())),

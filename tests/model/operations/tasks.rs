@@ -377,10 +377,12 @@ fn names(dir: &Path) -> Vec<String> {
 fn archive_cannot_write_outside_its_destination() {
     use EntryType::{Directory, Link, Regular, Symlink};
     let dir = tempfile::tempdir().unwrap();
-    let (outside, target) = (dir.path().join("o"), dir.path().join("target"));
+    let outside = dir.path().join("o");
+    let target = dir.path().join("target");
     fs::create_dir(&outside).unwrap();
     fs::write(outside.join("kept"), "kept").unwrap();
-    let (absolute, kept) = (outside.to_str().unwrap(), outside.join("kept"));
+    let absolute = outside.to_str().unwrap();
+    let kept = outside.join("kept");
     let kept = kept.to_str().unwrap();
     let root = (Directory, "d/", "");
     for entries in [

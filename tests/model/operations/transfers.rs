@@ -67,7 +67,8 @@ fn node(name: &str) -> NodeId {
 
 /// Adds the record that the copy of `data` on `host` is stale.
 pub fn with_record(swarm: Cluster, host: &str, staleness: Staleness) -> Cluster {
-    let (config, volume) = ("skep-stale-1".to_owned(), "data".to_owned());
+    let config = "skep-stale-1".to_owned();
+    let volume = "data".to_owned();
     let mut swarm = swarm.config(&config);
     let record = StaleCopy { config, volume, node: node(host), staleness, transfer: "t1".into() };
     let labels = record.labels().into_iter().map(|(key, value)| (key.into(), value.into()));
@@ -213,7 +214,8 @@ fn interrupted_move_restarts_only_a_service_that_was_running() {
     let hold = |spec: &Value, request| {
         let mut swarm = swarm();
         swarm.tasks.clear();
-        let (db, labels) = (swarm.last(), spec["Labels"].as_object().unwrap().iter());
+        let db = swarm.last();
+        let labels = spec["Labels"].as_object().unwrap().iter();
         db.labels = labels.map(|(k, v)| (k.as_str().into(), v.as_str().unwrap().into())).collect();
         db.mode = Mode::Replicated(spec["Mode"]["Replicated"]["Replicas"].as_u64().unwrap());
         db.spec = spec.to_string().into();
@@ -261,7 +263,8 @@ fn image_copy_replaces_another_build_only_on_a_named_node() {
         ..survey(vec![])
     };
     let targets = |second, from: Option<&str>, to: &[&str]| {
-        let (from, to) = (from.map(Into::into), to.iter().map(|&name| name.into()).collect());
+        let from = from.map(Into::into);
+        let to = to.iter().map(|&name| name.into()).collect();
         let request = TransferRequest::CopyImage { image: "app".into(), from, to };
         match plan(&store_with(&swarm(), [build("a"), second]), request)? {
             (Transfer::CopyImage(copy), _) => Ok(copy.targets.len()),
@@ -357,10 +360,8 @@ fn removal_tells_the_current_copy_from_a_superseded_one() {
             .unwrap()
             .warnings
     };
-    let (moved, current) = (
-        with_record(swarm(), "n2", Staleness::Superseded),
-        CleanupWarning::CurrentCopy("n2".into()),
-    );
+    let moved = with_record(swarm(), "n2", Staleness::Superseded);
+    let current = CleanupWarning::CurrentCopy("n2".into());
     assert!(warnings(&moved, "n1").contains(&current));
     assert_eq!(warnings(&moved, "n2"), [CleanupWarning::DataLoss]);
     assert!(!warnings(&swarm(), "n1").contains(&current));
@@ -375,7 +376,8 @@ fn removal_tells_the_current_copy_from_a_superseded_one() {
 fn drain_suggests_a_move_only_for_a_pinned_service_with_data() {
     let suggests = |swarm: &Cluster| {
         let spec = json!({ "Role": "manager", "Availability": "active" });
-        let (target, name) = (Target::Node(node("n1")), "n1".into());
+        let target = Target::Node(node("n1"));
+        let name = "n1".into();
         let document = Document { target, name, version: 1, spec, previous: None };
         let drain = Change::Node(NodeChange::Availability(Availability::Drain));
         let plan = Plan::new(ClusterNo(0), &[document], &drain, &swarm.store());
@@ -390,7 +392,8 @@ fn drain_suggests_a_move_only_for_a_pinned_service_with_data() {
 #[test]
 fn labels_of_a_killed_transfer_count_only_until_the_service_has_run_again() {
     let with_previous = |labels: Value| {
-        let (mut swarm, mut previous) = (interrupted(), spec("n1"));
+        let mut swarm = interrupted();
+        let mut previous = spec("n1");
         previous["Labels"] = labels;
         swarm.last().previous = Some(previous.to_string().into());
         swarm.last().transfer().is_some()
@@ -439,7 +442,8 @@ fn stopped(record: Option<&str>) -> Cluster {
     let mut swarm = swarm.task(1, TaskState::Shutdown, "", 600);
     swarm.tasks[0].node = Some(node("n2"));
     let db = swarm.last();
-    (db.mode, db.updated) = (Mode::Replicated(0), Some(NOW));
+    db.mode = Mode::Replicated(0);
+    db.updated = Some(NOW);
     db.labels = vec![("skep.stopped".into(), "1".into())];
     db.labels.extend(record.map(|host| ("skep.stopped.node".into(), node(host).as_str().into())));
     swarm
@@ -449,7 +453,8 @@ fn stopped(record: Option<&str>) -> Cluster {
 fn copy_that_its_service_does_not_use_is_read_or_replaced_only_on_request() {
     let store = store_with(&swarm(), [in_use(), idle()]);
     assert_eq!(stopped_backup(&store, choice(None, false)).unwrap().0.site.name, "n1");
-    let (volume, node) = ("data".into(), "n2".into());
+    let volume = "data".into();
+    let node = "n2".into();
     let stale = TransferRefusal::Stale { volume, node, staleness: Staleness::Unused };
     assert_eq!(stopped_backup(&store, choice(Some("n2"), false)).unwrap_err(), stale);
     let (_, warnings) = stopped_backup(&store, choice(Some("n2"), true)).unwrap();
@@ -511,7 +516,9 @@ fn backup_keeps_an_earlier_archive_if_the_service_has_left_its_data_behind() {
 #[test]
 fn move_of_a_stopped_service_trusts_its_pin_unless_the_record_disagrees() {
     let source = |record, from: Option<&str>, to: &str| {
-        let (service, from, to) = ("db".into(), from.map(Into::into), to.into());
+        let service = "db".into();
+        let from = from.map(Into::into);
+        let to = to.into();
         let store = store_with(&stopped(record), [idle(), idle()]);
         match plan(&store, TransferRequest::Move { service, from, to })? {
             (Transfer::Move(plan), _) => Ok(plan.source.name),
@@ -534,7 +541,8 @@ fn move_of_a_stopped_service_trusts_its_pin_unless_the_record_disagrees() {
 fn on_device(filesystem: &str, device: &str) -> (Cluster, impl Fn() -> NodeSurvey + use<>) {
     let mut swarm = swarm();
     let mount = &mut swarm.last().mounts[0];
-    (mount.filesystem, mount.device) = (filesystem.into(), device.into());
+    mount.filesystem = filesystem.into();
+    mount.device = device.into();
     let copy = VolumeCopy { is_plain: false, storage: mount.storage(), ..volume(vec![]) };
     (swarm, move || survey(vec![copy.clone()]))
 }
@@ -544,7 +552,8 @@ fn with_other(mut swarm: Cluster, volume: &str) -> Cluster {
     let mut mounts = swarm.last().mounts.clone();
     mounts[0].source = volume.into();
     let mut swarm = swarm.service("other", 1);
-    (swarm.last().mounts, swarm.last().constraints) = (mounts, vec!["node.hostname==n2".into()]);
+    swarm.last().mounts = mounts;
+    swarm.last().constraints = vec!["node.hostname==n2".into()];
     swarm.tasks.last_mut().unwrap().node = Some(node("n2"));
     swarm
 }
@@ -598,7 +607,8 @@ fn containerd_store_needs_twice_the_size_of_an_image() {
         let image = Some(ImageBuild { size: 600, ..Default::default() });
         let engine = EngineSetup { uses_containerd_store, ..Default::default() };
         let surveys = [NodeSurvey { image, ..idle() }, NodeSurvey { engine, ..idle() }];
-        let (image, to) = ("app".into(), vec!["n2".into()]);
+        let image = "app".into();
+        let to = vec!["n2".into()];
         plan(&store_with(&swarm(), surveys), TransferRequest::CopyImage { image, from: None, to })
             .err()
     };
@@ -666,9 +676,12 @@ fn strayed() -> Cluster {
     swarm.last().constraints.clear();
     swarm.tasks[0].created = Some(ago(2 * DAY));
     let mut old = swarm.tasks[0].clone();
-    (old.id, old.node) = ("old".into(), Some(node("n2")));
-    (old.state, old.desired) = (TaskState::Shutdown, TaskState::Shutdown);
-    (old.created, old.since) = (Some(ago(5 * DAY)), Some(ago(2 * DAY)));
+    old.id = "old".into();
+    old.node = Some(node("n2"));
+    old.state = TaskState::Shutdown;
+    old.desired = TaskState::Shutdown;
+    old.created = Some(ago(5 * DAY));
+    old.since = Some(ago(2 * DAY));
     swarm.tasks.push(old);
     swarm
 }
@@ -687,7 +700,8 @@ fn volume_left(store: &Store, days_later: i64) -> Option<Severity> {
 
 #[test]
 fn stray_is_reported_for_a_week_even_after_its_tasks_are_pruned() {
-    let (mut swarm, list) = (strayed(), ListId(9));
+    let mut swarm = strayed();
+    let list = ListId(9);
     let mut watching = swarm.store();
     watching.load_stays(Vec::new());
     let stored = watching.update_stays().unwrap();
@@ -842,7 +856,8 @@ fn diversion(store: &Store, old: &ArchiveInfo) -> Option<(Protection, Recovery)>
 
 #[test]
 fn archive_without_a_source_is_replaced_only_if_no_other_copy_can_be_its_source() {
-    let (old, alone) = (without_source(3), || survey(vec![]));
+    let old = without_source(3);
+    let alone = || survey(vec![]);
     let elsewhere = Some((Protection::UnknownSource, Recovery::OtherCopy));
     for (engine, here, other, expected) in [
         ("28.5.2", 1, aged(idle(), 9), elsewhere.clone()),
@@ -866,7 +881,8 @@ fn diversion_names_where_the_earlier_data_is() {
     let store = |other| store_with(&recreated(), [aged(in_use(), 1), other]);
     let from = |host| with_source(&archived(&aged(idle(), 9), host, &recreated().store()));
     let other = || Protection::OtherCopy("n2".into());
-    let (mut kept, removed) = (store(aged(idle(), 9)), store(survey(vec![])));
+    let mut kept = store(aged(idle(), 9));
+    let removed = store(survey(vec![]));
     assert_eq!(diversion(&kept, &from("n2")), Some((other(), Recovery::OtherCopy)));
     assert_eq!(diversion(&removed, &from("n2")), Some((other(), Recovery::Archive)));
     assert_eq!(diversion(&kept, &from("n1")), Some((Protection::Recreated, Recovery::Archive)));
@@ -936,11 +952,13 @@ fn restore_over(copy: &NodeSurvey, archive: ArchiveInfo, days: i64) -> [NodeSurv
 
 #[test]
 fn undone_restore_keeps_the_origin_of_the_volume() {
-    let (original, store) = (aged(in_use(), 9), swarm().store());
+    let original = aged(in_use(), 9);
+    let store = swarm().store();
     let backup = |copy: &NodeSurvey, host, days: i64| {
         with_source(&Lineage::of(&copy.volumes[0], &node(host), &store, ago(days * DAY)))
     };
-    let (nightly, foreign) = (backup(&original, "n1", 6), backup(&aged(idle(), 8), "n2", 7));
+    let nightly = backup(&original, "n1", 6);
+    let foreign = backup(&aged(idle(), 8), "n2", 7);
     for (archive, is_own) in [(backup(&original, "n1", 7), true), (foreign, false)] {
         let [restored, saved] = restore_over(&original, archive, 5);
         let [undone, _] = restore_over(&restored, backup(&saved, "n1", 3), 2);
@@ -965,9 +983,10 @@ fn archive_without_a_source_is_replaced_once_it_has_been_restored() {
 fn why_lists_the_idle_copies_of_a_service_unless_a_problem_leads_back_to_them() {
     let listed = |swarm: &Cluster, other| {
         let store = store_with(swarm, [aged(in_use(), 2), other]);
-        let (thresholds, since) = (Thresholds::default(), Scope::default().since);
-        let (cx, target) =
-            (Context::new(&store, NOW, &thresholds), why::Target::find(&store, "db"));
+        let thresholds = Thresholds::default();
+        let since = Scope::default().since;
+        let cx = Context::new(&store, NOW, &thresholds);
+        let target = why::Target::find(&store, "db");
         let found = problems(&store, NOW, &thresholds);
         let target = target.unwrap();
         let copies =

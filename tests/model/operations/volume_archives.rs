@@ -69,7 +69,8 @@ fn entries_that_could_escape_or_overwrite_are_rejected() {
 
 #[test]
 fn verification_ignores_order_and_detects_every_difference() {
-    let (file, link) = ((FILE, "dir/a", "one"), (EntryType::Link, "b", "dir/a"));
+    let file = (FILE, "dir/a", "one");
+    let link = (EntryType::Link, "b", "dir/a");
     let manifest = read(&archive(&[file, link])).unwrap();
     let verify = |archive: Vec<u8>| manifest.verify(&archive[..], Root::CONTENTS).is_ok();
     let directory = (EntryType::Directory, "dir/", "");
@@ -84,7 +85,8 @@ fn verification_ignores_order_and_detects_every_difference() {
 #[test]
 fn copy_moves_long_names_and_hard_links_to_the_new_root() {
     let name = format!("{}/file", "d".repeat(200));
-    let (mut copy, root) = (Vec::new(), Root("volume"));
+    let mut copy = Vec::new();
+    let root = Root("volume");
     let original = archive(&[(FILE, &name, "data"), (EntryType::Link, "./b", &name)]);
     let manifest = Manifest::copy(&original[..], Root::CONTENTS, &mut copy, root).unwrap();
     manifest.verify(&copy[..], root).unwrap();

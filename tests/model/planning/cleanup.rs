@@ -173,7 +173,8 @@ fn debug_recent_and_local_images_are_kept() {
         StoredImage { is_from_registry: false, ..image("4", "app:4") },
     ];
     let reasons = |scene: &Scene| images.each_ref().map(|image| scene.rules().reason(image));
-    let (debug, recent) = (Some(KeepReason::DebugImage), Some(KeepReason::Recent));
+    let debug = Some(KeepReason::DebugImage);
+    let recent = Some(KeepReason::Recent);
     assert_eq!(reasons(&scene), [debug, recent, recent, Some(KeepReason::Local)]);
     scene.options =
         PruneOptions { older_than: Duration::ZERO, include_local: true, build_cache: false };
@@ -301,7 +302,8 @@ fn build_cache_is_pruned_only_on_request_and_only_if_old_and_unused() {
     scene.list("m1", vec![image("1", "app:1")]);
     scene.list("n2", vec![image("1", "app:1")]);
     let plan = |scene: &Scene| {
-        let (nodes, store) = ([node("m1"), node("n2")], scene.swarm.store());
+        let nodes = [node("m1"), node("n2")];
+        let store = scene.swarm.store();
         scene.plan(&["m1", "n2"]).unwrap().with_disk_usage(&nodes, &usage, &scene.rules(), &store)
     };
     let images_only = plan(&scene);

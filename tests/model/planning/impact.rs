@@ -85,7 +85,8 @@ impl Setup {
             device: text(&mount["VolumeOptions"]["DriverConfig"]["Options"]["device"]),
         };
         let service = self.cluster.last();
-        (service.image, service.spec) = (IMAGE.into(), spec.to_string().into());
+        service.image = IMAGE.into();
+        service.spec = spec.to_string().into();
         service.mode = Mode::Replicated(spec["Mode"]["Replicated"]["Replicas"].as_u64().unwrap());
         service.mounts = list("/TaskTemplate/ContainerSpec/Mounts").iter().map(mount).collect();
         service.constraints =
@@ -97,8 +98,10 @@ impl Setup {
         self.cluster.tasks.retain(|_| service.mode != Mode::Replicated(0));
         for task in &mut self.cluster.tasks {
             let own = Arc::make_mut(&mut task.spec);
-            (own.image, own.template) = (IMAGE.into(), service.template);
-            (own.mounts, own.constraints) = (service.mounts.clone(), service.constraints.clone());
+            own.image = IMAGE.into();
+            own.template = service.template;
+            own.mounts = service.mounts.clone();
+            own.constraints = service.constraints.clone();
         }
         Self { spec, ..self }
     }
@@ -352,8 +355,10 @@ fn after_forced_update(tagged: &str) -> Setup {
     let mut setup = first.after(&Change::Force);
     setup.previous = first.spec;
     let mut earlier = first.cluster.tasks[0].clone();
-    (earlier.id, earlier.container) = ("earlier".into(), Some("c-old".into()));
-    (earlier.state, earlier.desired) = (TaskState::Shutdown, TaskState::Shutdown);
+    earlier.id = "earlier".into();
+    earlier.container = Some("c-old".into());
+    earlier.state = TaskState::Shutdown;
+    earlier.desired = TaskState::Shutdown;
     setup.cluster.tasks.push(earlier);
     let images = vec![image(tagged, &[IMAGE]), image("sha256:old", &[])];
     setup.images("w1", images).container("c-old", "sha256:old", &[])
@@ -480,7 +485,9 @@ fn new_service_that_shares_a_local_volume_is_offered_a_pin_to_the_other_service(
         spec["TaskTemplate"]["ContainerSpec"]["Image"] = "backup:1".into();
         spec["TaskTemplate"]["Placement"] = json!({});
     });
-    let (service, volume, others) = ("renamed".into(), "data".into(), vec!["db".into()]);
+    let service = "renamed".into();
+    let volume = "data".into();
+    let others = vec!["db".into()];
     let pin = Some("node.hostname==w1".into());
     assert_eq!(risks, [Risk::VolumeSplit { service, volume, others, pin }]);
 }
@@ -570,7 +577,8 @@ fn removing_any_pin_and_starting_without_the_volume_are_dangers() {
 fn bound_volume_is_treated_as_a_bind_mount_unless_every_node_shares_its_path() {
     let mut setup = Setup::new(1, &[volume()]).images("m1", Vec::new()).images("w1", Vec::new());
     let mount = &mut setup.cluster.last().mounts[0];
-    (mount.filesystem, mount.device) = ("none".into(), "/mnt/db".into());
+    mount.filesystem = "none".into();
+    mount.device = "/mnt/db".into();
     setup.facts.nodes.values_mut().for_each(|node| node.paths.extend([("/mnt/db".into(), true)]));
     for node in ["id-of-m1", "id-of-w1"] {
         assert_eq!(

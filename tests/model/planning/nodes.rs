@@ -177,7 +177,8 @@ fn demotion_is_outdated_if_it_would_leave_fewer_managers_than_shown() {
     let mut c = three_manager_cluster();
     let shown = plan(&c, "m1", demote());
     let other = c.nodes.iter_mut().find(|node| &*node.hostname == "m3").unwrap();
-    (other.role, other.manager) = (Role::Worker, None);
+    other.role = Role::Worker;
+    other.manager = None;
     assert!(shown.is_outdated_by(&plan(&c, "m1", demote())));
     assert!(!shown.is_outdated_by(&plan(&three_manager_cluster(), "m1", demote())));
 }
@@ -282,7 +283,8 @@ fn plan_reports_tasks_evicted_by_a_role_or_label_change() {
         let touches = &plan.steps[0].task_summary;
         assert!(touches.starts_with(stranded_text) && !touches.contains("no task"), "{touches}");
         assert_eq!(plan.confirm, ConfirmMode::Type("w1".into()));
-        let (warnings, only) = (risks(&plan), || vec!["only".to_owned()]);
+        let warnings = risks(&plan);
+        let only = || vec!["only".to_owned()];
         assert!(warnings.contains(&Risk::ConstraintsViolated { services: only() }), "{warnings:?}");
         assert!(
             warnings.contains(&Risk::Evicted { impact: Impact::Outage, services: only() }),
@@ -344,7 +346,8 @@ fn plan_reports_tasks_that_a_new_label_lets_start() {
     c.last().mode = Mode::Global;
     c.last().constraints = vec!["node.labels.zone==y".into()];
     for task in &mut c.tasks {
-        (task.node, task.state) = (None, TaskState::Pending);
+        task.node = None;
+        task.state = TaskState::Pending;
     }
     let touches = plan(&c, "w1", relabel("y")).steps.remove(0).task_summary;
     assert_eq!(touches, "1 task of a global service starts; 2 pending tasks may start here");
@@ -374,7 +377,8 @@ fn completed_role_or_label_change_reports_stranded_tasks() {
             "{constraint}: the tasks are still on the node"
         );
         for task in &mut c.tasks {
-            (task.state, task.desired) = (TaskState::Rejected, TaskState::Shutdown);
+            task.state = TaskState::Rejected;
+            task.desired = TaskState::Shutdown;
             task.err = "assigned node no longer meets constraints".into();
         }
         for slot in [1, 2] {
@@ -515,7 +519,9 @@ fn drain_does_not_wait_for_a_task_in_its_restart_delay() {
     let mut c = cluster().manager("m1").node("w1").node("w2").service("cron", 1);
     let w1 = c.nodes[1].id.clone();
     let task = &mut c.tasks[0];
-    (task.node, task.state, task.desired) = (Some(w1), TaskState::Ready, TaskState::Ready);
+    task.node = Some(w1);
+    task.state = TaskState::Ready;
+    task.desired = TaskState::Ready;
     let drain = NodeChange::Availability(Availability::Drain);
     let waiting_text = "no tasks are running on this node; 1 task moves after its restart delay";
     let mut step = plan(&c, "w1", drain.clone()).steps.remove(0);
@@ -540,8 +546,10 @@ fn drain_stops_the_waiting_task_of_a_global_service() {
     c.last().mode = Mode::Global;
     let w1 = c.nodes[1].id.clone();
     let task = &mut c.tasks[0];
-    (task.slot, task.node) = (0, Some(w1));
-    (task.state, task.desired) = (TaskState::Ready, TaskState::Ready);
+    task.slot = 0;
+    task.node = Some(w1);
+    task.state = TaskState::Ready;
+    task.desired = TaskState::Ready;
     let drain = NodeChange::Availability(Availability::Drain);
     assert_eq!(plan(&c, "w1", drain).steps[0].task_summary, "1 global task stops");
 }
@@ -633,12 +641,14 @@ fn drain_reports_a_replacement_task_that_fails_to_start() {
     (c.tasks[0].state, c.tasks[0].desired) = (TaskState::Shutdown, TaskState::Shutdown);
     c = c.task(1, TaskState::Preparing, "", 0);
     let next = c.tasks.last_mut().unwrap();
-    (next.node, next.created) = (Some(nodes[2].clone()), Some(NOW));
+    next.node = Some(nodes[2].clone());
+    next.created = Some(NOW);
     tracker.update(&c.store_at(NOW), NOW);
     assert_eq!((&tracker.phase, tracker.done(), tracker.total()), (&Phase::Converging, 0, 1));
     let mut rejected = c.clone();
     let next = rejected.tasks.last_mut().unwrap();
-    (next.state, next.desired) = (TaskState::Rejected, TaskState::Shutdown);
+    next.state = TaskState::Rejected;
+    next.desired = TaskState::Shutdown;
     next.err = "No such image: web:2".into();
     let mut given_up = tracker.clone();
     given_up.update(&rejected.store_at(NOW), NOW);
@@ -685,7 +695,8 @@ fn activation_counts_starting_tasks_and_removal_counts_abandoned_tasks() {
         three_manager_cluster().node("w3").down("w3", "heartbeat failure").service("web", 2);
     let lost_node = c.nodes.last().unwrap().id.clone();
     for task in c.tasks.iter_mut().rev().take(2) {
-        (task.node, task.desired) = (Some(lost_node.clone()), TaskState::Shutdown);
+        task.node = Some(lost_node.clone());
+        task.desired = TaskState::Shutdown;
     }
     let removed = plan(&c, "w3", NodeChange::Remove);
     assert_eq!(removed.steps[0].task_summary, "the node is removed and 2 tasks are orphaned");
@@ -792,7 +803,8 @@ fn removal_succeeds_when_the_node_is_gone_and_relabeling_fails_if_a_label_is_mis
 #[test]
 fn drain_finishes_when_replacements_run_and_old_tasks_have_stopped() {
     let mut c = three_manager_cluster();
-    let (w1, w2) = (c.nodes[3].id.clone(), c.nodes[4].id.clone());
+    let w1 = c.nodes[3].id.clone();
+    let w2 = c.nodes[4].id.clone();
     for task in &mut c.tasks {
         task.node = Some(if task.slot <= 2 { w1.clone() } else { w2.clone() });
     }
@@ -800,7 +812,8 @@ fn drain_finishes_when_replacements_run_and_old_tasks_have_stopped() {
     let mut tracker = track_change(&mut c, drain, |c| {
         c.nodes[3].availability = Availability::Drain;
         for task in c.tasks.iter_mut().filter(|t| t.node.as_ref() == Some(&w1)) {
-            (task.state, task.desired) = (TaskState::Shutdown, TaskState::Shutdown);
+            task.state = TaskState::Shutdown;
+            task.desired = TaskState::Shutdown;
         }
     });
     assert_eq!((&tracker.phase, tracker.done(), tracker.total()), (&Phase::Converging, 0, 2));
@@ -834,7 +847,8 @@ fn drain_warns_that_replacements_will_fail_if_the_current_spec_is_failing() {
     c.last().template = 2;
     c.tasks.pop();
     c = c.task(3, TaskState::Rejected, "No such image: api:2", 100).remade();
-    let (w1, w2) = (c.nodes[3].id.clone(), c.nodes[4].id.clone());
+    let w1 = c.nodes[3].id.clone();
+    let w2 = c.nodes[4].id.clone();
     for task in &mut c.tasks {
         let is_api = task.service.as_str() == "id-of-api";
         std::sync::Arc::make_mut(&mut task.spec).template =
@@ -856,8 +870,11 @@ fn drain_warns_that_replacements_will_fail_if_the_current_spec_is_failing() {
     ] {
         let mut single_failure = c.clone();
         let failed = &mut single_failure.tasks[last];
-        (failed.state, failed.err, failed.exit_code) = (TaskState::Failed, err.into(), Some(3));
-        (failed.created, failed.since) = (Some(ago(100 + age)), Some(ago(100)));
+        failed.state = TaskState::Failed;
+        failed.err = err.into();
+        failed.exit_code = Some(3);
+        failed.created = Some(ago(100 + age));
+        failed.since = Some(ago(100));
         if has_running_sibling {
             std::sync::Arc::make_mut(&mut single_failure.tasks[last - 1].spec).template = 2;
             single_failure.tasks[last - 1].since = Some(ago(2));

@@ -20,7 +20,8 @@ fn plan(
     common: impl Fn(&mut Value),
     change: impl FnOnce(&mut Value),
 ) -> StackChange {
-    let (mut before, mut after) = (stored(), sent_spec());
+    let mut before = stored();
+    let mut after = sent_spec();
     common(&mut before);
     common(&mut after);
     change(&mut after);

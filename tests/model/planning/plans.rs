@@ -109,7 +109,8 @@ fn scale_plan_is_outdated_when_capacity_is_lost() {
 fn plan_is_outdated_when_pending_tasks_start_running() {
     let mut waiting = swarm();
     for task in &mut waiting.tasks {
-        (task.state, task.node) = (TaskState::Pending, None);
+        task.state = TaskState::Pending;
+        task.node = None;
     }
     let shown = plan(Change::Force, &waiting);
     assert!(
@@ -223,7 +224,8 @@ fn scale_down_counts_the_running_tasks_it_stops() {
 #[test]
 fn rollback_does_not_blame_the_image_for_a_failing_mount() {
     let mut c = swarm();
-    (c.last().template, c.last().previous_template) = (2, Some(1));
+    c.last().template = 2;
+    c.last().previous_template = Some(1);
     let mut c = c.task(1, TaskState::Rejected, "bind source path does not exist: /srv/queue", 30);
     for task in &mut c.tasks {
         std::sync::Arc::make_mut(&mut task.spec).image = "api:1".into();
@@ -259,11 +261,13 @@ fn replicas_that_fit_exactly_cause_no_warning() {
     let mut c = swarm();
     c.last().reserved.memory = 1 << 30;
     for node in &mut c.nodes {
-        (node.memory, node.nano_cpus) = (2 << 30, 64_000_000_000);
+        node.memory = 2 << 30;
+        node.nano_cpus = 64_000_000_000;
     }
     for task in &mut c.tasks {
         let spec = std::sync::Arc::make_mut(&mut task.spec);
-        (spec.reserved.memory, spec.reserved.nano_cpus) = (1 << 30, 0);
+        spec.reserved.memory = 1 << 30;
+        spec.reserved.nano_cpus = 0;
     }
     let warned = |replicas| {
         let change = Change::Scale(ScaleTo::Exactly(replicas));

@@ -144,7 +144,9 @@ fn drain_warns_about_bind_mounts_that_may_hold_data() {
     {
         let mut c = database("local");
         let mount = &mut c.last().mounts[0];
-        (mount.kind, mount.source, mount.read_only) = ("bind".into(), source.into(), read_only);
+        mount.kind = "bind".into();
+        mount.source = source.into();
+        mount.read_only = read_only;
         let expected = Risk::BindMountsStay { services: vec!["db".into()] };
         assert_eq!(has(&drain(&c), |risk| *risk == expected), warns, "{source}");
     }
@@ -154,7 +156,8 @@ fn drain_warns_about_bind_mounts_that_may_hold_data() {
 fn update_warns_about_a_bind_mount_only_if_the_task_may_leave_it() {
     let mut c = database("local");
     let mount = &mut c.last().mounts[0];
-    (mount.kind, mount.source) = ("bind".into(), "/srv/db".into());
+    mount.kind = "bind".into();
+    mount.source = "/srv/db".into();
     let warns = |constraints: &[&str], labels: serde_json::Value| {
         let mut spec = spec(constraints);
         spec["TaskTemplate"]["ContainerSpec"]["Mounts"] =
@@ -190,8 +193,10 @@ fn with_earlier_task_on_m1(mut c: Cluster, state: TaskState, lifetime: i64) -> C
     let end = 600 + c.tasks.len() as i64 * 60;
     task.id = format!("earlier-{}", c.tasks.len()).as_str().into();
     task.node = Some(c.nodes[0].id.clone());
-    (task.state, task.desired) = (state, TaskState::Shutdown);
-    (task.created, task.since) = (Some(ago(end + lifetime)), Some(ago(end)));
+    task.state = state;
+    task.desired = TaskState::Shutdown;
+    task.created = Some(ago(end + lifetime));
+    task.since = Some(ago(end));
     c.tasks[0].created = Some(ago(600));
     c.tasks.push(task);
     c
@@ -248,7 +253,8 @@ fn port_change_does_not_reach_a_task_that_outlived_a_placement_change() {
         let template = template_fingerprint(&before).unwrap();
         c.last().template = template;
         let task_spec = Arc::make_mut(&mut c.tasks[0].spec);
-        (task_spec.template, task_spec.constraints) = (template, task_constraints);
+        task_spec.template = template;
+        task_spec.constraints = task_constraints;
         let plan = plan_service(&c, &before, &Change::Spec(Box::new(after.clone())));
         assert_eq!(has(&plan, |risk| *risk == Risk::PortsNotApplied { tasks: 1 }), keeps_ports);
     }
@@ -307,13 +313,15 @@ fn restarted(policy: RestartPolicy, restarts: &[i64]) -> Cluster {
     c.last().constraints = vec!["node.labels.disk==ssd".into()];
     for age in restarts {
         let previous = c.tasks.last_mut().unwrap();
-        (previous.state, previous.desired) = (TaskState::Shutdown, TaskState::Shutdown);
+        previous.state = TaskState::Shutdown;
+        previous.desired = TaskState::Shutdown;
         c = c.task(1, TaskState::Running, "", *age);
     }
     let mut spec = (*c.tasks[0].spec).clone();
     spec.restart = policy;
     for task in &mut c.tasks {
-        (task.node, task.spec) = (Some("id-of-w1".into()), Arc::new(spec.clone()));
+        task.node = Some("id-of-w1".into());
+        task.spec = Arc::new(spec.clone());
     }
     c
 }

@@ -231,7 +231,8 @@ fn login_is_sent_with_an_unchanged_spec_only_if_it_is_renewed_and_usable() {
         (true, Some(Err(RegistryError::LoginRejected)), None),
         (false, Some(unreachable()), None),
     ] {
-        let (image, login) = ("app:1".to_owned(), Ok(Some(Credentials(LOGIN.into()))));
+        let image = "app:1".to_owned();
+        let login = Ok(Some(Credentials(LOGIN.into())));
         let resolved = ResolvedImage { image: image.clone(), manifest, login, renews_login };
         let change = Change::Resolved(Box::new(Change::Image(image)), Box::new(resolved));
         let plan = Plan::new(ClusterNo(0), &[document("app:1")], &change, &swarm().store());

@@ -75,7 +75,8 @@ fn template_change_runs_a_waiting_periodic_task_immediately() {
     let mut c = work(1, RestartCondition::Any, 86_400).task(1, TaskState::Complete, "", 3_600);
     c = c.task(1, TaskState::Ready, "", 3_600);
     let task = c.tasks.last_mut().unwrap();
-    (task.desired, task.created) = (TaskState::Ready, Some(ago(3_600)));
+    task.desired = TaskState::Ready;
+    task.created = Some(ago(3_600));
     let (text, warnings, _) =
         describe_plan(&c, &replicated(1), &Change::Image("shop/api:1.9".into()));
     assert_eq!(text, "no running task is replaced; 1 task starts");

@@ -75,7 +75,8 @@ fn shell_requires_a_running_task_on_a_reachable_linux_node() {
 
 #[test]
 fn shell_approval_needs_the_typed_name_in_production_and_a_matching_cluster() {
-    let (regular, production) = (grant(false), grant(true));
+    let regular = grant(false);
+    let production = grant(true);
     assert!(plan(&regular).approve(&regular, &Confirmation::Yes).is_ok());
     let production_plan = plan(&production);
     assert_eq!(production_plan.confirm, ConfirmMode::Type("web.2".into()));

@@ -41,7 +41,8 @@ fn list_elements_are_recognized_after_they_shift() {
 fn minus_one_is_accepted_where_it_means_unlimited() {
     let limited = |n: i64| {
         let ulimit = spec(&json!({ "Ulimits": [{ "Name": "memlock", "Soft": n, "Hard": n }] }));
-        let (mut swap, mut pids) = (spec(&json!({})), spec(&json!({})));
+        let mut swap = spec(&json!({}));
+        let mut pids = spec(&json!({}));
         swap["TaskTemplate"]["Resources"] = json!({ "SwapBytes": n });
         pids["TaskTemplate"]["Resources"] = json!({ "Limits": { "Pids": n } });
         [ulimit, swap, pids].map(|edited| is_accepted(&spec(&json!({})), &edited))

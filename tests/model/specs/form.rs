@@ -266,7 +266,8 @@ fn image_alone_is_an_image_update() {
 
 #[test]
 fn choices_omit_used_objects_and_constraints_select_nodes() {
-    let (store, last) = (store(), |draft: &Draft, label| *rows(draft, label).last().unwrap());
+    let store = store();
+    let last = |draft: &Draft, label| *rows(draft, label).last().unwrap();
     let draft = Draft::edit(document(spec()), &store);
     assert_eq!(draft.choices(last(&draft, "secret"), "", &store), ["key2"]);
     assert_eq!(draft.choices(last(&draft, "network"), "", &store), ["front"]);

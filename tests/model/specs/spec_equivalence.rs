@@ -81,7 +81,8 @@ fn spec(path: &str, value: &Value) -> Value {
     let mut spec =
         json!({ "Name": "web", "TaskTemplate": { "ContainerSpec": { "Image": "a:1" } } });
     if !value.is_null() {
-        let (mut target, mut parts) = (&mut spec, path.split('/').skip(1).peekable());
+        let mut target = &mut spec;
+        let mut parts = path.split('/').skip(1).peekable();
         while let Some(part) = parts.next() {
             target = &mut target[part];
             if parts.peek().is_none() {
@@ -112,7 +113,8 @@ fn specs_differ_exactly_when_the_engine_would_store_them_differently() {
                     [0, 1, index, index + 1].into_iter().filter_map(|index| cases.get(index))
                 {
                     let expected = normalize(path, &sent[1]) == normalize(path, &stored[1]);
-                    let (new, old) = (spec(path, &sent[0]), spec(path, &stored[1]));
+                    let new = spec(path, &sent[0]);
+                    let old = spec(path, &stored[1]);
                     let after = align_notation(&new, &old);
                     let descriptions = changes(&old.to_string(), &after.to_string());
                     let is_same = same_spec(&new, &old);

@@ -32,7 +32,8 @@ fn rejections(plan: StackPlan) -> Vec<Rejection> {
 
 fn plan_at(api: &str, body: Value, current: Value) -> StackPlan {
     let swarm = swarm();
-    let (mut store, mut info) = (swarm.store(), swarm.info());
+    let mut store = swarm.store();
+    let mut info = swarm.info();
     info.api = api.into();
     store.apply(Delta::Cluster(info), NOW);
     StackPlan::new(ClusterNo(0), &recording(body, current), &store)

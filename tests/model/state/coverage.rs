@@ -37,7 +37,8 @@ fn time_between_watched_periods_is_unobserved() {
     let marks: Vec<_> = store.journal().iter().map(|entry| entry.at).collect();
     assert_eq!(marks, [ago(200)]);
     assert_eq!(store.take_unpersisted(), []);
-    let (name, endpoint) = ("prod".into(), "unix:///x".into());
+    let name = "prod".into();
+    let endpoint = "unix:///x".into();
     let snapshot =
         ClusterSnapshot::new(store, NOW, name, endpoint, Duration::ZERO, &Thresholds::default());
     let report = snapshot.incident(skep::cluster::Since::At(ago(800))).markdown();
@@ -95,7 +96,8 @@ fn stored_events_of_the_engine_are_added_once_and_never_blamed() {
 
 /// Stores one entry for each of `days`, oldest first, and returns what is loaded afterward.
 fn stored_for(dir: &Path, retention: Retention, days: &[i64]) -> (Vec<i64>, Vec<Period>) {
-    let (timeline, audit) = (Some(dir.into()), dir.join("audit"));
+    let timeline = Some(dir.into());
+    let audit = dir.join("audit");
     let history = History { timeline, audit, versions: SpecHistory::default(), retention };
     history.store_coverage("s", period(9 * DAY, 0), NOW).unwrap();
     for day in days {

@@ -15,7 +15,8 @@ pub fn fixture(engine: &str, name: &str) -> String {
 }
 
 fn tasks(json: &str) -> Vec<skep::cluster::Task> {
-    let (mut reader, mut out) = (TaskReader::default(), Vec::new());
+    let mut reader = TaskReader::default();
+    let mut out = Vec::new();
     for chunk in json.as_bytes().chunks(777) {
         out.extend(reader.feed(chunk).unwrap());
     }
@@ -180,7 +181,8 @@ fn task_list_decodes_the_same_for_any_chunk_size() {
         let json = fixture(engine, "tasks");
         let whole = tasks(&json);
         for size in [1, 7, 100, 4_096, 1 << 20] {
-            let (mut reader, mut chunked) = (TaskReader::default(), Vec::new());
+            let mut reader = TaskReader::default();
+            let mut chunked = Vec::new();
             for chunk in json.as_bytes().chunks(size) {
                 chunked.extend(reader.feed(chunk).unwrap());
             }
@@ -223,14 +225,16 @@ fn reformat(json: &str) -> String {
 fn template_fingerprint_ignores_json_formatting() {
     for engine in ENGINES {
         let json = fixture(engine, "tasks");
-        let (plain, reformatted) = (tasks(&json), tasks(&reformat(&json)));
+        let plain = tasks(&json);
+        let reformatted = tasks(&reformat(&json));
         assert_eq!(plain.len(), reformatted.len());
         for (plain, reformatted) in plain.iter().zip(&reformatted) {
             assert_eq!(plain.spec.template, reformatted.spec.template, "{engine} {}", plain.id);
         }
         let json = fixture(engine, "services");
         let read = |json: &str| decode_services(json.as_bytes()).unwrap();
-        let (plain, reformatted) = (read(&json), read(&reformat(&json)));
+        let plain = read(&json);
+        let reformatted = read(&reformat(&json));
         for (plain, reformatted) in plain.iter().zip(&reformatted) {
             assert_eq!(plain.template, reformatted.template, "{engine} {}", plain.name);
             assert_eq!(

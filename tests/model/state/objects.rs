@@ -28,7 +28,8 @@ fn recorded_lists_are_decoded() {
         let networks = decode_networks(fixture(engine, "networks").as_bytes()).unwrap();
         let names: Vec<&str> = networks.iter().map(|n| &*n.name).collect();
         assert_eq!(names, ["back", "ingress"], "{engine}: node-local networks should be excluded");
-        let (back, ingress) = (&networks[0], &networks[1]);
+        let back = &networks[0];
+        let ingress = &networks[1];
         assert_eq!((&*back.driver, &*back.scope), ("overlay", "swarm"));
         assert_eq!((&*back.subnets[0].gateway, back.address_capacity()), ("10.0.1.1", Some(253)));
         assert!(back.created.is_some() && !back.is_encrypted() && !back.is_predefined());
@@ -394,7 +395,8 @@ fn relations_are_correct_for_a_large_swarm() {
 #[test]
 fn snapshot_distinguishes_unknown_from_empty() {
     let snapshot = |store: Store| -> serde_json::Value {
-        let (name, endpoint) = ("prod".to_owned(), "unix:///run/docker.sock".to_owned());
+        let name = "prod".to_owned();
+        let endpoint = "unix:///run/docker.sock".to_owned();
         let age = std::time::Duration::ZERO;
         let captured =
             ClusterSnapshot::new(store, NOW, name, endpoint, age, &Thresholds::default());

@@ -114,7 +114,9 @@ fn data_is_stale_until_the_next_update() {
 #[test]
 fn connection_stays_lost_while_reconnecting() {
     let mut observer = watcher_of(&healthy_cluster());
-    let (endpoint, reason, retry_in) = ("m1".to_owned(), "gone".to_owned(), Duration::ZERO);
+    let endpoint = "m1".to_owned();
+    let reason = "gone".to_owned();
+    let retry_in = Duration::ZERO;
     let lost = ConnectionStatus::Lost { endpoint, reason, retry_in, leaderless: None };
     observer.handle_event(Event::Connection(Generation(1), lost));
     let connecting = ConnectionStatus::Connecting { endpoint: "m1".into() };

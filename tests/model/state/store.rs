@@ -189,7 +189,8 @@ fn aborted_list_removes_nothing() {
 fn older_list_does_not_resurrect_a_removed_task() {
     let truth = cluster().manager("m1").service("web", 2);
     let mut store = truth.store();
-    let (old, new) = (ListId(5), ListId(6));
+    let old = ListId(5);
+    let new = ListId(6);
     store.apply(Delta::TasksBegin(old, ListScope::All), NOW);
     let web = truth.services[0].id.clone();
     store.apply(Delta::TasksBegin(new, ListScope::Services(vec![web])), NOW);
@@ -300,7 +301,8 @@ fn identical_lists_do_not_advance_the_revision() {
 fn task_handle_never_refers_to_a_different_task() {
     let truth = cluster().manager("m1").service("web", 2);
     let mut store = truth.store();
-    let (removed, survivor) = (&truth.tasks[0], &truth.tasks[1]);
+    let removed = &truth.tasks[0];
+    let survivor = &truth.tasks[1];
     let handle = store.task_ref(&removed.id).unwrap();
     let apply_tasks = |store: &mut Store, list: u64, tasks: Vec<Task>| {
         let list = ListId(list);
@@ -346,7 +348,8 @@ fn apply_task_list(
 #[test]
 fn unreadable_tasks_are_unknown_until_a_full_list_decodes() {
     let truth = cluster().manager("m1").service("web", 2);
-    let (mut store, all) = (truth.store(), &truth.tasks);
+    let mut store = truth.store();
+    let all = &truth.tasks;
     apply_task_list(&mut store, 2, ListScope::All, &all[..1], Some("1 of 2 can't be read"));
     assert_eq!(store.unavailable().reason(StatePart::Tasks), Some("1 of 2 can't be read"));
     assert!(!store.tasks_known() && store.is_loaded() && store.unavailable().has_read_errors());
@@ -525,7 +528,8 @@ fn huge_reservations_and_replica_counts_do_not_overflow() {
     let mut c = cluster().manager("m1").service("big", 3).service("many", 1).service("more", 1);
     for task in &mut c.tasks {
         let spec = std::sync::Arc::make_mut(&mut task.spec);
-        (spec.reserved.memory, spec.reserved.nano_cpus) = (u64::MAX, i64::MAX as u64);
+        spec.reserved.memory = u64::MAX;
+        spec.reserved.nano_cpus = i64::MAX as u64;
     }
     for service in &mut c.services[1..] {
         service.mode = Mode::Replicated(u64::MAX);
@@ -537,7 +541,8 @@ fn huge_reservations_and_replica_counts_do_not_overflow() {
 #[test]
 fn service_creation_and_removal_are_journaled_once_with_or_without_events() {
     let event = |action: &str| {
-        let (kind, id) = ("service".into(), "id-of-web".into());
+        let kind = "service".into();
+        let id = "id-of-web".into();
         Delta::Event(EngineEvent { at: NOW, kind, action: action.into(), id, attributes: vec![] })
     };
     let list_with_web = || listed(&cluster().manager("m1").service("web", 1).services);
@@ -586,7 +591,9 @@ fn change_stored_by_an_earlier_session_does_not_hide_a_later_change() {
         let spec = |n| format!(r#"{{"Mode":{{"Replicated":{{"Replicas":{n}}}}}}}"#).into();
         let mut c = cluster().manager("m1").service("web", 1);
         let web = c.last();
-        (web.previous, web.spec, web.updated) = (Some(spec(from)), spec(to), Some(ago(age)));
+        web.previous = Some(spec(from));
+        web.spec = spec(to);
+        web.updated = Some(ago(age));
         web.version = to.into();
         c
     };

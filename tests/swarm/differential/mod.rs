@@ -98,7 +98,8 @@ fn run_batch(lab: &Lab, seed: u64, batch: &[Case]) -> Vec<(Outcome, bool)> {
 
     let mut results = Vec::new();
     for ((case, attempt), next_plan) in batch.iter().zip(attempts).zip(next_plans) {
-        let (before, after) = (&before[&case.stack], &after[&case.stack]);
+        let before = &before[&case.stack];
+        let after = &after[&case.stack];
         let outcome = Outcome::new(&attempt, before, after);
         let mismatch = match before.is_idle() && after.is_idle() {
             true => compare(&attempt, &outcome, &next_plan),

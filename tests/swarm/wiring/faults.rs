@@ -63,7 +63,8 @@ pub fn judge(site: &Site<'_>, (_, expected, quote, options, script): ProgramFaul
         if matches!(expected, Logged | Harmless) { &["why", "worker"] } else { &["why"] };
     poll(FAILURE_TIMEOUT, || {
         let (_, why) = site.skep_json(args);
-        let (problem, error) = (&why["problems"][0], &why["errors"][0]);
+        let problem = &why["problems"][0];
+        let error = &why["errors"][0];
         let is_found = match expected {
             Crash(object) => problem["object"] == object && quotes(problem),
             Warning(rule) => {

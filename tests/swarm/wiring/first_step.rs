@@ -32,7 +32,8 @@ pub fn judge(site: &mut Site<'_>, name: &str, changed: &[String]) -> bool {
         return false;
     };
     println!("        fix: skep {command}");
-    let (before, words) = (specs(site), shlex::split(command).unwrap());
+    let before = specs(site);
+    let words = shlex::split(command).unwrap();
     let (code, output) =
         site.run_as_given(&Vec::from_iter(words.iter().map(String::as_str).chain(["--yes"])));
     assert_eq!(code, 0, "{output}");

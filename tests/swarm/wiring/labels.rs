@@ -164,12 +164,16 @@ pub fn compare(site: &mut Site<'_>) {
     let rounds = crate::setting::<usize>("SKEP_CASES")
         .unwrap_or(if crate::is_full() { 240 } else { 60 })
         .div_ceil(SERVICES);
-    let (mut working, mut broken, mut uncertain, mut mismatches) = (0, 0, 0, Vec::new());
+    let mut working = 0;
+    let mut broken = 0;
+    let mut uncertain = 0;
+    let mut mismatches = Vec::new();
     for _ in 0..rounds {
         let sets =
             Vec::from_iter((0..SERVICES).map(|index| relabel(site, index, &mut rng).to_string()));
         site.wait_for_traefik();
-        let (served, reported) = (served_routers(site), reported_states(site));
+        let served = served_routers(site);
+        let reported = reported_states(site);
         for router in BTreeSet::from_iter(served.iter().chain(reported.keys())) {
             let has = |state: &str| {
                 reported.get(router).is_some_and(|all| all.iter().any(|s| s == state))

@@ -67,7 +67,9 @@ pub fn run(filters: &[String]) -> ExitCode {
     let started_at = Instant::now();
     let lab = Lab::with_size([1, 1]);
     let mut site = Site::start(&lab);
-    let (mut failed, mut broken, mut repaired) = (0, 0, 0);
+    let mut failed = 0;
+    let mut broken = 0;
+    let mut repaired = 0;
     for (name, expected, mutate) in mutations {
         site.restore();
         let mut stacks = site.stacks.clone();
@@ -92,7 +94,8 @@ pub fn run(filters: &[String]) -> ExitCode {
     for name in comparison {
         failed += usize::from(!passes(name, || labels::compare(&mut site)));
     }
-    let (passed, seconds) = (count - failed, started_at.elapsed().as_secs());
+    let passed = count - failed;
+    let seconds = started_at.elapsed().as_secs();
     println!("the first step repaired {repaired} of {broken} broken sites");
     println!("{passed} mutations passed, {failed} failed ({seconds} s)");
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }

@@ -48,8 +48,8 @@ impl Panel {
     }
 
     fn skep(&self, line: &str) -> (i32, String) {
-        let (config, endpoint) =
-            (node_reach::config(&self.ssh, &self.lab, "", &[]), self.lab.ssh_endpoint(1));
+        let config = node_reach::config(&self.ssh, &self.lab, "", &[]);
+        let endpoint = self.lab.ssh_endpoint(1);
         self.ssh.skep(&Vec::from_iter(
             ["--config", &config, "-H", &endpoint].into_iter().chain(line.split(' ')),
         ))
@@ -78,8 +78,8 @@ impl Panel {
 
     /// Moves `crm` to another port, which `--verify` must notice.
     fn break_crm(&self) {
-        let (config, endpoint) =
-            (node_reach::config(&self.ssh, &self.lab, "", &[]), self.lab.ssh_endpoint(1));
+        let config = node_reach::config(&self.ssh, &self.lab, "", &[]);
+        let endpoint = self.lab.ssh_endpoint(1);
         let update = [
             "service",
             "update",

@@ -103,7 +103,8 @@ impl Stacks {
             ("shop", &self.shop, &new.shop),
             ("other", &self.other, &new.other),
         ] {
-            let (old, new) = (&old["services"], &new["services"]);
+            let old = &old["services"];
+            let new = &new["services"];
             let all =
                 [old, new].into_iter().filter_map(Value::as_object).flat_map(|map| map.keys());
             let changed = all.filter(|name| old[name] != new[name]);

@@ -85,7 +85,8 @@ impl Plan {
 
     /// Returns the number of running tasks that the plan says it stops or replaces.
     pub fn stopped_tasks(&self) -> usize {
-        let (count, text) = (Regex::new(STOPPED_TASKS).unwrap(), self.0.join("\n"));
+        let count = Regex::new(STOPPED_TASKS).unwrap();
+        let text = self.0.join("\n");
         count.captures_iter(&text).map(|found| found[1].parse::<usize>().unwrap()).sum()
     }
 }

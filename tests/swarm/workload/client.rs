@@ -84,7 +84,8 @@ impl<'s> Client<'s> {
             connection.query(&format!("INSERT INTO rows VALUES ({})", self.sent))?;
             return Ok(Some(connection));
         }
-        let (mut stream, mut response) = (connect(address)?, String::new());
+        let mut stream = connect(address)?;
+        let mut response = String::new();
         stream.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
         stream.read_to_string(&mut response)?;
         if response.starts_with("HTTP/1.1 200") {

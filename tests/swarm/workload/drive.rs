@@ -31,7 +31,8 @@ pub struct Run {
 
 /// Runs the operation of the stack's cell.
 pub fn operate(stack: &Stack<'_>) -> Run {
-    let (service, shape) = (stack.service.as_str(), stack.cell.shape);
+    let service = stack.service.as_str();
+    let shape = stack.cell.shape;
     let node = format!("node{HOME}");
     // Don't wait long for a task that can't start.
     let can_start = shape.mobility() != Mobility::Failing;
@@ -126,14 +127,15 @@ fn in_tui(stack: &Stack<'_>, key: &str, prompt: Option<(&str, String)>) -> Run {
         panel.any(|line| line.starts_with(&format!("│ {glyph} ")))
     };
     let result = std::cell::RefCell::default();
-    let (confirmed_at, can_start) =
-        (Instant::now(), stack.cell.shape.mobility() != Mobility::Failing);
+    let confirmed_at = Instant::now();
+    let can_start = stack.cell.shape.mobility() != Mobility::Failing;
     tui.wait_until(TUI_TIMEOUT, "the action has a result", |screen| {
         result.replace(screen.to_owned());
         ["✓", "✗", "!"].iter().any(|glyph| has_card(screen, glyph))
             || !can_start && confirmed_at.elapsed() > FAILING_TIMEOUT
     });
-    let (plan, result) = (popup_lines(&shown, "Plan: "), result.into_inner());
+    let plan = popup_lines(&shown, "Plan: ");
+    let result = result.into_inner();
     Run {
         reported_success: has_card(&result, "✓"),
         transcript: [&plan[..], &popup_lines(&result, "Actions ")].concat().join("\n"),

@@ -133,10 +133,8 @@ pub fn run(filters: &[String], route: Route) -> ExitCode {
     }
     let failed = failed.into_inner().unwrap();
     failed.iter().for_each(|name| println!("FAILED  {name}"));
-    let (passed, seconds) = (
-        cells.len() + transfers.len() + usize::from(traces_chain) - failed.len(),
-        started_at.elapsed().as_secs(),
-    );
+    let passed = cells.len() + transfers.len() + usize::from(traces_chain) - failed.len();
+    let seconds = started_at.elapsed().as_secs();
     println!("{passed} cells passed, {} failed ({seconds} s)", failed.len());
     if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
@@ -241,7 +239,8 @@ fn run_together(site: &Site<'_>, cells: &[&Cell]) -> Vec<String> {
     deploy(site, &stacks);
     let mut clients = in_parallel(&stacks, Client::start);
     let snapshots = || in_parallel(&stacks, Snapshot::take);
-    let (before, is_over) = (snapshots(), &AtomicBool::new(false));
+    let before = snapshots();
+    let is_over = &AtomicBool::new(false);
     let (run, after) = thread::scope(|scope| {
         let _stop = SetOnDrop(is_over);
         for client in &mut clients {
@@ -256,10 +255,12 @@ fn run_together(site: &Site<'_>, cells: &[&Cell]) -> Vec<String> {
     let verdicts = in_parallel(0..stacks.len(), |n| {
         judge(&stacks[n], &clients[n], &run, [&before[n], &after[n]])
     });
-    let (mut failed, mut report) = (Vec::new(), String::new());
+    let mut failed = Vec::new();
+    let mut report = String::new();
     for (stack, (harm, violations)) in stacks.iter().zip(verdicts) {
         let result = if violations.is_empty() { "ok    " } else { "FAILED" };
-        let (name, seconds) = (&stack.cell.name, started_at.elapsed().as_secs());
+        let name = &stack.cell.name;
+        let seconds = started_at.elapsed().as_secs();
         let green = if run.plans.iter().all(claims::Plan::is_safe) { ", green" } else { "" };
         report += &format!("{result}  {name} ({seconds} s){green}{harm}\n");
         if !violations.is_empty() {

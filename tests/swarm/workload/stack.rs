@@ -164,7 +164,8 @@ impl<'s> Stack<'s> {
 
     /// Deploys the file without waiting. Returns false if another write came in between.
     pub fn try_deploy(&self, edit: impl FnOnce(&mut Value)) -> bool {
-        let (dir, file) = (self.dir(), self.write_file(edit));
+        let dir = self.dir();
+        let file = self.write_file(edit);
         let args = [vec!["--config", dir.to_str().unwrap()], self.deploy_args(&file)].concat();
         let output = self.site.lab.try_docker(1, &args);
         let errors = String::from_utf8_lossy(&output.stderr);
@@ -210,7 +211,8 @@ impl<'s> Stack<'s> {
 
     /// Returns the service's address in the routing mesh, if the requests take that route.
     pub fn mesh_address(&self) -> Option<SocketAddr> {
-        let (host, port) = (self.site.lab.address(MESH_NODE), FIRST_MESH_PORT + self.cell.number);
+        let host = self.site.lab.address(MESH_NODE);
+        let port = FIRST_MESH_PORT + self.cell.number;
         (self.site.route == Route::Mesh).then(|| format!("{host}:{port}").parse().unwrap())
     }
 
@@ -229,7 +231,8 @@ impl<'s> Stack<'s> {
 
     /// Returns true if exactly the desired tasks are running, with the current image.
     fn has_converged(&self) -> bool {
-        let (service, tasks) = (self.inspect(), self.tasks());
+        let service = self.inspect();
+        let tasks = self.tasks();
         let image = &service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"];
         let running = || tasks.iter().filter(|task| task["Status"]["State"] == "running");
         service["UpdateStatus"]["State"] != "updating"

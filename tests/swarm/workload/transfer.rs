@@ -56,7 +56,8 @@ fn under_load(client: &mut Client<'_>, operation: impl FnOnce()) {
 
 /// Runs the test with this index in [`TESTS`].
 pub fn run(site: &Site<'_>, index: usize) {
-    let (cells, (name, test)) = (table::cells(), TESTS[index]);
+    let cells = table::cells();
+    let (name, test) = TESTS[index];
     let shape = &name[name.find('/').unwrap()..];
     let template = cells.iter().find(|cell| cell.name.ends_with(shape)).unwrap();
     let cell = Cell { name: name.into(), number: cells.len() + 1 + index, ..template.clone() };
@@ -89,9 +90,11 @@ fn move_while_stopped(stack: &Stack<'_>) {
 /// The backup reads a share on another node than the one from which PostgreSQL writes.
 fn back_up_shared_storage(stack: &Stack<'_>) {
     deploy_on(stack, HOME);
-    let (mut client, lab) = (Client::start(stack), stack.site.lab);
+    let mut client = Client::start(stack);
+    let lab = stack.site.lab;
     // The engine ignores the type of a bind mount, and skep takes this one for a share.
-    let (name, path) = (&stack.name, stack.dir().join("data").display().to_string());
+    let name = &stack.name;
+    let path = stack.dir().join("data").display().to_string();
     let mount = format!(
         "src={name},dst=/data,volume-opt=type=nfs,volume-opt=o=bind,volume-opt=device={path}"
     );
@@ -119,8 +122,10 @@ fn move_and_restore(stack: &Stack<'_>) {
     let site = stack.site;
     stack.deploy(|_| {});
     let mut client = Client::start(stack);
-    let (service, file) = (&stack.service, stack.write_file(|_| {}));
-    let (config, endpoint) = (site.config_file().display().to_string(), site.lab.endpoint(1));
+    let service = &stack.service;
+    let file = stack.write_file(|_| {});
+    let config = site.config_file().display().to_string();
+    let endpoint = site.lab.endpoint(1);
     let options = ["--config", &config, "-H", &endpoint];
     let forward = ForwardProcess::start(&stack.dir(), (&options, &[]), service, &[5432]);
     let move_to = |client: &mut Client<'_>, node: u32| {

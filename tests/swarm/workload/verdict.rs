@@ -43,7 +43,8 @@ pub struct Snapshot {
 
 impl Snapshot {
     pub fn take(stack: &Stack<'_>) -> Self {
-        let (running, mut spec) = (stack.running(), stack.inspect()["Spec"].take());
+        let running = stack.running();
+        let mut spec = stack.inspect()["Spec"].take();
         // A rebalance moves a service's only task with a forced update.
         spec["TaskTemplate"]["ForceUpdate"].take();
         Self { running, spec, desired: stack.desired() }
@@ -76,7 +77,8 @@ pub fn judge(
     run: &Run,
     [before, after]: [&Snapshot; 2],
 ) -> (Harm, Vec<Violation>) {
-    let (cell, operation) = (stack.cell, stack.cell.operation);
+    let cell = stack.cell;
+    let operation = stack.cell.operation;
     let scoped = |plan: &Plan| match operation.is_node_wide() {
         true => plan.about(&stack.service),
         false => plan.clone(),
@@ -103,7 +105,8 @@ pub fn judge(
     // A warning about a second writer also covers the rows that it destroys.
     let is_corrupted = harm.has_overlapped && any_plan(Plan::warns_of_overlap);
     if harm.missing_rows > 0 && !is_corrupted && !any_plan(Plan::warns_of_data_loss) {
-        let (missing, acknowledged) = (harm.missing_rows, client.acknowledged.len());
+        let missing = harm.missing_rows;
+        let acknowledged = client.acknowledged.len();
         violations.push(Violation::RowsLost { missing, acknowledged });
     }
 
@@ -127,7 +130,8 @@ pub fn judge(
         violations.push(Violation::TasksStopped { stopped, announced });
     }
 
-    let (running, desired) = (after.running.len(), after.desired);
+    let running = after.running.len();
+    let desired = after.desired;
     if run.reported_success && running != desired && !is_corrupted {
         violations.push(Violation::FalseSuccess { running, desired });
     }

@@ -180,7 +180,8 @@ impl Converter<'_> {
             self.drop_unconverted(&owner, "ipam.config.", &pool);
         }
         put_nonempty(&mut output, "ipam.config", subnets);
-        let (content, variable) = (take(&mut object, "content"), take(&mut object, "environment"));
+        let content = take(&mut object, "content");
+        let variable = take(&mut object, "environment");
         let attachment = match (content, variable) {
             (_, Value::String(name)) => Some(Attachment::Variable(name)),
             (Value::String(text), _) => Some(Attachment::Text(text)),

@@ -26,7 +26,8 @@ impl ServiceConverter<'_, '_> {
             mounts
                 .push(json!({ "type": "tmpfs", "target": "/dev/shm", "tmpfs": { "size": size } }));
         }
-        let (mut entries, mut additions) = (Vec::new(), Vec::new());
+        let mut entries = Vec::new();
+        let mut additions = Vec::new();
         for mount in mounts {
             let (entry, mut addition) = self.convert_mount(mount);
             if !addition.is_null() {
@@ -41,7 +42,8 @@ impl ServiceConverter<'_, '_> {
 
     /// Returns a mount in the stack format, and the fields to add to the recorded mount.
     fn convert_mount(&mut self, mut mount: Value) -> (Value, Value) {
-        let (mut entry, mut addition) = (Value::Null, Value::Null);
+        let mut entry = Value::Null;
+        let mut addition = Value::Null;
         // Compose prints `tmpfs: { size: 0 }` as an empty section.
         put(&mut entry, "tmpfs", mount.get("tmpfs").map(|_| json!({})));
         for path in [

@@ -214,10 +214,8 @@ impl ServiceConverter<'_, '_> {
 
     fn convert_resources(&mut self) {
         for (path, older) in RESOURCE_KEYS {
-            let (value, older) = (
-                take_nonempty_text(&mut self.rest, path),
-                take_nonempty_text(&mut self.rest, older),
-            );
+            let value = take_nonempty_text(&mut self.rest, path);
+            let older = take_nonempty_text(&mut self.rest, older);
             put(&mut self.output, path, value.or(older));
         }
         for (older, path) in
@@ -303,7 +301,8 @@ impl ServiceConverter<'_, '_> {
     }
 
     fn convert_networks(&mut self) {
-        let (mut networks, mut additions) = (Map::new(), Vec::new());
+        let mut networks = Map::new();
+        let mut additions = Vec::new();
         for (key, mut settings) in take_map(&mut self.rest, "networks") {
             let mut entry = Value::Null;
             put(&mut entry, "aliases", take(&mut settings, "aliases"));

@@ -207,8 +207,8 @@ fn difference(
             let mut changes = Map::new();
             let new_map = new.as_object().cloned().unwrap_or_default();
             for name in new_map.keys().chain(old_map.keys().filter(|k| !new_map.contains_key(*k))) {
-                let (path, values) =
-                    (format!("{path}.{name}"), [&old[name], &new[name], &shown[name]]);
+                let path = format!("{path}.{name}");
+                let values = [&old[name], &new[name], &shown[name]];
                 match (old_map.get(name), new_map.get(name)) {
                     (None, Some(Value::Null)) => _ = changes.insert(name.clone(), Value::Null),
                     (Some(Value::Null), None) => manual.push(format!("remove {path}")),

@@ -130,7 +130,8 @@ struct Exporter<'s> {
 
 impl<'s> Exporter<'s> {
     fn new(source: &'s StackSource, style: ConfigStyle) -> Self {
-        let (sections, digests) = (BTreeMap::new(), BTreeMap::new());
+        let sections = BTreeMap::new();
+        let digests = BTreeMap::new();
         Self { source, style, sections, digests, configs: Vec::new(), omissions: Vec::new() }
     }
 
@@ -239,12 +240,17 @@ impl StackSource {
 
 /// Splits a Compose file into its objects, each under a heading such as `services.api`.
 fn split_objects(text: &str) -> BTreeMap<String, String> {
-    let (mut objects, mut section, mut heading) = (BTreeMap::new(), "", String::new());
+    let mut objects = BTreeMap::new();
+    let mut section = "";
+    let mut heading = String::new();
     for line in text.lines().filter(|line| !line.is_empty()) {
         let key = line.trim_start().split(':').next().unwrap_or_default();
         match line.len() - line.trim_start().len() {
             0 if line.starts_with('#') => heading = "notes".into(),
-            0 => (section, heading) = (key, key.into()),
+            0 => {
+                section = key;
+                heading = key.into();
+            }
             2 => heading = format!("{section}.{key}"),
             _ => {}
         }
@@ -298,7 +304,8 @@ impl StackPlan {
         };
         let mut lines: Vec<String> = self.blockers.iter().map(ToString::to_string).collect();
         for change in self.changes.iter().filter(|c| c.action != StackAction::Unchanged) {
-            let (before, after) = (without_label(&change.before), without_label(&change.after));
+            let before = without_label(&change.before);
+            let after = without_label(&change.after);
             let description = match change.action {
                 StackAction::Update if fields(&before, &after).is_empty() => continue,
                 StackAction::Update => differences(&before, &after).join(", "),

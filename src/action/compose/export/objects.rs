@@ -40,7 +40,8 @@ impl Exporter<'_> {
             Some(base.trim_start_matches('.')).filter(|b| !b.is_empty()).unwrap_or("unnamed");
         let entries = self.sections.entry(section).or_default();
         let entry = Entry { name: name.to_owned(), settings };
-        let (mut key, mut number) = (base.to_owned(), 1);
+        let mut key = base.to_owned();
+        let mut number = 1;
         while entries.get(&key).is_some_and(|other| *other != entry) {
             number += 1;
             key = format!("{base}-{number}");
@@ -96,7 +97,8 @@ impl Exporter<'_> {
         for (field, key) in [("Attachable", "attachable"), ("Internal", "internal")] {
             put(&mut settings, key, (network[field] == true).then_some(true));
         }
-        let (ipam, pools) = (&network["IPAM"], items(&network["IPAM"]["Config"]));
+        let ipam = &network["IPAM"];
+        let pools = items(&network["IPAM"]["Config"]);
         put_nonempty(
             &mut settings,
             "ipam.driver",

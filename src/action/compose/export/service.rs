@@ -242,7 +242,8 @@ impl ServiceExporter<'_, '_> {
     fn mount(&mut self, mount: &mut Value) -> Option<Value> {
         let kind = take(mount, "Type");
         let kind = kind.as_str().unwrap_or("bind");
-        let (mut source, target) = (take_text(mount, "Source"), take_text(mount, "Target"));
+        let mut source = take_text(mount, "Source");
+        let target = take_text(mount, "Target");
         let mut options = Value::Null;
         match kind {
             "volume" if source.is_empty() => {}
@@ -337,7 +338,8 @@ impl ServiceExporter<'_, '_> {
         let path = "TaskTemplate.Resources.Reservations.GenericResources";
         self.each(path, "deploy.resources.reservations.generic_resources", |_, resource| {
             let spec = take(resource, "DiscreteResourceSpec");
-            let (kind, value) = (spec["Kind"].as_str()?, spec["Value"].as_u64().unwrap_or(0));
+            let kind = spec["Kind"].as_str()?;
+            let value = spec["Value"].as_u64().unwrap_or(0);
             Some(json!({ "discrete_resource_spec": { "kind": kind, "value": value } }))
         });
         self.copy("UpdateConfig", "deploy.update_config.", &POLICY_KEYS);
@@ -364,7 +366,8 @@ fn with_unit(field: &Field, value: Value) -> Value {
 fn port_entry(port: &mut Value) -> Value {
     let target = take(port, "TargetPort").as_u64().unwrap_or(0);
     let published = take(port, "PublishedPort").as_u64();
-    let (protocol, mode) = (take(port, "Protocol"), take(port, "PublishMode"));
+    let protocol = take(port, "Protocol");
+    let mode = take(port, "PublishMode");
     if mode.is_null() {
         let published = published.map(|number| format!("{number}:")).unwrap_or_default();
         let protocol = protocol.as_str().map(|name| format!("/{name}")).unwrap_or_default();

@@ -201,7 +201,8 @@ impl CleanupPlan {
             nodes.iter().map(|node| (store.node_label(node), node)).collect();
         hosts.shared_sort();
         hosts.dedup();
-        let (mut removals, mut skipped) = (Vec::new(), Vec::new());
+        let mut removals = Vec::new();
+        let mut skipped = Vec::new();
         let mut kept: BTreeMap<(KeepReason, String, Arc<str>), KeptImage> = BTreeMap::new();
         for (host, node) in hosts {
             let images = match listings.get(node) {
@@ -284,7 +285,8 @@ impl CleanupPlan {
                 self.notes.kept_cache.push((host.clone(), size(&kept)));
             }
             if !removed.is_empty() {
-                let (unused_for, size) = (options.older_than, size(&removed));
+                let unused_for = options.older_than;
+                let size = size(&removed);
                 let object = StoredObject::BuildCache { unused_for, size };
                 self.removals.push(Removal { node: node.clone(), host, object });
             }
@@ -386,8 +388,8 @@ impl CleanupPlan {
             1..=MAX_LISTED_REMOVALS => (self.removal_lines(), self.kept_lines()),
             _ => {
                 let node_line = |removals: &[Removal]| {
-                    let (count, size) =
-                        (count_objects(removals), size_suffix(total_size(removals)));
+                    let count = count_objects(removals);
+                    let size = size_suffix(total_size(removals));
                     OutlineLine::Removed(format!("{}: {count}{size}", removals[0].host))
                 };
                 let lines = self.removals_by_node().map(node_line).collect();
@@ -424,7 +426,8 @@ impl CleanupPlan {
     fn removal_lines(&self) -> Vec<OutlineLine> {
         let mut lines = Vec::new();
         for removals in self.removals_by_node() {
-            let (host, size) = (&removals[0].host, size_suffix(total_size(removals)));
+            let host = &removals[0].host;
+            let size = size_suffix(total_size(removals));
             lines.push(OutlineLine::Heading(format!("Remove from {host}{size}")));
             for removal in removals {
                 let mut names = vec![removal.name()];

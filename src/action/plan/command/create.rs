@@ -47,6 +47,7 @@ pub(in crate::action::plan) fn create_command(name: &str, spec: &Value) -> Strin
     for word in &words {
         flags.args.push(quote_arg(&mask_known(&plain_text(word), &flags.secrets)));
     }
-    let (resolve_flag, args) = (resolve_image_flag(image), flags.args.join(" "));
+    let resolve_flag = resolve_image_flag(image);
+    let args = flags.args.join(" ");
     format!("docker service create {resolve_flag}{args}{}", flags.comment())
 }

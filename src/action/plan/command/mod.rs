@@ -24,7 +24,8 @@ use crate::{
 /// Returns the `docker service update` command that turns the service's spec into `after`. Changes
 /// that have no flag are listed in a trailing comment. `name` identifies the service to Docker.
 pub(super) fn update_command(document: &Document, name: &str, after: &Value) -> String {
-    let (before, quoted_name) = (&document.spec, quote_arg(name));
+    let before = &document.spec;
+    let quoted_name = quote_arg(name);
     let mut flags = Flags { secrets: collect_secrets(before, after), ..Flags::default() };
     flags.add_field("", Field::root(), before, after);
     let unsupported = flags.unsupported_paths();

@@ -35,7 +35,8 @@ pub fn locate_refusal(
     };
     let refusal = refusal_of(spec.clone())?;
     let mut path = Vec::new();
-    let (mut edited, mut original) = (spec, &document.spec);
+    let mut edited = spec;
+    let mut original = &document.spec;
     while let Some(segment) = edits(edited, original).into_iter().take(MAX_ATTEMPTS).find(|edit| {
         let mut trial = spec.clone();
         undo(&mut trial, &path, edit, original);
@@ -43,7 +44,8 @@ pub fn locate_refusal(
     }) {
         path.push(segment.clone());
         let PathSegment::Key(key) = segment else { break };
-        (edited, original) = (&edited[&key], &original[&key]);
+        edited = &edited[&key];
+        original = &original[&key];
     }
     Some(EditError { line: find_line(text, &path), message: refusal.to_string() })
 }

@@ -32,7 +32,8 @@ pub(super) fn predict_mounts(
         let is_kept = |new: &Mount| new.source == old.source && new.target == old.target;
         // The source of a bind mount often changes with each release.
         if old.is_named_volume() && !mounts.iter().any(is_kept) {
-            let (volume, path) = (old.source.to_string(), old.target.to_string());
+            let volume = old.source.to_string();
+            let path = old.target.to_string();
             prediction.risks.push(Risk::VolumeUnmounted { service: name(), volume, path });
         }
     }
@@ -43,7 +44,8 @@ pub(super) fn predict_mounts(
     };
     for added in mounts.iter().filter(is_added).filter(|_| updated.mode != Mode::Replicated(0)) {
         if let Some(other) = same_server_on(added, updated, after, store) {
-            let (mount, other) = (added.source.to_string(), other.name.to_string());
+            let mount = added.source.to_string();
+            let other = other.name.to_string();
             prediction.risks.push(Risk::SecondServer { service: name(), other, mount });
         } else if added.is_local_volume() && updated.mode == Mode::Replicated(1) {
             let nodes = store.nodes().filter(|node| node.is_up());

@@ -45,7 +45,8 @@ pub(in crate::action::plan) fn predict_moved_tag(
         None if is_forced_update(after, before) => None,
         _ => return prediction,
     };
-    let (service, image) = (service.name.to_string(), image.to_owned());
+    let service = service.name.to_string();
+    let image = image.to_owned();
     prediction.risks.push(Risk::TagMoved { service, image, earlier_build });
     prediction
 }

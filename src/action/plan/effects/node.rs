@@ -140,7 +140,8 @@ fn count_starting_tasks(node: &Node, after: &Node, store: &Store) -> (usize, usi
     let becomes_eligible =
         |service: &&Service| is_eligible(service, after) && !is_eligible(service, node);
     let is_pending = |t: &&Task| t.is_wanted() && t.state == TaskState::Pending && t.node.is_none();
-    let (mut global, mut pending) = (0, 0);
+    let mut global = 0;
+    let mut pending = 0;
     for service in store.services().filter(becomes_eligible) {
         if service.mode == Mode::Global {
             let is_service_task = |t: &Task| t.service == service.id && t.is_wanted();

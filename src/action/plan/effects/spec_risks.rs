@@ -42,7 +42,8 @@ pub(super) fn collect(
         );
         let (from, to) = update.replicas();
         if from != to {
-            let (from, to) = (from.unwrap_or(0), to.unwrap_or(0));
+            let from = from.unwrap_or(0);
+            let to = to.unwrap_or(0);
             risks.push(Risk::RollbackChangesScale { from, to });
         }
     }

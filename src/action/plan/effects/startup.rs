@@ -36,7 +36,8 @@ pub(super) fn predict_startup(
         current.is_some_and(|(service, spec)| may_run(service, node) && replicas(spec) != Some(0))
     };
     let facts = |node: &Node| store.node_facts().nodes.get(&node.id);
-    let (service, image) = (updated.name.to_string(), &updated.image);
+    let service = updated.name.to_string();
+    let image = &updated.image;
     let is_new_image = image_of(before) != Some(image);
 
     let old_sources = bind_sources(before);
@@ -48,8 +49,9 @@ pub(super) fn predict_startup(
         }
         nodes.retain(|node| facts(node).and_then(|facts| facts.paths.get(source)) == Some(&false));
         if !nodes.is_empty() {
-            let (service, path, nodes) =
-                (service.clone(), source.to_owned(), labels(&nodes, store));
+            let service = service.clone();
+            let path = source.to_owned();
+            let nodes = labels(&nodes, store);
             prediction.risks.push(Risk::BindSourceMissing { service, path, nodes });
         }
     }
@@ -57,7 +59,8 @@ pub(super) fn predict_startup(
     let container = |spec: &'_ Value, field| spec["TaskTemplate"]["ContainerSpec"][field].clone();
     let changes_access =
         ["Secrets", "User"].into_iter().any(|f| container(before, f) != container(after, f));
-    let (mut foreign, mut platform) = (Vec::new(), None);
+    let mut foreign = Vec::new();
+    let mut platform = None;
     for &node in &candidates {
         let is_affected = is_new_image || !was_candidate(node);
         if is_affected || changes_access {

@@ -93,7 +93,8 @@ pub(in crate::action::plan) fn shortages(
 /// Returns a lower bound on the addresses that `services` use on one network. Each task, each
 /// virtual IP and each node with a task takes one, and Swarm spreads a service across its nodes.
 fn addresses_needed<'s>(services: impl Iterator<Item = &'s Service>, store: &Store) -> u64 {
-    let (mut addresses, mut nodes) = (0_u64, 0);
+    let mut addresses = 0_u64;
+    let mut nodes = 0;
     for service in services {
         let eligible = store.nodes().filter(|node| may_run(service, node)).count() as u64;
         let tasks = match service.mode {

@@ -92,7 +92,9 @@ impl<'a> Turnover<'a> {
     }
 
     fn image(&self, store: &Store, query: &mut NodeQuery) -> Option<Risk> {
-        let (starts, service, facts) = (self.starts?, self.service, store.node_facts());
+        let starts = self.starts?;
+        let service = self.service;
+        let facts = store.node_facts();
         if service.image.is_empty() {
             return None;
         }
@@ -117,7 +119,8 @@ impl<'a> Turnover<'a> {
                 |node: &&Node| facts.has_image(&node.id, &service.image) == Some(has_image);
             candidates.iter().copied().filter(matches).collect()
         };
-        let (present, missing) = (with(true), with(false));
+        let present = with(true);
+        let missing = with(false);
         // The plan that starts the service again reports a partial lack.
         if missing.is_empty() || starts == Starts::Later && !present.is_empty() {
             return None;
@@ -180,7 +183,8 @@ pub fn assess_handover(service: &Service, node: &NodeId, store: &Store) -> (Vec<
 pub fn assess_node_loss(node: &NodeId, store: &Store) -> (Vec<Risk>, NodeQuery) {
     let tasks = store.tasks_on(node).filter(|task| task.is_wanted());
     let services: BTreeSet<_> = tasks.map(|task| &task.service).collect();
-    let (mut risks, mut query) = (Vec::new(), NodeQuery::default());
+    let mut risks = Vec::new();
+    let mut query = NodeQuery::default();
     for service in services.into_iter().filter_map(|id| store.service(id)) {
         let (service_risks, service_query) = assess_handover(service, node, store);
         risks.extend(service_risks);

@@ -203,7 +203,8 @@ impl<'a> SpecUpdate<'a> {
         updated: &'s Service,
         store: &'s Store,
     ) -> Turnover<'s> {
-        let (desired, running) = (self.desired_tasks(store), running_tasks(service, store));
+        let desired = self.desired_tasks(store);
+        let running = running_tasks(service, store);
         let replaces = self.outdated_tasks(service, store) > 0;
         let adds = self.replaces_tasks() || self.replicas().1 > self.replicas().0;
         let starts = match desired {

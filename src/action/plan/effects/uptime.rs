@@ -81,7 +81,8 @@ impl Uptime {
         prediction: &Prediction,
         store: &Store,
     ) -> Self {
-        let (running, desired) = (running(service, store), update.desired_tasks(store));
+        let running = running(service, store);
+        let desired = update.desired_tasks(store);
         let (from, to) = update.replicas();
         let adds_tasks = desired > running && (update.replaces_tasks() || to > from);
         if running == 0 || service.mode.is_job() {
@@ -91,7 +92,8 @@ impl Uptime {
         if surviving == 0 || prediction.risks.contains(&Risk::UpdateCausesOutage) {
             return Self::Down;
         }
-        let (replaced, policy) = (prediction.restarts - prediction.stops, update.policy());
+        let replaced = prediction.restarts - prediction.stops;
+        let policy = update.policy();
         let missing = match policy["Parallelism"].as_u64().unwrap_or(1) {
             _ if policy["Order"] == "start-first" => 0,
             0 => replaced,

@@ -81,7 +81,8 @@ pub(super) fn volume_risk(
     if updated.is_disposable() {
         return None;
     }
-    let (name, source) = (service.name.to_string(), volume.source.to_string());
+    let name = service.name.to_string();
+    let source = volume.source.to_string();
     if let Some(node) = updated.stopped_on() {
         let is_new = service.stopped_on().is_none() && allowed_nodes(updated, store) > 1;
         let node = store.node_label(&node);

@@ -105,7 +105,8 @@ impl WiringChange<'_> {
         services.extend(&planned);
         let topology =
             Topology { services, container_names: self.container_names.clone(), ..topology };
-        let (before, after) = (store.wiring(), Wiring::new(&topology));
+        let before = store.wiring();
+        let after = Wiring::new(&topology);
 
         let is_down_afterward = |service: &&Service| {
             service.wants_tasks() && planned.iter().all(|s| s.id != service.id || !s.wants_tasks())

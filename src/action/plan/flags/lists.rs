@@ -107,7 +107,8 @@ fn parse_resource((kind, count): (&str, &str)) -> Option<Value> {
 
 fn parse_ulimit((name, limits): (&str, &str)) -> Option<Value> {
     let (soft, hard) = limits.split_once(':').unwrap_or((limits, limits));
-    let (soft, hard): (i64, i64) = (soft.parse().ok()?, hard.parse().ok()?);
+    let soft: i64 = soft.parse().ok()?;
+    let hard: i64 = hard.parse().ok()?;
     Some(json!({ "Name": name, "Soft": soft, "Hard": hard }))
 }
 

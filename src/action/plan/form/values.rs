@@ -49,7 +49,8 @@ fn map_entry(map: &Value, index: usize) -> Option<(&String, &Value)> {
 }
 
 pub(super) fn text(spec: &Value, row: FormRow) -> String {
-    let (value, field) = (value(spec, row.setting()), row.setting().field());
+    let value = value(spec, row.setting());
+    let field = row.setting().field();
     match (row, field.kind) {
         (FormRow::New(_), _) => String::new(),
         (FormRow::Entry(_, index), Kind::List(element)) => element_text(element, &value[index]),
@@ -113,7 +114,8 @@ fn mode_text(mode: &Value) -> String {
 
 /// Returns true if `initial` lacks the value that `row` has in `spec`.
 pub(super) fn is_changed(spec: &Value, initial: &Value, row: FormRow) -> bool {
-    let (new, old) = (value(spec, row.setting()), value(initial, row.setting()));
+    let new = value(spec, row.setting());
+    let old = value(initial, row.setting());
     match row {
         FormRow::New(_) => false,
         FormRow::Value(_) => text(spec, row) != text(initial, row),

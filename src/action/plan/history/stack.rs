@@ -169,7 +169,8 @@ fn past_deploy(
             past.is_undone |= version.is_some_and(|version| undone[index].contains(&version));
             past.changes.push(summarize_change(stack, &service.name, &changes));
         }
-        let (id, name) = (Some(service.id.clone()), service.name.to_string());
+        let id = Some(service.id.clone());
+        let name = service.name.to_string();
         past.services.push(PastService { id, name, spec });
     }
     past

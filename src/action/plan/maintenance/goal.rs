@@ -147,7 +147,9 @@ impl Goal {
         has_current_tasks: impl Fn(&ServiceId) -> bool,
     ) -> Next {
         let marked = self.operation.marked_services(store);
-        let (mut write, mut stuck, mut awaited) = (None, None, Vec::new());
+        let mut write = None;
+        let mut stuck = None;
+        let mut awaited = Vec::new();
         for (service, marker) in &marked {
             let handover = Handover::new(service, marker, store, now);
             let step = match self.direction {

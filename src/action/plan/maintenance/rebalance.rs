@@ -78,7 +78,8 @@ impl MaintenancePlan {
             self.query.merge(find_obstacle(service, store).1);
         }
 
-        let (is_named, unmoved) = (!self.selection.is_empty(), Rebalancing::default());
+        let is_named = !self.selection.is_empty();
+        let unmoved = Rebalancing::default();
         for (service, own) in candidates {
             let moved = moves.iter().find(|(other, _)| other.id == service.id);
             let hindrance = balancer.hindrance(service, moved.map_or(&unmoved, |(_, moved)| moved));

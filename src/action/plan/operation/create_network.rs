@@ -45,8 +45,8 @@ pub struct NewNetwork {
 impl NewNetwork {
     /// Returns the object to plan for and the change to plan.
     pub fn into_change(self) -> (Document, Change) {
-        let (name, target) =
-            (self.name.clone(), Target::New(StackObject::Network, self.name.clone()));
+        let name = self.name.clone();
+        let target = Target::New(StackObject::Network, self.name.clone());
         let document = Document { target, name, version: 0, spec: json!({}), previous: None };
         (document, Change::CreateNetwork(Box::new(self)))
     }

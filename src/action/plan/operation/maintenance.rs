@@ -80,7 +80,8 @@ impl Operation for &MaintenanceWrite {
 
     fn apply(&self, document: &Document) -> Result<Value, Refusal> {
         let mut spec = document.spec.clone();
-        let (active, pause) = (Availability::Active.as_str(), Availability::Pause.as_str());
+        let active = Availability::Active.as_str();
+        let pause = Availability::Pause.as_str();
         match self {
             MaintenanceWrite::PauseNode => {
                 let earlier = spec["Availability"].clone();

@@ -193,7 +193,8 @@ impl Change {
 
     /// Describes the write that gives the object in `document` the spec `after`.
     pub(super) fn update<'a>(&self, document: &'a Document, after: &'a Value) -> SpecUpdate<'a> {
-        let (profile, canary) = (self.profile(), self.split_canary().1);
+        let profile = self.profile();
+        let canary = self.split_canary().1;
         SpecUpdate { document, after, profile, canary, typed_image: None }
     }
 
@@ -221,7 +222,8 @@ impl Change {
 
     /// Returns a short description of `step`, such as `scale web 3 → 5`.
     pub(super) fn title(&self, step: &Step) -> String {
-        let (verb, name) = (self.verb(), &step.name);
+        let verb = self.verb();
+        let name = &step.name;
         self.operation().title(step).unwrap_or_else(|| match &step.target {
             Target::New(kind, name) => format!("create {} {name}", kind.as_str()),
             Target::Object(kind, _) => format!("{verb} {} {name}", kind.as_str()),

@@ -98,7 +98,8 @@ impl Operation for ScaleTo {
     }
 
     fn title(&self, step: &Step) -> Option<String> {
-        let (from, to) = (replicas(&step.before)?, replicas(&step.after)?);
+        let from = replicas(&step.before)?;
+        let to = replicas(&step.after)?;
         Some(format!("scale {} {from} → {to}", step.name))
     }
 }

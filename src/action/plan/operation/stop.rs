@@ -210,7 +210,8 @@ impl Operation for Start {
             prediction.query.survey = Some(SurveyQuery { nodes, image: None });
         }
         if let (None, Some(pin)) = (start_pin(&update.document.spec), start_pin(update.after)) {
-            let (service, pin) = (update.document.name.clone(), pin.to_owned());
+            let service = update.document.name.clone();
+            let pin = pin.to_owned();
             prediction.risks.push(Risk::StartPins { service, pin });
         }
         prediction

@@ -162,7 +162,8 @@ fn new_tag(before: &Value, after: &Value) -> Option<String> {
         let (repository, tag) = image_of(spec)?.split('@').next()?.rsplit_once(':')?;
         (!tag.contains('/')).then_some((repository, tag))
     };
-    let ((old_repository, old), (repository, new)) = (split(before)?, split(after)?);
+    let (old_repository, old) = split(before)?;
+    let (repository, new) = split(after)?;
     (old_repository == repository).then(|| format!("image {old} → {new}"))
 }
 
@@ -209,7 +210,8 @@ pub fn table_lines(rows: &[ServiceRow], width: usize) -> Vec<TableLine> {
     let longest_name = widest(0, &|row| row.name.clone());
     let has_name_lines = longest_name > width / 3;
     let name = if has_name_lines { 0 } else { longest_name };
-    let (tasks, impact) = (widest(2, &ServiceRow::task_count), widest(3, &ServiceRow::impact));
+    let tasks = widest(2, &ServiceRow::task_count);
+    let impact = widest(3, &ServiceRow::impact);
     let room = width.saturating_sub(name + tasks + impact + 3 * GAP).max(HEADINGS[1].len());
     let change =
         widest(1, &|row| row.changes.join("; ")).max(widest(1, &|row| row.removals.join("; ")));
@@ -238,7 +240,8 @@ pub fn table_lines(rows: &[ServiceRow], width: usize) -> Vec<TableLine> {
         let changes = changes.into_iter().map(|text| (text, false));
         let removals = pack(&row.removals, room, MAX_LINES_PER_ROW);
         let mut texts = changes.chain(removals.into_iter().map(|text| (text, true)));
-        let ((first, is_removal), level) = (texts.next().unwrap_or_default(), Some(row.level()));
+        let (first, is_removal) = texts.next().unwrap_or_default();
+        let level = Some(row.level());
         let mut name = clean(&row.name).into_owned();
         if has_name_lines {
             let cells = [std::mem::take(&mut name), String::new(), String::new(), String::new()];

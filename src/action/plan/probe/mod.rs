@@ -97,7 +97,8 @@ impl ProbePlan {
             true => ConfirmMode::Type(CONFIRMATION_WORD.into()),
             false => ConfirmMode::Yes,
         };
-        let (mut probes, mut descriptions) = (Vec::new(), Vec::new());
+        let mut probes = Vec::new();
+        let mut descriptions = Vec::new();
         for network in networks {
             let sources = sources(store, network);
             if sources.is_empty() {

@@ -42,7 +42,8 @@ fn check_canary(
         RolloutRole::NewSpec | RolloutRole::EarlierSpec => {}
         RolloutRole::None | RolloutRole::PolicyOnly => return Err(CanaryError::NotARollout),
     }
-    let (name, policy) = (document.name.clone(), update_policy(after));
+    let name = document.name.clone();
+    let policy = update_policy(after);
     if change.is_engine_rollback() {
         Err(CanaryError::EngineRollback)
     } else if ["ReplicatedJob", "GlobalJob"].iter().any(|mode| !after["Mode"][mode].is_null()) {

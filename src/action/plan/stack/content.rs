@@ -149,7 +149,8 @@ impl Recording {
         content: &Content,
         objects: &KnownObjects,
     ) -> Result<Self, ContentError> {
-        let (kind, name) = (request.kind, request.name.clone());
+        let kind = request.kind;
+        let name = request.name.clone();
         if content.0.is_empty() {
             return Err(ContentError::Empty);
         } else if content.0.len() > kind.max_bytes() {
@@ -217,7 +218,8 @@ impl Recording {
             let mut spec = Value::from(spec);
             set_family(&mut spec, family);
             self.push(kind, WriteTarget::New(PLACEHOLDER_ID.into()), spec);
-            let (old_name, new_name) = (name_of(old).to_owned(), name.clone());
+            let old_name = name_of(old).to_owned();
+            let new_name = name.clone();
             self.warnings.push(StackWarning::Rotated { kind, name: old_name, new_name });
             return Ok((PLACEHOLDER_ID.into(), name));
         };
@@ -243,7 +245,8 @@ impl Recording {
         let (versions, uncertain): (Vec<&Value>, Vec<&Value>) = (objects.of_kind(kind))
             .filter(|object| may_belong_to(object, family))
             .partition(|object| resolve_family(kind, object, objects) == family);
-        let (mut users, mut updates_stack) = (0, false);
+        let mut users = 0;
+        let mut updates_stack = false;
         for service in permanent_services(objects) {
             let mut used = referenced_ids(&service["Spec"], kind);
             for version in uncertain.iter().filter(|object| used.contains(&id_of(object))) {

@@ -55,12 +55,14 @@ impl CredentialHasher {
     /// The first call for each set of credentials is slow on purpose.
     pub fn fingerprint(&mut self, credentials: &str, service: &Document) -> String {
         let key = self.keys.entry(credentials.to_owned()).or_insert_with(|| {
-            let (salt, mut key) = (self.salt.as_bytes(), [0; 32]);
+            let salt = self.salt.as_bytes();
+            let mut key = [0; 32];
             let algorithm = pbkdf2::PBKDF2_HMAC_SHA256;
             pbkdf2::derive(algorithm, PBKDF2_ROUNDS, salt, credentials.as_bytes(), &mut key);
             hmac::Key::new(hmac::HMAC_SHA256, &key)
         });
-        let (spec, previous) = (&service.spec, service.previous.as_ref().unwrap_or(&Value::Null));
+        let spec = &service.spec;
+        let previous = service.previous.as_ref().unwrap_or(&Value::Null);
         // The version also changes while an update progresses, so use it only if the specs can't
         // reveal another write.
         let version = if same_spec(spec, previous) { service.version } else { 0 };
@@ -76,7 +78,8 @@ impl Recording {
         let mut hasher = CredentialHasher::new(swarm);
         let current = self.writes.iter().filter_map(|write| {
             let WriteTarget::Existing { id, .. } = &write.target else { return None };
-            let (credentials, sent) = (write.credentials.as_ref()?, sent.get(id)?);
+            let credentials = write.credentials.as_ref()?;
+            let sent = sent.get(id)?;
             let service =
                 Document::from_service(self.known_objects.by_id(StackObject::Service, id)?).ok()?;
             (hasher.fingerprint(&credentials.0, &service) == *sent).then(|| id.clone())
@@ -87,7 +90,8 @@ impl Recording {
 
 /// Marks the unchanged services that are written to refresh their credentials.
 pub(super) fn plan_refresh(plan: &mut StackPlan, recording: &Recording, store: &Store) {
-    let (mut refreshed, mut skipped) = (Vec::new(), Vec::new());
+    let mut refreshed = Vec::new();
+    let mut skipped = Vec::new();
     for change in &mut plan.changes {
         let WriteTarget::Existing { id, .. } = &change.write.target else { continue };
         let needs_refresh = change.kind == StackObject::Service

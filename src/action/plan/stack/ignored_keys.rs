@@ -137,7 +137,8 @@ pub fn container_names(stack: &str, files: &[String]) -> Vec<(String, String)> {
 
 /// Returns the networks that the files define but no service joins. Docker does not create them.
 pub fn unused_networks<'f>(files: impl Iterator<Item = &'f str>) -> Vec<String> {
-    let (mut defined, mut joined) = (Vec::new(), Vec::new());
+    let mut defined = Vec::new();
+    let mut joined = Vec::new();
     for file in files {
         let Ok(mut file) = serde_norway::from_str::<Value>(file) else { return Vec::new() };
         let _ = file.apply_merge();

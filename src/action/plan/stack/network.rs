@@ -8,15 +8,16 @@ pub(super) fn differences(definition: &Value, existing: &Value) -> Vec<String> {
     for (field, label) in
         [("Attachable", "attachable"), ("Internal", "internal"), ("EnableIPv6", "IPv6")]
     {
-        let (desired, actual) =
-            (definition[field].as_bool(), existing[field].as_bool().unwrap_or_default());
+        let desired = definition[field].as_bool();
+        let actual = existing[field].as_bool().unwrap_or_default();
         if desired.unwrap_or_default() != actual {
             let yes_no = |enabled: bool| if enabled { "yes" } else { "no" };
             changes.push(format!("{label} {} → {}", yes_no(actual), yes_no(!actual)));
         }
     }
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let (desired, actual) = (text(&definition["Driver"]), text(&existing["Driver"]));
+    let desired = text(&definition["Driver"]);
+    let actual = text(&existing["Driver"]);
     if !desired.is_empty() && desired != actual {
         changes.push(format!("driver {actual} → {desired}"));
     }
@@ -33,7 +34,8 @@ pub(super) fn differences(definition: &Value, existing: &Value) -> Vec<String> {
         let config = network["IPAM"]["Config"].as_array().into_iter().flatten();
         config.map(|pool| text(&pool["Subnet"])).filter(|subnet| !subnet.is_empty()).collect()
     };
-    let (desired, actual) = (subnets(definition), subnets(existing));
+    let desired = subnets(definition);
+    let actual = subnets(existing);
     if !desired.is_empty() && desired != actual {
         changes.push(format!("subnet {} → {}", actual.join(", "), desired.join(", ")));
     }

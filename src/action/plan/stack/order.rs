@@ -107,7 +107,8 @@ impl Dependency {
             matches!(idle.get(&task.slot_key()), Some(IdleState::Done | IdleState::GivenUp))
                 || task.state.is_failure() && service.restart.condition == RestartCondition::None
         };
-        let (mut ready, mut ended) = (0, None);
+        let mut ready = 0;
+        let mut ended = None;
         for slot in history.slots() {
             // A task from before the last update says nothing, even if it had the same spec.
             let mut current =
@@ -163,7 +164,8 @@ impl Recording {
 
     /// Returns the services that `name` depends on, directly or not.
     fn upstream(&self, name: &str) -> BTreeSet<&str> {
-        let (mut found, mut queue) = (BTreeSet::new(), vec![name]);
+        let mut found = BTreeSet::new();
+        let mut queue = vec![name];
         while let Some(name) = queue.pop() {
             for dependency in self.dependencies.get(name).into_iter().flatten() {
                 if found.insert(dependency.service.as_str()) {
@@ -236,7 +238,8 @@ pub(super) fn plan_waits(
     let mut blockers = Vec::new();
     for change in changes.iter_mut().filter(|change| change.is_service_write()) {
         // Also wait for changed services that this one needs only through unchanged ones.
-        let (mut visited, mut queue) = (BTreeSet::new(), vec![(change.name.as_str(), true)]);
+        let mut visited = BTreeSet::new();
+        let mut queue = vec![(change.name.as_str(), true)];
         let mut waits_for = Vec::new();
         while let Some((name, is_direct)) = queue.pop() {
             for dependency in recording.dependencies.get(name).into_iter().flatten() {
@@ -249,8 +252,8 @@ pub(super) fn plan_waits(
                         waits_for.push(dependency.clone());
                     }
                     Some(Readiness::Failed(reason)) if dependency.is_required => {
-                        let (service, dependency) =
-                            (change.name.clone(), dependency.service.clone());
+                        let service = change.name.clone();
+                        let dependency = dependency.service.clone();
                         blockers.push(Blocker::DependencyFailed { service, dependency, reason });
                     }
                     _ => {}
@@ -279,7 +282,8 @@ pub(super) fn order_blockers(changes: &[StackChange]) -> Vec<Blocker> {
     for (index, change) in changes.iter().enumerate() {
         for dependency in &change.waits_for {
             if changes[index..].iter().any(|later| later.writes_service(&dependency.service)) {
-                let (service, dependency) = (change.name.clone(), dependency.service.clone());
+                let service = change.name.clone();
+                let dependency = dependency.service.clone();
                 blockers.push(Blocker::DependencyNeedsPort { service, dependency });
             }
         }
@@ -328,7 +332,8 @@ impl StackPlan {
     }
 
     fn stages_of(&self, steps: &[Step]) -> Vec<Stage> {
-        let (mut stages, mut awaited): (Vec<Stage>, Vec<&Dependency>) = (Vec::new(), Vec::new());
+        let mut stages: Vec<Stage> = Vec::new();
+        let mut awaited: Vec<&Dependency> = Vec::new();
         for (index, step) in steps.iter().enumerate() {
             let is_service = step.target.kind() == StackObject::Service.as_str();
             let change = self.changes.iter().find(|c| is_service && c.writes_service(&step.name));
@@ -353,7 +358,8 @@ impl StackPlan {
         if !self.waits_for_dependencies() {
             return Vec::new();
         }
-        let (steps, mut lines) = (self.steps(), vec![OutlineLine::Heading("Order".into())]);
+        let steps = self.steps();
+        let mut lines = vec![OutlineLine::Heading("Order".into())];
         for Stage { steps: range, gate } in self.stages_of(&steps) {
             let services = steps[range].iter().filter(|step| {
                 step.target.kind() == StackObject::Service.as_str() && !step.after.is_null()

@@ -185,7 +185,8 @@ pub(super) fn undone_rotations(change: &StackChange, store: &Store) -> Vec<Stack
             let is_earlier =
                 is_original || new_created.zip(old_created).is_some_and(|(new, old)| new < old);
             if is_version && is_earlier && may_be_same_family(&old_family, &new_family) {
-                let (current, earlier) = (current.to_owned(), earlier.to_owned());
+                let current = current.to_owned();
+                let earlier = earlier.to_owned();
                 warnings.push(StackWarning::UndoesRotation { kind, current, earlier });
             }
         }
@@ -217,8 +218,8 @@ pub(super) fn reverted_drift(change: &StackChange, drift: &Drift) -> Option<Stac
 /// Notes if a service keeps an image that was set by hand. Unless the Docker CLI resolves every image,
 /// it keeps the current one for as long as the file's image equals the label of the last deploy.
 pub(super) fn kept_image(change: &StackChange) -> Option<StackWarning> {
-    let (image, in_file) =
-        (image_of(&change.after)?, change.after["Labels"][IMAGE_LABEL].as_str()?);
+    let image = image_of(&change.after)?;
+    let in_file = change.after["Labels"][IMAGE_LABEL].as_str()?;
     let is_kept = image_of(&change.before) == Some(image) && !is_same_image(in_file, image);
     let tag = |image: &str| image.split('@').next().unwrap_or_default().to_owned();
     is_kept.then(|| StackWarning::ImageKept { image: tag(image), in_file: tag(in_file) })

@@ -98,7 +98,8 @@ fn push_in_order(
                 continue;
             };
             if other.action == StackAction::Remove {
-                let (successor, port) = (change.name.clone(), port.number);
+                let successor = change.name.clone();
+                let port = port.number;
                 other.warnings.push(StackWarning::RemovedForPort { successor, port });
             }
             push_in_order(holder_index, remaining, ordered);

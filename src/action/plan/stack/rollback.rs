@@ -64,9 +64,11 @@ impl WrittenObjects {
             Some(object) => {
                 // If someone else changed the object between two plans, roll back to their spec.
                 if !matches_step(&object.last_write, &step.before) {
-                    (object.before, object.version) = (step.before.clone(), step.version);
+                    object.before = step.before.clone();
+                    object.version = step.version;
                 }
-                (object.last_write, object.is_outcome_unknown) = (last_write, !is_confirmed);
+                object.last_write = last_write;
+                object.is_outcome_unknown = !is_confirmed;
             }
             None => self.0.push(WrittenObject {
                 kind,
@@ -195,7 +197,8 @@ impl WrittenObject {
                 (WriteTarget::Removed(current.target.id().to_owned()), Value::Null)
             }
             ReadBack::Found(current) => {
-                let (id, version) = (current.target.id().to_owned(), current.version);
+                let id = current.target.id().to_owned();
+                let version = current.version;
                 (WriteTarget::Existing { id, version }, before)
             }
             _ => (WriteTarget::New(String::new()), before),
@@ -314,7 +317,8 @@ impl Recording {
     fn push_service_update(&mut self, current: &Document, body: Value) {
         let kind = StackObject::Service;
         self.known_objects.insert(kind, to_engine_json(kind, current));
-        let (id, version) = (current.target.id().to_owned(), current.version);
+        let id = current.target.id().to_owned();
+        let version = current.version;
         let target = WriteTarget::Existing { id, version };
         self.writes.push(RecordedWrite { kind, target, body, credentials: None });
     }
@@ -415,7 +419,8 @@ impl Recording {
             ..Self::default()
         };
         for (current, policy) in services {
-            let (id, version) = (current.target.id().to_owned(), current.version);
+            let id = current.target.id().to_owned();
+            let version = current.version;
             let mut body = current.spec.clone();
             set_policy(&mut body, &policy);
             recording

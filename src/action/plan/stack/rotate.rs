@@ -95,7 +95,9 @@ impl Recording {
     /// has its content. If there is none, it is created only if `is_requested` is true.
     fn rotate(&mut self, index: usize, is_requested: bool) {
         let write = &self.writes[index];
-        let (kind, name, data) = (write.kind, name_of(&write.body).to_owned(), &write.body["Data"]);
+        let kind = write.kind;
+        let name = name_of(&write.body).to_owned();
+        let data = &write.body["Data"];
         let (WriteTarget::Existing { id: old, .. } | WriteTarget::New(old)) = write.target.clone()
         else {
             return;
@@ -115,7 +117,8 @@ impl Recording {
                 (id_of(existing).to_owned(), name_of(existing).to_owned())
             }
             None if is_requested => {
-                let (write, id) = (&mut self.writes[index], format!("rotated{index}"));
+                let write = &mut self.writes[index];
+                let id = format!("rotated{index}");
                 write.target = WriteTarget::New(id.clone());
                 set_family(&mut write.body, &name);
                 self.warnings.push(StackWarning::Rotated { kind, name, new_name: version.clone() });
@@ -242,7 +245,8 @@ fn hash(data: &Value) -> String {
 }
 
 fn slow_hash(name: &str, data: &Value) -> String {
-    let (data, mut hash) = (data.as_str().unwrap_or_default(), [0; HASH_DIGITS / 2]);
+    let data = data.as_str().unwrap_or_default();
+    let mut hash = [0; HASH_DIGITS / 2];
     let algorithm = pbkdf2::PBKDF2_HMAC_SHA256;
     pbkdf2::derive(algorithm, PBKDF2_ROUNDS, name.as_bytes(), data.as_bytes(), &mut hash);
     hex_prefix(&hash)

@@ -113,7 +113,8 @@ pub(super) fn plan_service(
         change.restarts = Some(running);
         let starts = predict_start(&mut change, id, recording, store);
         change.task_summary = format!("{}, and {starts}", describe_stopped_tasks(running));
-        let (from, to) = (mode_of(&change.before), mode_of(&change.after));
+        let from = mode_of(&change.before);
+        let to = mode_of(&change.after);
         change.warnings.push(StackWarning::ModeChange { from, to });
         change.add_risks(assess_removal(&id.as_str().into(), store));
         change.uptime = change.uptime.max(Uptime::DownBriefly);
@@ -164,7 +165,8 @@ pub(super) fn plan_service(
     }
     if restarts > 0 {
         let task_fields = |spec: &Value| {
-            let (template, endpoint) = (&spec["TaskTemplate"], &spec["EndpointSpec"]);
+            let template = &spec["TaskTemplate"];
+            let endpoint = &spec["EndpointSpec"];
             json!({ "TaskTemplate": template, "EndpointSpec": endpoint })
         };
         change.restart_reasons =
@@ -198,7 +200,8 @@ fn keep_digest(
 ) -> Option<StackWarning> {
     let image =
         |spec: &Value| spec["TaskTemplate"]["ContainerSpec"]["Image"].as_str().map(str::to_owned);
-    let (requested, current) = (image(submitted)?, image(before)?);
+    let requested = image(submitted)?;
+    let current = image(before)?;
     let (tag, digest) = current.split_once('@')?;
     let label = |spec: &Value| spec["Labels"][IMAGE_LABEL].clone();
     if tag != requested || label(submitted) != label(before) {

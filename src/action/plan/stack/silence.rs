@@ -82,7 +82,8 @@ impl SilenceRequest {
         // Eight digits would look like the hash of a rotated config.
         let name = format!("{NAME_PREFIX}{:06x}", (now.nanos() / 1_000) & 0xff_ffff).into();
         let until = Timestamp::from_secs(now.saturating_add(duration).secs_and_nanos().0);
-        let (author, comment) = (author.to_owned(), comment.trim().to_owned());
+        let author = author.to_owned();
+        let comment = comment.trim().to_owned();
         let silence = Silence { name, scope, until, author, comment };
         if silence.labels().iter().any(|(_, value)| value.len() > MAX_SILENCE_FIELD_BYTES) {
             return Err(SilenceError::TooLong);
@@ -153,7 +154,8 @@ impl SilenceRequest {
             let end = if silence.is_active(self.now) { "until" } else { "expired at" };
             format!("{}, {end} {}", silence.scope.describe(), silence.until.format_date_time())
         });
-        (change.descriptions, change.diff_lines) = (vec![description], Vec::new());
+        change.descriptions = vec![description];
+        change.diff_lines = Vec::new();
         change.is_dangerous = false;
     }
 

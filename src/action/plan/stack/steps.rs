@@ -147,7 +147,8 @@ impl StackPlan {
             Some(monitor) => Change::Canary(Box::new(deploy), monitor),
             None => deploy,
         };
-        let (before, after) = (change.before.clone(), change.after.clone());
+        let before = change.before.clone();
+        let after = change.after.clone();
         match (&change.write.target, change.action) {
             (WriteTarget::New(_), _) => {
                 vec![self.step(change, new, 0, deploy, (Value::Null, after))]
@@ -202,7 +203,8 @@ impl StackPlan {
 
 /// Returns the kind of a write that is not part of a deploy, and its `docker` command.
 fn standalone_write(change: &StackChange, target: &Target, version: u64) -> (Change, String) {
-    let (kind, name) = (change.kind.as_str(), quote_arg(&change.name));
+    let kind = change.kind.as_str();
+    let name = quote_arg(&change.name);
     match (change.action, change.kind) {
         (StackAction::Create, _) => {
             let labels = change.after["Labels"].as_object().into_iter().flatten();
@@ -215,7 +217,8 @@ fn standalone_write(change: &StackChange, target: &Target, version: u64) -> (Cha
         }
         (StackAction::Remove, _) => (Change::Remove, format!("docker {kind} rm {name}")),
         (_, StackObject::Service) => {
-            let (target, spec) = (target.clone(), change.before.clone());
+            let target = target.clone();
+            let spec = change.before.clone();
             let service =
                 Document { target, name: change.name.clone(), version, spec, previous: None };
             (Change::Rotate, update_command(&service, &change.name, &change.after))

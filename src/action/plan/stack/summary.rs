@@ -125,7 +125,8 @@ impl StackPlan {
             if let Some(rotated) = rotated {
                 row.changes = vec![format!("{} {}", rotated.kind.as_str(), self.stack)];
             }
-            (row.uptime, row.tasks) = (change.uptime, change.restarts.unwrap_or(0));
+            row.uptime = change.uptime;
+            row.tasks = change.restarts.unwrap_or(0);
             change.warnings.iter().filter_map(StackWarning::risk).for_each(|r| row.add_risk(r));
             row
         };

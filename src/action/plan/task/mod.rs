@@ -166,7 +166,8 @@ fn plan_exec_all(
     let is_current = |task: &&Task| task.is_wanted() || store.is_running(task);
     let mut tasks: Vec<&Task> = store.tasks_of(&service.id).filter(is_current).collect();
     tasks.shared_sort_by_cached_key(|task| (task.slot, store.task_name(task)));
-    let (mut shells, mut warnings) = (Vec::new(), Vec::new());
+    let mut shells = Vec::new();
+    let mut warnings = Vec::new();
     for task in tasks {
         match ShellPlan::for_task(cluster, task, command.to_vec(), store) {
             Ok(shell) => shells.push(shell),

@@ -52,7 +52,8 @@ impl<'s> Placement<'s> {
         if let Some(volume) = volume.filter(|_| !service.is_disposable()) {
             home = home.or(homes.first());
             if let Some(node) = first_home.filter(|_| home.is_none()) {
-                let (node, volume) = (store.node_label(&node.id), volume.source.to_string());
+                let node = store.node_label(&node.id);
+                let volume = volume.source.to_string();
                 return Err(TaskRefusal::VolumeNodeUnavailable { node, volume });
             }
         }

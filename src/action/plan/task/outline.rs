@@ -50,7 +50,8 @@ impl TaskPlan {
     pub fn outline(&self, store: &Store) -> PlanOutline {
         let field =
             |(label, value): &(&'static str, String)| OutlineLine::Field(label, value.clone());
-        let (verdict, suggestion) = (self.verdict(store), self.suggestion());
+        let verdict = self.verdict(store);
+        let suggestion = self.suggestion();
         let warnings = self.warnings.iter().filter(|warning| !warning.is_in_verdict());
         let summary = verdict.as_ref().map(|_| OutlineLine::Effect(self.summary.clone()));
         PlanOutline {

@@ -40,7 +40,8 @@ pub(super) fn plan(
         let service = shell_quote(&service.name);
         return Err(TaskRefusal::NoReplacement { task: name, service, reason });
     }
-    let (policy, stop_grace) = (&task.spec.restart, task.spec.stop_grace);
+    let policy = &task.spec.restart;
+    let stop_grace = task.spec.stop_grace;
     let may_move = !service.mode.is_global()
         && store.nodes().any(|node| node.id != container.node && is_eligible(service, node));
     let volume = service.local_volume().filter(|_| may_move && !service.is_disposable());

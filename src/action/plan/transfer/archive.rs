@@ -37,7 +37,8 @@ pub(super) fn backup(
     mode: BackupMode,
     output: Option<&Path>,
 ) -> Planned<Transfer> {
-    let (volume, node) = (choice.volume.as_str(), choice.node.as_deref());
+    let volume = choice.volume.as_str();
+    let node = choice.node.as_deref();
     draft.set_title("back up", volume);
     if mode == BackupMode::Stop {
         draft.request_restart_checks(volume);
@@ -50,7 +51,8 @@ pub(super) fn backup(
         // A recreated service has no history, so its data may be on any node.
         draft.extend_survey(draft.store.nodes().filter(|node| node.is_up()).map(|n| n.id.clone()));
     }
-    let (name, host) = (volume.to_owned(), site.name.clone());
+    let name = volume.to_owned();
+    let host = site.name.clone();
     let Some(copy) = draft.copy_on(volume, &site)? else {
         return Err(TransferRefusal::NotOnNode { volume: name, node: host });
     };
@@ -212,7 +214,8 @@ fn check_older_copies(
 
 /// Returns the copies on other nodes that are not marked as stale, and the nodes that weren't read.
 fn list_other_copies(draft: &Draft<'_>, volume: &str, site: &Site) -> (Vec<Lineage>, Vec<Site>) {
-    let (mut copies, mut unread) = (Vec::new(), Vec::new());
+    let mut copies = Vec::new();
+    let mut unread = Vec::new();
     for other in draft.all_sites().into_iter().filter(|other| other != site) {
         match draft.survey(&other) {
             _ if draft.store.stale_copy(volume, &other.id).is_some() => {}
@@ -230,7 +233,8 @@ fn warn_about_other_nodes(draft: &mut Draft<'_>, volume: &str, site: &Site) -> b
     absent.retain(|service| users.iter().all(|user| user.id != service.id));
     absent.shared_sort_by_key(|service| &service.name);
     for service in &absent {
-        let (service, node) = (service.name.to_string(), site.name.clone());
+        let service = service.name.to_string();
+        let node = site.name.clone();
         draft.warnings.retain(|warning| *warning != TransferWarning::Unused);
         draft.warnings.push(TransferWarning::RestoredElsewhere { service, node });
     }
@@ -244,7 +248,8 @@ pub(super) fn restore(
     strip: Option<usize>,
     input: Option<&Path>,
 ) -> Planned<Transfer> {
-    let (volume, node) = (choice.volume.as_str(), choice.node.as_deref());
+    let volume = choice.volume.as_str();
+    let node = choice.node.as_deref();
     draft.set_title("restore", volume);
     draft.request_restart_checks(volume);
     let site = match (locate(draft, volume, node)?, draft.all_sites().as_slice()) {
@@ -252,7 +257,8 @@ pub(super) fn restore(
         (None, [only]) => only.clone(),
         (None, _) => return Err(TransferRefusal::NeedsNode(volume.to_owned())),
     };
-    let (name, host) = (volume.to_owned(), site.name.clone());
+    let name = volume.to_owned();
+    let host = site.name.clone();
     let copy = draft.copy_on(volume, &site)?;
     if copy.is_some() {
         check_staleness(draft, choice, &site)?;
@@ -309,7 +315,8 @@ pub(super) fn restore(
         strip.map(|count| format!(" --strip-components {count}")).unwrap_or_default(),
         site.name
     );
-    let (free, input) = (draft.survey(&site)?.free, input.map(Path::to_owned));
+    let free = draft.survey(&site)?.free;
+    let input = input.map(Path::to_owned);
     Ok(Transfer::Restore(Restore {
         destination,
         free,
@@ -342,7 +349,8 @@ fn locate(draft: &mut Draft<'_>, volume: &str, node: Option<&str>) -> Planned<Op
     }
     draft.request_survey(&draft.all_sites(), None);
     let usage = VolumeUse::new(volume, draft.store);
-    let (nodes, volume) = (usage.candidates(), volume.to_owned());
+    let nodes = usage.candidates();
+    let volume = volume.to_owned();
     let mut sites = draft.all_sites();
     sites.retain(|site| nodes.contains(&site.id));
     match sites.iter().find(|site| draft.survey(site).is_err()) {
@@ -366,7 +374,8 @@ fn check_staleness(
     let recorded = draft.store.stale_copy(&choice.volume, &site.id).map(|copy| copy.staleness);
     match staleness {
         Some(staleness @ (Staleness::Superseded | Staleness::Unused)) if !choice.allows_stale => {
-            let (volume, node) = (choice.volume.clone(), site.name.clone());
+            let volume = choice.volume.clone();
+            let node = site.name.clone();
             return Err(TransferRefusal::Stale { volume, node, staleness });
         }
         Some(Staleness::Unused) => draft.warnings.push(TransferWarning::Unused),
@@ -396,11 +405,13 @@ fn active_services<'s>(
     site: &Site,
     copy: Option<&VolumeCopy>,
 ) -> Vec<&'s Service> {
-    let (store, usage) = (draft.store, VolumeUse::new(volume, draft.store));
+    let store = draft.store;
+    let usage = VolumeUse::new(volume, draft.store);
     let storage = usage.storage_on(&site.id);
     let is_path_of_others =
         matches!(storage, Storage::Path(_)) && usage.users_on(&site.id).is_empty();
-    let (mut services, mut unsure) = (Vec::new(), Vec::new());
+    let mut services = Vec::new();
+    let mut unsure = Vec::new();
     for service in store.services() {
         let has_name = service.volume(volume).is_some();
         let writes = |mount: &Mount| !mount.read_only && mount.storage().as_ref() == Some(&storage);
@@ -456,7 +467,8 @@ fn hold_all(
     let mut holds = Vec::new();
     for service in active.iter().copied().chain(store.services().filter(is_left)) {
         if let Some(target) = service.transfer_target() {
-            let (service, node) = (service.name.to_string(), store.node_label(&target));
+            let service = service.name.to_string();
+            let node = store.node_label(&target);
             return Err(TransferRefusal::MoveUnfinished { service, node });
         }
         // A service that reaches the data from another node returns to that node.

@@ -151,7 +151,8 @@ pub(in crate::action::plan) fn is_pin(constraint: &str) -> bool {
 impl Draft<'_> {
     /// Plans a stop of `service`, whose data is on `site`.
     pub(super) fn hold(&mut self, service: &Service, site: &Site) -> Planned<Hold> {
-        let (store, name) = (self.store, service.name.to_string());
+        let store = self.store;
+        let name = service.name.to_string();
         let refuse = |reason| Err(TransferRefusal::CannotHold { service: name.clone(), reason });
         let Ok(spec) = serde_json::from_str::<Value>(&service.spec) else {
             return refuse("its spec can't be read");
@@ -209,7 +210,8 @@ impl Draft<'_> {
 
     /// Plans a stop of `service`, and its start on the same node.
     pub(super) fn hold_in_place(&mut self, service: &Service, site: &Site) -> Planned<Hold> {
-        let (store, hold) = (self.store, self.hold(service, site)?);
+        let store = self.store;
+        let hold = self.hold(service, site)?;
         let mut nodes = store.nodes().filter(|node| hold.is_roaming || node.id == site.id);
         if !service.is_stopped() && !nodes.any(|node| may_run(service, node)) {
             let reason = "its node accepts no new task";
@@ -218,7 +220,8 @@ impl Draft<'_> {
         let mut restarted = service.clone();
         if let Some(pin) = &hold.pin {
             restarted.constraints.push(pin.as_str().into());
-            let (service, pin) = (hold.name.clone(), pin.clone());
+            let service = hold.name.clone();
+            let pin = pin.clone();
             if !hold.is_pin_temporary {
                 self.warnings.push(TransferWarning::Pinned { service, pin });
             }

@@ -97,7 +97,8 @@ fn needs_copy(
     site: &Site,
     is_named: bool,
 ) -> Planned<bool> {
-    let (existing, node) = (draft.survey(site)?.image.as_ref(), site.name.clone());
+    let existing = draft.survey(site)?.image.as_ref();
+    let node = site.name.clone();
     let platform = [Platform { os: build.os.as_str().into(), arch: build.arch.as_str().into() }];
     match existing {
         Some(existing) if existing.is_same(build) => return Ok(false),

@@ -84,7 +84,8 @@ impl Backup {
     /// Reports that the backup was written to `second`, and what the user can do next.
     pub fn describe_diversion(&self, second: &SecondFile) -> String {
         let [new, old] = [&second.path, &second.protected].map(|path| path.to_string_lossy());
-        let (node, file) = (shell_quote(&self.site.name), shell_quote(&old));
+        let node = shell_quote(&self.site.name);
+        let file = shell_quote(&old);
         let restore = format!(
             "If the volume has lost data, replace it with 'skep volume restore {} --node {node} \
              --replace {file}'",

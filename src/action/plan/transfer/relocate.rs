@@ -32,13 +32,15 @@ pub(super) fn plan(
     from: Option<&str>,
     to: &str,
 ) -> Planned<Transfer> {
-    let (store, service) = (draft.store, find_service(draft.store, service)?);
-    let (node, name) = (draft.find_node(to)?, service.name.to_string());
+    let store = draft.store;
+    let service = find_service(draft.store, service)?;
+    let node = draft.find_node(to)?;
+    let name = service.name.to_string();
     draft.set_title("move", &name);
     let volumes = movable_volumes(service, store)?;
     let first = volumes.first().copied().unwrap_or_default();
-    let (source, target) =
-        (find_source(draft, service, first, from, &node.id)?, draft.site(&node.id));
+    let source = find_source(draft, service, first, from, &node.id)?;
+    let target = draft.site(&node.id);
     // With `--from`, the service may be on another node than the copy that moves.
     let current = locate_data(service, store).node().map_or(source.clone(), |id| draft.site(id));
     if source == target {
@@ -114,10 +116,13 @@ pub(super) fn undo(draft: &mut Draft<'_>, service: &str) -> Planned<Transfer> {
         return Err(TransferRefusal::NothingToUndo(service.name.to_string()));
     };
     draft.id = id.to_owned();
-    let (source, target) = (draft.site(&source), draft.site(&target));
+    let source = draft.site(&source);
+    let target = draft.site(&target);
     let hold = draft.hold_in_place(service, &source)?;
     let to_moved = |volume: &str| {
-        let (volume, site, labels) = (volume.to_owned(), target.clone(), Default::default());
+        let volume = volume.to_owned();
+        let site = target.clone();
+        let labels = Default::default();
         let destination = Destination { volume, site, labels, existing: Existing::Leftover };
         MovedVolume { destination, size: None }
     };
@@ -126,7 +131,8 @@ pub(super) fn undo(draft: &mut Draft<'_>, service: &str) -> Planned<Transfer> {
     let (outcome, replicas) = if hold.restarts { ("starts", 1) } else { ("stays stopped", 0) };
     draft.summary = format!("The service {outcome} on {} with its untouched data.", source.name);
     draft.command = format!("docker service scale {}={replicas}", shell_quote(&service.name));
-    let (pin, is_in_stack) = (String::new(), service.stack.is_some());
+    let pin = String::new();
+    let is_in_stack = service.stack.is_some();
     Ok(Transfer::UndoMove(Move { hold, source, target, volumes, pin, is_in_stack }))
 }
 
@@ -163,7 +169,8 @@ fn movable_volumes<'s>(service: &'s Service, store: &Store) -> Planned<BTreeSet<
     }
     for other in store.services().filter(|other| other.id != service.id) {
         if let Some(volume) = volumes.iter().find(|volume| other.volume(volume).is_some()) {
-            let (volume, service) = ((*volume).to_owned(), other.name.to_string());
+            let volume = (*volume).to_owned();
+            let service = other.name.to_string();
             return Err(TransferRefusal::SharedVolume { volume, service });
         }
     }
@@ -178,10 +185,11 @@ fn find_source(
     from: Option<&str>,
     target: &NodeId,
 ) -> Planned<Site> {
-    let (store, name) = (draft.store, service.name.to_string());
+    let store = draft.store;
+    let name = service.name.to_string();
     let from = from.map(|name| draft.find_node(name).map(|node| &node.id)).transpose()?;
-    let (location, resumed) =
-        (locate_data(service, store), service.transfer_target().and(service.stopped_on()));
+    let location = locate_data(service, store);
+    let resumed = service.transfer_target().and(service.stopped_on());
     if running_tasks(service, store).is_empty() && resumed.is_none() && from.is_none() {
         draft.request_survey(&draft.all_sites(), None);
     }
@@ -191,7 +199,8 @@ fn find_source(
             if current != target && store.nodes_that_used(volume).contains(from) {
                 return Ok(draft.site(from));
             }
-            let (volume, node) = (volume.to_owned(), store.node_label(from));
+            let volume = volume.to_owned();
+            let node = store.node_label(from);
             Err(TransferRefusal::StaleSource { volume, node, staleness: Staleness::Unused })
         }
         (Some(node), ..) | (_, Some(node), _) => Ok(draft.site(node)),
@@ -243,7 +252,8 @@ fn check_turnover(
     moved: &Service,
     target: &Site,
 ) -> Planned<()> {
-    let (store, image) = (draft.store, service.image_tag().to_owned());
+    let store = draft.store;
+    let image = service.image_tag().to_owned();
     let turnover = Turnover::new(moved, running_tasks(service, store), Some(Starts::Replacements));
     let prediction = turnover.assess(store);
     draft.query.merge(prediction.query);
@@ -282,7 +292,8 @@ fn plan_volume(
     source: &Site,
     target: &Site,
 ) -> Planned<MovedVolume> {
-    let (name, node) = (volume.to_owned(), source.name.clone());
+    let name = volume.to_owned();
+    let node = source.name.clone();
     let Some(copy) = draft.copy_on(volume, source)? else {
         return Err(TransferRefusal::NotOnNode { volume: name, node });
     };

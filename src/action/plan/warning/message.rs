@@ -162,7 +162,8 @@ impl Risk {
             Self::ImageUnavailable {
                 service, image, nodes, reason, starts, has_digest, ..
             } => {
-                let (nodes, unpin) = (list(nodes), unpin_advice(service, image, *has_digest));
+                let nodes = list(nodes);
+                let unpin = unpin_advice(service, image, *has_digest);
                 let consequence = match starts {
                     Starts::Later => format!("{service} can't be started again"),
                     _ => format!("New tasks of {service} fail on {nodes}"),

@@ -47,13 +47,16 @@ fn diff_objects(
     after: &Value,
     lines: &mut Vec<DiffLine>,
 ) {
-    let (mut own, mut nested) = (Vec::new(), Vec::new());
+    let mut own = Vec::new();
+    let mut nested = Vec::new();
     for name in field_names(before, after) {
-        let (old, new) = (&before[name], &after[name]);
+        let old = &before[name];
+        let new = &after[name];
         if old == new {
             continue;
         }
-        let (path, field) = (child_path(path, name), section.child(name));
+        let path = child_path(path, name);
+        let field = section.child(name);
         match (old, new) {
             (Value::Object(_), Value::Object(_)) => {
                 diff_objects(&path, field, old, new, &mut nested)
@@ -89,7 +92,8 @@ fn diff_lists(field: &Field, before: &[Value], after: &[Value]) -> Vec<DiffLine>
         {
             lines.push(DiffLine { mark: Mark::Same, text: flag.to_owned() });
         }
-        let (old, new) = (old[op.old_range()].concat(), new[op.new_range()].concat());
+        let old = old[op.old_range()].concat();
+        let new = new[op.new_range()].concat();
         // The unchanged fields of a mount or a port show which one has changed.
         lines.extend(if has_objects { all_lines(&old, &new) } else { changed_lines(&old, &new) });
     }

@@ -62,7 +62,8 @@ pub fn audit_lines(before: &Value, after: &Value) -> Vec<String> {
 
 /// Masks the secrets in two specs, and marks those that changed.
 pub fn masked(before: &Value, after: &Value) -> (Value, Value) {
-    let (mut masked_before, mut masked_after) = (before.clone(), after.clone());
+    let mut masked_before = before.clone();
+    let mut masked_after = after.clone();
     let secrets = collect_secrets(before, after);
     for spec in [&mut masked_before, &mut masked_after] {
         mask_document(spec);
@@ -76,7 +77,8 @@ pub fn masked(before: &Value, after: &Value) -> (Value, Value) {
 ///
 /// The diff may not be minimal if finding the minimal one takes longer than `timeout`.
 pub fn texts(old: &str, new: &str, timeout: Duration) -> Vec<DiffLine> {
-    let (old, new) = (old.tokenize_lines(), new.tokenize_lines());
+    let old = old.tokenize_lines();
+    let new = new.tokenize_lines();
     let edits = edits(&old, &new, Instant::now().checked_add(timeout));
     let mut lines = Vec::new();
     for group in group_diff_ops(edits, CONTEXT_LINES) {
@@ -97,7 +99,8 @@ pub fn texts(old: &str, new: &str, timeout: Duration) -> Vec<DiffLine> {
 
 /// Returns every line of both texts, including the unchanged ones.
 fn all_lines(old: &str, new: &str) -> Vec<DiffLine> {
-    let (old, new) = (old.tokenize_lines(), new.tokenize_lines());
+    let old = old.tokenize_lines();
+    let new = new.tokenize_lines();
     let edits = edits(&old, &new, None);
     let changes = edits.iter().flat_map(|op| op.iter_changes(&old, &new));
     changes.map(|change| diff_line(&change)).collect()
@@ -183,7 +186,8 @@ mod tests {
             let lines = specs(&json!({ "Env": before }), &json!({ "Env": after }));
             lines.iter().filter(|line| line.text.ends_with("(changed)")).count()
         };
-        let (old, new) = ("DB_PASSWORD=old", "DB_PASSWORD=new");
+        let old = "DB_PASSWORD=old";
+        let new = "DB_PASSWORD=new";
         assert_eq!(marked(json!([old, "A=1"]), json!([new, "A=1"])), 1);
         assert_eq!(marked(json!(["A=1", old]), json!([old, "A=1", "B=2"])), 0, "it only moved");
     }

@@ -52,7 +52,8 @@ const FIELDS: [&str; 11] = [
 /// Checks every `{{ … }}` action in `text`.
 pub(super) fn check(text: &str) -> Result<(), TemplateError> {
     let declares_variables = text.contains(":=");
-    let (mut rest, mut depth) = (text, 0_usize);
+    let mut rest = text;
+    let mut depth = 0_usize;
     while let Some((_, action)) = rest.split_once("{{") {
         let action = match action.strip_prefix('-') {
             Some(trimmed) if trimmed.starts_with(char::is_whitespace) => trimmed.trim_start(),
@@ -140,7 +141,8 @@ fn check_token(
 /// Splits an action into tokens, and returns them with the text after the closing `}}`.
 fn tokenize(action: &str) -> Result<(Vec<&str>, &str), TemplateError> {
     let is_word = |c: char| c.is_alphanumeric() || "_.$+-".contains(c);
-    let (mut tokens, mut rest) = (Vec::new(), action);
+    let mut tokens = Vec::new();
+    let mut rest = action;
     loop {
         rest = rest.trim_start();
         if let Some(after) = rest.strip_prefix("}}") {

@@ -100,7 +100,8 @@ impl<'a> Backend<'a> {
 
     /// Adds the router and the rules that Traefik derives from the service's name.
     fn apply_default_rule(&mut self) {
-        let (name, labels) = (traefik_name(&self.service.name), &mut self.labels);
+        let name = traefik_name(&self.service.name);
+        let labels = &mut self.labels;
         let rule = self.proxies[0].1.default_rule(&name);
         let counts =
             [Kind::Router, Kind::Service].map(|kind| labels.of_kind(Protocol::Http, kind).count());
@@ -140,7 +141,9 @@ impl<'a> Backend<'a> {
     /// Keeps the proxies that select the service. If none does, records the likely reason.
     fn select_proxies(&mut self, shares_network: impl Fn(&Service) -> bool) {
         let Some(&(nearest, _)) = self.proxies.first() else { return };
-        let (service, enable, proxy) = (self.service, self.labels.enable, nearest.name.to_string());
+        let service = self.service;
+        let enable = self.labels.enable;
+        let proxy = nearest.name.to_string();
         // A faulty `enable` label shows the intent, and is reported as invalid later.
         let tries_to_enable =
             self.labels.invalid.iter().any(|(key, _)| key.starts_with("traefik.enable"));
@@ -176,7 +179,8 @@ impl<'a> Backend<'a> {
 
     /// Returns the fault for which Traefik drops all labels of a service that it has selected.
     fn decoding_fault(&self) -> Option<Fault> {
-        let (labels, proxy) = (&self.labels, self.proxies[0].1);
+        let labels = &self.labels;
+        let proxy = self.proxies[0].1;
         let reads_both = proxy.is_at_least(&SWARM_PREFIX_VERSION);
         let mut faults = Vec::new();
         for (key, error) in labels.invalid.iter().cloned() {
@@ -258,7 +262,8 @@ impl<'a> Backend<'a> {
         let label = label.or(self.labels.docker_network.as_deref());
         let proxy_name = proxy_service.name.to_string();
         let missing = |network: Option<&str>, effect| {
-            let (proxy, network) = (proxy_name.clone(), network.map(str::to_owned));
+            let proxy = proxy_name.clone();
+            let network = network.map(str::to_owned);
             Some(self.fault(FaultKind::ProxyNetworkMissing { proxy, network }, effect))
         };
         // A service with a routing mesh port also has an address on the ingress network.

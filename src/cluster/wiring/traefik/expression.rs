@@ -146,7 +146,8 @@ impl Parser<'_> {
             return Some(value.to_owned());
         }
         self.accept("\"").then_some(())?;
-        let (mut value, mut characters) = (String::new(), self.rest.chars());
+        let mut value = String::new();
+        let mut characters = self.rest.chars();
         loop {
             match characters.next()? {
                 '"' => break,

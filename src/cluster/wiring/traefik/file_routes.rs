@@ -191,7 +191,8 @@ impl<'a> Configuration<'a> {
         let mut queue = Vec::from_iter(
             object.list("middlewares").into_iter().map(|name| qualify(name, provider)),
         );
-        let (mut result, mut visited) = (Middlewares::default(), BTreeSet::new());
+        let mut result = Middlewares::default();
+        let mut visited = BTreeSet::new();
         while let Some(reference) = queue.pop() {
             let Some((name, provider)) =
                 reference.split_once('@').filter(|_| visited.insert(reference.clone()))

@@ -44,7 +44,8 @@ pub enum LabelError {
 /// The type of each option and section, by its path in `options.txt`.
 static OPTIONS: LazyLock<BTreeMap<String, OptionType>> = LazyLock::new(|| {
     let lines = include_str!("options.txt").lines().filter(|line| !line.starts_with('#'));
-    let (mut options, mut section) = (BTreeMap::new(), String::new());
+    let mut options = BTreeMap::new();
+    let mut section = String::new();
     for word in lines.flat_map(str::split_whitespace) {
         if word.starts_with('[') {
             section = format!("{}.", word.trim_matches(['[', ']']));
@@ -70,7 +71,8 @@ static OPTIONS: LazyLock<BTreeMap<String, OptionType>> = LazyLock::new(|| {
 
 /// Looks up a lowercase key such as `http.routers.web.rule`.
 pub(super) fn type_of(key: &str) -> Result<OptionType, LabelError> {
-    let (mut section, mut found) = (String::new(), OptionType::Section);
+    let mut section = String::new();
+    let mut found = OptionType::Section;
     for part in key.split('.') {
         if part.is_empty() {
             return Err(LabelError::MalformedKey);
@@ -85,7 +87,8 @@ pub(super) fn type_of(key: &str) -> Result<OptionType, LabelError> {
                 similar: similar_option(&section, word),
             });
         };
-        (section, found) = (format!("{path}."), *option_type);
+        section = format!("{path}.");
+        found = *option_type;
         if found == OptionType::Any {
             break;
         }

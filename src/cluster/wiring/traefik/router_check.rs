@@ -27,7 +27,8 @@ impl<'a> RouterCheck<'_, 'a> {
 
     /// Checks the rule, the entry points and the certificate resolver.
     pub fn settings(&mut self, router: &Router) {
-        let (object, proxy) = (self.object, self.proxy.1);
+        let object = self.object;
+        let proxy = self.proxy.1;
         self.check_rule();
         if let Some(known) = proxy.entry_points()
             && let Some(name) = router.entry_points.first()
@@ -48,7 +49,8 @@ impl<'a> RouterCheck<'_, 'a> {
     }
 
     fn check_rule(&mut self) {
-        let (object, proxy) = (self.object, self.proxy.1);
+        let object = self.object;
+        let proxy = self.proxy.1;
         let text = match (object.protocol, object.option("rule")) {
             // A UDP router has no rule, and an HTTP router has a default rule that skep can't see.
             (Protocol::Udp, _) | (Protocol::Http, None) => return,
@@ -68,7 +70,8 @@ impl<'a> RouterCheck<'_, 'a> {
 
     /// Checks the router's middlewares, including the members of chains.
     fn check_middlewares(&mut self) {
-        let (mut queue, mut visited) = (self.object.list("middlewares"), BTreeSet::new());
+        let mut queue = self.object.list("middlewares");
+        let mut visited = BTreeSet::new();
         while let Some(name) = queue.pop() {
             if !visited.insert(name) {
                 continue;
@@ -90,7 +93,8 @@ impl<'a> RouterCheck<'_, 'a> {
     /// Checks the names that the router defines and uses. Returns the Traefik service that it leads
     /// to, which is `own` if the router's own labels define it.
     pub fn references(&mut self, own: Option<Definition<'a>>) -> Option<Definition<'a>> {
-        let (backend, object) = (self.backend, self.object);
+        let backend = self.backend;
+        let object = self.object;
         let is_deleted = self.check_conflict((backend, object));
         self.check_middlewares();
         // A TCP router may pass TLS through, and then doesn't use its options.
@@ -195,7 +199,8 @@ impl<'a> RouterCheck<'_, 'a> {
             _ => false,
         };
         if is_missing {
-            let (router, name) = (self.object.name.clone(), reference.to_owned());
+            let router = self.object.name.clone();
+            let name = reference.to_owned();
             self.add(FaultKind::UnknownObject { router, kind: kind.as_str(), name }, Effect::Down);
         }
         found.filter(|_| matches!(provider, "docker" | "swarm") && !is_missing)
@@ -216,7 +221,8 @@ impl<'a> RouterCheck<'_, 'a> {
         rivals.retain(|rival| settings(*rival) != settings(definition));
         if !rivals.is_empty() {
             let (owner, object) = definition;
-            let (kind, name) = (object.kind.as_str(), object.name.clone());
+            let kind = object.kind.as_str();
+            let name = object.name.clone();
             let kind = FaultKind::NameConflict { kind, name, others: names(&rivals) };
             let fault = self.backend.fault(kind, Effect::Down);
             self.faults.push(Fault { service_name: owner.service.name.clone(), ..fault });
@@ -231,7 +237,8 @@ pub(super) fn redirects_to_https(middleware: &Object) -> bool {
 
 /// Returns true if `pattern` matches an arbitrary URL of each of the router's hosts.
 fn matches_whole_site(pattern: &str, scheme: &str, router: &Router) -> bool {
-    let (hosts, path) = (router.hosts(), router.path().unwrap_or_default());
+    let hosts = router.hosts();
+    let path = router.path().unwrap_or_default();
     !hosts.is_empty()
         && hosts.iter().all(|host| {
             matches_regex(pattern, &format!("{scheme}://{host}{path}/any/page")) == Some(true)

@@ -18,7 +18,8 @@ pub(super) fn add_faults(routes: &mut [(&Backend<'_>, Route)]) {
 /// Returns the faults, each with the index of its route.
 fn find(routes: &[(&Backend<'_>, Route)]) -> Vec<(usize, FaultKind, Effect)> {
     let mut by_rule: HashMap<_, Vec<(usize, &Router)>> = HashMap::new();
-    let (mut redirected, mut served) = (Vec::new(), HashSet::new());
+    let mut redirected = Vec::new();
+    let mut served = HashSet::new();
     for (index, (backend, route)) in routes.iter().enumerate() {
         let is_active = is_active(backend, route);
         let router = route.router().filter(|r| r.proxy.is_some() && !r.hosts().is_empty());
@@ -53,7 +54,8 @@ fn find(routes: &[(&Backend<'_>, Route)]) -> Vec<(usize, FaultKind, Effect)> {
     for group in by_rule.values().filter(|group| group.len() > 1) {
         for &(index, router) in group {
             let is_rival = |(other_index, other): &&(usize, &Router)| {
-                let (own, theirs) = (&router.entry_points, &other.entry_points);
+                let own = &router.entry_points;
+                let theirs = &other.entry_points;
                 other.name != router.name
                     && routes[*other_index].1.service != routes[index].1.service
                     && (own == theirs || own.iter().any(|name| theirs.contains(name)))
@@ -90,7 +92,8 @@ fn taken_by_tcp_routers(routes: &[(&Backend<'_>, Route)]) -> Vec<(usize, FaultKi
             let has_none_left =
                 !used.is_empty() && used.iter().all(|entry| tcp.uses(entry) && !entry.has_tls);
             if is_exposed && has_none_left {
-                let (router, other) = (tcp.name.clone(), owner.service.name.to_string());
+                let router = tcp.name.clone();
+                let other = owner.service.name.to_string();
                 faults.push((index, FaultKind::TakenByTcpRouter { router, other }, Effect::Down));
             }
         }

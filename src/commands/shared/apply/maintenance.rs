@@ -35,7 +35,8 @@ impl PlanApplier {
         let mut session = self.signals.or_exit(Session::connect(self.session_config())).await??;
         let mut tracker =
             MaintenanceTracker::new(approved, self.runner.options.timeout, session.now());
-        let (mut log, mut interruption) = (ProgressLog::new(false), None);
+        let mut log = ProgressLog::new(false);
+        let mut interruption = None;
         let outcome = loop {
             if let Some(outcome) = JobOutcome::of_maintenance(&tracker) {
                 break outcome;
@@ -51,7 +52,8 @@ impl PlanApplier {
                 }
             }
         };
-        let (title, is_done) = (tracker.title(), matches!(outcome, JobOutcome::Done(_)));
+        let title = tracker.title();
+        let is_done = matches!(outcome, JobOutcome::Done(_));
         if is_done {
             log.print_line(&format!("✓ {title}: done"));
         } else {
@@ -77,7 +79,9 @@ impl PlanApplier {
         version: u64,
         result: &str,
     ) -> Result<ApplyOutcome> {
-        let (config, name, mut log) = (self.session_config(), &step.name, ProgressLog::new(false));
+        let config = self.session_config();
+        let name = &step.name;
+        let mut log = ProgressLog::new(false);
         let mut tracker = ActionTracker::new(step, self.runner.tracker.started_at);
         tracker.mark_applied(version);
         let follow = async {
@@ -118,7 +122,8 @@ async fn advance(
     log: &mut ProgressLog,
 ) -> Result<()> {
     let event = session.next_event(tracker).await?;
-    let (awaited, had_failed) = (tracker.awaited.clone(), tracker.failure.is_some());
+    let awaited = tracker.awaited.clone();
+    let had_failed = tracker.failure.is_some();
     match event {
         Some(Event::Documents(_, documents)) => {
             let document = documents.ok().and_then(|mut documents| documents.pop());

@@ -111,9 +111,10 @@ impl PlanApplier {
         args: ConfirmArgs,
         wait: WaitOptions,
     ) -> Result<Self> {
-        let (grant, reviewer) =
-            (grant_for(&cluster, args, write_grant)?, Reviewer::new(&cluster, args));
-        let (runner, signals) = (Runner::new(wait), ExitSignals::new()?);
+        let grant = grant_for(&cluster, args, write_grant)?;
+        let reviewer = Reviewer::new(&cluster, args);
+        let runner = Runner::new(wait);
+        let signals = ExitSignals::new()?;
         Ok(Self {
             cluster,
             runner,
@@ -211,7 +212,8 @@ impl PlanApplier {
             if unconverged.is_empty() {
                 return Ok(ApplyOutcome::NoChanges);
             }
-            let (config, steps) = (self.session_config(), (Vec::new(), unconverged));
+            let config = self.session_config();
+            let steps = (Vec::new(), unconverged);
             return self.runner.run(config, steps, Vec::new(), &mut self.signals).await;
         }
         let outline = plan.outline(store);
@@ -227,7 +229,8 @@ impl PlanApplier {
         request: &StackRequest,
         plan: StackPlan,
     ) -> Result<Option<ApplyOutcome>> {
-        let (outline, steps) = (request.outline(&plan, ""), (plan.steps(), plan.unconverged()));
+        let outline = request.outline(&plan, "");
+        let steps = (plan.steps(), plan.unconverged());
         let approved = self.review(&outline, |grant, answer| plan.approve(grant, answer)).await?;
         let Some(approved) = approved else { return Ok(None) };
         self.send(steps, Command::Deploy(Box::new(approved))).await.map(Some)
@@ -281,9 +284,11 @@ impl PlanApplier {
 
     /// Prepares to roll back the last plan. The rollback is confirmed in advance if `yes` is set.
     pub fn prepare_rollback(&mut self, yes: bool) {
-        (self.runner, self.verifier) = (Runner::new(self.runner.options.for_rollback()), None);
+        self.runner = Runner::new(self.runner.options.for_rollback());
+        self.verifier = None;
         // A warning must not leave a failed change in place.
-        (self.reviewer.yes, self.reviewer.fail_on) = (yes, FailOn::Never);
+        self.reviewer.yes = yes;
+        self.reviewer.fail_on = FailOn::Never;
     }
 
     /// Warns about routes that lead to a closed port of a service that the last plan has rolled out.

@@ -88,7 +88,8 @@ impl ProgressLog {
 
     /// Prints which steps were applied and which were not.
     pub fn print_summary(&self, tracker: &PlanTracker) {
-        let (mut failed, mut unknown) = (Vec::new(), Vec::new());
+        let mut failed = Vec::new();
+        let mut unknown = Vec::new();
         let mut skipped = tracker.unsent_titles();
         if let PlanStatus::Stopped(stop) = tracker.status() {
             let is_unknown = matches!(stop.cause, StopCause::Unknown { .. });
@@ -232,7 +233,9 @@ mod tests {
 
     #[test]
     fn failure_is_printed_once_with_its_reason() {
-        let (mut service, mut log, now) = (failed_service(), ServiceLog::default(), Instant::now());
+        let mut service = failed_service();
+        let mut log = ServiceLog::default();
+        let now = Instant::now();
         assert_eq!((log.next_line(&service, now), log.is_holding_back), (None, true));
         service.set_failing("task".into(), "web.1 failed: exit 1".into());
         let line = log.next_line(&service, now);
@@ -242,7 +245,9 @@ mod tests {
 
     #[test]
     fn failure_without_a_reason_is_printed_after_the_timeout() {
-        let (service, mut log, now) = (failed_service(), ServiceLog::default(), Instant::now());
+        let service = failed_service();
+        let mut log = ServiceLog::default();
+        let now = Instant::now();
         assert_eq!(log.next_line(&service, now), None);
         let line = log.next_line(&service, now + REASON_TIMEOUT);
         assert_eq!((line.as_deref(), log.is_holding_back), (Some("✗ web: update paused"), false));

@@ -218,7 +218,8 @@ impl Runner {
             PlanStatus::Converged => return Some(ApplyOutcome::Converged),
             PlanStatus::Failed if !self.log.is_holding_back() => {
                 let failed: Vec<String> = tracker.unconverged().map(describe_unconverged).collect();
-                let (count, total) = (failed.len(), tracker.services.len());
+                let count = failed.len();
+                let total = tracker.services.len();
                 format!("{count} of {total} services did not converge: {}", failed.join(", "))
             }
             _ if waited >= timeout => {

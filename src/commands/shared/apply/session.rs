@@ -64,7 +64,8 @@ impl Session {
             let SessionEvent::Cluster(_, mut event) = event else { continue };
             match &mut event {
                 Event::Connection(_, ConnectionStatus::Live { skew, .. }) => {
-                    (self.is_connected, self.skew) = (true, *skew);
+                    self.is_connected = true;
+                    self.skew = *skew;
                 }
                 Event::Connection(_, ConnectionStatus::Lost { .. }) => self.is_connected = false,
                 Event::Update(_, deltas, at) => {

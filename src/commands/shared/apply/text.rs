@@ -43,7 +43,8 @@ pub fn plan_text(plan: &PlanOutline) -> String {
     let (level, headline) = plan.headline();
     let mut head = vec![format!("Plan: {}", plan.title), format!("{} {headline}", level.symbol())];
     head.extend(plan.blockers.iter().map(|blocker| format!("✗ {blocker}")));
-    let (mut cautions, mut foot) = (Vec::new(), Vec::new());
+    let mut cautions = Vec::new();
+    let mut foot = Vec::new();
     for (severity, text) in &plan.warnings {
         match severity {
             Severity::Danger => head.push(format!("!! {text}")),
@@ -80,7 +81,8 @@ fn change_lines(line: &OutlineLine) -> Vec<String> {
         }
         OutlineLine::Diff(diff) => return diff.iter().map(diff_line).collect(),
         OutlineLine::Object(object) => {
-            let (sign, kind) = (object.action.symbol(), object.kind.as_str());
+            let sign = object.action.symbol();
+            let kind = object.kind.as_str();
             let mut lines = vec![format!("{sign} {kind} {}", object.name)];
             lines.extend(object.descriptions.iter().map(|text| format!("      {text}")));
             lines.extend(object.effects.iter().map(effect));

@@ -160,7 +160,8 @@ impl Verifier {
             session.now(),
         );
         loop {
-            let (store, now) = (&session.store, session.now());
+            let store = &session.store;
+            let now = session.now();
             for batch in investigation.next_requests(&Situation {
                 store,
                 problems: &[],
@@ -184,7 +185,8 @@ impl Verifier {
     async fn receive(&mut self, session: &mut Session) -> Result<()> {
         match session.next_event(self).await? {
             Some(Event::Evidence(collected)) => {
-                let ((_, delta), now) = (*collected, session.now());
+                let (_, delta) = *collected;
+                let now = session.now();
                 delta.into_iter().for_each(|delta| session.store.apply(delta, now));
             }
             Some(Event::Errors(ACCESS_LOGS, result)) => {

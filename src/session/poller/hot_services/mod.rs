@@ -134,8 +134,9 @@ impl TrackedService {
             // The service was already crash-looping before skep started.
             self.spontaneous_changes = (FLAPPING_THRESHOLD + 1, Some(now));
         }
-        (self.needs_fetch, self.fetched_at, self.task_counts) =
-            (false, Some(now), Some(task_counts));
+        self.needs_fetch = false;
+        self.fetched_at = Some(now);
+        self.task_counts = Some(task_counts);
         self.has_new_count = false;
         self.had_count_mismatch &= self.has_count_mismatch();
         self.stopping.clear();
@@ -189,13 +190,15 @@ impl TrackedService {
 
     /// Records an external change to the service or to a node.
     fn record_external_change(&mut self, now: Instant) {
-        (self.changed_at, self.last_external_change, self.needs_fetch) =
-            (Some(now), Some(now), true);
+        self.changed_at = Some(now);
+        self.last_external_change = Some(now);
+        self.needs_fetch = true;
     }
 
     /// Records an observed change and returns how surprising it is.
     fn record_change(&mut self, now: Instant) -> Surprise {
-        (self.changed_at, self.needs_fetch) = (Some(now), true);
+        self.changed_at = Some(now);
+        self.needs_fetch = true;
         let recent = |at: Option<Instant>, within| at.is_some_and(|at| now - at < within);
         if self.snapshot.updating || recent(self.last_external_change, EXTERNAL_CHANGE_WINDOW) {
             self.spontaneous_changes = (0, None);

@@ -198,7 +198,8 @@ fn updating_service_is_hot_and_completed_job_is_not() {
         let json = format!(r#"[{{"ID":"web","Version":{{"Index":1}},{fields}}}]"#);
         crate::engine::ServiceReader::default().read(json.as_bytes()).unwrap().items
     };
-    let (mut services, start) = (HotServices::default(), Instant::now());
+    let mut services = HotServices::default();
+    let start = Instant::now();
     let at = |secs| start + Duration::from_secs(secs);
     let updating = r#""Spec":{"Name":"web"},"UpdateStatus":{"State":"updating"},
             "ServiceStatus":{"RunningTasks":1,"DesiredTasks":1}"#;
@@ -224,7 +225,8 @@ fn updating_service_is_hot_and_completed_job_is_not() {
 /// A task died and was replaced between two pulses, so only the sweep saw it missing.
 #[test]
 fn service_stays_hot_until_task_list_matches_counts() {
-    let (mut services, start) = (HotServices::default(), Instant::now());
+    let mut services = HotServices::default();
+    let start = Instant::now();
     services.update_services(&service_list(3, 0), start);
     services.update_tasks(running(2), true, start);
     services.update_services(&service_list(3, 0), start + MIN_POLL_INTERVAL);
@@ -235,7 +237,8 @@ fn service_stays_hot_until_task_list_matches_counts() {
 
 #[test]
 fn crash_looping_service_is_polled_even_while_all_replicas_run() {
-    let (mut services, start) = (HotServices::default(), Instant::now());
+    let mut services = HotServices::default();
+    let start = Instant::now();
     services.update_services(&service_list(1, 0), start);
     let listed = [(
         "s000".into(),
@@ -257,7 +260,8 @@ fn crash_looping_service_is_polled_even_while_all_replicas_run() {
 
 #[test]
 fn count_mismatch_is_surprising_only_once() {
-    let (mut services, start) = (HotServices::default(), Instant::now());
+    let mut services = HotServices::default();
+    let start = Instant::now();
     let at = |secs| start + Duration::from_secs(secs);
     services.update_services(&service_list(3, 0), at(0));
     assert_eq!(services.check_counts(at(0)), Surprise::NONE, "no tasks have been fetched");
@@ -275,7 +279,8 @@ fn count_mismatch_is_surprising_only_once() {
 
 #[test]
 fn starting_service_is_detected_on_first_fetch_unless_it_restarts_regularly() {
-    let (mut services, now) = (HotServices::default(), Instant::now());
+    let mut services = HotServices::default();
+    let now = Instant::now();
     services.update_services(&service_list(1, 3), now);
     let list = || {
         let starting = ServiceTaskCounts { starting: 1, ..ServiceTaskCounts::default() };
@@ -299,7 +304,8 @@ fn starting_service_is_detected_on_first_fetch_unless_it_restarts_regularly() {
 
 #[test]
 fn exit_ends_the_quiet_until_the_service_has_settled() {
-    let (mut services, start) = (HotServices::default(), Instant::now());
+    let mut services = HotServices::default();
+    let start = Instant::now();
     services.update_services(&service_list(3, 0), start);
     services.poll_services(service_ids(&["s000"]));
     assert!(services.is_quiet(start));
@@ -312,7 +318,8 @@ fn exit_ends_the_quiet_until_the_service_has_settled() {
 
 #[test]
 fn failure_counts_as_recent_for_a_while_but_a_completed_task_does_not() {
-    let (mut services, start) = (HotServices::default(), Instant::now());
+    let mut services = HotServices::default();
+    let start = Instant::now();
     services.update_services(&service_list(1, 0), start);
     let mut is_recent_after = |counts: ServiceTaskCounts, now| {
         let counts = [("s000".into(), counts)].into();

@@ -216,8 +216,9 @@ impl<'a> Case<'a> {
     }
 
     fn observe(&self, index: usize, problems: &[Arc<Problem>]) -> SuspectFacts {
-        let (store, onset, Suspect { service, client, servers, .. }) =
-            (self.store, self.symptom.onset, &self.suspects[index]);
+        let store = self.store;
+        let onset = self.symptom.onset;
+        let Suspect { service, client, servers, .. } = &self.suspects[index];
         let (rare_errors, errors): (Vec<_>, Vec<_>) =
             self.onset_errors(index).into_iter().partition(|error| error.is_rare);
         let backlog = Some(self.queued_at(service)).filter(|queued| *queued > 0);
@@ -322,7 +323,8 @@ impl<'a> Case<'a> {
 
     /// Returns a limit that was reached, and a limit that is only close, which may be normal.
     fn limits(&self, service: &Service, is_stalled: bool) -> (Option<Sign>, Option<Sign>) {
-        let (mut reached, mut near) = (None, None);
+        let mut reached = None;
+        let mut near = None;
         for (_, limit) in self.store.reached_limits(&service.id, self.now) {
             let slot = match limit {
                 ReachedLimit::Workers(_) => continue,
@@ -356,7 +358,8 @@ impl<'a> Case<'a> {
 
     /// Returns the reason that a server can't answer, and whether that began with the symptom.
     fn absence(&self, index: usize, problems: &[Arc<Problem>]) -> Option<(Sign, bool)> {
-        let (store, service) = (self.store, self.suspects[index].service);
+        let store = self.store;
+        let service = self.suspects[index].service;
         self.suspects[index].client?;
         let is_timely = |at: Option<Timestamp>, may_be_late: bool| {
             at.is_some_and(|at| match self.symptom.onset {

@@ -25,7 +25,8 @@ use crate::{
 impl Case<'_> {
     /// Returns the hop from the suspect `client` to the suspect `index`.
     pub fn hop_between(&self, client: usize, index: usize) -> Hop {
-        let (server, errors) = (&self.suspects[index], &self.facts[client].errors);
+        let server = &self.suspects[index];
+        let errors = &self.facts[client].errors;
         let port = server.port.map(|port| format!(":{port}")).unwrap_or_default();
         // A stuck client logs its own timeouts and kills, which distract from the server.
         let other = || errors.iter().find(|error| !error.is_warning && !self.symptom.is_stall);
@@ -35,7 +36,8 @@ impl Case<'_> {
 
     /// Returns the hop of the suspect `index`, at which the trace has ended with `sign`.
     pub fn last_hop(&self, index: usize, sign: Option<&Sign>) -> Hop {
-        let (service, errors) = (self.suspects[index].service, &self.facts[index].errors);
+        let service = self.suspects[index].service;
+        let errors = &self.facts[index].errors;
         let error = match sign {
             Some(Sign::Logged(error)) => Some(error),
             Some(Sign::OutsideHost { .. } | Sign::Removed { .. } | Sign::UnknownName) => {
@@ -74,8 +76,8 @@ impl Case<'_> {
     }
 
     fn hop(&self, index: usize, text: String, error: Option<&OnsetError>) -> Hop {
-        let (service, logged_error) =
-            (self.suspects[index].service, error.map(|error| error.stated.clone()));
+        let service = self.suspects[index].service;
+        let logged_error = error.map(|error| error.stated.clone());
         Hop {
             service: service.id.clone(),
             name: service.name.clone(),
@@ -187,7 +189,8 @@ impl Case<'_> {
     /// Returns the end of the chain, if the cause is not a service.
     pub fn outside_cause(&self, verdict: &Verdict) -> Option<OutsideCause> {
         let service = self.suspects[verdict.end()].service;
-        let (client, sign) = (&service.name, verdict.cause.as_ref()?);
+        let client = &service.name;
+        let sign = verdict.cause.as_ref()?;
         let subject = match sign {
             Sign::LostPackets { network, .. } | Sign::WrongNetwork { network, .. } => {
                 Subject::Network(network.clone())
@@ -264,7 +267,8 @@ impl Case<'_> {
 
     /// Returns the finding for the end of the trace. Without a cause, it lists what was not read.
     pub fn finding(&self, verdict: &Verdict) -> Finding {
-        let (index, sign) = (verdict.end(), verdict.cause.as_ref());
+        let index = verdict.end();
+        let sign = verdict.cause.as_ref();
         let service = self.suspects[index].service;
         let condition = sign.map(|sign| self.condition(index, sign)).unwrap_or_default();
         let since = self.symptom.onset.map_or(Onset::Unknown, |onset| Onset::By(onset.latest));

@@ -110,7 +110,9 @@ impl Case<'_> {
         logged: &RunningError,
         failures: &Recurrence,
     ) -> Option<OnsetError> {
-        let (store, symptom, suspect) = (self.store, &self.symptom, &self.suspects[index]);
+        let store = self.store;
+        let symptom = &self.symptom;
+        let suspect = &self.suspects[index];
         // On a site without visitors, only skep's two requests cause the error.
         let last_run = Timestamp::from_nanos(logged.recurrence.runs().last()?.first);
         let follows_probe = symptom.probed_at.is_some_and(|at| last_run.age(at) <= PROBE_TIME);
@@ -179,7 +181,8 @@ impl Case<'_> {
         host: Option<&str>,
         package: Option<&str>,
     ) -> Peer {
-        let (store, suspect) = (self.store, &self.suspects[index]);
+        let store = self.store;
+        let suspect = &self.suspects[index];
         let at_host =
             host.map(|host| services_at(store, suspect.service, host)).unwrap_or_default();
         let words = || {
@@ -190,7 +193,8 @@ impl Case<'_> {
         };
         let involves_server = error.kind.is_some_and(ErrorKind::involves_server);
         let is_named = |server: &usize| {
-            let (service, port) = (self.suspects[*server].service, self.suspects[*server].port);
+            let service = self.suspects[*server].service;
+            let port = self.suspects[*server].port;
             let is_name_or_port = |word: &str| {
                 service.has_name(word)
                     || port.is_some_and(|port| port > 1_023 && word.parse() == Ok(port))

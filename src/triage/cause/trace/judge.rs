@@ -103,7 +103,8 @@ impl<'a> Judge<'a> {
 
     /// Returns the strongest evidence that `failing` fails because of the server behind `to`.
     fn link(&self, client: usize, failing: usize, to: &Connection) -> Option<Link<'a>> {
-        let (errors, server) = (&self.suspects[failing].errors, &self.suspects[to.server]);
+        let errors = &self.suspects[failing].errors;
+        let server = &self.suspects[to.server];
         let naming_error = errors.iter().find(|error| error.peer == Peer::Suspect(to.server));
         let is_named = naming_error.is_some();
         // If an error names one host, events in the other servers count as coincidences.
@@ -211,14 +212,17 @@ impl<'a> Judge<'a> {
 
     /// Returns what happened at the onset in the suspect `index` and behind it, with errors last.
     fn coincidences(&self, index: usize) -> Vec<(usize, Sign)> {
-        let (mut queue, mut position, mut leads) = (vec![index], 0, Vec::new());
+        let mut queue = vec![index];
+        let mut position = 0;
+        let mut leads = Vec::new();
         while let Some(&at) = queue.get(position) {
             let facts = &self.suspects[at];
             let absence = facts.absence.clone().filter(|_| facts.is_newly_absent);
             let mut errors = facts.errors.iter().cloned().map(Sign::Logged);
             let exhaustion = errors.clone().find(Sign::is_exhaustion);
             let outage = facts.outside.iter().find(|sign| sign.is_outside_outage()).cloned();
-            let (change, hint) = (facts.change.clone(), facts.hint.clone());
+            let change = facts.change.clone();
+            let hint = facts.hint.clone();
             let signs = [absence, outage, change, exhaustion, hint, errors.next()];
             let is_lead = |sign: &Sign| at != index || !matches!(sign, Sign::Logged(_));
             leads.extend(signs.into_iter().flatten().find(is_lead).map(|sign| (at, sign)));

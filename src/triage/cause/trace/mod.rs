@@ -84,7 +84,8 @@ impl Traced<'_> {
 
     /// Returns true if `other` is part of the same incident.
     fn explains(&self, other: &Self) -> bool {
-        let (own, cause) = (self.cause(), other.cause());
+        let own = self.cause();
+        let cause = other.cause();
         let is_release = |t: &Self| matches!(t.verdict.cause, Some(Sign::Changed(_)));
         // A deploy often gives a web server and its worker the same image or secret.
         let is_same_release = is_release(self)
@@ -156,7 +157,9 @@ impl Traced<'_> {
     /// Returns the problem that states the cause. It keeps the symptom's rule if the symptom is
     /// about requests or the cause is in the same service. Otherwise, it is `dependency-failing`.
     fn cause_problem(&self, symptom: &Arc<Problem>) -> Problem {
-        let (case, cause, sign) = (&self.case, self.cause(), self.verdict.cause.as_ref());
+        let case = &self.case;
+        let cause = self.cause();
+        let sign = self.verdict.cause.as_ref();
         let trace = self.trace(symptom);
         let mut finding = case.finding(&self.verdict);
         // A slowdown that came before an outage doesn't date it.
@@ -170,7 +173,8 @@ impl Traced<'_> {
         finding.logged_error = trace.hops.iter().rev().find_map(|hop| hop.logged_error.clone());
         match sign {
             Some(_) => {
-                let (condition, effect) = (finding.wording.statement.text(), symptom.summary());
+                let condition = finding.wording.statement.text();
+                let effect = symptom.summary();
                 finding.wording.brief = Some(format!(" {condition}; {effect}"));
                 finding.wording.details = Some(effect);
             }
@@ -192,8 +196,10 @@ impl Traced<'_> {
 
     /// Adds the verdict to a `symptom` that stays the problem.
     fn annotate(&self, symptom: &mut Problem) {
-        let (case, verdict) = (&self.case, &self.verdict);
-        (symptom.leads, symptom.outside_cause) = (case.leads(verdict), case.outside_cause(verdict));
+        let case = &self.case;
+        let verdict = &self.verdict;
+        symptom.leads = case.leads(verdict);
+        symptom.outside_cause = case.outside_cause(verdict);
         if symptom.family() == Family::Log && verdict.end() == 0 {
             let finding = case.finding(verdict);
             symptom.preceding_change =
@@ -233,8 +239,8 @@ pub(crate) fn trace_symptoms(
     }
     let roots = problems.iter().enumerate().filter(|(group, _)| parents[*group].is_none());
     let roots = roots.map(|(group, symptom)| {
-        let (mut root, mut effects) =
-            (Arc::clone(symptom), effects.remove(&group).unwrap_or_default());
+        let mut root = Arc::clone(symptom);
+        let mut effects = effects.remove(&group).unwrap_or_default();
         match trace_of(group)
             .filter(|traced| !matches!(traced.verdict.cause, Some(Sign::Broken(_))))
         {

@@ -16,7 +16,8 @@ impl Case<'_> {
         errors: &[OnsetError],
         is_stalled: bool,
     ) -> Vec<Sign> {
-        let (store, suspect) = (self.store, &self.suspects[index]);
+        let store = self.store;
+        let suspect = &self.suspects[index];
         let mut signs = Vec::from_iter(errors.iter().filter_map(|error| match &error.peer {
             Peer::Host(host) => Some(self.host_sign(suspect.service, host, &error.stated)),
             Peer::Suspect(server) => {

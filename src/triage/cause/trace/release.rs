@@ -48,7 +48,8 @@ impl Case<'_> {
 
     /// Returns the change to `service` that coincides with the onset, even if it was overwritten since.
     pub fn change_at_onset(&self, service: &Service) -> Option<SpecChange> {
-        let (store, onset) = (self.store, self.symptom.onset?);
+        let store = self.store;
+        let onset = self.symptom.onset?;
         let changes = [
             SpecChange::undone_release(service, store, self.now),
             SpecChange::hidden_release(service, store),

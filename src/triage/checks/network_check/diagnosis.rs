@@ -57,8 +57,8 @@ impl Diagnosis<'_> {
                     self.add_issue(kind, node, predicate, &others);
                     continue;
                 };
-                let (symptom, others) =
-                    (self.store.node_label(node), name_list(others.iter().map(String::as_str)));
+                let symptom = self.store.node_label(node);
+                let others = name_list(others.iter().map(String::as_str));
                 let node = self.store.node_label(end);
                 let message = format!(
                     "{symptom} {predicate} {others}: {}.",

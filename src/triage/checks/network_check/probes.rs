@@ -23,7 +23,8 @@ impl<'s> Diagnosis<'s> {
     /// Records the results of this network's probes. Returns true if they cover every node that
     /// runs a task, and every pair of these nodes in at least one direction.
     pub(super) fn add_probes(&mut self, runs: &[ProbeRun]) -> bool {
-        let (store, network) = (self.store, self.network);
+        let store = self.store;
+        let network = self.network;
         let mut finished: Vec<(&'s NodeId, &ProbeTargets, &ProbeOutput)> = Vec::new();
         for run in runs.iter().filter(|run| run.targets.network == network.id) {
             let Some(node) = self.paths.nodes.iter().copied().find(|node| **node == run.node)
@@ -72,7 +73,8 @@ impl<'s> Diagnosis<'s> {
 
     /// Lists the nodes with standalone containers that no probe has reached.
     fn add_untested_paths(&mut self, covered: &BTreeSet<(&NodeId, &NodeId)>) {
-        let (store, network) = (self.store, self.network);
+        let store = self.store;
+        let network = self.network;
         for container in store.standalone_containers(&network.id) {
             if !covered.iter().any(|(_, node)| **node == container.node) {
                 let subject = format!("containers on {}", store.node_label(&container.node));
@@ -124,7 +126,8 @@ impl<'s> Diagnosis<'s> {
         output: &ProbeOutput,
     ) -> Vec<&'s NodeId> {
         let store = self.store;
-        let (mut tested, mut unreachable) = (Vec::new(), Vec::new());
+        let mut tested = Vec::new();
+        let mut unreachable = Vec::new();
         for node in self.paths.nodes.clone() {
             let tasks = targets.tasks.iter().filter(|t| t.node == *node && self.is_serving(&t.id));
             let is_attached = |container: &&StandaloneContainer| {

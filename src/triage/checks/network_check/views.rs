@@ -75,7 +75,8 @@ impl<'s> Diagnosis<'s> {
         view: &NetworkView,
         found: impl Iterator<Item = &'d Discrepancy>,
     ) {
-        let (mut missing, mut stale) = (Vec::new(), Vec::new());
+        let mut missing = Vec::new();
+        let mut stale = Vec::new();
         for discrepancy in found {
             match &discrepancy.difference {
                 Difference::MissingPeer(node) => missing.push(node),

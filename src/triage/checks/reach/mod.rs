@@ -175,7 +175,8 @@ impl Step {
         check: &SocketCheck,
         fault: Option<ListenFault>,
     ) -> Self {
-        let (kind, name) = (StepKind::Socket, &service.name);
+        let kind = StepKind::Socket;
+        let name = &service.name;
         match (&check.listeners, fault) {
             (Err(reason), _) => Self::new(kind, StepState::NotTested, reason),
             (_, None) => Self::new(kind, StepState::Ok, format!("{name} listens on port {port}")),

@@ -50,7 +50,8 @@ impl<'s> ConnectionTest<'s> {
 
     /// Interprets the test's `output`, or the reason that it could not run.
     pub(super) fn step(&self, store: &Store, output: Result<ProbeOutput, String>) -> Step {
-        let (kind, host) = (StepKind::Connection, &self.host);
+        let kind = StepKind::Connection;
+        let host = &self.host;
         let source = store.task_name(self.source);
         let output = match output {
             Ok(output) => output,

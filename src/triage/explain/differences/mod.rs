@@ -157,7 +157,8 @@ fn is_in_period(store: &Store, row: &Difference, period: Period, now: Timestamp)
 }
 
 fn is_in_chain(row: &Difference, chain: &Chain) -> bool {
-    let (root, observation) = (&chain.root, &row.observation);
+    let root = &chain.root;
+    let observation = &row.observation;
     let links = || chain.links.iter().filter(|link| link.subject == row.subject);
     let leads =
         root.leads.iter().filter(|lead| lead.name == row.name).map(|lead| &lead.logged_error);

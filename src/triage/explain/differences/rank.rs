@@ -51,7 +51,8 @@ pub(super) fn rank(
     });
     let mut folded = rows.split_off(MAX_COMPARED_ROWS.min(rows.len())).len();
 
-    let (mut kept, mut counts) = (Vec::<(Relevance, usize, Difference)>::new(), HashMap::new());
+    let mut kept = Vec::<(Relevance, usize, Difference)>::new();
+    let mut counts = HashMap::new();
     for (group, row) in rows {
         let is_finished = !is_at_moment(&row.observation, focus);
         if let Some((.., first)) =
@@ -86,7 +87,8 @@ pub(super) fn rank(
 
 /// Returns `None` for the usual errors of a service that is not a suspect.
 fn relevance(row: &Difference, focus: &Focus<'_>, now: Timestamp) -> Option<Relevance> {
-    let (observation, id) = (&row.observation, row.subject.service());
+    let observation = &row.observation;
+    let id = row.subject.service();
     let is_neighbor = id.is_none() || focus.services.iter().any(|s| Some(&s.id) == id);
     let is_recent = observation.began_at.is_some_and(|at| at.age(now) < RECENT_CHANGE);
     let is_change = observation.fact.is_change();

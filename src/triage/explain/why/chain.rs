@@ -140,8 +140,10 @@ fn traced_links(cx: &Context<'_>, root: &Problem, target: &Target) -> Option<Vec
     let trace = traced.min_by_key(|problem| !target.has(cx.store, problem))?.trace.as_ref()?;
 
     let mut links = Vec::from_iter(trace.hops.iter().map(hop_link));
-    let (first, symptom) = (links.first_mut()?, problem_link(cx, &trace.symptom));
-    (first.as_effect, first.as_cause) = (symptom.as_effect, symptom.as_cause);
+    let first = links.first_mut()?;
+    let symptom = problem_link(cx, &trace.symptom);
+    first.as_effect = symptom.as_effect;
+    first.as_cause = symptom.as_cause;
     match &trace.end {
         TraceEnd::Unknown => {}
         TraceEnd::Cause => links.last_mut()?.as_cause = root.summary(),
@@ -167,7 +169,8 @@ fn hop_link(hop: &Hop) -> Link {
 
 /// Returns the link that shows how the requests of `symptom` fail, preferably by its access log.
 fn requests_link(cx: &Context<'_>, symptom: &Problem, target: &Target) -> Option<Link> {
-    let (site, service) = (site_link(cx, symptom, symptom, target), symptom.subject.service()?);
+    let site = site_link(cx, symptom, symptom, target);
+    let service = symptom.subject.service()?;
     let Some(requests) = failing_requests(cx, service) else { return site };
     let mut sites = cx.store.wiring().sites().iter().filter(|site| site.service == *service);
     // A service's own log rarely names the host, so it counts only if the service has a single site.
@@ -204,7 +207,8 @@ fn longest_path<'p>(cx: &Context<'_>, root: &'p Problem, target: &Target) -> Vec
 
 /// Returns the site that is down because of `problem`, which is in the group of `root`.
 fn site_link(cx: &Context<'_>, root: &Problem, problem: &Problem, target: &Target) -> Option<Link> {
-    let (store, service) = (cx.store, problem.subject.service()?);
+    let store = cx.store;
+    let service = problem.subject.service()?;
     if !problem.is_service_down() {
         // The message about a faulty route already starts with its site.
         let names_site = problem.family() == Family::Wiring;
@@ -220,8 +224,8 @@ fn site_link(cx: &Context<'_>, root: &Problem, problem: &Problem, target: &Targe
     // With a fault, the route either has its own problem or is also served by another service.
     let routes = store.wiring().routes_to(service).filter(|route| route.faults.is_empty());
     let router = routes.filter(is_asked_for).find_map(Route::router)?;
-    let (site, proxy) =
-        (router.address(), if router.source.is_traefik() { "Traefik" } else { "the proxy" });
+    let site = router.address();
+    let proxy = if router.source.is_traefik() { "Traefik" } else { "the proxy" };
     // After a crash loop, the site works again before the new task counts as stable.
     if store.wiring().site(&site).is_some_and(|s| site_state(store, s, cx.now).is_up()) {
         return None;
@@ -261,7 +265,8 @@ fn has_counts_as_summary(problem: &Problem) -> bool {
 }
 
 fn problem_link(cx: &Context<'_>, problem: &Problem) -> Link {
-    let (name, wording) = (&problem.object, &problem.wording);
+    let name = &problem.object;
+    let wording = &problem.wording;
     // If an outage is grouped under an update problem, show the outage, which matters more.
     let outage = problem.own_findings().find(|own| own.rule == RuleId::ServiceDown);
     let as_effect = match outage.unwrap_or(problem).wording.condition {

@@ -43,7 +43,9 @@ struct Gaps<'s> {
 
 impl Coverage {
     pub(super) fn new(cx: &Context<'_>, scope: &Scope) -> Self {
-        let (store, mut gaps, mut services) = (cx.store, Gaps::default(), 0);
+        let store = cx.store;
+        let mut gaps = Gaps::default();
+        let mut services = 0;
         for service in running_services(store).filter(|service| scope.includes(&service.id)) {
             services += usize::from(gaps.check_logs(cx, service));
             if !is_working_proxy(cx, scope, service) {

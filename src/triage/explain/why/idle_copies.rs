@@ -43,7 +43,8 @@ impl IdleCopy {
     }
 
     fn of_service(service: &Service, store: &Store) -> Vec<Self> {
-        let (location, mut copies) = (locate_data(service, store), Vec::new());
+        let location = locate_data(service, store);
+        let mut copies = Vec::new();
         let Some(current) = location.node() else { return copies };
         for volume in service.sole_volumes() {
             for copy in idle_copies(&volume.source, current, store) {

@@ -91,7 +91,8 @@ impl Explanation {
         open.retain(|problem| problem.resolved_at.is_none());
         rank(&mut open);
 
-        let (mut own, mut nearby) = (Vec::new(), Vec::new());
+        let mut own = Vec::new();
+        let mut nearby = Vec::new();
         for root in open.iter().filter(|problem| problem.severity > Severity::Advice) {
             if root.with_related().any(|problem| target.has(store, problem)) {
                 own.push(Chain::new(cx, root, target));
@@ -113,7 +114,8 @@ impl Explanation {
             Target::Site { host, .. } => *host == site.address,
             _ => scope.services.is_none(),
         };
-        let (chains, named) = ([&own[..], &nearby].concat(), target.services().unwrap_or_default());
+        let chains = [&own[..], &nearby].concat();
+        let named = target.services().unwrap_or_default();
         let mut explanation = Self {
             untested: UntestedSite::without_service(store)
                 .filter(is_asked)
@@ -246,7 +248,8 @@ fn proxy_errors(store: &Store, service: &Service) -> Vec<(Arc<str>, RunningError
 
 /// Returns the last change to the spec of `service`, if the service still shows it.
 pub fn last_change(store: &Store, service: &Service) -> Option<LastChange> {
-    let (at, changes) = (store.spec_changed_at(service)?, service.last_changes());
+    let at = store.spec_changed_at(service)?;
+    let changes = service.last_changes();
     let description = match service.previous {
         None if service.update.is_none() => "created".to_owned(),
         _ if service.was_rolled_back() => "rolled back".to_owned(),

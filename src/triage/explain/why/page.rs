@@ -128,8 +128,8 @@ impl Page {
             }));
         }
         if let Some(change) = &root.preceding_change {
-            let (at, text) =
-                (change.at.format_moment(self.now), truncate_end(&change.text, MAX_CHANGE_CHARS));
+            let at = change.at.format_moment(self.now);
+            let text = truncate_end(&change.text, MAX_CHANGE_CHARS);
             self.add(LineStyle::Text, "", &format!("Changed at {at}: {text}"));
         }
     }
@@ -174,10 +174,8 @@ impl Page {
         for (index, row) in shown() {
             let time =
                 row.observation.began_at.map_or("now".into(), |at| at.format_moment(self.now));
-            let (style, prefix) = (
-                LineStyle::Difference(index),
-                format!("  {time:8}  {:width$}  ", clean(&row.name)),
-            );
+            let style = LineStyle::Difference(index);
+            let prefix = format!("  {time:8}  {:width$}  ", clean(&row.name));
             match 2 * prefix.width() > self.width {
                 true => self.add(style, "  ", &format!("{}{}", prefix.trim_start(), row.text)),
                 false => self.add(style, &prefix, &row.text),

@@ -266,7 +266,8 @@ pub(super) fn serves_host(route: &Route, host: &str) -> bool {
 /// Adds the proxies in front of `services`, and the servers that they use directly or indirectly.
 fn with_dependencies(store: &Store, services: &[ServiceId]) -> BTreeSet<ServiceId> {
     let wiring = store.wiring();
-    let (mut all, mut queue) = (BTreeSet::new(), Vec::from_iter(services));
+    let mut all = BTreeSet::new();
+    let mut queue = Vec::from_iter(services);
     while let Some(id) = queue.pop() {
         if all.insert(id.clone()) {
             queue.extend(wiring.dependencies_of(id).flat_map(|dependency| &dependency.servers));

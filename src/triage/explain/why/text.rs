@@ -46,7 +46,8 @@ impl Explanation {
         let min_list_lines = if others.is_empty() || first.is_empty() { MIN_LIST_LINES } else { 0 };
         let list_lines = MIN_LIST_LINES.min(3 * self.differences.rows.len());
         for quote_lines in &Page::QUOTE_LINES[..2] {
-            (page.lines, page.quote_lines) = (Vec::new(), *quote_lines);
+            page.lines = Vec::new();
+            page.quote_lines = *quote_lines;
             self.add_result(&mut page);
             add_chains(&mut page, first);
             page.add_steps(&self.next_steps);
@@ -102,7 +103,8 @@ impl Explanation {
             |fact: &Fact| matches!(fact, Fact::NewLine { level, .. } if *level > LogLevel::Info);
         let has_warning = rows.iter().any(|row| is_warning(&row.observation.fact));
         let doubts = rows.iter().filter_map(|row| {
-            let (name, observation) = (&row.name, &row.observation);
+            let name = &row.name;
+            let observation = &row.observation;
             let text = match observation.fact {
                 Fact::OddReplica { .. } => format!("one task of {name} answers differently"),
                 Fact::UnreadData { count: 3.., .. } if has_warning => {
@@ -127,9 +129,10 @@ impl Explanation {
     /// Adds what happened in the period. With `max_lines`, it adds as many rows as leave the page
     /// that short, but at least one.
     pub fn add_list(&self, page: &mut Page, max_lines: Option<usize>) {
-        let (list, Period { from, to }) = (&self.differences, self.differences.period);
-        let ([start, end], length) =
-            ([from, to].map(|at| at.format_moment(self.now)), from.age(to).as_secs());
+        let list = &self.differences;
+        let Period { from, to } = self.differences.period;
+        let [start, end] = [from, to].map(|at| at.format_moment(self.now));
+        let length = from.age(to).as_secs();
         let heading = match length {
             _ if to < self.now => format!("From {start} to {end}:"),
             120..=3_600 if length % 60 == 0 => format!("In the last {} minutes:", length / 60),
@@ -142,8 +145,8 @@ impl Explanation {
         }
         let has_cause = self.chains.first().is_some_and(|c| c.root.certainty() == Certainty::Cause);
         let is_brief = has_cause && !list.is_asked && max_lines.is_some();
-        let (top, max_rows) =
-            (page.lines.len(), if is_brief { MAX_ROWS_WITH_CAUSE } else { usize::MAX });
+        let top = page.lines.len();
+        let max_rows = if is_brief { MAX_ROWS_WITH_CAUSE } else { usize::MAX };
         for count in (1..=list.rows.len().min(max_rows)).rev() {
             page.lines.truncate(top);
             page.add_differences(&list.rows, count);
@@ -191,7 +194,9 @@ impl Explanation {
     }
 
     fn add_log_coverage(&self, page: &mut Page) {
-        let (coverage, list, prompt) = (&self.coverage, &self.differences, page.prompt.clone());
+        let coverage = &self.coverage;
+        let list = &self.differences;
+        let prompt = page.prompt.clone();
         let time = |at: Timestamp| at.format_moment(self.now);
         page.add_footnote(&format!(
             "Examined {} of {}, and the logs of {} since {}.",

@@ -55,7 +55,8 @@ impl UntestedSite {
 }
 
 fn step(store: &Store, site: &Site) -> Option<String> {
-    let (name, check) = (&store.service(&site.service)?.name, store.site_check(site)?);
+    let name = &store.service(&site.service)?.name;
+    let check = store.site_check(site)?;
     match check.result {
         _ if check.is_transient => None,
         Ok(_) if site.may_be_default_page => {

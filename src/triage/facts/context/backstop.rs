@@ -30,7 +30,8 @@ impl ServiceContext<'_> {
         }
         // Follow the retries back to the first one. After a gap, a task that worked may be missing.
         let max_gap = self.cx.thresholds.grace.saturating_add(current.spec.restart.delay);
-        let (mut first_created, mut attempts) = (current.created, 0);
+        let mut first_created = current.created;
+        let mut attempts = 0;
         let slot = self.history.tasks.slot(current.slot_key());
         for task in slot.tasks().rev().filter(|task| task.created < current.created) {
             let is_retried = task.since.map(|end| end.saturating_add(max_gap)) >= first_created;
@@ -62,7 +63,8 @@ impl ServiceContext<'_> {
 
     /// Returns the longest time from the creation of `task` until it should be running.
     fn startup_allowance(&self, task: &Task) -> Duration {
-        let (limits, spec) = (self.cx.thresholds, &task.spec);
+        let limits = self.cx.thresholds;
+        let spec = &task.spec;
         let starting = match spec.health {
             TaskHealthCheck::Defined(check) => check.max_startup_time().max(limits.starting),
             TaskHealthCheck::Inherited | TaskHealthCheck::Disabled => limits.starting,

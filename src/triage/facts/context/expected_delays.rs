@@ -96,7 +96,8 @@ impl ServiceContext<'_> {
 
     /// Returns true if the service has been missing tasks for longer than startup should take.
     pub fn is_overdue(&self) -> bool {
-        let (cx, grace) = (self.cx, self.cx.thresholds.grace);
+        let cx = self.cx;
+        let grace = self.cx.thresholds.grace;
         let changed = self.service.updated;
         // The replacement for a lost task gets the normal startup time, as it does after a drain.
         let replaced = |lost: &Task| self.waiting.iter().any(|t| t.slot_key() == lost.slot_key());

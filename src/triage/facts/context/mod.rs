@@ -119,7 +119,9 @@ impl<'a> ServiceContext<'a> {
                 && task.node.as_ref().is_some_and(|node| has_space_again(cx, node))
         });
         let (missing, idle_slots) = counts_and_idle_slots(cx, service, &history.tasks);
-        let (mut running, mut waiting, mut lost) = (Vec::new(), Vec::new(), Vec::new());
+        let mut running = Vec::new();
+        let mut waiting = Vec::new();
+        let mut lost = Vec::new();
         for slot in history.tasks.slots() {
             for task in slot.tasks().filter(|task| !task.state.is_terminal()) {
                 if store.is_running(task) {

@@ -145,7 +145,8 @@ impl Baseline {
 
 /// Returns the only word in which `other` differs from `words`, with its position.
 fn only_difference<'o>(words: &[&str], other: &'o str) -> Option<(usize, &'o str)> {
-    let (mut others, mut difference) = (other.split(' '), None);
+    let mut others = other.split(' ');
+    let mut difference = None;
     for (position, word) in words.iter().enumerate() {
         let other = others.next()?;
         if other != *word && difference.replace((position, other)).is_some() {

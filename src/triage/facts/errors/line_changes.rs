@@ -67,7 +67,8 @@ impl ServiceErrors {
 
     /// Joins the `lines` that differ only in a path, a URL or an ID.
     pub(super) fn merge_variants(&self, lines: &[LoggedError]) -> Vec<LoggedError> {
-        let (mut merged, mut positions) = (Vec::<LoggedError>::new(), HashMap::new());
+        let mut merged = Vec::<LoggedError>::new();
+        let mut positions = HashMap::new();
         for line in lines {
             // The rules need to know which path, router or server has failed.
             let is_distinct = line.kind.is_request() || line.proxy_object().is_some();
@@ -131,7 +132,8 @@ impl ServiceErrors {
 
     /// Returns the occurrences of `line`, if the log shows that it was absent before them.
     fn new_run(&self, line: &LoggedError) -> Option<Run> {
-        let (runs, is_error) = (line.recurrence.runs(), line.kind == GroupKind::Error);
+        let runs = line.recurrence.runs();
+        let is_error = line.kind == GroupKind::Error;
         let all = runs.iter().copied().reduce(Run::join)?;
         // An earlier outage doesn't make an error usual, but regular bursts do.
         let latest = line.recurrence.resumed_at().and_then(|at| line.recurrence.run_from(at));
@@ -187,8 +189,10 @@ impl ServiceErrors {
 
     /// Returns the pause in a steady `event` that is closest to the moment, or else the last one.
     fn pause(&self, event: &Recurrence, fact: fn(u64) -> Fact) -> Option<Observation> {
-        let (runs, end) = (event.runs(), self.reach.skipped_after.unwrap_or(*self.period.end()));
-        let (mut steady, mut pauses) = (None, Vec::new());
+        let runs = event.runs();
+        let end = self.reach.skipped_after.unwrap_or(*self.period.end());
+        let mut steady = None;
+        let mut pauses = Vec::new();
         for (index, run) in runs.iter().enumerate() {
             let so_far = steady.map_or(*run, |steady: Run| steady.join(*run));
             let resumed_at = runs.get(index + 1).map(|next| next.first);
@@ -216,7 +220,8 @@ impl ServiceErrors {
 impl LoggedError {
     fn add_variant(&mut self, other: &Self) {
         self.count += other.count;
-        (self.first, self.last) = (self.first.min(other.first), self.last.max(other.last));
+        self.first = self.first.min(other.first);
+        self.last = self.last.max(other.last);
         self.recurrence.merge(&other.recurrence);
         self.is_part_of_restart &= other.is_part_of_restart;
         self.only_on.take_if(|node| other.only_on.as_ref() != Some(node));

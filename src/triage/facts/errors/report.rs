@@ -148,7 +148,8 @@ impl ServiceErrors {
     pub fn into_evidence(mut self) -> RecentErrors {
         (self.errors, self.warnings) =
             (self.merge_variants(&self.errors), self.merge_variants(&self.warnings));
-        let (start, end) = (*self.period.start(), *self.period.end());
+        let start = *self.period.start();
+        let end = *self.period.end();
         let period = self.released_at.map_or(start, |at| at.max(start))..=end;
         let keeps_occurring = |error: &LoggedError| {
             error.keeps_occurring(&period)

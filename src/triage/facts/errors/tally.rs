@@ -88,8 +88,6 @@ impl<'q> Tallied<'q> {
 
 impl<'q> ErrorTally<'q> {
     pub fn new(query: &'q ErrorQuery) -> Self {
-        let (errors, warnings, failed_requests, requests, request_log, unread, oldest) =
-            Default::default();
         let baseline = query.baseline.clone();
         Self {
             query,
@@ -97,13 +95,13 @@ impl<'q> ErrorTally<'q> {
             reach: LogReach { moment: query.moment, ..LogReach::default() },
             replicas: Vec::new(),
             own_requests: HashMap::new(),
-            errors,
-            warnings,
-            failed_requests,
-            requests,
-            request_log,
-            unread,
-            oldest,
+            errors: Default::default(),
+            warnings: Default::default(),
+            failed_requests: Default::default(),
+            requests: Default::default(),
+            request_log: Default::default(),
+            unread: Default::default(),
+            oldest: Default::default(),
             has_rotated_log: false,
             baseline,
         }

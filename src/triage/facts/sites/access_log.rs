@@ -121,7 +121,8 @@ impl AccessLogQuery {
                 has_requests: false,
                 gaps: Vec::new(),
             });
-            let (from, end) = (start.max(log.created_at), log.ended_at.unwrap_or(now));
+            let from = start.max(log.created_at);
+            let end = log.ended_at.unwrap_or(now);
             if let Some(reason) = scan.failure {
                 position.gaps.push(Period { from, to: end });
                 position.last_line = position.last_line.max(Some(now));

@@ -184,7 +184,8 @@ impl SiteTraffic {
         let log = store
             .access_log(&store.traffic_source(routes[0])?.id)
             .filter(|log| !log.requests.is_empty())?;
-        let (source, end) = (&log.summary.service, log.summary.read_at);
+        let source = &log.summary.service;
+        let end = log.summary.read_at;
         let is_proxy_log = store.proxy_of(routes[0]).is_some_and(|proxy| proxy.id == *source);
         if is_proxy_log && routes.iter().all(|route| store.log_gap(route).is_some()) {
             return None;
@@ -256,7 +257,8 @@ impl SiteTraffic {
         let templates =
             current.split(&requests, |request| Some(tasks.get(&server_of(request))?.spec.template));
         let replicas = current.split(&requests, server_of).map(|(server, figures)| {
-            let (upstream, task) = (server.0.map(name), tasks.get(&server).copied());
+            let upstream = server.0.map(name);
+            let task = tasks.get(&server).copied();
             TrafficPart {
                 name: task
                     .map(|task| {

@@ -65,8 +65,9 @@ impl Traffic {
             for episode in episodes(&usual, |request| status_class(request) == class, now) {
                 let status = most_frequent(episode.affected.iter().map(|request| request.status))
                     .unwrap_or(class);
-                let (count, total, confined_to) =
-                    (episode.affected.len(), episode.all.len(), log.confinement(&episode));
+                let count = episode.affected.len();
+                let total = episode.all.len();
+                let confined_to = log.confinement(&episode);
                 found.push(episode.observe(Fact::Status { status, count, total, confined_to }));
             }
         }
@@ -87,8 +88,9 @@ impl Traffic {
             episodes(&usual, |r| r.duration > Some(threshold) && fast.contains(&kind_of(r)), now)
         {
             let after = median_duration(episode.affected.iter().copied()).unwrap_or_default();
-            let (count, total, confined_to) =
-                (episode.affected.len(), episode.all.len(), log.confinement(&episode));
+            let count = episode.affected.len();
+            let total = episode.all.len();
+            let confined_to = log.confinement(&episode);
             found.push(episode.observe(Fact::Slower { before, after, count, total, confined_to }));
         }
         found
@@ -127,7 +129,8 @@ impl Traffic {
             let count = affected.iter().filter(|request| name_of(request) == Some(name)).count();
             self.names.get(name).filter(|_| 2 * count > affected.len()).map(mask_credentials)
         };
-        let (path, user_agent) = (dominant(|r| Some(r.path)), dominant(|r| r.user_agent));
+        let path = dominant(|r| Some(r.path));
+        let user_agent = dominant(|r| r.user_agent);
         let has_ended = now.nanos() - affected.last()?.at > 3 * SPAN;
         Some(Episode { all: requests, affected, has_ended }.observe(Fact::MoreRequests {
             before,
@@ -242,10 +245,14 @@ fn episodes(
 ) -> Vec<Episode<'_>> {
     let positions = Vec::from_iter((0..requests.len()).filter(|at| is_affected(&requests[*at])));
     // The requests in earlier episodes don't show what is normal.
-    let (mut found, mut in_episodes, mut usually_affected) = (Vec::new(), 0, 0);
+    let mut found = Vec::new();
+    let mut in_episodes = 0;
+    let mut usually_affected = 0;
     for run in positions.chunk_by(|earlier, later| later - earlier <= MAX_GAP) {
-        let (first, last) = (run[0], run[run.len() - 1]);
-        let (all, normal) = (&requests[first..=last], first - in_episodes);
+        let first = run[0];
+        let last = run[run.len() - 1];
+        let all = &requests[first..=last];
+        let normal = first - in_episodes;
         let share = run.len() as f64 / all.len() as f64;
         // A busy log has clusters of a few failures by chance, which last only for a moment.
         let lasts = requests[last].at - requests[first].at >= 2_000_000_000 || run.len() >= MAX_GAP;

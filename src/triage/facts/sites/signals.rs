@@ -135,8 +135,8 @@ impl LogSignal {
         let proxy = store.proxy_of(route)?;
         let log = store.logged_requests(&proxy.id)?;
         let groups = || store.requests_of_route(route, Some(log));
-        let (failures, served_at) =
-            (store.route_failures(route), groups().filter_map(|group| group.served_at).max());
+        let failures = store.route_failures(route);
+        let served_at = groups().filter_map(|group| group.served_at).max();
         // After the log has been turned off, the proxy's old tasks still have their lines.
         let is_turned_off = store.logging_of(&proxy.id) == Some(Logging::Off)
             && served_at.is_some()

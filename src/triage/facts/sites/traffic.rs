@@ -269,8 +269,9 @@ impl Traffic {
 /// Returns the paths that have succeeded. A path that is new in the log and was rate-limited from
 /// its start doesn't count, because a limiter lets some of a bot's requests pass.
 fn usual_paths(requests: &[LoggedRequest]) -> HashSet<NameId> {
-    let (mut first_seen, mut served, mut limited) =
-        (HashMap::new(), HashSet::new(), HashSet::new());
+    let mut first_seen = HashMap::new();
+    let mut served = HashSet::new();
+    let mut limited = HashSet::new();
     for request in requests {
         let first = *first_seen.entry(request.path).or_insert(request.at);
         let is_new = first - requests[0].at > MAX_BURST && request.at - first <= MAX_BURST;
@@ -287,7 +288,8 @@ fn usual_paths(requests: &[LoggedRequest]) -> HashSet<NameId> {
 /// there, so a path doesn't have to be known to be a usual one.
 fn sections_with_slugs(requests: &[LoggedRequest]) -> impl Iterator<Item = NameId> + use<> {
     const MIN_SLUGS: usize = 5;
-    let (mut by_path, mut slugs) = (HashMap::new(), HashMap::new());
+    let mut by_path = HashMap::new();
+    let mut slugs = HashMap::new();
     for request in requests.iter().filter(|request| request.status < 300) {
         *by_path.entry((request.section, request.path)).or_insert(0) += 1;
     }
@@ -357,7 +359,8 @@ fn last_episode(
     }) {
         failures = &failures[cut + 1..];
     }
-    let (&first, &last) = (failures.first()?, failures.last()?);
+    let &first = failures.first()?;
+    let &last = failures.last()?;
     let total = requests.len() - first;
     let recurrence = Recurrence::from_iter(failures.iter().map(|position| requests[*position].at));
     let is_intermittent = failures.len() * 10 < (last - first) * 9;

@@ -77,11 +77,14 @@ impl ArgumentForm {
 
     fn move_focus(&mut self, offset: usize) {
         self.focus = (self.focus + offset) % self.fields.len();
-        (self.error, self.listing) = (None, None);
+        self.error = None;
+        self.listing = None;
     }
 
     fn mark_edited(&mut self) {
-        (self.is_edited, self.error, self.listing) = (true, None, None);
+        self.is_edited = true;
+        self.error = None;
+        self.listing = None;
     }
 }
 
@@ -95,7 +98,8 @@ impl PopupBehavior for ArgumentForm {
             KeyCode::Esc => return Reaction::Cancel,
             _ if self.waiting.is_some() => {}
             KeyCode::Enter => {
-                (self.error, self.listing) = (None, None);
+                self.error = None;
+                self.listing = None;
                 match self.submit(below.cluster) {
                     Ok(reaction) => return reaction,
                     Err(error) => self.error = Some(error),
@@ -105,7 +109,8 @@ impl PopupBehavior for ArgumentForm {
             KeyCode::Up => self.move_focus(self.fields.len() - 1),
             KeyCode::Tab if matches!(field.kind, FieldKind::Path | FieldKind::Paths) => {
                 let dir = below.cluster.settings.base_dirs().absolute(&field.split_path().0);
-                (self.is_edited, self.is_completing) = (true, true);
+                self.is_edited = true;
+                self.is_completing = true;
                 return Reaction::stay_and(move |host| host.operator().list_dir(dir));
             }
             _ if field.handle_key(key) => self.mark_edited(),

@@ -46,7 +46,8 @@ pub(super) fn draw_arguments(form: &ArgumentForm, cluster: &Cluster, frame: &mut
     let height = (form.fields.len() + ARGUMENTS_HELP_HEIGHT + 3) as u16;
     let inner = popup(cluster, frame, ARGUMENTS_WIDTH, height, title(cluster, &form.title));
     let [body, keys] = Layout::vertical([Constraint::Fill(1), Constraint::Length(1)]).areas(inner);
-    let (focused, width) = (&form.fields[form.focus], usize::from(body.width));
+    let focused = &form.fields[form.focus];
+    let width = usize::from(body.width);
     let label_width = form.fields.iter().map(|field| field.label.len() + 2).max().unwrap_or(0);
     let rows = form.fields.iter().enumerate().map(|(index, field)| {
         let label = format!("{:<label_width$}", field.label);
@@ -63,7 +64,8 @@ pub(super) fn draw_arguments(form: &ArgumentForm, cluster: &Cluster, frame: &mut
     };
     let help_width = width.saturating_sub(text::width(HELP_PREFIX) + 1);
     let mut help = message_lines(cluster, &message, slot, help_width, ARGUMENTS_HELP_HEIGHT);
-    let (room, selected) = (ARGUMENTS_HELP_HEIGHT - help.len(), focused.choice_index());
+    let room = ARGUMENTS_HELP_HEIGHT - help.len();
+    let selected = focused.choice_index();
     let first = selected.map_or(0, |index| (index + 1).saturating_sub(room));
     let choices = focused.choices.iter().enumerate().skip(first).take(room);
     help.extend(
@@ -111,7 +113,8 @@ pub(super) fn draw(form: &ServiceForm, cluster: &Cluster, frame: &mut Frame<'_>,
 
 /// Returns the changes so far under a heading. The plan shows any that don't fit in `area`.
 fn diff_lines(form: &ServiceForm, cluster: &Cluster, area: Rect) -> Vec<Line<'static>> {
-    let (dim, height) = (cluster.style(Slot::Dim), usize::from(area.height));
+    let dim = cluster.style(Slot::Dim);
+    let height = usize::from(area.height);
     let mut lines = vec![Line::styled("Changes", cluster.style(Slot::Title))];
     let width = area.width.saturating_sub(2).into();
     lines.extend(diff::lines(|slot| cluster.style(slot), &form.diff, width));
@@ -154,12 +157,14 @@ fn change_marker(cluster: &Cluster, is_changed: bool) -> Span<'static> {
 /// Returns the visible part of the section's rows. The help follows the focused row, and the choices
 /// come last.
 fn row_lines(form: &ServiceForm, cluster: &Cluster, area: Rect) -> Vec<Line<'static>> {
-    let (rows, choices) = (form.rows(), form.choices(cluster.model.live()));
+    let rows = form.rows();
+    let choices = form.choices(cluster.model.live());
     let cursor = form.choice_index(&choices).map_or(form.row_index(), |index| rows.len() + index);
     let help_width = usize::from(area.width).saturating_sub(text::width(HELP_PREFIX) + 1);
     let mut help = help_lines(form, cluster, help_width);
     help.truncate(area.height.saturating_sub(1).into());
-    let (total, height) = (rows.len() + choices.len(), usize::from(area.height) - help.len());
+    let total = rows.len() + choices.len();
+    let height = usize::from(area.height) - help.len();
     let first = (cursor + 1 + LOOKAHEAD).min(total).saturating_sub(height).min(cursor);
     let labels = rows.iter().filter(|row| matches!(row, FormRow::Value(_)));
     let label_width = labels.map(|row| row.setting().label.len() + 2).max().unwrap_or(0);
@@ -235,7 +240,8 @@ fn row_line(
 
 /// Describes the usage of the busiest task, if `row` limits a resource. Limits apply to each task.
 fn usage(form: &ServiceForm, cluster: &Cluster, row: FormRow) -> Option<String> {
-    let (metric, subject) = (row.setting().limited_metric()?, form.subject()?);
+    let metric = row.setting().limited_metric()?;
+    let subject = form.subject()?;
     let store = cluster.model.live();
     let running = store.usage_tasks(&subject).filter(|task| store.is_running(task));
     let usage_of = |task: &Task| {
@@ -260,7 +266,8 @@ fn match_count(cluster: &Cluster, row: FormRow, value: &str) -> Option<Span<'sta
 
 /// Returns the error, or else the notation of the focused row and the effect of its text.
 fn help_lines(form: &ServiceForm, cluster: &Cluster, width: usize) -> Vec<Line<'static>> {
-    let (store, pending) = (cluster.model.live(), form.pending_text());
+    let store = cluster.model.live();
+    let pending = form.pending_text();
     let mut messages = Vec::new();
     messages.extend(form.error.as_ref().map(|error| (format!("✗ {error}"), Slot::Critical)));
     messages.extend(form.notice.clone().map(|notice| (notice, Slot::Info)));

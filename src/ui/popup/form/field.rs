@@ -63,7 +63,8 @@ pub(super) struct Field {
 impl Field {
     /// Creates an empty text row.
     pub fn new(name: Name, label: &'static str, hint: &'static str) -> Self {
-        let (kind, input) = (FieldKind::Text, LineEditor::default());
+        let kind = FieldKind::Text;
+        let input = LineEditor::default();
         Self { name, kind, label, hint, input, choices: Vec::new() }
     }
 
@@ -100,7 +101,8 @@ impl Field {
 
     /// Handles a key that may change the value. Returns false if the key was not consumed.
     pub fn handle_key(&mut self, key: &KeyEvent) -> bool {
-        let (count, index) = (self.choices.len(), self.choice_index());
+        let count = self.choices.len();
+        let index = self.choice_index();
         let starting_with = |text: &str| self.choices.iter().position(|c| c.starts_with(text));
         let next = match (key.code, self.kind) {
             (_, FieldKind::Path | FieldKind::Paths) => {

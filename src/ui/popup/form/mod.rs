@@ -52,7 +52,9 @@ impl ServiceForm {
     pub(in crate::ui) fn new(draft: Draft) -> Self {
         let row = draft.rows(&FORM_SECTIONS[0])[0];
         let input = LineEditor::prefilled(&draft.text(row));
-        let (choice, error, notice) = (None, None, None);
+        let choice = None;
+        let error = None;
+        let notice = None;
         Self {
             draft,
             diff: Vec::new(),
@@ -77,7 +79,8 @@ impl ServiceForm {
         };
         let mut form = Self::new(Draft::edit(document, store));
         if let (Some(image), Some(row)) = (typed_image, form.draft.image_row()) {
-            (form.row, form.input) = (row, LineEditor::with_text(&image));
+            form.row = row;
+            form.input = LineEditor::with_text(&image);
         }
         form.change_section(1, store);
         form
@@ -98,7 +101,9 @@ impl ServiceForm {
         let is_assignment = matches!(row, FormRow::Entry(..)) && text.contains('=');
         self.input =
             if is_assignment { LineEditor::with_text(&text) } else { LineEditor::prefilled(&text) };
-        (self.row, self.choice, self.error) = (row, None, None);
+        self.row = row;
+        self.choice = None;
+        self.error = None;
     }
 
     /// Focuses the row at `index`, or else the last row.
@@ -126,7 +131,8 @@ impl ServiceForm {
         if !self.has_pending_input() {
             return true;
         }
-        let (index, text) = (self.row_index(), self.pending_text().to_owned());
+        let index = self.row_index();
+        let text = self.pending_text().to_owned();
         match (self.draft.set(self.row, &text, store), self.row) {
             (Err(error), _) => {
                 self.error = Some(error.to_string());
@@ -162,14 +168,16 @@ impl ServiceForm {
         let choices = self.choices(store);
         if !choices.is_empty() {
             let next = self.choice_index(&choices).map_or(0, |index| index + 1);
-            (self.choice, self.error) = (choices.get(next).or(choices.last()).cloned(), None);
+            self.choice = choices.get(next).or(choices.last()).cloned();
+            self.error = None;
             return;
         }
         let count = self.rows().len();
         if !self.commit(store) {
             return;
         }
-        let (index, rows) = (self.row_index(), self.rows().len());
+        let index = self.row_index();
+        let rows = self.rows().len();
         match index + 1 < rows {
             // If the entry was removed, the next row has taken its place.
             _ if rows < count => {}
@@ -196,7 +204,8 @@ impl ServiceForm {
 
     /// Removes the focused entry, or resets the focused value.
     fn clear_row(&mut self, store: &Store) {
-        (self.input, self.choice) = (LineEditor::default(), None);
+        self.input = LineEditor::default();
+        self.choice = None;
         self.commit(store);
     }
 
@@ -244,8 +253,8 @@ impl ServiceForm {
 
 impl PopupBehavior for ServiceForm {
     fn key(&mut self, key: &KeyEvent, view_state: ScreenState<'_>) -> Reaction {
-        let (keymap, store) =
-            (&view_state.cluster.settings.keymap, view_state.cluster.model.live());
+        let keymap = &view_state.cluster.settings.keymap;
+        let store = view_state.cluster.model.live();
         let is_bound = |kind: ActionKind, context| {
             keymap.lookup(context, key).is_some_and(|action| action.kind == kind)
         };
@@ -283,7 +292,8 @@ impl PopupBehavior for ServiceForm {
             KeyCode::Char('d') if key.modifiers == KeyModifiers::CONTROL => self.clear_row(store),
             _ => {
                 if self.input.handle_key(key) {
-                    (self.choice, self.error) = (None, None);
+                    self.choice = None;
+                    self.error = None;
                 }
             }
         }
@@ -297,7 +307,9 @@ impl PopupBehavior for ServiceForm {
         let kept = if input.will_replace() { 0 } else { input.text().len() };
         input.insert(text);
         if input.text().len() == kept + text.len() && !text.contains(char::is_control) {
-            (self.input, self.choice, self.error) = (input, None, None);
+            self.input = input;
+            self.choice = None;
+            self.error = None;
         } else {
             let error = "Nothing was pasted. A row holds one line of up to 1,024 bytes. Use the \
                 YAML editor for longer values.";

@@ -277,7 +277,8 @@ impl ArgumentForm {
                     ..StackPlanOptions::new(args.request(stack.as_deref(), dirs)?)
                 };
                 // Typed flags move to their rows, so that the form shows what was planned.
-                (self.fields, self.is_edited) = (deploy_fields(&args, stack.is_none()), true);
+                self.fields = deploy_fields(&args, stack.is_none());
+                self.is_edited = true;
                 return Ok(Reaction::stay_and(move |host| host.operator().plan_stack(options)));
             }
             Purpose::Export { masked, revealed } => {

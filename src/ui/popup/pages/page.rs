@@ -131,7 +131,8 @@ impl Page {
         if !action.contexts.contains(&KeyContext::Page) || action.writes && cluster.is_read_only() {
             return false;
         }
-        let (subject, store) = (self.subject(), cluster.model.store());
+        let subject = self.subject();
+        let store = cluster.model.store();
         match (action.kind, &subject) {
             (ActionKind::Reveal, _) => match &self.kind {
                 PageKind::Describe { subject, .. } => {
@@ -402,7 +403,8 @@ impl PopupBehavior for Page {
         let mut remaining = footer.width as usize;
         for (key, label) in keys {
             let Some(key) = key.filter(|key| !key.is_empty()) else { continue };
-            let (key, label) = (format!(" {key} "), format!("{label} "));
+            let key = format!(" {key} ");
+            let label = format!("{label} ");
             let Some(rest) = remaining.checked_sub(text::width(&key) + text::width(&label)) else {
                 break;
             };

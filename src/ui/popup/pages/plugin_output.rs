@@ -63,7 +63,8 @@ impl PluginOutput {
 
 /// Removes escape sequences and control characters from a line, and expands its tabs.
 fn sanitize_line(line: &str) -> String {
-    let (mut sanitized, mut column) = (String::new(), 0);
+    let mut sanitized = String::new();
+    let mut column = 0;
     for (index, field) in strip_escapes(line).split('\t').enumerate() {
         let padding = if index == 0 { 0 } else { TAB_WIDTH - column % TAB_WIDTH };
         let field = clean(field);

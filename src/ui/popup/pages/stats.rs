@@ -39,7 +39,8 @@ pub(in crate::ui) fn lines(view_state: ScreenState<'_>) -> Vec<Line<'static>> {
 pub(in crate::ui) fn budget_summary(usage: &Usage) -> String {
     let rate_limit =
         usage.rate.map_or(String::new(), |r| format!(" and {}/s", text::format_bytes(r as u64)));
-    let (used, share) = (percent(usage.used_share()), percent(usage.share));
+    let used = percent(usage.used_share());
+    let share = percent(usage.share);
     format!("using {used} of manager time, limit {share}{rate_limit} (--budget)")
 }
 
@@ -112,7 +113,8 @@ fn push_model_stats(cluster: &Cluster, dropped: u64, lines: &mut Vec<Line<'stati
             format!("{} unavailable: {}", part.as_str(), text::clean(reason)),
         );
     }
-    let (events, problems) = (store.journal().iter().len(), cluster.problems().len());
+    let events = store.journal().iter().len();
+    let problems = cluster.problems().len();
     let events = pluralize(events, "event", "events");
     let problems = pluralize(problems, "problem", "problems");
     push_field(cluster, lines, "", format!("{events}, {problems}"));

@@ -34,7 +34,8 @@ impl ChangeList<'_, '_> {
             if let [OutlineLine::Object(first), _, ..] = group {
                 let names: Vec<&str> =
                     group.iter().filter_map(plain_object).map(|o| &*o.name).collect();
-                let (sign, kind) = (first.action.symbol(), first.kind.as_str());
+                let sign = first.action.symbol();
+                let kind = first.kind.as_str();
                 let content = format!("{sign} {} {kind}s: {}", names.len(), names.join(", "));
                 self.push_lines(1, 0, &content, action_color(first.action));
             } else {
@@ -67,7 +68,8 @@ impl ChangeList<'_, '_> {
     }
 
     fn diff(&mut self, indent: usize, lines: &[DiffLine]) {
-        let (cluster, width) = (self.sheet.cluster, self.sheet.width.saturating_sub(indent));
+        let cluster = self.sheet.cluster;
+        let width = self.sheet.width.saturating_sub(indent);
         for mut line in diff::lines(|slot| cluster.style(slot), lines, width) {
             line.spans.insert(0, Span::raw(" ".repeat(indent)));
             self.sheet.lines.push(line);

@@ -68,7 +68,8 @@ impl ConfirmDialog<'_> {
             0..0,
             title_lines.map(|line| Line::styled(line.trim_start().to_owned(), title_style)),
         );
-        let (key, dim) = (cluster.style(Slot::Key), cluster.style(Slot::Dim));
+        let key = cluster.style(Slot::Key);
+        let dim = cluster.style(Slot::Dim);
         let max_height = area.height - 2;
         let total = lines.len();
         // Letter keys are text while a name is being typed.

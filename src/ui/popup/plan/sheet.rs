@@ -44,8 +44,8 @@ impl<'c> PlanSheet<'c> {
             self.item(("✗", Slot::Critical), blocker, Slot::Critical);
         }
         let count = |severity| plan.warnings.iter().filter(|(level, _)| *level == severity).count();
-        let (dangers, total) =
-            (count(Severity::Danger), plan.warnings.len() - count(Severity::Note));
+        let dangers = count(Severity::Danger);
+        let total = plan.warnings.len() - count(Severity::Note);
         let leading = match is_blocked {
             true => 0,
             false if plan.leads_with_changes => dangers,
@@ -138,7 +138,8 @@ impl<'c> PlanSheet<'c> {
         content: &str,
         slot: Slot,
     ) {
-        let (accent, style) = (self.cluster.style(accent), self.cluster.style(slot));
+        let accent = self.cluster.style(accent);
+        let style = self.cluster.style(slot);
         for line in wrap(&format!("{marker} {}", text::clean(content)), self.width) {
             self.lines.push(match line.strip_prefix(marker) {
                 Some(rest) => Line::from(vec![

@@ -159,7 +159,8 @@ impl VersionRow {
             let failed = pluralize(u64::from(failures), "task failed", "tasks failed");
             self.history += &format!("; {failed} afterward");
             self.results.insert(0, failed);
-            (self.is_recommended, self.has_failed) = (false, true);
+            self.is_recommended = false;
+            self.has_failed = true;
         }
         self
     }
@@ -228,7 +229,8 @@ impl VersionRow {
     /// Returns at most `height` lines that describe the rollback and the version's history.
     fn details(&self, cluster: &Cluster, width: usize, height: usize) -> Vec<Line<'static>> {
         let field = |label: &str, content: &str, slot: Slot, max_lines: usize| {
-            let (content, width) = (text::clean(content), width.saturating_sub(LABEL_WIDTH).max(1));
+            let content = text::clean(content);
+            let width = width.saturating_sub(LABEL_WIDTH).max(1);
             let mut rows: Vec<String> = text::wrap_words(&content, width).map(Into::into).collect();
             if rows.len() > max_lines {
                 let rest = rows.split_off(max_lines - 1).join(" ");
@@ -401,7 +403,8 @@ impl Columns {
             let age = format_age(at.age(cluster.manager_now()));
             if exactly { age } else { format!(">{age}") }
         });
-        let (by, subject) = (text::clean(&entry.author), text::clean(&entry.subject));
+        let by = text::clean(&entry.author);
+        let subject = text::clean(&entry.subject);
         let result = if entry.results.is_empty() { "?".into() } else { entry.results.join(", ") };
         let result = text::truncate(&result, self.result);
         let result_slot = if entry.has_failed { Slot::Warn } else { Slot::Dim };

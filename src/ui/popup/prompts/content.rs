@@ -125,7 +125,8 @@ impl ContentPrompt {
     fn submit(&mut self, cluster: &Cluster) -> Reaction {
         self.error = None;
         if self.name().is_empty() {
-            (self.focus, self.error) = (Field::Name, Some("Enter a name.".into()));
+            self.focus = Field::Name;
+            self.error = Some("Enter a name.".into());
             return Reaction::Stay;
         }
         if std::mem::replace(&mut self.focus, Field::File) == Field::Name {
@@ -219,7 +220,8 @@ impl PopupBehavior for ContentPrompt {
             }
             _ => {
                 if self.input().handle_key(key) {
-                    (self.error, self.completing) = (None, None);
+                    self.error = None;
+                    self.completing = None;
                     self.candidates.clear();
                 }
             }

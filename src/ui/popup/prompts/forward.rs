@@ -60,7 +60,8 @@ impl ForwardPrompt {
         let current = suggestions.iter().position(|text| text == self.input.text());
         let next = current.and_then(|index| suggestions.get(index + 1)).or(suggestions.first());
         if let Some(text) = next {
-            (self.input, self.error) = (LineEditor::prefilled(text), None);
+            self.input = LineEditor::prefilled(text);
+            self.error = None;
         }
     }
 

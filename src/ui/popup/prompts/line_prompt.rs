@@ -51,7 +51,8 @@ impl LinePrompt {
     }
 
     fn apply(&self) -> Reaction {
-        let (purpose, text) = (self.purpose, self.input.text().to_owned());
+        let purpose = self.purpose;
+        let text = self.input.text().to_owned();
         Reaction::stay_and(move |host| purpose.set(host, &text))
     }
 }

@@ -42,7 +42,8 @@ impl SilencePrompt {
         let input = self.input.text().trim();
         let (duration, comment) = input.split_once(' ').unwrap_or((input, ""));
         let duration = parse_duration(duration).ok_or(SilenceError::Duration)?;
-        let (store, now) = (cluster.model.live(), cluster.manager_now());
+        let store = cluster.model.live();
+        let now = cluster.manager_now();
         SilenceRequest::add(
             self.scope.clone(),
             duration,

@@ -121,7 +121,8 @@ impl PopupBehavior for TaskPrompt {
 
     fn draw(&self, below: ScreenState<'_>, frame: &mut Frame<'_>, _: Rect) {
         let cluster = below.cluster;
-        let (key, dim) = (cluster.style(Slot::Key), cluster.style(Slot::Dim));
+        let key = cluster.style(Slot::Key);
+        let dim = cluster.style(Slot::Dim);
         let command_hint = " no shell is involved; for pipes and variables, use sh -c '…'";
         let (name, label, hint) = match &self.kind {
             TaskPromptKind::Run(service) => {

@@ -173,7 +173,8 @@ impl PopupBehavior for ValuePrompt {
                 if self.kind == PromptKind::Image && self.pending_request.is_none() =>
             {
                 if let [Target::Service(service)] = self.targets.as_slice() {
-                    let (service, text) = (service.clone(), self.input.text().trim());
+                    let service = service.clone();
+                    let text = self.input.text().trim();
                     let is_typed = !text.is_empty() && text != self.initial_value;
                     let purpose =
                         FormPurpose::Edit { typed_image: is_typed.then(|| text.to_owned()) };

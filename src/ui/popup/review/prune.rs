@@ -33,7 +33,8 @@ impl PruneReview {
         nodes: Vec<NodeId>,
         options: PruneOptions,
     ) -> Result<Self, MissingSpecs> {
-        let (store, storage) = (cluster.model.live(), &cluster.model.storage);
+        let store = cluster.model.live();
+        let storage = &cluster.model.storage;
         let rules = storage.prune_rules(store, options, cluster.manager_now());
         let plan = CleanupPlan::prune(cluster.no, &nodes, &storage.images.by_node, &rules, store)?
             .with_disk_usage(&nodes, &storage.prune_usage, &rules, store);
@@ -70,7 +71,8 @@ impl Review for PruneReview {
     }
 
     fn act(&mut self, action: ActionKind, cluster: &Cluster) -> Option<Response> {
-        let (nodes, mut options) = (self.nodes.clone(), self.options);
+        let nodes = self.nodes.clone();
+        let mut options = self.options;
         match action {
             ActionKind::ToggleCanary => options.older_than = next_age(options.older_than),
             ActionKind::PruneLocal => options.include_local ^= true,

@@ -166,7 +166,8 @@ impl PopupBehavior for SwarmPopup {
     }
 
     fn draw(&self, below: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
-        let (cluster, width) = (below.cluster, (area.width - 4).min(MAX_WIDTH));
+        let cluster = below.cluster;
+        let width = (area.width - 4).min(MAX_WIDTH);
         let dialog = match &self.dialog {
             Some(dialog) => dialog.content(cluster, width.min(80)),
             None => {

@@ -41,7 +41,8 @@ impl fmt::Debug for UnlockDialog {
 
 impl UnlockDialog {
     pub fn new(manager: &ManagerStatus) -> Self {
-        let (input, scroll) = (LineEditor::default(), Scroll::default());
+        let input = LineEditor::default();
+        let scroll = Scroll::default();
         Self { manager: manager.clone(), input, error: None, scroll }
     }
 
@@ -58,8 +59,8 @@ impl UnlockDialog {
             // Invalid input is discarded, because nobody can correct text that they can't see.
             KeyCode::Enter => match UnlockKey::parse(std::mem::take(&mut self.input).text()) {
                 Ok(key) => {
-                    let (grant, endpoint) =
-                        (cluster.settings.grant.as_ref()?, self.manager.endpoint.clone());
+                    let grant = cluster.settings.grant.as_ref()?;
+                    let endpoint = self.manager.endpoint.clone();
                     return Some(ApprovedSwarmChange::unlock(grant, endpoint, key));
                 }
                 Err(error) => self.error = Some(error),
@@ -97,7 +98,8 @@ impl UnlockDialog {
         if locked_managers(cluster).count() > 1 {
             keys.push(("Tab".to_owned(), "next locked manager".to_owned()));
         }
-        let (title, lines) = (format!("Plan: {}", outline.title), sheet.lines);
+        let title = format!("Plan: {}", outline.title);
+        let lines = sheet.lines;
         ConfirmDialog { title, width, lines, scroll: &self.scroll, prompt: None, keys }
     }
 }

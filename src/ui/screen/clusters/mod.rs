@@ -94,7 +94,8 @@ impl Clusters {
         let critical = |rows: &[ClusterProblem]| -> Vec<_> {
             rows.iter().filter(|row| row.severity == Severity::Critical).map(Row::id).collect()
         };
-        let (shown, count) = (self.problems.rows(), problems.len());
+        let shown = self.problems.rows();
+        let count = problems.len();
         let is_frozen = count.min(shown.len()) > MAX_UNTHROTTLED_PROBLEMS
             && self.problems_updated_at.is_some_and(|at| at.age(now) < FREEZE_DURATION)
             && critical(shown) == critical(&problems);
@@ -136,7 +137,8 @@ impl Screen for Clusters {
     }
 
     fn refresh(&mut self, cx: Cx<'_>) {
-        let (clusters, now) = (cx.open_clusters(), cx.cluster.now());
+        let clusters = cx.open_clusters();
+        let now = cx.cluster.now();
         // A refresh visits every cluster, so limit background updates to one per second.
         if self.refreshed_at.is_some_and(|at| at.age(now) < REFRESH_INTERVAL) {
             return;
@@ -168,7 +170,8 @@ impl Screen for Clusters {
     }
 
     fn invalidate(&mut self) {
-        (self.refreshed_at, self.problems_updated_at) = (None, None);
+        self.refreshed_at = None;
+        self.problems_updated_at = None;
     }
 
     fn redraws_on_update(&self) -> bool {

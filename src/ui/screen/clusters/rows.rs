@@ -120,7 +120,8 @@ impl Row for ClusterEvent {
 pub(super) fn cluster_row(cluster: &Cluster, current: bool) -> ClusterRow {
     let store = cluster.model.store();
     let count = |severity| cluster.active_problems().filter(|p| p.severity == severity).count();
-    let (critical, warnings) = (count(Severity::Critical), count(Severity::Warning));
+    let critical = count(Severity::Critical);
+    let warnings = count(Severity::Warning);
     let health = cluster.observer().health();
     let connection_status = match (&cluster.connection().state, health) {
         (ConnectionState::Connecting { endpoint }, _) => {

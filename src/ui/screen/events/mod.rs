@@ -121,7 +121,8 @@ fn short_description(entry: &Entry, names: &Names, width: usize) -> String {
 /// Returns the routine task states to hide, by sequence number. A task that is still starting keeps
 /// the row of its latest step.
 fn routine_steps(store: &Store) -> HashSet<u64> {
-    let (mut seen, mut hidden) = (HashSet::new(), HashSet::new());
+    let mut seen = HashSet::new();
+    let mut hidden = HashSet::new();
     for entry in store.journal().iter().rev() {
         let Subject::Task(id, _) = &entry.subject else { continue };
         let is_latest = seen.insert(id);
@@ -211,8 +212,10 @@ impl Screen for Events {
     }
 
     fn refresh(&mut self, cx: Cx<'_>) {
-        let (model, now) = (&cx.cluster.model, cx.cluster.now());
-        let (journal, text) = (model.store().journal(), &self.table.filter);
+        let model = &cx.cluster.model;
+        let now = cx.cluster.now();
+        let journal = model.store().journal();
+        let text = &self.table.filter;
         // Rebuild when the oldest row ages out of the period, even if the journal is unchanged.
         let oldest = self.table.rows().first().and_then(|row| journal.get(row.0));
         let has_expired_rows =
@@ -249,7 +252,8 @@ impl Screen for Events {
     }
 
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
-        let (cluster, table) = (cx.cluster, &self.table);
+        let cluster = cx.cluster;
+        let table = &self.table;
         let mut heading = title(cluster, "Events", table.rows().len(), table.total, &table.filter);
         if table.filter.is_empty() && !self.filter.is_empty() {
             let count = format!(" {}/{} ", table.rows().len(), table.total);
@@ -428,7 +432,8 @@ impl Events {
         let period_label = text::format_age(period);
         let bar_count = area.width.saturating_sub(2) as usize;
         let counts = failures(journal, now.add_nanos(-nanos), now, bar_count);
-        let (total, peak) = (counts.iter().sum::<u32>(), counts.iter().copied().max().unwrap_or(0));
+        let total = counts.iter().sum::<u32>();
+        let peak = counts.iter().copied().max().unwrap_or(0);
         let label = if total == 0 {
             format!(" no task failed in the last {period_label}")
         } else {

@@ -110,7 +110,8 @@ impl<K: ListKind> Default for List<K> {
 
 impl<K: ListKind> Screen for List<K> {
     fn refresh(&mut self, cx: Cx<'_>) {
-        let (model, now) = (&cx.cluster.model, cx.cluster.now());
+        let model = &cx.cluster.model;
+        let now = cx.cluster.now();
         let version = model.cache_key(K::SOURCE_KINDS);
         if self.table.is_fresh(version, now) {
             return;
@@ -142,7 +143,8 @@ impl<K: ListKind> Screen for List<K> {
     }
 
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
-        let (cluster, table) = (cx.cluster, &self.table);
+        let cluster = cx.cluster;
+        let table = &self.table;
         let mut heading = title(cluster, K::TITLE, table.rows().len(), table.total, &table.filter);
         let is_listed = cluster.model.store().has_list(K::PART);
         if !is_listed && table.total == 0 {

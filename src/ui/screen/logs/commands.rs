@@ -310,7 +310,9 @@ impl Workspace<'_> {
         }
         let span = when.and_then(parse_ago).filter(|_| is_start && until.is_none());
         log.update_filter(|filter| {
-            (filter.since, filter.until, filter.span) = (since, until, span)
+            filter.since = since;
+            filter.until = until;
+            filter.span = span;
         });
         self.screens.go(View::Logs, self.cluster);
         Ok(())

@@ -30,7 +30,8 @@ use crate::{
 const MIN_HEIGHT_FOR_HISTOGRAM: u16 = 4;
 
 pub(in crate::ui) fn draw(log: Option<&LogPane>, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
-    let (cluster, focused) = (cx.cluster, cx.focused);
+    let cluster = cx.cluster;
+    let focused = cx.focused;
     let Some(log) = log else {
         let head = Row::styled(" Logs ", cluster.style(Slot::Title));
         let inner = draw_border(cluster, frame, area, head, focused);
@@ -206,7 +207,8 @@ fn title_line<'a>(cluster: &Cluster, log: &LogPane) -> Row<'a> {
     match &log.matches {
         _ if log.excerpt.is_some() => push(" unfiltered ".into(), Slot::Dim),
         Some(matches) => {
-            let (total, dropped) = (matches.histogram.total(), matches.buffer.dropped());
+            let total = matches.histogram.total();
+            let dropped = matches.buffer.dropped();
             let more = if matches.search.is_running() { "…" } else { "" };
             push(format!(" {}{more} ", pluralize(total, "line", "lines")), Slot::Dim);
             if dropped > 0 {

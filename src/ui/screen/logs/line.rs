@@ -344,8 +344,8 @@ fn fit_request<'a>(
 ) -> Option<Vec<Span<'a>>> {
     let request = ParsedLine::parse(plain).request?;
     let column = |offset: usize| text::width(&clean(&plain[..offset]));
-    let (status_start, status_end) =
-        (column(request.status_span.start), column(request.status_span.end));
+    let status_start = column(request.status_span.start);
+    let status_end = column(request.status_span.end);
     // The last column may be needed for an ellipsis.
     if status_end < width {
         return None;

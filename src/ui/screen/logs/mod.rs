@@ -224,7 +224,8 @@ impl Screen for Logs {
                 }
             }
             ActionKind::WidenRange | ActionKind::NarrowRange => {
-                let (longer, now) = (act == ActionKind::WidenRange, cluster.model.now);
+                let longer = act == ActionKind::WidenRange;
+                let now = cluster.model.now;
                 if let Some(log) = self.require_log(cluster) {
                     log.update_filter(|filter| filter.step_period(longer, now));
                 }

@@ -682,7 +682,9 @@ impl LogPane {
         self.close_excerpt();
         if self.filter.until.is_some() {
             self.update_filter(|filter| {
-                (filter.since, filter.until, filter.span) = (None, None, None)
+                filter.since = None;
+                filter.until = None;
+                filter.span = None;
             });
         }
         self.follow();
@@ -743,7 +745,8 @@ impl LogPane {
         }
         if let Some(excerpt) = &self.excerpt {
             // Moving past either end loads the lines around that end.
-            let (line, only) = (&excerpt.buffer.lines()[index], excerpt.only.clone());
+            let line = &excerpt.buffer.lines()[index];
+            let only = excerpt.only.clone();
             let is_at_end =
                 remaining == delta.unsigned_abs() && delta != 0 && self.anchor.is_none();
             return match time_of(line).filter(|at| is_at_end && *at != excerpt.at) {

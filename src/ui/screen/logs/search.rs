@@ -50,8 +50,8 @@ impl Search {
         let pruned_before = store
             .pruned_before(tasks)
             .filter(|at| Some(at.nanos()) > criteria.anchor.or(criteria.since));
-        let (mut request, mut scans) =
-            (LogSearch { criteria, ..LogSearch::default() }, BTreeMap::new());
+        let mut request = LogSearch { criteria, ..LogSearch::default() };
+        let mut scans = BTreeMap::new();
         for source in logs {
             let result = reason_for_no_log(store, &source).map(Err);
             if result.is_none() {
@@ -78,7 +78,8 @@ impl Search {
         };
         match update {
             SearchUpdate::Progress { lines, oldest, position } => {
-                (scan.oldest, scan.position) = (oldest, position);
+                scan.oldest = oldest;
+                scan.position = position;
                 lines
             }
             SearchUpdate::Rotated(start) => {
@@ -227,7 +228,8 @@ impl LogPane {
         self.register_unfollowed(store);
         let all_logs = self.all_logs().cloned().collect();
         if let Some(excerpt) = &mut self.excerpt {
-            let (anchor, lines) = (Some(excerpt.at.nanos()), EXCERPT_LINES);
+            let anchor = Some(excerpt.at.nanos());
+            let lines = EXCERPT_LINES;
             let criteria = Criteria { anchor, before: lines, after: lines, ..Criteria::default() };
             let logs: Vec<_> = excerpt.only.clone().map_or(all_logs, |source| vec![source]);
             excerpt.search = Some(Search::new(new_token(), criteria, logs, store));
@@ -243,7 +245,8 @@ impl LogPane {
         let logs =
             self.all_logs().filter(|log| self.filter.includes_source(log)).cloned().collect();
         let search = Search::new(token, self.filter.criteria(), logs, store);
-        let (buffer, histogram) = (Buffer::numbered_after(FETCHED_SEQ), Histogram::default());
+        let buffer = Buffer::numbered_after(FETCHED_SEQ);
+        let histogram = Histogram::default();
         let mut matches = Matches { search, buffer, histogram, loaded: HashMap::new() };
         matches.add_followed(self.followed.lines().iter().filter(|line| line.passes));
         self.matches = Some(matches);
@@ -270,7 +273,8 @@ impl LogPane {
     /// Shows the lines around `at`, from one log or from all.
     pub fn open_excerpt(&mut self, at: Timestamp, only: Option<LogSourceId>) {
         self.close_excerpt();
-        let (buffer, period) = (Buffer::numbered_after(2 * FETCHED_SEQ), (i64::MIN, i64::MAX));
+        let buffer = Buffer::numbered_after(2 * FETCHED_SEQ);
+        let period = (i64::MIN, i64::MAX);
         let previous_cursor = self.cursor;
         self.excerpt = Some(Excerpt { at, only, search: None, buffer, period, previous_cursor });
         self.follow();

@@ -47,8 +47,10 @@ impl Workspace<'_> {
     /// Performs an action on the selection. In a log, that is the task or the service of the selected
     /// line. If the log has several services and no selected line, the user is asked for one.
     pub(in crate::ui) fn act_on_selection(&mut self, act: ActionKind) {
-        let (state, store) = (self.view_state(), self.cluster.model.store());
-        let (targets, requires) = (state.action_targets(), action(act).requires);
+        let state = self.view_state();
+        let store = self.cluster.model.store();
+        let targets = state.action_targets();
+        let requires = action(act).requires;
         let needs_service = match requires {
             Requirement::Service | Requirement::Task => true,
             Requirement::Object | Requirement::Removable => targets.is_empty(),

@@ -136,7 +136,8 @@ impl MapView<'_> {
             false => 0,
         };
         let names = self.cluster.model.names.fit_all(NameKind::Node, &names, name_width.max(1));
-        let (mut cell_areas, mut label_areas) = (Vec::new(), Vec::new());
+        let mut cell_areas = Vec::new();
+        let mut label_areas = Vec::new();
         for (position, (index, census, node)) in page.iter().enumerate() {
             let area = self.grid.node_area(index - self.first);
             let mut heading = self.heading(*index, node);
@@ -211,7 +212,8 @@ impl MapView<'_> {
         if census.total() > MAX_NAMED_TASKS {
             return None;
         }
-        let (cluster, selected) = (self.cluster, self.selected_task);
+        let cluster = self.cluster;
+        let selected = self.selected_task;
         let has_cursor = selected.is_some_and(|task| task.node.as_ref() == Some(&census.id));
         [Grouping::BySlot, Grouping::ByService].into_iter().find_map(|grouping| {
             let labels = labels::on_node(&census.id, grouping, &cluster.model);
@@ -222,7 +224,8 @@ impl MapView<'_> {
 
     /// Counts the running tasks of the highlighted service on each node.
     fn count_highlighted(&self) -> HashMap<&NodeId, usize> {
-        let (store, mut counts) = (self.cluster.model.store(), HashMap::new());
+        let store = self.cluster.model.store();
+        let mut counts = HashMap::new();
         let tasks = self.selected_task.into_iter().flat_map(|task| store.tasks_of(&task.service));
         for node in tasks.filter(|task| store.is_running(task)).filter_map(|t| t.node.as_ref()) {
             *counts.entry(node).or_default() += 1;

@@ -57,9 +57,12 @@ impl Grid {
 
     /// Returns the area of the node at `index` on the page.
     pub fn node_area(&self, index: usize) -> Rect {
-        let (rows, (width, height)) = (usize::from(self.rows.max(1)), self.node_size());
-        let (column, row) = ((index / rows) as u16, (index % rows) as u16);
-        let (x, y) = (self.area.x + column * width, self.area.y + row * height);
+        let rows = usize::from(self.rows.max(1));
+        let (width, height) = self.node_size();
+        let column = (index / rows) as u16;
+        let row = (index % rows) as u16;
+        let x = self.area.x + column * width;
+        let y = self.area.y + row * height;
         Rect { x, y, width, height }.intersection(self.area)
     }
 

@@ -94,7 +94,9 @@ fn group<'t>(
             Some(1..) => store.task_name(task),
             _ => store.name_of(&Subject::Service(service.clone())),
         };
-        let (task, service, name) = (task.id.clone(), service.clone(), text::clean(&name).into());
+        let task = task.id.clone();
+        let service = service.clone();
+        let name = text::clean(&name).into();
         labels.push(Label { task, service, slot, state, count, name });
     }
     labels.shared_sort_by(|a, b| {
@@ -172,7 +174,8 @@ impl LabelView<'_> {
         let names = self.cluster.model.names.fit_all(NameKind::Object, &texts, name_width);
         let mut areas = Vec::new();
         for (index, (label, name)) in self.labels.iter().zip(names).enumerate() {
-            let (x, y) = (area.x + (index / rows * width) as u16, area.y + (index % rows) as u16);
+            let x = area.x + (index / rows * width) as u16;
+            let y = area.y + (index % rows) as u16;
             let place = Rect { x, y, width: width as u16, height: 1 }.intersection(area);
             let padding = name_width.saturating_sub(text::width(&name));
             let mut line = self.line(label, format!("{name}{:padding$}  ", ""));
@@ -210,7 +213,8 @@ impl LabelView<'_> {
 
     /// Returns the CPU and memory of a running task, and the error or state of any other.
     fn details(&self, label: &Label, width: usize) -> Vec<Span<'static>> {
-        let (cluster, store) = (self.cluster, self.cluster.model.store());
+        let cluster = self.cluster;
+        let store = self.cluster.model.store();
         let Some(task) = store.task(&label.task) else { return Vec::new() };
         if label.state != CellState::Running {
             let status = text::truncate(&status(task, &cluster.model), width).into_owned();

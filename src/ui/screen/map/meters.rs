@@ -137,10 +137,8 @@ pub(super) fn draw(
     frame: &mut Frame<'_>,
     area: Rect,
 ) {
-    let ([cpu, memory, disk], width) = (
-        Reading::all(node, &cluster.model),
-        usize::from(area.width).saturating_sub(TASKS_PREFIX.len()),
-    );
+    let [cpu, memory, disk] = Reading::all(node, &cluster.model);
+    let width = usize::from(area.width).saturating_sub(TASKS_PREFIX.len());
     let disk = Some(disk).filter(|disk| reads_host || disk.amounts.is_some());
     let readings: Vec<Reading> = [cpu, memory].into_iter().chain(disk).collect();
     if area.height > 1 {

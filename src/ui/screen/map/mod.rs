@@ -120,7 +120,8 @@ impl Map {
     /// Selects the next or the previous task, continuing in the neighboring box. Returns false if
     /// the map has no tasks.
     fn step_task(&mut self, is_forward: bool, model: &Model) -> bool {
-        let (boxes, selected) = (self.table.rows().len() + 1, self.selected_task(model));
+        let boxes = self.table.rows().len() + 1;
+        let selected = self.selected_task(model);
         let is_pending = selected.is_some_and(|task| task.node.is_none());
         let start = if is_pending { boxes - 1 } else { self.table.index() };
         let next = (0..=boxes).find_map(|distance| {
@@ -155,7 +156,9 @@ impl Map {
     }
 
     fn recount(&mut self, cluster: &Cluster) {
-        let (model, now, table) = (&cluster.model, cluster.now(), &mut self.table);
+        let model = &cluster.model;
+        let now = cluster.now();
+        let table = &mut self.table;
         let version = model.cache_key(&[DataKind::Swarm, DataKind::Nodes, DataKind::Tasks]);
         let is_recent = self.counted_at.is_some_and(|at| at.age(now) < RECOUNT_INTERVAL);
         let is_throttled = table.is_built() && model.store().task_count() > MAX_UNTHROTTLED_TASKS;
@@ -232,7 +235,8 @@ impl Screen for Map {
     }
 
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
-        let (cluster, table) = (cx.cluster, &self.table);
+        let cluster = cx.cluster;
+        let table = &self.table;
         let heading = match cluster.model.store().nodes_known() {
             true => title(cluster, "Map", table.rows().len(), table.total, &table.filter),
             false => Line::styled(" Map ? ", cluster.style(Slot::Title)),

@@ -144,8 +144,9 @@ pub(in crate::ui) fn draw(
     frame: &mut Frame<'_>,
     area: Rect,
 ) -> Line<'static> {
-    let (store, now, subject) =
-        (cluster.model.store(), cluster.model.now, Subject::Service(service.id.clone()));
+    let store = cluster.model.store();
+    let now = cluster.model.now;
+    let subject = Subject::Service(service.id.clone());
     let mut all = traffic.map(|traffic| request_series(traffic, service, now)).unwrap_or_default();
     let usage = usage_series(store, &subject, now);
     let usage_hint = cluster

@@ -215,7 +215,9 @@ impl Preview {
         self.is_zoomed &= subject.is_some() && !is_same_list;
         self.reset_position();
         self.errors.set_scope(Vec::from_iter(subject.and_then(Subject::service).cloned()));
-        (self.traffic, self.specs, self.specs_request) = (None, Vec::new(), None);
+        self.traffic = None;
+        self.specs = Vec::new();
+        self.specs_request = None;
         self.settles_at = subject.is_some().then(|| cluster.now().saturating_add(SETTLE_TIME));
         self.subjects = subjects;
     }
@@ -223,7 +225,8 @@ impl Preview {
     /// Updates the data that only a service has.
     fn update_service(&mut self, cluster: &mut Cluster) {
         let Some(service) = self.service(cluster) else { return };
-        let (id, version) = (service.id.clone(), service.version);
+        let id = service.id.clone();
+        let version = service.version;
         let is_compared = has_versions_to_compare(service, cluster.model.now);
         if is_compared || self.tab() == Tab::Charts {
             charts::refresh_traffic(&mut self.traffic, &id, cluster.model.store());

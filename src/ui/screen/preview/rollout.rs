@@ -185,7 +185,8 @@ fn logged_figures(
     };
     let sources = Vec::from_iter(log.tasks.iter().map(|log| &log.source).filter(has_version));
     let period = Period { from: Since::Ago(FIGURES_PERIOD).resolve(now), to: now };
-    let (mut requests, mut seconds_read) = (RequestLog::default(), BTreeMap::new());
+    let mut requests = RequestLog::default();
+    let mut seconds_read = BTreeMap::new();
     let mut is_sample = sources.len() < version.running;
     for (index, source) in (0..).zip(&sources) {
         let own =

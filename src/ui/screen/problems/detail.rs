@@ -74,7 +74,8 @@ impl Detail {
     }
 
     fn select_first_step(&mut self) {
-        (self.cursor, self.lines_past) = (Item::default(), 0);
+        self.cursor = Item::default();
+        self.lines_past = 0;
     }
 
     /// Returns the link or step under the cursor, if the pane has the focus.
@@ -101,7 +102,8 @@ impl Detail {
     /// Returns the focus to the list. Returns false if the list already had it.
     pub(in crate::ui) fn unfocus(&mut self) -> bool {
         let had_focus = self.has_focus();
-        (self.focused, self.zoomed) = (false, false);
+        self.focused = false;
+        self.zoomed = false;
         self.select_first_step();
         had_focus
     }
@@ -211,7 +213,8 @@ const SPACIOUS_HEIGHT: usize = 22;
 
 /// Builds the content of a pane with `height` rows.
 pub(super) fn content(cluster: &Cluster, detail: &Detail, width: usize, height: usize) -> Content {
-    let (answer, cursor) = (&detail.answer, detail.selected());
+    let answer = &detail.answer;
+    let cursor = detail.selected();
     let mut builder = DetailBuilder { cluster, width, lines: Vec::new(), cursor, selected: None };
     answer.chain.iter().for_each(|chain| push_end(&mut builder, &chain.root));
     let mut page = Page::new(width.saturating_sub(2), cluster.manager_now());
@@ -254,7 +257,8 @@ fn lay_out_problem(page: &mut Page, answer: &Answer, keys: &[String], room: usiz
     }));
     let list_lines = if answer.differences().is_empty() { 0 } else { LIST_LINES };
     for quote_lines in Page::QUOTE_LINES {
-        (page.lines, page.quote_lines) = (Vec::new(), quote_lines);
+        page.lines = Vec::new();
+        page.quote_lines = quote_lines;
         answer.explanation().iter().for_each(|explanation| explanation.add_result(page));
         answer.chain.iter().for_each(|chain| page.add_chain(chain));
         answer.chain.iter().filter(|_| quote_lines > 1).for_each(|chain| page.add_remarks(chain));
@@ -275,9 +279,11 @@ fn lay_out_problem(page: &mut Page, answer: &Answer, keys: &[String], room: usiz
 /// Moves the lines of `page` into the pane.
 fn push_page(builder: &mut DetailBuilder<'_>, page: &mut Page, answer: &Answer, keys: &[String]) {
     const STEP_LABEL_WIDTH: usize = " Next: ".len();
-    let (cluster, chain) = (builder.cluster, answer.chain.as_ref());
+    let cluster = builder.cluster;
+    let chain = answer.chain.as_ref();
     for lines in std::mem::take(&mut page.lines).chunk_by(|a, b| a.0 == b.0) {
-        let (style, start) = (lines[0].0, builder.lines.len());
+        let style = lines[0].0;
+        let start = builder.lines.len();
         let root = chain
             .map(|chain| &chain.root)
             .filter(|root| style == LineStyle::Headline(Some(root.severity)));
@@ -299,7 +305,8 @@ fn push_page(builder: &mut DetailBuilder<'_>, page: &mut Page, answer: &Answer, 
             }
             LineStyle::Difference(index) => builder.end_item(Item::Difference(index), start),
             LineStyle::Step(index) => {
-                let (text, key) = (builder.lines[start].to_string(), &keys[index]);
+                let text = builder.lines[start].to_string();
+                let key = &keys[index];
                 if let Some((label, rest)) = text.split_at_checked(STEP_LABEL_WIDTH)
                     && let Some(description) = rest.strip_prefix(key)
                 {
@@ -352,7 +359,8 @@ fn push_output(builder: &mut DetailBuilder<'_>, problem: &Problem) {
 }
 
 fn push_details(builder: &mut DetailBuilder<'_>, chain: &Chain) {
-    let (cluster, problem) = (builder.cluster, &*chain.root);
+    let cluster = builder.cluster;
+    let problem = &*chain.root;
     if let Some(rule) = problem.cause {
         builder.push_field("rule", rule.as_str(), Slot::Text);
     }
@@ -439,7 +447,8 @@ fn group_evidence(evidence: &[Evidence]) -> Vec<&[Evidence]> {
 /// Returns the key that starts each step, followed by a space, or else an empty string.
 fn step_keys(cluster: &Cluster, answer: &Answer, cursor: Option<Item>) -> Vec<String> {
     let key_of = |index: usize| {
-        let (step, earlier) = (&answer.steps[index], &answer.steps[..index]);
+        let step = &answer.steps[index];
+        let earlier = &answer.steps[..index];
         let act = action_for(step.remedy)
             .filter(|act| !(cluster.is_read_only() && action(*act).writes))?;
         let act = match cursor {

@@ -145,7 +145,8 @@ impl Problems {
     }
 
     fn rebuild_rows(&mut self, cluster: &Cluster) {
-        let (problems, filter) = (cluster.problems(), &self.table.filter);
+        let problems = cluster.problems();
+        let filter = &self.table.filter;
         let store = cluster.model.store();
         let asked = self
             .question
@@ -197,7 +198,8 @@ impl Problems {
 
     /// Shows all advice as one row while a problem needs attention, until the cursor reaches it.
     fn collapse_advice(&mut self, cluster: &Cluster) {
-        let (problems, table) = (cluster.problems(), &self.table);
+        let problems = cluster.problems();
+        let table = &self.table;
         let is_advice = |row: &ProblemRow| {
             problems[row.0].severity == Severity::Advice && problems[row.0].resolved_at.is_none()
         };
@@ -441,7 +443,8 @@ const DETAIL_HEIGHT: u16 = 24;
 
 impl Problems {
     fn draw_list_and_detail(&self, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
-        let (table, detail) = (&self.table, &self.detail);
+        let table = &self.table;
+        let detail = &self.detail;
         let is_split = area.height >= MIN_SPLIT_HEIGHT || detail.has_focus();
         let problem = self.problem(cluster);
         // Without a problem, the answer to a question takes the place of the list.
@@ -485,8 +488,8 @@ impl Problems {
         // If the text overflows, the last row shows a hint instead.
         let available = below.height.saturating_sub(2) as usize;
         let content = content(available);
-        let (line_count, first_line) =
-            (content.lines.len(), detail.first_line(&content, available));
+        let line_count = content.lines.len();
+        let first_line = detail.first_line(&content, available);
         if first_line > 0 || (detail.has_focus() && line_count > available) {
             let message = format!(
                 "lines {}–{} of {line_count} ",

@@ -44,7 +44,8 @@ pub struct SharedFields<'s> {
 
 impl<'s> SharedFields<'s> {
     pub fn from_task(task: &'s Task) -> Self {
-        let (state, desired) = (&task.state, &task.desired);
+        let state = &task.state;
+        let desired = &task.desired;
         Self { state, desired, image: &task.spec.image, err: &task.err, exit: task.exit_code }
     }
 }
@@ -63,7 +64,8 @@ pub fn sort_tasks<'s>(
     order: &NameOrder,
     tasks: impl Iterator<Item = (TaskRef, &'s Task)>,
 ) -> (Vec<TaskEntry>, Vec<TaskRef>) {
-    let (mut representatives, mut indexes) = (Vec::new(), HashMap::new());
+    let mut representatives = Vec::new();
+    let mut indexes = HashMap::new();
     let mut last: Option<(&Task, u16)> = None;
     let mut shared_index = |task: &'s Task, position: TaskRef| {
         // Fast path: consecutive tasks usually share the same strings.

@@ -189,7 +189,8 @@ impl<'s> TaskFilter<'s> {
     }
 
     fn matches_node(&mut self, node: &NodeId) -> bool {
-        let (filter, store) = (self.filter, self.store);
+        let filter = self.filter;
+        let store = self.store;
         let key = (node.as_str().as_ptr(), node.as_str().len());
         *self.node_matches_by_id.entry(key).or_insert_with(|| filter.matches(store.hostname(node)))
     }

@@ -109,7 +109,8 @@ fn task_for_row<'a>(row: &TaskRow, model: &'a Model) -> Option<&'a Task> {
 
 /// Returns the failed task that is folded under `row`, until its replacement has stayed up.
 fn recent_failure<'a>(row: &TaskRow, model: &'a Model) -> Option<&'a Task> {
-    let (task, previous) = (task_for_row(row, model)?, model.store().task_at(row.previous?)?);
+    let task = task_for_row(row, model)?;
+    let previous = model.store().task_at(row.previous?)?;
     let has_stayed_up = task.state == TaskState::Running
         && running_since(task, SETTLING_TIME).is_none_or(|at| at.age(model.now) >= SETTLING_TIME);
     let has_own_result = task.state.is_terminal() || !task.err.is_empty();
@@ -389,7 +390,8 @@ impl Screen for Tasks {
         } else if self.built_scope == TaskScope::All && cx.task_parent.is_some() {
             self.table.enter_scope();
         }
-        let (model, now) = (&cx.cluster.model, cx.cluster.now());
+        let model = &cx.cluster.model;
+        let now = cx.cluster.now();
         let is_behind = self.rows.has_deferred_work() && !self.table.is_throttled(now);
         let is_fresh = self.table.is_fresh(model.cache_key(SOURCE_KINDS), now) && !is_behind;
         let can_wait = cx.cluster.defers_updates && self.table.is_built();
@@ -410,7 +412,8 @@ impl Screen for Tasks {
                 max_other_tasks: OFFSCREEN_TASKS_PER_FRAME,
             }
         };
-        let (store, table) = (model.store(), &mut self.table);
+        let store = model.store();
+        let table = &mut self.table;
         let rows =
             self.rows.build_rows(model, &scope, &table.filter, (self.shows_history, &extent));
         let key = COLUMNS[table.sort].key;
@@ -434,7 +437,8 @@ impl Screen for Tasks {
     }
 
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
-        let (cluster, table) = (cx.cluster, &self.table);
+        let cluster = cx.cluster;
+        let table = &self.table;
         let store = cluster.model.store();
         let scope = self.scope(cx);
         let short_name = |name: &str| {

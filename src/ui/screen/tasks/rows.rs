@@ -78,7 +78,8 @@ impl RowsByService {
         filter: &Filter,
         (shows_history, sort_budget): (bool, &SortBudget),
     ) -> Vec<TaskRow> {
-        let (store, order) = (model.store(), &model.order);
+        let store = model.store();
+        let order = &model.order;
         if self.names_version != order.names_version() {
             self.names_version = order.names_version();
             self.blocks.clear();
@@ -167,7 +168,8 @@ impl RowsByService {
         (shows_history, sort_budget): (bool, &SortBudget),
         rows: &mut Vec<TaskRow>,
     ) {
-        let (store, order) = (model.store(), &model.order);
+        let store = model.store();
+        let order = &model.order;
         let revision = self.revision(store.tasks_revision(id), id, sort_budget);
         let name = task_filter.passes_service(id);
         let mut passes_all = task_filter.passes_all(name);
@@ -199,7 +201,8 @@ impl RowsByService {
             return fold(&block.lines, shows_history, |_| true, rows);
         }
         let shared_matches = task_filter.match_shared_fields(&block.representatives);
-        let (start, mut passed) = (rows.len(), 0);
+        let start = rows.len();
+        let mut passed = 0;
         let passes = |line: &TaskEntry| {
             let passes = task_filter.passes_line(line, &shared_matches, name);
             passed += usize::from(passes);
@@ -276,10 +279,15 @@ mod tests {
         for i in 0..rng.usize(1..60) {
             let mut one_of =
                 |items: &[&str]| (*rng.choice(items).expect("non-empty list")).to_owned();
-            let (service, node, image) = (one_of(WORDS), one_of(WORDS), one_of(WORDS));
-            let (state, desired, err) = (one_of(STATES), one_of(STATES), one_of(ERRORS));
+            let service = one_of(WORDS);
+            let node = one_of(WORDS);
+            let image = one_of(WORDS);
+            let state = one_of(STATES);
+            let desired = one_of(STATES);
+            let err = one_of(ERRORS);
             let container = one_of(&["", "cafe07", "7777"]);
-            let (slot, code) = (rng.u8(0..12), rng.u8(0..3));
+            let slot = rng.u8(0..12);
+            let code = rng.u8(0..3);
             let comma = if i == 0 { "" } else { "," };
             json += &format!(
                 r#"{comma}{{"ID":"webz{i:04}","Version":{{"Index":{round}}},"ServiceID":"id-{service}","NodeID":"id-{node}",
@@ -313,7 +321,8 @@ mod tests {
         let plain = filter.plain_text();
         let exit = task.exit_code.map_or(String::new(), |code| format!("exit {code}"));
         let node = task.node.as_ref().map_or("", |node| store.hostname(node));
-        let (state, desired) = (task.state.as_str(), task.desired.as_str());
+        let state = task.state.as_str();
+        let desired = task.desired.as_str();
         let name = store.task_name(task);
         let fields = [&name, node, state, desired, &task.spec.image, &task.err, &exit];
         let matches_keyword =

@@ -78,7 +78,8 @@ pub(in crate::ui) fn marks(store: &Store, subject: &Subject) -> Vec<(Timestamp, 
 
 /// Draws the charts of a task, service, stack or node, or of the Swarm for [`Subject::Other`].
 pub(in crate::ui) fn draw(cluster: &Cluster, subject: &Subject, frame: &mut Frame<'_>, area: Rect) {
-    let (store, now) = (cluster.model.store(), cluster.model.now);
+    let store = cluster.model.store();
+    let now = cluster.model.now;
     let history =
         |metric, steps| store.usage().history(store.usage_tasks(subject), metric, steps, now);
     let steps = steps_to_show(&history(Metric::Memory, USAGE_HISTORY_LEN));
@@ -88,8 +89,8 @@ pub(in crate::ui) fn draw(cluster: &Cluster, subject: &Subject, frame: &mut Fram
         _ => cluster.model.names.in_message(&text::clean(&store.name_of(subject))),
     };
     for (metric, area) in arrange(area) {
-        let (total, capacity) =
-            (store.usage_of(subject, metric, now), capacity(store, subject, metric));
+        let total = store.usage_of(subject, metric, now);
+        let capacity = capacity(store, subject, metric);
         let history = history(metric, steps);
         let mut limits = Vec::new();
         if capacity.is_none() {
@@ -159,7 +160,8 @@ impl Chart<'_> {
         if inner.height < 2 || inner.width <= AXIS_WIDTH + 1 {
             return;
         }
-        let (x, width) = (inner.x + AXIS_WIDTH, inner.width - AXIS_WIDTH - 1);
+        let x = inner.x + AXIS_WIDTH;
+        let width = inner.width - AXIS_WIDTH - 1;
         let plot = Rect { x, width, height: inner.height - 1, ..inner };
         self.draw_plot(frame, plot);
         let axis = Rect { y: plot.bottom(), height: 1, ..plot };
@@ -171,7 +173,8 @@ impl Chart<'_> {
 
     /// Returns a title such as `Memory 96M, limit 128M  shop_db`, without the parts that don't fit.
     fn title(&self, name: &str, width: usize) -> Line<'static> {
-        let (cluster, metric) = (self.cluster, self.metric);
+        let cluster = self.cluster;
+        let metric = self.metric;
         let label = match metric {
             Metric::Cpu => "CPU",
             Metric::Memory => "Memory",
@@ -250,7 +253,8 @@ pub(in crate::ui) fn draw_time_axis(
     frame: &mut Frame<'_>,
     axis: Rect,
 ) -> Line<'static> {
-    let (buffer, dim) = (frame.buffer_mut(), cluster.style(Slot::Dim));
+    let buffer = frame.buffer_mut();
+    let dim = cluster.style(Slot::Dim);
     let period = format!("-{}", format_age(USAGE_HISTORY_STEP * steps as u32));
     let period = format!("{period:>width$}", width = usize::from(AXIS_WIDTH) - 1);
     buffer.set_string(axis.x - AXIS_WIDTH, axis.y, period, dim);

@@ -102,7 +102,8 @@ impl SparklineScales {
 
 /// Returns a cell such as `▂▃▃▄▅▆  96M/128M`. A narrow column omits the sparkline, then the limit.
 fn cell(row: &impl HasUsage, model: &Model, metric: Metric) -> Cell<'static> {
-    let (store, subject) = (model.store(), row.usage_subject(model));
+    let store = model.store();
+    let subject = row.usage_subject(model);
     let mut total = store.usage_of(&subject, metric, model.now);
     // On a node's row, the sum of the tasks' limits would be read as the node's capacity.
     total.limit = total.limit.filter(|_| !matches!(subject, Subject::Node(_)));

@@ -65,7 +65,8 @@ impl Alarms {
     ) -> Option<ClusterNo> {
         let mut previous = std::mem::take(&mut self.findings);
         let is_first = self.checked_clusters.is_empty();
-        let (mut disconnected, mut troubled) = (None, None);
+        let mut disconnected = None;
+        let mut troubled = None;
         for cluster in clusters {
             let no = cluster.no;
             // A finding can't be considered new until the initial load has finished.

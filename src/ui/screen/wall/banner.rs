@@ -33,11 +33,13 @@ pub(super) fn draw(all: &[Assessment<'_>], max_rows: u16, area: Rect, buf: &mut 
     let banner = Rect { height: area.height - lines.len() as u16, ..area };
     draw_lines(buf, Rect { y: banner.bottom(), height: lines.len() as u16, ..area }, lines);
 
-    let (appearance, level) = (&worst.cluster.settings.appearance, worst.status.level());
+    let appearance = &worst.cluster.settings.appearance;
+    let level = worst.status.level();
     let style = level.fill(&appearance.theme).add_modifier(Modifier::BOLD);
     buf.set_style(banner, style);
     let needs_name = worst.status.is_outdated() || all.len() > 1 && level > Level::Ok;
-    let (name, headlines) = (cluster_name(worst.cluster, all.len()), worst.headlines());
+    let name = cluster_name(worst.cluster, all.len());
+    let headlines = worst.headlines();
     let named = format!("{name} {}", headlines[0]);
     // The size doesn't depend on the number of problems.
     let height = (area.height - max_rows).saturating_sub(1);
@@ -66,7 +68,8 @@ pub(super) fn draw(all: &[Assessment<'_>], max_rows: u16, area: Rect, buf: &mut 
 
 /// Returns the reason why a cluster's data is missing or old, if it is.
 fn data_notice(assessment: &Assessment<'_>) -> Option<String> {
-    let (cluster, observer) = (assessment.cluster, assessment.cluster.observer());
+    let cluster = assessment.cluster;
+    let observer = assessment.cluster.observer();
     let age = text::format_age(observer.data_age());
     match (&cluster.connection().state, observer.unresponsive_list()) {
         (ConnectionState::Lost { .. }, _) => observer.disconnect_reason().map(Into::into),
@@ -105,7 +108,8 @@ fn problem_lines(all: &[Assessment<'_>], width: usize, max_rows: usize) -> Vec<L
     let mut problems: Vec<(&Cluster, &Problem)> = Vec::new();
     for each in worst_first {
         if let Some(notice) = data_notice(each) {
-            let (level, message) = (each.status.level(), prefix(each.cluster) + &notice);
+            let level = each.status.level();
+            let message = prefix(each.cluster) + &notice;
             items.push((level.slot(), level.glyph().to_owned(), message.clone(), message));
         }
         // Lost quorum is already given as the reason for the lost connection.

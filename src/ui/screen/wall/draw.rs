@@ -154,7 +154,8 @@ fn draw_heading(
     buf: &mut Buffer,
 ) {
     let cluster = assessment.cluster;
-    let (store, observer) = (cluster.model.live(), cluster.observer());
+    let store = cluster.model.live();
+    let observer = cluster.observer();
     let age = text::format_age(observer.data_age());
     let (state, slot) = match &cluster.connection().state {
         ConnectionState::Lost { retry_at, .. } => match cluster.now().age(*retry_at).as_secs() {
@@ -186,7 +187,8 @@ fn draw_heading(
         .ratio()
         .map(|ratio| format!("sites {ratio}  "))
         .unwrap_or_default();
-    let (nodes, services) = (nodes_ready(store), services_healthy(cluster, store));
+    let nodes = nodes_ready(store);
+    let services = services_healthy(cluster, store);
     let start = format!("{when}{sites}");
     let counts = format!("{start}nodes {nodes}  services {services}");
     let variants = [

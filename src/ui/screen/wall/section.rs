@@ -43,7 +43,8 @@ const MIN_CHART_MAX: u32 = 4;
 const BARS: [&str; 9] = [" ", "▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"];
 
 pub(super) fn draw(assessment: &Assessment<'_>, area: Rect, buf: &mut Buffer) {
-    let (cluster, store) = (assessment.cluster, assessment.cluster.model.live());
+    let cluster = assessment.cluster;
+    let store = assessment.cluster.model.live();
     if cluster.connection().last_update.is_none() {
         return draw_notice(cluster, "no data yet", area, buf);
     }
@@ -145,7 +146,8 @@ fn site_tile(assessment: &Assessment<'_>, site: &Site, state: SiteState) -> Tile
 }
 
 fn service_tile(assessment: &Assessment<'_>, service: &Service) -> Tile {
-    let (cluster, status) = (assessment.cluster, assessment.service(service));
+    let cluster = assessment.cluster;
+    let status = assessment.service(service);
     let progress = cluster.model.live().service_progress(service);
     let (current, total) = services::healthy_counts(&progress);
     let details = match services::meaning(&progress, cluster.manager_now()) {
@@ -162,7 +164,8 @@ fn service_tile(assessment: &Assessment<'_>, service: &Service) -> Tile {
 type Shares = [(&'static str, Option<f64>); 3];
 
 fn shares_of(cluster: &Cluster, node: &Node) -> Shares {
-    let (store, now) = (cluster.model.live(), cluster.manager_now());
+    let store = cluster.model.live();
+    let now = cluster.manager_now();
     let of_tasks = |metric: Metric| {
         let usage = store.usage_of(&Subject::Node(node.id.clone()), metric, now);
         Some(usage.measurement.current()? / metric.amount(node.nano_cpus, node.memory)?)
@@ -214,7 +217,8 @@ fn draw_last_hour(cluster: &Cluster, label_width: u16, area: Rect, buf: &mut Buf
     if area.is_empty() {
         return;
     }
-    let (store, now) = (cluster.model.live(), cluster.manager_now());
+    let store = cluster.model.live();
+    let now = cluster.manager_now();
     let [label, rest] = Layout::horizontal([label_width.into(), Constraint::Fill(1)]).areas(area);
     let [chart, legend] = match area.height {
         1 => Layout::horizontal([Constraint::Fill(1), Constraint::Fill(2)]).spacing(2).areas(rest),

@@ -177,7 +177,8 @@ pub(super) struct Assessment<'a> {
 
 impl<'a> Assessment<'a> {
     pub fn new(cluster: &'a Cluster) -> Self {
-        let (observer, store) = (cluster.observer(), cluster.model.live());
+        let observer = cluster.observer();
+        let store = cluster.model.live();
         let mut sites = Vec::from_iter(store.wiring().sites());
         sites.shared_sort_by_key(|site| {
             Reverse(
@@ -186,9 +187,13 @@ impl<'a> Assessment<'a> {
         });
         let sites =
             sites.into_iter().map(|site| (site, site_state(store, site, cluster.manager_now())));
-        let (subjects, causes) = Default::default();
-        let mut this =
-            Self { cluster, status: Status::Ok, subjects, sites: sites.collect(), causes };
+        let mut this = Self {
+            cluster,
+            status: Status::Ok,
+            subjects: Default::default(),
+            sites: sites.collect(),
+            causes: Default::default(),
+        };
         for problem in cluster.problems().iter().filter(|p| p.resolved_at.is_none()) {
             this.add(problem, problem.is_suppressed());
         }

@@ -237,7 +237,8 @@ impl Grid<'_> {
                 return None;
             }
             let shrink = |scale: u16, name: &String| {
-                let (height, ascii) = (height.saturating_sub(2), self.appearance.ascii);
+                let height = height.saturating_sub(2);
+                let ascii = self.appearance.ascii;
                 Some(scale.min(BigText::new(name)?.max_scale(width - 3, height, ascii)))
                     .filter(|scale| *scale > 0)
             };
@@ -283,10 +284,12 @@ impl Grid<'_> {
     pub fn draw(&self, groups: &[Group], buf: &mut Buffer) {
         let Some((rows, scale)) = self.arrange(groups) else { return };
         // All tiles have the same size, so that none seems more important.
-        let (tile_width, height) = (self.tile_width(&rows), self.area.height / rows.len() as u16);
+        let tile_width = self.tile_width(&rows);
+        let height = self.area.height / rows.len() as u16;
         let mut places = Vec::new();
         for (index, row) in rows.iter().enumerate() {
-            let (mut x, y) = (self.area.x, self.area.y + index as u16 * height);
+            let mut x = self.area.x;
+            let y = self.area.y + index as u16 * height;
             for (label, tiles) in row {
                 let width = self.label_width.saturating_sub(1);
                 let place = Rect::new(x, y + height.saturating_sub(2) / 2, width, 1);
@@ -313,9 +316,11 @@ impl Grid<'_> {
 
     /// Draws a tile in `area`, whose last row is mostly a gap unless it is the only one.
     fn draw_tile(&self, tile: &Tile, name: &str, scale: u16, area: Rect, buf: &mut Buffer) {
-        let (theme, level) = (&self.appearance.theme, tile.status.level());
+        let theme = &self.appearance.theme;
+        let level = tile.status.level();
         let level = if self.is_outdated { Level::Unknown } else { level };
-        let (fill, glyph) = (level.fill(theme), level.glyph());
+        let fill = level.fill(theme);
+        let glyph = level.glyph();
         let body = Rect { height: (area.height - 1).max(1), ..area };
         buf.set_style(body, fill);
         let gap = Rect { y: body.bottom(), height: area.height - body.height, ..area };

@@ -51,7 +51,8 @@ fn max_name_width(ranking_width: usize) -> usize {
 
 /// Draws the services with the highest value of `metric`, each with a bar relative to the first.
 fn draw_ranking(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect, title: &str, metric: Metric) {
-    let (store, now) = (cluster.model.store(), cluster.model.now);
+    let store = cluster.model.store();
+    let now = cluster.model.now;
     let mut ranking: Vec<(&str, UsageTotal)> = store
         .services()
         .map(|s| (&*s.name, store.usage_of(&Subject::Service(s.id.clone()), metric, now)))

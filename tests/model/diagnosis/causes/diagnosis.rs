@@ -147,7 +147,8 @@ fn watcher_limits_inspections_but_replaces_those_of_pruned_tasks() {
     let killed = "task: non-zero exit (137)";
     let mut c = ending(TaskState::Failed, killed).task(1, TaskState::Failed, killed, 1);
     c.tasks.iter_mut().for_each(|task| task.node = Some("id-of-m1".into()));
-    let (mut observer, newest) = (connected(), c.tasks.pop().unwrap());
+    let mut observer = connected();
+    let newest = c.tasks.pop().unwrap();
     assert_eq!(inspections(&mut observer, &c, 1), 3);
     c.tasks.push(newest);
     assert_eq!(inspections(&mut observer, &c, 2), 0);
@@ -159,7 +160,8 @@ fn watcher_limits_inspections_but_replaces_those_of_pruned_tasks() {
 fn watcher_logs_in_to_a_node_once_for_a_failed_health_check_but_not_for_a_crash() {
     let crashing = ending(TaskState::Failed, "task: non-zero exit (3)");
     assert_eq!(inspections(&mut connected(), &crashing, 1), 0);
-    let (mut observer, unhealthy) = (connected(), ending(TaskState::Failed, UNHEALTHY));
+    let mut observer = connected();
+    let unhealthy = ending(TaskState::Failed, UNHEALTHY);
     assert_eq!(inspections(&mut observer, &unhealthy, 1), 1);
     let mut later = unhealthy.task(1, TaskState::Failed, UNHEALTHY, 1);
     later.tasks[3].node = Some("id-of-n2".into());
@@ -179,8 +181,10 @@ fn failures_of_a_rolled_back_spec_raise_no_crash_loop_after_the_next_change() {
         c.tasks.last_mut().unwrap().container = None;
         c.tasks[1..].iter_mut().for_each(|task| Arc::make_mut(&mut task.spec).template = 2);
         let service = c.last();
-        (service.template, service.previous_template) = (3, Some(previous_template));
-        (service.updated, service.previous) = (Some(ago(3)), Some(r#"{"Name":"web"}"#.into()));
+        service.template = 3;
+        service.previous_template = Some(previous_template);
+        service.updated = Some(ago(3));
+        service.previous = Some(r#"{"Name":"web"}"#.into());
         c = c.task(1, TaskState::Starting, "", 1);
         Arc::make_mut(&mut c.tasks[5].spec).template = 3;
         all_problems(&c).iter().any(|problem| problem.rule == RuleId::CrashLoop)
@@ -217,7 +221,8 @@ fn start_period_is_extended_only_for_a_task_that_was_still_starting() {
 fn denied_access_to_a_volume_names_the_user_and_the_node() {
     let mut c = ending(TaskState::Failed, "task: non-zero exit (1)");
     c.last().mounts[0].driver = "local".into();
-    let (mut store, task) = (c.store(), &c.tasks[2]);
+    let mut store = c.store();
+    let task = &c.tasks[2];
     let exit = ContainerExit { user: "472".into(), ..ContainerExit::default() };
     store.apply(Delta::Evidence(Reading::ContainerExited(task.id.clone(), exit)), NOW);
     store.apply(output_of(task, &["open /data/db: permission denied"]), NOW);

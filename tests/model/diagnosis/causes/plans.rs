@@ -216,7 +216,8 @@ fn bind_source_is_reported_only_where_it_is_known_to_be_missing() {
         ..NodeContents::default()
     };
     let missing_on_n2 = store_with([path(Some(true)), path(Some(false))]);
-    let (service, nodes) = ("shop_web".into(), vec!["n2".into()]);
+    let service = "shop_web".into();
+    let nodes = vec!["n2".into()];
     let expected = Risk::BindSourceMissing { service, path: "/srv/db".into(), nodes };
     assert_eq!(risks(&deploy(&bind), &missing_on_n2), [expected]);
 

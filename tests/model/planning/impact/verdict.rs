@@ -74,7 +74,8 @@ fn drain_lists_what_each_service_keeps() {
         "ID": "id-of-w1", "Version": { "Index": 2 }, "Description": { "Hostname": "w1" },
         "Spec": { "Role": "worker", "Availability": "active" },
     });
-    let (store, drain) = (setup.store(), NodeChange::Availability(Availability::Drain));
+    let store = setup.store();
+    let drain = NodeChange::Availability(Availability::Drain);
     let documents = [Document::from_node(&node).unwrap()];
     let outline = Plan::new(ClusterNo(0), &documents, &Change::Node(drain), &store).outline(&store);
     let on_w1 = store.tasks_on(&"id-of-w1".into()).count() as u64;

@@ -46,7 +46,8 @@ impl NodeOperation for SetLabels<'_> {
     }
 
     fn command(&self, name: &str, before: &Value) -> String {
-        let (mut removed, mut added) = (String::new(), String::new());
+        let mut removed = String::new();
+        let mut added = String::new();
         for (key, value) in self.0 {
             match value.as_deref() {
                 value if value == before["Labels"][key].as_str() => {}

@@ -76,7 +76,9 @@ impl NodeOperation for Demote {
 
     fn check(&self, node: &Node, store: &Store) -> Result<(), Refusal> {
         let after = store.quorum().without(&node.id);
-        let (reachable, total, needed) = (after.reachable(), after.total(), after.needed());
+        let reachable = after.reachable();
+        let total = after.total();
+        let needed = after.needed();
         if total == 0 {
             Err(Refusal::LastManager)
         } else if reachable < needed {
@@ -101,7 +103,9 @@ impl NodeOperation for Demote {
     fn predict(&self, node: &Node, store: &Store) -> Prediction {
         let mut prediction = predict_constraints(node, &self.simulate(node), store);
         let after = store.quorum().without(&node.id);
-        let (remaining, total, spare) = (after.reachable(), after.total(), after.fault_tolerance());
+        let remaining = after.reachable();
+        let total = after.total();
+        let spare = after.fault_tolerance();
         prediction.summary += &describe_managers(total + 1, total, spare);
         prediction.quorum_risk =
             (spare == Some(0)).then_some(Risk::NoFaultTolerance { remaining, total });

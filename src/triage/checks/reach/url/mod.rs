@@ -98,7 +98,8 @@ impl<'s> UrlTrace<'s> {
 
     /// Finds the service that receives the request, and follows the request into it.
     fn enter(&mut self, routers: &[(&'s Route, &'s Router)]) {
-        let (store, number) = (self.store, u32::from(self.url.port()));
+        let store = self.store;
+        let number = u32::from(self.url.port());
         let published = store.wiring().routes().iter().filter_map(|route| match &route.entrance {
             Entrance::Port(port) if &*port.protocol == "tcp" => {
                 Some((Some(route), store.service(&route.service)?, port))
@@ -126,8 +127,8 @@ impl<'s> UrlTrace<'s> {
             if front.wiring.proxy.is_none() {
                 self.route = route;
                 if is_proxy(front) {
-                    (self.route, self.has_middlewares) =
-                        (routers.first().map(|(route, _)| *route), true);
+                    self.route = routers.first().map(|(route, _)| *route);
+                    self.has_middlewares = true;
                 } else if let Some(router) = router {
                     let text = format!(
                         "the request goes to {}, not to router {}",
@@ -212,13 +213,15 @@ impl<'s> UrlTrace<'s> {
         let text =
             format!("the container {} on {} publishes port {port}", container.name, node.hostname);
         self.note(StepKind::Entry, StepState::Ok, text);
-        (self.destination, self.route) = (Some(Destination { node, port }), None);
+        self.destination = Some(Destination { node, port });
+        self.route = None;
         true
     }
 
     /// Returns the step for a port that nothing is known to publish, on a Swarm without routers.
     fn unpublished_port(&self) -> Step {
-        let (store, port) = (self.store, self.url.port());
+        let store = self.store;
+        let port = self.url.port();
         let published = store.wiring().routes().iter().filter_map(|route| {
             Some(format!("{}{}", store.service(&route.service)?.name, route.address()))
         });
@@ -244,7 +247,8 @@ impl<'s> UrlTrace<'s> {
             store.entry_node(&front.id, port).filter(|_| container.is_some() || !self.has_failed());
         let number = u16::try_from(port.published).ok();
         self.destination = node.zip(number).map(|(node, port)| Destination { node, port });
-        (self.front, self.uses_mesh) = (Some(front), port.mode != PublishMode::Host);
+        self.front = Some(front);
+        self.uses_mesh = port.mode != PublishMode::Host;
         if self.has_failed() {
             return;
         }

@@ -30,7 +30,8 @@ impl<'s> UrlTrace<'s> {
         if let Some(node) =
             mesh_node.filter(|node| has_no_response && self.store.lacks_ipvs(&node.id))
         {
-            let (issue, text) = (IssueKind::NoIpvs, format!("{} has no IPVS", node.hostname));
+            let issue = IssueKind::NoIpvs;
+            let text = format!("{} has no IPVS", node.hostname);
             self.steps.push(Step {
                 fault: Some(issue.id()),
                 ..Step::failed(StepKind::Network, text, issue.hint())
@@ -199,7 +200,8 @@ impl<'s> UrlTrace<'s> {
             }
             // The step explains an ambiguous response, and has the better advice.
             StepState::NotTested if self.response().is_some() => {
-                (request.state, request.fix) = (StepState::Failed, String::new())
+                request.state = StepState::Failed;
+                request.fix = String::new();
             }
             StepState::Failed => request.fix.clear(),
             _ => {}
@@ -212,7 +214,8 @@ impl<'s> UrlTrace<'s> {
         exchange: &Exchange,
         Destination { node, port }: Destination<'_>,
     ) -> Step {
-        let (kind, place) = (StepKind::Request, format!("{}:{port}", node.hostname));
+        let kind = StepKind::Request;
+        let place = format!("{}:{port}", node.hostname);
         let front = self.front.map_or("the server", |service| &service.name);
         let backend = self.backend().map_or("the service behind it", |service| &service.name);
         let status = match &exchange.result {

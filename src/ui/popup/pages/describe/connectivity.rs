@@ -54,7 +54,8 @@ pub(in crate::ui) fn reach_lines(
 impl PageBuilder<'_> {
     /// Adds the routers that lead to `service`, the services that it uses, and those that use it.
     pub(super) fn connections(&mut self, service: &Service) {
-        let (cluster, store) = (self.cluster, self.cluster.model.store());
+        let cluster = self.cluster;
+        let store = self.cluster.model.store();
         let wiring = store.wiring();
         for route in wiring.routes_to(&service.id).filter(|route| route.router().is_some()) {
             let status = store.route_status(route, service, None);

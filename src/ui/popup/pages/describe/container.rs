@@ -89,7 +89,8 @@ impl PageBuilder<'_> {
 
     /// Adds the container's state, exit code, command and limits.
     fn container_runtime(&mut self) {
-        let (document, state) = (self.document, &self.document["State"]);
+        let document = self.document;
+        let state = &self.document["State"];
         let parse_time = |value: &Value| {
             // Docker uses Go's zero time to mean "not set".
             Timestamp::parse(json_str(value)).filter(|parse_time| parse_time.nanos() > 0)

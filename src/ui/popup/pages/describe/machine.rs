@@ -57,7 +57,8 @@ impl PageBuilder<'_> {
 
     /// Adds what fills the node's disk, once the user has asked for it to be measured.
     fn disk_usage(&mut self, node: &Node) {
-        let (cluster, key) = (self.cluster, self.key(ActionKind::MeasureVolumes));
+        let cluster = self.cluster;
+        let key = self.key(ActionKind::MeasureVolumes);
         let (usage, at) = match cluster.model.storage.disk_measurements.get(&node.id) {
             None => {
                 let hint = format!("Press {key} to see what fills the disk.");
@@ -129,8 +130,8 @@ impl PageBuilder<'_> {
                     Slot::Dim => Slot::Text,
                     full => full,
                 };
-                let (part, free) =
-                    (text::format_bytes_ratio(used, total), text::format_bytes(free));
+                let part = text::format_bytes_ratio(used, total);
+                let free = text::format_bytes(free);
                 let value = format!("{} {part}, {free} free", bar(used, total, 10));
                 self.styled_field(name, value, slot);
             }

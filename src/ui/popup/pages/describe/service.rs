@@ -269,7 +269,8 @@ impl PageBuilder<'_> {
                 }
                 _ => "on every node (ingress)".to_owned(),
             };
-            let (from, to) = (port.published, port.target);
+            let from = port.published;
+            let to = port.target;
             self.field("port", format!("{from} → {to}/{} {location}", port.protocol));
         }
         self.connections(s);
@@ -340,7 +341,9 @@ impl PageBuilder<'_> {
         let document = self.document;
         let container = &document["Spec"]["TaskTemplate"]["ContainerSpec"];
         let list = |key: &str| container[key].as_array().cloned().unwrap_or_default();
-        let (mounts, secrets, configs) = (list("Mounts"), list("Secrets"), list("Configs"));
+        let mounts = list("Mounts");
+        let secrets = list("Secrets");
+        let configs = list("Configs");
         if mounts.is_empty() && secrets.is_empty() && configs.is_empty() {
             return;
         }
@@ -468,7 +471,8 @@ impl PageBuilder<'_> {
 
     /// Adds the changes that a rollback would undo.
     fn previous_spec_diff(&mut self, s: &Service) {
-        let (before, after) = (&self.document["PreviousSpec"], &self.document["Spec"]);
+        let before = &self.document["PreviousSpec"];
+        let after = &self.document["Spec"];
         if !before.is_object() {
             if self.document.is_object() && !s.mode.is_job() {
                 self.field("rollback", "no previous spec");
@@ -537,7 +541,8 @@ fn latest_tasks<'s>(store: &'s Store, s: &Service) -> Vec<&'s Task> {
 
 /// Formats the mode and owner of a secret or config file, omitting the defaults (0444, root).
 fn file_permissions(file: &Value) -> String {
-    let (user, group) = (json_str(&file["UID"]), json_str(&file["GID"]));
+    let user = json_str(&file["UID"]);
+    let group = json_str(&file["GID"]);
     let mode = file["Mode"].as_u64().filter(|mode| *mode != 0o444);
     let mode = mode.map_or(String::new(), |mode| format!(", mode {mode:04o}"));
     let is_root = |id: &str| matches!(id, "" | "0");

@@ -23,7 +23,8 @@ const RATE_WIDTH: usize = 9;
 impl PageBuilder<'_> {
     /// Adds the usage of a task, service, stack or node, if it has any or sampling has failed.
     pub(super) fn usage(&mut self, subject: &Subject) {
-        let (store, now) = (self.cluster.model.store(), self.cluster.model.now);
+        let store = self.cluster.model.store();
+        let now = self.cluster.model.now;
         let history = |metric| {
             store.usage().history(store.usage_tasks(subject), metric, USAGE_HISTORY_LEN, now)
         };
@@ -49,7 +50,8 @@ impl PageBuilder<'_> {
     }
 
     fn metric(&mut self, subject: &Subject, metric: Metric, history: &[Option<f64>]) {
-        let (store, now) = (self.cluster.model.store(), self.cluster.model.now);
+        let store = self.cluster.model.store();
+        let now = self.cluster.model.now;
         let total = store.usage_of(subject, metric, now);
         let scale = usage_chart::scale(metric, history, total.limit);
         let width = self.width.saturating_sub(LABEL_WIDTH + 2);
