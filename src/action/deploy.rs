@@ -54,9 +54,10 @@ impl Executor {
         }
         let all_steps = plan.steps();
         let is_last_stage = earlier_steps.len() + steps.len() == all_steps.len();
-        let mut marker = match plan.is_deploy() {
-            true => self.mark_deploy_started(&plan.stack, &deploy, &all_steps),
-            false => None,
+        let mut marker = if plan.is_deploy() {
+            self.mark_deploy_started(&plan.stack, &deploy, &all_steps)
+        } else {
+            None
         };
         for _ in &earlier_steps {
             marker.iter_mut().for_each(DeployProgressFile::record_write);

@@ -479,15 +479,13 @@ impl Executor {
 fn is_applied(step: &Step, sent_version: u64, current: &Document) -> bool {
     !step.after.is_null()
         && current.version > sent_version
-        && match step.change.is_deploy() {
-            true => {
-                let is_service = step.target.kind() == StackObject::Service.as_str();
-                matches_write(step, &current.spec) || is_service && is_intact(step, &current.spec)
-            }
-            false if matches!(step.target, Target::New(StackObject::Network, _)) => {
-                matches_write(step, &current.spec)
-            }
-            false => contains_change(&step.before, &step.after, &current.spec),
+        && if step.change.is_deploy() {
+            let is_service = step.target.kind() == StackObject::Service.as_str();
+            matches_write(step, &current.spec) || is_service && is_intact(step, &current.spec)
+        } else if matches!(step.target, Target::New(StackObject::Network, _)) {
+            matches_write(step, &current.spec)
+        } else {
+            contains_change(&step.before, &step.after, &current.spec)
         }
 }
 

@@ -193,14 +193,14 @@ fn summary(snapshot: &CheckInput, has_multiple: bool) -> String {
             let counts =
                 [nodes, services, tasks].into_iter().flatten().collect::<Vec<_>>().join(", ");
             // A paused or leftover container shows only on its own node.
-            match store.has_inspected_all_nodes()
-                || store.hosts().all(|(node, _)| node.is_embedded())
+            if store.has_inspected_all_nodes() || store.hosts().all(|(node, _)| node.is_embedded())
             {
-                true => counts,
-                false => format!(
+                counts
+            } else {
+                format!(
                     "{counts}; containers read on only {}",
                     pluralize(store.inspected_nodes(), "node", "nodes")
-                ),
+                )
             }
         }
         [problem] => describe(problem),

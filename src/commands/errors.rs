@@ -107,12 +107,13 @@ fn table(results: &[ServiceErrors], with_warnings: bool, now: Timestamp) -> Stri
     let mut text =
         if is_beside { format!("{header:width$}ERROR\n") } else { format!("{header}\n") };
     for (line, ((_, error), message)) in lines.zip(errors.iter().zip(&messages)) {
-        text += &match is_beside {
-            true => format!("{line:width$}{}\n", error.fit(message, room)),
-            false => format!(
+        text += &if is_beside {
+            format!("{line:width$}{}\n", error.fit(message, room))
+        } else {
+            format!(
                 "{line}\n{INDENT}{}\n",
                 error.fit(message, columns.saturating_sub(INDENT.len()))
-            ),
+            )
         };
     }
     text + "\n"

@@ -24,9 +24,10 @@ pub async fn run(choice: ClusterSelection, history: History, args: &RebalanceArg
         services.push(store.resolve_service(name).ok_or_else(unknown).exit_code(USAGE)?.id.clone());
     }
     report_unfinished(&Maintenance::Rebalance, store);
-    let plan = match args.undo {
-        true => MaintenancePlan::undo(ClusterNo(0), Maintenance::Rebalance, store),
-        false => MaintenancePlan::rebalance(ClusterNo(0), &services, store),
+    let plan = if args.undo {
+        MaintenancePlan::undo(ClusterNo(0), Maintenance::Rebalance, store)
+    } else {
+        MaintenancePlan::rebalance(ClusterNo(0), &services, store)
     };
     Ok(applier.apply_maintenance(plan.context(NOT_APPLIED)?, &mut loaded).await?.code())
 }

@@ -86,10 +86,8 @@ pub async fn run(
             options.add_options(&mut copy.command, Some(&snapshot.endpoint));
         }
     }
-    let text = match args.json {
-        true => json_text(&to_json(&explanation, &cx)),
-        false => to_text(&explanation),
-    };
+    let text =
+        if args.json { json_text(&to_json(&explanation, &cx)) } else { to_text(&explanation) };
     print(&text).exit_code(UNKNOWN)?;
     Ok(verdict(&explanation).code())
 }

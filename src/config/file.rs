@@ -223,9 +223,10 @@ fn http_url<'de, D: serde::Deserializer<'de>>(d: D) -> Result<Option<String>, D:
     let is_valid = url.parse::<ureq::http::Uri>().is_ok_and(|uri| {
         matches!(uri.scheme_str(), Some("http" | "https")) && uri.query().is_none()
     });
-    match is_valid {
-        true => Ok(Some(url)),
-        false => Err(serde::de::Error::custom("expected a URL such as http://prometheus:9090")),
+    if is_valid {
+        Ok(Some(url))
+    } else {
+        Err(serde::de::Error::custom("expected a URL such as http://prometheus:9090"))
     }
 }
 

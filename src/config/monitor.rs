@@ -126,9 +126,10 @@ impl TryFrom<String> for SecretUrl {
     fn try_from(url: String) -> Result<Self, Self::Error> {
         let url = trim_pasted(&url).to_owned();
         let has_scheme = url.starts_with("http://") || url.starts_with("https://");
-        match has_scheme && url.parse::<ureq::http::Uri>().is_ok() {
-            true => Ok(Self(url)),
-            false => Err("expected a URL that starts with http:// or https://"),
+        if has_scheme && url.parse::<ureq::http::Uri>().is_ok() {
+            Ok(Self(url))
+        } else {
+            Err("expected a URL that starts with http:// or https://")
         }
     }
 }

@@ -82,9 +82,10 @@ impl NodesConfig {
             .cloned()
             .unwrap_or_default();
         // A node that sets either `ssh` or `endpoint` inherits neither of them.
-        let defaults = match overrides.ssh.is_some() || overrides.endpoint.is_some() {
-            true => NodeConfig { ssh: None, endpoint: None, ..self.defaults.clone() },
-            false => self.defaults.clone(),
+        let defaults = if overrides.ssh.is_some() || overrides.endpoint.is_some() {
+            NodeConfig { ssh: None, endpoint: None, ..self.defaults.clone() }
+        } else {
+            self.defaults.clone()
         };
         overrides.or(&defaults)
     }

@@ -208,9 +208,10 @@ impl CredentialStore {
         }
         let Response { username, secret } = serde_json::from_slice(&output)
             .map_err(|_| failed("its output is not valid".into()))?;
-        Ok(Some(match username == HELPER_TOKEN_USER {
-            true => Login { identitytoken: secret, ..Login::default() },
-            false => Login { username, password: secret, ..Login::default() },
+        Ok(Some(if username == HELPER_TOKEN_USER {
+            Login { identitytoken: secret, ..Login::default() }
+        } else {
+            Login { username, password: secret, ..Login::default() }
         }))
     }
 }

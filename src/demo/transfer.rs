@@ -51,9 +51,10 @@ pub(super) fn remove_helper(sim: &mut Sim, node: &str, name: &str) -> ApiResult 
 
 /// Handles `GET /images/get`. A simulated image has no layers, so its archive is only its name.
 pub(super) fn save_image(sim: &Sim, node: &str, name: &str) -> ApiResult {
-    match storage::images(sim, node).contains_key(name) {
-        true => Ok(ok(&json!({ "RepoTag": name }))),
-        false => Err(api_error(404, format!("No such image: {name}"))),
+    if storage::images(sim, node).contains_key(name) {
+        Ok(ok(&json!({ "RepoTag": name })))
+    } else {
+        Err(api_error(404, format!("No such image: {name}")))
     }
 }
 

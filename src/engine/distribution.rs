@@ -96,10 +96,8 @@ fn request_error(error: EngineError) -> RegistryError {
 /// Classifies an error response. The engine reports most of a registry's errors with status 500, so
 /// only its message tells them apart.
 fn response_error(status: u16, error: EngineError, has_credentials: bool) -> RegistryError {
-    let unauthorized = match has_credentials {
-        true => RegistryError::LoginRejected,
-        false => RegistryError::LoginRequired,
-    };
+    let unauthorized =
+        if has_credentials { RegistryError::LoginRejected } else { RegistryError::LoginRequired };
     match error {
         EngineError::NotFound { .. } => RegistryError::NotFound,
         EngineError::Forbidden { .. } if status == 401 => unauthorized,

@@ -72,9 +72,10 @@ pub(super) fn transport_error(
     }
     if !error.downcast_ref().is_some_and(hyper_util::client::legacy::Error::is_connect) {
         // hyper uses this message when the connection closed before the request was sent.
-        return match root_cause.contains("connection was not ready") {
-            true => EngineError::ClosedBeforeRequest { endpoint },
-            false => EngineError::ConnectionLost { endpoint, reason: root_cause },
+        return if root_cause.contains("connection was not ready") {
+            EngineError::ClosedBeforeRequest { endpoint }
+        } else {
+            EngineError::ConnectionLost { endpoint, reason: root_cause }
         };
     }
     if let Some(error) = ssh {

@@ -127,9 +127,10 @@ fn search(sections: &[Section], wanted: &[String]) -> Option<Answer> {
     ranked.shared_sort_by_key(|(score, ..)| Reverse(*score));
     let &(_, is_named, best) = ranked.first()?;
     let found = ranked.into_iter().map(|(.., section)| section).take(MAX_RESULTS);
-    Some(match is_named {
-        true => Answer::Section(best, found.skip(1).take(MAX_RESULTS / 2).collect()),
-        false => Answer::Mentions(found.collect()),
+    Some(if is_named {
+        Answer::Section(best, found.skip(1).take(MAX_RESULTS / 2).collect())
+    } else {
+        Answer::Mentions(found.collect())
     })
 }
 

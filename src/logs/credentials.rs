@@ -100,9 +100,10 @@ fn hide_random_words(target: &str) -> String {
         let has_mixed_case = word.contains(char::is_uppercase) && word.contains(char::is_lowercase);
         let has_digit = word.contains(|c: char| c.is_ascii_digit());
         // The slug of a page has hyphens or underscores, but rarely capitals and digits as well.
-        let looks_random = match word.contains(['-', '_']) {
-            true => has_mixed_case && has_digit,
-            false => has_mixed_case || has_digit,
+        let looks_random = if word.contains(['-', '_']) {
+            has_mixed_case && has_digit
+        } else {
+            has_mixed_case || has_digit
         };
         word.len() >= MIN_TOKEN_BYTES && looks_random
     })

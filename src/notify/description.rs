@@ -57,9 +57,10 @@ pub(super) fn summarize(
         };
     }
     let text = lines.into_iter().map(|(_, text)| text).collect::<Vec<_>>().join("\n");
-    match text.len() > max_bytes {
-        true => truncate_middle(&text, max_bytes.saturating_sub(TRUNCATION_MARKER_BYTES)).into(),
-        false => text,
+    if text.len() > max_bytes {
+        truncate_middle(&text, max_bytes.saturating_sub(TRUNCATION_MARKER_BYTES)).into()
+    } else {
+        text
     }
 }
 

@@ -250,9 +250,10 @@ impl Collector {
             return Ok(engine);
         }
         let login = async {
-            match self.allows(login) {
-                true => nodes.engine(node).await.map_err(|error| error.reason),
-                false => Err(NO_ACCESS.to_owned()),
+            if self.allows(login) {
+                nodes.engine(node).await.map_err(|error| error.reason)
+            } else {
+                Err(NO_ACCESS.to_owned())
             }
         };
         let through_endpoint = self.manager_engine(node).shared();

@@ -72,9 +72,12 @@ pub(super) fn versions(
     let out = out.clone();
     background::spawn(async move {
         let target = Target::Service(service.clone());
-        let stored = tokio::task::spawn_blocking(move || match spec_store.is_enabled() {
-            true => spec_store.load(&swarm, &service).map_err(|error| error.to_string()),
-            false => Err(SPEC_HISTORY_DISABLED.into()),
+        let stored = tokio::task::spawn_blocking(move || {
+            if spec_store.is_enabled() {
+                spec_store.load(&swarm, &service).map_err(|error| error.to_string())
+            } else {
+                Err(SPEC_HISTORY_DISABLED.into())
+            }
         });
         let document = execute::read(&engine, &target);
         let document = catch_panic(&engine.endpoint().to_string(), document).await;

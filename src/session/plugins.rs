@@ -157,9 +157,10 @@ impl PluginProcess {
             drop(command);
             let mut output = Vec::new();
             let run = async {
-                match reader.read_to_end(&mut output).await? as u64 > MAX_OUTPUT_BYTES {
-                    true => Ok(PluginOutcome::TooMuchOutput),
-                    false => group.0.wait().await.map(PluginOutcome::Exited),
+                if reader.read_to_end(&mut output).await? as u64 > MAX_OUTPUT_BYTES {
+                    Ok(PluginOutcome::TooMuchOutput)
+                } else {
+                    group.0.wait().await.map(PluginOutcome::Exited)
                 }
             };
             let outcome = tokio::select! {

@@ -82,9 +82,10 @@ impl Swarm {
             let engine = engine.clone();
             proxy.handler(move |line| {
                 let is_write = !line.starts_with("GET ") && !line.starts_with("HEAD ");
-                match is_write && count.fetch_add(1, Ordering::SeqCst) == index {
-                    true => ProxyAction::Respond(REJECTION.into()),
-                    false => ProxyAction::Forward(engine.clone()),
+                if is_write && count.fetch_add(1, Ordering::SeqCst) == index {
+                    ProxyAction::Respond(REJECTION.into())
+                } else {
+                    ProxyAction::Forward(engine.clone())
                 }
             });
         }
@@ -269,12 +270,12 @@ async fn transfer_fails_if_the_engine_cannot_look_into_an_empty_directory() {
             let download = download.clone();
             let engine = engine.clone();
             proxy.handler(move |line| {
-                match line.starts_with("GET ") && line.contains("/archive") {
-                    true if line.contains(".skep-") => {
-                        ProxyAction::Respond(REJECTION.replace("400 Bad Request", status))
-                    }
-                    true => ProxyAction::Respond(download.clone()),
-                    false => ProxyAction::Forward(engine.clone()),
+                if !line.starts_with("GET ") && line.contains("/archive") {
+                    ProxyAction::Forward(engine.clone())
+                } else if line.contains(".skep-") {
+                    ProxyAction::Respond(REJECTION.replace("400 Bad Request", status))
+                } else {
+                    ProxyAction::Respond(download.clone())
                 }
             });
         }
@@ -325,9 +326,12 @@ async fn ui_stays_on_screen_during_a_backup_and_starts_the_service_before_it_qui
     for (proxy, engine) in &swarm.proxies {
         let released = released.clone();
         let engine = engine.clone();
-        proxy.handler(move |line| match line.starts_with("GET ") && line.contains("/archive") {
-            true => ProxyAction::Hold(released.clone(), engine.clone()),
-            false => ProxyAction::Forward(engine.clone()),
+        proxy.handler(move |line| {
+            if line.starts_with("GET ") && line.contains("/archive") {
+                ProxyAction::Hold(released.clone(), engine.clone())
+            } else {
+                ProxyAction::Forward(engine.clone())
+            }
         });
     }
     tui.keys(&format!(":backup shop_db_data {} --stop\r", archive.display()));

@@ -91,9 +91,12 @@ impl MockProxy {
     pub fn hold(&self, path: &'static str) -> HeldRequests {
         let upstream = self.engine.clone();
         let (sender, released) = watch::channel(());
-        self.handler(move |line| match line.contains(path) {
-            true => ProxyAction::Hold(released.clone(), upstream.clone()),
-            false => ProxyAction::Forward(upstream.clone()),
+        self.handler(move |line| {
+            if line.contains(path) {
+                ProxyAction::Hold(released.clone(), upstream.clone())
+            } else {
+                ProxyAction::Forward(upstream.clone())
+            }
         });
         HeldRequests { _sender: sender }
     }
@@ -102,9 +105,12 @@ impl MockProxy {
     pub fn deny(&self, paths: &'static [&'static str]) {
         let upstream = self.engine.clone();
         let denied = "HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n";
-        self.handler(move |line| match paths.iter().any(|path| line.contains(path)) {
-            true => ProxyAction::Respond(denied.into()),
-            false => ProxyAction::Forward(upstream.clone()),
+        self.handler(move |line| {
+            if paths.iter().any(|path| line.contains(path)) {
+                ProxyAction::Respond(denied.into())
+            } else {
+                ProxyAction::Forward(upstream.clone())
+            }
         });
     }
 
@@ -120,9 +126,12 @@ impl MockProxy {
     /// Sends a raw response to requests for `path`. The response must start with the status code.
     pub fn respond(&self, path: &'static str, response: String) {
         let upstream = self.engine.clone();
-        self.handler(move |line| match line.contains(path) {
-            true => ProxyAction::Respond(format!("HTTP/1.1 {response}")),
-            false => ProxyAction::Forward(upstream.clone()),
+        self.handler(move |line| {
+            if line.contains(path) {
+                ProxyAction::Respond(format!("HTTP/1.1 {response}"))
+            } else {
+                ProxyAction::Forward(upstream.clone())
+            }
         });
     }
 }

@@ -16,9 +16,12 @@ use crate::{
 /// Returns the last path segment of each write, or `delete`.
 fn writes(demo: &Demo) -> Vec<String> {
     let writes = demo.requests().into_iter().filter(|request| !request.starts_with("GET "));
-    let shorten = |request: String| match request.starts_with("DELETE ") {
-        true => "delete".to_owned(),
-        false => request.rsplit('/').next().unwrap().to_owned(),
+    let shorten = |request: String| {
+        if request.starts_with("DELETE ") {
+            "delete".to_owned()
+        } else {
+            request.rsplit('/').next().unwrap().to_owned()
+        }
     };
     writes.map(shorten).collect()
 }
@@ -77,12 +80,13 @@ async fn run_does_not_repeat_a_request_whose_response_was_lost() {
     let proxy = MockProxy::new(demo.socket());
     let engine = demo.socket().to_owned();
     let (sent, creations) = std::sync::mpsc::channel();
-    proxy.handler(move |line| match line.contains("/services/create") {
-        true => {
+    proxy.handler(move |line| {
+        if line.contains("/services/create") {
             sent.send(()).unwrap();
             ProxyAction::Respond(String::new())
+        } else {
+            ProxyAction::Forward(engine.clone())
         }
-        false => ProxyAction::Forward(engine.clone()),
     });
     let (code, _, err) = skep_at(&proxy.endpoint().to_string(), "run shop_api -y -- true").await;
     assert_eq!((code, creations.try_iter().count()), (125, 1), "{err}");

@@ -319,9 +319,10 @@ where
         self.jobs.spawn(async move {
             let check = async {
                 connection.engine.sign_of_life().await?;
-                Ok(match with_metrics {
-                    true => Some(Arc::new(connection.engine.machine(&connection.info).await)),
-                    false => None,
+                Ok(if with_metrics {
+                    Some(Arc::new(connection.engine.machine(&connection.info).await))
+                } else {
+                    None
                 })
             };
             let check = catch_panic(id.short(), check).await.and_then(|check| check);

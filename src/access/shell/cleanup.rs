@@ -92,9 +92,12 @@ impl ShellCleaner {
     async fn kill_processes(&self, record: &StoredShell) -> Result<Vec<Process>, CleanupError> {
         let attempt = async {
             let engine = self.nodes.engine(&record.node.as_str().into()).await;
-            let engine = engine.map_err(|error| match error.node_removed {
-                true => CleanupError::NodeGone,
-                false => CleanupError::Failed(error.reason),
+            let engine = engine.map_err(|error| {
+                if error.node_removed {
+                    CleanupError::NodeGone
+                } else {
+                    CleanupError::Failed(error.reason)
+                }
             })?;
             let engine = engine.for_shell(&self.grant);
             let Some(container) = &record.container else {

@@ -52,13 +52,13 @@ pub(super) fn latest_failure<'s>(
 
 /// Returns the ID of a failed task, with a message such as `web.1 failed on n2: non-zero exit (1)`.
 pub(super) fn describe_failure(task: &Task, service: &Service, store: &Store) -> (TaskId, String) {
-    let reason = match exited_prematurely(task, service) {
+    let reason = if !exited_prematurely(task, service) {
+        &*task.err
+    } else if service.health_check {
         // Swarm stops an unhealthy container, and reports no error if it then exits cleanly.
-        true if service.health_check => {
-            "exited with code 0, possibly after failing its health check"
-        }
-        true => "exited with code 0",
-        false => &*task.err,
+        "exited with code 0, possibly after failing its health check"
+    } else {
+        "exited with code 0"
     };
     let location = task.node.as_ref().map(|node| format!(" on {}", store.hostname(node)));
     let name = store.task_name(task);

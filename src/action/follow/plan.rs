@@ -304,9 +304,10 @@ impl PlanTracker {
         let version = service.map_or(0, |service| service.version);
         let spec: Option<Value> =
             service.and_then(|service| serde_json::from_str(&service.spec).ok());
-        let is_applied = match step.after.is_null() {
-            true => service.is_none(),
-            false => version > step.version && spec.as_ref().is_some_and(|s| is_intact(step, s)),
+        let is_applied = if step.after.is_null() {
+            service.is_none()
+        } else {
+            version > step.version && spec.as_ref().is_some_and(|s| is_intact(step, s))
         };
         if is_applied {
             stop.cause = StopCause::ResponseLost;
@@ -382,9 +383,10 @@ impl PlanTracker {
     fn extend_stall(&self, store: &Store, now: Timestamp) -> Stall {
         let services = self.unfinished().count();
         let previous = self.stall.filter(|stall| stall.services == services);
-        let since = match self.unfinished().any(|tracker| waits_for_old_task(tracker, store)) {
-            true => now,
-            false => previous.map_or(now, |stall| stall.since),
+        let since = if self.unfinished().any(|tracker| waits_for_old_task(tracker, store)) {
+            now
+        } else {
+            previous.map_or(now, |stall| stall.since)
         };
         let is_hopeless = self.unfinished().all(|tracker| {
             let is_pending = has_pending_task(tracker, store);

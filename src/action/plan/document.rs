@@ -222,9 +222,10 @@ pub(super) fn missing_references(spec: &Value, store: &Store) -> Vec<String> {
                 let name: String =
                     if name == id { name.chars().take(12).collect() } else { name.into() };
                 let kind = part.as_str().trim_end_matches('s');
-                missing.push(match name_exists(&name) {
-                    true => format!("{kind} {name} was recreated with a different ID"),
-                    false => format!("{kind} {name} no longer exists"),
+                missing.push(if name_exists(&name) {
+                    format!("{kind} {name} was recreated with a different ID")
+                } else {
+                    format!("{kind} {name} no longer exists")
                 });
             }
         }

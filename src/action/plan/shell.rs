@@ -206,9 +206,10 @@ impl ShellPlan {
         let raw_output_warning = "Container output reaches your terminal unfiltered, as with \
             docker exec.";
         let Some(image) = &self.debug_image else { return vec![raw_output_warning.into()] };
-        let fallback = match self.has_fallback_images {
-            true => " (or an older local image if it has no shell)",
-            false => "",
+        let fallback = if self.has_fallback_images {
+            " (or an older local image if it has no shell)"
+        } else {
+            ""
         };
         vec![
             format!(

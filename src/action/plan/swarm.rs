@@ -51,9 +51,10 @@ pub struct TokenRotation {
 impl TokenRotation {
     /// Plans a rotation in the grant's cluster, whose Swarm has the ID `swarm`.
     pub fn new(grant: &WriteGrant, swarm: Arc<str>, role: JoinRole) -> Self {
-        let confirm = match grant.requires_typed_confirmation() {
-            true => ConfirmMode::Type(role.as_str().to_owned()),
-            false => ConfirmMode::Yes,
+        let confirm = if grant.requires_typed_confirmation() {
+            ConfirmMode::Type(role.as_str().to_owned())
+        } else {
+            ConfirmMode::Yes
         };
         Self { cluster: grant.cluster(), change: SwarmChange::RotateToken { swarm, role }, confirm }
     }

@@ -111,9 +111,10 @@ pub fn validate(image: &str) -> Result<(), ImageError> {
     // treating all of it as a path.
     let is_valid_name = registry.is_none_or(is_address) && is_path(path) || is_path(name);
     if !is_valid_name {
-        return Err(match path.chars().any(|c| c.is_ascii_uppercase()) {
-            true => ImageError::Uppercase(image.into()),
-            false => ImageError::InvalidName(image.into()),
+        return Err(if path.chars().any(|c| c.is_ascii_uppercase()) {
+            ImageError::Uppercase(image.into())
+        } else {
+            ImageError::InvalidName(image.into())
         });
     }
     if image.len() == 64 && image.bytes().all(is_hex) {

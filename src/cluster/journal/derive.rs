@@ -76,9 +76,10 @@ impl Store {
         }
         if before.labels != after.labels {
             let description = differences(&labels(before), &labels(after)).join(", ");
-            let category = match has_same_own_labels(before, after) {
-                true => EntryCategory::Other,
-                false => EntryCategory::Labels,
+            let category = if has_same_own_labels(before, after) {
+                EntryCategory::Other
+            } else {
+                EntryCategory::Labels
             };
             record(description, EntryLevel::Note, category);
         }
@@ -175,9 +176,10 @@ impl Store {
         {
             return;
         }
-        let (at, text, category) = match was_added {
-            true => (service.created.unwrap_or(at).min(at), CREATED, EntryCategory::Change),
-            false => (at, "no longer listed", EntryCategory::Other),
+        let (at, text, category) = if was_added {
+            (service.created.unwrap_or(at).min(at), CREATED, EntryCategory::Change)
+        } else {
+            (at, "no longer listed", EntryCategory::Other)
         };
         let name = &*service.name;
         let text = text.into();

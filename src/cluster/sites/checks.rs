@@ -279,9 +279,12 @@ impl Store {
     /// not know yet.
     pub fn is_settling(&self, site: &Site, now: Timestamp) -> bool {
         let is_recent = |at: Option<Timestamp>| at.is_some_and(|at| at.age(now) < SETTLE_TIME);
-        let is_changing = |task: &Task| match self.is_running(task) {
-            true => is_recent(task.since) || !task.is_wanted(),
-            false => is_recent(task.since) && !task.failed(),
+        let is_changing = |task: &Task| {
+            if self.is_running(task) {
+                is_recent(task.since) || !task.is_wanted()
+            } else {
+                is_recent(task.since) && !task.failed()
+            }
         };
         services_behind(site).filter_map(|id| self.service(id)).any(|service| {
             is_recent(self.spec_changed_at(service)) || self.tasks_of(&service.id).any(is_changing)

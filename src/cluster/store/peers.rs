@@ -52,9 +52,10 @@ impl Store {
             node.state == NodeState::Ready && !node.ip_addresses().any(|ip| listed.contains(&ip))
         };
         // Finding the members scans the network's tasks, which is rarely necessary.
-        let members = match self.nodes().any(|node| is_missing(&node)) {
-            true => self.network_members(network),
-            false => Vec::new(),
+        let members = if self.nodes().any(|node| is_missing(&node)) {
+            self.network_members(network)
+        } else {
+            Vec::new()
         };
         let absent: HashMap<NodeId, Absence> =
             members.into_iter().filter(is_missing).map(absence).collect();

@@ -96,9 +96,10 @@ impl Store {
         let container = task.container.clone().filter(|_| self.is_running(task))?;
         let node = task.node.as_ref()?;
         // The embedded Swarm has a single engine, which serves the containers of all its nodes.
-        let node = match self.node(node).is_some_and(Node::is_embedded) {
-            true => self.connected_manager(),
-            false => node.clone(),
+        let node = if self.node(node).is_some_and(Node::is_embedded) {
+            self.connected_manager()
+        } else {
+            node.clone()
         };
         Some(SampleTarget { node, task: task.id.clone(), container, pace: SamplePace::Normal })
     }

@@ -442,9 +442,10 @@ impl SplitVolume<'_> {
     pub fn meeting_node<'s>(&self, store: &'s Store) -> Option<&'s Node> {
         let contents = store.node_facts().nodes.iter();
         let holders = contents.filter(|(_, node)| node.volumes.contains(self.name));
-        let homes = match self.nodes.is_empty() {
-            true => holders.map(|(id, _)| id.clone()).collect(),
-            false => self.nodes.clone(),
+        let homes = if self.nodes.is_empty() {
+            holders.map(|(id, _)| id.clone()).collect()
+        } else {
+            self.nodes.clone()
         };
         let suits_all = |node: &&Node| {
             homes.iter().all(|id| *id == node.id)

@@ -163,9 +163,10 @@ impl<'a> Names<'a> {
         // A domain name that a service holds, such as `mail.example.com`, also exists in public DNS.
         let is_domain = reference.host.contains('.') && self.holders.contains_key(&*reference.host);
         let server = own.or((all.len() == 1).then(|| all[0])).filter(|_| !is_domain)?;
-        let kind = match self.topology.shared_networks(client, server)?.is_empty() {
-            true => FaultKind::NoSharedNetwork { reference, server: server.name.to_string() },
-            false => FaultKind::AliasElsewhere { reference, server: server.name.to_string() },
+        let kind = if self.topology.shared_networks(client, server)?.is_empty() {
+            FaultKind::NoSharedNetwork { reference, server: server.name.to_string() }
+        } else {
+            FaultKind::AliasElsewhere { reference, server: server.name.to_string() }
         };
         Some(Resolution { servers: vec![server], fault: fault(kind, Effect::Down) })
     }

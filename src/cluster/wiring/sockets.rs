@@ -50,9 +50,10 @@ pub fn listen_fault(
     let others = listeners.iter().filter(|socket| !socket.ip().is_loopback());
     let others = others.map(SocketAddr::port).filter(|p| !routed_ports.contains(&u32::from(*p)));
     let others = Vec::from_iter(others.collect::<BTreeSet<u16>>());
-    Some(match others.is_empty() {
-        true => ListenFault::NotListening(port),
-        false => ListenFault::WrongPort { port, others },
+    Some(if others.is_empty() {
+        ListenFault::NotListening(port)
+    } else {
+        ListenFault::WrongPort { port, others }
     })
 }
 

@@ -220,12 +220,13 @@ impl Store {
                 let Some(fault) = check.route_fault(route) else { continue };
                 let address = route.address();
                 let name = &service.name;
-                warnings.push(match check.may_be_starting(&fault) {
-                    true => format!(
+                warnings.push(if check.may_be_starting(&fault) {
+                    format!(
                         "{address} is not served yet: {name} {fault}. If it starts slowly, check \
                          again with skep routes."
-                    ),
-                    false => format!("{address} is not served: {name} {fault}. {}", fault.fix()),
+                    )
+                } else {
+                    format!("{address} is not served: {name} {fault}. {}", fault.fix())
                 });
             }
         }

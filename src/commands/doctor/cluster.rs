@@ -88,9 +88,10 @@ async fn check_endpoint(number: usize, endpoint: &Endpoint) -> (bool, Vec<Check>
             let api = identifier(&probe.info.api);
             let time = format_elapsed(probe.round_trip);
             let message = format!("{label}: engine {engine}, API {api}, {time}");
-            match transport.is_secure() {
-                true => Check::ok(ID, message),
-                false => Check::warning(ID, message, "Use ssh://, or TLS with verification."),
+            if transport.is_secure() {
+                Check::ok(ID, message)
+            } else {
+                Check::warning(ID, message, "Use ssh://, or TLS with verification.")
             }
         }
         Ok(Err(error)) => {
@@ -213,9 +214,10 @@ fn clocks(loaded: &LoadedCluster, file: &ConfigFile) -> Check {
     let nodes = pluralize(skewed, "node differs", "nodes differ");
     let nodes = (skewed > 0).then(|| format!("{nodes} from the leader ('skep check' names them)"));
     let differences: Vec<String> = local.into_iter().chain(nodes).collect();
-    match differences.is_empty() {
-        true => Check::ok("clocks", "no difference found"),
-        false => Check::warning("clocks", differences.join("; "), SYNC_CLOCKS),
+    if differences.is_empty() {
+        Check::ok("clocks", "no difference found")
+    } else {
+        Check::warning("clocks", differences.join("; "), SYNC_CLOCKS)
     }
 }
 

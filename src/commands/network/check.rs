@@ -70,11 +70,8 @@ pub async fn run(
         .or_exit(check_networks(session.manager, &session.nodes, &ids, runs))
         .await?
         .exit_code(UNKNOWN)?;
-    match args.json {
-        true => print(&json_text(&to_json(&report))),
-        false => print_wrapped(&to_text(&report)),
-    }
-    .exit_code(UNKNOWN)?;
+    if args.json { print(&json_text(&to_json(&report))) } else { print_wrapped(&to_text(&report)) }
+        .exit_code(UNKNOWN)?;
     Ok(match report.status() {
         NetworkStatus::Healthy => 0,
         NetworkStatus::Unhealthy => UNHEALTHY,

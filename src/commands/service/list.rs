@@ -193,12 +193,11 @@ pub(super) async fn inspect(
         }
         documents.push(document);
     }
-    print(&match json {
-        true => json_text(&documents.into()),
-        false => {
-            let texts: Vec<String> = documents.iter().map(to_yaml).collect();
-            sanitize_multiline(&texts.join("---\n")).into_owned()
-        }
+    print(&if json {
+        json_text(&documents.into())
+    } else {
+        let texts: Vec<String> = documents.iter().map(to_yaml).collect();
+        sanitize_multiline(&texts.join("---\n")).into_owned()
     })?;
     Ok(0)
 }

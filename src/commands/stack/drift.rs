@@ -66,11 +66,13 @@ pub(super) async fn run(
     print(&text)?;
     print_notices(&read_errors);
     let code = report_unreadable(&store);
-    Ok(match drifts.iter().any(Drift::has_drifted) {
-        true => EXIT_CHANGES,
+    Ok(if drifts.iter().any(Drift::has_drifted) {
+        EXIT_CHANGES
+    } else if !read_errors.is_empty() {
         // The unreadable specs may hide a difference.
-        false if !read_errors.is_empty() => FAILED,
-        false => code,
+        FAILED
+    } else {
+        code
     })
 }
 

@@ -171,9 +171,10 @@ async fn checked_plan(
 ) -> StackPlan {
     loaded.add_file_routes(cluster).await;
     let plan = StackPlan::new(ClusterNo(0), recording, &loaded.store);
-    match look_up(cluster, &mut loaded, &plan.query).await {
-        true => StackPlan::new(ClusterNo(0), recording, &loaded.store),
-        false => plan,
+    if look_up(cluster, &mut loaded, &plan.query).await {
+        StackPlan::new(ClusterNo(0), recording, &loaded.store)
+    } else {
+        plan
     }
 }
 

@@ -197,9 +197,10 @@ pub(in crate::connect) fn engine_error(target: &SshTarget, stdout: &str, stderr:
         format!("Check the socket path and that {user} can access Docker on that host")
     };
     let lines = Vec::from_iter(stderr.lines().map(str::trim).filter(|line| !line.is_empty()));
-    let reason = match lines.is_empty() {
-        true => "tried socket forwarding and 'docker system dial-stdio'".to_owned(),
-        false => lines.join("; "),
+    let reason = if lines.is_empty() {
+        "tried socket forwarding and 'docker system dial-stdio'".to_owned()
+    } else {
+        lines.join("; ")
     };
     ssh_error(format!("logged in, but the engine did not respond: {reason}. {hint}"))
 }

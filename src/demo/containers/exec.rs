@@ -76,9 +76,10 @@ pub(in crate::demo) fn create(
         Ok(text) => (STDOUT, text, 0),
         Err(text) => (STDERR, text, 1),
     };
-    let stream = match request.tty {
-        true => text.replace('\n', "\r\n").into_bytes(),
-        false => encode_frame(channel, text.as_bytes()),
+    let stream = if request.tty {
+        text.replace('\n', "\r\n").into_bytes()
+    } else {
+        encode_frame(channel, text.as_bytes())
     };
     let id = store(sim, ExecResult { stream, exit_code });
     Ok(build_response(StatusCode::CREATED, json!({ "Id": id.to_string() }).to_string()))

@@ -193,9 +193,10 @@ impl Run<'_> {
             bail!(backup.describe_diversion(&second));
         }
         started.context("the backup is complete")?;
-        let caveat = match backup.may_omit_directories {
-            true => ", except any directory that its engine can't read",
-            false => "",
+        let caveat = if backup.may_omit_directories {
+            ", except any directory that its engine can't read"
+        } else {
+            ""
         };
         Ok(format!("backed up {volume} from {} ({}){caveat}", site.name, describe(&manifest)))
     }

@@ -47,9 +47,10 @@ fn open_input(path: Option<&Path>) -> io::Result<File> {
 fn decompress(mut file: File) -> io::Result<Box<dyn Read>> {
     file.rewind()?;
     let mut input = BufReader::with_capacity(CHUNK_LEN, file);
-    Ok(match input.fill_buf()?.starts_with(&GZIP_MAGIC) {
-        true => Box::new(MultiGzDecoder::new(input)),
-        false => Box::new(input),
+    Ok(if input.fill_buf()?.starts_with(&GZIP_MAGIC) {
+        Box::new(MultiGzDecoder::new(input))
+    } else {
+        Box::new(input)
     })
 }
 
@@ -100,9 +101,10 @@ pub fn archive_source(path: &Path) -> Option<String> {
 
 fn describe_layout(manifest: &Manifest) -> String {
     let names = name_list(manifest.top_level.iter().map(String::as_str));
-    match manifest.is_empty() {
-        true => describe(manifest),
-        false => format!("{}, top level: {}", describe(manifest), clean(&names)),
+    if manifest.is_empty() {
+        describe(manifest)
+    } else {
+        format!("{}, top level: {}", describe(manifest), clean(&names))
     }
 }
 

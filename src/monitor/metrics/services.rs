@@ -93,9 +93,10 @@ impl ServiceMetrics {
         for (id, values) in &self.services {
             let Some(service) = store.service(id).filter(|s| !s.is_unreadable) else { continue };
             // `shop_web` and a service `web` that is labeled as part of `shop` have equal labels.
-            let own = match seen.insert(values.labels.as_str()) {
-                true => format!("{cluster},{}", values.labels),
-                false => format!("{cluster},{},{}", values.labels, labels(&[("id", id.as_str())])),
+            let own = if seen.insert(values.labels.as_str()) {
+                format!("{cluster},{}", values.labels)
+            } else {
+                format!("{cluster},{},{}", values.labels, labels(&[("id", id.as_str())]))
             };
             write_replicas(out, &own, service, values, store);
             write_update(out, &own, service, with_zeros);
@@ -146,9 +147,10 @@ fn write_replicas(
         Mode::Replicated(count) | Mode::ReplicatedJob { total: count, .. } => Some(count),
         Mode::Global | Mode::GlobalJob | Mode::Other(_) => eligible,
     };
-    let running = match store.tasks_known() {
-        true => Some(values.slots[usize::from(TaskState::Running.ordinal())]),
-        false => service.counts.map(|counts| counts.running),
+    let running = if store.tasks_known() {
+        Some(values.slots[usize::from(TaskState::Running.ordinal())])
+    } else {
+        service.counts.map(|counts| counts.running)
     };
     let is_one_shot = service.mode.is_job() || service.restart.condition == RestartCondition::None;
     let at_desired = running.zip(desired).map(|(running, desired)| {

@@ -109,9 +109,10 @@ pub async fn select_managers<L: Loader>(
     if *scope == SwarmScope::All || selection.winners.is_empty() {
         errors.extend(selection.unfinished.into_iter().filter_map(|index| {
             let endpoint = endpoints.get(index)?.clone();
-            Some(match selection.responded.iter().any(|manager| manager.index == index) {
-                true => ManagerError::LoadTimedOut(endpoint),
-                false => ManagerError::ProbeTimedOut(endpoint),
+            Some(if selection.responded.iter().any(|manager| manager.index == index) {
+                ManagerError::LoadTimedOut(endpoint)
+            } else {
+                ManagerError::ProbeTimedOut(endpoint)
             })
         }));
     }

@@ -312,12 +312,12 @@ enum StallCheck {
 pub(in crate::session) const NODE_NOT_RESPONDING: &str = "the node is not responding";
 
 fn source_error(error: &EngineError) -> SourceError {
-    match error.is_log_not_found() {
-        true => SourceError::NotFound(error.to_string()),
-        false if matches!(error, EngineError::SessionLimit { .. }) => {
-            SourceError::SessionLimit(error.to_string())
-        }
-        false => SourceError::Other(error.to_string()),
+    if error.is_log_not_found() {
+        SourceError::NotFound(error.to_string())
+    } else if matches!(error, EngineError::SessionLimit { .. }) {
+        SourceError::SessionLimit(error.to_string())
+    } else {
+        SourceError::Other(error.to_string())
     }
 }
 

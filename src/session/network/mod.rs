@@ -115,9 +115,10 @@ async fn read_views(
     let mut reads = Vec::new();
     for (index, (node, networks)) in by_node.into_iter().enumerate() {
         // The embedded Swarm has a single engine, which stands in for all its nodes.
-        let host = match store.node(&node).is_some_and(Node::is_embedded) {
-            true => NodeId::from(&*store.info().manager_id),
-            false => node.clone(),
+        let host = if store.node(&node).is_some_and(Node::is_embedded) {
+            NodeId::from(&*store.info().manager_id)
+        } else {
+            node.clone()
         };
         reads.push(async move {
             if index >= MAX_NODES {

@@ -445,9 +445,10 @@ impl Poller {
                 FeedItem::Events(events) => self.handle_engine_events(events).await,
                 FeedItem::Reopened => {
                     tracing::debug!("reopened the event stream");
-                    let stale_kinds: &[_] = match self.feed.is_steady() {
-                        true => &[RequestKind::Pulse],
-                        false => &RequestKind::ALL,
+                    let stale_kinds: &[_] = if self.feed.is_steady() {
+                        &[RequestKind::Pulse]
+                    } else {
+                        &RequestKind::ALL
                     };
                     self.expedite(stale_kinds, Instant::now());
                 }

@@ -113,11 +113,10 @@ async fn open(manager: &Connector, address: SocketAddr) -> Result<Tunnel, Reques
     };
     let is_refused = error.kind() == io::ErrorKind::ConnectionRefused;
     if !matches!(manager.endpoint(), Endpoint::Ssh(_)) {
-        return Err(match is_refused && manager.transport() == Transport::Local {
-            true => RequestError::Refused,
-            false => {
-                RequestError::NotSent(format!("this machine can't connect to {address}: {error}"))
-            }
+        return Err(if is_refused && manager.transport() == Transport::Local {
+            RequestError::Refused
+        } else {
+            RequestError::NotSent(format!("this machine can't connect to {address}: {error}"))
         });
     }
     // sshd gives the same response for a closed port as when it does not allow forwarding.

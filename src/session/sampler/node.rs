@@ -98,9 +98,10 @@ fn login_error(error: NodeAccessError) -> RoundError {
 }
 
 fn request_error(error: &EngineError) -> RoundError {
-    let (hint, retry_in) = match error.is_forbidden() {
-        true => ("allow GET /containers/{id}/stats in the socket proxy", FORBIDDEN_RETRY_DELAY),
-        false => ("skep will retry automatically", SAMPLE_INTERVAL),
+    let (hint, retry_in) = if error.is_forbidden() {
+        ("allow GET /containers/{id}/stats in the socket proxy", FORBIDDEN_RETRY_DELAY)
+    } else {
+        ("skep will retry automatically", SAMPLE_INTERVAL)
     };
     RoundError { error: SampleError { reason: error.to_string(), hint: hint.into() }, retry_in }
 }

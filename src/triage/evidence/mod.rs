@@ -97,9 +97,10 @@ impl Depth {
     /// Returns the depth for tracing a request to `port`.
     pub fn of_request(store: &Store, port: u16) -> Self {
         let mut ports = store.services().flat_map(|service| &service.ports);
-        match ports.any(|published| published.published == u32::from(port)) {
-            true => Self::Entrances,
-            false => Self::Nodes,
+        if ports.any(|published| published.published == u32::from(port)) {
+            Self::Entrances
+        } else {
+            Self::Nodes
         }
     }
 

@@ -311,16 +311,20 @@ fn failed_tasks<'s>(store: &'s Store, problem: &Problem) -> impl Iterator<Item =
 fn read_log_tails(plan: &mut Plan<'_>, is_thorough: bool) {
     let store = plan.cx.store;
     let problems = open_problems(&plan.cx).filter(|problem| problem.severity > Severity::Advice);
-    let tasks = problems.filter_map(|problem| match is_thorough {
-        false => failed_tasks(store, problem).next(),
-        true => evidence_task(store, problem).filter(|task| store.is_up(task.node.as_ref())),
+    let tasks = problems.filter_map(|problem| {
+        if is_thorough {
+            evidence_task(store, problem).filter(|task| store.is_up(task.node.as_ref()))
+        } else {
+            failed_tasks(store, problem).next()
+        }
     });
     let is_known = |task: &Task| {
-        store.task_output(task).is_some_and(|output| match is_thorough {
-            false => {
+        store.task_output(task).is_some_and(|output| {
+            if is_thorough {
+                output.task.id == task.id && output.tail.is_ok() && !task.is_live()
+            } else {
                 output.task.since.map(|at| at.saturating_add(CRASH_REFRESH_INTERVAL)) >= task.since
             }
-            true => output.task.id == task.id && output.tail.is_ok() && !task.is_live(),
         })
     };
     let mut services = HashSet::new();

@@ -139,9 +139,10 @@ fn is_justified(problem: &Problem, remedy: Remedy) -> bool {
 
 /// Returns the step for a lead, which changes nothing.
 fn look_at(store: &Store, lead: &Lead) -> Option<NextStep> {
-    let (remedy, verb) = match store.service(&lead.service)?.wants_tasks() {
-        true => (Remedy::Logs, "read the log of"),
-        false => (Remedy::Describe, "inspect"),
+    let (remedy, verb) = if store.service(&lead.service)?.wants_tasks() {
+        (Remedy::Logs, "read the log of")
+    } else {
+        (Remedy::Describe, "inspect")
     };
     let subject = Subject::Service(lead.service.clone());
     let command = command(store, &subject, remedy);

@@ -231,9 +231,10 @@ impl Problem {
     pub fn key(&self) -> String {
         // New evidence can move the cause, but the incident stays the same.
         if let Some(trace) = &self.trace {
-            return match trace.symptom.is_about_requests() {
-                true => Self::key_of(RuleId::SiteFailing.as_str(), &trace.symptom.subject),
-                false => trace.symptom.key(),
+            return if trace.symptom.is_about_requests() {
+                Self::key_of(RuleId::SiteFailing.as_str(), &trace.symptom.subject)
+            } else {
+                trace.symptom.key()
             };
         }
         let kind = match (self.rule, self.rule.rule().role) {

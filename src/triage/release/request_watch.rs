@@ -308,23 +308,20 @@ impl RequestWatch {
     pub fn record_log(&mut self, result: ServiceErrors) {
         let Some(log) = self.logs.get_mut(&result.service) else { return };
         log.is_reading = false;
-        match Some(*result.period.start()) == self.converged_at {
-            true => {
-                let is_new = |error: &LoggedError| {
-                    log.usual_errors.as_ref().is_some_and(|usual| !usual.contains(&error.pattern))
-                };
-                log.new_errors = result.errors.into_iter().filter(is_new).collect();
-                log.after = Some((result.traffic, *result.period.end()));
-            }
-            false => {
-                let is_complete = result.unread.is_empty() && result.ungrouped == 0;
-                log.usual_errors = is_complete.then(|| {
-                    Baseline::of_patterns(
-                        result.errors.iter().map(|error| error.pattern.to_string()).collect(),
-                    )
-                });
-                log.before = Some(result.traffic);
-            }
+        if Some(*result.period.start()) == self.converged_at {
+            let is_new = |error: &LoggedError| {
+                log.usual_errors.as_ref().is_some_and(|usual| !usual.contains(&error.pattern))
+            };
+            log.new_errors = result.errors.into_iter().filter(is_new).collect();
+            log.after = Some((result.traffic, *result.period.end()));
+        } else {
+            let is_complete = result.unread.is_empty() && result.ungrouped == 0;
+            log.usual_errors = is_complete.then(|| {
+                Baseline::of_patterns(
+                    result.errors.iter().map(|error| error.pattern.to_string()).collect(),
+                )
+            });
+            log.before = Some(result.traffic);
         }
     }
 

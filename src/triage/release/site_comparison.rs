@@ -140,9 +140,12 @@ impl SiteComparison {
     }
 
     fn verdict_without_trouble(&self, last: &SiteCheck) -> SiteVerdict {
-        let unless_default_page = |verdict| match self.may_be_default_page {
-            true => SiteVerdict::Untested(format!("{last}, which may be the proxy's default page")),
-            false => verdict,
+        let unless_default_page = |verdict| {
+            if self.may_be_default_page {
+                SiteVerdict::Untested(format!("{last}, which may be the proxy's default page"))
+            } else {
+                verdict
+            }
         };
         match (works(last), self.has_worked()) {
             (false, _) if self.has_failed() && is_failure(&last.result) => {
@@ -153,10 +156,12 @@ impl SiteComparison {
             (true, true) => {
                 let before = median_time(&self.before);
                 let after = median_time(&self.after);
-                match Slowdown::new(before, after).is_some() {
-                    true if self.after.len() < TIMED_REQUESTS => SiteVerdict::Pending,
-                    true => SiteVerdict::Slower { before, after },
-                    false => unless_default_page(SiteVerdict::AsBefore),
+                if !Slowdown::new(before, after).is_some() {
+                    unless_default_page(SiteVerdict::AsBefore)
+                } else if self.after.len() < TIMED_REQUESTS {
+                    SiteVerdict::Pending
+                } else {
+                    SiteVerdict::Slower { before, after }
                 }
             }
         }

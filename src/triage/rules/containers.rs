@@ -46,9 +46,9 @@ pub fn leftover(cx: &Context<'_>) -> Vec<Finding> {
         let service = cx.store.service(id)?;
         let (node, container) = *containers.first()?;
         let has_data = !service.is_disposable() && service.mounts.iter().any(Mount::holds_data);
-        let (severity, consequence, remedy) = match has_data {
+        let (severity, consequence, remedy) = if has_data {
             // PostgreSQL's shutdown writes a checkpoint, which discards the other copy's commits.
-            true => (
+            (
                 Severity::Critical,
                 "Two copies may be writing to the same data. Don't use docker stop: a database \
                  that shuts down cleanly can overwrite what the other copy has written.",
@@ -56,12 +56,13 @@ pub fn leftover(cx: &Context<'_>) -> Vec<Finding> {
                     "dump the data through the current task. Then, {}",
                     on_node(node, "kill", container)
                 ),
-            ),
-            false => (
+            )
+        } else {
+            (
                 Severity::Warning,
                 "The container gets no updates, and may still do work.",
                 on_node(node, "stop", container),
-            ),
+            )
         };
         let count = pluralize(containers.len(), "container", "containers");
         let message = predicate(format!(
@@ -182,9 +183,10 @@ pub fn proxy_stopped(cx: &Context<'_>) -> Vec<Finding> {
             (true, 1) => (Severity::Critical, "is down"),
             (true, _) => (Severity::Critical, "are down"),
         };
-        let sites = match sites.is_empty() {
-            true => "the sites".to_owned(),
-            false => name_list(sites.iter().map(String::as_str)),
+        let sites = if sites.is_empty() {
+            "the sites".to_owned()
+        } else {
+            name_list(sites.iter().map(String::as_str))
         };
         let message = format!("{sites} {state}: {}", proxy.describe(store));
         Finding::new(severity, message, proxy.stopped_at)
@@ -215,13 +217,14 @@ pub fn failed(cx: &Context<'_>) -> Vec<Finding> {
         let names = name_list(failed.iter().map(|details| &*details.container.name));
         let message =
             format!("container {names} on {} failed to start: {}", node.hostname, first.error);
-        let step = match first.container.has_lost_networks {
-            true => format!(
+        let step = if first.container.has_lost_networks {
+            format!(
                 "on {}, recreate {}. With docker start, it would run without its \
                 networks",
                 node.hostname, first.container.name
-            ),
-            false => on_node(node, "start", &first.container),
+            )
+        } else {
+            on_node(node, "start", &first.container)
         };
         let finding = Finding::warning(message, first.stopped_at)
             .about(Subject::Node(node.id.clone()))

@@ -136,10 +136,12 @@ pub fn crash_loop(s: &ServiceContext<'_>) -> Option<Finding> {
         }
     };
     let same = recent.iter().all(|t| t.err == newest.err);
-    let same = match same {
-        true if newest.err.is_empty() => "",
-        true => ", same error each time",
-        false => ", different errors",
+    let same = if !same {
+        ", different errors"
+    } else if newest.err.is_empty() {
+        ""
+    } else {
+        ", same error each time"
     };
     // With a full history, there may have been more failures and the loop may be older.
     let full = s.history_is_full();
@@ -250,11 +252,13 @@ pub fn oom_repeated(s: &ServiceContext<'_>) -> Option<Finding> {
     let is_inspected = |task: &&Task| s.cx.store.container_exit(&task.id).is_some();
     let is_confirmed =
         |task: &&Task| s.cx.store.container_exit(&task.id).is_some_and(|end| end.out_of_memory);
-    let event = match kills.iter().any(is_confirmed) {
-        true => "ran out of memory",
+    let event = if kills.iter().any(is_confirmed) {
+        "ran out of memory"
+    } else if limit == 0 || kills.iter().all(is_inspected) {
         // Without a limit, or if the nodes deny it, exit code 137 is some other SIGKILL.
-        false if limit == 0 || kills.iter().all(is_inspected) => return None,
-        false => "was killed (exit 137), probably for lack of memory,",
+        return None;
+    } else {
+        "was killed (exit 137), probably for lack of memory,"
     };
     let limit_text = match limit {
         0 => "no limit".to_owned(),

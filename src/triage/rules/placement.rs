@@ -122,9 +122,10 @@ fn not_retried(
         return None;
     }
     let hosts = name_list(diagnosis.suitable_nodes.iter().map(|node| &*node.hostname));
-    let (remedy, description) = match s.service.mode.can_scale() {
-        true => (Remedy::Scale, "scale down by one and back up to trigger a retry"),
-        false => (Remedy::Force, "trigger a retry (restarts all tasks)"),
+    let (remedy, description) = if s.service.mode.can_scale() {
+        (Remedy::Scale, "scale down by one and back up to trigger a retry")
+    } else {
+        (Remedy::Force, "trigger a retry (restarts all tasks)")
     };
     Some(
         Finding::cause(format!("{availability} on {hosts}, but the scheduler has not retried"))

@@ -131,9 +131,10 @@ fn leader_lost(cx: &Context<'_>, leaderless: &Leaderless) -> Option<Finding> {
         return Some(quorum_lost_finding(cx, message.into(), since, "the other managers"));
     }
     let verb = if response_count == 1 { "responds" } else { "respond" };
-    let responder_names = match responding.is_empty() {
-        true => String::new(),
-        false => format!(" ({})", name_list(responding.iter().copied())),
+    let responder_names = if responding.is_empty() {
+        String::new()
+    } else {
+        format!(" ({})", name_list(responding.iter().copied()))
     };
     let others_note = match (leaderless.is_quorum_lost(), others.is_empty()) {
         (_, true) => String::new(),

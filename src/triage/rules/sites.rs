@@ -176,12 +176,10 @@ pub fn site_certificate(cx: &Context<'_>) -> Vec<Finding> {
         );
         let host = name_list(hosts);
         let date = expiry.format_date_time();
-        let finding = match has_expired {
-            true => Finding::warning(
-                format!("the certificate of {host} has expired"),
-                Onset::At(expiry),
-            ),
-            false => Finding::advice(format!("the certificate of {host} expires on {date}")),
+        let finding = if has_expired {
+            Finding::warning(format!("the certificate of {host} has expired"), Onset::At(expiry))
+        } else {
+            Finding::advice(format!("the certificate of {host} expires on {date}"))
         };
         finding
             .about(Subject::Service(site.service.clone()))

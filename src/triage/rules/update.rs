@@ -350,9 +350,10 @@ pub fn rolled_back(s: &ServiceContext<'_>) -> Option<Finding> {
         (false, false) => "update rolled back although its tasks exited with code 0",
     };
     // Omit the counts if replicas are missing for a reason unrelated to the rollback.
-    let message = match s.has_problem_after_rollback {
-        true => Statement::from(format!("{}: {summary}", s.service.name)),
-        false => predicate(format!("{}: {summary}", s.format_counts())),
+    let message = if s.has_problem_after_rollback {
+        Statement::from(format!("{}: {summary}", s.service.name))
+    } else {
+        predicate(format!("{}: {summary}", s.format_counts()))
     };
     // Date the problem from the first failure, not from the end of the rollback.
     let started_at = if failed_tasks(s, update).is_empty() {

@@ -315,10 +315,11 @@ impl Operator<'_> {
 
     /// Shows any kind of plan for confirmation, once its lookups on the nodes have finished.
     pub fn review(&mut self, review: impl Review + 'static, notice: Option<String>) {
-        match self.cluster.model.live().is_loaded() {
-            true => self.look_up_and_show(Box::new(review), notice),
+        if self.cluster.model.live().is_loaded() {
+            self.look_up_and_show(Box::new(review), notice)
+        } else {
             // Without the tasks, the plan would predict that nothing is affected.
-            false => self.wait_for_tasks(Deferred::Review(Box::new(review), notice)),
+            self.wait_for_tasks(Deferred::Review(Box::new(review), notice))
         }
     }
 

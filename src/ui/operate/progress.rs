@@ -74,11 +74,16 @@ const DEMOTED_WARNING: &str = "skep was connected to this node and can't reach a
 
 fn max_height(below: ScreenState<'_>, body: Rect) -> u16 {
     let height = body.height.div_ceil(MAX_HEIGHT_DIVISOR);
-    match yields_to_diagnosis(below, body) {
-        true if below.cluster.operations.are_all_finished() => 1,
-        true => height.min(body.height.saturating_sub(problems::MIN_SPLIT_HEIGHT)).max(3),
-        false if yields_to_log(below) => height.clamp(3, MAX_HEIGHT_BELOW_LOG),
-        false => height.max(3),
+    if yields_to_diagnosis(below, body) {
+        if below.cluster.operations.are_all_finished() {
+            1
+        } else {
+            height.min(body.height.saturating_sub(problems::MIN_SPLIT_HEIGHT)).max(3)
+        }
+    } else if yields_to_log(below) {
+        height.clamp(3, MAX_HEIGHT_BELOW_LOG)
+    } else {
+        height.max(3)
     }
 }
 
@@ -173,9 +178,10 @@ pub(in crate::ui) fn draw(below: ScreenState<'_>, frame: &mut Frame<'_>, body: R
     let has_finished = cluster.has_finished_actions();
     let undoable = cluster.operations.stack_to_roll_back();
     let stack = undoable.map(|operation| operation.request.stack());
-    let undo_label = match undoable.is_some_and(|operation| operation.is_rotation()) {
-        true => "undo rotation",
-        false => "roll back deploy",
+    let undo_label = if undoable.is_some_and(|operation| operation.is_rotation()) {
+        "undo rotation"
+    } else {
+        "roll back deploy"
     };
     let canary = cluster.operations.canary_stack(cluster.model.live());
     let canary = canary.as_ref().map(|(operation, _)| operation.request.stack());
@@ -503,9 +509,8 @@ impl Cluster {
             let is_finished = operation.follow.is_finished();
             return Some(if is_finished { "restore policies" } else { "promote canary" });
         }
-        self.policy_to_restore().map(|(_, change)| match change.is_promotion() {
-            true => "promote canary",
-            false => "restore policy",
+        self.policy_to_restore().map(|(_, change)| {
+            if change.is_promotion() { "promote canary" } else { "restore policy" }
         })
     }
 }

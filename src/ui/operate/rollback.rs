@@ -102,12 +102,10 @@ impl Operator<'_> {
             self.cluster.active_problems().flat_map(Problem::with_related).any(|p| {
                 p.needs_older_spec && p.subject.service() == history.document.target.service()
             });
-        match versions.recommends_previous_spec()
-            && !needs_older_spec
-            && !engine_rollback.is_empty()
-        {
-            true => self.review(ChangeReview::new(engine_rollback).with_versions(versions), None),
-            false => self.popups.push(Popup::Versions(versions.into())),
+        if versions.recommends_previous_spec() && !needs_older_spec && !engine_rollback.is_empty() {
+            self.review(ChangeReview::new(engine_rollback).with_versions(versions), None)
+        } else {
+            self.popups.push(Popup::Versions(versions.into()))
         }
     }
 }

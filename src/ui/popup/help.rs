@@ -86,9 +86,10 @@ impl Help {
             "" => "/ search".to_owned(),
             search => format!("/{}", text::truncate(search, SEARCH_WIDTH.into())),
         };
-        let scroll = match overflows {
-            true => format!("{} scroll, ", scroll_keys(cluster, KeyContext::Page)),
-            false => String::new(),
+        let scroll = if overflows {
+            format!("{} scroll, ", scroll_keys(cluster, KeyContext::Page))
+        } else {
+            String::new()
         };
         title(cluster, &format!("Help · {search}, {scroll}any other key closes"))
     }
@@ -179,13 +180,16 @@ fn lines(
     let (global, local): (Vec<_>, Vec<_>) = others.partition(is_global);
     let entries = |actions: Vec<&Action>| -> Vec<(String, String)> {
         let entry = |action: &Action| {
-            let description = match is_rotation(action.kind, subject.as_ref()) {
-                true if action.kind == ActionKind::Edit => "edit the content, then rotate to it",
-                true => "rotate to new content",
-                false if view == Some(View::Map) && action.kind == ActionKind::NextPane => {
-                    "select the next task"
+            let description = if is_rotation(action.kind, subject.as_ref()) {
+                if action.kind == ActionKind::Edit {
+                    "edit the content, then rotate to it"
+                } else {
+                    "rotate to new content"
                 }
-                false => action.description_in(context),
+            } else if view == Some(View::Map) && action.kind == ActionKind::NextPane {
+                "select the next task"
+            } else {
+                action.description_in(context)
             };
             (keymap.keys_or_command(action, context), description.to_owned())
         };

@@ -63,9 +63,12 @@ impl PopupBehavior for ImageUpdates {
                 let Some(change) = check.update() else { return Reaction::Stay };
                 let targets = vec![Target::Service(check.service.clone())];
                 let is_read_only = below.cluster.is_read_only();
-                Reaction::stay_and(move |host| match is_read_only {
-                    true => host.cluster_mut().show_toast("Read-only: changes are disabled."),
-                    false => host.operator().read_and_plan(targets, change),
+                Reaction::stay_and(move |host| {
+                    if is_read_only {
+                        host.cluster_mut().show_toast("Read-only: changes are disabled.")
+                    } else {
+                        host.operator().read_and_plan(targets, change)
+                    }
                 })
             }
             _ => Reaction::Stay,
@@ -98,9 +101,10 @@ impl PopupBehavior for ImageUpdates {
         for (index, check) in self.checks.iter().enumerate().skip(first).take(rows) {
             let cells =
                 [(&*check.name, Slot::Text), status(check), (check.image.as_str(), Slot::Text)];
-            lines.push(match index == self.selected {
-                true => cursor::highlight(row("› ", cells), cluster.theme()),
-                false => row("  ", cells),
+            lines.push(if index == self.selected {
+                cursor::highlight(row("› ", cells), cluster.theme())
+            } else {
+                row("  ", cells)
             });
         }
         lines.push(Line::default());

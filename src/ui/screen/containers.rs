@@ -117,9 +117,10 @@ impl ContainerRow {
             .is_some_and(|node| store.leftover_of(container, node, model.now).is_some());
         Self {
             name: model.container_label(container, &membership).into_owned(),
-            condition: match is_leftover {
-                true => Condition::Unusual,
-                false => Condition::classify(container, &membership, store),
+            condition: if is_leftover {
+                Condition::Unusual
+            } else {
+                Condition::classify(container, &membership, store)
             },
             is_leftover,
             container: container.clone(),
@@ -388,9 +389,10 @@ impl Screen for Containers {
         let is_listed = listing.is_some_and(|listing| listing.list.is_some());
         let host = node.as_ref().map_or("?", |node| cluster.model.store().hostname(node));
         let name = format!("Containers on {}", text::clean(host));
-        let heading = match is_listed {
-            true => title(cluster, &name, table.rows().len(), table.total, &table.filter),
-            false => Line::styled(format!(" {name} ? "), cluster.style(Slot::Title)),
+        let heading = if is_listed {
+            title(cluster, &name, table.rows().len(), table.total, &table.filter)
+        } else {
+            Line::styled(format!(" {name} ? "), cluster.style(Slot::Title))
         };
         let inner = draw_border(cluster, frame, area, heading, cx.focused);
         let Some(node) = node else {

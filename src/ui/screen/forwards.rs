@@ -90,11 +90,10 @@ impl Screen for Forwards {
         let inner = draw_border(cluster, frame, area, heading, cx.focused);
         if table.rows().is_empty() {
             let key = cluster.key_hint(ActionKind::PortForward);
-            let message = match cluster.is_read_only() {
-                true => "no port forwards in read-only mode".to_owned(),
-                false => {
-                    format!("no port forwards. Press {key} on a service or a task to add one.")
-                }
+            let message = if cluster.is_read_only() {
+                "no port forwards in read-only mode".to_owned()
+            } else {
+                format!("no port forwards. Press {key} on a service or a task to add one.")
             };
             let hidden = table.hidden_rows("forwards", "addresses, ports");
             return draw_empty(cluster, frame, inner, hidden, &message);

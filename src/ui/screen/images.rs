@@ -206,19 +206,24 @@ impl Screen for Images {
         let table = &self.table;
         let listings = &cluster.model.storage.images.by_node;
         let is_listed = listings.values().any(|listing| listing.is_ok());
-        let heading = match is_listed {
-            true => title(cluster, "Images", table.rows().len(), table.total, &table.filter),
-            false => Line::styled(" Images ? ", cluster.style(Slot::Title)),
+        let heading = if is_listed {
+            title(cluster, "Images", table.rows().len(), table.total, &table.filter)
+        } else {
+            Line::styled(" Images ? ", cluster.style(Slot::Title))
         };
         let inner = draw_border(cluster, frame, area, heading, cx.focused);
         let inner = draw_notes(cluster, frame, inner, &notes(cluster));
         if table.rows().is_empty() {
-            let message = match is_listed {
-                true => "no images",
-                false if !listings.is_empty() => "no node could be read",
-                false if !cluster.model.store().nodes_known() => "the node list is unavailable",
-                false if cluster.model.is_paused() => "not loaded while the screen is paused",
-                false => "loading images…",
+            let message = if is_listed {
+                "no images"
+            } else if !listings.is_empty() {
+                "no node could be read"
+            } else if !cluster.model.store().nodes_known() {
+                "the node list is unavailable"
+            } else if cluster.model.is_paused() {
+                "not loaded while the screen is paused"
+            } else {
+                "loading images…"
             };
             let hidden = table.hidden_rows("images", SEARCH_FIELDS);
             return draw_empty(cluster, frame, inner, hidden, message);

@@ -229,11 +229,13 @@ impl ListKind for StackKind {
                 let worst = worst.get(&*stack.name);
                 let services = stack.services.iter().filter_map(|id| store.service(id));
                 let drift = store.drift(&stack.name).map(|drift| {
-                    let unfinished =
-                        drift.unfinished.as_ref().map(|entry| match entry.is_in_progress {
-                            true => "deploy in progress".to_owned(),
-                            false => "deploy incomplete".to_owned(),
-                        });
+                    let unfinished = drift.unfinished.as_ref().map(|entry| {
+                        if entry.is_in_progress {
+                            "deploy in progress".to_owned()
+                        } else {
+                            "deploy incomplete".to_owned()
+                        }
+                    });
                     let newest = unfinished.or_else(|| Some(drift.newest()?.summary(&stack.name)));
                     let removed = drift.services.iter().filter(|entry| entry.is_removed).count();
                     let total = stack.services.len() + removed;

@@ -72,9 +72,10 @@ impl VolumeRow {
         let current = current.into_iter().map(|node| model.names.node(node).to_owned());
         let stale = stale.into_iter().map(|node| format!("{}(stale)", model.names.node(node)));
         let names: Vec<String> = current.chain(stale).collect();
-        match names.is_empty() {
-            true => Cell::dim("no known node"),
-            false => name_list_cell(names.join(" "), model),
+        if names.is_empty() {
+            Cell::dim("no known node")
+        } else {
+            name_list_cell(names.join(" "), model)
         }
     }
 

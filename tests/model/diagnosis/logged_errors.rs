@@ -305,9 +305,8 @@ fn remote_log_driver_is_unreadable_only_without_its_cache() {
 
 /// Judges the exception, which the new tasks have logged since their start `age` seconds ago.
 fn novelty(c: &Cluster, old_log: Option<Log>) -> (Novelty, Option<BaselineGap>) {
-    let logs = |log: &TaskLog| match is_new_task(c, log) {
-        true => Some(repeated(EXCEPTION, 5, 1)),
-        false => old_log.clone(),
+    let logs = |log: &TaskLog| {
+        if is_new_task(c, log) { Some(repeated(EXCEPTION, 5, 1)) } else { old_log.clone() }
     };
     let result = recent(c, logs);
     (result.errors[0].novelty, result.novelty_gap().cloned())
@@ -365,9 +364,8 @@ fn error_in_a_slot_that_an_undone_rollout_never_reached_is_not_new() {
         c.tasks[3].created = Some(ago(other_spec_started_at + first_task_age));
         let logging_task = c.tasks[3].id.clone();
         c.tasks.remove(0);
-        let logs = |log: &TaskLog| match log.task == logging_task {
-            true => Some(repeated(EXCEPTION, 5, 1)),
-            false => Some(startup()),
+        let logs = |log: &TaskLog| {
+            if log.task == logging_task { Some(repeated(EXCEPTION, 5, 1)) } else { Some(startup()) }
         };
         recent(&c, logs).errors[0].novelty
     };

@@ -308,9 +308,10 @@ fn unrelated_old_failures_are_not_reported_as_the_cause_of_a_rollback() {
         let (created_ago, end) = if is_new { (908, 905) } else { (290, 2) };
         task.created = Some(ago(created_ago));
         task.since = Some(ago(end));
-        (task.state, task.desired) = match is_new {
-            true => (TaskState::Failed, TaskState::Shutdown),
-            false => (TaskState::Shutdown, TaskState::Shutdown),
+        (task.state, task.desired) = if is_new {
+            (TaskState::Failed, TaskState::Shutdown)
+        } else {
+            (TaskState::Shutdown, TaskState::Shutdown)
         };
     }
     for slot in [1, 2] {

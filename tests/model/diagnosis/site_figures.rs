@@ -144,9 +144,12 @@ fn rate_ignores_the_tasks_from_before_the_log_was_turned_on_or_off() {
         cluster.last().previous = Some(proxy(before).to_string().into());
         let mut store = cluster.store();
         let new_task = &cluster.tasks.last().unwrap().id;
-        read_with(&mut store, PROXY, &[], |log| match log.task == *new_task {
-            true => scan(new_log.clone(), [None; 2]),
-            false => scan(proxied("web@swarm", 200, (200, 100)), [None; 2]),
+        read_with(&mut store, PROXY, &[], |log| {
+            if log.task == *new_task {
+                scan(new_log.clone(), [None; 2])
+            } else {
+                scan(proxied("web@swarm", 200, (200, 100)), [None; 2])
+            }
         });
         per_minute(&store)
     };

@@ -206,9 +206,10 @@ fn assert_truth(story: &Story, address: &str, state: SiteState, second: i64) {
             .outages_of(address)
             .any(|(_, period)| (period.start + start..period.end + end).contains(&second))
     };
-    match state.is_outage() {
-        true => assert!(is_within(0, MAX_RECOVERY_TIME), "{address} is {state:?} at {second}"),
-        false => assert!(!is_within(MAX_DETECTION_TIME, 0), "{address} is {state:?} at {second}"),
+    if state.is_outage() {
+        assert!(is_within(0, MAX_RECOVERY_TIME), "{address} is {state:?} at {second}")
+    } else {
+        assert!(!is_within(MAX_DETECTION_TIME, 0), "{address} is {state:?} at {second}")
     }
 }
 

@@ -546,9 +546,10 @@ fn crash_loop_keeps_its_start_time_when_its_task_moves() {
     c.tasks.retain(|t| t.slot != 4);
     let ends = [(400, true), (350, true), (320, false), (270, true), (220, true)];
     for (age, is_failure) in ends {
-        let (state, err) = match is_failure {
-            true => (TaskState::Failed, "task: non-zero exit (3)"),
-            false => (TaskState::Shutdown, ""),
+        let (state, err) = if is_failure {
+            (TaskState::Failed, "task: non-zero exit (3)")
+        } else {
+            (TaskState::Shutdown, "")
         };
         c = c.task(4, state, err, age);
         c.tasks.last_mut().unwrap().created = Some(ago(age + if is_failure { 45 } else { 30 }));

@@ -352,9 +352,10 @@ fn operation_killed_at_any_step_can_be_finished_or_undone_without_losing_replica
             let was_drained = availability(&swarm) == Availability::Drain;
             let is_undone = !finishes && !unfinished.is_empty();
             if !unfinished.is_empty() {
-                let status = match finishes {
-                    true => swarm.run(swarm.plan(&operation), 100),
-                    false => swarm.undo(&operation),
+                let status = if finishes {
+                    swarm.run(swarm.plan(&operation), 100)
+                } else {
+                    swarm.undo(&operation)
                 };
                 assert_eq!(status, MaintenanceStatus::Done, "{case}");
             }
@@ -430,9 +431,10 @@ fn concurrent_deploy_stops_the_operation_and_the_result_has_the_real_counts() {
         swarm.write_spec(&own);
         assert_eq!(swarm.advance(&mut tracker, 5), MaintenanceStatus::InProgress);
         swarm.is_stuck = is_stuck;
-        let (status, running) = match is_stuck {
-            false => (MaintenanceStatus::Undone(Failure::Overwritten("web".into())), 3),
-            true => (MaintenanceStatus::Degraded(Failure::TasksMissing("web".into())), 1),
+        let (status, running) = if is_stuck {
+            (MaintenanceStatus::Degraded(Failure::TasksMissing("web".into())), 1)
+        } else {
+            (MaintenanceStatus::Undone(Failure::Overwritten("web".into())), 3)
         };
         assert_eq!(swarm.advance(&mut tracker, 100), status);
         assert!(!tracker.is_degraded_as_predicted());
@@ -492,9 +494,10 @@ fn drain_that_an_earlier_version_began_with_a_constraint_is_finished_or_undone()
         });
         swarm.write_spec(&spec);
         swarm.tick();
-        let (status, hosts, availability) = match finishes {
-            true => (swarm.run(swarm.plan(&operation), 100), "ab", Availability::Drain),
-            false => (swarm.undo(&operation), "ac", Availability::Active),
+        let (status, hosts, availability) = if finishes {
+            (swarm.run(swarm.plan(&operation), 100), "ab", Availability::Drain)
+        } else {
+            (swarm.undo(&operation), "ac", Availability::Active)
         };
         assert_eq!((status, swarm.hosts()), (MaintenanceStatus::Done, hosts.to_owned()));
         assert_eq!(swarm.c.nodes[2].availability, availability);

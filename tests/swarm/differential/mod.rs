@@ -101,9 +101,10 @@ fn run_batch(lab: &Lab, seed: u64, batch: &[Case]) -> Vec<(Outcome, bool)> {
         let before = &before[&case.stack];
         let after = &after[&case.stack];
         let outcome = Outcome::new(&attempt, before, after);
-        let mismatch = match before.is_idle() && after.is_idle() {
-            true => compare(&attempt, &outcome, &next_plan),
-            false => Some("the tasks did not settle"),
+        let mismatch = if before.is_idle() && after.is_idle() {
+            compare(&attempt, &outcome, &next_plan)
+        } else {
+            Some("the tasks did not settle")
         };
         if let Some(mismatch) = mismatch {
             println!("MISMATCH in {} of seed {seed}, {}: {mismatch}", case.stack, case.key);
@@ -131,9 +132,10 @@ fn plan_and_apply(lab: &Lab, case: &Case) -> Attempt {
         Some(1) => true,
         other => panic!("{}: stack plan exited with {other:?}\n{:#}", case.stack, case.after),
     };
-    let deploy = match is_blocked {
-        true => docker_deploy(lab, case, &case.after),
-        false => skep_stack(lab, case, &["deploy", "--yes", "--detach"]),
+    let deploy = if is_blocked {
+        docker_deploy(lab, case, &case.after)
+    } else {
+        skep_stack(lab, case, &["deploy", "--yes", "--detach"])
     };
     Attempt { plan, is_blocked, deploy }
 }
@@ -159,9 +161,12 @@ fn compare(attempt: &Attempt, outcome: &Outcome, next_plan: &Value) -> Option<&'
     }
     // A stalled update has not yet created all of the tasks that would find no node. With
     // start-first, old tasks can also block others, depending on which slot is scheduled first.
-    let is_unplaced_right = |unplaced| match outcome.is_stalled {
-        true => unplaced > 0 && outcome.unplaced > 0 && outcome.vacant <= unplaced,
-        false => outcome.unplaced == unplaced,
+    let is_unplaced_right = |unplaced| {
+        if outcome.is_stalled {
+            unplaced > 0 && outcome.unplaced > 0 && outcome.vacant <= unplaced
+        } else {
+            outcome.unplaced == unplaced
+        }
     };
     if service["action"] != "unchanged" && !unplaced.is_some_and(is_unplaced_right) {
         return Some("wrong number of unplaced tasks");

@@ -79,9 +79,8 @@ pub fn judge(
 ) -> (Harm, Vec<Violation>) {
     let cell = stack.cell;
     let operation = stack.cell.operation;
-    let scoped = |plan: &Plan| match operation.is_node_wide() {
-        true => plan.about(&stack.service),
-        false => plan.clone(),
+    let scoped = |plan: &Plan| {
+        if operation.is_node_wide() { plan.about(&stack.service) } else { plan.clone() }
     };
     let plans: Vec<Plan> = run.plans.iter().map(scoped).collect();
     let any_plan = |claim: fn(&Plan) -> bool| plans.iter().any(claim);

@@ -58,9 +58,10 @@ impl Exporter<'_> {
             if section == "configs" && settings != external() {
                 put(&mut settings, "file", format!("./{}/{key}", Export::CONFIG_DIR));
             }
-            let is_implied = match settings == external() {
-                true => name == key,
-                false => self.source.unprefixed(name) == Some(key.as_str()),
+            let is_implied = if settings == external() {
+                name == key
+            } else {
+                self.source.unprefixed(name) == Some(key.as_str())
             };
             if !is_implied {
                 put(&mut settings, "name", name.as_str());

@@ -242,9 +242,10 @@ impl KeepRules {
             && store.services_known()
             && store.leaderless().is_none()
             && store.services().all(|service| !service.is_unreadable);
-        let missing = match has_all_services {
-            true => retained.history_error.clone().map(MissingSpecs::History),
-            false => Some(MissingSpecs::Services),
+        let missing = if has_all_services {
+            retained.history_error.clone().map(MissingSpecs::History)
+        } else {
+            Some(MissingSpecs::Services)
         };
         Self { needed, missing, options, now }
     }

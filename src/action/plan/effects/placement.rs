@@ -122,9 +122,10 @@ fn keep_running(tasks: u64, updated: &Service, store: &Store) -> String {
         let node = task.node.as_ref().and_then(|id| store.node(id));
         node.is_some_and(|node| unmet_constraint(&updated.constraints, node).is_some())
     };
-    match running_tasks(updated, store).into_iter().any(is_excluded) {
-        true => pluralize(tasks, "task", "tasks") + " may stop when Swarm rechecks the constraints",
-        false => pluralize(tasks, "task keeps running", "tasks keep running"),
+    if running_tasks(updated, store).into_iter().any(is_excluded) {
+        pluralize(tasks, "task", "tasks") + " may stop when Swarm rechecks the constraints"
+    } else {
+        pluralize(tasks, "task keeps running", "tasks keep running")
     }
 }
 

@@ -185,9 +185,10 @@ impl<'a> SpecUpdate<'a> {
                 .summary
                 .unwrap_or_else(|| self.summary(service, placement.may_not_finish, store)),
             risks,
-            restarts: match service.mode.is_job() {
-                true => store.tally(&service.id).running,
-                false => replaced + stops,
+            restarts: if service.mode.is_job() {
+                store.tally(&service.id).running
+            } else {
+                replaced + stops
             },
             restarts_is_upper_bound: placement.may_not_finish,
             unplaced: placement.unplaced,

@@ -120,9 +120,10 @@ impl RequestGap {
         let has_direct_clients = service.endpoint_mode == EndpointMode::RoundRobin
             || service.has_router_labels()
             || service.ports.iter().any(|p| p.mode == PublishMode::Host && p.published > 0);
-        match are_new_tasks_ready {
-            false => Some(Self::NoHealthCheck),
-            true => (stops_tasks && has_direct_clients).then_some(Self::DirectClients),
+        if are_new_tasks_ready {
+            (stops_tasks && has_direct_clients).then_some(Self::DirectClients)
+        } else {
+            Some(Self::NoHealthCheck)
         }
     }
 }

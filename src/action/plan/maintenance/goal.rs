@@ -178,9 +178,10 @@ impl Goal {
             },
             // The node stays paused until no constraint excludes it, or the Swarm would evict tasks.
             (Maintenance::Drain(id), Direction::Undo) => {
-                wait.unwrap_or(match store.node(id).is_some_and(Node::has_drain_label) {
-                    true => Next::Write(id.clone().into(), MaintenanceWrite::ReleaseNode),
-                    false => stuck.unwrap_or(Next::Done),
+                wait.unwrap_or(if store.node(id).is_some_and(Node::has_drain_label) {
+                    Next::Write(id.clone().into(), MaintenanceWrite::ReleaseNode)
+                } else {
+                    stuck.unwrap_or(Next::Done)
                 })
             }
             // Services take turns, because one may need the capacity that another frees.
@@ -195,9 +196,10 @@ impl Goal {
         let write = |write| Next::Write(node.id.clone().into(), write);
         if node.availability == Availability::Drain && !node.has_drain_label() {
             let is_alive = |t: &Task| store.is_running(t) || t.is_stopping() && node.is_up();
-            return wait.unwrap_or(match store.tasks_on(&node.id).any(is_alive) {
-                true => Next::Wait(format!("the tasks on {} to stop", node.hostname)),
-                false => Next::Done,
+            return wait.unwrap_or(if store.tasks_on(&node.id).any(is_alive) {
+                Next::Wait(format!("the tasks on {} to stop", node.hostname))
+            } else {
+                Next::Done
             });
         }
         if node.availability == Availability::Active || !node.has_drain_label() {
@@ -248,9 +250,10 @@ impl Goal {
             return Next::Fail(Failure::Changed(service.name.to_string()));
         }
         let mut settings = HandoverSettings::default();
-        match planned.forces_update {
-            true => settings.forced_update = Some(ForcedUpdate::Started),
-            false => settings.extra_replicas = planned.tasks,
+        if planned.forces_update {
+            settings.forced_update = Some(ForcedUpdate::Started);
+        } else {
+            settings.extra_replicas = planned.tasks;
         }
         Next::Write(service.id.clone().into(), MaintenanceWrite::Handover(settings))
     }

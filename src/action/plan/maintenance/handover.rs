@@ -174,9 +174,10 @@ impl<'s> Handover<'s> {
         }
         let Some(node) = drain else { return HandoverStep::Write(MaintenanceWrite::Restore) };
         let elsewhere = self.tasks().filter(|task| task.node.as_ref() != Some(node)).count() as u64;
-        match elsewhere >= self.marker.replicas {
-            true => HandoverStep::Ready,
-            false => HandoverStep::Fail(Failure::Changed(self.name())),
+        if elsewhere >= self.marker.replicas {
+            HandoverStep::Ready
+        } else {
+            HandoverStep::Fail(Failure::Changed(self.name()))
         }
     }
 
@@ -273,9 +274,12 @@ impl<'s> Handover<'s> {
     fn nodes_of_unready_replacements(&self) -> BTreeSet<NodeId> {
         let settings = &self.marker.settings;
         let is_by_constraint = settings.extra_replicas == 0 && !settings.excluded.is_empty();
-        let endangers_running_task = |tasks: &&Vec<&Task>| match is_by_constraint {
-            true => tasks.iter().any(|task| self.runs(task)),
-            false => self.is_scaled_up() && tasks.len() == 1,
+        let endangers_running_task = |tasks: &&Vec<&Task>| {
+            if is_by_constraint {
+                tasks.iter().any(|task| self.runs(task))
+            } else {
+                self.is_scaled_up() && tasks.len() == 1
+            }
         };
         let tasks = self.slots.values().filter(endangers_running_task).flatten();
         tasks.filter(|task| !self.runs(task)).filter_map(|task| task.node.clone()).collect()

@@ -198,9 +198,10 @@ fn runs_twice(service: &Service) -> bool {
 /// running until its replacement can serve them.
 fn caveats(service: &Service) -> String {
     let twice = if runs_twice(service) { ", briefly runs twice" } else { "" };
-    let downtime = match service.health_check {
-        true => "no downtime",
-        false => "requests may fail (no health check in its spec)",
+    let downtime = if service.health_check {
+        "no downtime"
+    } else {
+        "requests may fail (no health check in its spec)"
     };
     format!("{twice}, {downtime}")
 }

@@ -209,10 +209,13 @@ impl Change {
     /// Returns the equivalent `docker` command.
     pub(super) fn command(&self, document: &Document, name: &str, after: &Value) -> String {
         let renews_login = self.resolved_image().is_some_and(|resolved| resolved.renews_login);
-        let build = |after: &Value| match self.is_canary() || renews_login {
-            // The operation's own command may have no flags for the update policy or the login.
-            true => update_command(document, name, after),
-            false => self.operation().command(document, name, after),
+        let build = |after: &Value| {
+            if self.is_canary() || renews_login {
+                // The operation's own command may have no flags for the update policy or the login.
+                update_command(document, name, after)
+            } else {
+                self.operation().command(document, name, after)
+            }
         };
         match self.resolved_image() {
             Some(resolved) => resolved.command(&document.spec, after, build),

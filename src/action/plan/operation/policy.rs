@@ -17,9 +17,10 @@ pub(super) struct SetPolicy<'a> {
 
 impl Operation for SetPolicy<'_> {
     fn profile(&self) -> Profile {
-        let (verb, stored_name) = match self.is_promotion {
-            true => ("promote the canary of", "go on at full speed"),
-            false => ("restore the update policy of", "restore the update policy"),
+        let (verb, stored_name) = if self.is_promotion {
+            ("promote the canary of", "go on at full speed")
+        } else {
+            ("restore the update policy of", "restore the update policy")
         };
         Profile {
             names: Names { verb, ..Names::all(stored_name) },

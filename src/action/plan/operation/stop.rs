@@ -103,12 +103,11 @@ impl Operation for Stop {
             return Prediction { risks, ..predict_update(update, store) };
         };
         // The usual prediction would report the constraint of a global service as a mistake.
-        let Prediction { mut risks, query, .. } = match service.mode.is_global() {
-            true => {
-                let tasks = running_tasks(service, store);
-                Turnover::new(service, tasks, Some(Starts::Later)).assess(store)
-            }
-            false => predict_update(update, store),
+        let Prediction { mut risks, query, .. } = if service.mode.is_global() {
+            let tasks = running_tasks(service, store);
+            Turnover::new(service, tasks, Some(Starts::Later)).assess(store)
+        } else {
+            predict_update(update, store)
         };
         risks.retain(|risk| *risk != Risk::AllReplicasStop);
         let tasks = running(service, store);

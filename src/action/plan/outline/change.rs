@@ -30,9 +30,10 @@ impl Plan {
             ([step], [row]) if step.is_for_service() => {
                 // The title already shows that the service is created or removed.
                 let (sign, skipped) =
-                    match step.before["TaskTemplate"].is_null() || step.after.is_null() {
-                        true => ("+", 1),
-                        false => ("~", 0),
+                    if step.before["TaskTemplate"].is_null() || step.after.is_null() {
+                        ("+", 1)
+                    } else {
+                        ("~", 0)
                     };
                 let changes = row.changes.iter().skip(skipped);
                 let changes = changes.map(|change| OutlineLine::Item(format!("{sign} {change}")));
@@ -42,9 +43,10 @@ impl Plan {
             _ => outline.services = services,
         }
         for skipped in &self.skipped {
-            match self.is_empty() {
-                true => outline.blockers.push(skipped.to_string()),
-                false => outline.changes.push(OutlineLine::Skipped(skipped.to_string())),
+            if self.is_empty() {
+                outline.blockers.push(skipped.to_string())
+            } else {
+                outline.changes.push(OutlineLine::Skipped(skipped.to_string()))
             }
         }
         for step in &self.steps {

@@ -93,9 +93,10 @@ impl ProbePlan {
         networks: &[&Network],
         store: &Store,
     ) -> Result<Self, TooManyProbes> {
-        let confirm = match grant.requires_typed_confirmation() {
-            true => ConfirmMode::Type(CONFIRMATION_WORD.into()),
-            false => ConfirmMode::Yes,
+        let confirm = if grant.requires_typed_confirmation() {
+            ConfirmMode::Type(CONFIRMATION_WORD.into())
+        } else {
+            ConfirmMode::Yes
         };
         let mut probes = Vec::new();
         let mut descriptions = Vec::new();

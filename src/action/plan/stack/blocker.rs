@@ -152,9 +152,12 @@ pub(super) fn names_taken(
         .map(|service| taken(StackObject::Service, &service.name, service.stack.as_deref()));
     let networks = recording.foreign_networks.iter();
     let networks = networks.filter(|network| new.contains(&(StackObject::Network, &network.name)));
-    let networks = networks.map(|network| match network.is_swarm_scoped {
-        true => taken(StackObject::Network, &network.name, network.stack.as_deref()),
-        false => Blocker::LocalNetworkExists { name: network.name.clone() },
+    let networks = networks.map(|network| {
+        if network.is_swarm_scoped {
+            taken(StackObject::Network, &network.name, network.stack.as_deref())
+        } else {
+            Blocker::LocalNetworkExists { name: network.name.clone() }
+        }
     });
     networks.chain(services).collect()
 }

@@ -275,9 +275,10 @@ impl Recording {
         }
         if updates_stack && new_name != family {
             let is_in_stack = |version: &&Value| version["Spec"]["Labels"][STACK_LABEL].is_string();
-            self.warnings.push(match versions.iter().any(is_in_stack) {
-                true => StackWarning::BreaksDockerDeploy,
-                false => StackWarning::DeployRevertsRotation { new_name: new_name.clone() },
+            self.warnings.push(if versions.iter().any(is_in_stack) {
+                StackWarning::BreaksDockerDeploy
+            } else {
+                StackWarning::DeployRevertsRotation { new_name: new_name.clone() }
             });
         }
         match users {

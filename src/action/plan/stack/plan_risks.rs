@@ -148,9 +148,10 @@ pub(super) fn started_service(change: &StackChange) -> Option<StackWarning> {
         && !is_stopped_spec(&change.after)
         && replicas(&change.after) != Some(0);
     (is_stopped_spec(&change.before) && runs_afterward).then(|| {
-        match change.before["Labels"][TRANSFER_LABEL].is_null() {
-            true => StackWarning::StartsStoppedService,
-            false => StackWarning::InterruptsTransfer,
+        if change.before["Labels"][TRANSFER_LABEL].is_null() {
+            StackWarning::StartsStoppedService
+        } else {
+            StackWarning::InterruptsTransfer
         }
     })
 }

@@ -72,9 +72,10 @@ pub(super) fn plan_service(
     let mut after = recording.normalize_spec(&submitted, &before);
     let changes_mode = mode_of(&before) != mode_of(&after);
     let original_policy = update_policy(&after).clone();
-    let canary_spec = match recording.must_complete(name_of(existing)) {
-        true => Err(CanaryError::MustComplete(name_of(existing).to_owned())),
-        false => with_canary_policy(&document, &after, recording.watch.unwrap_or_default()),
+    let canary_spec = if recording.must_complete(name_of(existing)) {
+        Err(CanaryError::MustComplete(name_of(existing).to_owned()))
+    } else {
+        with_canary_policy(&document, &after, recording.watch.unwrap_or_default())
     };
     let supports_canary = canary_spec.is_ok() && !changes_mode;
     // Leave the canary policy out of the differences. It is the same for every service, and the
@@ -96,12 +97,10 @@ pub(super) fn plan_service(
         {
             change.is_unconverged = true;
             let missing = store.service_progress(service);
-            change.warnings.push(match missing.is_satisfied() {
-                true => StackWarning::UpdateInProgress,
-                false => StackWarning::TasksMissing {
-                    running: missing.running,
-                    desired: missing.desired,
-                },
+            change.warnings.push(if missing.is_satisfied() {
+                StackWarning::UpdateInProgress
+            } else {
+                StackWarning::TasksMissing { running: missing.running, desired: missing.desired }
             });
         }
         return Some(change);
@@ -120,9 +119,10 @@ pub(super) fn plan_service(
         change.uptime = change.uptime.max(Uptime::DownBriefly);
         return Some(change);
     }
-    let change_kind = match recording.restores_policies {
-        true => Change::PromoteCanary(Box::default()),
-        false => Change::Deploy(None),
+    let change_kind = if recording.restores_policies {
+        Change::PromoteCanary(Box::default())
+    } else {
+        Change::Deploy(None)
     };
     let mut prediction = change_kind.predict(&document, &change.after, store);
     if let Some(service) = store.service(&id.as_str().into()).filter(|_| recording.is_rollback) {

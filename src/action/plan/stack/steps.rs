@@ -179,9 +179,10 @@ impl StackPlan {
         write: Change,
         (before, after): (Value, Value),
     ) -> Step {
-        let (write, command) = match self.is_standalone {
-            true => standalone_write(change, &target, version),
-            false => (write, self.command.clone()),
+        let (write, command) = if self.is_standalone {
+            standalone_write(change, &target, version)
+        } else {
+            (write, self.command.clone())
         };
         Step {
             target,

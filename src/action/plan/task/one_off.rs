@@ -53,9 +53,10 @@ pub(super) fn plan(
 
     let entrypoint = items(&source["TaskTemplate"]["ContainerSpec"]["Command"]).iter();
     let entrypoint: Vec<String> = entrypoint.filter_map(Value::as_str).map(str::to_owned).collect();
-    let invocation = match no_entrypoint {
-        true => Invocation::Direct(command.to_vec()),
-        false => Invocation::new(&entrypoint, command),
+    let invocation = if no_entrypoint {
+        Invocation::Direct(command.to_vec())
+    } else {
+        Invocation::new(&entrypoint, command)
     };
     let template = task_template(&source, &invocation, &placeholders, store)
         .ok_or_else(|| TaskRefusal::UnusableSpec { service: service.name.to_string() })?;

@@ -75,9 +75,10 @@ impl Placeholders<'_> {
 
     /// Returns the slot as the engine spells it. For a global service, that is the node's ID.
     fn slot(&self) -> Option<String> {
-        match self.service.mode.is_global() {
-            true => Some(self.node?.id.to_string()),
-            false => Some(self.task.map_or(1, |task| task.slot).to_string()),
+        if self.service.mode.is_global() {
+            Some(self.node?.id.to_string())
+        } else {
+            Some(self.task.map_or(1, |task| task.slot).to_string())
         }
     }
 }

@@ -171,9 +171,10 @@ impl<'s> Draft<'s> {
         self.details
             .extend(tasks.iter().map(|task| ("remove", format!("container {}", task.name))));
         let containers = tasks.iter().map(|task| task.id.clone()).collect();
-        let safety_labels = match is_partial {
-            true => BTreeMap::new(),
-            false => self.lineage(copy, site).pass_on(BTreeMap::new()),
+        let safety_labels = if is_partial {
+            BTreeMap::new()
+        } else {
+            self.lineage(copy, site).pass_on(BTreeMap::new())
         };
         Ok(Existing::Data { safety, safety_labels, size: copy.size, containers })
     }
@@ -192,11 +193,10 @@ impl<'s> Draft<'s> {
 }
 
 pub(super) fn require_plain(copy: &VolumeCopy, site: &Site) -> Planned<()> {
-    match copy.is_plain {
-        true => Ok(()),
-        false => {
-            Err(TransferRefusal::NotPlain { volume: copy.name.clone(), node: site.name.clone() })
-        }
+    if copy.is_plain {
+        Ok(())
+    } else {
+        Err(TransferRefusal::NotPlain { volume: copy.name.clone(), node: site.name.clone() })
     }
 }
 

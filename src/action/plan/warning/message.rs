@@ -442,11 +442,12 @@ impl Impact {
 
 /// Returns the clause that follows the advice to copy an image. A copy has no digest.
 pub(in crate::action::plan) fn unpin_advice(service: &str, tag: &str, has_digest: bool) -> String {
-    match has_digest {
-        true => format!(
+    if has_digest {
+        format!(
             ", and unpin the digest with 'skep service update {service} --no-resolve-image --image \
              {tag}'"
-        ),
-        false => String::new(),
+        )
+    } else {
+        String::new()
     }
 }

@@ -21,9 +21,10 @@ pub(in crate::action::plan) fn notices(
         let first = &group[0];
         let objects = group.iter().filter_map(|warning| warning.object.as_deref());
         let is_shared = group.len() > 1 && first.object.is_some() && first.risk.service().is_none();
-        let text = match is_shared {
-            true => format!("{}: {}", name_list(objects), first.risk),
-            false => describe_missing_images(group).unwrap_or_else(|| first.to_string()),
+        let text = if is_shared {
+            format!("{}: {}", name_list(objects), first.risk)
+        } else {
+            describe_missing_images(group).unwrap_or_else(|| first.to_string())
         };
         Some((severity, text))
     };

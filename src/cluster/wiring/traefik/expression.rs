@@ -37,9 +37,10 @@ impl Expression {
     pub fn evaluate(&self, call: &impl Fn(&str, &[String]) -> Option<bool>) -> Option<bool> {
         let decide = |parts: &[Self], decisive: bool| {
             let values: Vec<_> = parts.iter().map(|part| part.evaluate(call)).collect();
-            match values.contains(&Some(decisive)) {
-                true => Some(decisive),
-                false => (!values.contains(&None)).then_some(!decisive),
+            if values.contains(&Some(decisive)) {
+                Some(decisive)
+            } else {
+                (!values.contains(&None)).then_some(!decisive)
             }
         };
         match self {

@@ -79,9 +79,10 @@ impl ProxyFiles {
                 ["entrypoints.", "providers.file.", "accesslog.filters.", "accesslog.filepath"]
                     .iter()
                     .any(|section| lowercase.starts_with(section));
-            match is_needed || lowercase == "accesslog" {
-                true => (key, value),
-                false => (Vec::from_iter(key.split('.').take(2)).join("."), String::new()),
+            if is_needed || lowercase == "accesslog" {
+                (key, value)
+            } else {
+                (Vec::from_iter(key.split('.').take(2)).join("."), String::new())
             }
         });
         self.proxy.replace_settings(settings.collect());

@@ -218,9 +218,10 @@ impl Router {
     }
 
     pub fn uses(&self, entry_point: &EntryPoint) -> bool {
-        match self.entry_points.is_empty() {
-            true => entry_point.is_default,
-            false => self.entry_points.contains(&entry_point.name),
+        if self.entry_points.is_empty() {
+            entry_point.is_default
+        } else {
+            self.entry_points.contains(&entry_point.name)
         }
     }
 

@@ -49,9 +49,10 @@ impl RegistryOptions {
         before: &Value,
         loaded: &mut LoadedCluster,
     ) -> Result<ResolvedImage> {
-        let mut resolved = match self.queries_registry {
-            true => resolve_image(&loaded.engine, &self.credentials, image).await,
-            false => read_login(&self.credentials, image).await,
+        let mut resolved = if self.queries_registry {
+            resolve_image(&loaded.engine, &self.credentials, image).await
+        } else {
+            read_login(&self.credentials, image).await
         };
         loaded.engine.restart_overall_timeout();
         if !self.resolves_tag {

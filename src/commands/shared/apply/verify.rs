@@ -120,9 +120,10 @@ impl Verifier {
         )
         .await;
         blame.lines.iter().for_each(|line| self.report.log.print_line(line));
-        match blame.is_release_innocent && outcome == ApplyOutcome::Failed {
-            true => unverified("the cause may lie outside it, so it stays in place. See skep why."),
-            false => outcome,
+        if blame.is_release_innocent && outcome == ApplyOutcome::Failed {
+            unverified("the cause may lie outside it, so it stays in place. See skep why.")
+        } else {
+            outcome
         }
     }
 

@@ -155,9 +155,10 @@ impl<'a> Judge<'a> {
             rivals = self.coincidences(index);
             rivals.retain(|(_, sign)| sign.is_exhaustion() || sign.is_outside_outage());
         }
-        match rivals.is_empty() {
-            true => Verdict::cause(index, change.clone()),
-            false => Verdict::leads(index, [(index, change.clone())].into_iter().chain(rivals)),
+        if rivals.is_empty() {
+            Verdict::cause(index, change.clone())
+        } else {
+            Verdict::leads(index, [(index, change.clone())].into_iter().chain(rivals))
         }
     }
 

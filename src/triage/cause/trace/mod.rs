@@ -314,9 +314,10 @@ fn find_parents(traces: &[Traced<'_>], problems: &[Arc<Problem>]) -> Vec<Option<
         if let Some(Sign::Broken(parent)) = traced.verdict.cause {
             attach(traced.group, parent);
         } else if let Some(main) = traces[..position].iter().find(|main| main.explains(traced)) {
-            match is_own_crash && main.cause().id == traced.cause().id {
-                true => attach(main.group, traced.group),
-                false => attach(traced.group, main.group),
+            if is_own_crash && main.cause().id == traced.cause().id {
+                attach(main.group, traced.group)
+            } else {
+                attach(traced.group, main.group)
             }
         }
         if let Some(proxy) = problems.iter().position(|problem| traced.is_seen_by_proxy(problem)) {

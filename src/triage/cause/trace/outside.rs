@@ -137,16 +137,16 @@ impl Case<'_> {
                             .map(|own| &own.network)
                             .or(vip.map(|(network, _)| network))?
                             .clone();
-                        Some(match sender.networks.contains(&network) {
-                            true => Sign::LostPackets {
+                        Some(if sender.networks.contains(&network) {
+                            Sign::LostPackets {
                                 peer: peer.id.clone(),
                                 network,
                                 nodes: [from.node.clone()?, to.node.clone()?],
-                            },
-                            false if sender.id == service.id => {
-                                Sign::WrongNetwork { peer: peer.id.clone(), network }
                             }
-                            false => return None,
+                        } else if sender.id == service.id {
+                            Sign::WrongNetwork { peer: peer.id.clone(), network }
+                        } else {
+                            return None;
                         })
                     })
                 })

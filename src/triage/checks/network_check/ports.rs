@@ -121,9 +121,10 @@ impl Diagnosis<'_> {
             let message = format!("Port {} is dead because {service} {cause}.", port.published);
             self.issues.push(NetworkIssue { kind, node, message });
         } else {
-            let (kind, predicate) = match port.is_mesh && (is_working || listeners.is_some()) {
-                true => (IssueKind::BrokenMesh, "does not route"),
-                false => (IssueKind::PortUnreachable, "can't connect to"),
+            let (kind, predicate) = if port.is_mesh && (is_working || listeners.is_some()) {
+                (IssueKind::BrokenMesh, "does not route")
+            } else {
+                (IssueKind::PortUnreachable, "can't connect to")
             };
             for node in failed {
                 // Missing IPVS has already been reported for all ports of the routing mesh.

@@ -96,9 +96,12 @@ impl<'s> Diagnosis<'s> {
     pub(super) fn add_missing_ipvs(&mut self, node: &NodeId) {
         let has_clients = self.services().count() > 1
             || self.store.standalone_containers(&self.network.id).next().is_some();
-        let needs_vip = |service: &&Service| match self.network.ingress {
-            true => service.uses_mesh(),
-            false => has_clients && service.endpoint_mode != EndpointMode::RoundRobin,
+        let needs_vip = |service: &&Service| {
+            if self.network.ingress {
+                service.uses_mesh()
+            } else {
+                has_clients && service.endpoint_mode != EndpointMode::RoundRobin
+            }
         };
         let mut names: Vec<String> =
             self.services().filter(needs_vip).map(|service| service.name.to_string()).collect();

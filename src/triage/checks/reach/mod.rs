@@ -159,12 +159,13 @@ impl Step {
     }
 
     fn standalone_proxy(proxy: &StandaloneProxy, store: &Store) -> Self {
-        match proxy.is_running() {
-            true => Self::new(StepKind::Proxy, StepState::Ok, proxy.describe(store)),
-            false => Self {
+        if proxy.is_running() {
+            Self::new(StepKind::Proxy, StepState::Ok, proxy.describe(store))
+        } else {
+            Self {
                 fault: Some("proxy-stopped"),
                 ..Self::failed(StepKind::Proxy, proxy.describe(store), proxy.fix(store))
-            },
+            }
         }
     }
 

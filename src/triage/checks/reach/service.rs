@@ -61,9 +61,10 @@ impl<'s> ConnectionTest<'s> {
         let is_connected = result.is_some_and(|result| *result != ConnectResult::Failed);
         let is_unresolved = output.names.get(host).is_some_and(|addresses| addresses.is_empty());
         if is_unresolved && !is_connected && host.parse::<IpAddr>().is_err() {
-            let fix = match self.tasks.is_empty() {
-                true => "No service has that name. Check its spelling.",
-                false => "Run skep network check to test service discovery.",
+            let fix = if self.tasks.is_empty() {
+                "No service has that name. Check its spelling."
+            } else {
+                "Run skep network check to test service discovery."
             };
             return Step::failed(StepKind::Name, format!("{source} can't resolve {host}"), fix);
         }
@@ -82,9 +83,10 @@ impl<'s> ConnectionTest<'s> {
         if !failed.is_empty() {
             let names: Vec<String> = failed.iter().map(|task| store.task_name(task)).collect();
             let names = name_list(names.iter().map(String::as_str));
-            let fix = match failed.iter().all(|task| task.node != self.source.node) {
-                true => "Run skep network check --probe to test the path between their nodes.",
-                false => "Check that the server listens on that port. See its logs.",
+            let fix = if failed.iter().all(|task| task.node != self.source.node) {
+                "Run skep network check --probe to test the path between their nodes."
+            } else {
+                "Check that the server listens on that port. See its logs."
             };
             return Step::failed(
                 kind,

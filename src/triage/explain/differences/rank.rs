@@ -59,9 +59,10 @@ pub(super) fn rank(
             kept.iter_mut().find(|(.., first)| is_finished && is_same_incident(store, first, &row))
         {
             // The row about the failed requests quotes their error.
-            match first.name == row.name && first.quote().is_none() && row.quote().is_some() {
-                true => first.observation.line = row.observation.line,
-                false => folded += 1,
+            if first.name == row.name && first.quote().is_none() && row.quote().is_some() {
+                first.observation.line = row.observation.line;
+            } else {
+                folded += 1;
             }
         } else if !kept.iter().any(|(.., earlier)| repeats(&row, earlier)) {
             let count = counts.entry(row.name.clone()).and_modify(|count| *count += 1).or_insert(0);
@@ -72,13 +73,14 @@ pub(super) fn rank(
     // many rows as their weight justifies.
     kept.shared_sort_by_key(|&(group, count, ref row)| {
         let max_count = if focus.suspects(row) { weight(&row.observation) / 2 } else { 0 };
-        match group <= Relevance::Suspect && (count <= max_count || focus.names(row)) {
-            true => (group, count, None),
-            false => (
+        if group <= Relevance::Suspect && (count <= max_count || focus.names(row)) {
+            (group, count, None)
+        } else {
+            (
                 group.max(Relevance::Ended),
                 count,
                 Some((group, Reverse(row.observation.began_at.unwrap_or(now)))),
-            ),
+            )
         }
     });
     let ranked = kept.into_iter().enumerate().map(|(rank, (.., row))| Difference { rank, ..row });

@@ -290,9 +290,10 @@ fn problem_link(cx: &Context<'_>, problem: &Problem) -> Link {
     );
     let logged_error = problem.logged_error.clone();
     let text = format!("{}{rest}", wording.statement.text());
-    let remainder = match has_counts_as_summary(problem) && outage.is_none() {
-        true => text.clone(),
-        false => rest.trim_start_matches([':', ';', ',', ' ']).to_owned(),
+    let remainder = if has_counts_as_summary(problem) && outage.is_none() {
+        text.clone()
+    } else {
+        rest.trim_start_matches([':', ';', ',', ' ']).to_owned()
     };
     Link {
         object: name.clone(),

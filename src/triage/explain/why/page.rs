@@ -176,9 +176,10 @@ impl Page {
                 row.observation.began_at.map_or("now".into(), |at| at.format_moment(self.now));
             let style = LineStyle::Difference(index);
             let prefix = format!("  {time:8}  {:width$}  ", clean(&row.name));
-            match 2 * prefix.width() > self.width {
-                true => self.add(style, "  ", &format!("{}{}", prefix.trim_start(), row.text)),
-                false => self.add(style, &prefix, &row.text),
+            if 2 * prefix.width() > self.width {
+                self.add(style, "  ", &format!("{}{}", prefix.trim_start(), row.text))
+            } else {
+                self.add(style, &prefix, &row.text)
             }
             if let Some(quote) = row.quote() {
                 let intro = if row.observation.fact.is_change() { "then logged " } else { "" };

@@ -91,12 +91,11 @@ pub(super) fn unlogged_traffic(cx: &Context<'_>, sites: &[Site]) -> Option<Strin
     // Another path may contain a token.
     let tested = if responding.iter().all(|site| site.path == "/") { "/" } else { "one path" };
     let names = name_list(responding.iter().map(|site| &*site.address));
-    let step = match responding.iter().any(|site| traefik_lacks_access_log(cx.store, site)) {
-        true => {
-            "To see the users' requests, start Traefik with --accesslog, or add accessLog to its \
+    let step = if responding.iter().any(|site| traefik_lacks_access_log(cx.store, site)) {
+        "To see the users' requests, start Traefik with --accesslog, or add accessLog to its \
              static file."
-        }
-        false => "No access log shows requests from users. If the proxy's log is off, turn it on.",
+    } else {
+        "No access log shows requests from users. If the proxy's log is off, turn it on."
     };
     Some(format!("Only {tested} was tested on {names}. {step}"))
 }

@@ -217,12 +217,12 @@ impl ErrorQuery {
                 && start.is_some_and(|at| at.age(end_of(task, now)) >= MIN_BASELINE_UPTIME)
         };
         if !old_tasks.iter().any(has_worked) {
-            self.baseline = Baseline::missing(match old_tasks.is_empty() {
-                true if service.previous.is_none() && !self.is_for_baseline => {
-                    BaselineGap::NewService
-                }
-                true => BaselineGap::Gone,
-                false => BaselineGap::NeverRan,
+            self.baseline = Baseline::missing(if !old_tasks.is_empty() {
+                BaselineGap::NeverRan
+            } else if service.previous.is_none() && !self.is_for_baseline {
+                BaselineGap::NewService
+            } else {
+                BaselineGap::Gone
             });
             return;
         }
@@ -250,9 +250,10 @@ impl TaskLog {
     /// Returns the whole log of `task`.
     pub(crate) fn new(task: &Task, store: &Store) -> Self {
         let is_running = store.is_running(task);
-        let started_at = match is_running {
-            true => running_since(task, LAST_HOUR),
-            false => task.created.map(|at| at.saturating_add(START_DELAY)),
+        let started_at = if is_running {
+            running_since(task, LAST_HOUR)
+        } else {
+            task.created.map(|at| at.saturating_add(START_DELAY))
         };
         let started_at = started_at.unwrap_or(Timestamp::from_nanos(0));
         // The node stamps a change of state before the leader records it.

@@ -73,9 +73,10 @@ impl LoggedError {
 
     /// Returns what the example states, in the form in which it is quoted.
     pub fn stated(&self) -> StatedError {
-        match self.kind.is_request() {
-            true => StatedError::parse(&self.example),
-            false => StatedError::with_message(&self.example, &self.message),
+        if self.kind.is_request() {
+            StatedError::parse(&self.example)
+        } else {
+            StatedError::with_message(&self.example, &self.message)
         }
     }
 

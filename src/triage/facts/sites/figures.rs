@@ -191,13 +191,14 @@ impl SiteTraffic {
             return None;
         }
         let is_by_proxy = is_proxy_log && log.names_sites();
-        let mut groups: Vec<RequestGroup> = match is_by_proxy {
-            true => routes
+        let mut groups: Vec<RequestGroup> = if is_by_proxy {
+            routes
                 .iter()
                 .flat_map(|route| store.requests_of_route(route, Some(&log.summary)))
                 .map(|requests| requests.group)
-                .collect(),
-            false => log.requests.keys().copied().collect(),
+                .collect()
+        } else {
+            log.requests.keys().copied().collect()
         };
         groups.sort_unstable();
         groups.dedup();

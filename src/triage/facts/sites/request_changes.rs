@@ -263,12 +263,13 @@ fn episodes(
             && odds_of_series(normal, run) < MAX_COINCIDENCE;
         if !stands_out {
             // If the log starts during an outage, that outage doesn't show what is normal either.
-            match first <= MAX_GAP
+            if first <= MAX_GAP
                 && run.len() >= MIN_FAILURES
                 && odds_of_series(MAX_GAP, run) < MAX_COINCIDENCE.powi(2)
             {
-                true => in_episodes += all.len(),
-                false => usually_affected += run.len(),
+                in_episodes += all.len();
+            } else {
+                usually_affected += run.len();
             }
             continue;
         }

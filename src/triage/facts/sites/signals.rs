@@ -184,9 +184,10 @@ impl LogSignal {
     fn with_newer_failures(self, own: Self) -> Self {
         let are_newer =
             own.failures.is_some_and(|failures| failures.first.age(self.read_at) < DETECTION_TIME);
-        match are_newer && own.are_failures_confirmed {
-            true => Self { requests: self.requests, ..own },
-            false => self,
+        if are_newer && own.are_failures_confirmed {
+            Self { requests: self.requests, ..own }
+        } else {
+            self
         }
     }
 }

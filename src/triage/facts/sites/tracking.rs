@@ -61,9 +61,10 @@ fn next_event(
     match (last, &status.last_outage) {
         (Some((SiteEvent::OutageStarted, start)), Some(outage)) => {
             let end = outage.ended_at.filter(|at| at.age(now) >= RELAPSE_WINDOW)?;
-            Some(match end > start && status.state.is_up() {
-                true => (SiteEvent::OutageEnded, end),
-                false => (SiteEvent::OutageFoundOver, now.max(start.add_nanos(1))),
+            Some(if end > start && status.state.is_up() {
+                (SiteEvent::OutageEnded, end)
+            } else {
+                (SiteEvent::OutageFoundOver, now.max(start.add_nanos(1)))
             })
         }
         // The wait lets the first reading of the access log arrive, which may show that the outage continues.

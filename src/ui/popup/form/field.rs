@@ -143,9 +143,12 @@ impl Field {
         let prefers_yaml = self.kind == FieldKind::Paths && self.name == Name::File;
         let matches = completions(&prefix, entries, prefers_yaml);
         let suffix = common_prefix(&matches).strip_prefix(&prefix).unwrap_or_default();
-        let escape = |c: char| match self.kind == FieldKind::Paths && " '\"\\#".contains(c) {
-            true => format!("\\{c}"),
-            false => c.to_string(),
+        let escape = |c: char| {
+            if self.kind == FieldKind::Paths && " '\"\\#".contains(c) {
+                format!("\\{c}")
+            } else {
+                c.to_string()
+            }
         };
         let suffix: String = suffix.chars().map(escape).collect();
         if self.input.will_replace() {

@@ -76,9 +76,12 @@ impl Purpose {
 
 /// Returns the names that identify `nodes`, in the same order.
 fn node_names<'s>(nodes: impl IntoIterator<Item = &'s Node>, store: &Store) -> Vec<String> {
-    let name = |node: &Node| match store.has_duplicate_hostname(node) {
-        true => node.id.to_string(),
-        false => node.hostname.to_string(),
+    let name = |node: &Node| {
+        if store.has_duplicate_hostname(node) {
+            node.id.to_string()
+        } else {
+            node.hostname.to_string()
+        }
     };
     nodes.into_iter().map(name).collect()
 }

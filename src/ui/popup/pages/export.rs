@@ -74,9 +74,10 @@ impl ExportPage {
             Content::Failed(reason) => return styled(reason, Slot::Critical),
             Content::File { texts, .. } => {
                 for line in texts[usize::from(reveal)].lines().take(MAX_LINES + 1) {
-                    match line.starts_with('#') {
-                        true => lines.extend(styled(line, Slot::Warn)),
-                        false => lines.push(yaml_line(cluster, line)),
+                    if line.starts_with('#') {
+                        lines.extend(styled(line, Slot::Warn))
+                    } else {
+                        lines.push(yaml_line(cluster, line))
                     }
                 }
             }

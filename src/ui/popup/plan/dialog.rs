@@ -55,9 +55,10 @@ impl ConfirmDialog<'_> {
             ];
             extra_keys.splice(0..0, keys.map(|(key, label)| (key.to_owned(), label.to_owned())));
         }
-        let mut name = match cluster.settings.has_custom_name || cluster.others.names.len() > 1 {
-            true => format!("{name} on {}", cluster.settings.name),
-            false => name,
+        let mut name = if cluster.settings.has_custom_name || cluster.others.names.len() > 1 {
+            format!("{name} on {}", cluster.settings.name)
+        } else {
+            name
         };
         // The target must be named in full, so a title that is too long continues in the content.
         let title_width = usize::from(width).saturating_sub(4);
@@ -73,9 +74,10 @@ impl ConfirmDialog<'_> {
         let max_height = area.height - 2;
         let total = lines.len();
         // Letter keys are text while a name is being typed.
-        let scroll_keys = match prompt.is_some_and(ConfirmPrompt::requires_typing) {
-            false => scroll_keys(cluster, KeyContext::Plan),
-            true => "↑ ↓".to_owned(),
+        let scroll_keys = if prompt.is_some_and(ConfirmPrompt::requires_typing) {
+            "↑ ↓".to_owned()
+        } else {
+            scroll_keys(cluster, KeyContext::Plan)
         };
         let hint_width =
             |(name, label): &(String, String)| text::width(name) + text::width(label) + 4;

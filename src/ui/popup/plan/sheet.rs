@@ -46,12 +46,15 @@ impl<'c> PlanSheet<'c> {
         let count = |severity| plan.warnings.iter().filter(|(level, _)| *level == severity).count();
         let dangers = count(Severity::Danger);
         let total = plan.warnings.len() - count(Severity::Note);
-        let leading = match is_blocked {
-            true => 0,
-            false if plan.leads_with_changes => dangers,
+        let leading = if is_blocked {
+            0
+        } else if plan.leads_with_changes {
+            dangers
+        } else if total <= MAX_LEADING_WARNINGS + 1 {
             // Folding a single warning would save no space.
-            false if total <= MAX_LEADING_WARNINGS + 1 => total,
-            false => MAX_LEADING_WARNINGS.max(dangers),
+            total
+        } else {
+            MAX_LEADING_WARNINGS.max(dangers)
         };
         let (above, below) = plan.warnings.split_at(leading);
         above.iter().for_each(|(severity, text)| self.warning(*severity, text));

@@ -171,9 +171,10 @@ impl VersionRow {
             Some(duration) => Some(format!("only {}", format_age(duration))),
             None => entry.active_duration.map(|duration| format!("for {}", format_age(duration))),
         };
-        let method = match entry.change.is_engine_rollback() {
-            true => "Docker's rollback to the previous spec",
-            false => "a service update",
+        let method = if entry.change.is_engine_rollback() {
+            "Docker's rollback to the previous spec"
+        } else {
+            "a service update"
         };
         // The image has a column of its own.
         let changes = entry.changes.iter().filter(|change| change.topic != Topic::Image);
@@ -243,16 +244,18 @@ impl VersionRow {
             });
             lines.collect::<Vec<_>>()
         };
-        let method = match self.missing_objects.is_empty() {
-            true => field("Restored by", &self.method, Slot::Text, 2),
-            false => field("✗ Impossible", &self.missing_objects.join(", "), Slot::Critical, 2),
+        let method = if self.missing_objects.is_empty() {
+            field("Restored by", &self.method, Slot::Text, 2)
+        } else {
+            field("✗ Impossible", &self.missing_objects.join(", "), Slot::Critical, 2)
         };
         let history = field("How it ran", &self.history, Slot::Text, 3);
         let remaining = height.saturating_sub(method.len() + history.len()).max(1);
         let changes = field("Would change", &self.changes.join(", "), Slot::Text, remaining);
-        let mut lines = match self.missing_objects.is_empty() {
-            true => [changes, history, method].concat(),
-            false => [method, changes, history].concat(),
+        let mut lines = if self.missing_objects.is_empty() {
+            [changes, history, method].concat()
+        } else {
+            [method, changes, history].concat()
         };
         lines.truncate(height);
         lines

@@ -72,9 +72,10 @@ impl ForwardPrompt {
 }
 
 fn suggest(port: u16) -> String {
-    match port < FIRST_UNPRIVILEGED_PORT {
-        true => format!("{}:{port}", port + PRIVILEGED_PORT_OFFSET),
-        false => port.to_string(),
+    if port < FIRST_UNPRIVILEGED_PORT {
+        format!("{}:{port}", port + PRIVILEGED_PORT_OFFSET)
+    } else {
+        port.to_string()
     }
 }
 
@@ -100,9 +101,10 @@ impl PopupBehavior for ForwardPrompt {
 
     fn draw(&self, below: ScreenState<'_>, frame: &mut Frame<'_>, _: Rect) {
         let known: Vec<String> = self.known_ports.iter().map(u16::to_string).collect();
-        let hint = match known.is_empty() {
-            true => "PORT or LOCAL:PORT, such as 5432 or 8080:80".to_owned(),
-            false => format!("PORT or LOCAL:PORT. Known ports: {}", known.join(", ")),
+        let hint = if known.is_empty() {
+            "PORT or LOCAL:PORT, such as 5432 or 8080:80".to_owned()
+        } else {
+            format!("PORT or LOCAL:PORT. Known ports: {}", known.join(", "))
         };
         let prompt = TextPrompt {
             title: &format!("Forward to {}", self.target.name),

@@ -49,9 +49,12 @@ impl PopupBehavior for NewServiceMenu {
         let cluster = view_state.cluster;
         let inner = popup(cluster, frame, 56, 5, title(cluster, "Create a service"));
         let name = cluster.service_name(&self.source);
-        let choice = |label: &str, is_selected: bool| match is_selected {
-            true => Line::styled(format!("▸ {label}"), cluster.style(Slot::Selected)),
-            false => Line::styled(format!("  {label}"), cluster.style(Slot::Text)),
+        let choice = |label: &str, is_selected: bool| {
+            if is_selected {
+                Line::styled(format!("▸ {label}"), cluster.style(Slot::Selected))
+            } else {
+                Line::styled(format!("  {label}"), cluster.style(Slot::Text))
+            }
         };
         let lines = vec![
             choice("Start empty", !self.copies),

@@ -96,11 +96,10 @@ fn fix_for(action: ActionKind) -> Option<Fix> {
 
 /// Returns the key that switches between a canary rollout and the service's own update policy.
 fn canary_key(cluster: &Cluster, is_canary: bool) -> (ActionKind, String) {
-    let label = match is_canary {
-        true => "normal rollout".to_owned(),
-        false => {
-            format!("canary ({} per task)", format_duration_exact(cluster.settings.canary_duration))
-        }
+    let label = if is_canary {
+        "normal rollout".to_owned()
+    } else {
+        format!("canary ({} per task)", format_duration_exact(cluster.settings.canary_duration))
     };
     (ActionKind::ToggleCanary, label)
 }

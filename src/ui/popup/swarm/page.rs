@@ -64,9 +64,10 @@ impl PageContent<'_> {
         };
         for role in [JoinRole::Worker, JoinRole::Manager] {
             sheet.paragraph(0, &format!("Join as a {}", role.as_str()), Slot::Title);
-            let command = match self.is_revealed {
-                true => join_command(tokens.expose(role), sheet.cluster),
-                false => format_join_command(SECRET_PLACEHOLDER, sheet.cluster),
+            let command = if self.is_revealed {
+                join_command(tokens.expose(role), sheet.cluster)
+            } else {
+                format_join_command(SECRET_PLACEHOLDER, sheet.cluster)
             };
             sheet.paragraph(2, &command, Slot::Text);
         }

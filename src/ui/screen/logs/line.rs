@@ -352,9 +352,10 @@ fn fit_request<'a>(
     }
     // A match must stay visible.
     let matches_prefix = |filter: &Filter| !filter.match_ranges(&plain[..request.start]).is_empty();
-    let start = match [&log.highlight, &log.filter.text].into_iter().any(matches_prefix) {
-        true => 0,
-        false => column(request.start),
+    let start = if [&log.highlight, &log.filter.text].into_iter().any(matches_prefix) {
+        0
+    } else {
+        column(request.start)
     };
     let mut row = Vec::from_iter((start > 0).then(|| Span::styled("…", spans[0].style)));
     // Everything from the space before the status is kept together.

@@ -205,9 +205,10 @@ impl LogFilter {
         let end = self.until.unwrap_or(now);
         let current = self.span.or(self.since.map(|since| since.age(end))).unwrap_or(Duration::MAX);
         let mut periods = PERIODS.into_iter().map(Duration::from_secs);
-        self.span = match longer {
-            true => periods.find(|period| *period > current),
-            false => periods.rfind(|period| *period < current).or(Some(current)),
+        self.span = if longer {
+            periods.find(|period| *period > current)
+        } else {
+            periods.rfind(|period| *period < current).or(Some(current))
         };
         self.since = self.span.map(|span| Since::Ago(span).resolve(end));
     }
@@ -596,9 +597,10 @@ impl LogPane {
     pub fn push_gap(&mut self, task: &LogSourceId, from: Timestamp, to: Timestamp) {
         let name = self.writers.get(task).map_or("", |w| w.name.as_str());
         let secs = from.nanos_until(to) as f64 / 1e9;
-        let (level, reason) = match self.is_preview {
-            true => (LogLevel::None, "the preview has skipped these lines"),
-            false => (LogLevel::Error, "the engine no longer has these lines"),
+        let (level, reason) = if self.is_preview {
+            (LogLevel::None, "the preview has skipped these lines")
+        } else {
+            (LogLevel::Error, "the engine no longer has these lines")
         };
         let message = format!("{name}: {secs:.1}s gap ({reason})");
         self.push_ruler(task, from.nanos().saturating_add(1), level, &message);

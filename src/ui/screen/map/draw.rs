@@ -130,10 +130,12 @@ impl MapView<'_> {
             names.iter().map(|name| self.cluster.model.names.node(name)).collect();
         let (width, _) = self.grid.node_size();
         let longest = names.iter().map(|name| text::width(name)).max().unwrap_or(0);
-        let name_width = match self.grid.has_boxes {
-            true => usize::from(width - TITLE_OVERHEAD),
-            false if width >= MIN_NAMED_LINE_WIDTH => longest.min(usize::from(width / 2)),
-            false => 0,
+        let name_width = if self.grid.has_boxes {
+            usize::from(width - TITLE_OVERHEAD)
+        } else if width >= MIN_NAMED_LINE_WIDTH {
+            longest.min(usize::from(width / 2))
+        } else {
+            0
         };
         let names = self.cluster.model.names.fit_all(NameKind::Node, &names, name_width.max(1));
         let mut cell_areas = Vec::new();

@@ -183,9 +183,10 @@ impl Map {
             ..map
         };
         let (_, box_height) = Grid::new(self.table.total, body).node_size();
-        match box_height >= MIN_BOX_HEIGHT_WITH_CHARTS && self.table.current().is_some() {
-            true => [map, Rect { y: map.bottom(), height: CHARTS_HEIGHT, ..area }],
-            false => [area, Rect::ZERO],
+        if box_height >= MIN_BOX_HEIGHT_WITH_CHARTS && self.table.current().is_some() {
+            [map, Rect { y: map.bottom(), height: CHARTS_HEIGHT, ..area }]
+        } else {
+            [area, Rect::ZERO]
         }
     }
 
@@ -237,9 +238,10 @@ impl Screen for Map {
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
         let cluster = cx.cluster;
         let table = &self.table;
-        let heading = match cluster.model.store().nodes_known() {
-            true => title(cluster, "Map", table.rows().len(), table.total, &table.filter),
-            false => Line::styled(" Map ? ", cluster.style(Slot::Title)),
+        let heading = if cluster.model.store().nodes_known() {
+            title(cluster, "Map", table.rows().len(), table.total, &table.filter)
+        } else {
+            Line::styled(" Map ? ", cluster.style(Slot::Title))
         };
         let [area, charts_area] = self.split_charts(area);
         if let Some(subject) = self.subject(cluster).filter(|_| !charts_area.is_empty()) {

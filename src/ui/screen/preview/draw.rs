@@ -114,9 +114,10 @@ impl Preview {
             return title;
         }
         self.tab_areas.set(Tab::ALL.map(|tab| {
-            let label = match tab == self.tab() {
-                true => Span::styled(format!("[{}]", tab.name()), cluster.style(Slot::Focus)),
-                false => Span::styled(format!(" {} ", tab.name()), cluster.style(Slot::Dim)),
+            let label = if tab == self.tab() {
+                Span::styled(format!("[{}]", tab.name()), cluster.style(Slot::Focus))
+            } else {
+                Span::styled(format!(" {} ", tab.name()), cluster.style(Slot::Dim))
             };
             let tab_area =
                 Rect::new(area.x + 1 + title.width() as u16, area.y, label.width() as u16, 1);

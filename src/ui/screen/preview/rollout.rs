@@ -197,9 +197,10 @@ fn logged_figures(
         let [first, last] = [first, last].map(|line| Timestamp::from_nanos(line.at));
         let is_throttled = lines.len() < own.len() && first > period.from;
         is_sample |= is_throttled;
-        let time_read = match is_throttled {
-            true => first.age(last),
-            false => first.max(period.from).age(last.max(now)).max(Duration::from_secs(1)),
+        let time_read = if is_throttled {
+            first.age(last)
+        } else {
+            first.max(period.from).age(last.max(now)).max(Duration::from_secs(1))
         };
         seconds_read.insert(index, time_read.as_secs_f64());
         let mut own_requests = RequestLog::default();

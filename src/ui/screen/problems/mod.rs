@@ -74,12 +74,14 @@ const COLUMNS: &[Column<Problem>] = &[
         max: 8,
         drop_priority: 1,
         align_right: true,
-        cell: |p, c| match p.is_new(c.now) {
-            true => Cell::new(format::since(p, c.now), Slot::Info),
-            false if p.resolved_at.is_some() => {
+        cell: |p, c| {
+            if p.is_new(c.now) {
+                Cell::new(format::since(p, c.now), Slot::Info)
+            } else if p.resolved_at.is_some() {
                 Cell::dim(Onset::from(p.resolved_at).format_age(c.now))
+            } else {
+                Cell::dim(p.since.format_age(c.now))
             }
-            false => Cell::dim(p.since.format_age(c.now)),
         },
         key: |p, _| Key::newest_first(p.since.at_latest()),
     },
@@ -169,9 +171,10 @@ impl Problems {
             })
             // The record of an earlier incident shares its key with the latest one.
             .scan(std::collections::HashSet::new(), |keys, (i, p)| {
-                Some(match keys.insert(p.incident_key()) {
-                    true => ProblemRow(i, p.incident_key()),
-                    false => ProblemRow(i, format!("{} {:?}", p.incident_key(), p.resolved_at)),
+                Some(if keys.insert(p.incident_key()) {
+                    ProblemRow(i, p.incident_key())
+                } else {
+                    ProblemRow(i, format!("{} {:?}", p.incident_key(), p.resolved_at))
                 })
             })
             .collect();

@@ -62,9 +62,10 @@ fn is_listed(store: &Store, id: &ServiceId) -> bool {
 /// Returns a cell with the number of running tasks, or with `sampled/running` if they differ.
 fn tasks_cell(row: &UsageRow, model: &Model) -> Cell<'static> {
     let total = total(row, model, Metric::Memory);
-    match total.sampled == total.running {
-        true => Cell::text(total.running.to_string()),
-        false => Cell::dim(format!("{}/{}", total.sampled, total.running)),
+    if total.sampled == total.running {
+        Cell::text(total.running.to_string())
+    } else {
+        Cell::dim(format!("{}/{}", total.sampled, total.running))
     }
 }
 

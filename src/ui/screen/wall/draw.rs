@@ -81,12 +81,13 @@ pub(super) fn draw(wall: &Wall, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
     let widths = [Constraint::Fill(1), Constraint::Length(right.width() as u16)];
     let [left, clock] = Layout::horizontal(widths).areas(header);
     frame.render_widget(right, clock);
-    match is_shared {
-        true => frame.render_widget(
+    if is_shared {
+        frame.render_widget(
             Line::styled(format!("{} clusters", all.len()), cluster.style(Slot::Title)),
             left,
-        ),
-        false => draw_heading(wall, &all[index], all.len(), left, frame.buffer_mut()),
+        )
+    } else {
+        draw_heading(wall, &all[index], all.len(), left, frame.buffer_mut())
     }
 }
 

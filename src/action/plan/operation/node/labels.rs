@@ -79,9 +79,10 @@ impl NodeOperation for SetLabels<'_> {
         let current = |key: &str| {
             node.labels.iter().find(|(label, _)| **label == *key).map(|(_, value)| &**value)
         };
-        match self.0.iter().all(|(key, requested)| current(key) == requested.as_deref()) {
-            true => NodeChangeState::InEffect,
-            false => NodeChangeState::Overwritten("labels differ".into()),
+        if self.0.iter().all(|(key, requested)| current(key) == requested.as_deref()) {
+            NodeChangeState::InEffect
+        } else {
+            NodeChangeState::Overwritten("labels differ".into())
         }
     }
 }

@@ -226,9 +226,10 @@ impl<'s> UrlTrace<'s> {
             Some(format!("{}{}", store.service(&route.service)?.name, route.address()))
         });
         let published = Vec::from_iter(published);
-        let fix = match published.is_empty() {
-            true => String::new(),
-            false => format!("These are published: {}.", name_list(published.iter().map(|p| &**p))),
+        let fix = if published.is_empty() {
+            String::new()
+        } else {
+            format!("These are published: {}.", name_list(published.iter().map(|p| &**p)))
         };
         Step::failed(StepKind::Entry, format!("no service publishes port {port}"), fix)
     }
@@ -396,12 +397,12 @@ impl<'s> UrlTrace<'s> {
         listed.extend(
             (sites.len() > MAX_HOSTS).then(|| format!("and {} more", sites.len() - MAX_HOSTS)),
         );
-        let fix = match listed.is_empty() {
-            true if has_routers => "skep routes lists the routers and the published ports.".into(),
-            true => {
-                "No service has a Traefik router. skep routes lists the published ports.".into()
-            }
-            false => format!("These exist: {}.", listed.join(", ")),
+        let fix = if !listed.is_empty() {
+            format!("These exist: {}.", listed.join(", "))
+        } else if has_routers {
+            "skep routes lists the routers and the published ports.".into()
+        } else {
+            "No service has a Traefik router. skep routes lists the published ports.".into()
         };
         let text = format!("no known router matches {}{}", self.url.host, self.url.path());
         Step::failed(StepKind::Router, text, fix)

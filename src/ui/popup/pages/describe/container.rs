@@ -52,9 +52,10 @@ impl PageBuilder<'_> {
                 (format!("belongs to task {name}"), Slot::Text)
             }
             Membership::Unlisted => {
-                let reason = match container.is_alive() {
-                    true => "the task is new or about to stop",
-                    false => "only recent tasks are retained",
+                let reason = if container.is_alive() {
+                    "the task is new or about to stop"
+                } else {
+                    "only recent tasks are retained"
                 };
                 let task = &container.task_name;
                 let description =

@@ -270,9 +270,10 @@ impl PageBuilder<'_> {
     fn format_time(&self, at: impl Into<Option<Timestamp>>) -> String {
         let Some(at) = at.into() else { return String::new() };
         let now = self.cluster.model.now;
-        let relative = match at > now {
-            true => format!("in {}", text::format_age(now.age(at))),
-            false => format!("{} ago", text::format_age(at.age(now))),
+        let relative = if at > now {
+            format!("in {}", text::format_age(now.age(at)))
+        } else {
+            format!("{} ago", text::format_age(at.age(now)))
         };
         format!("{} ({relative})", at.format_date_time())
     }

@@ -334,9 +334,10 @@ impl PageBuilder<'_> {
             self.heading("Drift as a Compose file");
             let text = DriftOverride::new(&drift, self.cluster.model.store(), false).text;
             for line in text.lines().filter(|line| !line.is_empty()) {
-                match line.starts_with('#') {
-                    true => self.note(&text::clean(line)),
-                    false => self.lines.push(yaml_line(self.cluster, &format!("  {line}"))),
+                if line.starts_with('#') {
+                    self.note(&text::clean(line))
+                } else {
+                    self.lines.push(yaml_line(self.cluster, &format!("  {line}")))
                 }
             }
         }

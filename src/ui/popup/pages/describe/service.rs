@@ -260,10 +260,12 @@ impl PageBuilder<'_> {
                     let more = nodes.len().saturating_sub(8);
                     nodes.truncate(8);
                     let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-                    let nodes = match nodes.is_empty() {
-                        true if store.tasks_unavailable() => "nodes unknown".into(),
-                        true => "no running tasks".into(),
-                        false => nodes.join(", "),
+                    let nodes = if !nodes.is_empty() {
+                        nodes.join(", ")
+                    } else if store.tasks_unavailable() {
+                        "nodes unknown".into()
+                    } else {
+                        "no running tasks".into()
                     };
                     format!("in host mode: {nodes}{more}")
                 }
@@ -546,9 +548,10 @@ fn file_permissions(file: &Value) -> String {
     let mode = file["Mode"].as_u64().filter(|mode| *mode != 0o444);
     let mode = mode.map_or(String::new(), |mode| format!(", mode {mode:04o}"));
     let is_root = |id: &str| matches!(id, "" | "0");
-    let owner = match is_root(user) && is_root(group) {
-        true => String::new(),
-        false => format!(", owner {user}:{group}"),
+    let owner = if is_root(user) && is_root(group) {
+        String::new()
+    } else {
+        format!(", owner {user}:{group}")
     };
     mode + &owner
 }

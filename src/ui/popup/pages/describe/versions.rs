@@ -82,19 +82,16 @@ impl PageBuilder<'_> {
         if unknown_count > 0 {
             self.lines.push(Line::default());
             let key = self.cluster.key_hint(ActionKind::Describe);
-            let hint = match self.cluster.settings.has_node_access {
-                true => {
-                    format!(
-                        "skep is querying up to 50 reachable nodes. Press {key} on a node to see \
+            let hint = if self.cluster.settings.has_node_access {
+                format!(
+                    "skep is querying up to 50 reachable nodes. Press {key} on a node to see \
                          why it is unreachable."
-                    )
-                }
-                false => {
-                    format!(
-                        "Press {key} on a node to connect to it, or configure [nodes] in the \
+                )
+            } else {
+                format!(
+                    "Press {key} on a node to connect to it, or configure [nodes] in the \
                          config file to query all nodes. See 'skep help nodes'."
-                    )
-                }
+                )
             };
             self.note(&format!(
                 "Versions marked ? are unknown for {}. Swarm reports only the engine version, and \
