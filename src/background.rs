@@ -1,7 +1,7 @@
 //! Starts asynchronous work with one shared copy of Tokio's task code.
 //!
-//! Tokio compiles that code again for every type of future, which slows the build. Boxing the future
-//! leaves one copy for each type of result, at the cost of an allocation.
+//! Tokio compiles that code again for every type of future, which slows the build. Boxing the
+//! future leaves one copy for each type of result, at the cost of an allocation.
 
 use futures_util::FutureExt;
 use tokio::task::JoinHandle;

@@ -989,8 +989,8 @@ fn allow_explicit_bool(arg: Arg) -> Arg {
         .hide_possible_values(true)
 }
 
-/// Rewrites a bare `--demo` so that a subcommand, or an argument of one, is not parsed as a scenario
-/// name. Arguments after `--` belong to another program and are left alone.
+/// Rewrites a bare `--demo` so that a subcommand, or an argument of one, is not parsed as a
+/// scenario name. Arguments after `--` belong to another program and are left alone.
 pub fn disambiguate_demo_flag(mut args: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let cli = Cli::command();
     let mut out: Vec<OsString> = Vec::new();

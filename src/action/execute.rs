@@ -102,9 +102,9 @@ impl Executor {
 
     /// Applies a plan step by step.
     ///
-    /// `on_event` receives the outcome of every step, and at most one event per step if the audit log
-    /// can't be written. If the connection is lost, the write in flight has an unknown outcome and
-    /// the remaining steps are not sent.
+    /// `on_event` receives the outcome of every step, and at most one event per step if the audit
+    /// log can't be written. If the connection is lost, the write in flight has an unknown outcome
+    /// and the remaining steps are not sent.
     pub async fn apply(
         &self,
         approved: &ApprovedPlan,
@@ -236,7 +236,8 @@ impl Executor {
         }
         let mut version = step.version;
         // A service's version also changes when the engine merely records update progress. The spec
-        // is then still the one that the user reviewed, so the write is retried with the new version.
+        // is then still the one that the user reviewed, so the write is retried with the new
+        // version.
         for _ in 0..5 {
             match self.write(step, version).await {
                 Ok(warnings) => return self.verify_accepted(step, version, warnings).await,
@@ -337,7 +338,8 @@ impl Executor {
         loop {
             match self.engine.remove("networks", id).await {
                 Err(EngineError::Api { .. }) if started_at.elapsed() < timeout => {
-                    // Tasks exit by themselves, but a standalone container does not, so don't wait for one.
+                    // Tasks exit by themselves, but a standalone container does not, so don't wait
+                    // for one.
                     if let Ok(Some(in_use)) = self.engine.network_in_use(id).await {
                         let request = String::new();
                         let message = in_use.to_string();
@@ -458,7 +460,8 @@ impl Executor {
         }
     }
 
-    /// Returns true if `current` contains the planned change, and if so adds its spec to the history.
+    /// Returns true if `current` contains the planned change, and if so adds its spec to the
+    /// history.
     fn confirms(&self, step: &Step, sent_version: u64, current: &Document) -> bool {
         let applied = is_applied(step, sent_version, current);
         if applied {
@@ -475,7 +478,8 @@ impl Executor {
     }
 }
 
-/// Returns true if `current` is newer than the version `sent_version` and contains the planned change.
+/// Returns true if `current` is newer than the version `sent_version` and contains the planned
+/// change.
 fn is_applied(step: &Step, sent_version: u64, current: &Document) -> bool {
     !step.after.is_null()
         && current.version > sent_version

@@ -15,7 +15,8 @@ use crate::{
 const ATTRIBUTION_CAVEAT: &str = "by this write or a later one";
 
 impl Executor {
-    /// Determines the outcome of the unresolved audit lines in `unresolved` by reading their objects.
+    /// Determines the outcome of the unresolved audit lines in `unresolved` by reading their
+    /// objects.
     ///
     /// Appends each outcome to the audit log and returns a message for it. Lines whose objects
     /// can't be read remain unresolved.
@@ -87,7 +88,8 @@ fn infer_outcome(line: &Value, target: &Target, found: &ReadBack) -> Option<(Aud
     })
 }
 
-/// Returns true if the spec contains every line that the write's diff adds and none that it removes.
+/// Returns true if the spec contains every line that the write's diff adds and none that it
+/// removes.
 fn matches_plan(line: &Value, current: &Document) -> bool {
     let mut spec = current.spec.clone();
     mask_document(&mut spec);

@@ -202,7 +202,8 @@ impl LogPrinter {
         self.active_tasks = tasks.into_iter().map(|task| (task, start)).collect();
     }
 
-    /// Stops waiting for the followed tasks that have sent all their lines from before `started_at`.
+    /// Stops waiting for the followed tasks that have sent all their lines from before
+    /// `started_at`.
     fn release_live_tasks(&mut self, started_at: Timestamp, now: Instant) {
         self.active_tasks.retain(|_, task| {
             task.position < started_at.nanos() && now < task.updated_at + BACKLOG_SILENCE

@@ -246,7 +246,8 @@ pub(super) async fn run(
     let managers = Vec::from_iter(sessions.iter().flat_map(|session| session.managers.clone()));
     let (logins, all_failed) = try_logins(&managers).await;
     prompt(logins).await;
-    // If every login failed, wait for the sessions to report why, so that skep exits with the error.
+    // If every login failed, wait for the sessions to report why, so that skep exits with the
+    // error.
     let startup_timeout = if all_failed { LOGIN_TIMEOUT } else { FIRST_RESPONSE_TIMEOUT };
     let mut sessions = Sessions::start(sessions, deferred);
     // Query the terminal's background color while waiting for the engines. The terminal is in raw
@@ -325,8 +326,8 @@ pub(super) async fn run(
     }
 }
 
-/// Waits for the jobs that the UI has canceled by closing, and prints how they end. They may have to
-/// start a database again, so only Ctrl-C ends the wait.
+/// Waits for the jobs that the UI has canceled by closing, and prints how they end. They may have
+/// to start a database again, so only Ctrl-C ends the wait.
 async fn finish_jobs(sessions: &mut Sessions, signals: &mut terminal::ExitSignals) {
     if job::all_finished().now_or_never().is_some() {
         return;

@@ -27,8 +27,8 @@ pub struct NodeAddress {
 }
 
 impl NodeAddress {
-    /// Creates a node address. Prefers the host in `raft_addr`, the address at which other nodes reach a
-    /// manager, and falls back to `join_addr`, the address that the node joined from.
+    /// Creates a node address. Prefers the host in `raft_addr`, the address at which other nodes
+    /// reach a manager, and falls back to `join_addr`, the address that the node joined from.
     pub fn new(id: &str, hostname: &str, raft_addr: Option<&str>, join_addr: &str) -> Self {
         let host = raft_addr.and_then(|raft_addr| raft_addr.rsplit_once(':')).map(|(host, _)| host);
         let host =

@@ -32,7 +32,8 @@ pub fn create_private_dir() -> io::Result<PathBuf> {
     create_private_dir_in(bases())
 }
 
-/// Returns the directories that any skep process has created for this user with [`create_private_dir`].
+/// Returns the directories that any skep process has created for this user with
+/// [`create_private_dir`].
 pub fn private_dirs() -> Vec<PathBuf> {
     let mut bases: Vec<PathBuf> = bases().collect();
     bases.shared_sort();

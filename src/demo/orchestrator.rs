@@ -69,8 +69,8 @@ impl Sim {
     }
 
     /// Returns the slots that a replicated service should have, in ascending order. A scale-down
-    /// removes the slots on the nodes that have the most, and there first those that are not running.
-    /// A scale-up fills the lowest gaps.
+    /// removes the slots on the nodes that have the most, and there first those that are not
+    /// running. A scale-up fills the lowest gaps.
     pub fn desired_slots(&self, id: &str) -> Vec<u64> {
         let service = &self.services[id];
         let desired = usize::try_from(replicas(&service.spec)).unwrap_or(usize::MAX);

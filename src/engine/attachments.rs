@@ -21,7 +21,8 @@ const SHORT_ID_LEN: usize = 12;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Engine {
-    /// Returns the standalone containers on any node that are attached to the network `id`, if there are any.
+    /// Returns the standalone containers on any node that are attached to the network `id`, if
+    /// there are any.
     ///
     /// # Errors
     /// Fails if the tasks can't be listed.
@@ -91,7 +92,8 @@ impl Engine {
     }
 }
 
-/// Finds a container's name in a verbose network inspection: by ID if it is local, and otherwise by address.
+/// Finds a container's name in a verbose network inspection: by ID if it is local, and otherwise by
+/// address.
 fn container_name<'a>(network: &'a Value, id: &str, attachment: &Value) -> Option<&'a str> {
     network["Containers"][id]["Name"].as_str().or_else(|| {
         let (address, _) = attachment["Addresses"][0].as_str()?.split_once('/')?;

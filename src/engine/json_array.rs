@@ -67,8 +67,8 @@ impl ArrayParser {
     /// Consumes `bytes` and calls `read` at the start of each object. `read` returns the object's
     /// length.
     ///
-    /// Elements that are malformed or are not objects are skipped and counted in [`ArrayParser::decode_errors`].
-    /// Invalid UTF-8 is replaced with U+FFFD.
+    /// Elements that are malformed or are not objects are skipped and counted in
+    /// [`ArrayParser::decode_errors`]. Invalid UTF-8 is replaced with U+FFFD.
     ///
     /// # Errors
     /// Fails if the input is not an array. This includes `null`, because Docker encodes an empty
@@ -197,8 +197,8 @@ impl ArrayParser {
         Self { state: ParserState::Inside, ..Self::default() }
     }
 
-    /// Returns true if the parser is between two elements, the state that [`ArrayParser::mid_array`]
-    /// assumes.
+    /// Returns true if the parser is between two elements, the state that
+    /// [`ArrayParser::mid_array`] assumes.
     pub fn is_between_elements(&self) -> bool {
         self.state == ParserState::Inside && self.partial.is_empty()
     }

@@ -82,8 +82,8 @@ impl Engine {
 
     /// Lists all services and returns the cost of the request.
     ///
-    /// Set `with_task_counts` to include task counts, which are expensive. Counting 100,000 tasks takes the
-    /// manager half a second, while listing the services alone takes a millisecond.
+    /// Set `with_task_counts` to include task counts, which are expensive. Counting 100,000 tasks
+    /// takes the manager half a second, while listing the services alone takes a millisecond.
     pub async fn services(
         &self,
         reader: &mut ServiceReader,

@@ -175,8 +175,8 @@ impl LogStream {
 }
 
 impl ApiStream {
-    /// Reads the log to its end. The engine sends each line as an HTTP chunk, and hyper hands over one
-    /// chunk at a time. A reader on another thread would be woken for every line.
+    /// Reads the log to its end. The engine sends each line as an HTTP chunk, and hyper hands over
+    /// one chunk at a time. A reader on another thread would be woken for every line.
     async fn send_batches(mut self, out: &mpsc::Sender<Result<Vec<LogFrame>>>) {
         let mut is_open = Ok(true);
         while matches!(is_open, Ok(true)) {

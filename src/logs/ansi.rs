@@ -118,8 +118,8 @@ pub fn strip_escapes(line: &str) -> Cow<'_, str> {
     styled_spans(line).into_iter().map(|(_, text)| text).collect::<String>().into()
 }
 
-/// Parses the escape sequence that starts at `offset`, if any. Returns its end offset and, for an SGR
-/// sequence, its parameters. An unterminated sequence extends to the end of the line.
+/// Parses the escape sequence that starts at `offset`, if any. Returns its end offset and, for an
+/// SGR sequence, its parameters. An unterminated sequence extends to the end of the line.
 fn parse_sequence(line: &str, offset: usize) -> Option<(usize, Option<&str>)> {
     let bytes = line.as_bytes();
     // A sequence starts with ESC or with a C1 control, whose UTF-8 encoding starts with 0xC2.

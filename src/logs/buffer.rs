@@ -215,8 +215,8 @@ impl<S: Clone + Eq + Hash> Buffer<S> {
         }
     }
 
-    /// Returns the time of the oldest line from `source`, provided that the source has sent at least
-    /// `tail` entries. The source may then have older lines that were not requested.
+    /// Returns the time of the oldest line from `source`, provided that the source has sent at
+    /// least `tail` entries. The source may then have older lines that were not requested.
     pub fn cut_off_at(&self, source: &S, tail: usize) -> Option<i64> {
         self.sources.get(source).filter(|state| state.entries >= tail)?.oldest
     }
@@ -308,8 +308,8 @@ impl<S: Clone + Eq + Hash> Buffer<S> {
         index - self.lines.range(..index).rev().take_while(|line| line.at >= at).count()
     }
 
-    /// Starts filtering all lines again, newest first. Call [`Buffer::filter_batch`] with the new filter
-    /// until it returns false.
+    /// Starts filtering all lines again, newest first. Call [`Buffer::filter_batch`] with the new
+    /// filter until it returns false.
     pub fn refilter(&mut self) {
         self.unfiltered = self.lines.len();
         self.passing = 0;

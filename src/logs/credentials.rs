@@ -5,8 +5,8 @@ use std::{fmt, ops::Deref, sync::LazyLock};
 use regex::{Captures, Regex};
 use serde::Serialize;
 
-/// Log text without the credentials that skep recognizes. Only [`mask_credentials`] creates a quote.
-/// The text is still untrusted.
+/// Log text without the credentials that skep recognizes. Only [`mask_credentials`] creates a
+/// quote. The text is still untrusted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Quote(String);
 
@@ -118,8 +118,8 @@ fn replace_words(text: &str, replacement: &str, is_replaced: impl Fn(&str) -> bo
     parts.collect()
 }
 
-/// Hides quoted values, query strings, email addresses and long words with digits. Ordinary lines have
-/// tokens and personal data in them.
+/// Hides quoted values, query strings, email addresses and long words with digits. Ordinary lines
+/// have tokens and personal data in them.
 pub(super) fn hide_values(text: &str) -> String {
     static VALUES: LazyLock<Option<Regex>> = LazyLock::new(|| {
         Regex::new(

@@ -1,4 +1,5 @@
-//! Shortens log lines for display: formats JSON and logfmt, and finds an application's own timestamp.
+//! Shortens log lines for display: formats JSON and logfmt, and finds an application's own
+//! timestamp.
 
 use std::{borrow::Cow, sync::LazyLock};
 
@@ -88,8 +89,8 @@ fn parse_logfmt(line: &str) -> Option<Map<String, Value>> {
     LEVEL_KEYS.iter().any(|key| fields.contains_key(*key)).then_some(fields)
 }
 
-/// Formats a JSON object or a logfmt line on one line: the level, the status of a request, the message, the error,
-/// and then other fields as `key=value`.
+/// Formats a JSON object or a logfmt line on one line: the level, the status of a request, the
+/// message, the error, and then other fields as `key=value`.
 ///
 /// If `keys` is not empty, only those fields accompany the message. Returns `None` if `line` has
 /// another format, or is very long.
@@ -143,7 +144,8 @@ pub fn expand(line: &str) -> Option<Vec<String>> {
     Some(text.lines().flat_map(split_at_escaped_newlines).collect())
 }
 
-/// Gives each line of a JSON string a row of its own. Loggers put a whole stack trace into one string.
+/// Gives each line of a JSON string a row of its own. Loggers put a whole stack trace into one
+/// string.
 fn split_at_escaped_newlines(field: &str) -> Vec<String> {
     let indent = " ".repeat(field.len() - field.trim_start().len() + 2);
     let mut rows = Vec::new();

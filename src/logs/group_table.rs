@@ -10,7 +10,8 @@ use crate::sort::SharedSort;
 
 /// The maximum number of groups in a table. Further errors are only counted.
 pub const MAX_GROUPS: usize = 1_000;
-/// The size at which a table is reduced to [`MAX_GROUPS`]. Until then, a new group has time to recur.
+/// The size at which a table is reduced to [`MAX_GROUPS`]. Until then, a new group has time to
+/// recur.
 const COMPACTION_SIZE: usize = MAX_GROUPS + MAX_GROUPS / 2;
 /// The number of spans into which a group's trend divides the period.
 pub const TREND_CELLS: usize = 8;
@@ -122,8 +123,8 @@ impl<G: Group> GroupTable<G> {
         }
     }
 
-    /// Returns the sets of patterns that differ in one word, largest first. Each has its template, in
-    /// which that word is [`VARIABLE_WORD`].
+    /// Returns the sets of patterns that differ in one word, largest first. Each has its template,
+    /// in which that word is [`VARIABLE_WORD`].
     fn variants(&self) -> Vec<(String, Vec<String>)> {
         let mut sets: HashMap<(&str, &str), Vec<&str>> = HashMap::new();
         for pattern in self.by_pattern.keys() {

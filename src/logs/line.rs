@@ -8,8 +8,8 @@ use super::{
     severity::{StatedLevel, implied_level, stated_level},
 };
 
-/// The number of bytes at the start of a line that are examined. Caddy logs all headers of a request
-/// before its status.
+/// The number of bytes at the start of a line that are examined. Caddy logs all headers of a
+/// request before its status.
 pub(super) const MAX_EXAMINED_BYTES: usize = 16 << 10;
 
 /// The text that introduces the line of another process. PHP-FPM relays the lines of its workers,
@@ -66,7 +66,8 @@ impl<'l> ParsedLine<'l> {
         self.request.as_ref().and_then(Request::status_key).is_some() && has_error_field(self.inner)
     }
 
-    /// Splits the line into the prefix that its logger has added, and the rest with its indentation.
+    /// Splits the line into the prefix that its logger has added, and the rest with its
+    /// indentation.
     pub(super) fn split_prefix(&self) -> Option<(&'l str, &'l str)> {
         Some(self.inner.split_at(body_offset(self.inner, self.label_end?)))
     }

@@ -93,7 +93,8 @@ fn json_text(value: &Value) -> Option<&str> {
     Some(lines.rev().find_map(stated_exception).filter(|_| has_frames).unwrap_or(first))
 }
 
-/// Reads logfmt, and JSON that is incomplete. Any text can contain `error=`, so a level is required.
+/// Reads logfmt, and JSON that is incomplete. Any text can contain `error=`, so a level is
+/// required.
 fn logfmt_message(line: &str) -> Option<String> {
     value_of(line, &["level", "lvl"])?;
     let [message, error] = [MESSAGE_KEYS, ERROR_KEYS]
@@ -143,8 +144,8 @@ fn unescape(text: &str) -> String {
     text.replace("\\\"", "\"").replace("\\\\", "\\")
 }
 
-/// Returns the offset of the message in `line`, in which the label of the level ends at `label_end`.
-/// The space in front of the message is part of it.
+/// Returns the offset of the message in `line`, in which the label of the level ends at
+/// `label_end`. The space in front of the message is part of it.
 pub(super) fn body_offset(line: &str, label_end: usize) -> usize {
     let after_label = &line[label_end..];
     // Celery puts its process into the label: `[ERROR/MainProcess]`.

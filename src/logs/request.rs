@@ -177,7 +177,8 @@ impl<'l> Request<'l> {
         let head = &line[..self.start];
         match self.format {
             Format::Fields(_) => line,
-            // The usual prefix is an address and a time. Searching it would take longer than all the rest.
+            // The usual prefix is an address and a time. Searching it would take longer than all
+            // the rest.
             Format::Common
                 if head
                     .trim_start_matches(|c: char| c.is_ascii_digit() || c == '.')
@@ -400,7 +401,8 @@ fn nginx_seconds(text: &str) -> Option<Duration> {
     duration(text, "s")
 }
 
-/// Returns the duration in a JSON or logfmt line, if its value, its key or its program implies a unit.
+/// Returns the duration in a JSON or logfmt line, if its value, its key or its program implies a
+/// unit.
 fn duration_in_fields(line: &str, status_key: &str) -> Option<Duration> {
     let keys = ["Duration", "request_time", "duration_ms", "responseTime", "duration"];
     let Field { key, value, .. } = field(line, &keys)?;

@@ -21,7 +21,8 @@ const MAX_NAME_BYTES: usize = 256;
 const HEALTH_PATHS: [&str; 9] =
     ["health", "healthz", "healthcheck", "livez", "readyz", "ready", "ping", "up", "metrics"];
 
-/// Stands for a path, a host, a router, an upstream or a user agent. The same text has the same ID in every log.
+/// Stands for a path, a host, a router, an upstream or a user agent. The same text has the same ID
+/// in every log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct NameId(NonZeroU64);
 
@@ -94,7 +95,8 @@ pub struct LoggedRequest {
     pub status: u16,
     /// The method and the path, without IDs and the query.
     pub path: NameId,
-    /// The method, the first directory and the depth, which `/blog/first-post` and `/blog/news` share.
+    /// The method, the first directory and the depth, which `/blog/first-post` and `/blog/news`
+    /// share.
     pub section: Option<NameId>,
     pub host: Option<NameId>,
     pub router: Option<NameId>,
@@ -113,7 +115,8 @@ pub struct LoggedRequest {
 }
 
 impl LoggedRequest {
-    /// Returns true if the client gave up waiting. A search is canceled sooner, while the user keeps typing.
+    /// Returns true if the client gave up waiting. A search is canceled sooner, while the user
+    /// keeps typing.
     pub fn was_abandoned(&self) -> bool {
         self.status == ABANDONED && self.duration.is_none_or(|time| time.as_secs() >= 1)
     }
@@ -227,7 +230,8 @@ impl RequestLog {
     }
 
     /// Removes the requests for the `paths` of known health checks, and those of local clients that
-    /// behave like one. Behind a proxy in the same container, users are local too, but their paths vary.
+    /// behave like one. Behind a proxy in the same container, users are local too, but their paths
+    /// vary.
     pub fn drop_health_checks(&mut self, paths: &[String]) {
         let checks = paths.iter().flat_map(|path| [("GET", path), ("HEAD", path)]);
         let checks = Vec::from_iter(checks.map(|(method, path)| self.names.add_path(method, path)));

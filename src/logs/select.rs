@@ -73,8 +73,8 @@ pub struct SelectedLine {
     pub is_match: bool,
     /// Whether this line is the first of a group of consecutive selected lines.
     pub starts_group: bool,
-    /// The time by which to merge the line with other logs. With context, the lines of a group share
-    /// this time, so that they stay together.
+    /// The time by which to merge the line with other logs. With context, the lines of a group
+    /// share this time, so that they stay together.
     pub order: i64,
 }
 

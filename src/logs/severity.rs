@@ -115,8 +115,8 @@ impl LogLevel {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct StatedLevel {
     pub level: LogLevel,
-    /// The offset after the level, if the level is a logger's label rather than a field or a part of
-    /// the message.
+    /// The offset after the level, if the level is a logger's label rather than a field or a part
+    /// of the message.
     pub label_end: Option<usize>,
 }
 

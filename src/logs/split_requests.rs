@@ -16,8 +16,8 @@ pub struct SplitRequests {
 }
 
 impl SplitRequests {
-    /// Processes the next line. If it completes a request, returns the line with the request's method
-    /// and path, in a form that [`super::ParsedLine`] reads.
+    /// Processes the next line. If it completes a request, returns the line with the request's
+    /// method and path, in a form that [`super::ParsedLine`] reads.
     pub fn complete(&mut self, line: &str) -> Option<String> {
         if line.starts_with('{') {
             self.complete_json(line)

@@ -1,8 +1,8 @@
 //! Turns problems into notifications and delivers them.
 //!
 //! Deciding what to send is pure. An [`Observation`] lists a cluster's current conditions, an
-//! [`AlertTracker`] decides which of them open, update or resolve an alert, and an [`Outbox`] batches the
-//! resulting notices and schedules retries. Only [`Target`] and [`hook`] perform I/O.
+//! [`AlertTracker`] decides which of them open, update or resolve an alert, and an [`Outbox`]
+//! batches the resulting notices and schedules retries. Only [`Target`] and [`hook`] perform I/O.
 
 mod alert;
 mod command_target;

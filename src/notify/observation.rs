@@ -200,7 +200,8 @@ impl Observation {
         }
     }
 
-    /// Directs the suggested commands to `target`. `connected` is the endpoint of the manager in use.
+    /// Directs the suggested commands to `target`. `connected` is the endpoint of the manager in
+    /// use.
     pub fn direct_commands(&mut self, target: &CommandTarget, connected: Option<&str>) {
         for Condition { alert, grouped, .. } in &mut self.conditions {
             let alerts = grouped.iter_mut().map(|condition| &mut condition.alert).chain([alert]);
@@ -352,8 +353,8 @@ fn problem_alert(store: &Store, problem: &Problem) -> Option<Alert> {
     })
 }
 
-/// Returns the name of the problem's service if that is down, and those of `down_sites` whose outage
-/// the problem reports.
+/// Returns the name of the problem's service if that is down, and those of `down_sites` whose
+/// outage the problem reports.
 fn down_objects(store: &Store, problem: &Problem, down_sites: &[&Site]) -> Vec<String> {
     let Some(service) = problem.subject.service() else { return Vec::new() };
     let is_affected = |site: &&&Site| {

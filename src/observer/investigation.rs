@@ -27,8 +27,8 @@ impl Observer {
         self.triage.ignore_rule(rule);
     }
 
-    /// Turns unattended mode, which the wall uses, on or off. In that mode, logged errors only explain
-    /// the problems of sites, and are discarded once those problems are resolved.
+    /// Turns unattended mode, which the wall uses, on or off. In that mode, logged errors only
+    /// explain the problems of sites, and are discarded once those problems are resolved.
     pub fn set_unattended(&mut self, is_unattended: bool) {
         self.triage.set_unattended(is_unattended, &self.store);
         if is_unattended && !self.has_site_problem() {

@@ -1,7 +1,7 @@
 //! Maintains the state of one cluster without a user interface.
 //!
-//! A [`Observer`] owns the store, the triage and the connection status. It performs no I/O and reads
-//! no clock. Its owner drives it in a loop:
+//! A [`Observer`] owns the store, the triage and the connection status. It performs no I/O and
+//! reads no clock. Its owner drives it in a loop:
 //!
 //! 1. Advance the clock with [`Observer::set_now`], before each event and about once per second.
 //! 2. Pass each session event to [`Observer::handle_event`].
@@ -272,7 +272,8 @@ impl Observer {
         changed
     }
 
-    /// Stores where the services use their local volumes, because Swarm prunes the tasks that show it.
+    /// Stores where the services use their local volumes, because Swarm prunes the tasks that show
+    /// it.
     fn record_stays(&mut self, now: Timestamp) {
         if self.stays_updated_at.is_none_or(|at| now < at || at.age(now) >= STAYS_INTERVAL) {
             self.stays_updated_at = Some(now);

@@ -175,7 +175,8 @@ pub(super) fn unreadable(file: &Path, reason: impl fmt::Display) -> CliError {
     CliError::Input { file: display_name(file), reason: reason.to_string() }
 }
 
-/// Decodes the encodings that Docker's YAML parser accepts: UTF-8, and UTF-16 with a byte order mark.
+/// Decodes the encodings that Docker's YAML parser accepts: UTF-8, and UTF-16 with a byte order
+/// mark.
 ///
 /// Windows PowerShell writes UTF-16 for `> file`. The result uses Unix line endings and has no
 /// byte order mark.

@@ -60,8 +60,8 @@ pub struct Collector {
 type EngineOfNode = (NodeId, Engine);
 
 impl Collector {
-    /// Creates a collector. It also reads through the endpoints `managers` of the `manager_nodes`, so
-    /// that the result doesn't depend on which of them has responded first.
+    /// Creates a collector. It also reads through the endpoints `managers` of the `manager_nodes`,
+    /// so that the result doesn't depend on which of them has responded first.
     pub fn new(
         access: LogAccess,
         (managers, manager_nodes): (&[Endpoint], Vec<NodeId>),
@@ -295,7 +295,8 @@ async fn liveness(host: Connector, node: &NodeId, deadline: Instant) -> Result<L
     match timeout_at(deadline, host.shell("true")).await {
         Ok(Some(Ok(_))) => {}
         Ok(Some(Err(error))) if error.needs_prompt() => {
-            // A rejected login is rarely repeated, and an old one doesn't prove that the host is up.
+            // A rejected login is rarely repeated, and an old one doesn't prove that the host is
+            // up.
             let is_recent = error.at.elapsed() < LOST_HOST_TIMEOUT;
             return if is_recent { Ok(Liveness::HostResponds) } else { Err(error.to_string()) };
         }

@@ -227,8 +227,8 @@ pub enum Command {
     StopForward(Token),
     /// Reads the TCP ports that a container on a node exposes.
     ExposedPorts(Token, NodeId, Arc<str>),
-    /// Runs a job in the background until the receiver cancels it. Without a receiver, only prepares
-    /// the job, because its output needs the terminal.
+    /// Runs a job in the background until the receiver cancels it. Without a receiver, only
+    /// prepares the job, because its output needs the terminal.
     Job(Token, Box<ApprovedTaskPlan>, Option<tokio::sync::watch::Receiver<bool>>),
     /// Replaces the set of followed logs. The token identifies the log view.
     Logs(Token, Vec<FollowedLog>),
@@ -236,13 +236,15 @@ pub enum Command {
     PreviewLogs(Token, Vec<FollowedLog>),
     /// Loads older log lines, given each log's oldest loaded timestamp and its loaded line count.
     OlderLogs(Token, Vec<(LogSourceId, Timestamp, usize)>),
-    /// Replaces the set of log searches. A search whose token is already known is not started again.
+    /// Replaces the set of log searches. A search whose token is already known is not started
+    /// again.
     SearchLogs(Vec<(Token, LogSearch)>),
     /// Groups the errors in the logs of services. Each query gets its own [`Event::Errors`].
     ReadErrors(Token, Vec<ErrorQuery>),
     /// Abandons the remaining queries of a [`Self::ReadErrors`].
     StopReadingErrors(Token),
-    /// Collects evidence for the rules within a time limit. Each request gets an [`Event::Evidence`].
+    /// Collects evidence for the rules within a time limit. Each request gets an
+    /// [`Event::Evidence`].
     Collect(Vec<EvidenceRequest>, Duration),
     /// Adds to the history on disk.
     Store(Record),
@@ -472,8 +474,8 @@ pub enum Event {
     EvidenceCost(Duration),
     /// The log of a stopped task or container was read to the end.
     LogEnd(Token, LogSourceId),
-    /// The lines between these two times are missing. The engine no longer has them, or a preview has
-    /// skipped them.
+    /// The lines between these two times are missing. The engine no longer has them, or a preview
+    /// has skipped them.
     LogGap(Token, LogSourceId, Timestamp, Timestamp),
     /// One of a preview's logs has exceeded its bandwidth, and is not read for this long.
     LogPause(Token, Duration),

@@ -202,7 +202,8 @@ mod tests {
         session::protocol::Generation,
     };
 
-    /// Queues `statuses` as connection events and returns the startup result and the backlog length.
+    /// Queues `statuses` as connection events and returns the startup result and the backlog
+    /// length.
     async fn run_startup(
         initial_count: usize,
         statuses: &[(usize, ConnectionStatus)],

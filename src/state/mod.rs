@@ -72,8 +72,8 @@ pub fn ensure_private_dir(dir: &Path) -> io::Result<()> {
     std::fs::set_permissions(dir, Permissions::from_mode(0o700))
 }
 
-/// Returns true if the user `euid` may use a file owned by `owner`. Under sudo, root may use a user's
-/// directory.
+/// Returns true if the user `euid` may use a file owned by `owner`. Under sudo, root may use a
+/// user's directory.
 fn is_trusted_owner(owner: u32, euid: u32) -> bool {
     owner == euid || owner == 0 || euid == 0
 }

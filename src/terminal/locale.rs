@@ -6,8 +6,8 @@ pub fn is_utf8(env: impl Fn(&str) -> Option<String>) -> bool {
     let locale = ["LC_ALL", "LC_CTYPE", "LANG"].into_iter().find_map(env).unwrap_or_default();
     let charset = locale.split_once('.').map_or("", |(_, charset)| charset).to_ascii_lowercase();
     let charset = charset.split('@').next().unwrap_or_default().replace('-', "");
-    // ssh and containers default to "C" or its alias "POSIX", which says nothing about the terminal.
-    // GNU screen, however, takes its own encoding from the locale.
+    // ssh and containers default to "C" or its alias "POSIX", which says nothing about the
+    // terminal. GNU screen, however, takes its own encoding from the locale.
     let is_gnu_screen = env("STY").is_some();
     charset == "utf8" || charset.is_empty() && !is_gnu_screen
 }

@@ -1,4 +1,5 @@
-//! Filters for tables and logs: plain text, `/regex/`, or `~fuzzy`. A leading `!` inverts the filter.
+//! Filters for tables and logs: plain text, `/regex/`, or `~fuzzy`. A leading `!` inverts the
+//! filter.
 
 use regex::{Regex, RegexBuilder};
 

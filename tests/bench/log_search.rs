@@ -1,5 +1,5 @@
-//! Compares a log search by each route with `docker service logs | grep`, and the grouping of errors
-//! with a search for them.
+//! Compares a log search by each route with `docker service logs | grep`, and the grouping of
+//! errors with a search for them.
 
 use std::{
     process::{Command, Stdio},
@@ -33,8 +33,8 @@ pub fn docker(endpoint: &str, args: &str) -> (Duration, usize) {
     run(Command::new("sh").args(["-c", &format!("docker -H {endpoint} {args}")]))
 }
 
-/// Creates a global service whose tasks log `lines` lines in total, and returns the number of nodes.
-/// The `sed` script `edit` may change the lines.
+/// Creates a global service whose tasks log `lines` lines in total, and returns the number of
+/// nodes. The `sed` script `edit` may change the lines.
 fn create_service(endpoint: &str, lines: usize, edit: &str) -> usize {
     let nodes = docker(endpoint, "node ls -q").1;
     let last = lines / nodes;

@@ -1,5 +1,5 @@
-//! Kills each command that makes several writes after each of them. The Swarm must then be consistent
-//! or have a finding, and the advice must finish the work.
+//! Kills each command that makes several writes after each of them. The Swarm must then be
+//! consistent or have a finding, and the advice must finish the work.
 
 use std::{process::Stdio, time::Duration};
 

@@ -85,8 +85,8 @@ impl MockProxy {
         self.handler(move |_| ProxyAction::Forward(upstream.clone()));
     }
 
-    /// Holds back the requests for `path` until the result is dropped. Unlike a delay, this fixes the
-    /// order of responses on a machine of any speed.
+    /// Holds back the requests for `path` until the result is dropped. Unlike a delay, this fixes
+    /// the order of responses on a machine of any speed.
     #[must_use]
     pub fn hold(&self, path: &'static str) -> HeldRequests {
         let upstream = self.engine.clone();

@@ -66,8 +66,8 @@ async fn stats_are_requested_only_for_a_view_with_usage() {
     assert!(stats_requests(&demo) > 0);
 }
 
-/// Returns cAdvisor's metrics for a task that uses a quarter of each of two CPUs and 64 MiB, and for
-/// a task whose node was lost four minutes ago.
+/// Returns cAdvisor's metrics for a task that uses a quarter of each of two CPUs and 64 MiB, and
+/// for a task whose node was lost four minutes ago.
 fn cadvisor_metrics(task: &str, lost_task: &str) -> String {
     let now = jiff::Timestamp::now().as_millisecond();
     let seconds = now as f64 / 1e3;

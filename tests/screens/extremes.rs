@@ -20,8 +20,8 @@ use crate::{
     support::Sweep,
 };
 
-/// The first `IN_RANGE_COUNT` values fit every numeric field, except that the last of them is too large for a
-/// port.
+/// The first `IN_RANGE_COUNT` values fit every numeric field, except that the last of them is too
+/// large for a port.
 const NUMBERS: [&str; 9] = [
     "0",
     "1",

@@ -106,7 +106,8 @@ impl HeadlessUi {
         let sessions = Sessions::start(sessions, Vec::new());
         let user = "tester".into();
         let working_dir = dir.path().to_owned();
-        // Reading the demo's access logs would take most of each test's time, and add to its requests.
+        // Reading the demo's access logs would take most of each test's time, and add to its
+        // requests.
         let thresholds = Thresholds { site_requests: SiteRequests::Never, ..Thresholds::default() };
         // So would the preview, which `H` shows.
         let opening = StartupOptions {
@@ -129,8 +130,8 @@ impl HeadlessUi {
         }
     }
 
-    /// Runs `script` on a thread of its own. Pressing keys never waits, so on a worker of the runtime it
-    /// would starve the sessions and the mock engine.
+    /// Runs `script` on a thread of its own. Pressing keys never waits, so on a worker of the
+    /// runtime it would starve the sessions and the mock engine.
     pub async fn run_on_own_thread(
         mut self,
         script: impl AsyncFnOnce(&mut Self) + Send + 'static,

@@ -32,8 +32,8 @@ pub fn poll<T>(timeout: Duration, mut check: impl FnMut() -> Result<T, String>) 
         };
         let seconds = timeout.as_secs();
         assert!(started_at.elapsed() < timeout, "timed out after {seconds} s waiting {error}");
-        // Many checks start a process. A pause in proportion to their cost leaves most of the CPU to
-        // the Swarm that they are waiting for.
+        // Many checks start a process. A pause in proportion to their cost leaves most of the CPU
+        // to the Swarm that they are waiting for.
         std::thread::sleep((checked_at.elapsed() * 3).clamp(MIN_PAUSE, MAX_PAUSE));
     }
 }

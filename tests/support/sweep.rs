@@ -22,8 +22,8 @@ impl Sweep {
         }
     }
 
-    /// Returns one in every `ratio` cases in their order, or all cases if the sweep is whole. Each call
-    /// in a test takes another sample.
+    /// Returns one in every `ratio` cases in their order, or all cases if the sweep is whole. Each
+    /// call in a test takes another sample.
     pub fn one_in<T>(self, ratio: usize, cases: impl IntoIterator<Item = T>) -> Vec<T> {
         thread_local! {
             static RNG: RefCell<fastrand::Rng> = RefCell::new(fastrand::Rng::with_seed(seed()));

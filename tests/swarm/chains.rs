@@ -95,7 +95,8 @@ impl<'l> Site<'l> {
             .docker(1, &["exec", &container, "sh", "-c", &format!("kill -{signal} $(cat /pid)")]);
     }
 
-    /// Waits until the failing requests have a cause, and returns that problem. The store must be the cause.
+    /// Waits until the failing requests have a cause, and returns that problem. The store must be
+    /// the cause.
     fn traced_problem(&self) -> Value {
         let mut problem = Value::Null;
         wait(TIMEOUT, "the failing requests have a cause", || {
@@ -111,7 +112,8 @@ impl<'l> Site<'l> {
         self.lab.docker(1, &["service", "update", "-q", "--no-resolve-image", flag, "chain_store"]);
     }
 
-    /// Lets the site work for so long that the last fault and its fix can't coincide with the next one.
+    /// Lets the site work for so long that the last fault and its fix can't coincide with the next
+    /// one.
     fn recover(&self) {
         self.wait_until_healthy();
         std::thread::sleep(Duration::from_secs(60));

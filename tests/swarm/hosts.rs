@@ -1,7 +1,7 @@
 //! Checks the causes that only the nodes know.
 //!
-//! The advice for a full disk on the only node, and the counts of elections and updates, depend only
-//! on lists and events. `tests/model` covers them.
+//! The advice for a full disk on the only node, and the counts of elections and updates, depend
+//! only on lists and events. `tests/model` covers them.
 
 use serde_json::Value;
 

@@ -252,8 +252,8 @@ impl Lab {
         skep(&[&["-H", &self.endpoint(node)], args].concat())
     }
 
-    /// Sends a request to a node's engine, and returns the status code and the body of the response.
-    /// The status is 0 if the engine doesn't respond.
+    /// Sends a request to a node's engine, and returns the status code and the body of the
+    /// response. The status is 0 if the engine doesn't respond.
     pub fn request(&self, node: u32, method: &str, path: &str, body: &Value) -> (u16, Value) {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let head = format!("Content-Type: application/json\r\nContent-Length: {}", body.len());

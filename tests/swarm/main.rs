@@ -13,12 +13,12 @@
 //! Environment variables:
 //!
 //! - `SKEP_SWARM`: `1` runs the regular scenarios. `full` runs all, and makes some of them longer.
-//! - `SKEP_SEED`: the seed of the order of the scenarios, of generated cases, and of the workload and
-//!   wiring samples. Defaults to 1.
+//! - `SKEP_SEED`: the seed of the order of the scenarios, of generated cases, and of the workload
+//!   and wiring samples. Defaults to 1.
 //! - `SKEP_JOBS`: the number of scenarios that run at once, each on another Swarm. Defaults to 3.
 //! - `SKEP_BINARY`: the skep binary to test. Defaults to the one that Cargo has built.
-//! - `SKEP_CASES`: the number of differential test cases. Defaults to 30, or 300 with `full`. In the wiring
-//!   suite, it is the number of label sets, and defaults to 60, or 240 with `full`.
+//! - `SKEP_CASES`: the number of differential test cases. Defaults to 30, or 300 with `full`. In
+//!   the wiring suite, it is the number of label sets, and defaults to 60, or 240 with `full`.
 //! - `SKEP_ENGINES`: the engines to assign to the nodes, round-robin. Each is either a Debian suite
 //!   (`bookworm` for 20.10, `trixie` for 26.1, `sid` for 28.5) or a directory that contains
 //!   dockerd, docker-proxy and runc, which run with sid's containerd. Engine 29 requires runc 1.2.
@@ -131,7 +131,8 @@ fn main() -> ExitCode {
     }
 }
 
-/// Prints how long something took. The `reactions` benchmark compares these times with their targets.
+/// Prints how long something took. The `reactions` benchmark compares these times with their
+/// targets.
 fn report_time(label: &str, time: std::time::Duration) {
     println!("        time: {label}: {} ms", time.as_millis());
 }

@@ -156,8 +156,8 @@ pub fn drain_killed_at_each_step_is_repaired(lab: &Lab) {
     }
 }
 
-/// Stands in for `ssh`. A lab node has no boot of its own, so a reboot cycles its power, and the PID
-/// of its namespaces is its boot ID.
+/// Stands in for `ssh`. A lab node has no boot of its own, so a reboot cycles its power, and the
+/// PID of its namespaces is its boot ID.
 const SSH: &str = r#"#!/bin/bash
 [[ $1 == -o ]] && shift 2
 n=${1#node}

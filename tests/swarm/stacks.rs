@@ -295,7 +295,8 @@ pub fn deploy_applies_only_changes(lab: &Lab) {
 }
 
 /// Swarm rejects the removal of a network until it has marked every task of a removed service,
-/// which takes long enough to observe with this many tasks. Both skep and [`Lab::docker`] must wait.
+/// which takes long enough to observe with this many tasks. Both skep and [`Lab::docker`] must
+/// wait.
 pub fn removes_a_stack_with_many_tasks(lab: &Lab) {
     const REPLICAS: usize = 240;
     let deploy =

@@ -5,8 +5,8 @@ use std::{path::PathBuf, process::Command};
 /// The directory for the programs that are unpacked instead of installed.
 const TOOLS: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/tools");
 
-/// Installs what every scenario needs, and the given groups of `./install`. If that fails, the script
-/// names what is missing and the suite exits.
+/// Installs what every scenario needs, and the given groups of `./install`. If that fails, the
+/// script names what is missing and the suite exits.
 pub fn install(groups: &[&str]) {
     let mut script = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/swarm/install"));
     if !script.env("TOOLS", TOOLS).args(["lab", "servers"]).args(groups).status().unwrap().success()

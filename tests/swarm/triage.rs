@@ -568,8 +568,8 @@ pub fn diagnoses_lost_nodes(lab: &Lab) {
     tui.quit();
 }
 
-/// Watches the screen until `settle_secs` seconds after `is_finished` returns true. Returns a description of
-/// the first alarm, if any appears.
+/// Watches the screen until `settle_secs` seconds after `is_finished` returns true. Returns a
+/// description of the first alarm, if any appears.
 fn alarm_during(
     tui: &Tui,
     activity: &str,
@@ -649,8 +649,8 @@ pub fn routine_changes_raise_no_alarms(lab: &Lab) {
     }
 }
 
-/// Demotes the leader, node1, and promotes it again, which should not affect its health. Returns the first
-/// alarm, if any appears.
+/// Demotes the leader, node1, and promotes it again, which should not affect its health. Returns
+/// the first alarm, if any appears.
 fn demote_and_promote_leader(lab: &Lab) -> Option<String> {
     let mut tui = open_tui(lab, 2);
     tui.keys("7");

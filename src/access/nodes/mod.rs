@@ -160,8 +160,8 @@ impl NodeEngines {
         reply_rx.await.unwrap_or_else(|_| Err(NodeAccessError::shutting_down()))
     }
 
-    /// Connects to `nodes`, and lets ssh prompt where that is necessary and possible. Call this only
-    /// for nodes that the user's current action needs. [`Self::engine`] reports any failure.
+    /// Connects to `nodes`, and lets ssh prompt where that is necessary and possible. Call this
+    /// only for nodes that the user's current action needs. [`Self::engine`] reports any failure.
     pub async fn log_in(&self, nodes: &[NodeId]) {
         if !can_prompt() {
             return;

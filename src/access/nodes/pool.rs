@@ -28,7 +28,8 @@ pub(super) struct PoolTimings {
     /// The interval between health checks of a watched node. Including the check's timeout, a lost
     /// node is reported within 15 s.
     check_interval: Duration,
-    /// The minimum interval between host metric reads when more than [`MAX_FAST_POLLED_NODES`] nodes are watched.
+    /// The minimum interval between host metric reads when more than [`MAX_FAST_POLLED_NODES`]
+    /// nodes are watched.
     slow_metrics_interval: Duration,
     /// The metrics interval is also at least this long per watched node, because each read spawns
     /// one local process and several remote ones.

@@ -87,8 +87,8 @@ pub(super) struct ShellCleaner {
 }
 
 impl ShellCleaner {
-    /// Kills the shell that `record` describes and everything it started. Returns the processes that
-    /// are known to have survived.
+    /// Kills the shell that `record` describes and everything it started. Returns the processes
+    /// that are known to have survived.
     async fn kill_processes(&self, record: &StoredShell) -> Result<Vec<Process>, CleanupError> {
         let attempt = async {
             let engine = self.nodes.engine(&record.node.as_str().into()).await;

@@ -152,8 +152,8 @@ impl MaintenanceTracker {
         services.into_iter().collect()
     }
 
-    /// Returns the running counts of the replicated services that the operation has affected, sorted
-    /// by name.
+    /// Returns the running counts of the replicated services that the operation has affected,
+    /// sorted by name.
     pub fn service_states(&self, store: &Store) -> Vec<ServiceState> {
         let services = self.affected.iter().filter_map(|id| store.service(id));
         let replicated = services.filter(|service| matches!(service.mode, Mode::Replicated(_)));
@@ -218,7 +218,8 @@ impl MaintenanceTracker {
         })
     }
 
-    /// Takes over the handovers and the drain that an interrupted operation has left in the cluster.
+    /// Takes over the handovers and the drain that an interrupted operation has left in the
+    /// cluster.
     fn adopt_progress(&mut self, store: &Store) {
         for (service, _) in self.goal.operation.marked_services(store) {
             if self.affected.insert(service.id.clone())

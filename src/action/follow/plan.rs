@@ -239,8 +239,8 @@ impl PlanTracker {
         self.is_canary |= earlier.is_canary;
     }
 
-    /// Records the outcome of the next step. Returns `None` if that step does not write to `target`,
-    /// in which case the outcome belongs to another plan.
+    /// Records the outcome of the next step. Returns `None` if that step does not write to
+    /// `target`, in which case the outcome belongs to another plan.
     pub fn record_outcome(&mut self, target: &Target, outcome: Outcome) -> Option<PlanEvent> {
         let step = self.next_step().filter(|step| step.target == *target)?.clone();
         let index = self.finished_steps;
@@ -437,7 +437,8 @@ impl PlanTracker {
             || matches!(self.status(), PlanStatus::Stopped(_) | PlanStatus::Failed)
     }
 
-    /// Returns true if a write or a service failed, or if an unconverged service has a failing task.
+    /// Returns true if a write or a service failed, or if an unconverged service has a failing
+    /// task.
     pub fn has_failures_or_failing_tasks(&self) -> bool {
         self.has_failed() || self.unconverged().any(|service| service.failing().is_some())
     }

@@ -87,7 +87,8 @@ enum Stability {
 enum LaterWrite {
     /// The write came during the rollout and left the action's change intact. Holds the difference.
     Concurrent(String),
-    /// The write came after the action was done, so later failures are not attributed to the action.
+    /// The write came after the action was done, so later failures are not attributed to the
+    /// action.
     AfterDone,
     /// The write replaced the action's change.
     Overwrite,

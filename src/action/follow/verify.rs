@@ -36,8 +36,8 @@ pub fn is_intact(step: &Step, current: &Value) -> bool {
         && contains_change(&Value::Null, &written, current)
 }
 
-/// Returns true if a service whose `PreviousSpec` is `previous` was written exactly once since `step`
-/// was planned.
+/// Returns true if a service whose `PreviousSpec` is `previous` was written exactly once since
+/// `step` was planned.
 ///
 /// If the engine accepted the step, any difference from the plan is then the engine's own doing,
 /// such as a field that it does not store.

@@ -130,8 +130,8 @@ pub struct Step {
 }
 
 impl Step {
-    /// Returns the diff for the audit file. A deploy records none for the objects that it creates or
-    /// removes.
+    /// Returns the diff for the audit file. A deploy records none for the objects that it creates
+    /// or removes.
     pub(in crate::action) fn audit_diff(&self) -> Vec<String> {
         if self.diff.is_empty() { Vec::new() } else { diff::audit_lines(&self.before, &self.after) }
     }

@@ -62,8 +62,8 @@ pub(super) fn ended_by_engine_restart(
             || others().any(was_killed_too))
 }
 
-/// Returns true if more tasks of the slot have failed like `task` than a restart explains. A restart
-/// ends the running task and at most one replacement.
+/// Returns true if more tasks of the slot have failed like `task` than a restart explains. A
+/// restart ends the running task and at most one replacement.
 fn keeps_recurring(task: &Task, slot: SlotHistory<'_, '_>) -> bool {
     let is_alike = |other: &&Task| {
         let gap = other.created.zip(task.created).map(|(a, b)| a.nanos_until(b).abs());

@@ -33,8 +33,8 @@ pub struct Consequence {
     pub first: Timestamp,
 }
 
-/// Returns the earliest time at which each task in the journal is known to have existed. The journal
-/// outlasts the manager's task history.
+/// Returns the earliest time at which each task in the journal is known to have existed. The
+/// journal outlasts the manager's task history.
 fn creation_times(store: &Store) -> HashMap<&TaskId, Timestamp> {
     let mut times = HashMap::new();
     for entry in store.journal().iter() {

@@ -1,7 +1,7 @@
 //! Groups the versions of a rotated secret or config into a family.
 //!
-//! skep names a version `FAMILY-HASH`. A long family name is truncated to make room for the hash, so
-//! the version also has the label [`FAMILY_LABEL`]. Older versions may lack that label.
+//! skep names a version `FAMILY-HASH`. A long family name is truncated to make room for the hash,
+//! so the version also has the label [`FAMILY_LABEL`]. Older versions may lack that label.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! Overlay networks as the engines see them.
 //!
-//! Managers assign addresses, but the nodes exchange them by gossip on port 7946. A node's view of a
-//! network can therefore differ from the manager's task list, which still looks healthy.
+//! Managers assign addresses, but the nodes exchange them by gossip on port 7946. A node's view of
+//! a network can therefore differ from the manager's task list, which still looks healthy.
 
 mod ports;
 mod probe;

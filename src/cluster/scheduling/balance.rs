@@ -220,8 +220,8 @@ impl<'s> Balancer<'s> {
         after.map_or_else(Rebalancing::default, |after| self.changes(moves, before, after))
     }
 
-    /// Evens out the nodes with `services`, which each have one task. Returns the moves in the order
-    /// in which they were planned and accounted for.
+    /// Evens out the nodes with `services`, which each have one task. Returns the moves in the
+    /// order in which they were planned and accounted for.
     pub fn level_nodes<'a>(&mut self, services: &[&'a Service]) -> Vec<(&'a Service, Rebalancing)> {
         let mut on_node: HashMap<&NodeId, Vec<&Service>> = HashMap::new();
         for service in services.iter().rev() {
@@ -267,8 +267,9 @@ impl<'s> Balancer<'s> {
         }
     }
 
-    /// Returns how many tasks on other nodes the scale-down at the end of a graceful drain of `node`
-    /// removes, because those nodes are more crowded than the ones that get the replacements.
+    /// Returns how many tasks on other nodes the scale-down at the end of a graceful drain of
+    /// `node` removes, because those nodes are more crowded than the ones that get the
+    /// replacements.
     pub fn displaced_by_drain(&self, service: &Service, node: &NodeId) -> u64 {
         let mut before = self.spread(service);
         let Some(drained) = self.loads.iter().position(|load| load.node.id == *node) else {

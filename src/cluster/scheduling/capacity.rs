@@ -65,8 +65,8 @@ struct Candidate<'s> {
     free: Resources,
 }
 
-/// Calculates the capacity for the planned spec in `service`. The services in `removed` are assumed to
-/// be removed, which frees their resources.
+/// Calculates the capacity for the planned spec in `service`. The services in `removed` are assumed
+/// to be removed, which frees their resources.
 pub fn placement_capacity(
     service: &Service,
     old: OldTasks,

@@ -77,7 +77,8 @@ pub fn violates_constraints(store: &Store, node: &Node, task: &Task) -> bool {
         && store.service(&task.service).is_some_and(is_violated)
 }
 
-/// Simulates evicting the tasks on `node` that match `is_evicted`, and returns the effect per service.
+/// Simulates evicting the tasks on `node` that match `is_evicted`, and returns the effect per
+/// service.
 ///
 /// Each task is placed on the eligible node with the most free memory, largest task first. Tasks in
 /// their restart delay are placed last.

@@ -12,8 +12,8 @@ pub fn is_eligible(service: &Service, node: &Node) -> bool {
         && unmet_constraint(&service.constraints, node).is_none()
 }
 
-/// Like [`is_eligible`], but also accepts a node whose state is `unknown`. All nodes are `unknown` for
-/// a few seconds after a leader election, and a global service keeps its tasks on them.
+/// Like [`is_eligible`], but also accepts a node whose state is `unknown`. All nodes are `unknown`
+/// for a few seconds after a leader election, and a global service keeps its tasks on them.
 pub fn may_run(service: &Service, node: &Node) -> bool {
     node.is_up()
         && !node.never_joined()

@@ -24,8 +24,8 @@ pub struct Response {
     pub status: u16,
     /// The target of a redirect.
     pub location: Option<String>,
-    /// The length that the headers state, or else the number of bytes that were read. It is unknown if
-    /// the body didn't start in time.
+    /// The length that the headers state, or else the number of bytes that were read. It is unknown
+    /// if the body didn't start in time.
     pub content_length: Option<u64>,
     /// The time until the body started, or until skep stopped waiting for the body.
     pub duration: Duration,
@@ -68,7 +68,8 @@ pub struct SiteCheck {
     pub at: Timestamp,
     /// True if the failure is of the kind that a replacement of tasks causes for a moment.
     pub is_transient: bool,
-    /// True if tasks or labels had just changed, so that the proxy may not have known the route yet.
+    /// True if tasks or labels had just changed, so that the proxy may not have known the route
+    /// yet.
     pub is_settling: bool,
     /// When a request has last succeeded.
     pub worked_at: Option<Timestamp>,
@@ -292,7 +293,8 @@ impl Store {
     }
 }
 
-/// Returns the service that accepts the connections to `site`, and the one that serves its requests.
+/// Returns the service that accepts the connections to `site`, and the one that serves its
+/// requests.
 fn services_behind(site: &Site) -> impl Iterator<Item = &ServiceId> {
     let front = site.entry.as_ref().map(|entry| &entry.front);
     front.into_iter().chain([&site.service])
@@ -307,8 +309,8 @@ impl Store {
             })
     }
 
-    /// Returns true if neither skep's request nor an access log shows whether `site` works. Many APIs
-    /// return 404 at `/` and log no requests.
+    /// Returns true if neither skep's request nor an access log shows whether `site` works. Many
+    /// APIs return 404 at `/` and log no requests.
     pub fn is_unobserved(&self, site: &Site) -> bool {
         !self.has_logged_traffic(site)
             && self

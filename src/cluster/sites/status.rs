@@ -94,7 +94,8 @@ pub struct SiteOutage {
     pub failed_request: Option<SiteCheck>,
     /// The failures in the last reading of the access log that had any.
     pub logged_failures: Option<FailingRequests>,
-    /// The number of requests in the first reading of the log. It ranks the sites that fail together.
+    /// The number of requests in the first reading of the log. It ranks the sites that fail
+    /// together.
     pub traffic: usize,
 }
 
@@ -130,7 +131,8 @@ impl SiteTally {
         tally
     }
 
-    /// Returns the sites that are up and the tested sites, and then any untested ones, as in `2/3 +1?`.
+    /// Returns the sites that are up and the tested sites, and then any untested ones, as in
+    /// `2/3 +1?`.
     pub fn ratio(self) -> Option<String> {
         let up = self.working + self.responding;
         Some(match (up + self.failing, self.untested) {
@@ -234,8 +236,8 @@ fn event_of(entry: &Entry) -> SiteEvent {
     }
 }
 
-/// Keeps one start and one end for each outage in the sorted `entries`. Several instances of skep can
-/// share a timeline, and each of them notices an outage at a slightly different time.
+/// Keeps one start and one end for each outage in the sorted `entries`. Several instances of skep
+/// can share a timeline, and each of them notices an outage at a slightly different time.
 pub(crate) fn drop_repeated_site_events(entries: &mut Vec<Entry>) {
     let mut is_down = HashMap::new();
     entries.retain(|entry| {

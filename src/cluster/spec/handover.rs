@@ -29,8 +29,8 @@ pub struct HandoverSettings {
     pub extra_replicas: u64,
     /// Set if a start-first update moves the service's only task, which scaling can't do.
     pub forced_update: Option<ForcedUpdate>,
-    /// The nodes that a constraint excludes. Their tasks are replaced start-first. Only an undo adds
-    /// constraints, but earlier versions of skep also drained with them.
+    /// The nodes that a constraint excludes. Their tasks are replaced start-first. Only an undo
+    /// adds constraints, but earlier versions of skep also drained with them.
     pub excluded: Vec<NodeId>,
     /// True if new tasks stay pending. The spec then names a platform that no node has, which does
     /// not affect existing tasks (swarmkit `orchestrator/task.go`).

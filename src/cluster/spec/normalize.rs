@@ -94,8 +94,8 @@ pub fn same_field(field: &Field, left: &Value, right: &Value) -> bool {
     left == right || normalize_field(field, left) == normalize_field(field, right)
 }
 
-/// Rewrites `desired` to use the same notation as `current` wherever the two are equivalent, so that
-/// only real differences remain.
+/// Rewrites `desired` to use the same notation as `current` wherever the two are equivalent, so
+/// that only real differences remain.
 pub fn align_notation(desired: &Value, current: &Value) -> Value {
     match (desired, current) {
         (Value::Object(desired), Value::Object(current)) => {

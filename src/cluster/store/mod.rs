@@ -467,8 +467,8 @@ impl Store {
         ServiceProgress { running, desired, job, idle }
     }
 
-    /// Returns true if the service is a one-shot whose tasks have ended. A task that may not restart
-    /// counts even if it failed, because it may have done part of its work.
+    /// Returns true if the service is a one-shot whose tasks have ended. A task that may not
+    /// restart counts even if it failed, because it may have done part of its work.
     pub fn has_finished(&self, service: &Service) -> bool {
         let runs_once = service.restart.condition == RestartCondition::None;
         let idle = classify_idle_slots(self.tasks_of(&service.id));
@@ -491,8 +491,8 @@ impl Store {
         message.split(' ').map(replace_id).collect::<Vec<_>>().join(" ")
     }
 
-    /// Returns a hint such as ` Did you mean shop_web.1?` if `name` is a service or task name without
-    /// its stack prefix. Returns an empty string otherwise.
+    /// Returns a hint such as ` Did you mean shop_web.1?` if `name` is a service or task name
+    /// without its stack prefix. Returns an empty string otherwise.
     pub fn full_name_hint(&self, name: &str) -> String {
         let short_name = name.split('.').next().unwrap_or(name);
         let stacks = self.services().filter_map(|service| {

@@ -155,8 +155,8 @@ impl Route {
         }
     }
 
-    /// Returns true if the route is neither a published port nor in Traefik's labels. Its faults are
-    /// then only advice until its site is seen to fail.
+    /// Returns true if the route is neither a published port nor in Traefik's labels. Its faults
+    /// are then only advice until its site is seen to fail.
     pub fn is_discovered(&self) -> bool {
         self.router().is_some_and(|router| router.source != RouteSource::Labels)
     }

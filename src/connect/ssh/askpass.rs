@@ -25,8 +25,8 @@ pub(super) fn install(command: &mut Command, dir: &Path) -> io::Result<()> {
     let link = dir.join(PROGRAM_NAME);
     std::os::unix::fs::symlink(executable, &link)?;
     command.env("SSH_ASKPASS", link);
-    // Forcing the program would also take the prompts from a wrapper that answers them on a terminal
-    // of its own. Unless it is forced, ssh uses the program only if a display is set.
+    // Forcing the program would also take the prompts from a wrapper that answers them on a
+    // terminal of its own. Unless it is forced, ssh uses the program only if a display is set.
     command.env_remove("SSH_ASKPASS_REQUIRE");
     if env::var_os("DISPLAY").is_none_or(|display| display.is_empty()) {
         command.env("DISPLAY", "none");

@@ -309,8 +309,8 @@ fn remote_socket(target: &SshTarget) -> &str {
     target.socket.as_deref().unwrap_or(DEFAULT_SOCKET)
 }
 
-/// Returns an ssh that opens a session through the master on the socket `control`. The next argument
-/// is the remote command.
+/// Returns an ssh that opens a session through the master on the socket `control`. The next
+/// argument is the remote command.
 pub(super) fn multiplexed_ssh(control: &Path, target: &SshTarget) -> Command {
     let mut ssh = Command::new("ssh");
     ssh.arg("-S").arg(control).args(MULTIPLEX_OPTIONS).arg("-T").args(target.ssh_args());
@@ -319,12 +319,13 @@ pub(super) fn multiplexed_ssh(control: &Path, target: &SshTarget) -> Command {
     ssh
 }
 
-/// Returns an ssh that asks the master in `dir` to `forward` the `remote` socket, or to `cancel` that.
+/// Returns an ssh that asks the master in `dir` to `forward` the `remote` socket, or to `cancel`
+/// that.
 pub(super) fn forward_request(request: &str, dir: &Path, remote: &str) -> Command {
     let forward = format!("{}:{remote}", dir.join(ENGINE_SOCKET).display());
     // `-O forward` also requests every forward in the user's config, and `ClearAllForwardings`
-    // would clear our `-L` too. The request only talks to the master, so it needs no config, and its
-    // host is a placeholder.
+    // would clear our `-L` too. The request only talks to the master, so it needs no config, and
+    // its host is a placeholder.
     let mut ssh = Command::new("ssh");
     ssh.args(["-F", "/dev/null", "-S"]).arg(dir.join(CONTROL_SOCKET));
     ssh.args(["-O", request, "-L", &forward, "--", "master.invalid"]);

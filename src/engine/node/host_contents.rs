@@ -41,8 +41,8 @@ impl Engine {
         Ok(HostContents { containers, standalone, facts })
     }
 
-    /// Returns true if a local command would not run on `node`. A socket may be forwarded from another
-    /// host, or mounted into a container.
+    /// Returns true if a local command would not run on `node`. A socket may be forwarded from
+    /// another host, or mounted into a container.
     pub(super) fn is_elsewhere(&self, node: &Node) -> bool {
         let is_own_host = || {
             std::fs::read_to_string("/proc/sys/kernel/hostname")

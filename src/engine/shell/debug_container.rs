@@ -25,8 +25,8 @@ pub struct DebugContainer {
 }
 
 impl Engine {
-    /// Creates a debug container for the container `target` without starting it. `debug_id` identifies
-    /// the new container in its name and label.
+    /// Creates a debug container for the container `target` without starting it. `debug_id`
+    /// identifies the new container in its name and label.
     ///
     /// # Errors
     /// Fails if the engine rejects the request. A missing image is never pulled.

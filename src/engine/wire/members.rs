@@ -53,8 +53,8 @@ pub(super) fn skip(text: &str) -> Result<usize, Error> {
 impl<'de, F: FnMut(&str, &'de str) -> Result<Option<usize>, Error>> Members<'de, F> {
     /// Starts reading the object at the start of `text`.
     ///
-    /// `intercept` receives each member's name and the input starting at its value. To handle the value
-    /// itself, it returns the value's length. The member is then deserialized as an
+    /// `intercept` receives each member's name and the input starting at its value. To handle the
+    /// value itself, it returns the value's length. The member is then deserialized as an
     /// [`RawMember`].
     pub fn new(text: &'de str, intercept: F) -> Result<Self, Error> {
         let mut members =

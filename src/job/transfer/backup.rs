@@ -43,8 +43,8 @@ fn directory_of(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// Creates the file that becomes the archive once it is complete, with mode 0600. Returns `None` for
-/// a backup to standard output.
+/// Creates the file that becomes the archive once it is complete, with mode 0600. Returns `None`
+/// for a backup to standard output.
 fn create_partial(backup: &Backup) -> Result<Option<NamedTempFile>> {
     let Some(path) = &backup.output else { return Ok(None) };
     let is_replaceable = path.symlink_metadata().map_or(true, |metadata| metadata.is_file());

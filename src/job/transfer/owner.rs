@@ -25,8 +25,8 @@ static HOST: LazyLock<String> = LazyLock::new(|| {
         .unwrap_or_else(|| format!("{:016x}", fastrand::u64(..)))
 });
 
-/// Returns an ID that is equal for two processes only if they can see each other's PIDs. It consists
-/// of the boot ID and, on Linux, the PID namespace.
+/// Returns an ID that is equal for two processes only if they can see each other's PIDs. It
+/// consists of the boot ID and, on Linux, the PID namespace.
 fn host_id(proc: &Path, mut sysctl: Command) -> Option<String> {
     if let Ok(boot) = fs::read_to_string(proc.join("sys/kernel/random/boot_id")) {
         return Some(format!("{boot:.8}.{}", fs::metadata(proc.join("self/ns/pid")).ok()?.ino()));

@@ -132,8 +132,8 @@ pub async fn select_manager<L: Loader>(
     winners.pop().ok_or(NoUsableManager(errors))
 }
 
-/// Waits until `current` stops responding and one of `managers` can take its place in the Swarm with
-/// the ID `swarm`. Returns that manager.
+/// Waits until `current` stops responding and one of `managers` can take its place in the Swarm
+/// with the ID `swarm`. Returns that manager.
 pub(in crate::session) async fn wait_for_replacement(
     current: Engine,
     managers: Vec<Connector>,

@@ -282,7 +282,8 @@ impl ErrorReader {
         (LogScan { groups: grouper.finish(), newest, ..scan }, lines)
     }
 
-    /// Passes lines to `on_line`. Returns the time of the first line, and the reason for any failure.
+    /// Passes lines to `on_line`. Returns the time of the first line, and the reason for any
+    /// failure.
     async fn read(
         &self,
         log: &TaskLog,

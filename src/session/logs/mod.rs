@@ -503,7 +503,8 @@ impl LogContext {
         Ok(())
     }
 
-    /// Returns a future that fetches the current tasks, and the services if `with_services` is true.
+    /// Returns a future that fetches the current tasks, and the services if `with_services` is
+    /// true.
     fn list(
         &mut self,
         with_services: bool,

@@ -20,8 +20,8 @@ pub(super) struct PacedLog<'p> {
 }
 
 impl Pace {
-    /// Adds a log that is already open. An unopened log could deadlock, by waiting for the SSH session
-    /// of a paused log.
+    /// Adds a log that is already open. An unopened log could deadlock, by waiting for the SSH
+    /// session of a paused log.
     pub fn join(&self, source: &LogSourceId) -> PacedLog<'_> {
         self.0.send_modify(|positions| _ = positions.insert(source.clone(), 0));
         PacedLog { pace: self, source: source.clone() }

@@ -68,7 +68,8 @@ pub(in crate::session) struct ServiceTaskCounts {
     pub running: u64,
     /// Tasks that failed within [`RECENT_FAILURE_WINDOW`].
     pub failed: u64,
-    /// Tasks that should be running and made progress toward that within [`RECENT_PROGRESS_WINDOW`].
+    /// Tasks that should be running and made progress toward that within
+    /// [`RECENT_PROGRESS_WINDOW`].
     pub starting: u64,
     /// Tasks that completed successfully, at any time.
     pub completed: u64,

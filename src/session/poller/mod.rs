@@ -402,8 +402,8 @@ impl Poller {
         }
     }
 
-    /// Waits for the next event, which must be passed to [`Poller::handle_event`]. This method is cancel
-    /// safe.
+    /// Waits for the next event, which must be passed to [`Poller::handle_event`]. This method is
+    /// cancel safe.
     pub async fn next(&mut self) -> PollerEvent {
         self.send_due();
         // A large sweep is slow, and the optional lists (networks, secrets, configs, peers) may be

@@ -306,7 +306,8 @@ impl Poller {
         self.delta_sender.send(vec![Delta::Unresponsive(part, error.brief().into(), since)]).await;
     }
 
-    /// Marks tasks as unavailable until a sweep succeeds. `failing_for` is the length of the outage.
+    /// Marks tasks as unavailable until a sweep succeeds. `failing_for` is the length of the
+    /// outage.
     async fn mark_tasks_stale(&mut self, error: &EngineError, failing_for: Duration) {
         if self.tasks_stale_until.is_none() {
             tracing::warn!(%error, "task list is unavailable");

@@ -53,8 +53,8 @@ pub(crate) struct SubjectProblems {
 }
 
 impl SubjectProblems {
-    /// Builds the problems for one object. `last` is the previous result for that object. `onset_of`
-    /// returns when a problem started and when its previous occurrence was resolved.
+    /// Builds the problems for one object. `last` is the previous result for that object.
+    /// `onset_of` returns when a problem started and when its previous occurrence was resolved.
     pub fn new(
         store: &Store,
         subject: &Subject,
@@ -244,7 +244,8 @@ pub(crate) fn problem(store: &Store, subject: &Subject, at: usize, finding: &Fin
         other => store.name_of(other),
     };
     let mut remedies = finding.remedies.clone();
-    // Draining the last active node would stop everything. A drain that has begun is the user's choice.
+    // Draining the last active node would stop everything. A drain that has begun is the user's
+    // choice.
     if let Subject::Node(id) = subject
         && RULES[at].id != RuleId::DrainUnfinished
     {

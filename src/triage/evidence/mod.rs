@@ -1,8 +1,8 @@
 //! Decides which evidence the rules need beyond the manager's lists, and when to request it.
 //!
 //! A caller passes the requests of an [`Investigation`] to the collector, applies the responses to
-//! the store, and runs the rules again. The new problems may need more evidence, such as the sockets
-//! of a server that a log has named.
+//! the store, and runs the rules again. The new problems may need more evidence, such as the
+//! sockets of a server that a log has named.
 
 pub(super) mod focus;
 mod hosts;

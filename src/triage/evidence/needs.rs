@@ -92,8 +92,8 @@ pub(super) fn of_round(plan: &mut Plan<'_>, depth: &Depth, follows_problems: boo
                 if scope.is_cluster_wide { Login::Always } else { Login::IfExpected },
             );
             read_log_tails(plan, true);
-            // An observer inspects containers outside its rounds, where quotas limit the load that a
-            // crash loop causes.
+            // An observer inspects containers outside its rounds, where quotas limit the load that
+            // a crash loop causes.
             if !follows_problems {
                 inspect_containers(plan);
             }

@@ -201,7 +201,8 @@ fn behavior(spec: &str) -> Value {
     })
 }
 
-/// Returns true if the new tasks ran healthy before the first `error`, for longer than its usual interval.
+/// Returns true if the new tasks ran healthy before the first `error`, for longer than its usual
+/// interval.
 pub(crate) fn has_worked_without(error: &RunningError, service: &Service, store: &Store) -> bool {
     let OnsetWindow { earliest, latest } = OnsetWindow::of_error(error);
     let started_at = store

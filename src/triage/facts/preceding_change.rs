@@ -215,8 +215,9 @@ fn disruption<'s>(store: &'s Store, problem: &Problem, since: Onset) -> Option<&
 /// Returns the last change before a problem that started at `since`, along with the disruption if
 /// the change was to another service.
 ///
-/// `previous_disruption` is the disruption found by the previous evaluation. Changes up to `previous_resolved_at`, when the
-/// previous occurrence was resolved, are ignored because the service was healthy after them.
+/// `previous_disruption` is the disruption found by the previous evaluation. Changes up to
+/// `previous_resolved_at`, when the previous occurrence was resolved, are ignored because the
+/// service was healthy after them.
 pub(crate) fn preceding_change(
     store: &Store,
     problem: &Problem,
@@ -318,8 +319,9 @@ pub(crate) fn annotate_with_changes(
     (since, previous_resolved_at): (Onset, Option<Timestamp>),
     previous_disruption: Option<&Disruption>,
 ) -> Option<Disruption> {
-    // No change in the Swarm explains what was done to a container on its node. Failing requests can
-    // have their cause in any service behind them, so the last change of this one proves nothing.
+    // No change in the Swarm explains what was done to a container on its node. Failing requests
+    // can have their cause in any service behind them, so the last change of this one proves
+    // nothing.
     if problem.severity == Severity::Advice
         || problem.family() == Family::Container
         || problem.is_about_requests()

@@ -1,5 +1,6 @@
-//! Decides whether a rollback would help a service whose tasks fail or can't connect. The rules offer
-//! one only to end an unfinished update, and a trace decides for failing requests and new errors.
+//! Decides whether a rollback would help a service whose tasks fail or can't connect. The rules
+//! offer one only to end an unfinished update, and a trace decides for failing requests and new
+//! errors.
 
 use std::time::Duration;
 
@@ -15,8 +16,8 @@ use crate::{
 /// A problem younger than this may be a single failure followed by the wait for a new task.
 const SINGLE_FAILURE_WINDOW: i64 = 10 * 1_000_000_000;
 
-/// Offers a rollback if the failures began with the release. `follows_other_change` is true if they began
-/// after a later change to another service.
+/// Offers a rollback if the failures began with the release. `follows_other_change` is true if they
+/// began after a later change to another service.
 pub(crate) fn offer_rollback(
     store: &Store,
     problem: &mut Problem,

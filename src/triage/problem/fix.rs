@@ -143,8 +143,8 @@ impl Fix {
         )
     }
 
-    /// Returns true if the fix would not raise a limit. Rules take limits from tasks, and the service
-    /// may have been updated or rolled back since.
+    /// Returns true if the fix would not raise a limit. Rules take limits from tasks, and the
+    /// service may have been updated or rolled back since.
     pub(crate) fn is_outdated(&self, store: &Store) -> bool {
         let Self::Update(id, setting) = self else { return false };
         let Some(service) = store.service(id) else { return true };

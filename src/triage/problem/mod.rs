@@ -136,8 +136,8 @@ pub struct Problem {
     pub leads: Vec<Lead>,
     /// The nodes on which the fault lies, if neither the subject nor the evidence shows them.
     pub nodes: Vec<NodeId>,
-    /// The error from a log that explains the problem. Only this field and the results of a trace contain log text, so
-    /// a front end shows such text only by choice.
+    /// The error from a log that explains the problem. Only this field and the results of a trace
+    /// contain log text, so a front end shows such text only by choice.
     pub logged_error: Option<Arc<StatedError>>,
     /// An explanation of the probable cause, in full sentences.
     pub explanation: String,
@@ -247,8 +247,9 @@ impl Problem {
         Self::key_of(kind, &self.subject)
     }
 
-    /// Returns the key under which the problem's history is tracked. Unlike [`Self::key`], which alerts and
-    /// mutes store, it is the same for all rules that report an outage, and differs for a slowdown.
+    /// Returns the key under which the problem's history is tracked. Unlike [`Self::key`], which
+    /// alerts and mutes store, it is the same for all rules that report an outage, and differs for
+    /// a slowdown.
     pub fn incident_key(&self) -> String {
         let symptom = self.trace.as_ref().map_or(self, |trace| &trace.symptom);
         match symptom.rule {

@@ -42,8 +42,8 @@ pub struct Hop {
 /// Something that happened in a service at the onset, but that no evidence links to the symptom.
 pub type Lead = Hop;
 
-/// A cause that is not a service: a network, an outside host, or a service that was removed. Its text
-/// may quote a host from a log.
+/// A cause that is not a service: a network, an outside host, or a service that was removed. Its
+/// text may quote a host from a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OutsideCause {
     /// The object that actions apply to.

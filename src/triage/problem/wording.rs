@@ -61,8 +61,8 @@ impl<T: Into<String>> From<T> for Statement {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wording {
     pub statement: Statement,
-    /// A shorter form of the statement. For a symptom, this is the text after the object's name. For
-    /// a cause, it is a clause such as `exit 3, 8 failures`.
+    /// A shorter form of the statement. For a symptom, this is the text after the object's name.
+    /// For a cause, it is a clause such as `exit 3, 8 failures`.
     pub brief: Option<String>,
     /// The object's condition without numbers, such as `is down`, for the headline of a chain.
     pub condition: Option<&'static str>,
@@ -136,7 +136,8 @@ impl Problem {
         });
     }
 
-    /// Summarizes the effects on other objects, as in `; db is down; 3 services are missing replicas`.
+    /// Summarizes the effects on other objects, as in
+    /// `; db is down; 3 services are missing replicas`.
     fn consequences(&self) -> String {
         let objects_with = |rules: &[RuleId]| -> Vec<&str> {
             // A symptom may be grouped under an update problem of the same service.

@@ -63,8 +63,8 @@ pub(in crate::triage) fn with_remedy_for(
     }
 }
 
-/// Reports a tag that is a different image on different nodes. This is only advice, because building
-/// the same source on each node has the same effect.
+/// Reports a tag that is a different image on different nodes. This is only advice, because
+/// building the same source on each node has the same effect.
 pub fn image_differs(s: &ServiceContext<'_>) -> Option<Finding> {
     let store = s.cx.store;
     // An image has another ID in each image store and on each architecture.

@@ -118,8 +118,8 @@ fn cut_off(cx: &Context<'_>, node: &Node, absence: &Absence, fact: String) -> Fi
         .remedy(Remedy::Drain, "move its tasks to other nodes until the ports are open")
 }
 
-/// Reports a node that needs IPVS but has none. Whether requests arrive there is unknown, so this is
-/// advice. The module is loaded on demand, so a node that doesn't need it proves nothing.
+/// Reports a node that needs IPVS but has none. Whether requests arrive there is unknown, so this
+/// is advice. The module is loaded on demand, so a node that doesn't need it proves nothing.
 pub fn no_ipvs(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let store = cx.store;
     let has_vip =

@@ -199,8 +199,8 @@ fn quorum_lost_finding(
 }
 
 /// Describes the last resort. Forcing a manager that is only partitioned overrides the healthy
-/// majority. Without `--advertise-addr`, a host with two interfaces stops its manager and its tasks,
-/// and then fails. That flag comes first, so that a truncated command is harmless.
+/// majority. Without `--advertise-addr`, a host with two interfaces stops its manager and its
+/// tasks, and then fails. That flag comes first, so that a truncated command is harmless.
 fn forced_recovery(cx: &Context<'_>) -> String {
     let (manager, address) = match surviving_manager(cx) {
         Some((name, address)) if address.port() == DEFAULT_RAFT_PORT => (name, address.to_string()),

@@ -51,8 +51,8 @@ fn is_degraded(s: &ServiceContext<'_>) -> bool {
     failing || s.is_overdue()
 }
 
-/// Returns true if a single task has ended, its replacement is on time, and no user can notice. Either
-/// one of several replicas was stopped, or a frequent job waits for its next run.
+/// Returns true if a single task has ended, its replacement is on time, and no user can notice.
+/// Either one of several replicas was stopped, or a frequent job waits for its next run.
 fn is_routine_restart(s: &ServiceContext<'_>) -> bool {
     const MAX_JOB_INTERVAL: Duration = Duration::from_secs(300);
     let restart = &s.service.restart;

@@ -245,13 +245,15 @@ pub fn requests_failing(cx: &Context<'_>) -> Vec<Finding> {
     services.chain(proxies).filter_map(finding).collect()
 }
 
-/// Returns the failures that belong to no site's outage, such as those of an internal API, and their onset.
+/// Returns the failures that belong to no site's outage, such as those of an internal API, and
+/// their onset.
 fn failures_without_site(cx: &Context<'_>, service: &Service) -> Option<(FailingRequests, Onset)> {
     let store = cx.store;
     let id = &service.id;
     let failures = failing_requests(cx, id)?;
     let has_no_task = store.service(id).is_some() && store.tally(id).running == 0;
-    // A site's failures are in the logs of both its service and its proxy, which are read at different times.
+    // A site's failures are in the logs of both its service and its proxy, which are read at
+    // different times.
     let is_involved = |site: &&Site| {
         site.service == *id || site.entry.as_ref().is_some_and(|entry| entry.front == *id)
     };

@@ -21,8 +21,8 @@ impl Problem {
     }
 }
 
-/// Sorts like [`rank`], but within each severity, puts failing sites first by their traffic, and then
-/// the newest problems.
+/// Sorts like [`rank`], but within each severity, puts failing sites first by their traffic, and
+/// then the newest problems.
 pub(crate) fn rank_new_first(problems: &mut [Arc<Problem>], now: Timestamp) {
     rank(problems);
     problems.shared_sort_by_key(|problem| {

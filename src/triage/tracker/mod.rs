@@ -93,7 +93,8 @@ pub struct Triage {
     earlier_records: Vec<Arc<Problem>>,
     /// True if the findings have changed since the problem list was built.
     stale: bool,
-    /// The store's evidence revision at the last update. Evidence about any service can change a trace.
+    /// The store's evidence revision at the last update. Evidence about any service can change a
+    /// trace.
     evidence_revision: u64,
     /// True once the initial evaluation has finished.
     is_initialized: bool,
@@ -140,7 +141,8 @@ impl Triage {
         self.thresholds.ignore.insert(rule.to_string());
     }
 
-    /// Sets unattended mode, which skips the rules that need a person's judgment, such as `errors-new`.
+    /// Sets unattended mode, which skips the rules that need a person's judgment, such as
+    /// `errors-new`.
     pub fn set_unattended(&mut self, is_unattended: bool, store: &Store) {
         if std::mem::replace(&mut self.is_unattended, is_unattended) != is_unattended
             && store.has_searched_logs()
@@ -180,8 +182,9 @@ impl Triage {
 
     /// Evaluates changed objects, up to the per-update limit. Returns true if the problems changed.
     ///
-    /// The work is done in passes, and the problems are rebuilt at the end of each. Changes that arrive
-    /// during a pass wait for the next one, so that constant changes can't keep a pass from ending.
+    /// The work is done in passes, and the problems are rebuilt at the end of each. Changes that
+    /// arrive during a pass wait for the next one, so that constant changes can't keep a pass from
+    /// ending.
     pub fn update(&mut self, store: &mut Store, now: Timestamp) -> bool {
         // A partially loaded model would look like an outage.
         if !store.is_loaded() {
@@ -489,7 +492,8 @@ impl Triage {
         open || self.problems != before
     }
 
-    /// Lists the resolved problems whose object has failed again, unless it has failed in the same way.
+    /// Lists the resolved problems whose object has failed again, unless it has failed in the same
+    /// way.
     fn list_earlier_records(&mut self, now: Timestamp) {
         const MAX_RECORDS: usize = 20;
         self.earlier_records
@@ -525,7 +529,8 @@ impl Triage {
         let mut heads = HashSet::new();
         let records_chains = open.len() <= UNTHROTTLED_PROBLEMS;
         for problem in open {
-            // A proxy takes a while to notice a fix, so an outage can outlast the problem that has reported it.
+            // A proxy takes a while to notice a fix, so an outage can outlast the problem that has
+            // reported it.
             let continues_other_problem = problem.is_about_requests()
                 && self.problems.iter().any(|last| {
                     last.resolved_at.is_none()

@@ -79,8 +79,8 @@ struct Recurrence {
 }
 
 impl Recurrence {
-    /// Finds the first failure after `resolved_at`, provided that its task ran much longer than the tasks
-    /// that failed earlier. In a slow crash loop, all tasks run for about the same time.
+    /// Finds the first failure after `resolved_at`, provided that its task ran much longer than the
+    /// tasks that failed earlier. In a slow crash loop, all tasks run for about the same time.
     fn find(store: &Store, problem: &Problem, resolved_at: Timestamp) -> Option<Self> {
         let Subject::Service(id) = &problem.subject else { return None };
         let lifetime = |task: &Task| {
@@ -147,7 +147,8 @@ fn weight(problem: &Problem) -> (Severity, bool, u8) {
     (problem.severity, is_explained(problem), problem.impact)
 }
 
-/// Ranks versions of a problem by what they know about the cause, and then by whether they have a fix.
+/// Ranks versions of a problem by what they know about the cause, and then by whether they have a
+/// fix.
 fn certainty(problem: &Problem) -> (Certainty, bool, bool) {
     (
         problem.certainty(),
@@ -266,7 +267,8 @@ impl TrackedProblem {
         if self.problem != problem {
             self.problem = problem;
         }
-        // A fix removes the cause before the symptom ends, which leaves the trace with weaker evidence.
+        // A fix removes the cause before the symptom ends, which leaves the trace with weaker
+        // evidence.
         let has_lost_cause = certainty(&self.problem) < certainty(&self.worst);
         if is_recurrence || weight(&self.problem) >= weight(&self.worst) && !has_lost_cause {
             self.record.take_if(|_| !Arc::ptr_eq(&self.worst, &self.problem));

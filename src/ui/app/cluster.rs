@@ -93,8 +93,8 @@ pub struct Cluster {
     pub(in crate::ui) trend: Trend,
     /// True if derived state needs to be recomputed.
     pub(in crate::ui) needs_refresh: bool,
-    /// True from a key press until its frame is ready, if the cluster is large. Updates that the key
-    /// doesn't need then wait for the next event or tick.
+    /// True from a key press until its frame is ready, if the cluster is large. Updates that the
+    /// key doesn't need then wait for the next event or tick.
     pub(in crate::ui) defers_updates: bool,
     /// The store revision and the value of `is_live` when state was last derived.
     last_derived: (u64, bool),
@@ -198,7 +198,8 @@ impl Cluster {
         self.toasts.show(text.into(), self.now());
     }
 
-    /// Shows a message above the footer until a key is pressed. Use this for errors and instructions.
+    /// Shows a message above the footer until a key is pressed. Use this for errors and
+    /// instructions.
     pub(in crate::ui) fn show_sticky_toast(&mut self, text: impl Into<String>) {
         self.toasts.show_sticky(text.into(), self.now());
     }

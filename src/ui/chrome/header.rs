@@ -393,7 +393,8 @@ pub(in crate::ui) fn draw_strip(cluster: &Cluster, frame: &mut Frame<'_>, area: 
     frame.render_widget(line, area);
 }
 
-/// Describes the nodes that skep has failed to read. A paused or leftover container shows only there.
+/// Describes the nodes that skep has failed to read. A paused or leftover container shows only
+/// there.
 fn unread_nodes(cluster: &Cluster) -> Option<String> {
     let hosts = cluster.model.store().hosts().filter(|(node, _)| !node.is_embedded());
     let mut reasons = hosts.filter_map(|(_, host)| match &host.reading {

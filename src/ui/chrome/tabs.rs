@@ -18,8 +18,8 @@ use crate::{
     },
 };
 
-/// The tabs in their order. If they don't all fit, those with the highest number are left out first.
-/// All kinds leads to the other views.
+/// The tabs in their order. If they don't all fit, those with the highest number are left out
+/// first. All kinds leads to the other views.
 const TABS: [(ActionKind, u8); 11] = [
     (ActionKind::GoTo(View::Overview), 4),
     (ActionKind::GoTo(View::Services), 2),

@@ -52,8 +52,8 @@ impl BaseDirs<'_> {
     }
 }
 
-/// Returns the names that start with `prefix`. With `prefers_yaml`, other files than directories and
-/// YAML files are returned only if nothing else matches.
+/// Returns the names that start with `prefix`. With `prefers_yaml`, other files than directories
+/// and YAML files are returned only if nothing else matches.
 pub fn completions<'n>(prefix: &str, names: &'n [String], prefers_yaml: bool) -> Vec<&'n str> {
     // Hidden files are offered only if the prefix starts with a dot.
     let is_match = |name: &&str| {

@@ -40,9 +40,11 @@ pub struct KeymapError {
 enum Priority {
     /// A default key in one of the contexts of [`Action::added_in`].
     AddedDefault,
-    /// A key that the user has set for all contexts, in one of the contexts of [`Action::added_in`].
+    /// A key that the user has set for all contexts, in one of the contexts of
+    /// [`Action::added_in`].
     AddedOverride,
-    /// A key of a preset, or a default added after 0.1.0, which must not break an older config file.
+    /// A key of a preset, or a default added after 0.1.0, which must not break an older config
+    /// file.
     Overridable,
     /// An original default or a user override. A conflict between two of these is an error.
     Normal,
@@ -289,8 +291,8 @@ impl Keymap {
         self.on_tasks = self.task_shell_key.map(|key| Box::new(self.with_shell_key(key)));
     }
 
-    /// Returns a keymap in which `key` opens a shell instead of scaling, unless the user has rebound
-    /// one of those actions.
+    /// Returns a keymap in which `key` opens a shell instead of scaling, unless the user has
+    /// rebound one of those actions.
     fn with_shell_key(&self, key: Chord) -> Self {
         let mut bindings = self.bindings.clone();
         for context in [KeyContext::Table, KeyContext::Page] {

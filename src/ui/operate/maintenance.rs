@@ -41,8 +41,8 @@ impl Operator<'_> {
         self.open_maintenance_plan(plan);
     }
 
-    /// Offers to undo the operation in progress, or to finish or undo an unfinished one. A running job
-    /// is canceled at once, and undoes its own writes.
+    /// Offers to undo the operation in progress, or to finish or undo an unfinished one. A running
+    /// job is canceled at once, and undoes its own writes.
     pub(in crate::ui) fn recover_maintenance(&mut self) {
         if self.cluster.cancel_job() {
             return;

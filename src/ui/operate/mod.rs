@@ -410,7 +410,8 @@ impl Cluster {
         }
     }
 
-    /// Rebuilds the plan `reviewed` from the current state. Returns the new plan only if it is riskier.
+    /// Rebuilds the plan `reviewed` from the current state. Returns the new plan only if it is
+    /// riskier.
     pub(in crate::ui) fn replan_if_riskier(&self, reviewed: &Plan) -> Option<Plan> {
         let (documents, change) = reviewed.inputs()?;
         let mut current = self.plan(documents, change);

@@ -129,9 +129,9 @@ fn full_lines(cluster: &Cluster, width: usize) -> Vec<Line<'static>> {
         .collect()
 }
 
-/// Returns the entries of the actions whose start time and title `is_shown` accepts, with each detail
-/// message limited to `max_lines` lines. Unfinished actions come first, newest first, so that they
-/// stay visible when space is short.
+/// Returns the entries of the actions whose start time and title `is_shown` accepts, with each
+/// detail message limited to `max_lines` lines. Unfinished actions come first, newest first, so
+/// that they stay visible when space is short.
 fn cards(
     cluster: &Cluster,
     width: usize,

@@ -135,7 +135,8 @@ pub struct Suggestion {
     pub target: Option<Subject>,
 }
 
-/// Commands that take the name of a service, and in most cases that of a stack, with their descriptions.
+/// Commands that take the name of a service, and in most cases that of a stack, with their
+/// descriptions.
 const SERVICE_COMMANDS: [(&str, &str); 18] = [
     ("tasks", "list the tasks"),
     ("logs", "view the logs"),

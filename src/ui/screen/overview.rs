@@ -166,8 +166,8 @@ impl Screens {
         self.arrange(area, self.overview.reserved_rows.get()).panes
     }
 
-    /// Arranges the current screen. The Actions panel covers the bottom `reserved_rows` rows, which a
-    /// list and its preview give up together.
+    /// Arranges the current screen. The Actions panel covers the bottom `reserved_rows` rows, which
+    /// a list and its preview give up together.
     fn arrange(&self, area: Rect, reserved_rows: u16) -> Arrangement {
         let focus = self.focus();
         let rows = self.focused().rows().map_or(0, |rows| rows.row_count());

@@ -128,7 +128,8 @@ impl FramePacer {
         Self { min_interval, rate, not_before: now, congested: false, last_drawn_at: now, bytes: 0 }
     }
 
-    /// Returns when the next frame is due, given that the last one needed `write_time` to be written.
+    /// Returns when the next frame is due, given that the last one needed `write_time` to be
+    /// written.
     fn due(&self, write_time: Duration) -> Instant {
         (self.last_drawn_at + self.interval(write_time)).max(self.not_before)
     }
@@ -303,7 +304,8 @@ pub async fn run(
                         iteration_start = Instant::now();
                         let mut next = event;
                         let loading = app.is_loading();
-                        // Apply queued events until the time budget runs out, then let input through.
+                        // Apply queued events until the time budget runs out, then let input
+                        // through.
                         while let Some(event) = next {
                             app.handle_session_event(event, clock.now());
                             performance.events_applied += 1;

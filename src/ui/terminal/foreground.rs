@@ -90,8 +90,8 @@ impl TerminalHandover<'_> {
     }
 }
 
-/// Waits for a local program that has the terminal, and polls `background` meanwhile. Returns `None`
-/// if skep received a termination signal that did not come from the keyboard.
+/// Waits for a local program that has the terminal, and polls `background` meanwhile. Returns
+/// `None` if skep received a termination signal that did not come from the keyboard.
 pub(super) async fn wait_for_program<T>(
     program: impl Future<Output = T>,
     background: impl Future<Output = ()>,

@@ -74,8 +74,8 @@ impl UserFiles {
 
     /// Queues `text` to be written to `path`.
     ///
-    /// If `create` is true, creates the file, which must not exist yet, and reports `success_message` on
-    /// success. Otherwise, appends to the file.
+    /// If `create` is true, creates the file, which must not exist yet, and reports
+    /// `success_message` on success. Otherwise, appends to the file.
     ///
     /// # Errors
     /// Fails if the file has too much unwritten data queued. The caller should stop writing to it.
@@ -185,8 +185,8 @@ fn failed(path: &Path, error: &io::Error) -> FileEvent {
     FileEvent::Failed(Failed { path: path.to_owned(), reason })
 }
 
-/// Creates the file with mode 0600 if `create` is true, or appends to it otherwise. Never overwrites
-/// an existing file.
+/// Creates the file with mode 0600 if `create` is true, or appends to it otherwise. Never
+/// overwrites an existing file.
 fn write(path: &Path, text: &str, create: bool) -> io::Result<()> {
     let mut options = OpenOptions::new();
     options.mode(0o600);

@@ -204,8 +204,8 @@ fn server_that_exits_zero_is_reported_down() {
     assert_eq!(alerts(&c)[0].0, RuleId::ServiceDown);
 }
 
-/// Builds a service whose tasks each ran for `run_secs` seconds and exited with code 0, five seconds
-/// apart.
+/// Builds a service whose tasks each ran for `run_secs` seconds and exited with code 0, five
+/// seconds apart.
 fn repeatedly_exiting(condition: RestartCondition, delay: u64, run_secs: i64) -> Cluster {
     let mut c = with_policy("web", 1, condition, Duration::from_secs(delay));
     for i in 0..4 {

@@ -1,4 +1,5 @@
-//! Tests the sites in Traefik's files, in the logs of proxies and in labels, and what their requests prove.
+//! Tests the sites in Traefik's files, in the logs of proxies and in labels, and what their
+//! requests prove.
 
 use serde_json::{Value, json};
 use skep::{

@@ -316,8 +316,8 @@ fn long_run_before_an_outage_does_not_delay_recovery() {
     assert_eq!(alerts(&c), []);
 }
 
-/// Builds two replicas that ran for minutes, crashed repeatedly, and have now been running for `uptime`
-/// seconds.
+/// Builds two replicas that ran for minutes, crashed repeatedly, and have now been running for
+/// `uptime` seconds.
 fn recovered_service(uptime: i64) -> Cluster {
     let mut c = new_service(2, 3_600);
     for slot in [1, 2] {

@@ -1,5 +1,5 @@
-//! Plays seeded outages to the whole UI, with readings that arrive late and in any order, and checks
-//! at every second that its screens agree.
+//! Plays seeded outages to the whole UI, with readings that arrive late and in any order, and
+//! checks at every second that its screens agree.
 
 use std::{ops::Range, time::Duration};
 
@@ -155,7 +155,8 @@ fn is_outage_of(problem: &Problem, service: &str) -> bool {
         && problem.object == service
 }
 
-/// Asserts that the screen, the rows of Sites and the problems agree with the states. Returns the states.
+/// Asserts that the screen, the rows of Sites and the problems agree with the states. Returns the
+/// states.
 fn assert_agreement(driver: &Driver, screen: Screen) -> [SiteState; 2] {
     let cluster = driver.app.cluster();
     let text = driver.screen(110, 18);
@@ -213,7 +214,8 @@ fn assert_truth(story: &Story, address: &str, state: SiteState, second: i64) {
     }
 }
 
-/// Asserts that each outage has left one resolved problem and one pair of entries, with its real start.
+/// Asserts that each outage has left one resolved problem and one pair of entries, with its real
+/// start.
 fn assert_records(story: &Story, driver: &Driver, records: &[Problem]) {
     for (address, service) in [(SHOP, "shop_web"), (ADMIN, "admin_web")] {
         let first_failure = |period: &Range<i64>| {

@@ -1,5 +1,5 @@
-//! The rules for canary rollouts and rotations that have not made their last write, and claims about
-//! a history that skep has not seen.
+//! The rules for canary rollouts and rotations that have not made their last write, and claims
+//! about a history that skep has not seen.
 
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! Checks that files stored by the release with state format 1 still load completely.
 //!
-//! skep at commit f5a9a318 wrote `tests/fixtures/golden/format-1/state` on a one-node Swarm. Only the
-//! directory of the Compose file was edited afterward. Never regenerate these files, because users
-//! have files like them. In the recording, the user `ann`:
+//! skep at commit f5a9a318 wrote `tests/fixtures/golden/format-1/state` on a one-node Swarm. Only
+//! the directory of the Compose file was edited afterward. Never regenerate these files, because
+//! users have files like them. In the recording, the user `ann`:
 //!
 //! 1. deployed the stack `shop` with `lab/app:1.0` and ran a command that exited with code 3,
 //! 2. acknowledged the problem of `mail` and muted the problem of `queue`,
@@ -215,7 +215,8 @@ fn spec_history_keeps_versions_authors_and_finished_deploys() {
     }
 }
 
-/// If spec hashes changed, an upgrade would add a duplicate version to the history of every service.
+/// If spec hashes changed, an upgrade would add a duplicate version to the history of every
+/// service.
 #[test]
 fn unchanged_spec_is_not_stored_again() {
     let (_dir, history) = open_state();

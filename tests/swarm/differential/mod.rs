@@ -71,8 +71,9 @@ fn prepare(lab: &Lab) -> Capacity {
     lab.service("ingress-port", 0, &[&format!("--publish={TAKEN_PORT}:80")]);
     let host_port = format!("--publish=mode=host,published={BUSY_HOST_PORT},target=80");
     lab.service("host-port", 1, &[&host_port, "--constraint=node.hostname==node3"]);
-    // Keep the network attached to every node. Attaching or detaching it changes the node, and Swarm
-    // then stops the tasks there that are outdated or violate a constraint, even those of other cases.
+    // Keep the network attached to every node. Attaching or detaching it changes the node, and
+    // Swarm then stops the tasks there that are outdated or violate a constraint, even those of
+    // other cases.
     let network = format!("--network={NETWORK}");
     for node in ["node1", "node2", "node3"] {
         let constraint = format!("--constraint=node.hostname=={node}");

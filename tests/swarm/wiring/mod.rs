@@ -10,7 +10,8 @@
 //! 5. the [`first_step`] of `skep why URL` repairs the site, and changes no innocent service.
 //!
 //! It then does the same for the [`faults`] of programs, which only their logs reveal. Finally, it
-//! sends requests to unusual [`sites`], and compares the verdicts on generated [`labels`] with those of Traefik's API.
+//! sends requests to unusual [`sites`], and compares the verdicts on generated [`labels`] with
+//! those of Traefik's API.
 //!
 //! The arguments after `wiring` select the mutations whose names contain any of them. Without any,
 //! `SKEP_SWARM=full` runs all, and `SKEP_SWARM=1` runs the sample that `SKEP_SEED` selects. The

@@ -13,8 +13,8 @@
 //! `SKEP_SWARM=1` runs the sample that `SKEP_SEED` selects.
 //!
 //! With `mesh` in place of `workload`, only the nginx cells run, and a virtual machine routes their
-//! requests. Without further arguments, these are [`MESH_CELLS`]. The cell `chain` follows a failing
-//! request through a virtual IP.
+//! requests. Without further arguments, these are [`MESH_CELLS`]. The cell `chain` follows a
+//! failing request through a virtual IP.
 
 mod claims;
 mod client;

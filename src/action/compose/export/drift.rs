@@ -1,7 +1,7 @@
 //! Expresses a stack's drift as a Compose file that overrides the deployed one.
 //!
-//! Both states are exported, and the result is their difference under Docker's merge rules: maps are
-//! merged, lists are extended, and nothing can be removed.
+//! Both states are exported, and the result is their difference under Docker's merge rules: maps
+//! are merged, lists are extended, and nothing can be removed.
 
 use serde_json::{Map, Value, json};
 

@@ -45,8 +45,8 @@ fn impact(leaving: &EvictionImpact) -> Option<Impact> {
 }
 
 /// Combines the [`Risk::Evicted`] entries of several services into one entry per impact, and their
-/// [`Risk::BindMountsStay`] entries into one, so that draining a busy node does not produce a warning
-/// for each service.
+/// [`Risk::BindMountsStay`] entries into one, so that draining a busy node does not produce a
+/// warning for each service.
 pub(super) fn merge_impacts(risks: impl Iterator<Item = Risk>) -> Vec<Risk> {
     let mut by_impact: BTreeMap<Impact, Vec<String>> = BTreeMap::new();
     let mut with_bind_mounts = Vec::new();

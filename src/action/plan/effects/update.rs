@@ -144,8 +144,8 @@ impl<'a> SpecUpdate<'a> {
     }
 
     /// Returns true if placement is the only part of the task template that changes. The
-    /// orchestrator then keeps every task whose node meets the new constraints, even if the endpoint
-    /// spec changes too (measured; swarmkit `orchestrator/task.go`).
+    /// orchestrator then keeps every task whose node meets the new constraints, even if the
+    /// endpoint spec changes too (measured; swarmkit `orchestrator/task.go`).
     pub(super) fn changes_only_placement(self) -> bool {
         self.document.spec["TaskTemplate"]["Placement"] != self.after["TaskTemplate"]["Placement"]
             && self.keeps_template_except("Placement")
@@ -346,8 +346,8 @@ fn current_nodes(service: &Service, store: &Store) -> Option<String> {
     (!names.is_empty()).then(|| names.join(", "))
 }
 
-/// Returns true if the new spec makes the orchestrator replace tasks. Only the task template and the
-/// endpoint spec do (swarmkit `orchestrator/task.go`).
+/// Returns true if the new spec makes the orchestrator replace tasks. Only the task template and
+/// the endpoint spec do (swarmkit `orchestrator/task.go`).
 pub(in crate::action::plan) fn replaces_tasks(document: &Document, after: &Value) -> bool {
     ["TaskTemplate", "EndpointSpec"].iter().any(|part| document.spec[part] != after[part])
 }

@@ -30,8 +30,8 @@ pub(in crate::action::plan) fn movable_volumes(service: &Service) -> impl Iterat
         .filter(move |mount| can_move && mount.is_local_volume() && !mount.read_only)
 }
 
-/// Returns true if `mount` is a host path with data, unless it is on a network or cluster file system
-/// on each of the service's nodes that could be checked.
+/// Returns true if `mount` is a host path with data, unless it is on a network or cluster file
+/// system on each of the service's nodes that could be checked.
 pub(in crate::action::plan) fn may_stay_behind(
     mount: &Mount,
     service: &Service,
@@ -207,8 +207,9 @@ pub(in crate::action::plan) fn bind_mount_risk(service: &Service, store: &Store)
         .then(|| Risk::BindMountsStay { services: vec![service.name.to_string()] })
 }
 
-/// Warns about each service that gets to share a local volume with a service that may run on another
-/// node. `written` has the name and the new spec of each service, which is null for a removal.
+/// Warns about each service that gets to share a local volume with a service that may run on
+/// another node. `written` has the name and the new spec of each service, which is null for a
+/// removal.
 pub(in crate::action::plan) fn split_risks(written: &[(&str, &Value)], store: &Store) -> Vec<Risk> {
     let is_written = |service: &Service| written.iter().any(|(name, _)| *name == &*service.name);
     let to_service = |(name, spec): &(&str, &Value)| {

@@ -302,7 +302,8 @@ fn drops_https(old: &Router, new: &Router, topology: &Topology<'_>) -> bool {
         && !entry_points.iter().any(|entry| new.uses(entry) && (new.has_tls || entry.has_tls))
 }
 
-/// Compares the ports that routers newly lead to with the sockets of a service that keeps its tasks.
+/// Compares the ports that routers newly lead to with the sockets of a service that keeps its
+/// tasks.
 fn closed_ports(
     service: &Service,
     after: &Wiring,
@@ -334,7 +335,8 @@ fn closed_ports(
                     && *was_redirect == only_redirects
                     && check.fault_on(*port).is_none()
             });
-            // A redirect needs its port only behind a load balancer that ends TLS. An open port suggests that.
+            // A redirect needs its port only behind a load balancer that ends TLS. An open port
+            // suggests that.
             if only_redirects && !works_now {
                 continue;
             }

@@ -139,7 +139,8 @@ impl UpdateFlag {
 
     /// Keeps the other fields of the flag's section from changing their meaning.
     fn prepare_section(&self, spec: &mut Value) -> Result<(), FlagError> {
-        // A policy without a parallelism replaces all tasks at once, unlike having no policy at all.
+        // A policy without a parallelism replaces all tasks at once, unlike having no policy at
+        // all.
         if let Some((policy @ ("UpdateConfig" | "RollbackConfig"), _)) = self.path.split_once('.')
             && value_at(spec, policy).is_null()
         {
@@ -190,8 +191,8 @@ impl UpdateFlags {
         self.0.iter().filter(move |(flag, _)| flag.name == name).map(|(_, text)| text.as_str())
     }
 
-    /// Returns the change that the flags make to the service in `document`. The flags must be in the
-    /// order of [`UpdateFlag::all`].
+    /// Returns the change that the flags make to the service in `document`. The flags must be in
+    /// the order of [`UpdateFlag::all`].
     ///
     /// # Errors
     /// Fails if a value is malformed, or names a network, secret or config that doesn't exist.

@@ -181,8 +181,9 @@ impl<'s> Handover<'s> {
         }
     }
 
-    /// Scales down as soon as that is safe. The drain has replaced the node's tasks once more. While
-    /// those replacements are still starting, the scale-down removes them and not an older task.
+    /// Scales down as soon as that is safe. The drain has replaced the node's tasks once more.
+    /// While those replacements are still starting, the scale-down removes them and not an older
+    /// task.
     fn finish_after_drain(&self, node: &NodeId) -> HandoverStep {
         if !self.is_scaled_up() || self.unfinished_update().is_some() {
             self.cancel()
@@ -237,8 +238,8 @@ impl<'s> Handover<'s> {
                 None if self.is_placing() => return HandoverStep::Wait,
                 None => {}
             }
-            // After the drain, the replacements share their nodes with the tasks that must keep running.
-            // Excluding those nodes is riskier than a scale-down that is already safe.
+            // After the drain, the replacements share their nodes with the tasks that must keep
+            // running. Excluding those nodes is riskier than a scale-down that is already safe.
             match self.drained_node() {
                 Some(node) if self.has_task_on(node) => return HandoverStep::Wait,
                 Some(_) if self.can_scale_down() => {

@@ -194,8 +194,8 @@ fn runs_twice(service: &Service) -> bool {
     service.mode == Mode::Replicated(1)
 }
 
-/// Describes what a handover means for the service's clients. Only a health check keeps the old task
-/// running until its replacement can serve them.
+/// Describes what a handover means for the service's clients. Only a health check keeps the old
+/// task running until its replacement can serve them.
 fn caveats(service: &Service) -> String {
     let twice = if runs_twice(service) { ", briefly runs twice" } else { "" };
     let downtime = if service.health_check {

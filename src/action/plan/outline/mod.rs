@@ -1,5 +1,5 @@
-//! What the user reviews before a write. Every kind of plan produces a [`PlanOutline`], and the popup
-//! and the command line show nothing else.
+//! What the user reviews before a write. Every kind of plan produces a [`PlanOutline`], and the
+//! popup and the command line show nothing else.
 
 mod change;
 mod table;

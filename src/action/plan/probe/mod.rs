@@ -1,7 +1,7 @@
 //! Plans for probing overlay networks from inside their tasks.
 //!
-//! A probe is a fixed script that runs like any other shell command, so it needs the shell grant and
-//! is audited and cleaned up in the same way.
+//! A probe is a fixed script that runs like any other shell command, so it needs the shell grant
+//! and is audited and cleaned up in the same way.
 
 mod single;
 

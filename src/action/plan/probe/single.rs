@@ -1,5 +1,5 @@
-//! Single tests that only read. They need the shell grant and are audited, but need no confirmation,
-//! because they run a fixed script and create no container.
+//! Single tests that only read. They need the shell grant and are audited, but need no
+//! confirmation, because they run a fixed script and create no container.
 
 use std::net::{IpAddr, SocketAddr};
 

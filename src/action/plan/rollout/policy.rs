@@ -14,8 +14,8 @@ pub fn update_policy(spec: &Value) -> &Value {
     &spec[UPDATE_CONFIG]
 }
 
-/// Returns true if a canary policy has replaced the original policy `original`, which may itself be a
-/// canary policy with a different delay.
+/// Returns true if a canary policy has replaced the original policy `original`, which may itself be
+/// a canary policy with a different delay.
 pub fn overrides_original(current: &UpdateConfig, original: &Value) -> bool {
     current.is_canary()
         && original["Delay"].as_u64().map(Duration::from_nanos) != Some(current.delay)

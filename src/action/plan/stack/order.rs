@@ -151,7 +151,8 @@ impl Dependency {
 }
 
 impl Recording {
-    /// Returns true if Compose has resolved the files. Each service then has a list of dependencies.
+    /// Returns true if Compose has resolved the files. Each service then has a list of
+    /// dependencies.
     pub(super) fn is_from_compose_spec(&self) -> bool {
         !self.dependencies.is_empty()
     }
@@ -204,8 +205,8 @@ pub(super) fn warn_about_migrations(change: &mut StackChange, store: &Store) {
     change.warnings.extend(running.map(StackWarning::RestartsUnderMigration));
 }
 
-/// Sets what each changed service waits for, and which migrations need it. Returns a blocker for each
-/// dependency that is known never to become ready.
+/// Sets what each changed service waits for, and which migrations need it. Returns a blocker for
+/// each dependency that is known never to become ready.
 pub(super) fn plan_waits(
     changes: &mut [StackChange],
     recording: &Recording,

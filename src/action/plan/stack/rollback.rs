@@ -207,8 +207,8 @@ impl WrittenObject {
     }
 }
 
-/// Returns true if an object is in the state that `step` left it in. `current` is null if the object
-/// does not exist.
+/// Returns true if an object is in the state that `step` left it in. `current` is null if the
+/// object does not exist.
 fn matches_step(step: &Step, current: &Value) -> bool {
     if step.after.is_null() || current.is_null() {
         return step.after.is_null() && current.is_null();
@@ -217,7 +217,8 @@ fn matches_step(step: &Step, current: &Value) -> bool {
 }
 
 impl Recording {
-    /// Builds the rollback of a deploy. `current_objects` holds the current state of each written object.
+    /// Builds the rollback of a deploy. `current_objects` holds the current state of each written
+    /// object.
     pub fn rollback(stack: &str, written: &WrittenObjects, current_objects: &[ReadBack]) -> Self {
         let mut recording = Self {
             stack: stack.to_owned(),
@@ -263,7 +264,8 @@ impl Recording {
         recording
     }
 
-    /// Builds the rollback to an earlier deploy. `current_objects` holds the current state of its services.
+    /// Builds the rollback to an earlier deploy. `current_objects` holds the current state of its
+    /// services.
     pub fn past_deploy(past: &PastDeploy, current_objects: &[ReadBack]) -> Self {
         let mut recording = Self {
             stack: past.stack.clone(),

@@ -40,7 +40,8 @@ impl StackPlan {
     /// Approves the plan so that an executor can apply it.
     ///
     /// # Errors
-    /// Fails if the grant is for another cluster or `confirmation` is not the required confirmation.
+    /// Fails if the grant is for another cluster or `confirmation` is not the required
+    /// confirmation.
     pub fn approve(
         self,
         grant: &WriteGrant,

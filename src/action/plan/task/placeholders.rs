@@ -1,7 +1,7 @@
 //! Resolves Swarm's template placeholders, such as `{{.Task.Slot}}`, for a one-off command.
 //!
-//! The engine would fill in the name and slot of the temporary service. The command would then get a
-//! new, empty volume.
+//! The engine would fill in the name and slot of the temporary service. The command would then get
+//! a new, empty volume.
 
 use std::sync::LazyLock;
 

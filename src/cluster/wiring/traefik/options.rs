@@ -128,8 +128,8 @@ impl OptionType {
 }
 
 impl LabelError {
-    /// Returns true if a later Traefik may accept the label. None will add the singular of an option
-    /// that it has, or a second place for the port.
+    /// Returns true if a later Traefik may accept the label. None will add the singular of an
+    /// option that it has, or a second place for the port.
     pub(super) fn may_be_new_option(&self) -> bool {
         let Self::UnknownOption { word, similar } = self else { return false };
         !similar.is_some_and(|known| {

@@ -29,8 +29,8 @@ const LARGE_SERVICE_TASKS: u64 = 1_000;
 const EXTERNAL_CHANGE_WINDOW: Duration = Duration::from_secs(15);
 /// The minimum polling interval for a service that has not changed recently or is flapping.
 const MIN_POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// Replaces [`MIN_POLL_INTERVAL`] while the user is idle. A manager retains the failed tasks of a fast crash
-/// loop for about 25 s.
+/// Replaces [`MIN_POLL_INTERVAL`] while the user is idle. A manager retains the failed tasks of a
+/// fast crash loop for about 25 s.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(9);
 /// The polling interval for a large service whose tasks are not changing, such as one that can't be
 /// scheduled. The service list still reveals when a task starts or stops.

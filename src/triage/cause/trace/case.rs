@@ -28,7 +28,8 @@ use crate::{
 const RECENT_STOP: Duration = Duration::from_secs(3_600);
 /// The shortest wait that counts. Job queues block on a read for up to five seconds.
 const MIN_WAIT: Duration = Duration::from_secs(6);
-/// A single waiting connection may be a blocking read, or may have last sent a message that needs no reply.
+/// A single waiting connection may be a blocking read, or may have last sent a message that needs
+/// no reply.
 pub(super) const MIN_WAITING: usize = 2;
 
 /// A fact that can be a cause or a lead.
@@ -56,7 +57,8 @@ pub(super) enum Sign {
     Logged(OnsetError),
     /// The service shows nothing itself, but its client's new error is about it.
     Named(Option<ErrorKind>),
-    /// The service can't use a host outside the Swarm. `is_down` is false if its own settings may be wrong.
+    /// The service can't use a host outside the Swarm. `is_down` is false if its own settings may
+    /// be wrong.
     OutsideHost {
         host: String,
         is_down: bool,
@@ -82,7 +84,8 @@ pub(super) enum Sign {
 }
 
 impl Sign {
-    /// Returns false if a faulty client is enough to produce this sign, for example with a bad query.
+    /// Returns false if a faulty client is enough to produce this sign, for example with a bad
+    /// query.
     pub fn is_independent_of_client(&self) -> bool {
         match self {
             Self::Logged(_) => self.is_exhaustion(),

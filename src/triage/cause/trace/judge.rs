@@ -11,7 +11,8 @@ const MAX_LEADS: usize = 3;
 /// A cause, up to three leads, or nothing. Numbers are the indexes of suspects.
 #[derive(Clone, Debug)]
 pub(super) struct Verdict {
-    /// The suspects from the symptom to the cause, or else to the deepest one that is known to fail.
+    /// The suspects from the symptom to the cause, or else to the deepest one that is known to
+    /// fail.
     pub path: Vec<usize>,
     pub cause: Option<Sign>,
     pub leads: Vec<(usize, Sign)>,
@@ -66,8 +67,9 @@ impl<'a> Judge<'a> {
         self.verdicts[index].insert(verdict).clone()
     }
 
-    /// Returns a verdict for each link of `client`. `failing` is the last service that is known to fail.
-    /// It is the client itself, unless the client passes requests on without logging anything.
+    /// Returns a verdict for each link of `client`. `failing` is the last service that is known to
+    /// fail. It is the client itself, unless the client passes requests on without logging
+    /// anything.
     fn follow_links(&mut self, client: usize, failing: usize) -> Vec<Verdict> {
         let facts = &self.suspects[client];
         let outside = facts
@@ -84,7 +86,8 @@ impl<'a> Judge<'a> {
                 _ if self.callers.contains(&to.server) => continue,
                 Some(link) => vec![self.follow(to.server, Some(link))],
                 None if may_pass_requests_on => {
-                    // A link behind a silent service shows that the failing requests pass through it.
+                    // A link behind a silent service shows that the failing requests pass through
+                    // it.
                     let onward = self.follow_links(to.server, failing);
                     match server.change.as_ref().filter(|_| !onward.is_empty()) {
                         Some(change) => vec![self.weigh_change(to.server, change, onward)],
@@ -141,7 +144,8 @@ impl<'a> Judge<'a> {
     /// Decides between the `change` in a failing service and the `onward` verdicts on its servers.
     fn weigh_change(&self, index: usize, change: &Sign, onward: Vec<Verdict>) -> Verdict {
         let overrules = |verdict: &&Verdict| match &verdict.cause {
-            // A deploy often covers a whole stack. A 5xx status puts the fault on the server's side.
+            // A deploy often covers a whole stack. A 5xx status puts the fault on the server's
+            // side.
             Some(Sign::Changed(_)) => self.suspects[verdict.end()].fails_requests,
             cause => cause.as_ref().is_some_and(Sign::is_absence),
         };
@@ -199,7 +203,8 @@ impl<'a> Judge<'a> {
             _ => backlog.clone().filter(|_| !may_be_waiting),
         };
         let leads = self.coincidences(index);
-        // An error may come from a server that it doesn't name, so a change there leaves the question open.
+        // An error may come from a server that it doesn't name, so a change there leaves the
+        // question open.
         let lacks_server = facts.errors.iter().any(OnsetError::involves_server);
         let is_rival = |(at, sign): &(usize, Sign)| {
             sign.is_independent_of_client()

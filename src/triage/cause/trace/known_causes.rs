@@ -13,8 +13,8 @@ use crate::{
     triage::facts::onset_window::SpecChange,
 };
 
-/// The time in which the UI completes a new round of readings. A reading after that shows that a whole
-/// round has failed to confirm the cause.
+/// The time in which the UI completes a new round of readings. A reading after that shows that a
+/// whole round has failed to confirm the cause.
 const REEXAMINATION_TIME: Duration = Duration::from_secs(45);
 
 /// The last cause that was found for each problem about requests, by its incident key.
@@ -31,7 +31,8 @@ pub(super) struct KnownCause {
 }
 
 impl KnownCause {
-    /// Returns the cause of `verdict`, if it rests on readings. The state of tasks is always current.
+    /// Returns the cause of `verdict`, if it rests on readings. The state of tasks is always
+    /// current.
     pub fn of(verdict: &Verdict, case: &Case<'_>) -> Option<Self> {
         let sign = verdict.cause.clone().filter(|sign| !sign.is_absence())?;
         let path = verdict.path.iter().map(|index| case.suspects[*index].service.id.clone());

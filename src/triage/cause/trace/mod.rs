@@ -1,8 +1,8 @@
 //! Follows symptoms, such as failing requests, through the services behind them to their cause.
 //!
-//! `symptom` dates a problem, `suspects` lists the services that may have caused it, `case` collects
-//! what began at that time in each of them, `judge` decides, and `describe` formats the result. This file
-//! merges the symptoms that have the same cause into one problem.
+//! `symptom` dates a problem, `suspects` lists the services that may have caused it, `case`
+//! collects what began at that time in each of them, `judge` decides, and `describe` formats the
+//! result. This file merges the symptoms that have the same cause into one problem.
 
 mod case;
 mod describe;

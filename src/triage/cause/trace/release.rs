@@ -46,7 +46,8 @@ impl Case<'_> {
         is_to_blame.then_some(change)
     }
 
-    /// Returns the change to `service` that coincides with the onset, even if it was overwritten since.
+    /// Returns the change to `service` that coincides with the onset, even if it was overwritten
+    /// since.
     pub fn change_at_onset(&self, service: &Service) -> Option<SpecChange> {
         let store = self.store;
         let onset = self.symptom.onset?;
@@ -58,7 +59,8 @@ impl Case<'_> {
         changes.into_iter().flatten().find(|change| change.coincides_with(onset))
     }
 
-    /// Returns a release from before the onset whose tasks may have used up a pool or a limit since.
+    /// Returns a release from before the onset whose tasks may have used up a pool or a limit
+    /// since.
     pub fn recent_release(&self, service: &Service) -> Option<SpecChange> {
         let onset = self.symptom.onset.map_or(self.now, |onset| onset.latest);
         let current = SpecChange::of(service, self.store, self.now).filter(|change| {
@@ -87,8 +89,8 @@ impl Case<'_> {
             .is_some_and(|at| alone_since.age(at) > MIN_SERVING_TIME.max(3 * usual_gap))
     }
 
-    /// Returns true if the trouble began when the crashing service was created. Its servers then only
-    /// report that their new client is misconfigured.
+    /// Returns true if the trouble began when the crashing service was created. Its servers then
+    /// only report that their new client is misconfigured.
     fn has_never_worked(&self, change: &SpecChange) -> bool {
         let errors = (1..self.suspects.len()).flat_map(|index| self.onset_errors(index));
         let mut onsets = errors

@@ -68,7 +68,8 @@ pub(super) fn compare(
 }
 
 impl<'s> Diagnosis<'s> {
-    /// Records the peers and stale entries of `observer`, whose confirmed discrepancies are `found`.
+    /// Records the peers and stale entries of `observer`, whose confirmed discrepancies are
+    /// `found`.
     pub(super) fn add_view<'d>(
         &mut self,
         observer: &'s NodeId,

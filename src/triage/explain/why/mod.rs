@@ -51,8 +51,8 @@ pub struct Explanation {
     /// A note on the sites that only respond, with a step that would show their traffic.
     pub unlogged_traffic: Option<String>,
     pub untested: Vec<UntestedSite>,
-    /// True if one of the sites fails although no rule reports a problem with its service. The rules
-    /// give starting tasks time, but users already see the failure.
+    /// True if one of the sites fails although no rule reports a problem with its service. The
+    /// rules give starting tasks time, but users already see the failure.
     pub has_unexplained_site_failure: bool,
     /// The trace of a request, if the target is a URL.
     pub request: Option<ReachReport>,

@@ -9,8 +9,8 @@ use crate::cluster::{
     history::{exited_prematurely, running_since},
 };
 
-/// The number of short-lived tasks in a row that fills a slot's history by default. Swarm prunes the
-/// older ones, so such a series never looks old.
+/// The number of short-lived tasks in a row that fills a slot's history by default. Swarm prunes
+/// the older ones, so such a series never looks old.
 const FULL_HISTORY: usize = 4;
 
 impl ServiceContext<'_> {

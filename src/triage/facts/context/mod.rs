@@ -171,7 +171,8 @@ impl<'a> ServiceContext<'a> {
         context
     }
 
-    /// Returns all tasks that the manager retains. For a job, these are the tasks of the latest run.
+    /// Returns all tasks that the manager retains. For a job, these are the tasks of the latest
+    /// run.
     pub fn tasks(&self) -> &[&'a Task] {
         self.history.tasks.tasks()
     }
@@ -363,8 +364,8 @@ impl<'a> ServiceContext<'a> {
         }
     }
 
-    /// Returns true if the service was never updated, and its whole task history is known and has no
-    /// task that ran.
+    /// Returns true if the service was never updated, and its whole task history is known and has
+    /// no task that ran.
     pub fn never_ran(&self) -> bool {
         let ran = |t: &&Task| match t.state {
             TaskState::Running | TaskState::Complete | TaskState::Orphaned => true,

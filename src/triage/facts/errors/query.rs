@@ -88,7 +88,8 @@ pub struct ErrorQuery {
     pub(crate) is_for_baseline: bool,
     /// True if the query covers only the new tasks of a rollout.
     pub(crate) is_for_release: bool,
-    /// The services whose sites may pass a request on to this service, including the service itself.
+    /// The services whose sites may pass a request on to this service, including the service
+    /// itself.
     pub(crate) fronts: HashSet<ServiceId>,
     pub(crate) name: Arc<str>,
     pub(crate) secrets: SpecSecrets,
@@ -291,8 +292,8 @@ impl TaskLog {
             || self.ended_at.is_some_and(|end| first.age(end) <= SHUTDOWN)
     }
 
-    /// Returns true if a rotation could explain that the `lines` until `now` start only at `oldest`.
-    /// At their rate, the silence before them would have had many more.
+    /// Returns true if a rotation could explain that the `lines` until `now` start only at
+    /// `oldest`. At their rate, the silence before them would have had many more.
     pub fn may_be_rotated(&self, oldest: Timestamp, lines: usize, now: Timestamp) -> bool {
         const MIN_MISSING_LINES: f64 = 10.0;
         let per_second = lines as f64 / oldest.age(now).as_secs_f64().max(1.0);

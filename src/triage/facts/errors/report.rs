@@ -57,8 +57,8 @@ impl LoggedError {
         self.novelty == Novelty::New
     }
 
-    /// Returns true if skep, a scanner or a bot causes the error. A server error on a path that has never
-    /// succeeded may also be that of a new or rarely used page.
+    /// Returns true if skep, a scanner or a bot causes the error. A server error on a path that has
+    /// never succeeded may also be that of a new or rarely used page.
     pub fn is_harmless(&self) -> bool {
         let is_server_error = matches!(self.kind, GroupKind::FailedPath(status) | GroupKind::FailedRequests(status) if status != RATE_LIMITED);
         self.trigger != Trigger::Unknown && !is_server_error

@@ -33,7 +33,8 @@ impl ServiceErrors {
         self.errors.iter().filter(|error| !error.kind.is_request()).chain(&self.failed_requests)
     }
 
-    /// Returns the text of a row. A row of failed requests also states their share of all requests and their most frequent paths.
+    /// Returns the text of a row. A row of failed requests also states their share of all requests
+    /// and their most frequent paths.
     pub fn describe(&self, error: &LoggedError) -> String {
         let GroupKind::FailedRequests(status) = error.kind else {
             return error.pattern.to_string();

@@ -1,4 +1,5 @@
-//! Recognizes the errors that skep, a scanner or a bot causes. They don't show that users are harmed.
+//! Recognizes the errors that skep, a scanner or a bot causes. They don't show that users are
+//! harmed.
 
 use crate::{
     logs::{ErrorGroup, LoggedRequest},
@@ -9,8 +10,8 @@ use crate::{
 const OWN_REQUEST_TOLERANCE: u64 = 400_000_000;
 /// The longest time between an error and the access line of its request, in nanoseconds.
 const MAX_LOGGING_DELAY: u64 = 1_000_000_000;
-/// The number of an error's latest occurrences that may lack a matching request. Concurrent requests
-/// can be matched wrongly, and two occurrences are too few to count as recurring.
+/// The number of an error's latest occurrences that may lack a matching request. Concurrent
+/// requests can be matched wrongly, and two occurrences are too few to count as recurring.
 const MAX_UNMATCHED: usize = 2;
 
 /// The requests that cause an error.
@@ -47,7 +48,8 @@ fn follows_own_requests(error: &ErrorGroup, series: &OwnSeries) -> bool {
     };
     let times = error.recurrence.times();
     let matched = times.iter().filter(|at| series.iter().any(|request| is_during(at, request)));
-    // skep always sends the same request, so the requests between the occurrences must cause it too.
+    // skep always sends the same request, so the requests between the occurrences must cause it
+    // too.
     let is_reproducible = || {
         let between = series.iter().filter(|[start, _]| (times[0]..error.last).contains(start));
         let with_error =

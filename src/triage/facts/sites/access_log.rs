@@ -75,7 +75,8 @@ impl AccessLogQuery {
                 .and_then(|position| position.last_line)
                 .map(|at| at.add_nanos(1))
                 .or(log.since);
-            // An engine decodes as many lines as it is asked for, even if it then drops them as too old.
+            // An engine decodes as many lines as it is asked for, even if it then drops them as too
+            // old.
             let expected = position
                 .map_or(share, |position| (3.0 * position.lines_per_second * seconds) as usize);
             expected.min(share).max(MIN_LINES)
@@ -227,8 +228,8 @@ impl AccessLogQuery {
     }
 }
 
-/// Keeps one in `weight` requests, which is a power of two. A hash chooses them, because taking every
-/// nth request would follow the rotation of a load balancer.
+/// Keeps one in `weight` requests, which is a power of two. A hash chooses them, because taking
+/// every nth request would follow the rotation of a load balancer.
 fn sample(request: &LoggedRequest, weight: u32) -> Option<LoggedRequest> {
     let is_chosen = fastrand::Rng::with_seed(request.at as u64).u32(..).is_multiple_of(weight);
     is_chosen.then_some(LoggedRequest { weight: weight.max(request.weight), ..*request })

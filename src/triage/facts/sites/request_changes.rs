@@ -71,14 +71,16 @@ impl Traffic {
                 found.push(episode.observe(Fact::Status { status, count, total, confined_to }));
             }
         }
-        // The log may start during an earlier slowdown, so the faster of its first two quarters is the baseline.
+        // The log may start during an earlier slowdown, so the faster of its first two quarters is
+        // the baseline.
         let quarters = usual.chunks((usual.len() / 4).max(1)).take(2);
         let Some(before) = quarters.filter_map(|quarter| median_duration(quarter.iter())).min()
         else {
             return found;
         };
         let threshold = before.saturating_mul(MIN_FACTOR).max(MIN_SLOW_TIME);
-        // A path that has always been slow, such as an export or a long poll, has not become slower.
+        // A path that has always been slow, such as an export or a long poll, has not become
+        // slower.
         let kind_of = |r: &LoggedRequest| {
             r.section.filter(|id| self.usual_paths.contains(id)).unwrap_or(r.path)
         };
@@ -112,7 +114,8 @@ impl Traffic {
         let mut earlier = 0;
         let (start, before) =
             spans.windows(MIN_SPANS).enumerate().find_map(|(index, window)| {
-                // Spans without a request are not counted, because they may lie between two samples.
+                // Spans without a request are not counted, because they may lie between two
+                // samples.
                 let usual = earlier / index.max(1) as u64;
                 earlier += rate(window[0]);
                 let is_unbroken =

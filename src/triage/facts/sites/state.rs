@@ -25,8 +25,8 @@ const MAX_LOG_WAIT: Duration = Duration::from_secs(45);
 const SUCCESS_VALIDITY: Duration = Duration::from_secs(180);
 /// A site that has served no request for this long before a reading has stopped serving.
 const MAX_SERVING_PAUSE: Duration = Duration::from_secs(15);
-/// The failed share from which a site is down, and the lower share from which it stays down. The gap
-/// keeps the state from changing with every reading.
+/// The failed share from which a site is down, and the lower share from which it stays down. The
+/// gap keeps the state from changing with every reading.
 const DOWN_SHARES: [f64; 2] = [0.8, 0.6];
 
 /// Returns the status that follows `last`.

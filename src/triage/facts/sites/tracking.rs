@@ -49,8 +49,8 @@ fn record_outages(store: &mut Store, now: Timestamp) {
     }
 }
 
-/// Returns the event that the timeline of `site` lacks. An entry can't be corrected later, so an event
-/// is returned only once its time is final.
+/// Returns the event that the timeline of `site` lacks. An entry can't be corrected later, so an
+/// event is returned only once its time is final.
 fn next_event(
     store: &Store,
     site: &Site,
@@ -67,7 +67,8 @@ fn next_event(
                 (SiteEvent::OutageFoundOver, now.max(start.add_nanos(1)))
             })
         }
-        // The wait lets the first reading of the access log arrive, which may show that the outage continues.
+        // The wait lets the first reading of the access log arrive, which may show that the outage
+        // continues.
         (Some((SiteEvent::OutageStarted, start)), None) => {
             let has_waited = store.site_check(site)?.at.age(now) >= RELAPSE_WINDOW;
             (has_waited && status.state.is_up() && now > start)
@@ -77,7 +78,8 @@ fn next_event(
             let last_end = last.map(|(_, at)| at);
             let is_due = match outage.ended_at {
                 None => !outage.is_start_provisional,
-                // The upper limit keeps an outage from being recorded again after its entries were pruned.
+                // The upper limit keeps an outage from being recorded again after its entries were
+                // pruned.
                 Some(end) => {
                     Some(end) > last_end
                         && (RELAPSE_WINDOW..4 * RELAPSE_WINDOW).contains(&end.age(now))

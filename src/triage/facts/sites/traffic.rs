@@ -39,7 +39,8 @@ pub(in crate::triage) type OwnSeries = Vec<[i64; 2]>;
 #[derive(Clone, Debug, Default)]
 pub struct Traffic {
     pub(in crate::triage) requests: Vec<LoggedRequest>,
-    /// The paths that have succeeded, and the sections with slugs. Scanners and bots ask for the others.
+    /// The paths that have succeeded, and the sections with slugs. Scanners and bots ask for the
+    /// others.
     pub(in crate::triage) usual_paths: HashSet<NameId>,
     /// skep's own requests, according to the access log and to skep's records.
     pub(in crate::triage) own_requests: Vec<OwnSeries>,
@@ -194,7 +195,8 @@ impl Traffic {
             .count()
     }
 
-    /// Returns the counts of `earlier` and of this log, if clearly more requests fail from `start` on.
+    /// Returns the counts of `earlier` and of this log, if clearly more requests fail from `start`
+    /// on.
     pub(in crate::triage) fn rise_over(
         &self,
         earlier: &Self,
@@ -252,8 +254,8 @@ impl Traffic {
             && (rejects_everything || episode.is_some_and(|all| all.last_success.is_none()))
     }
 
-    /// Returns true if the usual paths have been served since `at`, or shortly before if no client has
-    /// requested them since.
+    /// Returns true if the usual paths have been served since `at`, or shortly before if no client
+    /// has requested them since.
     pub(in crate::triage) fn works_since(&self, at: i64) -> bool {
         let last = self.requests.iter().rfind(|request| self.is_usual(request));
         let is_last_recent =
@@ -284,8 +286,8 @@ fn usual_paths(requests: &[LoggedRequest]) -> HashSet<NameId> {
     &served - &limited
 }
 
-/// Returns the sections in which several paths were served only once. Users keep asking for new paths
-/// there, so a path doesn't have to be known to be a usual one.
+/// Returns the sections in which several paths were served only once. Users keep asking for new
+/// paths there, so a path doesn't have to be known to be a usual one.
 fn sections_with_slugs(requests: &[LoggedRequest]) -> impl Iterator<Item = NameId> + use<> {
     const MIN_SLUGS: usize = 5;
     let mut by_path = HashMap::new();
@@ -345,7 +347,8 @@ fn last_episode(
     let positions = requests.iter().enumerate().filter(|(_, request)| has_failed(request));
     let positions = Vec::from_iter(positions.map(|(position, _)| position));
     let mut failures = &positions[..];
-    // Timeouts and overloads fail requests in bursts, so a short pause after a burst is no recovery.
+    // Timeouts and overloads fail requests in bursts, so a short pause after a burst is no
+    // recovery.
     let is_pause = |last: usize, next: usize| {
         let earlier = &requests[last.saturating_sub(2 * (next - last))..=last];
         requests[next].at - requests[last].at < MAX_PAUSE

@@ -154,8 +154,8 @@ fn change_marker(cluster: &Cluster, is_changed: bool) -> Span<'static> {
     Span::styled(if is_changed { "* " } else { "  " }, cluster.style(Slot::Added))
 }
 
-/// Returns the visible part of the section's rows. The help follows the focused row, and the choices
-/// come last.
+/// Returns the visible part of the section's rows. The help follows the focused row, and the
+/// choices come last.
 fn row_lines(form: &ServiceForm, cluster: &Cluster, area: Rect) -> Vec<Line<'static>> {
     let rows = form.rows();
     let choices = form.choices(cluster.model.live());

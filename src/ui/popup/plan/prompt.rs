@@ -69,8 +69,8 @@ impl ConfirmPrompt {
         matches!(self.confirm, ConfirmMode::Type(_))
     }
 
-    /// Returns true if a `y` pressed at `now` counts as deliberate. `last_y_press` is the time of the
-    /// previous `y`.
+    /// Returns true if a `y` pressed at `now` counts as deliberate. `last_y_press` is the time of
+    /// the previous `y`.
     pub fn is_deliberate(&self, last_y: Option<Timestamp>, now: Timestamp) -> bool {
         self.first_drawn_at.is_some_and(|first_drawn_at| {
             last_y.map_or(first_drawn_at, |y| first_drawn_at.max(y)).age(now) >= MIN_READ_TIME

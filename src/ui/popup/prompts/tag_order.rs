@@ -21,7 +21,8 @@ enum Group {
     Commit,
 }
 
-/// Sorts `tags` for a service that has run the tags in `used`, of which the first is the current one.
+/// Sorts `tags` for a service that has run the tags in `used`, of which the first is the current
+/// one.
 pub(super) fn order(mut tags: Vec<String>, used: &[String]) -> Vec<String> {
     let current = used.first().map(String::as_str).filter(|tag| is_version(tag)).map(form);
     let group = |tag: &str| {

@@ -114,7 +114,8 @@ impl ValuePrompt {
     }
 
     /// Returns true if the input is still the prefilled value but the service has since changed.
-    /// Submitting it would revert that change by accident. Updates `initial_value`, so it warns only once.
+    /// Submitting it would revert that change by accident. Updates `initial_value`, so it warns
+    /// only once.
     fn is_prefill_outdated(&mut self, store: &Store) -> bool {
         if self.kind == PromptKind::Labels || self.input.text() != self.initial_value {
             return false;

@@ -106,7 +106,8 @@ impl TaskReview {
         })
     }
 
-    /// Returns the service to force-update, if its task can't be restarted. The managers can do that alone.
+    /// Returns the service to force-update, if its task can't be restarted. The managers can do
+    /// that alone.
     fn fallback(&self) -> Option<Subject> {
         let TaskOperation::Restart(restart) = &self.plan.operation else { return None };
         (!self.unreachable.is_empty()).then(|| Subject::Service(restart.container.service.clone()))

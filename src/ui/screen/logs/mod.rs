@@ -36,7 +36,8 @@ pub struct Logs {
     last_search: Token,
     /// The searches that the session was last asked to run.
     requested_searches: Vec<Token>,
-    /// Whether the log is off screen and has closed its streams. It later resumes after its last line.
+    /// Whether the log is off screen and has closed its streams. It later resumes after its last
+    /// line.
     is_suspended: bool,
 }
 
@@ -54,8 +55,8 @@ impl Logs {
         self.log.as_mut()
     }
 
-    /// Has the session follow and search the logs that the pane needs. `is_typing` is true while the
-    /// filter prompt is open.
+    /// Has the session follow and search the logs that the pane needs. `is_typing` is true while
+    /// the filter prompt is open.
     pub(in crate::ui) fn update_requests(&mut self, cluster: &mut Cluster, is_typing: bool) {
         let Some(log) = &mut self.log else { return };
         log.run_pending_work();

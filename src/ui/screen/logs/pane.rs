@@ -769,7 +769,8 @@ impl LogPane {
         std::mem::take(&mut self.older_requested)
     }
 
-    /// Moves to the next or previous line that satisfies `predicate`. Returns false if there is none.
+    /// Moves to the next or previous line that satisfies `predicate`. Returns false if there is
+    /// none.
     pub fn find(&mut self, forward: bool, predicate: impl Fn(&Line<LogSourceId>) -> bool) -> bool {
         let Some(mut index) = self.cursor_index() else { return false };
         // When following, a backward search includes the newest line.

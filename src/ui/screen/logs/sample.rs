@@ -8,8 +8,8 @@ const MAX_LIVE_TASKS: usize = 8;
 /// The last lines of a task that has just ended often explain why it did.
 const MAX_ENDED_TASKS: usize = 2;
 
-/// Reduces `tasks` to a sample, and returns the live tasks that it leaves out. The services and their
-/// versions take turns, so that each is in the sample if possible.
+/// Reduces `tasks` to a sample, and returns the live tasks that it leaves out. The services and
+/// their versions take turns, so that each is in the sample if possible.
 pub(super) fn keep_sample<'t>(tasks: &mut Vec<&'t Task>) -> Vec<&'t Task> {
     let (mut live, mut others): (Vec<&Task>, Vec<&Task>) =
         tasks.iter().partition(|task| task.is_live() && task.container.is_some());

@@ -201,8 +201,8 @@ impl LogPane {
         cuts.chain(evicted.map(|line| line.at)).max()
     }
 
-    /// Starts the searches that the filter and the cursor need. `is_typing` defers the search of the
-    /// history until the filter is complete.
+    /// Starts the searches that the filter and the cursor need. `is_typing` defers the search of
+    /// the history until the filter is complete.
     pub fn start_searches(&mut self, store: &Store, last_token: &mut Token, is_typing: bool) {
         let mut new_token = || {
             last_token.0 += 1;

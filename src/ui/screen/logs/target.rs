@@ -21,8 +21,8 @@ impl LogPane {
         Some(&self.buffer().lines()[index].source)
     }
 
-    /// Returns the service of the selected line, or else all services of the log. A log that follows
-    /// one task, container or journal has none.
+    /// Returns the service of the selected line, or else all services of the log. A log that
+    /// follows one task, container or journal has none.
     pub(super) fn target_services(&self, store: &Store) -> Vec<ServiceId> {
         let all: BTreeSet<&ServiceId> = match &self.source {
             LogSource::Services(ids) => ids.iter().collect(),
@@ -44,8 +44,9 @@ impl LogPane {
 }
 
 impl Workspace<'_> {
-    /// Performs an action on the selection. In a log, that is the task or the service of the selected
-    /// line. If the log has several services and no selected line, the user is asked for one.
+    /// Performs an action on the selection. In a log, that is the task or the service of the
+    /// selected line. If the log has several services and no selected line, the user is asked for
+    /// one.
     pub(in crate::ui) fn act_on_selection(&mut self, act: ActionKind) {
         let state = self.view_state();
         let store = self.cluster.model.store();

@@ -135,8 +135,8 @@ fn cells(version: &Version, name: &str) -> Vec<(String, Slot)> {
     cells
 }
 
-/// Describes the failed tasks and the new errors. The first error is quoted if there is room, because
-/// the lines of healthy tasks soon push it out of the log.
+/// Describes the failed tasks and the new errors. The first error is quoted if there is room,
+/// because the lines of healthy tasks soon push it out of the log.
 fn describe_trouble(version: &Version, width: usize) -> String {
     let errors = version
         .new_errors

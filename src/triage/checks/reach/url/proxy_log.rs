@@ -12,7 +12,8 @@ const MAX_UNATTRIBUTED_ERRORS: usize = 3;
 type Logged<'l> = (Timestamp, ProxyError<'l>);
 
 impl<'s> UrlTrace<'s> {
-    /// Returns the proxy and the node that received the request, if its log may explain the response.
+    /// Returns the proxy and the node that received the request, if its log may explain the
+    /// response.
     pub fn proxy_to_read(&self) -> Option<(&'s Service, &'s Node)> {
         let is_needed =
             self.lacks_router_for_unknown_reason() || self.certificate_error().is_some();
@@ -104,7 +105,8 @@ impl<'s> UrlTrace<'s> {
         self.backend().and_then(|service| self.store.spec_changed_at(service)) > Some(at)
     }
 
-    /// Returns true if `error` is about the request's router. Only its host identifies a router in a file.
+    /// Returns true if `error` is about the request's router. Only its host identifies a router in
+    /// a file.
     fn is_own(&self, error: &ProxyError<'_>) -> bool {
         match self.route.and_then(|route| route.router()).zip(self.backend()) {
             Some((router, service)) => error

@@ -41,7 +41,8 @@ pub(in crate::ui) fn settings(
     without_blank_lines(page)
 }
 
-/// Returns what each of the stored `specs` changed, and the service's events. Both are newest first.
+/// Returns what each of the stored `specs` changed, and the service's events. Both are newest
+/// first.
 pub(in crate::ui) fn changes(
     cluster: &Cluster,
     service: &Service,
