@@ -129,7 +129,7 @@ impl ErrorGrouper {
         };
         let shape = shape_of(line.text);
         if let Some(group) = shapes.get_mut(&shape) {
-            group.count = group.count + 1;
+            group.count += 1;
             group.last = group.last.max(at);
             return group.recurrence.add(at);
         }

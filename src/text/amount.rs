@@ -28,8 +28,8 @@ pub fn format_bytes_exact(n: u64) -> String {
     let mut value = n;
     let mut unit = 0;
     while value > 0 && value.is_multiple_of(1024) && unit + 1 < UNITS.len() {
-        value = value / 1024;
-        unit = unit + 1;
+        value /= 1024;
+        unit += 1;
     }
     format!("{value} {}", UNITS[unit])
 }

@@ -157,7 +157,7 @@ fn steps_of_a_starting_task_are_one_row_until_its_service_is_selected() {
     for (list, state) in (2..).zip([TaskState::Accepted, TaskState::Preparing, TaskState::Ready]) {
         let task = c.tasks.last_mut().unwrap();
         task.state = state;
-        task.version = task.version + 1;
+        task.version += 1;
         driver.advance_secs(1);
         driver.send_deltas(c.deltas(list));
     }

@@ -132,7 +132,7 @@ impl<'p> StartState<'p> {
                 e,
                 Effect::Session(
                     _,
-                    Command::Watch(_) | Command::UserActive | Command::PreviewLogs(..)
+                    Command::PollServices(_) | Command::UserActive | Command::PreviewLogs(..)
                 )
             )
         };

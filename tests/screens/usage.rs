@@ -189,7 +189,7 @@ fn charts_show_the_limit_restarts_and_deploys() {
     let mut driver = sampled(&c);
     let mut services = c.services.clone();
     let web = services.last_mut().unwrap();
-    web.version = web.version + 1_000;
+    web.version += 1_000;
     web.updated = Some(driver.now);
     web.image = "shop/web:2".into();
     web.spec = r#"{"Name":"shop_web"}"#.into();
@@ -260,7 +260,7 @@ fn service_stays_in_the_usage_view_after_its_only_task_has_failed() {
     let db = c.services[1].id.clone();
     for task in c.tasks.iter_mut().filter(|task| task.service == db) {
         task.state = TaskState::Failed;
-        task.version = task.version + 1_000;
+        task.version += 1_000;
     }
     let list = ListId(99);
     let begin = Delta::TasksBegin(list, ListScope::All);

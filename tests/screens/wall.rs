@@ -152,7 +152,7 @@ fn no_key_on_the_wall_starts_a_write() {
             Effect::Redraw
                 | Effect::Session(
                     _,
-                    Command::Watch(_)
+                    Command::PollServices(_)
                         | Command::Sample(_)
                         | Command::Background(_)
                         | Command::UserActive

@@ -172,7 +172,7 @@ impl Spread {
         while let Some(next) = spread.after(1).filter(|next| next.imbalance() < spread.imbalance())
         {
             spread = next;
-            moves = moves + 1;
+            moves += 1;
         }
         moves
     }
@@ -314,7 +314,7 @@ impl<'s> Balancer<'s> {
         for task in self.store.tasks_of(&service.id).filter(|task| task.is_wanted()) {
             if let Some(node) = &task.node {
                 let (count, last_slot) = on_node.entry(node).or_default();
-                *count = *count + 1;
+                *count += 1;
                 *last_slot = task.slot.max(*last_slot);
             }
         }

@@ -39,7 +39,7 @@ impl Metric {
             let mut unit = 'B';
             for larger in ['K', 'M', 'G', 'T', 'P', 'E'] {
                 if value >= 999.5 {
-                    value = value / 1024.0;
+                    value /= 1024.0;
                     unit = larger;
                 }
             }

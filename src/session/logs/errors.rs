@@ -272,7 +272,7 @@ impl ErrorReader {
             scan.skipped_after = newest;
             let read = self.read(log, (*extent, is_routine), time_limit, |line| {
                 grouper.push(line);
-                lines = lines + 1;
+                lines += 1;
                 newest = Some(Timestamp::from_nanos(line.at));
             });
             let (oldest, failure) = read.await;

@@ -378,8 +378,8 @@ mod tests {
             let mut busy = Duration::ZERO;
             for response in responses.into_iter().cycle().take(40) {
                 pacer.in_flight_since(now);
-                now = now + response.time;
-                busy = busy + response.time;
+                now += response.time;
+                busy += response.time;
                 pacer.record_response(response, now);
                 pacer.expedite(now);
                 now = pacer.due().unwrap();

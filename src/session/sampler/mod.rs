@@ -211,7 +211,7 @@ async fn poll(
         };
         if is_regular && !is_idle {
             next_round = started_at + SAMPLE_INTERVAL;
-            round = round + 1;
+            round += 1;
         }
         if due.is_empty() {
             tokio::select! {

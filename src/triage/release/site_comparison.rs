@@ -157,7 +157,7 @@ impl SiteComparison {
             (true, true) => {
                 let before = median_time(&self.before);
                 let after = median_time(&self.after);
-                if !Slowdown::new(before, after).is_some() {
+                if Slowdown::new(before, after).is_none() {
                     unless_default_page(SiteVerdict::AsBefore)
                 } else if self.after.len() < TIMED_REQUESTS {
                     SiteVerdict::Pending

@@ -566,9 +566,9 @@ fn update_db(c: &mut Cluster, tag: &str, age: i64) {
     let image = format!(r#"{{"TaskTemplate":{{"ContainerSpec":{{"Image":"db:{tag}"}}}}}}"#);
     db.previous = Some(std::mem::replace(&mut db.spec, image.as_str().into()));
     db.previous_template = Some(db.template);
-    db.template = db.template + 1;
+    db.template += 1;
     db.updated = Some(ago(age));
-    db.version = db.version + 100;
+    db.version += 100;
 }
 
 /// Replaces the tasks of the last service with one task per `(created, failed)` pair, in seconds

@@ -96,7 +96,7 @@ fn scheduler_gets_time_to_place_a_task_on_a_reactivated_node() {
             new.since = Some(w.now);
             new.err = "".into();
             new.updated = new.since;
-            new.version = new.version + 100;
+            new.version += 100;
             let resolved = w.advance(2).iter().find(|p| p.resolved_at.is_some()).unwrap();
             assert_eq!(resolved.message, cause);
         } else {

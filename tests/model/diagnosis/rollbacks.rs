@@ -265,7 +265,7 @@ fn rolled_back_update_is_not_blamed_for_a_later_failure() {
         task.since = Some(ago(-at));
         task.err = exit.into();
         task.exit_code = Some(1);
-        task.version = task.version + 500;
+        task.version += 500;
     };
     fail_task(&mut w.cluster, 1, 303);
     let problem = alerts(w.advance(3))[0].clone();
