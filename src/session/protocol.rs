@@ -227,8 +227,8 @@ pub enum Command {
     StopForward(Token),
     /// Reads the TCP ports that a container on a node exposes.
     ExposedPorts(Token, NodeId, Arc<str>),
-    /// Runs a job in the background until the receiver cancels it. Without a receiver, only
-    /// prepares the job, because its output needs the terminal.
+    /// Runs a job in the background. The receiver signals that the user has canceled the job.
+    /// Without a receiver, the job is only prepared, because its output needs the terminal.
     Job(Token, Box<ApprovedTaskPlan>, Option<tokio::sync::watch::Receiver<bool>>),
     /// Replaces the set of followed logs. The token identifies the log view.
     Logs(Token, Vec<FollowedLog>),

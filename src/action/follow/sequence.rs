@@ -66,7 +66,7 @@ impl Sequence {
         self.remaining.last().map(|stage| &stage.gate)
     }
 
-    /// Hands out the next stage.
+    /// Moves to the next stage, and returns its plan.
     pub fn advance(&mut self) -> Option<ApprovedStack> {
         let stage = self.remaining.pop()?;
         self.sent = stage.steps.end;

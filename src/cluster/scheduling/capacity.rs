@@ -19,7 +19,7 @@ pub enum OldTasks {
     KeepRunning,
     /// Each one stops before its replacement starts, which frees its resources.
     StopFirst,
-    /// Each one runs until its replacement is running, so at least one new task must fit.
+    /// Each old task runs until its replacement is running, so at least one new task must fit.
     StartFirst,
 }
 

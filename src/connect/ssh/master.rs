@@ -44,7 +44,7 @@ use crate::{
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(12);
 const PROMPT_TIMEOUT: Duration = Duration::from_secs(600);
 /// How long a connection without keepalives has to show that it is alive. With the wait for a late
-/// response, that adds up to the 12 seconds after which keepalives end a connection.
+/// response, that adds up to about the 12 seconds after which keepalives end a connection.
 const LIVENESS_TIMEOUT: Duration = Duration::from_secs(9);
 /// Maximum number of lines captured from ssh's stderr.
 const MAX_STDERR_LINES: usize = 30;

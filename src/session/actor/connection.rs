@@ -1,4 +1,4 @@
-//! Watches the cluster through one manager until that connection ends.
+//! Polls the cluster through one manager until that connection ends.
 
 use std::time::{Duration, Instant};
 
@@ -21,7 +21,7 @@ use super::{
 };
 
 impl Actor {
-    /// Watches the cluster, switching managers as needed, until the connection is lost.
+    /// Polls the cluster, switching managers as needed, until the connection is lost.
     pub(super) async fn stay_connected(
         &mut self,
         mut winner: Winner,
@@ -69,7 +69,7 @@ impl Actor {
         }
     }
 
-    /// Watches through one manager until it fails or a better one is found.
+    /// Polls through one manager until it fails or a better one is found.
     ///
     /// A stable connection resets `backoff`. A connection that fails during the initial load does
     /// not.

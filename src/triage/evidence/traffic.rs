@@ -15,9 +15,16 @@ use crate::{
     triage::facts::sites::AccessLogQuery,
 };
 
-/// The pauses between two readings: usually, during an incident, and of a log without requests.
-const BACKGROUND_PAUSES: [u64; 3] = [60, 15, 300];
-const VIEW_PAUSES: [u64; 3] = [4, 4, 20];
+/// The pauses between two readings of an access log, in seconds.
+struct Pauses {
+    usual: u64,
+    in_incident: u64,
+    without_requests: u64,
+}
+
+const BACKGROUND_PAUSES: Pauses = Pauses { usual: 60, in_incident: 15, without_requests: 300 };
+/// The pauses while a view shows the traffic.
+const VIEW_PAUSES: Pauses = Pauses { usual: 4, in_incident: 4, without_requests: 20 };
 /// The number of tasks whose logs are read in each usual pause. With more, the logs take turns.
 const TASKS_PER_PAUSE: u64 = 20;
 /// The number of readings that may be running at once.
@@ -48,7 +55,7 @@ pub(super) fn read_traffic_since(plan: &mut Plan<'_>, since: Timestamp) {
 /// Reads the new lines of the access logs that are due, longest wait first.
 pub(super) fn read_traffic(plan: &mut Plan<'_>, is_shown: bool) {
     let Situation { store, now, .. } = plan.cx;
-    let [usual, in_incident, without_requests] =
+    let Pauses { usual, in_incident, without_requests } =
         if is_shown { VIEW_PAUSES } else { BACKGROUND_PAUSES };
     let key = |service: &Service| EvidenceKey::AccessLog(service.id.clone());
     let mut sources = sources(store);

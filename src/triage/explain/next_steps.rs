@@ -100,7 +100,9 @@ pub fn next_steps(store: &Store, problem: &Problem) -> Vec<NextStep> {
         let rank = if fix.is_estimate() { Rank::Estimate } else { Rank::Exact };
         (rank, NextStep::of_fix(store, fix))
     }));
-    for (remedy, text) in problem.remedies.iter().filter(|(r, _)| can_help(store, problem, *r)) {
+    for (remedy, text) in
+        problem.remedies.iter().filter(|(r, _)| is_remedy_useful(store, problem, *r))
+    {
         ranked.push((rank(problem, *remedy), remedy_step(store, problem, *remedy, text)));
     }
     let failing = problem.subject.service().filter(|_| problem.is_about_requests());
@@ -202,7 +204,7 @@ fn continues_last_change(store: &Store, fix: &Fix) -> bool {
     })
 }
 
-fn can_help(store: &Store, problem: &Problem, remedy: Remedy) -> bool {
+fn is_remedy_useful(store: &Store, problem: &Problem, remedy: Remedy) -> bool {
     match remedy {
         // A limit that is still too low would only be lower after a rollback.
         Remedy::Rollback => !problem.fixes.iter().any(|fix| continues_last_change(store, fix)),

@@ -93,7 +93,7 @@ impl From<Statement> for Wording {
 }
 
 /// Returns `part` after its `separator`, or an empty string if there is no such part.
-pub(crate) fn optional(separator: &str, part: Option<impl std::fmt::Display>) -> String {
+pub(crate) fn format_optional(separator: &str, part: Option<impl std::fmt::Display>) -> String {
     part.map(|part| format!("{separator}{part}")).unwrap_or_default()
 }
 
@@ -119,20 +119,20 @@ impl Problem {
     /// Renders the message and its short form from the wording and the grouped problems.
     pub(crate) fn render(&mut self) {
         let Wording { statement, brief, cause, brief_cause, after, details, .. } = &self.wording;
-        let after = optional(", after ", after.as_ref());
+        let after = format_optional(", after ", after.as_ref());
         let consequences = self.consequences();
         self.message = format!(
             "{}{}{after}{consequences}{}",
             self.summary(),
-            optional(": ", cause.as_ref()),
-            optional("; ", details.as_ref())
+            format_optional(": ", cause.as_ref()),
+            format_optional("; ", details.as_ref())
         );
         let is_predicate = statement.form != Form::Clause;
         let start = brief.clone().or_else(|| is_predicate.then(|| format!(" {}", statement.text)));
         // The short form has room for the cause or for the consequences, but not for both.
         let consequences = if cause.is_none() { &consequences } else { "" };
         self.brief = start.map_or_else(String::new, |start| {
-            format!("{start}{}{after}{consequences}", optional(": ", brief_cause.as_ref()))
+            format!("{start}{}{after}{consequences}", format_optional(": ", brief_cause.as_ref()))
         });
     }
 
@@ -150,7 +150,7 @@ impl Problem {
         let site = self.related.iter().find(|other| {
             other.is_about_requests() && other.subject != self.subject && !self.is_about_requests()
         });
-        let mut text = optional("; ", site.map(|site| site.summary()).as_ref());
+        let mut text = format_optional("; ", site.map(|site| site.summary()).as_ref());
         if !objects_with(&[RuleId::QuorumRisk]).is_empty() {
             text += "; quorum at risk: can't lose another manager";
         }

@@ -55,14 +55,14 @@ pub fn leftover(cx: &Context<'_>) -> Vec<Finding> {
                  that shuts down cleanly can overwrite what the other copy has written.",
                 format!(
                     "dump the data through the current task. Then, {}",
-                    on_node(node, "kill", container)
+                    describe_docker_command(node, "kill", container)
                 ),
             )
         } else {
             (
                 Severity::Warning,
                 "The container gets no updates, and may still do work.",
-                on_node(node, "stop", container),
+                describe_docker_command(node, "stop", container),
             )
         };
         let count = pluralize(containers.len(), "container", "containers");
@@ -101,7 +101,7 @@ pub fn paused(cx: &Context<'_>) -> Vec<Finding> {
         );
         Some(
             about_containers(finding, id, &containers)
-                .remedy(Remedy::Manual, on_node(node, "unpause", container)),
+                .remedy(Remedy::Manual, describe_docker_command(node, "unpause", container)),
         )
     });
     findings.collect()
@@ -145,7 +145,7 @@ fn about_containers(
     finding.about(Subject::Service(service.clone()))
 }
 
-fn on_node(node: &Node, action: &str, container: &Container) -> String {
+fn describe_docker_command(node: &Node, action: &str, container: &Container) -> String {
     format!("on {}, run docker {action} {}", node.hostname, shell_quote(container.id.short()))
 }
 
@@ -225,7 +225,7 @@ pub fn failed(cx: &Context<'_>) -> Vec<Finding> {
                 node.hostname, first.container.name
             )
         } else {
-            on_node(node, "start", &first.container)
+            describe_docker_command(node, "start", &first.container)
         };
         let finding = Finding::warning(message, first.stopped_at)
             .about(Subject::Node(node.id.clone()))
@@ -254,7 +254,7 @@ pub fn taken_port(store: &Store, task: &Task) -> Option<u32> {
 }
 
 /// Describes the container or the process that holds `port` on the node of `task`.
-pub(super) fn port_holder(store: &Store, task: &Task, port: u32) -> Option<String> {
+pub(super) fn describe_port_holder(store: &Store, task: &Task, port: u32) -> Option<String> {
     let contents = store.host(task.node.as_ref()?)?.contents()?;
     let publishes = |container: &&Container| {
         container.ports.iter().any(|p| p.published.map(u32::from) == Some(port))

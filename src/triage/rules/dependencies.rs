@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{
-    containers::{port_holder, taken_port},
+    containers::{describe_port_holder, taken_port},
     nodes::has_other_active_node,
 };
 use crate::{
@@ -27,20 +27,20 @@ pub fn bind_missing(s: &ServiceContext<'_>) -> Option<Finding> {
     })?;
     let tasks = s.tasks_with_error(|class| matches!(class, ErrorClass::BindMissing(_)));
     Some(
-        Finding::cause(format!("bind mount source {path} does not exist on {}", s.hosts(&tasks)))
-            .explanation(
-                "The source path must exist on every node that can run the task. The engine does \
+        Finding::cause(format!(
+            "bind mount source {path} does not exist on {}",
+            s.format_hostnames(&tasks)
+        ))
+        .explanation(
+            "The source path must exist on every node that can run the task. The engine does \
                  not create it.",
-            )
-            .remedy(
-                Remedy::Update,
-                "use a volume, or constrain the service to nodes that have the path",
-            )
-            .remedy(
-                Remedy::Manual,
-                "create the path on those nodes, and copy any existing data to it",
-            )
-            .tasks(s.cx, tasks),
+        )
+        .remedy(
+            Remedy::Update,
+            "use a volume, or constrain the service to nodes that have the path",
+        )
+        .remedy(Remedy::Manual, "create the path on those nodes, and copy any existing data to it")
+        .tasks(s.cx, tasks),
     )
 }
 
@@ -81,7 +81,7 @@ pub fn volume_failed(s: &ServiceContext<'_>) -> Option<Finding> {
     let newest = tasks.first()?;
     let detail = newest.reason();
     Some(
-        Finding::cause(format!("volume mount failed on {}: {detail}", s.hosts(&tasks)))
+        Finding::cause(format!("volume mount failed on {}: {detail}", s.format_hostnames(&tasks)))
             .explanation(
                 "The volume is missing, its plugin is not responding, or its server or path \
                  rejected the mount.",
@@ -99,7 +99,7 @@ pub fn address_conflict(s: &ServiceContext<'_>) -> Option<Finding> {
     let newest = tasks.first()?;
     let detail = newest.reason();
     Some(
-        Finding::cause(format!("network setup failed on {}: {detail}", s.hosts(&tasks)))
+        Finding::cause(format!("network setup failed on {}: {detail}", s.format_hostnames(&tasks)))
             .explanation(
                 "The engine has already assigned this address or subnet. Either two networks \
             overlap, or the node still holds a removed network.",
@@ -177,13 +177,14 @@ pub fn disk_full(s: &ServiceContext<'_>) -> Option<Finding> {
     let is_single_node = tasks.iter().all(|task| task.node == node);
     let can_drain = node.as_ref().is_some_and(|node| has_other_active_node(s.cx.store, node));
     let drain = if can_drain { ", or drain it" } else { "" };
-    let mut finding = Finding::cause(format!("no disk space left on {}", s.hosts(&tasks)))
-        .explanation("A task needs disk space for its image, container files and volumes.")
-        .remedy(
-            Remedy::Node,
-            format!("free up space on the node (docker system df, skep prune){drain}"),
-        )
-        .tasks(s.cx, tasks);
+    let mut finding =
+        Finding::cause(format!("no disk space left on {}", s.format_hostnames(&tasks)))
+            .explanation("A task needs disk space for its image, container files and volumes.")
+            .remedy(
+                Remedy::Node,
+                format!("free up space on the node (docker system df, skep prune){drain}"),
+            )
+            .tasks(s.cx, tasks);
     finding.caused_by = node.filter(|_| is_single_node).map(CauseEdge::NodeFailure);
     Some(finding)
 }
@@ -195,7 +196,8 @@ pub fn port_taken(s: &ServiceContext<'_>) -> Option<Finding> {
     let store = s.cx.store;
     let newest = *tasks.first()?;
     let port = taken_port(store, newest);
-    let holder = port.and_then(|port| port_holder(store, newest, port)).zip(newest.node.as_ref());
+    let holder =
+        port.and_then(|port| describe_port_holder(store, newest, port)).zip(newest.node.as_ref());
     let port = port.map_or("port".to_owned(), |port| format!("port {port}"));
     let finding = match holder {
         Some((holder, node)) => {
@@ -205,7 +207,7 @@ pub fn port_taken(s: &ServiceContext<'_>) -> Option<Finding> {
                     format!("publish another port, or stop {holder} if it is not needed"),
                 )
         }
-        None => Finding::cause(format!("{port} already in use on {}", s.hosts(&tasks)))
+        None => Finding::cause(format!("{port} already in use on {}", s.format_hostnames(&tasks)))
             .remedy(Remedy::Manual, "check the published ports, then run ss -ltnp on the node"),
     };
     let explanation = "A process or container outside the Swarm is using the port on that node.";

@@ -29,7 +29,7 @@ const REPEATED_OOM_KILLS: usize = 3;
 const OOM_WINDOW: Duration = Duration::from_secs(6 * 3_600);
 
 /// Formats the failure count as a suffix such as `, 4 failures, every ~4m`.
-pub(super) fn times(s: &ServiceContext<'_>, tasks: &[&Task]) -> String {
+pub(super) fn failure_count_suffix(s: &ServiceContext<'_>, tasks: &[&Task]) -> String {
     short_count_suffix(s, tasks) + &interval_suffix(s)
 }
 
@@ -47,12 +47,12 @@ fn interval_suffix(s: &ServiceContext<'_>) -> String {
 pub(super) fn short_count_suffix(s: &ServiceContext<'_>, tasks: &[&Task]) -> String {
     match tasks.iter().filter(|t| t.state.is_failure()).count() {
         ..=1 => String::new(),
-        n => format!(", {} failures", short_count(s, n)),
+        n => format!(", {} failures", format_count(s, n)),
     }
 }
 
 /// Formats `n` as `4`, or as `4+` if the manager may have pruned earlier failures.
-fn short_count(s: &ServiceContext<'_>, n: usize) -> String {
+fn format_count(s: &ServiceContext<'_>, n: usize) -> String {
     format!("{n}{}", if s.history_is_full() { "+" } else { "" })
 }
 
@@ -205,7 +205,7 @@ pub fn oom_killed(s: &ServiceContext<'_>) -> Option<Finding> {
             Finding::cause(format!(
                 "out of memory at its limit of {}{}",
                 format_bytes(limit),
-                times(s, &tasks)
+                failure_count_suffix(s, &tasks)
             ))
             .brief(format!(
                 "out of memory, limit {}{}",
@@ -224,7 +224,7 @@ pub fn oom_killed(s: &ServiceContext<'_>) -> Option<Finding> {
         Finding::cause(format!(
             "killed (exit 137), possibly at its memory limit of {}{}",
             format_bytes(limit),
-            times(s, &tasks)
+            failure_count_suffix(s, &tasks)
         ))
         .brief(format!("exit 137, limit {}{}", format_bytes(limit), short_count_suffix(s, &tasks)))
         .explanation(
@@ -266,7 +266,7 @@ pub fn oom_repeated(s: &ServiceContext<'_>) -> Option<Finding> {
     };
     let since = kills.last()?.since?;
     let span = format_duration(since.age(kills.first()?.since?).max(Duration::from_secs(1)));
-    let count = short_count(s, kills.len());
+    let count = format_count(s, kills.len());
     let message = predicate(format!("{event} {count} times in {span} ({limit_text})"));
     Some(
         Finding { names_cause: true, ..Finding::warning(message, Onset::By(since)) }
@@ -286,28 +286,31 @@ pub fn killed(s: &ServiceContext<'_>) -> Option<Finding> {
     let tasks = killed_tasks(s, |limit| limit == 0);
     if is_out_of_memory(s, &tasks) {
         return Some(
-            Finding::cause(format!("out of memory with no memory limit set{}", times(s, &tasks)))
-                .brief(format!("out of memory{}", short_count_suffix(s, &tasks)))
-                .explanation(
-                    "The node ran out of memory, and the kernel killed the container. The node's \
+            Finding::cause(format!(
+                "out of memory with no memory limit set{}",
+                failure_count_suffix(s, &tasks)
+            ))
+            .brief(format!("out of memory{}", short_count_suffix(s, &tasks)))
+            .explanation(
+                "The node ran out of memory, and the kernel killed the container. The node's \
                      engine confirms this.",
-                )
-                .remedy(
-                    Remedy::Update,
-                    "set a memory limit and reservation, or add memory to the node",
-                )
-                .tasks(s.cx, tasks),
+            )
+            .remedy(Remedy::Update, "set a memory limit and reservation, or add memory to the node")
+            .tasks(s.cx, tasks),
         );
     }
     (!tasks.is_empty()).then(|| {
-        Finding::cause(format!("killed (exit 137) with no memory limit set{}", times(s, &tasks)))
-            .brief(format!("killed, exit 137{}", short_count_suffix(s, &tasks)))
-            .explanation(
-                "The container received SIGKILL. The node ran out of memory, the stop \
+        Finding::cause(format!(
+            "killed (exit 137) with no memory limit set{}",
+            failure_count_suffix(s, &tasks)
+        ))
+        .brief(format!("killed, exit 137{}", short_count_suffix(s, &tasks)))
+        .explanation(
+            "The container received SIGKILL. The node ran out of memory, the stop \
                 grace period expired, or someone killed it.",
-            )
-            .remedy(Remedy::Logs, "read the last output, and check dmesg on the node for OOM kills")
-            .tasks(s.cx, tasks)
+        )
+        .remedy(Remedy::Logs, "read the last output, and check dmesg on the node for OOM kills")
+        .tasks(s.cx, tasks)
     })
 }
 
@@ -315,7 +318,7 @@ pub fn killed(s: &ServiceContext<'_>) -> Option<Finding> {
 pub fn terminated(s: &ServiceContext<'_>) -> Option<Finding> {
     let tasks = s.tasks_with_error(|class| *class == ErrorClass::Exit(143));
     (!tasks.is_empty()).then(|| {
-        Finding::cause(format!("terminated (exit 143){}", times(s, &tasks)))
+        Finding::cause(format!("terminated (exit 143){}", failure_count_suffix(s, &tasks)))
             .brief(format!("exit 143{}", short_count_suffix(s, &tasks)))
             .explanation(
                 "Something other than Swarm sent SIGTERM, such as docker stop on the node \
@@ -337,7 +340,8 @@ pub fn command_failed(s: &ServiceContext<'_>) -> Option<Finding> {
     let command = program.map_or("command".to_owned(), |p| p.to_owned());
     let failure = if newest.exit_code == Some(126) { "can't be executed" } else { "not found" };
     let logged_error = s.cx.store.crash_reason(newest).cloned();
-    let finding = Finding::cause(format!("{command} {failure}{code}{}", times(s, &tasks)));
+    let finding =
+        Finding::cause(format!("{command} {failure}{code}{}", failure_count_suffix(s, &tasks)));
     Some(
         Finding { logged_error, ..finding }
             .explanation(
@@ -356,10 +360,13 @@ pub fn start_failed(s: &ServiceContext<'_>) -> Option<Finding> {
     let newest = tasks.first()?;
     let detail = newest.reason();
     let finding =
-        Finding::cause(format!("failed to start: {detail}{}", times(s, &tasks))).brief(detail);
+        Finding::cause(format!("failed to start: {detail}{}", failure_count_suffix(s, &tasks)))
+            .brief(detail);
     let finding = if classify(newest) == Some(ErrorClass::LogDriver) {
-        let check =
-            format!("check that the log collector accepts connections from {}", s.hosts(&tasks));
+        let check = format!(
+            "check that the log collector accepts connections from {}",
+            s.format_hostnames(&tasks)
+        );
         finding
             .explanation(
                 "The engine starts no container without its log driver. The driver fails \
@@ -389,7 +396,7 @@ pub fn exit_zero(s: &ServiceContext<'_>) -> Option<Finding> {
             "exits with code 0 and restarts, possibly because its health check \
                 fails",
         )
-        .brief(format!("exit 0, {} restarts", short_count(s, tasks.len())))
+        .brief(format!("exit 0, {} restarts", format_count(s, tasks.len())))
         .explanation(
             "The engine stops an unhealthy container. If the process shuts down \
                     cleanly, this looks like a normal exit.",
@@ -401,7 +408,7 @@ pub fn exit_zero(s: &ServiceContext<'_>) -> Option<Finding> {
     }
     (!tasks.is_empty()).then(|| {
         Finding::cause("exits with code 0 and restarts")
-            .brief(format!("exit 0, {} restarts", short_count(s, tasks.len())))
+            .brief(format!("exit 0, {} restarts", format_count(s, tasks.len())))
             .explanation(
                 "The process either daemonizes, which stops the container, or is a \
                 one-shot command. Run one-shots as jobs, or with restart condition none or \
@@ -432,7 +439,7 @@ pub fn exit_code(s: &ServiceContext<'_>) -> Option<Finding> {
         0 => newest.err.to_string(),
         _ => format!("exit {all}"),
     };
-    let finding = Finding::cause(format!("{detail}{}", times(s, &tasks)))
+    let finding = Finding::cause(format!("{detail}{}", failure_count_suffix(s, &tasks)))
         .brief(format!("{detail}{}", short_count_suffix(s, &tasks)))
         .explanation("The process exited with an error. See the logs.")
         .remedy(Remedy::Logs, "read the task's last output")
@@ -448,10 +455,10 @@ pub fn unrecognized_error(s: &ServiceContext<'_>) -> Option<Finding> {
     let tasks = s.tasks_with_error(|class| *class == ErrorClass::Other || is_undiagnosed(class));
     let newest = tasks.first()?;
     let detail = crate::text::truncate_end(&newest.reason(), MAX_ERROR_CHARS);
-    let hosts = if newest.node.is_some() { s.hosts(&tasks) } else { String::new() };
+    let hosts = if newest.node.is_some() { s.format_hostnames(&tasks) } else { String::new() };
     let location = if hosts.is_empty() { hosts } else { format!(" (on {hosts})") };
     Some(
-        Finding::cause(format!("{detail}{location}{}", times(s, &tasks)))
+        Finding::cause(format!("{detail}{location}{}", failure_count_suffix(s, &tasks)))
             .explanation("This error comes directly from the engine. skep has no rule for it.")
             .remedy(Remedy::Tasks, "see the full error in the task list")
             .remedy(Remedy::Edit, "fix the spec")

@@ -100,7 +100,7 @@ impl Finding {
     }
 
     /// Extends the statement, but not its short form.
-    pub fn elaborate(mut self, more: &str) -> Self {
+    pub fn extend_statement(mut self, more: &str) -> Self {
         self.wording.statement.extend(more);
         self
     }
@@ -108,7 +108,7 @@ impl Finding {
     /// Extends the statement and its short form.
     pub fn suffix(mut self, more: &str) -> Self {
         self.wording.brief.iter_mut().for_each(|brief| *brief += more);
-        self.elaborate(more)
+        self.extend_statement(more)
     }
 
     /// Sets [`Wording::condition`].

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{
-    exits::{short_count_suffix, times},
+    exits::{failure_count_suffix, short_count_suffix},
     spec_faults::{Stage, with_fix, with_spec_faults},
 };
 use crate::{
@@ -117,12 +117,14 @@ pub fn unhealthy(s: &ServiceContext<'_>) -> Option<Finding> {
     if tasks.is_empty() {
         return None;
     }
-    let finding =
-        Finding::cause(format!("stopped because its health check failed{}", times(s, &tasks)))
-            .brief(format!("unhealthy{}", short_count_suffix(s, &tasks)))
-            .explanation(HealthFailure::Other.explanation())
-            .remedy(Remedy::Logs, "read the task's last output")
-            .remedy(Remedy::Edit, HealthFailure::Other.fix());
+    let finding = Finding::cause(format!(
+        "stopped because its health check failed{}",
+        failure_count_suffix(s, &tasks)
+    ))
+    .brief(format!("unhealthy{}", short_count_suffix(s, &tasks)))
+    .explanation(HealthFailure::Other.explanation())
+    .remedy(Remedy::Logs, "read the task's last output")
+    .remedy(Remedy::Edit, HealthFailure::Other.fix());
     Some(with_check_diagnosis(finding, s, &tasks).tasks(s.cx, tasks))
 }
 

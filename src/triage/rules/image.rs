@@ -16,7 +16,7 @@ use crate::{
 const MAX_ANSWER_CHARS: usize = 200;
 
 /// Puts the registry's own sentence before `explanation`, if a task has reported one.
-fn with_answer(tasks: &[&Task], explanation: &str) -> String {
+fn prepend_registry_message(tasks: &[&Task], explanation: &str) -> String {
     match tasks.iter().find_map(|task| PullFailure::registry_answer(&task.err)) {
         Some(answer) => {
             let answer = truncate_end(answer.trim_end_matches('.'), MAX_ANSWER_CHARS);
@@ -52,7 +52,7 @@ pub fn missing(s: &ServiceContext<'_>) -> Option<Finding> {
     {
         return None;
     }
-    let hosts = s.hosts(&tasks);
+    let hosts = s.format_hostnames(&tasks);
     let has_same_spec = |t: &&&Task| t.spec.template == tasks[0].spec.template;
     let running_count = s.running.iter().filter(has_same_spec).count();
     let finding = if running_count > 0 {
@@ -61,7 +61,7 @@ pub fn missing(s: &ServiceContext<'_>) -> Option<Finding> {
                 "These nodes can't pull the image. They lack credentials (update with \
             --with-registry-auth), they can't reach the registry, or the image was never pushed.",
             )
-            .remedy(Remedy::Manual, pull_by_hand(s, &tasks))
+            .remedy(Remedy::Manual, describe_manual_pull(s, &tasks))
     } else {
         let finding = Finding::cause(format!("image {image} not found on {hosts}"));
         let finding = if is_not_in_registry {
@@ -75,7 +75,7 @@ pub fn missing(s: &ServiceContext<'_>) -> Option<Finding> {
                     wrong, the image may not be pushed, or the registry may be unreachable or need \
                     credentials (--with-registry-auth).",
                 )
-                .remedy(Remedy::Manual, pull_by_hand(s, &tasks))
+                .remedy(Remedy::Manual, describe_manual_pull(s, &tasks))
         };
         finding.remedy(Remedy::Update, "use another image")
     };
@@ -83,19 +83,19 @@ pub fn missing(s: &ServiceContext<'_>) -> Option<Finding> {
 }
 
 /// Describes the pull that shows the registry's response, which the engine leaves out of a task.
-fn pull_by_hand(s: &ServiceContext<'_>, tasks: &[&Task]) -> String {
+fn describe_manual_pull(s: &ServiceContext<'_>, tasks: &[&Task]) -> String {
     let image = tasks.first().map(|task| task.image_tag()).unwrap_or_default();
-    format!("on {}, run docker pull {}", s.hosts(tasks), crate::text::shell_quote(image))
+    format!("on {}, run docker pull {}", s.format_hostnames(tasks), crate::text::shell_quote(image))
 }
 
 /// Explains `pull access denied`, `unauthorized: …` and `no basic auth credentials`.
 pub fn registry_auth(s: &ServiceContext<'_>) -> Option<Finding> {
     let tasks = s.tasks_with_error(|class| *class == ErrorClass::RegistryAuth);
     let image = tasks.first()?.image_tag();
-    let hosts = s.hosts(&tasks);
+    let hosts = s.format_hostnames(&tasks);
     Some(
         Finding::cause(format!("the registry denied access to {image} on {hosts}"))
-            .explanation(with_answer(
+            .explanation(prepend_registry_message(
                 &tasks,
                 "The service's registry credentials are missing, expired \
             or lack pull access, or the repository does not exist.",
@@ -113,7 +113,7 @@ pub fn registry_limit(s: &ServiceContext<'_>) -> Option<Finding> {
     let tasks = s.tasks_with_error(|class| *class == ErrorClass::RateLimit);
     (!tasks.is_empty()).then(|| {
         Finding::cause("registry rate limit reached")
-            .explanation(with_answer(
+            .explanation(prepend_registry_message(
                 &tasks,
                 "The nodes are pulling from this registry too often. This usually happens with \
                  anonymous pulls.",
@@ -127,13 +127,13 @@ pub fn registry_limit(s: &ServiceContext<'_>) -> Option<Finding> {
 pub fn registry_unreachable(s: &ServiceContext<'_>) -> Option<Finding> {
     let tasks = s.tasks_with_error(|class| *class == ErrorClass::RegistryUnreachable);
     (!tasks.is_empty()).then(|| {
-        Finding::cause(format!("{} can't reach the registry", s.hosts(&tasks)))
-            .explanation(with_answer(
+        Finding::cause(format!("{} can't reach the registry", s.format_hostnames(&tasks)))
+            .explanation(prepend_registry_message(
                 &tasks,
                 "The registry is down, or there is a problem with \
                 DNS, routing, a proxy or the registry's certificate.",
             ))
-            .remedy(Remedy::Manual, pull_by_hand(s, &tasks))
+            .remedy(Remedy::Manual, describe_manual_pull(s, &tasks))
             .tasks(s.cx, tasks)
     })
 }
@@ -148,7 +148,7 @@ pub fn platform(s: &ServiceContext<'_>) -> Option<Finding> {
         _ => (rejected, String::new()),
     };
     let image = tasks.first()?.image_tag();
-    let hosts = s.hosts(&tasks);
+    let hosts = s.format_hostnames(&tasks);
     Some(
         Finding::cause(format!("image {image} has the wrong platform{built_for} for {hosts}"))
             .explanation("The image was built for a different architecture than these nodes have.")

@@ -193,7 +193,7 @@ fn quorum_lost_finding(
             format!(
                 "check the other managers. If one has a leader, this is a \
             network partition. Otherwise, bring {lost_managers} back. {}",
-                forced_recovery(cx)
+                describe_forced_recovery(cx)
             ),
         )
 }
@@ -201,7 +201,7 @@ fn quorum_lost_finding(
 /// Describes the last resort. Forcing a manager that is only partitioned overrides the healthy
 /// majority. Without `--advertise-addr`, a host with two interfaces stops its manager and its
 /// tasks, and then fails. That flag comes first, so that a truncated command is harmless.
-fn forced_recovery(cx: &Context<'_>) -> String {
+fn describe_forced_recovery(cx: &Context<'_>) -> String {
     let (manager, address) = match surviving_manager(cx) {
         Some((name, address)) if address.port() == DEFAULT_RAFT_PORT => (name, address.to_string()),
         Some((name, address)) => (name, format!("{address} --listen-addr {address}")),

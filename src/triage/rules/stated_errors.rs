@@ -57,7 +57,11 @@ fn with_mount_owner(
     finding.explanation += &format!(" It runs as user {user}.");
     if let Some((_, owner)) = exit.mount_owners.iter().find(|(target, _)| *target == mount.target) {
         finding.explanation += &format!(" {} belongs to user {owner}.", mount.target);
-        let step = format!("give user {user} access to {} on {}", mount.source, s.hosts(&[task]));
+        let step = format!(
+            "give user {user} access to {} on {}",
+            mount.source,
+            s.format_hostnames(&[task])
+        );
         return finding.remedy(Remedy::Manual, step);
     }
     let directory = match mount.host_path() {
@@ -70,7 +74,7 @@ fn with_mount_owner(
         }
         None => return finding,
     };
-    let host = s.hosts(&[task]);
+    let host = s.format_hostnames(&[task]);
     let step =
         format!("give user {user} access. To see the owner on {host}, run ls -ldn {directory}");
     finding.remedy(Remedy::Manual, step)
@@ -126,7 +130,7 @@ fn with_obstacle(mut finding: Finding, s: &ServiceContext<'_>, obstacle: &Obstac
         Obstacle::Server(..) => return finding.explanation(explanation),
     };
     finding.remedies.insert(0, (Remedy::Update, remedy.to_owned()));
-    finding.elaborate(&suffix).explanation(format!("{explanation} {fix}"))
+    finding.extend_statement(&suffix).explanation(format!("{explanation} {fix}"))
 }
 
 fn explain(s: &ServiceContext<'_>, error: &StatedError, kind: ErrorKind) -> String {
@@ -135,7 +139,7 @@ fn explain(s: &ServiceContext<'_>, error: &StatedError, kind: ErrorKind) -> Stri
     let server = servers.first().map(|server| server.service);
     // Without a host in the error, the server is only a guess from the spec.
     let name = server.filter(|_| error.host.is_some()).map_or("a server", |server| &server.name);
-    let location = storage_of(s.service, error);
+    let location = describe_mount_of(s.service, error);
     match kind {
         _ if kind.is_connection_failure() && error.host.as_deref().is_some_and(is_loopback) => {
             "The process connects to localhost, which is its own container. Another service is \
@@ -186,7 +190,7 @@ fn is_loopback(host: &str) -> bool {
 }
 
 /// Returns a phrase such as ` in the volume mount at /data`, if a mount holds the path in `error`.
-fn storage_of(service: &Service, error: &StatedError) -> String {
+fn describe_mount_of(service: &Service, error: &StatedError) -> String {
     mount_of(service, error)
         .map(|mount| format!(" in the {} mount at {}", mount.kind, mount.target))
         .unwrap_or_default()

@@ -30,7 +30,7 @@ fn stuck_finding(
     explanation: &str,
 ) -> Option<Finding> {
     (!tasks.is_empty()).then(|| {
-        let location = match s.hosts(&tasks) {
+        let location = match s.format_hostnames(&tasks) {
             hosts if hosts.is_empty() => hosts,
             hosts => format!(" on {hosts}"),
         };
@@ -114,7 +114,7 @@ pub fn starting(s: &ServiceContext<'_>) -> Option<Finding> {
     if tasks.is_empty() {
         return None;
     }
-    let location = s.hosts(&tasks);
+    let location = s.format_hostnames(&tasks);
     let task_count = pluralize(tasks.len(), "task stuck", "tasks stuck");
     let (suffix, explanation) = match tasks.first().map(|t| t.spec.health) {
         Some(TaskHealthCheck::Defined(_)) => (

@@ -217,7 +217,7 @@ pub fn dependency_unreachable(s: &ServiceContext<'_>) -> Option<Finding> {
     let fault = unresolvable(s.cx, s.service)?;
     let explanation =
         format!("The process can't resolve that name, if it needs it. {}", fault.fix());
-    let finding = exit.elaborate(&format!("; {}", fault.cause()));
+    let finding = exit.extend_statement(&format!("; {}", fault.cause()));
     Some(finding.explanation(explanation).remedy(Remedy::Update, "change the networks"))
 }
 

@@ -173,7 +173,7 @@ impl Arrangement {
 
     /// Returns the number of free columns, which is negative if the table is too wide. The last
     /// column needs no gap, but keeps what a wide gap adds as a margin.
-    fn free(&self) -> isize {
+    fn free_columns(&self) -> isize {
         let width_of = |(index, demand): (usize, Demand)| {
             demand.width_with_gap(self.widths[index].unwrap_or(0), self.gap)
         };
@@ -207,7 +207,7 @@ impl Arrangement {
     /// Narrows the widest columns of `role` until the table fits, but not below `floor`.
     fn shrink(&mut self, role: Role, floor: fn(&Demand) -> usize) {
         let shown = self.shown();
-        for _ in self.free()..0 {
+        for _ in self.free_columns()..0 {
             let can_shrink = |(index, demand): &&(usize, Demand)| {
                 demand.role == role && self.widths[*index] > Some(floor(demand).max(MIN_CUT_WIDTH))
             };
@@ -221,7 +221,7 @@ impl Arrangement {
     /// Widens the columns of `role` toward `target` with the free space, which they share evenly.
     fn grow(&mut self, role: Role, target: fn(&Demand) -> usize) {
         let shown = self.shown();
-        for _ in 0..self.free() {
+        for _ in 0..self.free_columns() {
             let can_grow = |(index, demand): &&(usize, Demand)| {
                 demand.role == role && self.widths[*index] < Some(target(demand))
             };

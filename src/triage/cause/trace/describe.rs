@@ -281,9 +281,9 @@ impl Case<'_> {
                     .into()
             }
             None if verdict.leads.is_empty() => {
-                self.attempted_fix().unwrap_or_else(|| self.describe_unknown_cause())
+                self.describe_attempted_fix().unwrap_or_else(|| self.describe_unknown_cause())
             }
-            _ => self.attempted_fix().unwrap_or_default(),
+            _ => self.describe_attempted_fix().unwrap_or_default(),
         };
         let last = self.facts[index].errors.first().and_then(|error| error.last.as_ref());
         let task = last
@@ -335,7 +335,7 @@ impl Case<'_> {
     }
 
     /// Names a suspect that was changed after the onset, too recently to show any effect.
-    fn attempted_fix(&self) -> Option<String> {
+    fn describe_attempted_fix(&self) -> Option<String> {
         let onset = self.symptom.onset?;
         let is_recent = |at: Timestamp| {
             at > onset.latest && !onset.includes(at) && at.age(self.now) < RECOVERY_TIME

@@ -9,7 +9,7 @@ use crate::{
     text::{pluralize, truncate_end},
     triage::{
         facts::{observations::task_of, upstream::services_at},
-        problem::wording::optional,
+        problem::wording::format_optional,
     },
 };
 
@@ -23,7 +23,7 @@ pub(super) fn describe(
 ) -> String {
     let [start, end] = [observation.began_at, observation.ended_at]
         .map(|at| at.map(|at| at.format_time_with_zone()));
-    let until = optional(", until ", end.as_ref().filter(|_| end != start));
+    let until = format_optional(", until ", end.as_ref().filter(|_| end != start));
     let task =
         |id: &TaskId| store.task(id).map_or("a task".to_owned(), |task| task_label(store, task));
     let place = |confinement: &Confinement| match confinement {
@@ -51,7 +51,7 @@ pub(super) fn describe(
             let server = service
                 .zip(peer.as_ref())
                 .and_then(|(client, peer)| services_at(store, client, peer).pop());
-            let about = optional(", about ", server.map(|server| &server.name));
+            let about = format_optional(", about ", server.map(|server| &server.name));
             let novelty = if *has_returned { "returning" } else { "new" };
             format!("{novelty} {noun}, {}{about}", times(*count))
         }
@@ -70,9 +70,9 @@ pub(super) fn describe(
             format!("{status} for {count} of {total} requests{}", only(confined_to))
         }
         Fact::MoreRequests { before, after, path, user_agent } => {
-            let path = optional(", mostly ", path.as_deref());
+            let path = format_optional(", mostly ", path.as_deref());
             let agent = user_agent.as_ref().map(|agent| truncate_end(agent, MAX_CHANGE_CHARS));
-            let agent = optional(", mostly from ", agent);
+            let agent = format_optional(", mostly from ", agent);
             format!("{after} requests a minute (was {before}){path}{agent}")
         }
         Fact::Slower { before, after, count, total, confined_to } => {
@@ -95,7 +95,7 @@ pub(super) fn describe(
             format!("{} has data waiting to be read on {}", task(id), connections(count))
         }
         Fact::Unacknowledged { server, node, count } => {
-            let node = optional(" on ", node.as_ref());
+            let node = format_optional(" on ", node.as_ref());
             format!("keeps resending overlay packets to {server}{node} ({})", connections(count))
         }
         Fact::Created => "created".to_owned(),
@@ -111,5 +111,6 @@ pub(super) fn describe(
 }
 
 fn task_label(store: &Store, task: &Task) -> String {
-    store.task_name(task) + &optional(" on ", task.node.as_ref().map(|node| store.hostname(node)))
+    store.task_name(task)
+        + &format_optional(" on ", task.node.as_ref().map(|node| store.hostname(node)))
 }

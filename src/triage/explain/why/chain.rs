@@ -17,7 +17,7 @@ use crate::{
         },
         problem::{
             CauseEdge, ChainText, Family, Fix, Hop, Link, Onset, Problem, Remedy, RuleId, Trace,
-            TraceEnd, wording::optional,
+            TraceEnd, wording::format_optional,
         },
         rules::sites::{failing_requests, failure_quote, outages},
     },
@@ -287,8 +287,8 @@ fn problem_link(cx: &Context<'_>, problem: &Problem) -> Link {
     };
     let rest = format!(
         "{}{}{since}",
-        optional(": ", wording.cause.as_ref()),
-        optional("; ", wording.details.as_ref())
+        format_optional(": ", wording.cause.as_ref()),
+        format_optional("; ", wording.details.as_ref())
     );
     let logged_error = problem.logged_error.clone();
     let text = format!("{}{rest}", wording.statement.text());

@@ -49,7 +49,7 @@ pub struct Explanation {
     pub sites: Vec<Site>,
     pub site_tally: SiteTally,
     /// A note on the sites that only respond, with a step that would show their traffic.
-    pub unlogged_traffic: Option<String>,
+    pub describe_unlogged_traffic: Option<String>,
     pub untested: Vec<UntestedSite>,
     /// True if one of the sites fails although no rule reports a problem with its service. The
     /// rules give starting tasks time, but users already see the failure.
@@ -122,7 +122,7 @@ impl Explanation {
                 .chain(UntestedSite::find(cx, &sites))
                 .collect(),
             has_unexplained_site_failure,
-            unlogged_traffic: untested::unlogged_traffic(cx, &sites),
+            describe_unlogged_traffic: untested::describe_unlogged_traffic(cx, &sites),
             site_tally: SiteTally::of(sites.iter().map(|site| site_state(store, site, cx.now))),
             sites,
             target: target.name(store),

@@ -231,7 +231,7 @@ impl Explanation {
         // Without a problem, the headline has the site counts.
         let note = match self.severity() {
             Some(_) => self.site_tally.describe().map(|tally| tally + "."),
-            None => self.unlogged_traffic.clone(),
+            None => self.describe_unlogged_traffic.clone(),
         };
         note.iter().for_each(|note| page.add_footnote(note));
         for site in self.untested.iter().take(MAX_NOTES) {

@@ -33,7 +33,7 @@ impl UntestedSite {
         let describe = |site: &Site| Self {
             address: site.address.clone(),
             reason: cx.store.untested_reason(site),
-            step: step(cx.store, site),
+            step: describe_step_to_test(cx.store, site),
         };
         sites.iter().filter(is_untested).map(describe).collect()
     }
@@ -55,7 +55,7 @@ impl UntestedSite {
     }
 }
 
-fn step(store: &Store, site: &Site) -> Option<String> {
+fn describe_step_to_test(store: &Store, site: &Site) -> Option<String> {
     let name = &store.service(&site.service)?.name;
     let check = store.site_check(site)?;
     match check.result {
@@ -84,7 +84,7 @@ fn traefik_lacks_access_log(store: &Store, site: &Site) -> bool {
 }
 
 /// Describes how little was tested of the `sites` that only respond, and how to change that.
-pub(super) fn unlogged_traffic(cx: &Context<'_>, sites: &[Site]) -> Option<String> {
+pub(super) fn describe_unlogged_traffic(cx: &Context<'_>, sites: &[Site]) -> Option<String> {
     let responding = Vec::from_iter(
         sites.iter().filter(|site| site_state(cx.store, site, cx.now) == SiteState::Responds),
     );

@@ -306,7 +306,7 @@ impl<'a> ServiceContext<'a> {
 
     /// Formats the hostnames of the nodes that `tasks` are assigned to. Adds `and possibly others`
     /// if the manager may have pruned failures on other nodes.
-    pub fn hosts(&self, tasks: &[&Task]) -> String {
+    pub fn format_hostnames(&self, tasks: &[&Task]) -> String {
         let store = self.cx.store;
         let mut hostnames: Vec<&str> =
             tasks.iter().filter_map(|t| Some(store.hostname(t.node.as_ref()?))).collect();

@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// The number of different words at one position that show the position to be a variable.
-const MIN_VARIANTS: usize = 3;
+const MIN_WORDS_AT_VARIABLE: usize = 3;
 
 /// Whether an error came with the current spec.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -139,7 +139,8 @@ impl Baseline {
             }
             *variants.entry(position).or_insert(0) += 1;
         }
-        words.len() >= MIN_WORDS_WITH_VARIABLE && variants.values().any(|n| *n >= MIN_VARIANTS)
+        words.len() >= MIN_WORDS_WITH_VARIABLE
+            && variants.values().any(|n| *n >= MIN_WORDS_AT_VARIABLE)
     }
 }
 

@@ -25,8 +25,10 @@ pub const FIGURES_PERIOD: Duration = Duration::from_secs(60);
 const MAX_PARTS: usize = 50;
 /// Figures that are older than this show their age.
 const MAX_FRESH_AGE: Duration = Duration::from_secs(20);
-/// A part of a log needs this many seconds or requests to stand for a longer period.
-const MIN_SAMPLE: (f64, u32) = (5.0, 50);
+/// A part of a log can stand for a longer period if it spans this many seconds.
+const MIN_SAMPLE_SECONDS: f64 = 5.0;
+/// A shorter part can stand for a longer period if it has this many requests.
+const MIN_SAMPLE_REQUESTS: u32 = 50;
 const UNKNOWN: &str = "–";
 
 #[derive(Clone, Debug)]
@@ -354,7 +356,7 @@ impl<'a> Counter<'a> {
         let requests = || log.requests.values().flat_map(|list| within(list, period));
         let is_too_short = |(index, seconds): (&u32, &f64)| {
             let count = || requests().filter(|r| r.log == *index).map(|r| r.weight).sum::<u32>();
-            *seconds < MIN_SAMPLE.0 && (1..MIN_SAMPLE.1).contains(&count())
+            *seconds < MIN_SAMPLE_SECONDS && (1..MIN_SAMPLE_REQUESTS).contains(&count())
         };
         let is_known = seconds_read.is_empty()
             || requests().next().is_some() && !seconds_read.iter().any(is_too_short);

@@ -20,9 +20,12 @@ use crate::{
 };
 
 const MAX_GROUPS: usize = 500;
-/// The number of requests, and the nanoseconds that they must span, for sustained traffic.
-const SUSTAINED: (usize, i64) = (10, 20_000_000_000);
-/// The number of lines from which a host with an upstream counts. A catch-all forwards any host.
+/// The number of requests from which traffic counts as sustained.
+const MIN_SUSTAINED_REQUESTS: usize = 10;
+/// The time that those requests must span.
+const MIN_SUSTAINED_NANOS: i64 = 20_000_000_000;
+/// The number of log lines that must name a host with an upstream. A single line proves nothing,
+/// because a catch-all route forwards requests for any host.
 const MIN_FORWARDED: usize = 3;
 
 pub(super) fn group_of(request: &LoggedRequest) -> RequestGroup {
@@ -87,7 +90,7 @@ impl Traffic {
                 group.since(failing.first.nanos()).iter().filter(|r| !has_succeeded(r)),
             ),
             // The addresses of replaced tasks may belong to other services by now.
-            None => Vec::from_iter(group.requests.iter().rev().take(SUSTAINED.0)),
+            None => Vec::from_iter(group.requests.iter().rev().take(MIN_SUSTAINED_REQUESTS)),
         };
         let in_errors = host.and_then(|host| self.failed_upstreams.get(&host));
         let lines = group.requests.len().max(in_errors.map_or(0, |(_, count)| *count));
@@ -114,8 +117,8 @@ impl Traffic {
             observations: group.changes(self, now),
             upstream: name(upstream.filter(|_| lines >= MIN_FORWARDED)),
             is_sustained: is_served(&group.requests)
-                && accepted.len() >= SUSTAINED.0
-                && accepted[accepted.len() - 1].at - accepted[0].at >= SUSTAINED.1,
+                && accepted.len() >= MIN_SUSTAINED_REQUESTS
+                && accepted[accepted.len() - 1].at - accepted[0].at >= MIN_SUSTAINED_NANOS,
             failing,
         }
     }

@@ -11,6 +11,7 @@ pub(crate) mod request_changes;
 mod rows;
 pub(crate) mod signals;
 pub(crate) mod state;
+pub(in crate::triage) mod thresholds;
 mod tracking;
 pub(crate) mod traffic;
 

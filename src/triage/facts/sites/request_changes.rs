@@ -7,9 +7,8 @@ use std::{
 
 use super::{
     Traffic,
-    traffic::{
-        MAX_COINCIDENCE, MIN_FAILED_SHARE, MIN_FAILURES, has_failed, most_frequent, odds_of_series,
-    },
+    thresholds::{MIN_FAILED_SHARE, MIN_FAILURES},
+    traffic::{MAX_COINCIDENCE, has_failed, most_frequent, odds_of_series},
 };
 use crate::{
     cluster::{

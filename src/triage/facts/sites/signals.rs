@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::FIGURES_PERIOD;
+use super::{FIGURES_PERIOD, thresholds::MIN_SLOW_TIME};
 use crate::{
     cluster::{
         ServiceId, Store, Timestamp,
@@ -13,8 +13,6 @@ use crate::{
     logs::ABANDONED,
 };
 
-/// How long requests must be slow to count. New tasks are often slow for a moment.
-const MIN_SLOW_TIME: Duration = Duration::from_secs(15);
 /// The time after the first failure by which a proxy's log has enough failures to detect.
 const DETECTION_TIME: Duration = Duration::from_secs(15);
 

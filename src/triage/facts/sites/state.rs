@@ -8,6 +8,7 @@ use std::time::Duration;
 use super::{
     FIGURES_PERIOD,
     signals::{LogSignal, RequestOutcome, Signals},
+    thresholds::{DOWN_SHARE, MAX_SERVING_PAUSE, RELAPSE_WINDOW, STILL_DOWN_SHARE},
 };
 use crate::cluster::{
     Timestamp,
@@ -15,19 +16,12 @@ use crate::cluster::{
     sites::{SiteOutage, SiteState, SiteStatus},
 };
 
-/// A failure within this time after a recovery continues the same outage.
-pub(super) const RELAPSE_WINDOW: Duration = Duration::from_secs(30);
 /// The longest time between the last success and the first failure for which a start is exact.
 pub(in crate::triage) const MAX_EXACT_ONSET: Duration = Duration::from_secs(90);
 /// How long an outage waits for the next reading of its access log.
 const MAX_LOG_WAIT: Duration = Duration::from_secs(45);
 /// How long a success in the access log shows that a site works.
 const SUCCESS_VALIDITY: Duration = Duration::from_secs(180);
-/// A site that has served no request for this long before a reading has stopped serving.
-const MAX_SERVING_PAUSE: Duration = Duration::from_secs(15);
-/// The failed share from which a site is down, and the lower share from which it stays down. The
-/// gap keeps the state from changing with every reading.
-const DOWN_SHARES: [f64; 2] = [0.8, 0.6];
 
 /// Returns the status that follows `last`.
 pub(super) fn advance(last: &SiteStatus, signals: &Signals<'_>, now: Timestamp) -> SiteStatus {
@@ -168,7 +162,8 @@ fn state_in_outage(last: SiteState, outage: &SiteOutage, signals: &Signals<'_>) 
     };
     let was_down = last == SiteState::Down;
     let share = failures.failed as f64 / failures.total as f64;
-    let most_fail = share >= DOWN_SHARES[usize::from(was_down)];
+    let min_share = if was_down { STILL_DOWN_SHARE } else { DOWN_SHARE };
+    let most_fail = share >= min_share;
     let has_stopped_serving = signals
         .log
         .is_some_and(|log| log.served_at.is_none_or(|at| at.age(log.read_at) > MAX_SERVING_PAUSE));

@@ -2,10 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{
-    signals::Signals,
-    state::{RELAPSE_WINDOW, advance},
-};
+use super::{signals::Signals, state::advance, thresholds::RELAPSE_WINDOW};
 use crate::{
     cluster::{
         ServiceId, Store, Timestamp,

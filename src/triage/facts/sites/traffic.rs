@@ -6,7 +6,10 @@ use std::{
     ops::RangeInclusive,
 };
 
-use super::request_changes::Replica;
+use super::{
+    request_changes::Replica,
+    thresholds::{MIN_FAILED_SHARE, MIN_FAILURES, MIN_REJECTED_SHARE},
+};
 use crate::{
     cluster::{
         ServiceId, Timestamp,
@@ -18,17 +21,12 @@ use crate::{
     },
 };
 
-pub(in crate::triage) const MIN_FAILURES: usize = 5;
-pub(in crate::triage) const MIN_FAILED_SHARE: f64 = 0.1;
-
-/// A 4xx status is often the right response, so it only counts if nearly every request gets one.
-const MIN_REJECTED_SHARE: f64 = 0.8;
 /// A run of successes ends an episode of failures if its probability is below this value.
 pub(in crate::triage) const MAX_COINCIDENCE: f64 = 0.01;
 /// The longest pause between two bursts of failures in one episode, in nanoseconds.
-const MAX_PAUSE: i64 = 10_000_000_000;
+const MAX_PAUSE_NANOS: i64 = 10_000_000_000;
 /// How long a rate limiter may let a new client's requests pass, in nanoseconds.
-const MAX_BURST: i64 = 10_000_000_000;
+const MAX_BURST_NANOS: i64 = 10_000_000_000;
 /// The status with which nginx and HAProxy limit a client's rate.
 pub(in crate::triage) const RATE_LIMITED: u16 = 503;
 
@@ -230,7 +228,7 @@ impl Traffic {
         let failures = Vec::from_iter((0..usual.len()).filter(|at| has_failed(usual[*at])));
         let served = &usual[failures.last().map_or(0, |last| last + 1)..];
         let has_recovered = odds_of_series(served.len(), &failures) < MAX_COINCIDENCE.powi(2)
-            && matches!(served, [first, .., last] if last.at - first.at > 3 * MAX_PAUSE);
+            && matches!(served, [first, .., last] if last.at - first.at > 3 * MAX_PAUSE_NANOS);
         if has_recovered {
             RequestCounts { failed: 0, total: served.len() }
         } else {
@@ -259,7 +257,7 @@ impl Traffic {
     pub(in crate::triage) fn works_since(&self, at: i64) -> bool {
         let last = self.requests.iter().rfind(|request| self.is_usual(request));
         let is_last_recent =
-            last.is_some_and(|last| has_succeeded(last) && at - last.at < 6 * MAX_BURST);
+            last.is_some_and(|last| has_succeeded(last) && at - last.at < 6 * MAX_BURST_NANOS);
         is_last_recent || self.has_success_since(at)
     }
 
@@ -276,7 +274,8 @@ fn usual_paths(requests: &[LoggedRequest]) -> HashSet<NameId> {
     let mut limited = HashSet::new();
     for request in requests {
         let first = *first_seen.entry(request.path).or_insert(request.at);
-        let is_new = first - requests[0].at > MAX_BURST && request.at - first <= MAX_BURST;
+        let is_new =
+            first - requests[0].at > MAX_BURST_NANOS && request.at - first <= MAX_BURST_NANOS;
         if has_succeeded(request) {
             served.insert(request.path);
         } else if request.status == RATE_LIMITED && is_new {
@@ -351,7 +350,7 @@ fn last_episode(
     // recovery.
     let is_pause = |last: usize, next: usize| {
         let earlier = &requests[last.saturating_sub(2 * (next - last))..=last];
-        requests[next].at - requests[last].at < MAX_PAUSE
+        requests[next].at - requests[last].at < MAX_PAUSE_NANOS
             && earlier.iter().filter(|r| has_failed(r)).count() >= 2 * MIN_FAILURES
     };
     // Drop the failures before an improbably long run of successes. Repeat, because the remaining
