@@ -270,7 +270,8 @@ async fn transfer_fails_if_the_engine_cannot_look_into_an_empty_directory() {
             let download = download.clone();
             let engine = engine.clone();
             proxy.handler(move |line| {
-                if !line.starts_with("GET ") && line.contains("/archive") {
+                let is_download = line.starts_with("GET ") && line.contains("/archive");
+                if !is_download {
                     ProxyAction::Forward(engine.clone())
                 } else if line.contains(".skep-") {
                     ProxyAction::Respond(REJECTION.replace("400 Bad Request", status))
