@@ -48,8 +48,9 @@ pub struct Cli {
     /// Show a read-only status board for a wall display
     #[arg(long)]
     pub wall: bool,
-    /// Initial view: overview, services, nodes, tasks, events, logs, problems, sites, stacks,
-    /// networks, secrets, configs, images, volumes, forwards, usage, map, all or clusters
+    /// Initial view: overview, services, nodes, tasks, events, logs, problems, sites, errors,
+    /// stacks, networks, secrets, configs, images, volumes, containers, forwards, usage, map, all
+    /// or clusters
     #[arg(long, value_name = "VIEW")]
     pub view: Option<String>,
     /// Use this config file instead of the default

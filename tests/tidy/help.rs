@@ -91,3 +91,15 @@ fn every_command_has_an_example() {
     missing.retain(|path| !EXAMPLES.iter().any(|example| example.starts_with(path)));
     assert!(missing.is_empty(), "{missing:?}");
 }
+
+#[test]
+fn help_for_the_view_flag_names_every_view() {
+    let command = <skep::cli::Cli as clap::CommandFactory>::command();
+    let flag = command.get_arguments().find(|argument| argument.get_id() == "view").unwrap();
+    let help = flag.get_help().unwrap().to_string();
+    let names = help.split([' ', ',']).filter_map(skep::ui::View::from_name);
+    let named = Vec::from_iter(names);
+    for view in skep::ui::View::ALL {
+        assert!(named.contains(view), "{view:?}");
+    }
+}
