@@ -284,6 +284,10 @@ pub(super) async fn run(
     let theme = themes.get(wanted).map_err(Error::msg).exit_code(USAGE)?;
     let log_keys = file.log_keys.clone();
     let thresholds = file.triage.thresholds();
+    // A user who can't fix an incident, or who only watches the wall, gets the timed story.
+    let can_fix = open_clusters.iter().any(|cluster| cluster.grant.is_some());
+    let is_paced = can_fix && cli.demo.as_deref() == Some(demo::STORY);
+    let next_incident = demo.filter(|_| is_paced).map(demo::Demo::pace_by_user);
     let opening = StartupOptions {
         appearance: Appearance { theme, themes: Arc::new(themes), ascii, borders: file.borders },
         keymap: Arc::new(keymap),
@@ -297,6 +301,7 @@ pub(super) async fn run(
         },
         help_marker: Some(state_dir().join("help-used")).filter(|path| !path.exists()),
         is_demo: demo.is_some(),
+        is_demo_paced: is_paced,
         view,
         lists_tags: !file.no_tag_list,
         hides_preview: file.no_preview || low_bandwidth,
@@ -312,7 +317,7 @@ pub(super) async fn run(
     };
     let mouse = !(cli.no_mouse || file.no_mouse || cli.wall);
     let ssh = std::env::var("SSH_CONNECTION").ok();
-    let terminal_options = TerminalOptions { ssh, low_bandwidth, mouse };
+    let terminal_options = TerminalOptions { ssh, low_bandwidth, mouse, next_incident };
     let app = |now| App::new(opening, open_clusters, now);
     let outcome = ui::run(app, &mut sessions, terminal_options, &mut signals).await;
     finish_jobs(&mut sessions, &mut signals).await;

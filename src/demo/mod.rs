@@ -14,6 +14,7 @@ mod objects;
 mod orchestrator;
 mod outage;
 mod placement;
+mod portal;
 mod registry;
 mod render;
 mod sim;
@@ -22,6 +23,7 @@ mod story;
 mod streams;
 mod swarm;
 mod system_info;
+mod tour;
 mod transfer;
 mod update;
 mod updater;
@@ -33,6 +35,8 @@ use std::{
     sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError},
     time::{Duration, Instant},
 };
+
+use tokio::sync::mpsc;
 
 pub use faults::{FaultError, Faults};
 pub use registry::tags;
@@ -60,8 +64,10 @@ pub struct Size {
     pub churn: f64,
 }
 
+/// The default scenario, which the user can pace.
+pub const STORY: &str = "story";
 /// The names of the scenarios.
-pub const SCENARIOS: [&str; 4] = ["story", "incidents", "calm", "stall"];
+pub const SCENARIOS: [&str; 4] = [STORY, "incidents", "calm", "stall"];
 
 /// Options for the embedded Swarm.
 #[derive(Clone, Debug)]
@@ -152,14 +158,17 @@ impl Demo {
     /// # Errors
     /// Fails if the scenario is unknown or the socket can't be bound.
     pub fn start(socket: &Path, options: Options) -> Result<Self, StartError> {
-        let mut sim = story::build(&options)?;
+        Self::serve_sim(socket, story::build(&options)?, options.faults)
+    }
+
+    fn serve_sim(socket: &Path, mut sim: Sim, faults: Faults) -> Result<Self, StartError> {
         // Building a large Swarm takes seconds, so reset the clock afterward.
         sim.now = i64::try_from(jiff::Timestamp::now().as_nanosecond()).unwrap_or(sim.now);
         let listener = bind(socket)?;
         let shared = Shared {
             sim: Arc::new(RwLock::new(sim)),
             node: None,
-            faults: Arc::new(options.faults),
+            faults: Arc::new(faults),
             requests: Arc::default(),
         };
         let clock = tokio::spawn(run_clock(shared.clone()));
@@ -183,13 +192,27 @@ impl Demo {
     /// # Errors
     /// Fails if a socket can't be created.
     pub fn serve_nodes(&mut self, dir: &Path) -> Result<(), StartError> {
-        for node in self.shared.sim().nodes.values() {
-            let socket = dir.join(format!("{}.sock", node.hostname));
+        for (index, node) in self.shared.sim().nodes.values().enumerate() {
+            // A long hostname could exceed the limit for the path of a socket.
+            let socket = dir.join(format!("node-{index}.sock"));
             let shared = Shared { node: Some(node.id.clone()), ..self.shared.clone() };
             self.tasks.push(tokio::spawn(http::serve(bind(&socket)?, shared)));
             self.node_sockets.push((node.hostname.clone(), socket));
         }
         Ok(())
+    }
+
+    /// Stops the story's clock. Each message to the returned channel then starts the next incident.
+    pub fn pace_by_user(&self) -> mpsc::UnboundedSender<()> {
+        let (sender, mut requests) = mpsc::unbounded_channel();
+        let shared = self.shared.clone();
+        tour::start(&mut shared.sim_mut());
+        tokio::spawn(async move {
+            while requests.recv().await.is_some() {
+                tour::advance(&mut shared.sim_mut());
+            }
+        });
+        sender
     }
 
     /// Kills a running task at `location`, as `docker kill` would, and returns the name of its
@@ -266,7 +289,7 @@ fn bind(socket: &Path) -> Result<tokio::net::UnixListener, StartError> {
     tokio::net::UnixListener::bind(socket).map_err(file_error)
 }
 
-/// Serves a scenario on private sockets, for `--demo`.
+/// Serves a scenario on private sockets, for `--demo`. Its Swarm also has a stack with long names.
 ///
 /// # Errors
 /// Fails if the scenario is unknown or the socket can't be created.
@@ -274,7 +297,9 @@ pub async fn start(scenario: &str) -> Result<Demo, StartError> {
     let dir = create_temp_dir()?;
     let options =
         Options { scenario: scenario.to_owned(), size: None, seed: 1, faults: Faults::default() };
-    let mut demo = Demo::start(&dir.join("docker.sock"), options)?;
+    let mut sim = story::build(&options)?;
+    portal::add(&mut sim);
+    let mut demo = Demo::serve_sim(&dir.join("docker.sock"), sim, options.faults)?;
     demo.dir = Some(dir.clone());
     demo.serve_nodes(&dir)?;
     Ok(demo)

@@ -24,9 +24,21 @@ pub(super) type Outage = Range<Nanos>;
 
 /// Updates the cache, and runs the simulation for [`LEAD_TIME`].
 pub(super) fn start(sim: &mut Sim) {
+    break_cache(sim);
+    sim.advance(Duration::from_nanos(LEAD_TIME.unsigned_abs()));
+}
+
+pub(super) fn break_cache(sim: &mut Sim) {
     set_password(sim, true);
     sim.outage = sim.now + SECOND..Nanos::MAX;
-    sim.advance(Duration::from_nanos(LEAD_TIME.unsigned_abs()));
+}
+
+/// Rolls the cache back if the user has not done so, and ends the outage.
+pub(super) fn repair_cache(sim: &mut Sim) {
+    if sim.find_service(CACHE).is_some_and(|cache| cache.template.contains(PASSWORD_VARIABLE)) {
+        set_password(sim, false);
+    }
+    sim.outage.end = sim.outage.end.min(sim.now);
 }
 
 /// Holds back the rest of the story until the shop has recovered.
@@ -44,9 +56,11 @@ pub(super) fn wait_for_recovery(sim: &mut Sim) {
         .iter()
         .map(|number| &sim.tasks[number])
         .filter(|t| t.state == SimState::Running);
+    // A user who paces the demo may take any time.
+    let is_overdue = sim.tour_position.is_none() && sim.now >= sim.outage.start + MAX_OUTAGE;
     if !has_password && running.any(|task| task.template == cache.template) {
         sim.outage.end = sim.now;
-    } else if has_password && sim.now >= sim.outage.start + MAX_OUTAGE {
+    } else if has_password && is_overdue {
         set_password(sim, false);
     }
     hold_story(sim);

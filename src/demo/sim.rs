@@ -209,6 +209,8 @@ pub(super) struct Sim {
     pub story_started_at: Nanos,
     pub story_length: Nanos,
     pub story_next: usize,
+    /// The current incident, if the user paces the demo. See [`super::tour`].
+    pub tour_position: Option<usize>,
     /// Number of tasks to fail per second.
     pub churn: f64,
     /// Failures that are due but haven't happened yet, carried over to the next step.
@@ -250,6 +252,7 @@ impl Sim {
             story_started_at: now,
             story_length: 0,
             story_next: 0,
+            tour_position: None,
             churn: 0.0,
             pending_failures: 0.0,
         };

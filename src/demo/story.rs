@@ -81,13 +81,18 @@ impl Sim {
     /// Adds a service whose tasks have run for `age`.
     pub fn add_service(&mut self, spec: Value, age: Nanos) -> String {
         let id = self.insert_service(spec, self.now - age.max(60 * DAY), self.now - age);
+        self.run_missing_tasks(&id, age);
+        id
+    }
+
+    /// Creates the tasks that a service lacks, as if they had run for `age`.
+    pub fn run_missing_tasks(&mut self, id: &str, age: Nanos) {
         // Repeat, because a job creates its next tasks only after earlier ones complete.
         for _ in 0..3 {
-            self.dirty.insert(id.clone());
+            self.dirty.insert(id.to_owned());
             self.reconcile();
-            self.start_tasks(&id, age);
+            self.start_tasks(id, age);
         }
-        id
     }
 
     /// Moves a service's new tasks into the state that they would have reached by now.
@@ -128,7 +133,7 @@ impl Sim {
         }
     }
 
-    fn set_image(&mut self, name: &str, image: &str, is_rollback: bool) {
+    pub fn set_image(&mut self, name: &str, image: &str, is_rollback: bool) {
         let Some(service) = self.find_service(name) else { return };
         let id = service.id.clone();
         let mut spec = service.spec.clone();
@@ -383,7 +388,7 @@ fn add_route_labels(spec: &mut Value, name: &str) {
 }
 
 /// Gives the blog a route that can't work, because the blog and Traefik share no network.
-fn publish_blog(sim: &mut Sim) {
+pub(super) fn publish_blog(sim: &mut Sim) {
     let Some(blog) = sim.find_service("shop_blog") else { return };
     let id = blog.id.clone();
     let mut spec = blog.spec.clone();
@@ -490,9 +495,7 @@ fn schedule_story(sim: &mut Sim) {
 /// Repeats until the user has fixed `shop_api`, or rolls it back at [`AUTO_ROLLBACK_AT`].
 fn wait_for_fix(sim: &mut Sim) {
     let at = sim.now - sim.story_started_at;
-    let api = sim.find_service("shop_api");
-    let behavior = api.map(|api| sim.behavior_of(api.image(), &api.template));
-    if matches!(behavior, Some(ImageBehavior::Exit(..))) {
+    if is_api_crashing(sim) {
         if at < AUTO_ROLLBACK_AT {
             sim.story_next -= 1;
             return;
@@ -503,6 +506,12 @@ fn wait_for_fix(sim: &mut Sim) {
         sim.set_image("shop_blog", "shop/blog:1.4", false);
     }
     sim.story_length = at + CALM_PERIOD;
+}
+
+pub(super) fn is_api_crashing(sim: &Sim) -> bool {
+    let api = sim.find_service("shop_api");
+    let behavior = api.map(|api| sim.behavior_of(api.image(), &api.template));
+    matches!(behavior, Some(ImageBehavior::Exit(..)))
 }
 
 fn image_of(sim: &Sim, name: &str) -> String {

@@ -10,7 +10,7 @@ use skep::{
     commands::write_grant,
     grant::ClusterNo,
     session::Event,
-    ui::{KeyOverride, Keymap, OpenCluster, StartupOptions},
+    ui::{Effect, KeyOverride, Keymap, OpenCluster, StartupOptions},
 };
 
 use crate::{
@@ -94,4 +94,24 @@ fn usage_history_is_simulated_only_in_demo_and_only_since_task_started() {
     };
     assert_eq!(steps(demo()), [USAGE_HISTORY_LEN, 4]);
     assert_eq!(steps(StartupOptions::default()), [1, 1]);
+}
+
+#[test]
+fn banner_leaves_the_instruction_to_the_hint() {
+    let banner =
+        |options| open(&shop(), options, false).screen(120, 24).lines().nth(2).unwrap().to_owned();
+    assert!(banner(StartupOptions::default()).contains("press 7"));
+    assert!(!banner(demo()).contains("press"));
+}
+
+#[test]
+fn only_a_paced_demo_offers_and_starts_the_next_incident() {
+    for is_demo_paced in [false, true] {
+        let healthy = cluster().manager("m1").service("web", 2);
+        let mut driver = open(&healthy, StartupOptions { is_demo_paced, ..demo() }, false);
+        assert_eq!(hint_after(&mut driver, "").contains(":continue"), is_demo_paced);
+        driver.keys(":continue<enter>");
+        let is_started = driver.effects.iter().any(|effect| matches!(effect, Effect::NextIncident));
+        assert_eq!(is_started, is_demo_paced);
+    }
 }

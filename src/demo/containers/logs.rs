@@ -85,6 +85,14 @@ fn log_script(image: &str) -> LogScript {
             lines: &["job 5521 done in 0.8s", "job 5522 done in 1.1s", "queue empty, waiting"],
             exit_lines: &["connecting to redis:6379", "panic: redis: connection refused"],
         },
+        "notification-dispatcher" | "invoice-renderer" => LogScript {
+            interval: SECOND * 2,
+            lines: &[
+                "level=info msg=\"message consumed\" queue=portal.outbound id={n}",
+                "level=info msg=\"delivered\" tenant=eu-{n} duration=182ms",
+            ],
+            exit_lines: &["level=info msg=\"shutting down\""],
+        },
         "postgres" => LogScript {
             interval: SECOND * 15,
             lines: &[

@@ -44,6 +44,7 @@ fn load_of(image: &str) -> Load {
 fn is_leaking(sim: &Sim, task: &SimTask) -> bool {
     let node = task.node.as_ref().and_then(|id| sim.nodes.get(id));
     !sim.story.is_empty()
+        && sim.tour_position.is_none()
         && task.started < sim.story_started_at + LEAK_KILLED_AT
         && node.is_some_and(|node| node.hostname == LEAKING_NODE)
         && sim.services.get(&task.service).is_some_and(|s| s.name() == LEAKING_SERVICE)

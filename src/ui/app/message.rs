@@ -88,6 +88,8 @@ pub enum Effect {
     LogIn(LoginRequest),
     /// Copies text to the terminal's clipboard.
     Copy(String),
+    /// Starts the next incident of the demo.
+    NextIncident,
     /// Rings the terminal bell.
     Bell,
     /// Repaints the whole screen, for example after another program has written to it.

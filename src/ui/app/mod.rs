@@ -99,6 +99,7 @@ impl App {
                     customization: Arc::clone(&options.customization),
                     show_help_hint: options.help_marker.is_some(),
                     is_demo: options.is_demo,
+                    is_demo_paced: options.is_demo_paced,
                     lists_tags: options.lists_tags,
                     log_keys: options.log_keys.clone(),
                     thresholds: options.thresholds.clone(),

@@ -43,6 +43,8 @@ pub struct Settings {
     pub show_help_hint: bool,
     /// True for `--demo`, which suggests keys and starts the charts with a simulated history.
     pub is_demo: bool,
+    /// True if the demo waits for the user before it starts its next incident.
+    pub is_demo_paced: bool,
     /// Whether the prompt for an image lists the tags in its registry.
     pub lists_tags: bool,
     /// Thresholds for problem detection.

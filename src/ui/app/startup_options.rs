@@ -24,6 +24,8 @@ pub struct StartupOptions {
     pub help_marker: Option<PathBuf>,
     /// True for `--demo`, which suggests keys and starts the charts with a simulated history.
     pub is_demo: bool,
+    /// True if the demo waits for the user before it starts its next incident.
+    pub is_demo_paced: bool,
     pub wall: WallSettings,
     /// The initial view.
     pub view: View,
@@ -58,6 +60,7 @@ impl Default for StartupOptions {
             customization: Arc::default(),
             help_marker: None,
             is_demo: false,
+            is_demo_paced: false,
             wall: WallSettings::default(),
             view: View::Overview,
             hides_preview: false,

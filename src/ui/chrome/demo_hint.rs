@@ -8,8 +8,9 @@ use ratatui::{
 
 use crate::{
     config::Slot,
-    triage::{Family, Problem, Remedy},
+    triage::{Family, Problem, Remedy, SiteRequests, release::has_recent_rollout},
     ui::{
+        app::cluster::Cluster,
         chrome::pane::is_blank_border,
         input::actions::{ActionKind, action},
         screen::{
@@ -48,14 +49,12 @@ fn suggestion(state: ScreenState<'_>) -> Option<(String, ActionKind, &str)> {
     };
     let fixable = cluster.active_problems().find(is_fixable);
     let Some(problem) = fixable.or_else(|| cluster.active_problems().next()) else {
+        if cluster.settings.is_demo_paced {
+            return Some(("No problems".into(), ActionKind::NextIncident, "see the next incident"));
+        }
         let usage = ActionKind::GoTo(View::Usage);
         return (view != View::Usage).then(|| ("No problems".into(), usage, "see resource usage"));
     };
-    // The site is about to recover, so another step would only mislead.
-    let service = problem.subject.service().and_then(|id| cluster.model.store().service(id));
-    if problem.is_about_requests() && service.is_some_and(|service| service.was_rolled_back()) {
-        return None;
-    }
     // The daily loop: select the service, read its log and its changes, and act by key.
     let preview = &state.screens.preview;
     let is_list = matches!(view, View::Overview | View::Services);
@@ -102,23 +101,56 @@ fn suggestion(state: ScreenState<'_>) -> Option<(String, ActionKind, &str)> {
     }
 }
 
+/// Describes what the demo is waiting for, if any step would only mislead.
+fn pending_result(cluster: &Cluster) -> Option<&'static str> {
+    let store = cluster.model.store();
+    if cluster.active_problems().next().is_none() {
+        // The demo opens with an outage that only a request to the site reveals.
+        let is_untested = |site| store.site_check(site).is_none();
+        let sites = store.wiring().sites();
+        let is_starting = cluster.settings.is_demo_paced
+            && cluster.settings.thresholds.site_requests != SiteRequests::Never
+            && !sites.is_empty()
+            && sites.iter().all(is_untested);
+        return is_starting.then_some("skep is testing the sites");
+    }
+    let is_recovering = |problem: &Problem| {
+        let service = problem.subject.service().and_then(|id| store.service(id));
+        service.is_some_and(|service| {
+            service.was_rolled_back() && has_recent_rollout(service, cluster.model.now)
+        })
+    };
+    cluster
+        .active_problems()
+        .all(is_recovering)
+        .then_some("Rolled back. skep turns green once it has seen the recovery")
+}
+
+fn hint_line(state: ScreenState<'_>, width: u16) -> Option<Line<'static>> {
+    let cluster = state.cluster;
+    let mut line = Line::from(Span::styled(" Demo: ", cluster.style(Slot::Title)));
+    if let Some(text) = pending_result(cluster) {
+        line.push_span(Span::styled(format!("{text} "), cluster.style(Slot::Info)));
+        return Some(line);
+    }
+    let (situation, act, purpose) = suggestion(state)?;
+    let verb = if cluster.key_for(act, state.context()).is_some() { "Press" } else { "Enter" };
+    line.extend([
+        Span::styled(format!("{}. {verb} ", text::clean(&situation)), cluster.style(Slot::Info)),
+        Span::styled(cluster.key_hint_in(act, state.context()), cluster.style(Slot::Key)),
+    ]);
+    let room = usize::from(width).saturating_sub(line.width() + 4);
+    let purpose = text::truncate(&format!(" to {} ", text::clean(purpose)), room).into_owned();
+    line.push_span(Span::styled(purpose, cluster.style(Slot::Info)));
+    Some(line)
+}
+
 /// Draws the hint over the pane border in the row `area`, unless it would cover other text.
 pub(in crate::ui) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
     let cluster = state.cluster;
     let is_ready = cluster.settings.is_demo && cluster.is_live() && !cluster.is_busy();
-    let Some((situation, act, purpose)) = is_ready.then(|| suggestion(state)).flatten() else {
-        return;
-    };
-    let verb = if cluster.key_for(act, state.context()).is_some() { "Press" } else { "Enter" };
-    let mut line = Line::from_iter([
-        Span::styled(" Demo: ", cluster.style(Slot::Title)),
-        Span::styled(format!("{}. {verb} ", text::clean(&situation)), cluster.style(Slot::Info)),
-        Span::styled(cluster.key_hint_in(act, state.context()), cluster.style(Slot::Key)),
-    ]);
-    let room = usize::from(area.width).saturating_sub(line.width() + 4);
-    let purpose = text::truncate(&format!(" to {} ", text::clean(purpose)), room).into_owned();
-    line.push_span(Span::styled(purpose, cluster.style(Slot::Info)));
-    let place = Rect { x: area.x + 2, width: line.width() as u16, ..area };
+    let Some(line) = is_ready.then(|| hint_line(state, area.width)).flatten() else { return };
+    let place = Rect { x: area.x + 2, width: line.width() as u16, ..area }.intersection(area);
     if is_blank_border(frame.buffer_mut(), place) {
         frame.render_widget(line, place);
     }

@@ -453,7 +453,12 @@ fn problem_line(cluster: &Cluster, available: usize) -> Line<'static> {
         Some(message) => text::width(message),
         None => text::width(&format::message(worst, names)).min(short_width),
     };
-    let hint = format!("  press {} ", cluster.key_hint(ActionKind::GoTo(View::Problems)));
+    // The demo has a line of its own that names the next key.
+    let hint = if cluster.settings.is_demo {
+        String::new()
+    } else {
+        format!("  press {} ", cluster.key_hint(ActionKind::GoTo(View::Problems)))
+    };
     let tails = [(&*since, &*more, &*hint), (&*since, &*others, &*hint), ("", &*others, &*hint)];
     let tail = tails.iter().find(|tail| message_width <= available(tail)).unwrap_or(&tails[2]);
     let available = available(tail);

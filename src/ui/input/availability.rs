@@ -90,6 +90,7 @@ impl ScreenState<'_> {
             ActionKind::LastView => self.multi_cluster.active.is_some() || screens.last.is_some(),
             ActionKind::PreviousLog => !matches!(self.subject(), Some(Subject::Stack(_))),
             ActionKind::Prune => matches!(screens.focus(), View::Nodes | View::Images),
+            ActionKind::NextIncident => cluster.settings.is_demo_paced,
             ActionKind::MeasureVolumes => screens.view == View::Volumes,
             ActionKind::Recover => {
                 !cluster.operations.unfinished.is_empty()

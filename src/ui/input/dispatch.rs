@@ -456,6 +456,13 @@ impl Workspace<'_> {
             ActionKind::Wall => self.multi_cluster.toggle(MultiClusterView::Wall, self.cluster),
             ActionKind::Versions => self.open_versions(),
             ActionKind::Why => self.open_why(why::Target::Cluster, None),
+            ActionKind::NextIncident if self.cluster.settings.is_demo_paced => {
+                self.cluster.effects.push(Effect::NextIncident);
+                self.cluster.show_toast("The next incident starts. It takes a moment to show.");
+            }
+            ActionKind::NextIncident => {
+                self.cluster.show_toast("Only 'skep --demo' has a next incident.");
+            }
             ActionKind::Outdated => self.operator().check_tags(),
             ActionKind::Swarm => self.operator().open_swarm(),
             ActionKind::Stats => self.open_stats(),

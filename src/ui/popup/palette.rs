@@ -331,7 +331,10 @@ impl Palette {
             ActionKind::Contexts => verb == "ctx",
             act => MultiClusterView::from_alias(verb).is_some_and(|view| view.action() == act),
         };
-        let matching = |a: &&Action| a.is_in_palette() && (a.id.contains(verb) || is_alias(a));
+        // The demo's hint names its own command, which is of no use on a real cluster.
+        let is_offered =
+            |a: &Action| a.is_in_palette() && (a.kind != ActionKind::NextIncident || a.id == verb);
+        let matching = |a: &&Action| is_offered(a) && (a.id.contains(verb) || is_alias(a));
         for action in ACTIONS.iter().filter(matching) {
             let key = keymap.keys(action.kind, context);
             results.push(suggestion(action.id.to_owned(), action.description, &key));
@@ -384,7 +387,7 @@ impl Palette {
         }
         results.extend(partial_hits.into_iter().map(object_suggestion));
         if let Some(mut fuzzy) = FuzzyMatcher::new(verb) {
-            let others = ACTIONS.iter().filter(|a| a.is_in_palette() && !matching(a));
+            let others = ACTIONS.iter().filter(|a| is_offered(a) && !matching(a));
             let scored = |a: &'static Action| Some((fuzzy.fuzzy_distance(a.id)?, a));
             let mut scored: Vec<(u16, &Action)> = others.filter_map(scored).collect();
             scored.shared_sort_by_key(|(scored, _)| *scored);

@@ -169,6 +169,8 @@ pub struct TerminalOptions {
     pub low_bandwidth: bool,
     /// Whether to capture the mouse.
     pub mouse: bool,
+    /// Receives the requests for the next incident, if the user paces the demo.
+    pub next_incident: Option<tokio::sync::mpsc::UnboundedSender<()>>,
 }
 
 /// Runs the UI until the user quits or a termination signal arrives. All shell connections have
@@ -179,7 +181,7 @@ pub struct TerminalOptions {
 pub async fn run(
     create_app: impl FnOnce(Timestamp) -> App,
     sessions: &mut Sessions,
-    TerminalOptions { ssh, low_bandwidth, mouse }: TerminalOptions,
+    TerminalOptions { ssh, low_bandwidth, mouse, next_incident }: TerminalOptions,
     exit_signals: &mut ExitSignals,
 ) -> io::Result<ExitReason> {
     let clock = Clock::new();
@@ -363,6 +365,11 @@ pub async fn run(
                         screen.copy(&text)?;
                     }
                     programs.spawn(async { Msg::Copied(copy_with_programs(text).await) });
+                }
+                Effect::NextIncident => {
+                    if let Some(requests) = &next_incident {
+                        let _ = requests.send(());
+                    }
                 }
                 Effect::Bell => screen.ring_bell()?,
                 Effect::Redraw => {

@@ -64,6 +64,7 @@ pub enum ActionKind {
     Versions,
     Outdated,
     Why,
+    NextIncident,
     Swarm,
     Describe,
     Yaml,

@@ -707,6 +707,14 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
         )),
         row(ActionKind::Why, "why", &[], "find what is wrong, and its cause", LIST_VIEWS, Nothing),
         row(
+            ActionKind::NextIncident,
+            "continue",
+            &[],
+            "start the next incident of the demo",
+            SCREENS,
+            Nothing,
+        ),
+        row(
             ActionKind::Swarm,
             "swarm",
             &[],
