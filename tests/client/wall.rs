@@ -1,4 +1,4 @@
-//! The UI on unusual terminals: a locale without UTF-8, and an absurdly large reported size.
+//! The wall, and the UI on unusual terminals: a locale without UTF-8, and an absurdly large size.
 
 use crate::{
     serve,
@@ -37,5 +37,17 @@ fn huge_reported_terminal_size_does_not_hang_the_ui() {
     tui.resize(100, 30);
     tui.wait_for_text(LONG_TIMEOUT, "any other key closes");
     tui.keys("\x1b");
+    tui.quit();
+}
+
+/// The blog's route is broken, while its own log has only requests that succeed.
+#[test]
+fn site_that_is_down_shows_no_healthy_figures() {
+    let tui = Tui::start(160, 50, &["--demo", "incidents", "--wall"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["✗ DOWN", "✓ ok", "% failed"]);
+    let screen = tui.screen();
+    let states = screen.lines().find(|line| line.contains("✓ ok")).unwrap();
+    let (blog, _) = states.split_once("✓ ok").unwrap();
+    assert!(!blog.contains("/s"), "{screen}");
     tui.quit();
 }

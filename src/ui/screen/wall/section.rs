@@ -131,6 +131,8 @@ fn site_tile(assessment: &Assessment<'_>, site: &Site, state: SiteState) -> Tile
         .site_traffic
         .get(&site.address, cluster.manager_now())
         .map(|traffic| &traffic.figures);
+    // Requests that never reach a site are missing from its log, whose figures then look healthy.
+    let figures = figures.filter(|figures| state != SiteState::Down || figures.is_failing());
     let [rate, failed, _] = Figures::cells(figures);
     let details = match figures.map(|figures| figures.failed_share) {
         None => Vec::new(),
