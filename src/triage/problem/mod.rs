@@ -147,7 +147,7 @@ pub struct Problem {
     pub preceding_change: Option<PrecedingChange>,
     /// Suggested first steps, each with a description.
     pub remedies: Vec<(Remedy, String)>,
-    /// The changes that solve the problem. [`next_steps()`] combines them with the remedies.
+    /// The changes that solve the problem. `next_steps` combines them with the remedies.
     pub fixes: Vec<Fix>,
     /// True if [`Remedy::Rollback`] has to go further back than Docker's previous spec.
     pub needs_older_spec: bool,

@@ -246,7 +246,7 @@ impl History {
 
     /// Loses a node, the access to one, the service or a volume.
     fn fault(&mut self) {
-        self.age = self.age - 60;
+        self.age -= 60;
         self.has_faults = true;
         let index = self.rng.usize(..3);
         let node = self.swarm.nodes[index].id.clone();
