@@ -25,12 +25,13 @@ struct Scene {
 const SCENES: &[Scene] = &[
     Scene { keys: "", expected: "shop_web", caption: "", frames: 0 },
     Scene {
-        keys: "2/web\r",
+        keys: "2/shop_web\r",
         expected: "GET /",
         caption: "The selected service has its live log below it",
         frames: 6,
     },
-    Scene { keys: "ushop/web:3.0", expected: "web:3.0", caption: "u changes the image", frames: 4 },
+    Scene { keys: "u", expected: "3.0", caption: "u lists the tags in the registry", frames: 5 },
+    Scene { keys: "↓", expected: "web:3.0", caption: "Pick the new release", frames: 3 },
     Scene {
         keys: "\r",
         expected: "y apply",
@@ -45,7 +46,8 @@ const SCENES: &[Scene] = &[
         frames: 10,
     },
     Scene { keys: "r", expected: "y apply", caption: "r plans the rollback", frames: 6 },
-    Scene { keys: "y", expected: "Actions", caption: "The old version is back", frames: 18 },
+    Scene { keys: "y", expected: "Actions", caption: "The old version is back", frames: 14 },
+    Scene { keys: "", expected: "No problems", caption: "The requests succeed again", frames: 6 },
 ];
 
 /// Runs the scenes and returns them as an SVG animation.

@@ -47,13 +47,15 @@ impl Demo {
         Self { child, parser, writer: pair.master.take_writer().unwrap(), _home: home }
     }
 
-    /// Types `keys` at a human pace. `~` pauses instead of typing.
+    /// Types `keys` at a human pace. `~` pauses instead of typing, and `↓` is the arrow key.
     pub fn type_keys(&mut self, keys: &str) {
         for key in keys.chars() {
-            if key != '~' {
-                write!(self.writer, "{key}").unwrap();
-                self.writer.flush().unwrap();
+            match key {
+                '~' => {}
+                '↓' => self.writer.write_all(b"\x1b[B").unwrap(),
+                _ => write!(self.writer, "{key}").unwrap(),
             }
+            self.writer.flush().unwrap();
             std::thread::sleep(Duration::from_millis(150));
         }
     }

@@ -15,6 +15,8 @@ use std::{path::Path, time::Duration};
 
 use demo::Demo;
 
+const MAX_RUNNING_DEMOS: usize = 6;
+
 /// The script for one screenshot.
 struct Screenshot {
     name: &'static str,
@@ -54,17 +56,23 @@ const fn screenshot(
 const SCREENSHOTS: &[Screenshot] = &[
     screenshot("overview", (120, 36), 31.0, "", 0.5),
     screenshot("small", (80, 24), 31.0, "", 0.5),
-    screenshot("plan", (100, 34), 4.0, "/web\r~ushop/web:2.4\r", 1.0),
-    screenshot("following", (120, 36), 10.0, "/db\r~f~~~~~~y", 3.0),
-    screenshot("logs", (120, 30), 30.0, "2/worker\r~l", 2.0),
+    Screenshot {
+        scenario: "--demo=calm",
+        ..screenshot("plan", (100, 24), 4.0, "2/shop_web\r~u~~~~~~↓↓\r", 3.0)
+    },
+    Screenshot {
+        scenario: "--demo=calm",
+        ..screenshot("following", (120, 30), 4.0, "2/shop_web\r~u~~~~~~↓↓\r~~~~~~~~~~y", 9.0)
+    },
+    screenshot("logs", (120, 30), 30.0, "2/shop_worker\r~l", 2.0),
     screenshot("describe", (100, 44), 31.0, "2/shop_api\r~d", 1.0),
-    screenshot("drain", (100, 30), 6.0, "3jjj~D", 1.0),
+    Screenshot { scenario: "--demo=calm", ..screenshot("drain", (100, 30), 4.0, "3jjjjjj~D", 3.0) },
     screenshot("problems", (120, 36), 45.0, "7", 14.0),
     screenshot("usage", (140, 36), 1.0, "%~~~~~~j", 50.0),
     screenshot("map", (140, 42), 1.0, "M~~~~\t\t", 50.0),
     screenshot("stacks", (120, 20), 50.0, "9", 1.0),
     screenshot("networks", (120, 20), 10.0, ":networks\r", 1.0),
-    screenshot("events", (120, 36), 50.0, "5V", 1.0),
+    screenshot("events", (120, 24), 50.0, "5V", 1.0),
     Screenshot { scenario: "--demo", ..screenshot("sites", (80, 24), 4.0, ":sites\r", 8.0) },
     Screenshot { args: &["--wall"], ..screenshot("wall", (160, 50), 2.0, "", 48.0) },
     Screenshot {
@@ -79,19 +87,25 @@ fn main() {
     let exe = std::env::current_exe().unwrap().parent().unwrap().parent().unwrap().join("skep");
     assert!(exe.exists(), "build skep first: cargo build --release");
     let selected: Vec<String> = std::env::args().skip(1).collect();
-    let save = |name: &str, draw: &dyn Fn(&Path) -> String| {
-        if selected.is_empty() || selected.iter().any(|wanted| wanted == name) {
-            let path = format!("{}/screenshots/{name}.svg", env!("CARGO_MANIFEST_DIR"));
-            std::fs::write(path, draw(&exe)).unwrap();
-            println!("{name}.svg");
-        }
-    };
-    std::thread::scope(|scope| {
-        scope.spawn(|| save("demo", &animation::record));
-        for picture in SCREENSHOTS {
-            scope.spawn(|| save(picture.name, &|exe| capture(exe, picture)));
-        }
-    });
+    // The scripts are timed, so too many demos at once would capture unfinished screens.
+    let is_selected = |name: &str| selected.is_empty() || selected.iter().any(|one| one == name);
+    let pictures = Vec::from_iter(SCREENSHOTS.iter().filter(|picture| is_selected(picture.name)));
+    for batch in pictures.chunks(MAX_RUNNING_DEMOS) {
+        std::thread::scope(|scope| {
+            for picture in batch {
+                scope.spawn(|| save(picture.name, &capture(&exe, picture)));
+            }
+        });
+    }
+    if is_selected("demo") {
+        save("demo", &animation::record(&exe));
+    }
+}
+
+fn save(name: &str, svg: &str) {
+    let path = format!("{}/screenshots/{name}.svg", env!("CARGO_MANIFEST_DIR"));
+    std::fs::write(path, svg).unwrap();
+    println!("{name}.svg");
 }
 
 fn capture(exe: &Path, picture: &Screenshot) -> String {
