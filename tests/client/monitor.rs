@@ -3,9 +3,10 @@
 
 use std::{
     fs,
+    io::Write,
     net::TcpListener,
-    path::Path,
-    process::{Command, Stdio},
+    path::{Path, PathBuf},
+    process::Command,
 };
 
 use serde_json::Value;
@@ -171,10 +172,37 @@ async fn monitor_waits_for_its_swarm_and_scrapes_cause_no_requests() {
     assert!(!demo.requests().iter().any(|request| request.ends_with("/stats")));
 }
 
-fn start_server(dir: &Path, program: &str, address: &str, args: &str) -> tokio::process::Child {
-    let mut command = tokio::process::Command::new(program);
-    command.args(args.split(' ')).arg(format!("--web.listen-address={address}"));
-    command.current_dir(dir).stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap()
+/// A running Prometheus or Alertmanager. Its log is printed if the test fails.
+struct Server {
+    _process: tokio::process::Child,
+    log: PathBuf,
+    address: String,
+}
+
+impl Server {
+    /// Lets the server choose its port. Another test could take a port that was chosen for it.
+    fn start(dir: &Path, program: &str, args: &str) -> Self {
+        let log = dir.join(format!("{program}.log"));
+        let mut command = tokio::process::Command::new(program);
+        command.args(args.split(' ')).arg("--web.listen-address=127.0.0.1:0");
+        command.current_dir(dir).stderr(fs::File::create(&log).unwrap()).kill_on_drop(true);
+        let mut server = Self { _process: command.spawn().unwrap(), log, address: String::new() };
+        server.address = wait_for("the listen address", || {
+            let text = fs::read_to_string(&server.log).unwrap();
+            let (_, rest) = text.split_once("msg=\"Listening on\"")?;
+            let (line, _) = rest.split_once('\n')?;
+            line.split(' ').find_map(|field| field.strip_prefix("address=")).map(str::to_owned)
+        });
+        server
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let _ = std::io::stderr().write_all(&fs::read(&self.log).unwrap_or_default());
+        }
+    }
 }
 
 fn get_json(url: &str) -> Option<Value> {
@@ -192,10 +220,10 @@ async fn prometheus_scrapes_the_monitor_and_alertmanager_follows_an_alert() {
     let (demo, dir) = serve("incidents", &[]);
     let dir = dir.path();
     let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/monitor");
-    let alertmanager = free_address();
     fs::write(dir.join("am.yml"), "{route: {receiver: none}, receivers: [{name: none}]}").unwrap();
     let args = "--config.file=am.yml --storage.path=am --cluster.listen-address=";
-    let _alertmanager = start_server(dir, "prometheus-alertmanager", &alertmanager, args);
+    let alertmanager_server = Server::start(dir, "prometheus-alertmanager", args);
+    let alertmanager = &alertmanager_server.address;
     let notify = target("alertmanager", "am", &format!("http://{alertmanager}"));
     let config = format!("{NO_DELAYS}usage = true\n{notify}");
     let monitor = MonitorProcess::start(dir, &[host(&demo)], &config);
@@ -206,9 +234,8 @@ async fn prometheus_scrapes_the_monitor_and_alertmanager_follows_an_alert() {
     );
     fs::write(dir.join("prometheus.yml"), config).unwrap();
     let args = "--config.file=prometheus.yml --storage.tsdb.path=data";
-    // The address is chosen late, because another test can take it until Prometheus listens.
-    let prometheus = free_address();
-    let _prometheus = start_server(dir, "prometheus", &prometheus, args);
+    let prometheus_server = Server::start(dir, "prometheus", args);
+    let prometheus = &prometheus_server.address;
 
     let is_firing = || {
         let alerts = get_json(&format!("http://{alertmanager}/api/v2/alerts"))?;
