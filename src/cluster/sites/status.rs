@@ -6,7 +6,7 @@ use super::SiteCheck;
 use crate::{
     cluster::{
         DataKind, Entry, EntryCategory, EntryLevel, Period, Store, Subject, Timestamp,
-        evidence::FailingRequests, journal::NewEntry,
+        evidence::FailingRequests, journal::NewEntry, wiring::Site,
     },
     text::pluralize,
 };
@@ -164,6 +164,11 @@ impl Store {
     /// Returns the status that an observer has stored for the site with this address.
     pub fn tracked_site(&self, address: &str) -> Option<&SiteStatus> {
         self.site_statuses.get(address)
+    }
+
+    /// Returns true if an observer has found that `site` is down or failing.
+    pub fn has_tracked_outage(&self, site: &Site) -> bool {
+        self.tracked_site(&site.address).is_some_and(|status| status.state.is_outage())
     }
 
     /// Replaces the statuses of all sites. If any has changed, the rules run again.

@@ -10,7 +10,7 @@ use crate::{
         sites::{ProxyFileQuery, is_failure},
         wiring::{ProxyFiles, SocketQuery},
     },
-    triage::facts::{errors::ErrorQuery, sites::AccessLogQuery},
+    triage::facts::{errors::ErrorQuery, periods::RECOVERY_TIME, sites::AccessLogQuery},
 };
 
 /// The maximum number of tasks whose last lines are read. The worst problems take priority.
@@ -20,6 +20,9 @@ pub const MAX_TASK_OUTPUTS: usize = 40;
 pub(super) const MAX_OUTAGE_AGE: Duration = Duration::from_secs(3_600);
 /// The maximum number of sites that are requested in one round, and by an observer in one minute.
 const MAX_SITES: usize = 60;
+/// The number of sites with an outage that may be requested every few seconds. More would use up
+/// [`MAX_SITES`] early in the minute, and then get no request for the rest of it.
+const MAX_CLOSELY_WATCHED_SITES: usize = 3;
 /// The time before a failed login is tried again. Hosts ban clients that fail often.
 const LOGIN_PAUSE: Duration = Duration::from_secs(15 * 60);
 /// The minimum time between two readings of evidence that may confirm or resolve a problem.
@@ -183,14 +186,19 @@ impl EvidenceKey {
     }
 }
 
-/// Returns the pause between two searches of a log. After a change to any service, the user is
-/// probably waiting to see whether the failing requests succeed again.
+/// Returns true if any service has just been changed. During an outage, the user is then probably
+/// waiting to see whether the change has ended it. The fix is often made to a database or a cache,
+/// and not to the service that fails.
+pub(super) fn follows_a_change(cx: &Situation<'_>) -> bool {
+    let mut changes = cx.store.services().filter_map(|service| cx.store.spec_changed_at(service));
+    changes.any(|at| at.age(cx.now) < RECOVERY_TIME)
+}
+
+/// Returns the pause between two searches of a log.
 fn search_pause(service: &ServiceId, cx: &Situation<'_>) -> Duration {
     let is_failing =
         cx.store.recent_errors(service).is_some_and(|recent| recent.has_failing_requests());
-    let mut changes = cx.store.services().filter_map(|other| cx.store.spec_changed_at(other));
-    let awaits_recovery = is_failing
-        && changes.any(|at| at.age(cx.now) < crate::triage::facts::periods::RECOVERY_TIME);
+    let awaits_recovery = is_failing && follows_a_change(cx);
     Duration::from_secs(if awaits_recovery { 5 } else { 20 })
 }
 
@@ -223,7 +231,12 @@ fn host_pause(id: &NodeId, login: Login, cx: &Situation<'_>) -> Duration {
 fn site_pause(address: &str, cx: &Situation<'_>) -> Duration {
     let store = cx.store;
     let Some(site) = store.wiring().site(address) else { return Duration::from_secs(60) };
-    let has_outage = store.tracked_site(address).is_some_and(|status| status.state.is_outage());
+    let has_outage = store.has_tracked_outage(site);
+    let are_outages_few = || {
+        let mut outages =
+            store.wiring().sites().iter().filter(|site| store.has_tracked_outage(site));
+        outages.nth(MAX_CLOSELY_WATCHED_SITES).is_none()
+    };
     let route = store.wiring().route_of(site);
     let has_logged_failures = route
         .and_then(|route| store.route_failures(route))
@@ -231,6 +244,7 @@ fn site_pause(address: &str, cx: &Situation<'_>) -> Duration {
     let is_settling = || store.is_settling(site, cx.now);
     Duration::from_secs(match store.site_check(site) {
         // A user is probably waiting to see whether a change has ended the outage.
+        _ if has_outage && are_outages_few() && follows_a_change(cx) => 3,
         _ if has_outage && is_settling() => 5,
         // A request in the middle of a rollout would only show that tasks are being replaced.
         Some(check) if store.have_tasks_changed(site, check) && !is_settling() => 5,

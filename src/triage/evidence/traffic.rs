@@ -5,12 +5,11 @@ use std::{
     time::Duration,
 };
 
-use super::{EvidenceKey, EvidenceRequest, Situation, investigation::Plan};
+use super::{
+    EvidenceKey, EvidenceRequest, Situation, investigation::Plan, request::follows_a_change,
+};
 use crate::{
-    cluster::{
-        Service, Store, Timestamp,
-        wiring::{Probe, Site},
-    },
+    cluster::{Service, Store, Timestamp, wiring::Probe},
     sort::SharedSort,
     triage::facts::sites::AccessLogQuery,
 };
@@ -62,18 +61,17 @@ pub(super) fn read_traffic(plan: &mut Plan<'_>, is_shown: bool) {
     let tasks: u64 = sources.iter().map(|service| store.tally(&service.id).running).sum();
     let rotation = usual * tasks.max(TASKS_PER_PAUSE) / TASKS_PER_PAUSE;
     let pending = sources.extract_if(.., |service| plan.is_pending(&key(service))).count();
-    let has_outage = |site: &&Site| {
-        store.tracked_site(&site.address).is_some_and(|status| status.state.is_outage())
-    };
     let failing_routes = store
         .wiring()
         .sites()
         .iter()
-        .filter(has_outage)
+        .filter(|site| store.has_tracked_outage(site))
         .filter_map(|site| store.wiring().route_of(site));
     let with_outage = BTreeSet::from_iter(
         failing_routes.filter_map(|route| Some(&store.traffic_source(route)?.id)),
     );
+    // An outage ends only once its log shows the recovery.
+    let awaits_recovery = !with_outage.is_empty() && follows_a_change(&plan.cx);
     // A static file may show that the log is filtered, which must be known before any alarm.
     sources.retain(|service| {
         store.logging_of(&service.id).is_some()
@@ -83,6 +81,9 @@ pub(super) fn read_traffic(plan: &mut Plan<'_>, is_shown: bool) {
     sources.retain(|service| {
         store.access_log(&service.id).is_none_or(|log| {
             let pause = match log.requests.is_empty() {
+                false if awaits_recovery && with_outage.contains(&service.id) => {
+                    VIEW_PAUSES.in_incident
+                }
                 _ if log.summary.has_request_trouble() => in_incident,
                 false if with_outage.contains(&service.id) => in_incident,
                 // A service that has just been deployed may not have had a visitor yet.

@@ -6,7 +6,7 @@ use std::{ops::Range, time::Duration};
 use fastrand::Rng;
 use skep::{
     cluster::{
-        Delta, Store, Timestamp,
+        Delta, Store, Timestamp, UpdateState,
         evidence::Reading,
         sites::{Response, SITE_ENTRY, SiteState},
     },
@@ -23,8 +23,12 @@ use skep::{
     ui::Effect,
 };
 
-use super::wiring::{site, swarm, traefik_3, with_labels};
-use crate::support::{Sweep, cluster_fixture::ago, driver::Driver};
+use super::wiring::{site, spec, swarm, traefik_3, with_labels};
+use crate::support::{
+    Sweep,
+    cluster_fixture::{ago, listed},
+    driver::Driver,
+};
 
 const SHOP: &str = "shop.example";
 const ADMIN: &str = "admin.example";
@@ -251,6 +255,16 @@ fn assert_records(story: &Story, driver: &Driver, records: &[Problem]) {
     }
 }
 
+/// Returns the evidence that the UI has requested since the last call.
+fn take_requests(driver: &mut Driver) -> Vec<EvidenceRequest> {
+    let batches =
+        std::mem::take(&mut driver.effects).into_iter().filter_map(|effect| match effect {
+            Effect::Session(_, Command::Collect(requests, _)) => Some(requests),
+            _ => None,
+        });
+    batches.flatten().collect()
+}
+
 #[allow(clippy::print_stdout, reason = "a failure has to name its story")]
 fn play(seed: u64, screen: Screen) {
     let rng = &mut Rng::with_seed(seed);
@@ -271,16 +285,12 @@ fn play(seed: u64, screen: Screen) {
     let mut in_transit = Vec::new();
     let mut records = Vec::new();
     for second in 1..story.0[2].1.end + 90 {
-        for effect in std::mem::take(&mut driver.effects) {
-            let Effect::Session(_, Command::Collect(requests, _)) = effect else { continue };
-            for request in requests {
-                let reading =
-                    story.answer(driver.app.cluster().model.store(), &request, second - 1);
-                in_transit.push((
-                    second + rng.i64(0..MAX_DELAY),
-                    (request.key(), reading.map(Delta::Evidence)),
-                ));
-            }
+        for request in take_requests(&mut driver) {
+            let reading = story.answer(driver.app.cluster().model.store(), &request, second - 1);
+            in_transit.push((
+                second + rng.i64(0..MAX_DELAY),
+                (request.key(), reading.map(Delta::Evidence)),
+            ));
         }
         driver.now = time(second);
         driver.send_deltas(Vec::new());
@@ -314,4 +324,61 @@ fn all_screens_agree_throughout_each_outage() {
     for (seeds, screen) in Sweep::Essential.one_in(3, screens) {
         Sweep::Ordinary.one_in(12, seeds).into_iter().for_each(|seed| play(seed, screen));
     }
+}
+
+/// What an observer has done during an outage of the shop.
+struct WatchedOutage {
+    /// The last second at which the shop was shown as down.
+    last_down: i64,
+    /// The seconds at which the shop was requested.
+    requests: Vec<i64>,
+}
+
+/// Plays an outage that lasts until `end`. The shop's cache is rolled back at `rolled_back_at`.
+fn watch_outage(end: i64, rolled_back_at: i64) -> WatchedOutage {
+    let story = Story(vec![(Trouble::Outage, 10..end)]);
+    let web = site("shop_web", &["proxy", "shop_back"], "web");
+    let cluster = swarm(&[traefik_3(), web, spec("shop_cache", &["shop_back"])]);
+    let mut driver = Driver::new(&cluster, true);
+    let mut changed = cluster.update(UpdateState::RollbackCompleted, "rollback completed");
+    changed.last().update.as_mut().unwrap().started = Some(time(rolled_back_at));
+    changed.last().version += 1;
+
+    let mut watched = WatchedOutage { last_down: 0, requests: Vec::new() };
+    for second in 1..end + 30 {
+        driver.now = time(second);
+        let change = (second == rolled_back_at).then(|| listed(&changed.services));
+        driver.send_deltas(Vec::from_iter(change));
+        for request in take_requests(&mut driver) {
+            if matches!(request, EvidenceRequest::Site(_)) {
+                watched.requests.push(second);
+            }
+            let reading = story.answer(driver.app.cluster().model.store(), &request, second);
+            driver.send(Event::Evidence((request.key(), reading.map(Delta::Evidence)).into()));
+        }
+        driver.advance_secs(0);
+        if driver.app.cluster().model.store().tracked_site(SHOP).unwrap().state.is_outage() {
+            watched.last_down = second;
+        }
+    }
+    watched
+}
+
+#[test]
+fn recovery_shows_within_seconds_if_a_dependency_has_been_fixed() {
+    // The delay depends on when the last reading was taken, so the ends cover one usual pause.
+    for end in (100..116).step_by(3) {
+        let last_down = watch_outage(end, end - 2).last_down;
+        assert!((end - 1..end + 6).contains(&last_down), "down until {last_down}, not {end}");
+    }
+}
+
+#[test]
+fn change_that_fixes_nothing_keeps_the_outage_and_adds_requests_for_only_a_minute() {
+    let watched = watch_outage(240, 100);
+    assert!(watched.last_down >= 239);
+    let count = |period: Range<i64>| watched.requests.iter().filter(|s| period.contains(s)).count();
+    // A request is due after three seconds, and the UI checks for due requests every two.
+    assert!((15..=20).contains(&count(100..160)), "{:?}", watched.requests);
+    assert_eq!(count(170..230), 4);
 }
