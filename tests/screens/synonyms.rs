@@ -23,6 +23,13 @@ fn screen_after(command: &str) -> String {
 }
 
 #[test]
+fn short_name_opens_its_view_although_a_command_starts_with_it() {
+    for (short_name, view) in [("po", "tasks"), ("no", "nodes"), ("co", "containers")] {
+        assert_eq!(screen_after(short_name), screen_after(view), "{short_name}");
+    }
+}
+
+#[test]
 fn synonym_does_the_same_as_its_command() {
     for (synonym, command) in [
         ("restart", "force"),

@@ -374,7 +374,11 @@ impl Palette {
             results.splice(0..0, recent_commands);
             return results;
         }
-        results.shared_sort_by_key(|s| (s.command.trim() != verb, !s.command.starts_with(verb)));
+        // `po` is a short name of the Tasks view, although `port-forward` starts with it.
+        let aliased = ACTIONS.iter().find(|action| is_alias(action)).map(|action| action.id);
+        results.shared_sort_by_key(|s| {
+            (s.command.trim() != verb, Some(&*s.command) != aliased, !s.command.starts_with(verb))
+        });
         let mut search_cache = self.search_cache.borrow_mut();
         let hits = search_cache.search(literal, sources).iter().cloned();
         let (exact_hits, partial_hits): (Vec<SearchResult>, _) =
