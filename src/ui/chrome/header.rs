@@ -463,7 +463,10 @@ fn problem_line(cluster: &Cluster, available: usize) -> Line<'static> {
     let tail = tails.iter().find(|tail| message_width <= available(tail)).unwrap_or(&tails[2]);
     let available = available(tail);
     let (since, more, key) = *tail;
-    let message = cause_first.unwrap_or_else(|| format::fit_message(worst, names, available));
+    let message = match cause_first {
+        Some(message) => names.fit_services_in(&message, available),
+        None => format::fit_message(worst, names, available),
+    };
     let style = cluster.style(format::slot(worst.severity));
     Line::from(vec![
         Span::styled(format!(" {glyph} "), style),

@@ -295,6 +295,24 @@ impl Names {
         if text::width(&whole) <= width { whole } else { self.shorten_message(message, false) }
     }
 
+    /// Shortens the stack prefixes of the services in a message, from the first one on, until the
+    /// message fits into `width` columns or no prefix is left to shorten.
+    pub fn fit_services_in(&self, message: &str, width: usize) -> String {
+        let mut excess = text::width(message).saturating_sub(width);
+        let words = message.split(' ').map(|word| {
+            let (name, punctuation) = split_punctuation(word);
+            if excess == 0 || !self.services.contains(name) {
+                return word.to_owned();
+            }
+            let full_width = text::width(name);
+            let min_width = self.min_width(NameKind::Object, name);
+            let short = self.title(name, full_width.saturating_sub(excess).max(min_width));
+            excess = excess.saturating_sub(full_width.saturating_sub(text::width(&short)));
+            short + punctuation
+        });
+        words.collect::<Vec<_>>().join(" ")
+    }
+
     fn shorten_message(&self, message: &str, has_old_image: bool) -> String {
         let words: Vec<&str> = message.split(' ').collect();
         let mut shortened: Vec<Cow<'_, str>> = Vec::new();

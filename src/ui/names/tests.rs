@@ -142,3 +142,13 @@ proptest! {
         prop_assert_eq!(&fitted.text[fitted.dimmed_len..], own);
     }
 }
+
+#[test]
+fn message_gives_up_stack_prefixes_only_as_far_as_it_must() {
+    let services = [("acme-production", "api"), ("acme-production", "db"), ("beta-stage", "db")];
+    let names = names_of(&services, &[]);
+    let message = "acme-production_api fails, as acme-production_db: is down";
+    let expected =
+        [message, "api fails, as acme-production_db: is down", "api fails, as acme-…_db: is down"];
+    assert_eq!([57, 56, 20].map(|width| names.fit_services_in(message, width)), expected);
+}

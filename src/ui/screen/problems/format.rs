@@ -116,7 +116,7 @@ pub(in crate::ui) fn short_message(problem: &Problem, names: &Names, width: usiz
 /// Returns a problem's object and its summary, or its message if it has no summary.
 fn summary(problem: &Problem, names: &Names, width: usize) -> String {
     if problem.brief.is_empty() {
-        return message(problem, names);
+        return names.fit_services_in(&message(problem, names), width);
     }
     let brief = with_short_names(problem, &problem.brief, names);
     join_name_and_summary(&problem.object, &brief, names, width)
