@@ -43,7 +43,7 @@ const INCIDENTS: [Incident; 4] = [
     Incident {
         start: |sim| {
             sim.set_node_up("node-5", false);
-            sim.story = vec![(60 * SECOND, |sim| sim.set_node_up("node-5", true))];
+            sim.story = vec![(45 * SECOND, |sim| sim.set_node_up("node-5", true))];
         },
         end: |sim| sim.set_node_up("node-5", true),
     },

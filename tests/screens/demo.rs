@@ -115,3 +115,18 @@ fn only_a_paced_demo_offers_and_starts_the_next_incident() {
         assert_eq!(is_started, is_demo_paced);
     }
 }
+
+#[test]
+fn hint_leads_back_from_the_details_of_another_problem() {
+    let mut driver = open(&shop(), demo(), false);
+    insta::assert_snapshot!(
+        ["7j", "<tab>", "<esc>"].map(|keys| hint_after(&mut driver, keys)).concat()
+    );
+}
+
+#[test]
+fn paced_demo_announces_the_return_of_a_lost_node() {
+    let c = cluster().manager("m1").node("w1").service("web", 0).down("w1", "heartbeat failure");
+    let mut driver = open(&c, StartupOptions { is_demo_paced: true, ..demo() }, false);
+    insta::assert_snapshot!(["", "7"].map(|keys| hint_after(&mut driver, keys)).concat());
+}

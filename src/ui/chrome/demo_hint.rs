@@ -80,25 +80,36 @@ fn suggestion(state: ScreenState<'_>) -> Option<(String, ActionKind, &str)> {
         let purpose = if fixable.is_some() { "fix it" } else { "see the next steps" };
         return Some((summary(problem), ActionKind::GoTo(View::Problems), purpose));
     }
-    let selected = state.screens.problems.problem(cluster)?;
+    let problems = &state.screens.problems;
+    let selected = problems.problem(cluster)?;
     let index = |of: &Problem| cluster.problems().iter().position(|p| std::ptr::eq(&**p, of));
-    if fixable.is_none() {
-        if let Some(fix) = selected.fixes.first().filter(|_| !cluster.is_read_only()) {
-            return Some((summary(selected), action_for(fix.remedy())?, "fix it"));
-        }
-        // The editor opens the whole spec, where a newcomer wouldn't know what to change.
-        let remedies = selected.remedies.iter().filter(|(remedy, _)| *remedy != Remedy::Edit);
-        let mut steps = remedies.filter_map(|(remedy, text)| Some((action_for(*remedy)?, text)));
-        let (act, purpose) =
-            steps.find(|(act, _)| !(cluster.is_read_only() && action(*act).writes))?;
-        selected.needs_attention().then(|| (summary(selected), act, purpose.as_str()))
-    } else if index(selected) == index(problem) {
-        Some((summary(problem), ActionKind::Rollback, "roll it back"))
-    } else {
-        let act = if index(selected) < index(problem) { ActionKind::Down } else { ActionKind::Up };
-        let is_in_list = !state.screens.problems.detail.has_focus();
-        is_in_list.then(|| (format!("You can fix {}", problem.object), act, "move to it"))
+    if fixable.is_none() && selected.needs_attention() {
+        let (act, purpose) = first_step(selected, cluster)?;
+        return Some((summary(selected), act, purpose));
     }
+    if index(selected) == index(problem) {
+        return Some((summary(problem), ActionKind::Rollback, "roll it back"));
+    }
+    if problems.detail.has_focus() {
+        return Some((summary(problem), ActionKind::Back, "return to the list"));
+    }
+    let act = if index(selected) < index(problem) { ActionKind::Down } else { ActionKind::Up };
+    let situation = match fixable {
+        Some(problem) => format!("You can fix {}", problem.object),
+        None => summary(problem),
+    };
+    Some((situation, act, "move to it"))
+}
+
+/// Returns the first step that a newcomer can take about `problem`, and its purpose.
+fn first_step<'p>(problem: &'p Problem, cluster: &Cluster) -> Option<(ActionKind, &'p str)> {
+    if let Some(fix) = problem.fixes.first().filter(|_| !cluster.is_read_only()) {
+        return Some((action_for(fix.remedy())?, "fix it"));
+    }
+    // The editor opens the whole spec, where a newcomer wouldn't know what to change.
+    let remedies = problem.remedies.iter().filter(|(remedy, _)| *remedy != Remedy::Edit);
+    let mut steps = remedies.filter_map(|(remedy, text)| Some((action_for(*remedy)?, &**text)));
+    steps.find(|(act, _)| !(cluster.is_read_only() && action(*act).writes))
 }
 
 /// Describes what the demo is waiting for, if any step would only mislead.
@@ -113,6 +124,11 @@ fn pending_result(cluster: &Cluster) -> Option<&'static str> {
             && !sites.is_empty()
             && sites.iter().all(is_untested);
         return is_starting.then_some("skep is testing the sites");
+    }
+    // No key brings a node back, so the user must know that the demo does.
+    let has_lost_node = |problem: &Problem| problem.family() == Family::NodeLoss;
+    if cluster.settings.is_demo_paced && cluster.active_problems().all(has_lost_node) {
+        return Some("A node is down. Look around, and it comes back within a minute");
     }
     let is_recovering = |problem: &Problem| {
         let service = problem.subject.service().and_then(|id| store.service(id));
