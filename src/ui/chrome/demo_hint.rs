@@ -128,7 +128,7 @@ fn pending_result(cluster: &Cluster) -> Option<&'static str> {
     // No key brings a node back, so the user must know that the demo does.
     let has_lost_node = |problem: &Problem| problem.family() == Family::NodeLoss;
     if cluster.settings.is_demo_paced && cluster.active_problems().all(has_lost_node) {
-        return Some("A node is down. Look around, and it comes back within a minute");
+        return Some("A node is down. It will come back by itself within a minute");
     }
     let is_recovering = |problem: &Problem| {
         let service = problem.subject.service().and_then(|id| store.service(id));

@@ -129,7 +129,7 @@ fn traffic_hint(
         None if store.wiring().sites().iter().any(|site| site.service == service.id) => {
             Some("Requests need an access log, in the proxy or in the service.")
         }
-        None => Some("Requests are charted only for sites. The label skep.probe adds one."),
+        None => Some("Only sites have request charts. Set the label skep.probe to add a site."),
         Some(SiteTraffic { figures: Figures { failed_share: Some(_), p95: None, .. }, .. }) => {
             Some("Latency needs each request's duration in the access log.")
         }
