@@ -169,7 +169,9 @@ async fn endless_or_huge_list_is_cut_short() {
     let endless = serve(|_| page(&[], Some("?again")));
     assert_eq!(endless.tags(json!({})).await, list(&[], Some(TagError::TooLong)));
     assert_eq!(endless.requests().len(), 50);
-    let huge = serve(|_| page(&vec!["1.0.0"; 1 << 20], None));
+    // On a busy machine, building this page can take longer than the client waits for it.
+    let huge_page = page(&vec!["1.0.0"; 1 << 20], None);
+    let huge = serve(move |_| huge_page.clone());
     assert_eq!(huge.tags(json!({})).await, Err(TagError::TooLong));
 }
 
