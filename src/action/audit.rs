@@ -3,17 +3,15 @@
 use std::{io, path::PathBuf};
 
 use serde_json::{Value, json};
+use skep_base::text::sanitize_json;
+use skep_cluster::AuditResult;
+use skep_state::{DISK, append_lines};
 
 use super::plan::{
     PluginPlan, ShellPlan, Step, SwarmChange, Target,
     cleanup::{Removal, StoredObject},
 };
-use crate::{
-    action::spec::StackObject,
-    cluster::AuditResult,
-    state::{DISK, append_lines},
-    text::sanitize_json,
-};
+use crate::spec::StackObject;
 
 /// Version of the line format. Lines written by skep 0.1.0 have the same fields, except `format`.
 const FORMAT: u32 = 1;

@@ -1,15 +1,14 @@
 //! Applies the removals of an approved cleanup plan, and audits each one.
 
+use skep_cluster::{
+    AuditResult,
+    hosts::{StoredImage, StoredVolume},
+};
+use skep_engine::{Engine, EngineError};
+
 use super::{
     audit::Audit,
     plan::cleanup::{ApprovedCleanup, Removal, RemovalOutcome, RemovalReport, StoredObject},
-};
-use crate::{
-    cluster::{
-        AuditResult,
-        hosts::{StoredImage, StoredVolume},
-    },
-    engine::{Engine, EngineError},
 };
 
 /// Sends the removals of one plan.

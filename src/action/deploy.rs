@@ -2,16 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use skep_cluster::StackDeploy;
+use skep_state::{DeployProgressFile, Record};
+
 use super::{
     execute::{Executor, Outcome, StepEvent, find},
     follow::is_intact,
     plan::{ApprovedStack, CreatedIds, CredentialHasher, ReadBack, Step, Target},
 };
-use crate::{
-    action::spec::StackObject,
-    cluster::StackDeploy,
-    state::{DeployProgressFile, Record},
-};
+use crate::spec::StackObject;
 
 /// The reason why the ID of a newly created object is unknown.
 #[derive(Debug, thiserror::Error)]

@@ -5,6 +5,13 @@ use std::{
     time::{Duration, Instant},
 };
 
+use skep_cluster::{
+    AuditResult, StackDeploy,
+    grant::{ClusterNo, WriteGrant},
+};
+use skep_engine::{Engine, EngineError};
+use skep_state::{DeployProgressFile, HistoryWriter, Record, SpecHistory};
+
 pub use super::plan::Outcome;
 use super::{
     audit::Audit,
@@ -15,13 +22,7 @@ use super::{
     },
     port_retry::retry_while_port_in_use,
 };
-use crate::{
-    action::spec::StackObject,
-    cluster::{AuditResult, StackDeploy},
-    engine::{Engine, EngineError},
-    grant::{ClusterNo, WriteGrant},
-    state::{DeployProgressFile, HistoryWriter, Record, SpecHistory},
-};
+use crate::spec::StackObject;
 
 /// How long to wait for the tasks on a network to stop. This exceeds most stop grace periods.
 const TASK_STOP_TIMEOUT: Duration = Duration::from_secs(90);

@@ -1,15 +1,13 @@
 //! Resolves writes whose outcome was never recorded because skep exited first.
 
 use serde_json::Value;
+use skep_cluster::AuditResult;
 
 use super::{
     execute::{Executor, find},
     plan::{Document, ReadBack, Target},
 };
-use crate::{
-    action::spec::{StackObject, mask_document, to_yaml},
-    cluster::AuditResult,
-};
+use crate::spec::{StackObject, mask_document, to_yaml};
 
 /// The current state doesn't prove that this write succeeded: a later one may have done the same.
 const ATTRIBUTION_CAVEAT: &str = "by this write or a later one";

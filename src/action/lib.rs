@@ -2,6 +2,10 @@
 //!
 //! [`plan`] computes a change without I/O, [`execute`] applies it, and [`follow`] tracks it until
 //! the cluster converges.
+//!
+//! This crate is internal to skep and has no stable API.
+
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
 pub mod audit;
 pub mod cleanup;
@@ -12,5 +16,6 @@ pub mod follow;
 mod interrupted;
 pub mod plan;
 mod port_retry;
+pub mod recorder;
 pub mod spec;
 pub mod swarm;

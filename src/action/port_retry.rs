@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::engine::EngineError;
+use skep_engine::EngineError;
 
 /// Part of the engine's error message for a port that another service publishes.
 const PORT_IN_USE: &str = "is already in use by service";

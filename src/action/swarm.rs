@@ -1,12 +1,11 @@
 //! Applies and audits an approved change to the Swarm itself.
 
+use skep_cluster::{AuditResult, JoinRole, SwarmSettings, UnlockKey};
+use skep_engine::{Engine, EngineError};
+
 use super::{
     audit::Audit,
     plan::{ApprovedSwarmChange, Outcome, SwarmChange, SwarmReport},
-};
-use crate::{
-    cluster::{AuditResult, JoinRole, SwarmSettings, UnlockKey},
-    engine::{Engine, EngineError},
 };
 
 /// Reads the Swarm's settings and join tokens.

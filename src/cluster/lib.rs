@@ -1,17 +1,23 @@
 //! The model of one Swarm: its nodes, services and tasks, and their history.
 //!
-//! This module is pure: it does no I/O, reads no clock and knows nothing about the terminal. The
+//! This crate is pure: it does no I/O, reads no clock and knows nothing about the terminal. The
 //! store changes only through [`Store::apply`] with a [`Delta`]. The same engine state always
 //! produces the same store, regardless of the order in which deltas and resyncs arrive.
+//!
+//! This crate is internal to skep and has no stable API.
+
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
 mod addresses;
 mod audit_result;
 mod delta;
 pub mod evidence;
+pub mod grant;
 pub mod history;
 pub mod hosts;
 mod ids;
 mod journal;
+pub mod logs;
 mod named_services;
 mod object;
 pub mod overlay;

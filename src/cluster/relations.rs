@@ -10,11 +10,11 @@ use std::{
 };
 
 use hashbrown::{HashMap, HashSet};
+use skep_base::sort::SharedSort;
 
 use super::{
     ConfigId, ImageUse, NetworkId, PublishMode, SecretId, Service, ServiceId, Stack, Volume,
 };
-use crate::sort::SharedSort;
 
 /// A service that publishes a port.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,8 +4,9 @@
 
 use std::{sync::Arc, time::Duration};
 
+use skep_base::sort::SharedSort;
+
 use super::{Config, Store, Timestamp};
-use crate::sort::SharedSort;
 
 /// The label that marks a config as a silence. Its value is the version of the format.
 pub const SILENCE_LABEL: &str = "skep.silence";

@@ -3,8 +3,9 @@
 
 use std::sync::Arc;
 
+use skep_base::sort::SharedSort;
+
 use super::Timestamp;
-use crate::sort::SharedSort;
 
 /// A part of the cluster state with its own API path, which a proxy may block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -4,26 +4,24 @@ use std::io::IsTerminal;
 
 use anyhow::{Context, Result};
 use serde_json::json;
+use skep_base::text::{clean, pluralize};
+use skep_cluster::{Store, Timestamp, describe_clock_skew, wiring::Site};
+use skep_engine::connect::ClusterSelection;
+use skep_session::NoUsableManager;
+use skep_state::History;
+use skep_triage::{
+    Problem, Severity, SiteRequests, Thresholds,
+    evidence::Depth,
+    facts::sites::{site_state, site_tally},
+    rule,
+};
 
 use crate::{
-    cluster::{Store, Timestamp, describe_clock_skew, wiring::Site},
-    commands::{
-        ClusterSnapshot,
-        shared::{
-            error::{UNKNOWN, USAGE, WithExitCode},
-            output::{print, print_notices},
-            read_swarms::read_swarms,
-        },
-    },
-    connect::ClusterSelection,
-    session::NoUsableManager,
-    state::History,
-    text::{clean, pluralize},
-    triage::{
-        Problem, Severity, SiteRequests, Thresholds,
-        evidence::Depth,
-        facts::sites::{site_state, site_tally},
-        rule,
+    ClusterSnapshot,
+    shared::{
+        error::{UNKNOWN, USAGE, WithExitCode},
+        output::{print, print_notices},
+        read_swarms::read_swarms,
     },
 };
 
@@ -41,9 +39,9 @@ pub async fn run(
     }
     thresholds.ignore.extend(ignore.iter().cloned());
     // Slowness needs a person's judgment, so it never changes the exit code.
-    thresholds.ignore.insert(crate::triage::RuleId::SiteSlow.to_string());
+    thresholds.ignore.insert(skep_triage::RuleId::SiteSlow.to_string());
     let depth = match thresholds.site_requests {
-        SiteRequests::Always => Depth::Sites(crate::triage::evidence::Scope::default().since),
+        SiteRequests::Always => Depth::Sites(skep_triage::evidence::Scope::default().since),
         SiteRequests::Interactive | SiteRequests::Never => Depth::Light,
     };
     let result = read_swarms(choice.clusters, &thresholds, history, &|_, _| depth.clone()).await;
@@ -122,10 +120,7 @@ pub fn check(snapshots: &[CheckInput], as_json: bool) -> (Verdict, String) {
     let verdict =
         snapshots.iter().map(cluster_verdict).max_by_key(|v| v.rank()).unwrap_or(Verdict::Unknown);
     if as_json {
-        return (
-            verdict,
-            crate::commands::shared::table::json_text(&check_json(snapshots, verdict)),
-        );
+        return (verdict, crate::shared::table::json_text(&check_json(snapshots, verdict)));
     }
     let has_multiple = snapshots.len() > 1;
     let summaries: Vec<String> =

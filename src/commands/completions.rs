@@ -5,14 +5,14 @@ use std::{ffi::OsString, time::Duration};
 
 use clap::{Arg, Command, CommandFactory, Parser};
 use clap_complete::Shell;
+use skep_base::sort::SharedSort;
+use skep_cluster::STACK_LABEL;
+use skep_config::ConfigFile;
+use skep_engine::connect::{DockerDir, choose};
 
 use crate::{
     cli::{Cli, completion_command},
-    cluster::STACK_LABEL,
-    commands::shared::{output::print, read_swarms::first_manager},
-    config::ConfigFile,
-    connect::{DockerDir, choose},
-    sort::SharedSort,
+    shared::{output::print, read_swarms::first_manager},
 };
 
 const SUBCOMMAND: &str = "__complete";

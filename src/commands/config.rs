@@ -2,15 +2,13 @@
 //! file.
 
 use anyhow::{Context, Result};
+use skep_action::plan::ContentKind;
+use skep_config::{EXAMPLE_CONFIG, default_path};
+use skep_engine::connect::ClusterSelection;
+use skep_state::History;
 
 use super::shared::content;
-use crate::{
-    action::plan::ContentKind,
-    cli::ContentCommand,
-    config::{EXAMPLE_CONFIG, default_path},
-    connect::ClusterSelection,
-    state::History,
-};
+use crate::cli::ContentCommand;
 
 /// Creates or rotates a config, and returns the exit code.
 pub async fn run(

@@ -1,14 +1,12 @@
 //! `skep contexts`: lists the available contexts and clusters, and whether each one responds.
 
 use anyhow::Result;
+use skep_base::text::clean;
+use skep_config::ConfigFile;
+use skep_engine::connect::{Connector, DockerDir, Endpoint, choose};
+use skep_session::describe_endpoint;
 
-use crate::{
-    commands::shared::{output::print, table::format_columns},
-    config::ConfigFile,
-    connect::{Connector, DockerDir, Endpoint, choose},
-    session::describe_endpoint,
-    text::clean,
-};
+use crate::shared::{output::print, table::format_columns};
 
 pub async fn run(
     file: &ConfigFile,

@@ -1,6 +1,6 @@
 //! `skep cp`: copies a file or a directory to or from a task's container.
 
-use crate::action::plan::task::TaskRequest;
+use skep_action::plan::task::TaskRequest;
 
 /// Returns the request for [`super::shared::job::run`].
 pub fn request(source: &str, destination: &str) -> TaskRequest {

@@ -4,8 +4,7 @@ use anyhow::Result;
 
 use crate::{
     cli::CliCommand,
-    commands::shared::error::{USAGE, WithExitCode},
-    demo,
+    shared::error::{USAGE, WithExitCode},
 };
 
 /// Runs the server until the process is stopped.
@@ -29,7 +28,7 @@ pub async fn run(command: &CliCommand) -> Result<u8> {
     let size = (counts.iter().any(|n| n.is_some()) || churn.is_some()).then(|| {
         let services = services.unwrap_or(20);
         let stacks = stacks.unwrap_or(services.div_ceil(8));
-        demo::Size {
+        skep_demo::Size {
             nodes: nodes.unwrap_or(5),
             services,
             tasks: tasks.unwrap_or(60),
@@ -38,8 +37,8 @@ pub async fn run(command: &CliCommand) -> Result<u8> {
             churn: churn.unwrap_or(0.0),
         }
     });
-    let faults = demo::Faults::parse(faults).exit_code(USAGE)?;
-    let options = demo::Options { scenario: scenario.clone(), size, seed: *seed, faults };
-    demo::serve(socket, options).await?;
+    let faults = skep_demo::Faults::parse(faults).exit_code(USAGE)?;
+    let options = skep_demo::Options { scenario: scenario.clone(), size, seed: *seed, faults };
+    skep_demo::serve(socket, options).await?;
     Ok(0)
 }

@@ -2,23 +2,20 @@
 
 use anyhow::{Error, Result};
 use serde_json::{Value, json};
+use skep_base::text::{clean, format_bytes};
+use skep_cluster::{
+    NodeId,
+    hosts::{DiskScope, DiskUsage, LogOwner, LogUsage, Machine, NodeDiskUsage},
+};
+use skep_engine::{Engine, connect::ClusterSelection};
+use skep_session::access::{NodeEngines, read_disk_usage};
 
 use super::shared::node_names::select_nodes;
-use crate::{
-    access::{NodeEngines, read_disk_usage},
-    cluster::{
-        NodeId,
-        hosts::{DiskScope, DiskUsage, LogOwner, LogUsage, Machine, NodeDiskUsage},
-    },
-    commands::shared::{
-        error::{UNKNOWN, USAGE, WithExitCode},
-        output::{print, print_notices},
-        read_swarms::{load_cluster, single_cluster},
-        table::{format_columns, json_text},
-    },
-    connect::ClusterSelection,
-    engine::Engine,
-    text::{clean, format_bytes},
+use crate::shared::{
+    error::{UNKNOWN, USAGE, WithExitCode},
+    output::{print, print_notices},
+    read_swarms::{load_cluster, single_cluster},
+    table::{format_columns, json_text},
 };
 
 /// The measurements of one node.

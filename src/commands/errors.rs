@@ -5,27 +5,23 @@ use std::{collections::BTreeSet, io::IsTerminal};
 use anyhow::{Error, Result, anyhow, bail};
 use futures_util::StreamExt;
 use serde_json::{Value, json};
+use skep_base::text::{clean, format_age, pluralize};
+use skep_cluster::{NodeId, Service, Store, Timestamp, logs::GroupKind};
+use skep_engine::{Engine, connect::ClusterSelection};
+use skep_session::{LogAccess, read_errors, resolve_log_services};
+use skep_triage::facts::errors::{
+    Coverage, ErrorQuery, LoggedError, MAX_LISTED_PATHS, MIN_MESSAGE_COLUMNS, Novelty,
+    ServiceErrors, ranked,
+};
 
 use crate::{
     cli::ErrorsArgs,
-    cluster::{NodeId, Service, Store, Timestamp},
-    commands::{
-        parse_time,
-        shared::{
-            error::{FAILED, USAGE, WithExitCode},
-            output::{print, print_notices, print_wrapped},
-            read_swarms::{LoadedCluster, first_manager, load_cluster, single_cluster},
-            table::{format_columns, json_text},
-        },
-    },
-    connect::ClusterSelection,
-    engine::Engine,
-    logs::GroupKind,
-    session::{LogAccess, read_errors, resolve_log_services},
-    text::{clean, format_age, pluralize},
-    triage::facts::errors::{
-        Coverage, ErrorQuery, LoggedError, MAX_LISTED_PATHS, MIN_MESSAGE_COLUMNS, Novelty,
-        ServiceErrors, ranked,
+    parse_time,
+    shared::{
+        error::{FAILED, USAGE, WithExitCode},
+        output::{print, print_notices, print_wrapped},
+        read_swarms::{LoadedCluster, first_manager, load_cluster, single_cluster},
+        table::{format_columns, json_text},
     },
 };
 

@@ -7,27 +7,24 @@ use std::{
 
 use anyhow::{Context, Result, anyhow};
 use serde_json::json;
+use skep_base::text::{clean, format_duration, sanitize_json};
+use skep_cluster::{
+    Entry, EntryLevel, Period, ServiceId, Store, Subject, Timestamp, grant::ClusterNo,
+};
+use skep_engine::connect::ClusterSelection;
+use skep_session::{Budget, SessionEvent, Sessions, observer::Observer, terminal::ExitSignals};
+use skep_state::History;
+use skep_triage::{Thresholds, evidence::Depth};
 
 use crate::{
     cli::EventsArgs,
-    cluster::{Entry, EntryLevel, Period, ServiceId, Store, Subject, Timestamp},
-    commands::{
-        monitor::read_only_session,
-        parse_time,
-        shared::{
-            error::{UNKNOWN, USAGE, WithExitCode},
-            output::{check_write, flush_stdout, print_notices},
-            read_swarms::{now, read_swarms, single_cluster},
-        },
+    monitor::read_only_session,
+    parse_time,
+    shared::{
+        error::{UNKNOWN, USAGE, WithExitCode},
+        output::{check_write, flush_stdout, print_notices},
+        read_swarms::{now, read_swarms, single_cluster},
     },
-    connect::ClusterSelection,
-    grant::ClusterNo,
-    observer::Observer,
-    session::{Budget, SessionEvent, Sessions},
-    state::History,
-    terminal::ExitSignals,
-    text::{clean, format_duration, sanitize_json},
-    triage::{Thresholds, evidence::Depth},
 };
 
 const PRINT_INTERVAL: Duration = Duration::from_millis(500);

@@ -1,9 +1,8 @@
 //! `skep image copy`: copies an image from one node to others.
 
-use crate::{
-    action::plan::{task::TaskRequest, transfer::TransferRequest},
-    cli::{ConfirmArgs, ImageCommand},
-};
+use skep_action::plan::{task::TaskRequest, transfer::TransferRequest};
+
+use crate::cli::{ConfirmArgs, ImageCommand};
 
 /// Returns the request and the flags for [`super::shared::job::run`].
 pub fn request(command: &ImageCommand) -> (TaskRequest, ConfirmArgs) {

@@ -1,7 +1,12 @@
 //! The subcommands. Each has a file or a folder of its name, and `shared` has their common code.
 //! Their arguments are declared in [`crate::cli`].
+//!
+//! This crate is internal to skep and has no stable API.
+
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
 mod check;
+pub mod cli;
 mod completions;
 mod config;
 mod contexts;
@@ -12,6 +17,7 @@ mod doctor;
 mod errors;
 mod events;
 mod exec;
+pub mod help;
 mod image;
 mod images;
 mod logs;
@@ -47,6 +53,16 @@ use std::{
 
 use anyhow::{Context, Error, Result, anyhow};
 use clap::CommandFactory;
+use skep_action::plan::task::TaskRequest;
+use skep_cluster::{Since, Timestamp};
+use skep_config::{ConfigFile, NodeConfig, default_path, shadowed_path, state_dir};
+use skep_engine::connect::{
+    ClusterSelection, ClusterTarget, CredentialStore, DockerDir, Endpoint, choose,
+    prompts::prompt_in_command, unopened_clusters,
+};
+use skep_session::terminal::signals::is_in_background;
+use skep_state::{History, Retention, SpecHistory};
+use skep_triage::SiteRequests;
 
 use self::shared::{
     error::{USAGE, WithExitCode},
@@ -67,29 +83,16 @@ pub use self::{
     stack::{drift_json, drift_text, stack_plan_json},
     tui::keymap,
 };
-pub use crate::action::plan::task::find_task;
-use crate::{
-    action::plan::task::TaskRequest,
-    cli::{
-        Cli, CliCommand, ConfirmArgs, MonitorArgs, NetworkCommand, NodeCommand, StackCommand,
-        VolumeCommand,
-    },
-    cluster::{Since, Timestamp},
-    config::{ConfigFile, NodeConfig, default_path, shadowed_path, state_dir},
-    connect::{
-        ClusterSelection, ClusterTarget, CredentialStore, DockerDir, Endpoint, choose,
-        prompts::prompt_in_command, unopened_clusters,
-    },
-    demo, help,
-    state::{self, History, Retention, SpecHistory},
-    terminal::signals::is_in_background,
-    triage::SiteRequests,
+use crate::cli::{
+    Cli, CliCommand, ConfirmArgs, MonitorArgs, NetworkCommand, NodeCommand, StackCommand,
+    VolumeCommand,
 };
+pub use skep_action::plan::task::find_task;
 
 /// Runs the command given on the command line and returns its exit code.
 pub fn run(cli: Cli) -> u8 {
     install_panic_hook();
-    state::prepare_file_access();
+    skep_state::prepare_file_access();
     run_offline_command(&cli)
         .and_then(|code| code.map_or_else(|| run_cluster_command(cli), Ok))
         .unwrap_or_else(|error| print_error(&error))
@@ -139,7 +142,7 @@ fn run_cluster_command(cli: Cli) -> Result<u8> {
         prompt_in_command();
     }
     let _log = log_to_file(&cli.log_level);
-    crate::recorder::clean_up_stale_recordings();
+    skep_action::recorder::clean_up_stale_recordings();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
@@ -151,7 +154,7 @@ fn run_cluster_command(cli: Cli) -> Result<u8> {
     };
     // Don't wait for streams that are blocked on an unresponsive engine.
     runtime.shutdown_timeout(Duration::from_millis(200));
-    if state::DISK.is_stalled() {
+    if skep_state::DISK.is_stalled() {
         print_notices(&["the state directory's disk is still not responding. Pending audit and \
             shell records may be lost, and skep may be unable to exit until the disk \
             recovers."
@@ -201,7 +204,7 @@ async fn dispatch(cli: Cli, mut file: ConfigFile) -> Result<u8> {
             (choice.exit_code(USAGE)?, None)
         }
         Some(scenario) => {
-            let demo = demo::start(scenario).await.map_err(Error::msg).exit_code(USAGE)?;
+            let demo = skep_demo::start(scenario).await.map_err(Error::msg).exit_code(USAGE)?;
             let clusters = vec![demo_cluster(&demo)];
             (ClusterSelection { clusters, ..ClusterSelection::default() }, Some(demo))
         }
@@ -360,7 +363,7 @@ async fn dispatch(cli: Cli, mut file: ConfigFile) -> Result<u8> {
 }
 
 /// Returns the connection settings for the manager and the nodes of `demo`.
-fn demo_cluster(demo: &demo::Demo) -> ClusterTarget {
+fn demo_cluster(demo: &skep_demo::Demo) -> ClusterTarget {
     let endpoints = vec![Endpoint::Unix(demo.socket().to_owned())];
     let mut cluster = ClusterTarget { endpoints, ..ClusterTarget::default() };
     for (hostname, socket) in demo.node_sockets() {
@@ -374,7 +377,7 @@ fn demo_cluster(demo: &demo::Demo) -> ClusterTarget {
 /// Parses the value of `flag`. If its meaning depends on the time zone or the date, prints that
 /// meaning.
 fn parse_time(flag: &str, text: &str) -> Result<Since> {
-    let zone = crate::cluster::display_zone();
+    let zone = skep_cluster::display_zone();
     let since = Since::parse(text, shared::read_swarms::now(), &zone)
         .with_context(|| {
             format!(
@@ -405,7 +408,7 @@ fn parse_tail<T: std::str::FromStr>(text: &str) -> Result<Option<T>> {
 }
 
 /// Returns the user's registry credentials. A demo never reads them.
-fn credential_store(demo: Option<&demo::Demo>) -> CredentialStore {
+fn credential_store(demo: Option<&skep_demo::Demo>) -> CredentialStore {
     match demo {
         Some(_) => CredentialStore::default(),
         None => CredentialStore::find(|name| std::env::var(name).ok()),
@@ -414,7 +417,7 @@ fn credential_store(demo: Option<&demo::Demo>) -> CredentialStore {
 
 /// Returns the locations of the persistent history. A demo's history is temporary, because its
 /// Swarm is recreated on every run.
-fn history(file: &ConfigFile, demo: Option<&demo::Demo>) -> History {
+fn history(file: &ConfigFile, demo: Option<&skep_demo::Demo>) -> History {
     let demo = demo.and_then(|demo| demo.socket().parent());
     let dir = demo.map_or_else(state_dir, Path::to_owned);
     History {

@@ -8,25 +8,27 @@ use std::{
 
 use anyhow::{Result, anyhow};
 use serde_json::json;
+use skep_base::{
+    background,
+    text::{clean, filter::Filter, sanitize_json, sanitize_multiline},
+};
+use skep_cluster::{
+    TaskId, Timestamp,
+    logs::{Criteria, LineKind, LogLevel, SelectedLine, ansi},
+};
+use skep_engine::connect::{ClusterSelection, Connector};
+use skep_session::{
+    LogEvent, LogLine, LogQuery, LogSelection, RespondsToLists, read_logs, select_manager,
+};
 
 use crate::{
-    background,
     cli::{LogsArgs, MinLevel, SelectArgs},
-    cluster::{TaskId, Timestamp},
-    commands::{
-        parse_tail, parse_time,
-        shared::{
-            error::{FAILED, USAGE, WithExitCode},
-            output::{check_write, flush_stdout, print_notices},
-            read_swarms::now,
-        },
+    parse_tail, parse_time,
+    shared::{
+        error::{FAILED, USAGE, WithExitCode},
+        output::{check_write, flush_stdout, print_notices},
+        read_swarms::now,
     },
-    connect::{ClusterSelection, Connector},
-    logs::{Criteria, LineKind, LogLevel, SelectedLine, ansi},
-    session::{
-        LogEvent, LogLine, LogQuery, LogSelection, RespondsToLists, read_logs, select_manager,
-    },
-    text::{clean, filter::Filter, sanitize_json, sanitize_multiline},
 };
 
 /// The number of lines that are read from each log unless a period is given.
@@ -281,8 +283,9 @@ impl LogPrinter {
 
 #[cfg(test)]
 mod tests {
+    use skep_cluster::logs::RawLine;
+
     use super::*;
-    use crate::logs::RawLine;
 
     fn push(printer: &mut LogPrinter, task: &str, at: i64) {
         let line = RawLine { at, kind: LineKind::Stdout, text: at.to_string().into_bytes() };

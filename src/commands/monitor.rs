@@ -2,24 +2,25 @@
 
 use anyhow::{Context, Result, anyhow, bail};
 use futures_util::future::join_all;
+use skep_base::text::{clean, shell_quote};
+use skep_config::ConfigFile;
+use skep_engine::connect::{ClusterSelection, ClusterTarget, Connector, CredentialStore, Endpoint};
+use skep_monitor::{
+    Monitor, MonitorOptions, NamedTarget,
+    notify::{CommandTarget, Message, Notice, Policy, Target},
+};
+use skep_session::{Budget, SessionConfig, Sessions, terminal::ExitSignals};
+use skep_state::History;
 use tokio::net::TcpListener;
 
 use crate::{
     cli::MonitorArgs,
-    commands::shared::{
+    shared::{
         error::{FAILED, USAGE, WithExitCode},
         output::{print, print_notices},
         read_swarms::now,
         user::whoami,
     },
-    config::ConfigFile,
-    connect::{ClusterSelection, ClusterTarget, Connector, CredentialStore, Endpoint},
-    monitor::{Monitor, MonitorOptions, NamedTarget},
-    notify::{CommandTarget, Message, Notice, Policy, Target},
-    session::{Budget, SessionConfig, Sessions},
-    state::History,
-    terminal::ExitSignals,
-    text::{clean, shell_quote},
 };
 
 pub(super) async fn run(

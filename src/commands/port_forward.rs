@@ -3,31 +3,32 @@
 use std::time::Duration;
 
 use anyhow::{Context, Error, Result, bail};
+use skep_action::plan::{ForwardPlan, ForwardTarget};
+use skep_base::text::clean;
+use skep_cluster::{NodeId, grant::ClusterNo};
+use skep_engine::{
+    Engine,
+    connect::{ClusterSelection, ClusterTarget},
+};
+use skep_session::{
+    access::{NodeEngines, OpenShells},
+    forward::{ForwardError, ForwardEvent, start_forward},
+    terminal::ExitSignals,
+};
+use skep_state::History;
 use tokio::sync::mpsc;
 
 use super::exec::shell_starter;
 use crate::{
-    access::{NodeEngines, OpenShells},
-    action::plan::{ForwardPlan, ForwardTarget},
     cli::{ConfirmArgs, PortForwardArgs},
-    cluster::NodeId,
-    commands::{
-        shared::{
-            apply::{PlanOutput, Reviewer, load},
-            error::{READ_ONLY, USAGE, WithExitCode},
-            output::{print, print_notices},
-            read_swarms::{LoadedCluster, first_manager, now, single_cluster},
-            target,
-        },
-        shell_grant,
+    shared::{
+        apply::{PlanOutput, Reviewer, load},
+        error::{READ_ONLY, USAGE, WithExitCode},
+        output::{print, print_notices},
+        read_swarms::{LoadedCluster, first_manager, now, single_cluster},
+        target,
     },
-    connect::{ClusterSelection, ClusterTarget},
-    engine::Engine,
-    forward::{ForwardError, ForwardEvent, start_forward},
-    grant::ClusterNo,
-    state::History,
-    terminal::ExitSignals,
-    text::clean,
+    shell_grant,
 };
 
 /// The interval between attempts to find a manager after the current one has failed.

@@ -4,38 +4,35 @@ use std::io::{IsTerminal, Write};
 
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
+use skep_action::{
+    audit::Audit,
+    cleanup::CleanupExecutor,
+    plan::{
+        Severity,
+        cleanup::{
+            ApprovedCleanup, CleanupPlan, CleanupProgress, PruneOptions, RemovalOutcome,
+            StoredObject,
+        },
+    },
+};
+use skep_base::text::{bar, parse_duration};
+use skep_cluster::grant::ClusterNo;
+use skep_engine::connect::ClusterSelection;
+use skep_session::{access::NodeEngines, job::start_cleanup};
+use skep_state::History;
 
 use crate::{
-    access::NodeEngines,
-    action::{
-        audit::Audit,
-        cleanup::CleanupExecutor,
-        plan::{
-            Severity,
-            cleanup::{
-                ApprovedCleanup, CleanupPlan, CleanupProgress, PruneOptions, RemovalOutcome,
-                StoredObject,
-            },
-        },
-    },
     cli::PruneArgs,
-    commands::{
-        images::Inventory,
-        shared::{
-            apply::{PlanOutput, Reviewer, grant_for},
-            error::{FAILED, UNKNOWN, USAGE, WithExitCode},
-            grants::cleanup_grant,
-            output::{print, print_notices},
-            read_swarms::{LoadedCluster, single_cluster},
-            table::json_text,
-            user::whoami,
-        },
+    images::Inventory,
+    shared::{
+        apply::{PlanOutput, Reviewer, grant_for},
+        error::{FAILED, UNKNOWN, USAGE, WithExitCode},
+        grants::cleanup_grant,
+        output::{print, print_notices},
+        read_swarms::{LoadedCluster, single_cluster},
+        table::json_text,
+        user::whoami,
     },
-    connect::ClusterSelection,
-    grant::ClusterNo,
-    job::start_cleanup,
-    state::History,
-    text::{bar, parse_duration},
 };
 
 /// The width of the progress bar in columns.

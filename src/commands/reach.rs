@@ -2,26 +2,23 @@
 
 use anyhow::{Error, Result};
 use serde_json::{Value, json};
+use skep_base::text::clean;
+use skep_cluster::grant::ClusterNo;
+use skep_engine::connect::{ClusterSelection, ClusterTarget};
+use skep_session::{OwnRequests, Tracer, terminal::ExitSignals};
+use skep_state::History;
+use skep_triage::{
+    checks::reach::{ReachQuery, ReachReport, Step, Verdict},
+    evidence::Depth,
+};
 
-use crate::{
-    commands::shared::{
-        error::{UNKNOWN, USAGE, WithExitCode},
-        grants::shell_grant,
-        node_session::NodeSession,
-        output::{print, print_notices},
-        read_swarms::single_cluster,
-        table::json_text,
-    },
-    connect::{ClusterSelection, ClusterTarget},
-    grant::ClusterNo,
-    session::{OwnRequests, Tracer},
-    state::History,
-    terminal::ExitSignals,
-    text::clean,
-    triage::{
-        checks::reach::{ReachQuery, ReachReport, Step, Verdict},
-        evidence::Depth,
-    },
+use crate::shared::{
+    error::{UNKNOWN, USAGE, WithExitCode},
+    grants::shell_grant,
+    node_session::NodeSession,
+    output::{print, print_notices},
+    read_swarms::single_cluster,
+    table::json_text,
 };
 
 /// The exit code if the answer is no.

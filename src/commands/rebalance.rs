@@ -1,18 +1,16 @@
 //! `skep rebalance`: spreads tasks evenly across the nodes.
 
 use anyhow::{Context, Result, anyhow};
+use skep_action::plan::maintenance::{Maintenance, MaintenancePlan};
+use skep_cluster::grant::ClusterNo;
+use skep_engine::connect::ClusterSelection;
+use skep_state::History;
 
 use super::shared::{
     apply::{NOT_APPLIED, PlanApplier, load, maintenance::report_unfinished},
     error::{USAGE, WithExitCode},
 };
-use crate::{
-    action::plan::maintenance::{Maintenance, MaintenancePlan},
-    cli::RebalanceArgs,
-    connect::ClusterSelection,
-    grant::ClusterNo,
-    state::History,
-};
+use crate::cli::RebalanceArgs;
 
 pub async fn run(choice: ClusterSelection, history: History, args: &RebalanceArgs) -> Result<u8> {
     let mut applier = PlanApplier::new(choice, "rebalance", history, &args.apply)?;

@@ -3,20 +3,18 @@
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use skep_cluster::Since;
+use skep_engine::connect::ClusterSelection;
+use skep_state::History;
+use skep_triage::{
+    Thresholds,
+    evidence::{Depth, Scope},
+};
 
-use crate::{
-    cluster::Since,
-    commands::shared::{
-        error::UNKNOWN,
-        output::{print, print_notices, write_new_file},
-        read_swarms::read_swarms,
-    },
-    connect::ClusterSelection,
-    state::History,
-    triage::{
-        Thresholds,
-        evidence::{Depth, Scope},
-    },
+use crate::shared::{
+    error::UNKNOWN,
+    output::{print, print_notices, write_new_file},
+    read_swarms::read_swarms,
 };
 
 /// Prints the report, or writes it to `out`, which must not exist yet.

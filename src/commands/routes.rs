@@ -4,19 +4,17 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 use serde_json::{Value, json};
+use skep_base::text::clean;
+use skep_cluster::wiring::{Entrance, RouteFault, RouteStatus};
+use skep_engine::connect::ClusterSelection;
+use skep_triage::evidence::Depth;
 
-use crate::{
-    cluster::wiring::{Entrance, RouteFault, RouteStatus},
-    commands::shared::{
-        error::{UNKNOWN, WithExitCode},
-        node_session::NodeSession,
-        output::{print, print_notices, print_wrapped},
-        read_swarms::single_cluster,
-        table::{format_columns, json_text},
-    },
-    connect::ClusterSelection,
-    text::clean,
-    triage::evidence::Depth,
+use crate::shared::{
+    error::{UNKNOWN, WithExitCode},
+    node_session::NodeSession,
+    output::{print, print_notices, print_wrapped},
+    read_swarms::single_cluster,
+    table::{format_columns, json_text},
 };
 
 /// The exit code if a route has a fault.

@@ -1,6 +1,6 @@
 //! `skep run`: runs a command once with a service's image, environment, secrets and networks.
 
-use crate::action::plan::task::TaskRequest;
+use skep_action::plan::task::TaskRequest;
 
 /// Returns the request for [`super::shared::job::run`].
 pub fn request(service: &str, command: &[String], no_entrypoint: bool) -> TaskRequest {

@@ -2,12 +2,20 @@
 
 use anyhow::{Context, Error, Result, anyhow};
 use serde_json::{Value, json};
+use skep_action::plan::{SilenceError, SilenceRequest, StackPlan};
+use skep_base::text::{clean, format_duration, parse_duration};
+use skep_cluster::{
+    MAX_SILENCE_DURATION, Silence, SilenceScope, StatePart, Store, Timestamp, grant::ClusterNo,
+};
+use skep_config::CONNECTION_RULE;
+use skep_engine::connect::ClusterSelection;
+use skep_session::StackRequest;
+use skep_state::History;
+use skep_triage::rule;
 
 use crate::{
-    action::plan::{SilenceError, SilenceRequest, StackPlan},
     cli::{ApplyArgs, SilenceArgs, SilenceCommand},
-    cluster::{MAX_SILENCE_DURATION, Silence, SilenceScope, StatePart, Store, Timestamp},
-    commands::shared::{
+    shared::{
         apply::{ApplyOutcome, PlanApplier},
         error::{USAGE, WithExitCode},
         output::{print, print_notices},
@@ -15,13 +23,6 @@ use crate::{
         table::{format_columns, json_text},
         user::whoami,
     },
-    config::CONNECTION_RULE,
-    connect::ClusterSelection,
-    grant::ClusterNo,
-    session::StackRequest,
-    state::History,
-    text::{clean, format_duration, parse_duration},
-    triage::rule,
 };
 
 /// Runs a subcommand and returns the exit code.

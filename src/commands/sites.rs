@@ -4,29 +4,27 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, anyhow};
 use serde_json::{Value, json};
+use skep_base::text::{clean, format_duration};
+use skep_cluster::{Since, Timestamp, wiring::RouteState};
+use skep_engine::connect::ClusterSelection;
+use skep_session::missing_lists;
+use skep_state::History;
+use skep_triage::{
+    SiteRequests, Thresholds,
+    evidence::Depth,
+    facts::{
+        periods::RECENT_PERIOD,
+        sites::{FIGURES_PERIOD, Figures, PartKind, SiteRow},
+    },
+};
 
 use crate::{
-    cluster::{Since, Timestamp, wiring::RouteState},
-    commands::{
-        parse_time,
-        shared::{
-            error::{UNKNOWN, USAGE, WithExitCode},
-            output::{print, print_notices, print_wrapped},
-            read_swarms::{now, read_swarms, single_cluster},
-            table::{format_columns, json_text},
-        },
-    },
-    connect::ClusterSelection,
-    session::missing_lists,
-    state::History,
-    text::{clean, format_duration},
-    triage::{
-        SiteRequests, Thresholds,
-        evidence::Depth,
-        facts::{
-            periods::RECENT_PERIOD,
-            sites::{FIGURES_PERIOD, Figures, PartKind, SiteRow},
-        },
+    parse_time,
+    shared::{
+        error::{UNKNOWN, USAGE, WithExitCode},
+        output::{print, print_notices, print_wrapped},
+        read_swarms::{now, read_swarms, single_cluster},
+        table::{format_columns, json_text},
     },
 };
 

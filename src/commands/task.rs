@@ -1,9 +1,8 @@
 //! `skep task restart`.
 
-use crate::{
-    action::plan::task::TaskRequest,
-    cli::{ConfirmArgs, TaskCommand},
-};
+use skep_action::plan::task::TaskRequest;
+
+use crate::cli::{ConfirmArgs, TaskCommand};
 
 /// Returns the request and the flags for [`super::shared::job::run`].
 pub fn request(command: &TaskCommand) -> (TaskRequest, ConfirmArgs) {

@@ -2,24 +2,22 @@
 
 use anyhow::{Result, anyhow};
 use serde_json::{Value, json};
+use skep_base::{sort::SharedSort, text::clean};
+use skep_cluster::{
+    Delta, NodeId, Store, Subject, Timestamp,
+    usage::{Measurement, Metric, SampleSource},
+};
+use skep_engine::connect::ClusterSelection;
+use skep_session::{SampleSources, access::NodeEngines};
 
 use crate::{
-    access::NodeEngines,
     cli::{TopGroup, TopOrder},
-    cluster::{
-        Delta, NodeId, Store, Subject, Timestamp,
-        usage::{Measurement, Metric, SampleSource},
-    },
-    commands::shared::{
+    shared::{
         error::{UNKNOWN, WithExitCode},
         output::{print, print_notices},
         read_swarms::{load_cluster, single_cluster},
         table::{format_columns, json_text},
     },
-    connect::ClusterSelection,
-    session::SampleSources,
-    sort::SharedSort,
-    text::clean,
 };
 
 /// Prints the usage. Exits with [`UNKNOWN`] if tasks are running but none could be sampled.

@@ -6,34 +6,31 @@ use anyhow::{Context, Error, Result, anyhow, bail};
 
 use super::{cleanup_grant, credential_store, history, shell_grant, write_grant};
 use futures_util::FutureExt;
+use skep_cluster::grant::ClusterNo;
+use skep_config::{
+    ColorDepth, ConfigFile, KeyConfig, TerminalColors, Themes, badge_style, default_path,
+    state_dir, themes_dir,
+};
+use skep_engine::connect::{
+    ClusterSelection, ClusterTarget, Connector, Endpoint, UnopenedCluster, prompts::prompt,
+};
+use skep_session::{
+    Budget, Event, LOGIN_TIMEOUT, SessionConfig, SessionEvent, Sessions, TagSource,
+    job::{self, JobEvent},
+    terminal, try_logins,
+};
+use skep_ui::{
+    App, Appearance, AvailableCluster, Customization, ExitReason, KeyOverride, Keymap, OpenCluster,
+    StartupOptions, TerminalOptions, View,
+};
 
 use crate::{
     cli::Cli,
-    commands::{
-        exec::terminate_shells,
-        shared::{
-            error::{FAILED, USAGE, WithExitCode},
-            output::print_notices,
-            user::whoami,
-        },
-    },
-    config::{
-        ColorDepth, ConfigFile, KeyConfig, TerminalColors, Themes, badge_style, default_path,
-        state_dir, themes_dir,
-    },
-    connect::{
-        ClusterSelection, ClusterTarget, Connector, Endpoint, UnopenedCluster, prompts::prompt,
-    },
-    demo,
-    grant::ClusterNo,
-    job::{self, JobEvent},
-    session::{
-        Budget, Event, LOGIN_TIMEOUT, SessionConfig, SessionEvent, Sessions, TagSource, try_logins,
-    },
-    terminal,
-    ui::{
-        self, App, Appearance, AvailableCluster, Customization, ExitReason, KeyOverride, Keymap,
-        OpenCluster, StartupOptions, TerminalOptions, View,
+    exec::terminate_shells,
+    shared::{
+        error::{FAILED, USAGE, WithExitCode},
+        output::print_notices,
+        user::whoami,
     },
 };
 
@@ -91,7 +88,7 @@ pub(super) fn ui_settings<'w>(cli: &'w Cli, file: &'w ConfigFile) -> Result<UiSe
             anyhow!("config {}, line {line}: keys: {reason}", config_name(cli))
         })
         .exit_code(USAGE)?;
-    let customization = ui::customize(file, &mut keymap)
+    let customization = skep_ui::customize(file, &mut keymap)
         .map_err(|(line, reason)| anyhow!("config {}, line {line}: {reason}", config_name(cli)))
         .exit_code(USAGE)?;
     let view_name = cli.view.as_deref().or(file.view.as_deref()).unwrap_or("overview");
@@ -134,7 +131,7 @@ pub(super) async fn run(
     cli: &Cli,
     file: &ConfigFile,
     (choice, unopened): (ClusterSelection, Vec<UnopenedCluster>),
-    demo: Option<&demo::Demo>,
+    demo: Option<&skep_demo::Demo>,
     settings: UiSettings<'_>,
 ) -> Result<u8> {
     let UiSettings {
@@ -148,7 +145,7 @@ pub(super) async fn run(
         budget,
     } = settings;
     let load_themes = |dark| Themes::load(themes_dir().as_deref(), TerminalColors { depth, dark });
-    let on_terminal = ui::is_terminal();
+    let on_terminal = skep_ui::is_terminal();
     // Invalid settings have been reported by now, since they can be fixed without a terminal.
     if !on_terminal {
         bail!(
@@ -180,8 +177,7 @@ pub(super) async fn run(
             budget,
             nodes: cluster.nodes.clone(),
             credentials: credential_store(demo),
-            tag_source: demo
-                .map_or(TagSource::Registry, |_| TagSource::Simulated(crate::demo::tags)),
+            tag_source: demo.map_or(TagSource::Registry, |_| TagSource::Simulated(skep_demo::tags)),
         };
         let open = OpenCluster {
             endpoint: cluster.endpoints[0].to_string(),
@@ -257,8 +253,9 @@ pub(super) async fn run(
         code = signals.next() => return Ok(code),
         waited = terminal::foreground() => waited?,
     }
-    let mut dark =
-        tokio::task::spawn_blocking(move || (depth > ColorDepth::Mono).then(ui::is_dark).flatten());
+    let mut dark = tokio::task::spawn_blocking(move || {
+        (depth > ColorDepth::Mono).then(skep_ui::is_dark).flatten()
+    });
     let responses = async { (sessions.wait_for_startup(startup_timeout).await, (&mut dark).await) };
     let result = tokio::select! {
         responses = responses => Ok(responses),
@@ -286,13 +283,13 @@ pub(super) async fn run(
     let thresholds = file.triage.thresholds();
     // A user who can't fix an incident, or who only watches the wall, gets the timed story.
     let can_fix = open_clusters.iter().any(|cluster| cluster.grant.is_some());
-    let is_paced = can_fix && cli.demo.as_deref() == Some(demo::STORY);
-    let next_incident = demo.filter(|_| is_paced).map(demo::Demo::pace_by_user);
+    let is_paced = can_fix && cli.demo.as_deref() == Some(skep_demo::STORY);
+    let next_incident = demo.filter(|_| is_paced).map(skep_demo::Demo::pace_by_user);
     let opening = StartupOptions {
         appearance: Appearance { theme, themes: Arc::new(themes), ascii, borders: file.borders },
         keymap: Arc::new(keymap),
         customization: Arc::new(customization),
-        wall: ui::WallSettings {
+        wall: skep_ui::WallSettings {
             open_at_startup: cli.wall,
             pages: file.wall.pages.clone(),
             page_interval: file.wall.turn.max(MIN_WALL_PAGE_TIME),
@@ -319,7 +316,7 @@ pub(super) async fn run(
     let ssh = std::env::var("SSH_CONNECTION").ok();
     let terminal_options = TerminalOptions { ssh, low_bandwidth, mouse, next_incident };
     let app = |now| App::new(opening, open_clusters, now);
-    let outcome = ui::run(app, &mut sessions, terminal_options, &mut signals).await;
+    let outcome = skep_ui::run(app, &mut sessions, terminal_options, &mut signals).await;
     finish_jobs(&mut sessions, &mut signals).await;
     let (shells, shell_events) = sessions.shutdown();
     terminate_shells(shells, shell_events, TERMINATE_TIMEOUT).await;

@@ -7,21 +7,28 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, bail};
 use serde_json::{Value, json};
+use skep_action::plan::{
+    cleanup::CleanupPlan,
+    transfer::{BackupMode, CopyChoice, TransferRequest},
+};
+use skep_base::{
+    sort::SharedSort,
+    text::{clean, format_bytes},
+};
+use skep_cluster::{
+    Delta, NodeId, StatePart, Store,
+    grant::ClusterNo,
+    hosts::NodeFacts,
+    volumes::{Staleness, SurveyQuery, VolumeCopy, VolumeUse},
+};
+use skep_engine::connect::{ClusterSelection, ClusterTarget};
+use skep_session::access::{NodeEngines, survey_nodes};
+use skep_state::History;
 
 use super::prune;
 use crate::{
-    access::{NodeEngines, survey_nodes},
-    action::plan::{
-        cleanup::CleanupPlan,
-        transfer::{BackupMode, CopyChoice, TransferRequest},
-    },
     cli::{BackupArgs, ConfirmArgs, MoveArgs, RestoreArgs},
-    cluster::{
-        Delta, NodeId, StatePart, Store,
-        hosts::NodeFacts,
-        volumes::{Staleness, SurveyQuery, VolumeCopy, VolumeUse},
-    },
-    commands::shared::{
+    shared::{
         apply::{Reviewer, grant_for, load},
         error::{FAILED, UNKNOWN, USAGE, WithExitCode},
         grants::cleanup_grant,
@@ -30,11 +37,6 @@ use crate::{
         read_swarms::{LoadedCluster, single_cluster},
         table::{format_columns, json_text},
     },
-    connect::{ClusterSelection, ClusterTarget},
-    grant::ClusterNo,
-    sort::SharedSort,
-    state::History,
-    text::{clean, format_bytes},
 };
 
 /// Returns `None` for `-`, which stands for a standard stream.

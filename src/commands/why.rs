@@ -4,6 +4,20 @@ use std::io::IsTerminal;
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
+use skep_base::sort::SharedSort;
+use skep_cluster::{Store, Timestamp};
+use skep_config::ConfigFile;
+use skep_engine::connect::ClusterSelection;
+use skep_session::missing_lists;
+use skep_state::History;
+use skep_triage::{
+    Context, Severity,
+    evidence::Depth,
+    explain::{
+        differences::Difference,
+        why::{Chain, Explanation, Link, Target, TargetError},
+    },
+};
 
 use super::{
     check::{Verdict, site_json},
@@ -12,29 +26,13 @@ use super::{
 };
 use crate::{
     cli::WhyArgs,
-    cluster::{Store, Timestamp},
-    commands::{
-        monitor::command_target,
-        parse_time,
-        shared::{
-            error::{UNKNOWN, USAGE, WithExitCode},
-            output::{print, print_notices},
-            read_swarms::{read_swarms, single_cluster},
-            table::json_text,
-        },
-    },
-    config::ConfigFile,
-    connect::ClusterSelection,
-    session::missing_lists,
-    sort::SharedSort,
-    state::History,
-    triage::{
-        Context, Severity,
-        evidence::Depth,
-        explain::{
-            differences::Difference,
-            why::{Chain, Explanation, Link, Target, TargetError},
-        },
+    monitor::command_target,
+    parse_time,
+    shared::{
+        error::{UNKNOWN, USAGE, WithExitCode},
+        output::{print, print_notices},
+        read_swarms::{read_swarms, single_cluster},
+        table::json_text,
     },
 };
 

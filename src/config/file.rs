@@ -11,6 +11,7 @@ use std::{
 };
 
 use serde::Deserialize;
+use skep_base::text::shell_quote;
 
 use super::{
     Located,
@@ -21,7 +22,6 @@ use super::{
     plugins::PluginConfig,
     triage::TriageConfig,
 };
-use crate::text::shell_quote;
 
 /// The contents of the config file. Command-line flags override these settings.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq)]

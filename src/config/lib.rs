@@ -1,4 +1,8 @@
 //! User settings: the config file and themes.
+//!
+//! This crate is internal to skep and has no stable API.
+
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
 mod colors;
 mod file;

@@ -8,8 +8,7 @@ use std::{
 };
 
 use serde::{Deserialize, Deserializer, Serialize, de::Error};
-
-use crate::triage::rule;
+use skep_triage::rule;
 
 /// The rule ID of the alert for a Swarm that can't be read. Only the monitor reports it.
 pub const CONNECTION_RULE: &str = "connection-lost";

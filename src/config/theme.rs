@@ -123,17 +123,18 @@ struct SlotStyle {
     underline_mono: bool,
 }
 
+/// The built-in themes. `themes` is a link to the top-level folder, which `cargo package` resolves.
 const EMBEDDED: &[(&str, &str)] = &[
-    ("dark", include_str!("../../themes/dark.toml")),
-    ("light", include_str!("../../themes/light.toml")),
-    ("high-contrast", include_str!("../../themes/high-contrast.toml")),
-    ("color-blind", include_str!("../../themes/color-blind.toml")),
-    ("nord", include_str!("../../themes/nord.toml")),
-    ("gruvbox", include_str!("../../themes/gruvbox.toml")),
-    ("solarized", include_str!("../../themes/solarized.toml")),
-    ("dracula", include_str!("../../themes/dracula.toml")),
-    ("sixteen", include_str!("../../themes/sixteen.toml")),
-    ("mono", include_str!("../../themes/mono.toml")),
+    ("dark", include_str!("themes/dark.toml")),
+    ("light", include_str!("themes/light.toml")),
+    ("high-contrast", include_str!("themes/high-contrast.toml")),
+    ("color-blind", include_str!("themes/color-blind.toml")),
+    ("nord", include_str!("themes/nord.toml")),
+    ("gruvbox", include_str!("themes/gruvbox.toml")),
+    ("solarized", include_str!("themes/solarized.toml")),
+    ("dracula", include_str!("themes/dracula.toml")),
+    ("sixteen", include_str!("themes/sixteen.toml")),
+    ("mono", include_str!("themes/mono.toml")),
 ];
 
 /// A parsed theme file, or the line number and message of its parse error.

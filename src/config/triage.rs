@@ -3,11 +3,8 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use serde::{Deserialize, Deserializer, de::Error};
-
-use crate::{
-    text::parse_duration,
-    triage::{SiteRequests, Thresholds, rule},
-};
+use skep_base::text::parse_duration;
+use skep_triage::{SiteRequests, Thresholds, rule};
 
 /// Threshold overrides. Unset values come from [`Thresholds::default`].
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq)]

@@ -3,6 +3,10 @@
 //! The simulation shares no types with the client, because a bug in shared code would go unnoticed.
 //! skep connects through the socket as it would to any engine. The real `docker` CLI also works
 //! against it, and a test suite compares the output of the two clients.
+//!
+//! This crate is internal to skep and has no stable API.
+
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
 mod containers;
 mod faults;

@@ -6,9 +6,9 @@ use std::{
 };
 
 use serde_json::Value;
+use skep_base::sort::SharedSort;
 
 use super::sim::{ImageBehavior, MS, Nanos, SECOND, Sim, SimService, SimState, SimTask};
-use crate::sort::SharedSort;
 
 /// Number of finished tasks retained per slot.
 const TASK_HISTORY_LIMIT: usize = 5;

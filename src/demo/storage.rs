@@ -9,6 +9,7 @@ use std::{
 
 use axum::http::StatusCode;
 use serde_json::{Value, json};
+use skep_base::sort::SharedSort;
 
 use super::{
     containers::{self, image_id},
@@ -20,7 +21,6 @@ use super::{
     sim::{Files, SECOND, Sim},
     story::DAY,
 };
-use crate::sort::SharedSort;
 
 /// Images that no container uses, as (name, age in days).
 const LEFTOVER_IMAGES: [(&str, i64); 8] = [

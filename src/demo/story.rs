@@ -523,7 +523,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::demo::Faults;
+    use crate::Faults;
 
     fn story_after(secs: u64) -> Sim {
         let options = Options {

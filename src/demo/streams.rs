@@ -8,6 +8,7 @@ use axum::{
     response::Response,
 };
 use serde_json::Value;
+use skep_base::sort::SharedSort;
 use tokio::sync::mpsc;
 
 use super::{
@@ -20,7 +21,6 @@ use super::{
     },
     sim::Nanos,
 };
-use crate::sort::SharedSort;
 
 /// Interval at which log streams poll for new lines.
 const LOG_POLL_INTERVAL: Duration = Duration::from_millis(200);

@@ -87,7 +87,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::demo::{Faults, Options, story};
+    use crate::{Faults, Options, story};
 
     fn wait(sim: &mut Sim, seconds: u64) {
         (0..seconds).for_each(|_| sim.advance(Duration::from_secs(1)));

@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use skep_cluster::{
+    hosts::{AttachedContainer, NetworkInUse},
+    overlay::StandaloneContainer,
+};
 
 use super::{
     client::Engine,
     error::Result,
     gate::Limits,
     lists::{encode_json, percent_encode},
-};
-use crate::cluster::{
-    hosts::{AttachedContainer, NetworkInUse},
-    overlay::StandaloneContainer,
 };
 
 /// Maximum number of containers that are looked up and named for one network.

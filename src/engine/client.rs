@@ -4,16 +4,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::Method;
+use skep_cluster::grant::{CleanupGrant, ShellGrant, WriteGrant};
 
 use super::{
     error::Result,
     gate::{EngineResponse, Gate, Limits, Traffic},
     transport_error::ssh_error,
 };
-use crate::{
-    connect::{Connector, Endpoint, Transport},
-    grant::{CleanupGrant, ShellGrant, WriteGrant},
-};
+use crate::connect::{Connector, Endpoint, Transport};
 
 /// The oldest supported API version (Docker 20.10), which introduced service status counts.
 pub(super) const API_MIN: &str = "1.41";

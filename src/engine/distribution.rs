@@ -3,16 +3,14 @@
 use std::time::Duration;
 
 use serde::Deserialize;
+use skep_base::text::{format_duration, truncate_end};
+use skep_cluster::{Manifest, Platform, PullFailure, RegistryError};
 
 use super::{
     client::Engine,
     error::{EngineError, from_response},
     gate::Limits,
     lists::percent_encode,
-};
-use crate::{
-    cluster::{Manifest, Platform, PullFailure, RegistryError},
-    text::{format_duration, truncate_end},
 };
 
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(15);

@@ -3,10 +3,8 @@
 
 use std::time::Duration;
 
-use crate::{
-    cluster::ManagerReport,
-    text::{shell_quote, truncate_message},
-};
+use skep_base::text::{shell_quote, truncate_message};
+use skep_cluster::ManagerReport;
 
 pub type Result<T> = std::result::Result<T, EngineError>;
 
@@ -47,7 +45,7 @@ pub enum EngineError {
     ClosedBeforeRequest { endpoint: String },
     /// The request timed out.
     #[error("{endpoint}: no response to {request} within {}. The engine may be hung or the network \
-        down", crate::text::format_duration(*.after))]
+        down", skep_base::text::format_duration(*.after))]
     Timeout { endpoint: String, request: String, after: Duration },
     /// The response did not come from a Docker Engine.
     #[error("{endpoint}: this is not a Docker Engine: {reason}")]
@@ -301,7 +299,7 @@ impl EngineError {
             Self::Timeout { endpoint, request, after } => {
                 format!(
                     "{endpoint}: no response to {request} within {}",
-                    crate::text::format_duration(*after)
+                    skep_base::text::format_duration(*after)
                 )
             }
             Self::TooLarge { request, excess, .. } => {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde_json::json;
+use skep_cluster::{EngineEvent, Period, ServiceId, TaskId, Timestamp};
 
 use super::{
     client::Engine,
@@ -12,7 +13,6 @@ use super::{
     lists::encode_json,
     wire::decode_event,
 };
-use crate::cluster::{EngineEvent, Period, ServiceId, TaskId, Timestamp};
 
 /// The timeout for the response headers, which the engine sends before any event occurs.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);

@@ -8,9 +8,10 @@ use bollard::{
     query_parameters::ListImagesOptions,
 };
 use serde::Deserialize;
+use skep_base::{sort::SharedSort, text::truncate_message};
+use skep_cluster::Platform;
 
 use super::{client::Engine, error::Result, gate::Limits, lists::percent_encode};
-use crate::{cluster::Platform, sort::SharedSort, text::truncate_message};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use skep_base::text::truncate_message;
+
 use super::decode_error::DecodeError;
-use crate::text::truncate_message;
 
 /// Parses a JSON array of objects while buffering at most one incomplete element. A 250 MB task
 /// list needs only a few hundred KiB of memory.

@@ -5,10 +5,15 @@
 //! for why there are two clients.
 //!
 //! Retries, scheduling and state are deliberately left to the session.
+//!
+//! This crate is internal to skep and has no stable API.
+
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
 mod attachments;
 mod certificate;
 mod client;
+pub mod connect;
 mod decode_error;
 mod distribution;
 mod error;

@@ -9,6 +9,8 @@ use std::{
 use bytes::Bytes;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
+use skep_base::text::truncate_message;
+use skep_cluster::{Config, ListScope, Network, Node, Secret, Service, ServiceId, Task};
 
 use super::{
     client::{Engine, ResponseCost},
@@ -20,10 +22,6 @@ use super::{
     wire::{
         DecodedList, ServiceReader, decode_configs, decode_networks, decode_nodes, decode_secrets,
     },
-};
-use crate::{
-    cluster::{Config, ListScope, Network, Node, Secret, Service, ServiceId, Task},
-    text::truncate_message,
 };
 
 /// The engine's message when there is no leader.

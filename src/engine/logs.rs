@@ -4,6 +4,11 @@ use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use futures_util::FutureExt;
+use skep_base::{background, text::truncate_message};
+use skep_cluster::{
+    ContainerId, TaskId, Timestamp,
+    logs::{LineKind, RawLine},
+};
 use tokio::{sync::mpsc, time::timeout};
 
 use super::{
@@ -12,11 +17,6 @@ use super::{
     gate::{EngineResponse, Limits},
     lists::percent_encode,
     node::{journal::JournalStream, log_file::FileSearch},
-};
-use crate::{
-    background,
-    cluster::{ContainerId, TaskId, Timestamp},
-    text::truncate_message,
 };
 
 /// Timeout for opening a log. The engine may have to contact the task's node before it responds.
@@ -53,6 +53,13 @@ pub struct LogFrame {
     pub output: Output,
     /// The line without its line ending. Not necessarily valid UTF-8.
     pub text: Vec<u8>,
+}
+
+impl From<LogFrame> for RawLine {
+    fn from(frame: LogFrame) -> Self {
+        let kind = if frame.output == Output::Stderr { LineKind::Stderr } else { LineKind::Stdout };
+        Self { at: frame.at.map_or(0, Timestamp::nanos), kind, text: frame.text }
+    }
 }
 
 /// Options for reading a log.

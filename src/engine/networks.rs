@@ -6,9 +6,9 @@ use std::{
 };
 
 use bollard::Docker;
+use skep_cluster::{Network, NetworkId, Timestamp};
 
 use super::{client::Engine, error::Result, gate::Limits, lists::percent_encode};
-use crate::cluster::{Network, NetworkId, Timestamp};
 
 /// Timeout for the response headers of optional lookups.
 const TIMEOUT: Duration = Duration::from_secs(5);

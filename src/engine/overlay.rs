@@ -6,6 +6,11 @@ use std::{
 };
 
 use serde::Deserialize;
+use skep_base::text::truncate_message;
+use skep_cluster::{
+    NetworkId, TaskId,
+    overlay::{NetworkView, ServiceEntry},
+};
 
 use super::{
     client::{Engine, ResponseCost},
@@ -13,13 +18,6 @@ use super::{
     gate::Limits,
     lists::percent_encode,
     logs::LogRequest,
-};
-use crate::{
-    cluster::{
-        NetworkId, TaskId,
-        overlay::{NetworkView, ServiceEntry},
-    },
-    text::truncate_message,
 };
 
 const TIMEOUT: Duration = Duration::from_secs(5);

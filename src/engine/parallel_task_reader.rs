@@ -6,9 +6,9 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use skep_cluster::Task;
 
 use super::{decode_error::DecodeError, json_array::DecodeErrors, wire::TaskReader};
-use crate::cluster::Task;
 
 /// Batches smaller than this are decoded on a single thread.
 const MIN_PARALLEL_BYTES: usize = 256 << 10;

@@ -3,6 +3,8 @@
 use std::time::{Duration, Instant};
 
 use serde::Deserialize;
+use skep_base::{sort::SharedSort, text::truncate_message};
+use skep_cluster::{ClusterInfo, Timestamp};
 
 use super::{
     CertificateFault,
@@ -11,12 +13,7 @@ use super::{
     gate::{EngineResponse, Limits},
     wire::WireInfo,
 };
-use crate::{
-    cluster::{ClusterInfo, Timestamp},
-    connect::Endpoint,
-    sort::SharedSort,
-    text::truncate_message,
-};
+use crate::connect::Endpoint;
 
 /// Timeout for `/_ping` and `/info`. A live engine responds in milliseconds, even without quorum.
 pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(4);

@@ -1,9 +1,9 @@
 //! Queries for a stack's objects, including those that remain after the stack is removed.
 
 use serde_json::Value;
+use skep_cluster::STACK_LABEL;
 
 use super::{client::Engine, error::Result};
-use crate::cluster::STACK_LABEL;
 
 /// The task states in which a task is no longer running.
 const TERMINAL_STATES: [&str; 6] =

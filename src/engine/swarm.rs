@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
+use skep_cluster::{JoinRole, UnlockKey};
 
 use super::{client::Engine, error::Result, gate::Limits};
-use crate::cluster::{JoinRole, UnlockKey};
 
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 const UPDATE_TIMEOUT: Duration = Duration::from_secs(30);

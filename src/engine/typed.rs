@@ -18,13 +18,13 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Empty, Full};
 use hyper::{Request, Response, body::Incoming, service::service_fn};
 use hyper_util::rt::TokioIo;
+use skep_base::{background, text::truncate_message};
 
 use super::{
     client::Engine,
     error::{EngineError, Result},
     gate::{Limits, bare_path, strip_api_version},
 };
-use crate::{background, text::truncate_message};
 
 /// bollard's own timeout. It is longer than any timeout of the gate, so it never fires.
 const BOLLARD_TIMEOUT_SECS: u64 = 3_600;

@@ -4,12 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::Value;
+use skep_base::text::truncate_message;
+use skep_cluster::{NodeId, ServiceId};
 
 use super::{client::Engine, error::Result, lists::percent_encode};
-use crate::{
-    cluster::{NodeId, ServiceId},
-    text::truncate_message,
-};
 
 /// Timeout for a write. Writes wait for the Raft log and take 20 s to fail without quorum.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);

@@ -1,9 +1,14 @@
 //! Capability tokens that permit writes, shells or disk cleanup on one open cluster.
 //!
-//! Grants are created only at startup, from flags and the config file. Only `commands::permit` may
-//! create them, and no other layer may import that module (`tests/tidy` enforces both rules). A
-//! read-only cluster has no grant, so it can neither approve a plan nor open a transport for
-//! writing.
+//! Grants are created only at startup, from flags and the config file. A read-only cluster has no
+//! grant, so it can neither approve a plan nor open a transport for writing.
+//!
+//! The other crates get the types from `skep_cluster::grant`, which leaves out [`mint`]. They don't
+//! depend on this crate, so the compiler keeps them from creating a grant.
+//!
+//! This crate is internal to skep and has no stable API.
+
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
 use std::marker::PhantomData;
 
@@ -40,12 +45,13 @@ pub enum MayRunShells {}
 #[derive(Clone, Debug)]
 pub enum MayCleanUp {}
 
-impl<K> Grant<K> {
-    /// Creates a grant for `cluster`.
-    pub(crate) fn mint(cluster: ClusterNo) -> Self {
-        Self { cluster, typed_confirmation: false, kind: PhantomData }
-    }
+/// Creates a grant for `cluster`. This is not a method, because a method would be reachable
+/// wherever the type is.
+pub fn mint<K>(cluster: ClusterNo) -> Grant<K> {
+    Grant { cluster, typed_confirmation: false, kind: PhantomData }
+}
 
+impl<K> Grant<K> {
     /// Requires typed confirmation for every plan and shell, as production clusters do.
     #[must_use]
     pub fn typed_confirmation(self) -> Self {

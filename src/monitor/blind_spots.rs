@@ -1,10 +1,8 @@
 //! Lists the rules that can't fire, so that silence is not mistaken for health.
 
-use crate::{
-    cluster::{StatePart, Store},
-    config::MonitorConfig,
-    triage::{SiteRequests, Thresholds},
-};
+use skep_cluster::{StatePart, Store};
+use skep_config::MonitorConfig;
+use skep_triage::{SiteRequests, Thresholds};
 
 /// Returns a line for each group of rules that the settings disable.
 pub(super) fn in_settings(config: &MonitorConfig, thresholds: &Thresholds) -> Vec<String> {

@@ -2,23 +2,24 @@
 
 use std::time::Duration;
 
+use skep_cluster::{
+    Timestamp,
+    usage::{MAX_SAMPLED_TASKS, SampleTarget},
+};
+use skep_config::MonitorConfig;
+use skep_session::{
+    Command, Event,
+    observer::{Notification, Observer},
+};
+use skep_state::{DISK, History, Record};
+use skep_triage::{SiteRequests, SuppressedProblem, evidence::BackgroundReads};
+
 use super::{
     blind_spots,
     hosts::HostPoller,
     metrics::{ClusterMetrics, Exposition, has_current_data},
 };
-use crate::{
-    cluster::{
-        Timestamp,
-        usage::{MAX_SAMPLED_TASKS, SampleTarget},
-    },
-    config::MonitorConfig,
-    notify::{CommandTarget, Observation},
-    observer::{Notification, Observer},
-    session::{Command, Event},
-    state::{DISK, History, Record},
-    triage::{SiteRequests, SuppressedProblem, evidence::BackgroundReads},
-};
+use crate::notify::{CommandTarget, Observation};
 
 /// How often the request statistics and the list of sampled tasks are refreshed.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
@@ -48,7 +49,7 @@ impl MonitoredCluster {
         log: fn(String),
     ) -> Self {
         let sites = observer.thresholds().site_requests == SiteRequests::Always;
-        observer.ignore_rule(crate::triage::RuleId::SiteSlow);
+        observer.ignore_rule(skep_triage::RuleId::SiteSlow);
         let connected_nodes = !config.host_interval.is_zero();
         observer.read_in_background(BackgroundReads {
             connected_nodes,

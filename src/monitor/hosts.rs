@@ -2,12 +2,9 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use crate::{
-    access::{NodeAccess, NodeAccessStatus},
-    cluster::{NodeId, Store, Timestamp},
-    sort::SharedSort,
-    text::pluralize,
-};
+use skep_base::{sort::SharedSort, text::pluralize};
+use skep_cluster::{NodeId, Store, Timestamp};
+use skep_session::access::{NodeAccess, NodeAccessStatus};
 
 /// The number of nodes that are read at the same time.
 pub const MAX_CONCURRENT_POLLS: usize = 8;

@@ -2,16 +2,26 @@
 //!
 //! One loop owns all state. The HTTP server and the deliveries run as separate tasks and exchange
 //! messages with that loop, so a slow client or receiver blocks nothing else.
+//!
+//! This crate is internal to skep and has no stable API.
+
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
 mod blind_spots;
 mod cluster;
 mod hosts;
 pub mod metrics;
 mod notifier;
+pub mod notify;
 mod server;
 
 use std::time::Duration;
 
+use skep_cluster::{Timestamp, grant::ClusterNo};
+use skep_config::MonitorConfig;
+use skep_session::{SessionEvent, Sessions, observer::Observer};
+use skep_state::History;
+use skep_triage::Thresholds;
 use tokio::{net::TcpListener, time::MissedTickBehavior};
 
 use self::{
@@ -24,16 +34,7 @@ pub use self::{
     hosts::{HostPoller, MAX_CONCURRENT_POLLS},
     notifier::{NamedTarget, RouteState},
 };
-use crate::{
-    cluster::Timestamp,
-    config::MonitorConfig,
-    grant::ClusterNo,
-    notify::CommandTarget,
-    observer::Observer,
-    session::{SessionEvent, Sessions},
-    state::History,
-    triage::Thresholds,
-};
+use crate::notify::CommandTarget;
 
 const TICK: Duration = Duration::from_secs(1);
 /// How long messages that are being sent may delay the exit.

@@ -2,17 +2,17 @@
 
 use futures_util::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use serde::{Deserialize, Serialize};
+use skep_base::{
+    background,
+    text::{format_duration, pluralize},
+};
+use skep_cluster::Timestamp;
+use skep_config::TargetKind;
+use skep_state::{DISK, History};
 
 use super::metrics::{Exposition, Family, labels};
-use crate::{
-    background,
-    cluster::Timestamp,
-    config::TargetKind,
-    notify::{
-        AlertTracker, DeliveryError, DeliveryOutcome, Message, Observation, Outbox, Policy, Target,
-    },
-    state::{DISK, History},
-    text::{format_duration, pluralize},
+use crate::notify::{
+    AlertTracker, DeliveryError, DeliveryOutcome, Message, Observation, Outbox, Policy, Target,
 };
 
 /// A target with its name and settings.

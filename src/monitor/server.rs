@@ -9,12 +9,11 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
+use skep_base::{background, text::clean};
 use tokio::{
     net::TcpListener,
     sync::{mpsc, oneshot},
 };
-
-use crate::{background, text::clean};
 
 const METRICS_CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 

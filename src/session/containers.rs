@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use skep_base::background;
+use skep_cluster::{ContainerId, NodeId};
 use tokio::task::AbortHandle;
 
 use crate::{
@@ -10,13 +12,9 @@ use crate::{
         nodes::{NodeAccessError, NodeEngines},
         panics::catch_panic,
     },
-    background,
-    cluster::{ContainerId, NodeId},
-    session::{
-        outbox::EventSender,
-        poller::budget::{Budget, Pacer, PollSchedule},
-        protocol::{Event, Token},
-    },
+    outbox::EventSender,
+    poller::budget::{Budget, Pacer, PollSchedule},
+    protocol::{Event, Token},
 };
 
 /// The polling schedule. The interval grows if the list is expensive for the engine.
@@ -33,7 +31,7 @@ const RETRY_HINT: &str = "skep will retry automatically";
 
 /// Polls the containers of at most one node at a time.
 #[derive(Debug, Default)]
-pub(in crate::session) struct ContainerPoller {
+pub(crate) struct ContainerPoller {
     running: Option<(NodeId, AbortHandle)>,
 }
 
@@ -116,7 +114,7 @@ async fn list(node: NodeId, engines: NodeEngines, budget: Budget, out: EventSend
 }
 
 /// Fetches a container's raw inspect JSON in the background and sends it to the UI.
-pub(in crate::session) fn inspect_container(
+pub(crate) fn inspect_container(
     engines: &NodeEngines,
     out: &EventSender,
     token: Token,

@@ -6,18 +6,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use tokio::task::{JoinError, spawn_blocking};
-
-use crate::{
-    action::{
-        plan::{
-            Content, ContentAction, ContentError, ContentKind, ContentRequest, ContentSource,
-            KnownObjects, Recording,
-        },
-        spec::StackObject,
+use skep_action::{
+    plan::{
+        Content, ContentAction, ContentError, ContentKind, ContentRequest, ContentSource,
+        KnownObjects, Recording,
     },
-    engine::{Engine, EngineError},
+    spec::StackObject,
 };
+use skep_engine::{Engine, EngineError};
+use tokio::task::{JoinError, spawn_blocking};
 
 /// The reason why a creation or rotation could not be planned.
 #[derive(Debug, thiserror::Error)]

@@ -9,20 +9,16 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use skep_action::plan::{SpecHistorySource, detect_drift};
+use skep_base::{background, sort::SharedSort};
+use skep_cluster::{
+    Delta, Drift, Service, ServiceId, Stack, Store, Timestamp, UnfinishedDeploy, spec::SpecVersion,
+};
+use skep_state::SpecHistory;
 use tokio::sync::watch;
 
 use super::{outbox::EventSender, protocol::Event};
-use crate::{
-    access::clock::wall_clock,
-    action::plan::{SpecHistorySource, detect_drift},
-    background,
-    cluster::{
-        Delta, Drift, Service, ServiceId, Stack, Store, Timestamp, UnfinishedDeploy,
-        spec::SpecVersion,
-    },
-    sort::SharedSort,
-    state::SpecHistory,
-};
+use crate::access::clock::wall_clock;
 
 /// Interval between checks for changes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
@@ -227,9 +223,9 @@ impl DriftDetector {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use skep_cluster::{StackDeploy, spec::CurrentSpec};
 
     use super::*;
-    use crate::cluster::{StackDeploy, spec::CurrentSpec};
 
     fn service(version: u64, image: &str) -> Service {
         let spec = json!({ "TaskTemplate": { "ContainerSpec": { "Image": image } } });

@@ -4,15 +4,14 @@
 //! connection of their own. The UI and the commands call the same methods, send the commands that
 //! result, and differ only in how they render the tracker.
 
-use super::{Command, Token};
-use crate::{
-    action::{
-        follow::{ActionTracker, MaintenanceTracker, PlanTracker},
-        plan::{ApprovedStack, StackPlan},
-    },
-    cluster::{ServiceId, StackDeploy, Store, Timestamp},
-    state::Record,
+use skep_action::{
+    follow::{ActionTracker, MaintenanceTracker, PlanTracker},
+    plan::{ApprovedStack, StackPlan},
 };
+use skep_cluster::{ServiceId, StackDeploy, Store, Timestamp};
+use skep_state::Record;
+
+use super::{Command, Token};
 
 /// A tracker that advances whenever the cluster's state changes.
 pub trait Driver {

@@ -6,6 +6,17 @@ use futures_util::{
     FutureExt, StreamExt,
     stream::{BoxStream, FuturesUnordered},
 };
+use skep_cluster::{
+    Delta, NodeId, Task,
+    evidence::{Reading, TaskOutput},
+    hosts::{HostQuery, HostReading, Liveness, Login},
+    wiring::{SocketCheck, SocketQuery},
+};
+use skep_engine::{
+    Engine,
+    connect::{Connector, Endpoint},
+};
+use skep_triage::evidence::{EvidenceKey, EvidenceRequest};
 use tokio::{
     sync::{OnceCell, Semaphore},
     time::{Instant, timeout_at},
@@ -17,18 +28,7 @@ use super::{
     node_permits::NodePermits,
     sites::read_site,
 };
-use crate::{
-    access::{clock::wall_clock, nodes::sockets::read_sockets, panics::catch_panic},
-    cluster::{
-        Delta, NodeId, Task,
-        evidence::{Reading, TaskOutput},
-        hosts::{HostQuery, HostReading, Liveness, Login},
-        wiring::{SocketCheck, SocketQuery},
-    },
-    connect::{Connector, Endpoint},
-    engine::Engine,
-    triage::evidence::{EvidenceKey, EvidenceRequest},
-};
+use crate::access::{clock::wall_clock, nodes::sockets::read_sockets, panics::catch_panic};
 
 /// The number of requests that run at once on one node. sshd allows ten sessions per connection.
 const MAX_READS_PER_NODE: usize = 4;

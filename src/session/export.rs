@@ -4,19 +4,17 @@ use std::collections::BTreeSet;
 
 use futures_util::{StreamExt, stream};
 use serde_json::Value;
+use skep_action::{compose::StackSource, plan::name_of, spec::StackObject};
+use skep_base::background;
+use skep_cluster::{STACK_LABEL, spec::select};
+use skep_engine::Engine;
 
 use super::{
     outbox::EventSender,
     protocol::{Event, Token},
     stacks::RecordError,
 };
-use crate::{
-    access::panics::catch_panic,
-    action::{compose::StackSource, plan::name_of, spec::StackObject},
-    background,
-    cluster::{STACK_LABEL, spec::select},
-    engine::Engine,
-};
+use crate::access::panics::catch_panic;
 
 /// The number of networks or configs that are read at once.
 const MAX_CONCURRENT_READS: usize = 4;

@@ -3,17 +3,15 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream::SelectAll};
+use skep_cluster::{Store, Timestamp};
+use skep_engine::connect::evidence_deadline;
+use skep_triage::{
+    Problem,
+    evidence::{Depth, Investigation, Situation},
+};
 use tokio::time::{Instant, timeout_at};
 
 use super::{Collector, LogAccess};
-use crate::{
-    cluster::{Store, Timestamp},
-    connect::evidence_deadline,
-    triage::{
-        Problem,
-        evidence::{Depth, Investigation, Situation},
-    },
-};
 
 /// How often the rules run while responses are outstanding. A node that hangs therefore doesn't
 /// delay the requests that follow from the evidence of other nodes.

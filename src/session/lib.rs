@@ -3,7 +3,12 @@
 //!
 //! The actor owns the connection but no UI state. It sends what it receives as [`Event`]s, each
 //! tagged with the generation of the connection that it came from.
+//!
+//! This crate is internal to skep and has no stable API.
 
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
+
+pub mod access;
 mod actor;
 mod connection;
 pub(crate) mod containers;
@@ -12,11 +17,15 @@ mod drift;
 mod driver;
 mod evidence;
 mod export;
+pub mod forward;
+pub mod https;
 mod investigate;
+pub mod job;
 mod load;
 mod logs;
 mod network;
 mod node_permits;
+pub mod observer;
 mod operations;
 mod outbox;
 mod own_requests;
@@ -33,8 +42,8 @@ mod sites;
 mod stacks;
 pub(crate) mod swarm_claims;
 mod tags;
+pub mod terminal;
 
-pub use crate::state::Record;
 pub use actor::SessionConfig;
 pub use connection::{
     leaderless::leaderless,
@@ -77,6 +86,7 @@ pub use reach::Tracer;
 pub use registry::{read_image_facts, read_login, resolve_image};
 pub use sampler::SampleSources;
 pub use sessions::Sessions;
+pub use skep_state::Record;
 pub use stacks::{StackRequest, with_sent_credentials};
 pub use tags::{TagSource, list_tags};
 
@@ -84,10 +94,9 @@ pub use tags::{TagSource, list_tags};
 pub use load::{connect_and_probe, load_once};
 
 /// Types that events carry, re-exported so that the UI doesn't need to import other modules.
-pub use crate::{
-    action::execute::Outcome,
+pub use skep_action::{execute::Outcome, recorder::DeployOptions};
+pub use skep_engine::{
+    DecodeErrors, DecodedList, JournalKind, LogFrame, Output, TerminalSize,
     connect::{Transport, prompts::LoginRequest},
-    engine::{DecodeErrors, DecodedList, JournalKind, LogFrame, Output, TerminalSize},
-    recorder::DeployOptions,
-    state::DeployedFiles,
 };
+pub use skep_state::DeployedFiles;

@@ -2,12 +2,16 @@
 
 use std::time::{Duration, Instant};
 
+use skep_cluster::{
+    Delta, ListId, ListScope, Node, NodeId, ServiceId, StatePart, Store, Timestamp,
+};
+use skep_engine::{
+    Engine, EngineError, FILTERED_TASKS_TIMEOUT, Probe, ServiceReader, connect::Connector,
+};
+
 use crate::{
     access::{clock::wall_clock, panics::catch_panic},
-    cluster::{Delta, ListId, ListScope, Node, NodeId, ServiceId, StatePart, Store, Timestamp},
-    connect::Connector,
-    engine::{Engine, EngineError, FILTERED_TASKS_TIMEOUT, Probe, ServiceReader},
-    session::poller::{
+    poller::{
         lists::{add_to_sample, task_list_end_deltas},
         objects::{ObjectLists, resolve_references},
         references::References,

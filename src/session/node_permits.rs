@@ -5,9 +5,8 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
+use skep_cluster::NodeId;
 use tokio::sync::Semaphore;
-
-use crate::cluster::NodeId;
 
 /// Permits for reads, with one limit for each node and one for all nodes together.
 pub(super) struct NodePermits {

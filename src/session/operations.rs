@@ -10,23 +10,21 @@ use std::{
     time::Duration,
 };
 
+use skep_action::{
+    execute::{self, Executor, Outcome, StepEvent},
+    plan::{self, ApprovedPlan, ApprovedStack, ReadBack, ServiceHistory, Step, Target},
+};
+use skep_base::background;
+use skep_cluster::{Delta, Service, ServiceId, Store};
+use skep_engine::Engine;
+use skep_state::{History, SpecHistory};
 use tokio::sync::{mpsc, watch};
 
 use crate::{
     access::{clock::wall_clock, panics::catch_panic},
-    action::{
-        execute::{self, Executor, Outcome, StepEvent},
-        plan::{self, ApprovedPlan, ApprovedStack, ReadBack, ServiceHistory, Step, Target},
-    },
-    background,
-    cluster::{Delta, Service, ServiceId, Store},
-    engine::Engine,
-    session::{
-        drift::SwarmSpecs,
-        outbox::{EventSender, UiClosed},
-        protocol::{Event, RawKind, Token},
-    },
-    state::{History, SpecHistory},
+    drift::SwarmSpecs,
+    outbox::{EventSender, UiClosed},
+    protocol::{Event, RawKind, Token},
 };
 
 /// Fetches the documents needed for a plan. If any read fails, the whole request fails, because a

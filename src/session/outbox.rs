@@ -1,9 +1,9 @@
 //! The channel that carries a session's events to the UI.
 
+use skep_cluster::grant::ClusterNo;
 use tokio::sync::mpsc;
 
 use super::protocol::{Event, SessionEvent};
-use crate::grant::ClusterNo;
 
 /// Sends events to the UI on behalf of one cluster.
 #[derive(Clone, Debug)]

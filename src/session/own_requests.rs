@@ -3,13 +3,11 @@
 
 use std::sync::Arc;
 
+use skep_cluster::{ServiceId, Timestamp, sites::EarlierResponse};
+use skep_state::{DISK, History, SentRequest};
 use tokio::{sync::watch, task::spawn_blocking};
 
-use crate::{
-    access::clock::wall_clock,
-    cluster::{ServiceId, Timestamp, sites::EarlierResponse},
-    state::{DISK, History, SentRequest},
-};
+use crate::access::clock::wall_clock;
 
 const MAX_RECENT: usize = 1_000;
 

@@ -10,6 +10,12 @@ use std::{
 };
 
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use skep_action::{
+    audit::{Audit, ShellRecord},
+    plan::{ApprovedPlugin, PluginPlan},
+};
+use skep_cluster::{AuditResult, grant::ClusterNo};
+use skep_engine::connect::Endpoint;
 use tokio::{
     io::AsyncReadExt,
     net::unix::pipe,
@@ -17,15 +23,6 @@ use tokio::{
 };
 
 use super::actor::SessionConfig;
-use crate::{
-    action::{
-        audit::{Audit, ShellRecord},
-        plan::{ApprovedPlugin, PluginPlan},
-    },
-    cluster::AuditResult,
-    connect::Endpoint,
-    grant::ClusterNo,
-};
 
 /// The most output that is captured. A program that writes more is stopped.
 const MAX_OUTPUT_BYTES: u64 = 1 << 20;

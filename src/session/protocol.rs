@@ -3,56 +3,52 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use serde_json::Value;
+use skep_action::{
+    compose::StackSource,
+    execute::Outcome,
+    follow::ResolvedOutcome,
+    plan::{
+        ApprovedForward, ApprovedPlan, ApprovedProbes, ApprovedShell, ApprovedStack,
+        ApprovedSwarmChange, Document, ImageFacts, ImageQuery, PastDeploy, ReadBack, Recording,
+        ResolvedImage, ServiceHistory, SwarmReport, Target,
+        cleanup::{ApprovedCleanup, RemovalReport, RetainedImages},
+        task::ApprovedTaskPlan,
+    },
+};
+use skep_cluster::{
+    Container, ContainerId, Delta, Drift, EngineEvent, Entry, Leaderless, NetworkId, NodeId,
+    Period, ProblemOnset, Service, ServiceId, SwarmSettings, TagError, TagList, TaskId, Timestamp,
+    grant::ClusterNo,
+    hosts::{DiskScope, DiskUsage, NodeFacts, NodeQuery, StoredImage, StoredVolume},
+    logs::SourceError,
+    usage::{SampleBatch, SampleTarget},
+    volumes::Stay,
+    wiring::{SocketCheck, SocketQuery},
+};
+use skep_engine::{DecodedList, JournalKind, LogFrame, connect::Transport};
+use skep_state::{DeployedFiles, Record};
+use skep_triage::{
+    SuppressedProblem,
+    checks::{
+        network_check::NetworkReport,
+        reach::{ReachQuery, ReachReport},
+    },
+    evidence::{BACKGROUND_TIME_LIMIT, EvidenceRequest},
+    facts::errors::{ErrorQuery, ServiceErrors},
+    release::ReleaseRead,
+};
 
 use crate::{
+    Collected,
     access::{
         nodes::{NodeAccessError, NodeAccessStatus},
         shell::{ShellError, ShellHandle, ShellIo},
     },
-    action::{
-        compose::StackSource,
-        execute::Outcome,
-        follow::ResolvedOutcome,
-        plan::{
-            ApprovedForward, ApprovedPlan, ApprovedProbes, ApprovedShell, ApprovedStack,
-            ApprovedSwarmChange, Document, ImageFacts, ImageQuery, PastDeploy, ReadBack, Recording,
-            ResolvedImage, ServiceHistory, SwarmReport, Target,
-            cleanup::{ApprovedCleanup, RemovalReport, RetainedImages},
-            task::ApprovedTaskPlan,
-        },
-    },
-    cluster::{
-        Container, ContainerId, Delta, Drift, EngineEvent, Entry, Leaderless, NetworkId, NodeId,
-        Period, ProblemOnset, Service, ServiceId, SwarmSettings, TagError, TagList, TaskId,
-        Timestamp,
-        hosts::{DiskScope, DiskUsage, NodeFacts, NodeQuery, StoredImage, StoredVolume},
-        usage::{SampleBatch, SampleTarget},
-        volumes::Stay,
-        wiring::{SocketCheck, SocketQuery},
-    },
-    connect::Transport,
-    engine::{DecodedList, JournalKind, LogFrame},
     forward::ForwardEvent,
-    grant::ClusterNo,
     job::{Job, JobEvent},
-    logs::SourceError,
-    session::{
-        Collected,
-        logs::search::{LogSearch, SearchUpdate},
-        poller::usage::Usage,
-        stacks::StackRequest,
-    },
-    state::{DeployedFiles, Record},
-    triage::{
-        SuppressedProblem,
-        checks::{
-            network_check::NetworkReport,
-            reach::{ReachQuery, ReachReport},
-        },
-        evidence::{BACKGROUND_TIME_LIMIT, EvidenceRequest},
-        facts::errors::{ErrorQuery, ServiceErrors},
-        release::ReleaseRead,
-    },
+    logs::search::{LogSearch, SearchUpdate},
+    poller::usage::Usage,
+    stacks::StackRequest,
 };
 
 /// The sequence number of a connection. Messages from older connections are discarded.

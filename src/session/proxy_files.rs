@@ -6,17 +6,15 @@ use std::{
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use skep_action::{execute::read, plan::Target, spec::StackObject};
+use skep_cluster::{
+    ConfigId,
+    hosts::Login,
+    sites::ProxyFileQuery,
+    wiring::{MAX_PROXY_FILES, ProxyFiles},
+};
 
 use super::Collector;
-use crate::{
-    action::{execute::read, plan::Target, spec::StackObject},
-    cluster::{
-        ConfigId,
-        hosts::Login,
-        sites::ProxyFileQuery,
-        wiring::{MAX_PROXY_FILES, ProxyFiles},
-    },
-};
 
 impl Collector {
     pub(super) async fn proxy_files(&self, query: &ProxyFileQuery, login: Login) -> ProxyFiles {

@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
+use skep_action::plan::{Credentials, ImageFacts, ImageQuery, ResolvedImage};
+use skep_base::sort::SharedSort;
+use skep_cluster::{Manifest, RegistryError};
+use skep_engine::{
+    Engine,
+    connect::{CredentialError, CredentialStore, RegistryAuth, registry_of},
+};
 use tokio::sync::Semaphore;
 
-use crate::{
-    access::nodes::{NodeEngines, storage::read_images_in_use},
-    action::plan::{Credentials, ImageFacts, ImageQuery, ResolvedImage},
-    cluster::{Manifest, RegistryError},
-    connect::{CredentialError, CredentialStore, RegistryAuth, registry_of},
-    engine::Engine,
-    sort::SharedSort,
-};
+use crate::access::nodes::{NodeEngines, storage::read_images_in_use};
 
 /// The number of registries that a check queries at a time.
 const MAX_CONCURRENT_REGISTRIES: usize = 4;

@@ -5,22 +5,20 @@ use std::{
     time::Duration,
 };
 
+use skep_action::plan::ApprovedPlugin;
+use skep_base::background;
+use skep_cluster::grant::ClusterNo;
+use skep_engine::connect::prompts::{LoginRequest, prompt_in_ui};
 use tokio::sync::mpsc;
 
 use crate::{
     access::shell::{OpenShells, ShellWarning},
-    action::plan::ApprovedPlugin,
-    background,
-    connect::prompts::{LoginRequest, prompt_in_ui},
-    grant::ClusterNo,
-    session::{
-        actor::{Actor, SessionConfig},
-        outbox::EventSender,
-        plugins::{PluginLauncher, PluginProcess},
-        probe::describe_endpoint,
-        protocol::{Command, ConnectionStatus, Event, Reachability, SessionEvent},
-        swarm_claims::SwarmClaims,
-    },
+    actor::{Actor, SessionConfig},
+    outbox::EventSender,
+    plugins::{PluginLauncher, PluginProcess},
+    probe::describe_endpoint,
+    protocol::{Command, ConnectionStatus, Event, Reachability, SessionEvent},
+    swarm_claims::SwarmClaims,
 };
 
 /// The command and event channels of all sessions.
@@ -196,11 +194,10 @@ impl Sessions {
 
 #[cfg(test)]
 mod tests {
+    use skep_cluster::{Leaderless, Timestamp};
+
     use super::*;
-    use crate::{
-        cluster::{Leaderless, Timestamp},
-        session::protocol::Generation,
-    };
+    use crate::protocol::Generation;
 
     /// Queues `statuses` as connection events and returns the startup result and the backlog
     /// length.
@@ -285,8 +282,9 @@ mod tests {
 
     fn config(endpoints: &[&str]) -> SessionConfig {
         let connector = |endpoint: &&str| {
-            let endpoint = crate::connect::Endpoint::parse(endpoint, None).expect("an endpoint");
-            crate::connect::Connector::new(endpoint)
+            let endpoint =
+                skep_engine::connect::Endpoint::parse(endpoint, None).expect("an endpoint");
+            skep_engine::connect::Connector::new(endpoint)
         };
         SessionConfig {
             credentials: Default::default(),
@@ -295,15 +293,15 @@ mod tests {
             allow_multiple_swarms: false,
             grant: None,
             shell: None,
-            history: crate::state::History {
+            history: skep_state::History {
                 timeline: None,
                 audit: "/nowhere/audit".into(),
-                versions: crate::state::SpecHistory::default(),
-                retention: crate::state::Retention::default(),
+                versions: skep_state::SpecHistory::default(),
+                retention: skep_state::Retention::default(),
             },
             user: String::new(),
-            budget: crate::session::Budget::default(),
-            nodes: crate::connect::NodeSettings::default(),
+            budget: crate::Budget::default(),
+            nodes: skep_engine::connect::NodeSettings::default(),
         }
     }
 

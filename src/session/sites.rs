@@ -6,23 +6,21 @@ use futures_util::{
     FutureExt,
     future::{Either, select},
 };
+use skep_cluster::{
+    ContainerId,
+    evidence::Reading,
+    logs::{ABANDONED, Fingerprint},
+    sites::{RequestError, RequestResult, Response, SiteCheck, is_failure},
+};
+use skep_engine::{Engine, LogRequest};
+use skep_state::SentRequest;
+use skep_triage::{checks::reach::TargetUrl, evidence::SiteQuery};
 use tokio::time::{sleep, timeout};
 
 use super::{
     LogAccess,
     logs::ends::read_last_lines,
     reach::request::{address_of, get_unverified},
-};
-use crate::{
-    cluster::{
-        ContainerId,
-        evidence::Reading,
-        sites::{RequestError, RequestResult, Response, SiteCheck, is_failure},
-    },
-    engine::{Engine, LogRequest},
-    logs::{ABANDONED, Fingerprint},
-    state::SentRequest,
-    triage::{checks::reach::TargetUrl, evidence::SiteQuery},
 };
 
 /// The pause before a server error is confirmed, so that a single hiccup can pass.

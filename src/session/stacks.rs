@@ -2,31 +2,26 @@
 
 use std::path::PathBuf;
 
+use skep_action::{
+    execute::find,
+    plan::{
+        ContentRequest, KnownObjects, OriginalPolicy, PastDeploy, PlanOutline, ReadBack, Recording,
+        Rotation, SilenceRequest, StackPlan, StackWarning, Step, Target, WrittenObjects, id_of,
+    },
+    recorder::{CliError, DeployOptions, record},
+    spec::StackObject,
+};
+use skep_base::{background, sort::SharedSort, text::shell_quote};
+use skep_cluster::STACK_LABEL;
+use skep_engine::{Engine, EngineError};
+use skep_state::{DeployedFiles, SpecHistory};
 use tokio::task::{JoinError, JoinSet};
 
 use crate::{
     access::panics::catch_panic,
-    action::{
-        execute::find,
-        plan::{
-            ContentRequest, KnownObjects, OriginalPolicy, PastDeploy, PlanOutline, ReadBack,
-            Recording, Rotation, SilenceRequest, StackPlan, StackWarning, Step, Target,
-            WrittenObjects, id_of,
-        },
-        spec::StackObject,
-    },
-    background,
-    cluster::STACK_LABEL,
-    engine::{Engine, EngineError},
-    recorder::{CliError, DeployOptions, record},
-    session::{
-        content::{RecordContentError, record_content},
-        outbox::EventSender,
-        protocol::{Event, Token},
-    },
-    sort::SharedSort,
-    state::{DeployedFiles, SpecHistory},
-    text::shell_quote,
+    content::{RecordContentError, record_content},
+    outbox::EventSender,
+    protocol::{Event, Token},
 };
 
 /// The reason why a stack operation could not be recorded.

@@ -2,10 +2,10 @@
 
 use std::collections::HashMap;
 
+use skep_cluster::grant::ClusterNo;
 use tokio::sync::{mpsc, oneshot};
 
 use super::connection::managers::KnownManager;
-use crate::grant::ClusterNo;
 
 /// Managers to hand over to the session that already owns their Swarm.
 pub(super) struct Join {

@@ -3,8 +3,7 @@
 use std::collections::HashSet;
 
 use serde_json::Value;
-
-use crate::cluster::{AuditResult, Entry, EntryCategory, EntryLevel, Subject, Timestamp};
+use skep_cluster::{AuditResult, Entry, EntryCategory, EntryLevel, Subject, Timestamp};
 
 /// Returns one timeline entry for each write in a Swarm's audit lines.
 pub(super) fn timeline_entries(lines: impl Iterator<Item = Value>) -> Vec<Entry> {

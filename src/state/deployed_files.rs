@@ -64,7 +64,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
-    use crate::state::versions::SpecHistory;
+    use crate::versions::SpecHistory;
 
     #[test]
     fn records_without_options_are_still_read() {
@@ -79,7 +79,7 @@ mod tests {
             timeline: Some(dir.path().join("timeline")),
             audit: "none".into(),
             versions: SpecHistory::default(),
-            retention: crate::state::Retention::default(),
+            retention: crate::Retention::default(),
         };
         let files_for = |stack: &str, file: &str| DeployedFiles {
             stack: stack.into(),
@@ -103,7 +103,7 @@ mod tests {
             timeline: None,
             audit: "none".into(),
             versions: SpecHistory::default(),
-            retention: crate::state::Retention::default(),
+            retention: crate::Retention::default(),
         };
         demo.store_deployed_files("swarm1", &files_for("shop", "/x.yml")).unwrap();
         assert_eq!(demo.deployed_files("swarm1").unwrap(), []);

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use crate::text::format_duration;
+use skep_base::text::format_duration;
 
 /// The I/O thread for the state directory.
 pub static DISK: LazyLock<DiskThread> = LazyLock::new(|| DiskThread::new(Duration::from_secs(4)));

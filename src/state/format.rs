@@ -2,8 +2,7 @@
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value, value::RawValue};
-
-use crate::text::sanitize_json;
+use skep_base::text::sanitize_json;
 
 /// The current format version. Records from skep 0.1.0 have the same fields but no version.
 const FORMAT_VERSION: u64 = 1;

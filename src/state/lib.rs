@@ -1,4 +1,8 @@
 //! skep's persistent state. All files and directories are private to the user, regardless of umask.
+//!
+//! This crate is internal to skep and has no stable API.
+
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
 mod alerts;
 mod audit_entries;

@@ -6,8 +6,10 @@ use std::{
     path::PathBuf,
 };
 
+use skep_base::sort::SharedSort;
+use skep_cluster::Timestamp;
+
 use super::own_file::open_private;
-use crate::{cluster::Timestamp, sort::SharedSort};
 
 /// Number of daily files to retain, including today's.
 const RETENTION_DAYS: usize = 7;

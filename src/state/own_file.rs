@@ -11,9 +11,9 @@ use std::{
 };
 
 use rustix::fs::OFlags;
+use skep_base::text::format_bytes;
 
 use super::{ensure_private_dir, is_trusted_owner};
-use crate::text::format_bytes;
 
 /// Opens a private file, restricting it to mode 0600 if others had access.
 ///

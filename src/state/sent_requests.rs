@@ -3,15 +3,12 @@
 use std::{io, path::PathBuf};
 
 use serde::{Deserialize, Serialize};
+use skep_cluster::{ServiceId, Timestamp, logs::Fingerprint, sites::OwnRequest};
 
 use super::{
     append_lines, format,
     own_file::{read_last_lines, replace},
     timeline::History,
-};
-use crate::{
-    cluster::{ServiceId, Timestamp, sites::OwnRequest},
-    logs::Fingerprint,
 };
 
 /// The size of the part that is read, which holds about 2,000 requests. The file is cut back to

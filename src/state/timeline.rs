@@ -15,6 +15,12 @@ use std::{
 
 use serde::Serialize;
 use serde_json::Value;
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    Entry, EntryCategory, EntryLevel, Journal, Period, ProblemOnset, Subject, Timestamp,
+    volumes::Stay,
+};
+use skep_triage::SuppressedProblem;
 
 use super::{
     audit_entries::{timeline_entries, unresolved_writes},
@@ -22,14 +28,6 @@ use super::{
     own_file::{append_lines_within, read_last_lines, read_lines, read_text, replace},
     shells::ShellStore,
     versions::SpecHistory,
-};
-use crate::{
-    cluster::{
-        Entry, EntryCategory, EntryLevel, Journal, Period, ProblemOnset, Subject, Timestamp,
-        volumes::Stay,
-    },
-    sort::SharedSort,
-    triage::SuppressedProblem,
 };
 
 const DAY_NANOS: i64 = 24 * 3_600 * 1_000_000_000;
@@ -372,9 +370,9 @@ fn after_file(periods: Vec<Period>, file: &Path) -> Vec<Period> {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use skep_cluster::TaskState;
 
     use super::*;
-    use crate::cluster::TaskState;
 
     fn entry(at: Timestamp, text: &str) -> Entry {
         Entry {
@@ -464,7 +462,7 @@ mod tests {
         assert!(history.load("../swarm1", now).entries.is_empty(), "path traversal is rejected");
         let muted = vec![SuppressedProblem {
             key: "trouble s1".into(),
-            quiet: crate::triage::Quiet::Muted(now),
+            quiet: skep_triage::Quiet::Muted(now),
             like: String::new(),
         }];
         history.store_muted("swarm1", &muted).unwrap();

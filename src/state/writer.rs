@@ -2,13 +2,12 @@
 
 use std::{collections::BTreeMap, sync::Mutex};
 
-use super::{DeployedFiles, History};
-use crate::{
-    cluster::{
-        Entry, Period, ProblemOnset, RolledBackDeploy, Timestamp, spec::CurrentSpec, volumes::Stay,
-    },
-    triage::SuppressedProblem,
+use skep_cluster::{
+    Entry, Period, ProblemOnset, RolledBackDeploy, Timestamp, spec::CurrentSpec, volumes::Stay,
 };
+use skep_triage::SuppressedProblem;
+
+use super::{DeployedFiles, History};
 
 /// Held while a batch of specs is hashed and compressed. At startup every cluster stores all of its
 /// specs, and fifty threads doing so at once would starve the lists that the user is waiting for.
@@ -108,7 +107,7 @@ impl HistoryWriter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::SpecHistory;
+    use crate::SpecHistory;
 
     #[tokio::test]
     async fn only_failures_to_store_user_actions_are_reported() {
@@ -121,7 +120,7 @@ mod tests {
             timeline: Some(blocking_file),
             audit,
             versions: SpecHistory::default(),
-            retention: crate::state::Retention::default(),
+            retention: crate::Retention::default(),
         };
         let writer = HistoryWriter::new(history, move |message| drop(error_sender.send(message)));
         let now = Timestamp::from(jiff::Timestamp::now());

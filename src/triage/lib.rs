@@ -14,7 +14,11 @@
 //! | `checks` | What does a test on demand find? |
 //! | `problem` | What are the shared types? |
 //!
-//! This module has no clock and does no I/O.
+//! This crate has no clock and does no I/O.
+//!
+//! This crate is internal to skep and has no stable API.
+
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
 mod cause;
 pub mod checks;
@@ -31,7 +35,7 @@ pub use facts::{
     blast_radius::{BlastRadius, ServiceImpact, blast_radius},
     context::{Context, ServiceContext},
 };
-pub(crate) use problem::urgency::rank;
+pub use problem::urgency::rank;
 pub use problem::{
     CauseEdge, Caution, Certainty, Evidence, Family, Fix, GRACE, Hop, Lead, Onset, OutsideCause,
     PrecedingChange, Problem, Quiet, RULES, Remedy, Role, Rule, RuleId, ServerFault, Setting,

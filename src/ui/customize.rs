@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use skep_config::{ConfigFile, Located, PluginConfig};
+
 use crate::{
-    config::{ConfigFile, Located, PluginConfig},
-    ui::{
-        app::startup_options::Customization,
-        input::{actions::action, aliases::Aliases, chord::Chord, keymap::Keymap, plugin::Plugin},
-        screen::{kinds::View, registry::Screens},
-        table::layout::ColumnLayout,
-    },
+    app::startup_options::Customization,
+    input::{actions::action, aliases::Aliases, chord::Chord, keymap::Keymap, plugin::Plugin},
+    screen::{kinds::View, registry::Screens},
+    table::layout::ColumnLayout,
 };
 
 /// The line number of an invalid setting, and a message.

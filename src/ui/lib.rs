@@ -2,7 +2,11 @@
 //! connects them to a session and a TTY ([`run()`]).
 //!
 //! `update` and `draw` never perform I/O or read the clock. All text from the cluster passes
-//! through [`crate::text::clean`] before it reaches the screen.
+//! through [`skep_base::text::clean`] before it reaches the screen.
+//!
+//! This crate is internal to skep and has no stable API.
+
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
 mod app;
 mod chrome;

@@ -9,74 +9,44 @@ use syn::visit::Visit;
 
 use crate::{SOURCES, module_of, root, source_files};
 
-/// Each layer and the modules that it may import. `main`, `cli` and `commands` connect the layers
-/// and may import anything. Every layer may import `background` and `sort`.
-const ALLOWED_IMPORTS: &[(&str, &[&str])] = &[
-    ("background", &[]),
-    ("sort", &[]),
-    ("text", &[]),
-    ("grant", &[]),
-    ("https", &[]),
-    ("cluster", &["logs", "text"]),
-    ("logs", &["text"]),
-    ("demo", &[]),
-    ("config", &["triage", "text"]),
-    ("connect", &["config", "text"]),
-    ("triage", &["cluster", "logs", "text"]),
-    ("state", &["cluster", "triage", "logs", "text"]),
-    ("help", &["text"]),
-    ("action/spec", &["cluster", "text"]),
+/// The layers inside each crate, lowest first. A layer may import only itself and those before it.
+/// `""` stands for the rest of the crate. The compiler enforces the order of the crates themselves.
+const LAYERS: &[(&str, &[&str])] = &[
+    ("cluster", &["logs", ""]),
+    ("engine", &["connect", ""]),
+    ("session", &["https", "access", "job", "forward", "", "observer", "terminal"]),
+    ("monitor", &["notify", ""]),
+    ("commands", &["help", "cli", ""]),
+];
+
+/// The modules that may import less than their crate can, and all that they may import.
+const RESTRICTED_IMPORTS: &[(&str, &[&str])] = &[
+    ("action::spec", &["base", "cluster"]),
     // A conversion produces parts of a recording, and a stack plan reports what it can't convert.
-    ("action/compose", &["cluster", "action::spec", "action::plan", "text"]),
-    ("action/plan", &["cluster", "action::spec", "action::compose", "grant", "text"]),
+    ("action::compose", &["base", "cluster", "action::spec", "action::plan"]),
+    ("action::plan", &["base", "cluster", "action::spec", "action::compose"]),
     // The pure logic that tracks an applied plan. The UI uses it to show progress.
-    ("action/follow", &["cluster", "action::spec", "action::plan", "text"]),
-    ("action", &["cluster", "engine", "action", "grant", "state", "text"]),
-    ("engine", &["connect", "cluster", "grant", "logs", "text"]),
-    ("recorder", &["action::spec", "action::compose", "action::plan", "connect", "engine", "text"]),
-    ("access", &["engine", "connect", "cluster", "action", "grant", "state", "text"]),
-    ("job", &["access", "engine", "connect", "cluster", "action", "grant", "text"]),
-    ("forward", &["access", "engine", "connect", "cluster", "action", "text"]),
-    ("terminal", &["access", "job", "action::plan", "engine::Output", "session", "logs", "text"]),
-    (
-        "session",
-        &[
-            "engine", "connect", "cluster", "triage", "action", "logs", "grant", "state",
-            "recorder", "https", "access", "job", "forward", "text",
-        ],
-    ),
-    ("observer", &["cluster", "triage", "session", "access", "text"]),
-    ("notify", &["cluster", "triage", "config", "logs", "session", "observer", "https", "text"]),
-    (
-        "monitor",
-        &[
-            "cluster", "triage", "config", "grant", "state", "access", "session", "observer",
-            "notify", "text",
-        ],
-    ),
+    ("action::follow", &["base", "cluster", "action::spec", "action::plan"]),
+    ("session::observer", &["base", "cluster", "triage", "session"]),
     (
         "ui",
         &[
+            "base",
             "cluster",
             "triage",
+            "config",
             "action::spec",
             "action::compose",
             "action::plan",
             "action::follow",
-            "access",
-            "job",
-            "forward",
-            "terminal",
-            "logs",
-            "config",
-            "grant",
             "session",
-            "observer",
-            "notify::hook",
-            "text",
+            "monitor::notify::hook",
         ],
     ),
 ];
+
+/// The modules that reach a cluster only through the commands and events of a session.
+const SESSION_CLIENTS: [&str; 3] = ["ui", "monitor", "session::observer"];
 
 /// The only types of sessions and their I/O layers that the pure layers may import: those that
 /// commands and events carry, and the pure drivers that produce commands.
@@ -138,8 +108,8 @@ const SESSION_PROTOCOL_TYPES: &[&str] = &[
     "Transport",
 ];
 
-/// The paths starting with `crate`, `self` or `super` that a source file mentions in `use` items,
-/// code and macro arguments.
+/// The paths into skep's crates that a source file mentions in `use` items, code and macro
+/// arguments. Each starts with the name of the crate's folder.
 pub struct Paths {
     /// The module that is currently being visited.
     current_module: Vec<String>,
@@ -156,12 +126,12 @@ impl Paths {
         paths
     }
 
-    /// Resolves `path` from the crate root. Returns `None` if it points to another crate.
+    /// Resolves `path` from the `src` folder. Returns `None` if it points to a dependency.
     fn absolute(&self, path: &[String]) -> Option<Vec<String>> {
         let mut base = match path.first()?.as_str() {
-            "crate" => Vec::new(),
+            "crate" => self.current_module[..1].to_vec(),
             "self" | "super" => self.current_module.clone(),
-            _ => return None,
+            name => vec![name.strip_prefix("skep_")?.to_owned()],
         };
         let mut rest = &path[usize::from(path[0] != "super")..];
         while let Some(after) = rest.strip_prefix(&["super".to_owned()]) {
@@ -173,7 +143,7 @@ impl Paths {
     }
 
     fn add(&mut self, path: &[String]) {
-        self.found.extend(self.absolute(path).filter(|p| !p.is_empty()));
+        self.found.extend(self.absolute(path).filter(|path| path.len() > 1));
     }
 
     fn visit_use_tree_paths(
@@ -273,44 +243,74 @@ impl<'a> Visit<'a> for Paths {
     }
 }
 
-#[test]
-fn layers_import_only_allowed_modules() {
-    let src = root().join("src");
+/// Returns true if `path` is `module`, such as `action::plan`, or is inside it.
+fn is_within(path: &[String], module: &str) -> bool {
+    let parts: Vec<&str> = module.split("::").collect();
+    path.len() >= parts.len() && path.iter().zip(parts).all(|(own, part)| own == part)
+}
+
+/// Asserts that `is_allowed` accepts every import of every module.
+fn assert_imports(is_allowed: impl Fn(&[String], &[String]) -> bool) {
     let mut violations = Vec::new();
-    let mut used = BTreeSet::new();
     for (file, source) in &*SOURCES {
-        let name = file.strip_prefix(&src).unwrap().to_string_lossy().into_owned();
-        let Some((layer, allowed_imports)) =
-            ALLOWED_IMPORTS.iter().find(|(layer, _)| name.starts_with(layer))
-        else {
-            continue;
-        };
-        used.insert(*layer);
-        for path in &source.paths.found {
-            let head = path[0].as_str();
-            let first_two = path[..path.len().min(2)].join("::");
-            let inside = path.iter().map(String::as_str).zip(layer.split("/")).all(|(a, b)| a == b);
-            let allowed = inside
-                || ["background", "sort"].contains(&head)
-                || allowed_imports.iter().any(|m| *m == head || *m == first_two);
-            if !allowed {
-                violations.push(format!("{name} imports {}", path.join("::")));
-            }
-            if matches!(*layer, "ui" | "observer" | "notify" | "monitor")
-                && matches!(head, "session" | "access" | "job" | "forward")
-                && !SESSION_PROTOCOL_TYPES.contains(&path[1].as_str())
-            {
-                violations.push(format!(
-                    "{name} imports {}, which is not a protocol type",
-                    path.join("::")
-                ));
-            }
+        let module = module_of(file);
+        for path in source.paths.found.iter().filter(|path| !is_allowed(&module, path)) {
+            violations.push(format!("{} imports {}", module.join("::"), path.join("::")));
         }
     }
     assert_eq!(violations, Vec::<String>::new());
-    let unused: Vec<_> =
-        ALLOWED_IMPORTS.iter().filter(|(layer, _)| !used.contains(layer)).collect();
-    assert!(unused.is_empty(), "these rules match no file: {unused:?}");
+}
+
+/// Asserts that each of `modules` has a source file, so that no rule outlives its subject.
+fn assert_modules_exist(modules: impl IntoIterator<Item = String>) {
+    for module in modules {
+        assert!(SOURCES.keys().any(|file| is_within(&module_of(file), &module)), "{module}");
+    }
+}
+
+#[test]
+fn layers_of_a_crate_import_only_lower_layers() {
+    for (name, layers) in LAYERS {
+        let named = layers.iter().filter(|layer| !layer.is_empty());
+        assert_modules_exist(named.map(|layer| format!("{name}::{layer}")));
+
+        let position = |name: &str| layers.iter().position(|layer| *layer == name);
+        let rank = |path: &[String]| path.get(1).and_then(|part| position(part)).or(position(""));
+        assert_imports(|module, path| {
+            let is_inside_crate = is_within(module, name) && is_within(path, name);
+            !is_inside_crate || rank(path) <= rank(module)
+        });
+    }
+}
+
+#[test]
+fn restricted_modules_import_only_what_is_listed() {
+    assert_modules_exist(RESTRICTED_IMPORTS.iter().map(|(module, _)| module.to_string()));
+    for (restricted, allowed) in RESTRICTED_IMPORTS {
+        assert_imports(|module, path| {
+            !is_within(module, restricted)
+                || is_within(path, restricted)
+                || allowed.iter().any(|allowed| is_within(path, allowed))
+        });
+    }
+}
+
+#[test]
+fn clients_of_a_session_import_only_its_protocol() {
+    assert_imports(|module, path| {
+        let is_client = SESSION_CLIENTS.iter().any(|client| is_within(module, client));
+        let Some(path) = path.strip_prefix(&["session".to_owned()]).filter(|_| is_client) else {
+            return true;
+        };
+
+        let name = match path[0].as_str() {
+            // These modules reach no cluster.
+            "https" | "observer" | "terminal" => return true,
+            "access" | "job" | "forward" => path.get(1),
+            _ => path.first(),
+        };
+        name.is_some_and(|name| SESSION_PROTOCOL_TYPES.contains(&name.as_str()))
+    });
 }
 
 /// The stages of a diagnosis, lowest first.
@@ -341,35 +341,21 @@ fn triage_stages_import_only_lower_stages() {
 }
 
 #[test]
-fn only_the_tui_command_imports_the_ui_and_the_cli_imports_no_command() {
-    let src = root().join("src");
-    for (file, source) in &*SOURCES {
-        let name = file.strip_prefix(&src).unwrap().to_string_lossy();
-        let forbidden = match &*name {
-            "commands/tui.rs" => continue,
-            name if name.starts_with("commands") => "ui",
-            name if name.starts_with("cli") => "commands",
-            _ => continue,
-        };
-        assert!(source.paths.found.iter().all(|path| path[0] != forbidden), "{name}");
-    }
+fn only_the_tui_command_imports_the_ui() {
+    assert_imports(|module, path| {
+        !is_within(module, "commands") || is_within(module, "commands::tui") || path[0] != "ui"
+    });
 }
 
-/// Every write requires a grant. Grants are created in a single module, which no layer may import.
+/// Every write requires a grant. Only a crate that depends on `skep-grant` can create one.
 #[test]
 fn only_startup_code_creates_grants() {
-    let src = root().join("src");
-    let minting: Vec<String> = source_files(&src)
-        .iter()
-        .filter(|file| fs::read_to_string(file).unwrap().contains("Grant::mint("))
-        .map(|file| file.strip_prefix(&src).unwrap().display().to_string())
-        .collect();
-    assert_eq!(minting, ["commands/shared/grants.rs"]);
-    assert!(
-        ALLOWED_IMPORTS.iter().all(|(_, allowed_imports)| !allowed_imports.contains(&"commands"))
-    );
-    let grant = fs::read_to_string(src.join("grant.rs")).unwrap();
-    assert_eq!(grant.matches("fn mint(").count(), grant.matches("pub(crate) fn mint(").count());
+    assert_imports(|module, path| {
+        let only_reexports_types = is_within(module, "cluster::grant") && path[1] != "mint";
+        path[0] != "grant" || only_reexports_types || is_within(module, "commands::shared::grants")
+    });
+    let grants = &SOURCES[&root().join("src/commands/shared/grants.rs")];
+    assert!(grants.paths.found.iter().any(|path| is_within(path, "grant::mint")));
 }
 
 /// With a single HTTP client, no request can bypass the gate's allowlist, limits and counters.
@@ -385,7 +371,7 @@ fn only_the_gate_builds_an_http_client() {
     // An SSH session is an HTTP client too, and opening one takes a `SessionUse`.
     for file in source_files(&src) {
         let is_allowed =
-            ["connect", "engine/gate"].iter().any(|dir| file.starts_with(src.join(dir)));
+            ["engine/connect", "engine/gate"].iter().any(|dir| file.starts_with(src.join(dir)));
         assert!(
             is_allowed || !fs::read_to_string(&file).unwrap().contains("SessionUse"),
             "{file:?}"
@@ -395,10 +381,13 @@ fn only_the_gate_builds_an_http_client() {
 
 #[test]
 fn import_parser_expands_use_groups() {
-    let source = "use crate::{a::{B, c::D as E, f::*}, e}; pub use k::L; use super::super::m;
+    let source = "use crate::{a::{B, c::D as E, f::*}, e}; pub use k::L; use skep_z::m;
         fn f() -> super::n::O { crate::g::h(); println!(\"{}\", crate::i::J); } // crate::no";
     let paths = Paths::collect(vec!["x".into(), "y".into()], &syn::parse_file(source).unwrap());
     let found: Vec<String> = paths.found.iter().map(|p| p.join("::")).collect();
-    assert_eq!(found, ["a::B", "a::c::D", "a::f", "e", "g::h", "i::J", "m", "x::n::O"]);
+    assert_eq!(
+        found,
+        ["x::a::B", "x::a::c::D", "x::a::f", "x::e", "x::g::h", "x::i::J", "x::n::O", "z::m"]
+    );
     assert_eq!(paths.reexports["L"].join("::"), "x::y::k::L");
 }

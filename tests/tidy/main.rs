@@ -44,7 +44,7 @@ struct Source {
     keyed_writes: Vec<String>,
 }
 
-/// Every file under `src`, parsed once and shared between the tests.
+/// Every file of the crates under `src`, parsed once and shared between the tests.
 static SOURCES: LazyLock<BTreeMap<PathBuf, Source>> = LazyLock::new(|| {
     let read = |file: PathBuf| {
         let parsed = syn::parse_file(&fs::read_to_string(&file).unwrap()).unwrap();
@@ -55,6 +55,8 @@ static SOURCES: LazyLock<BTreeMap<PathBuf, Source>> = LazyLock::new(|| {
     };
     let read_all = move |files: Vec<PathBuf>| files.into_iter().map(read).collect::<Vec<_>>();
     let mut first = source_files(&root().join("src"));
+    // The root package only gathers the crates.
+    first.retain(|file| !module_of(file).is_empty());
     let second = first.split_off(first.len() / 2);
     let second = std::thread::spawn(move || read_all(second));
     read_all(first).into_iter().chain(second.join().unwrap()).collect()

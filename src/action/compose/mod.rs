@@ -35,7 +35,7 @@ fn take(root: &mut Value, path: &str) -> Value {
 }
 
 fn take_text(root: &mut Value, path: &str) -> String {
-    crate::cluster::spec::plain_text(&take(root, path))
+    skep_cluster::spec::plain_text(&take(root, path))
 }
 
 fn take_list(root: &mut Value, path: &str) -> Vec<Value> {

@@ -7,8 +7,7 @@ use std::{fmt::Write, sync::LazyLock};
 
 use regex::Regex;
 use serde_json::{Map, Value};
-
-use crate::text::clean;
+use skep_base::text::clean;
 
 /// The keys whose lists are command lines, which are written on one line.
 const COMMAND_KEYS: [&str; 3] = ["command", "entrypoint", "test"];

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use skep_cluster::{AuditResult, Service, ServiceId, Store, TaskId, Timestamp};
+
 use super::{
     Phase, ResolvedOutcome, Rollout,
     canary::{CanaryUndo, step_of_running_canary},
@@ -9,11 +11,8 @@ use super::{
     unknown_outcome::{NOT_APPLIED_DETAIL, Resolution},
 };
 use crate::{
-    action::{
-        plan::{Change, Document, NodeChange, ReadBack, Step, Target, overrides_original},
-        spec::StackObject,
-    },
-    cluster::{AuditResult, Service, ServiceId, Store, TaskId, Timestamp},
+    plan::{Change, Document, NodeChange, ReadBack, Step, Target, overrides_original},
+    spec::StackObject,
 };
 
 /// How long to wait for a written service to appear in the store. It normally appears much sooner.
@@ -380,8 +379,9 @@ impl ActionTracker {
             .then(|| change(Box::new(original.clone())))
     }
 
-    #[cfg(test)]
-    pub(crate) fn set_failing(&mut self, task: TaskId, error: String) {
+    /// Records a task's failure, for tests that have no store.
+    #[doc(hidden)]
+    pub fn set_failing(&mut self, task: TaskId, error: String) {
         if let Progress::Service { rollout, .. } = &mut self.progress {
             rollout.failing = Some((task, error));
         }

@@ -4,11 +4,9 @@
 use std::time::Duration;
 
 use serde_json::Value;
+use skep_cluster::{Service, Store, Task, TaskId, Timestamp, UpdateState};
 
-use crate::{
-    action::plan::{Change, RolloutRole, Step, has_canary_policy, update_policy},
-    cluster::{Service, Store, Task, TaskId, Timestamp, UpdateState},
-};
+use crate::plan::{Change, RolloutRole, Step, has_canary_policy, update_policy};
 
 /// A rollout step counts as due this long before its expected time.
 const DUE_MARGIN: Duration = Duration::from_secs(2);

@@ -2,15 +2,14 @@
 
 use std::time::Duration;
 
-use super::{Phase, TaskCounts};
-use crate::{
-    action::plan::explain_shortage,
-    cluster::{
-        PublishMode, RestartCondition, Service, Store, Task, TaskId, TaskState, Timestamp,
-        history::{CrashLoop, IdleState, TaskHistory, confirmed_crash_loop, exited_prematurely},
-        scheduling::{may_run, stalled_update, unschedulable_task},
-    },
+use skep_cluster::{
+    PublishMode, RestartCondition, Service, Store, Task, TaskId, TaskState, Timestamp,
+    history::{CrashLoop, IdleState, TaskHistory, confirmed_crash_loop, exited_prematurely},
+    scheduling::{may_run, stalled_update, unschedulable_task},
 };
+
+use super::{Phase, TaskCounts};
+use crate::plan::explain_shortage;
 
 /// A task that stays unscheduled for this long is unlikely to find a node soon.
 const STUCK_AFTER: Duration = Duration::from_secs(5);

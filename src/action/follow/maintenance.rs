@@ -10,20 +10,15 @@ use std::{
 };
 
 use serde_json::Value;
+use skep_base::{sort::SharedSort, text::name_list};
+use skep_cluster::{
+    Availability, Mode, Service, ServiceId, Store, Timestamp, scheduling::simulate_eviction,
+    spec::same_spec,
+};
 
-use crate::{
-    action::plan::{
-        ApprovedPlan, Document, MaintenanceWrite, Outcome, Step, Target,
-        maintenance::{
-            ApprovedMaintenance, Direction, Failure, Goal, Maintenance, Next, ServiceState,
-        },
-    },
-    cluster::{
-        Availability, Mode, Service, ServiceId, Store, Timestamp, scheduling::simulate_eviction,
-        spec::same_spec,
-    },
-    sort::SharedSort,
-    text::name_list,
+use crate::plan::{
+    ApprovedPlan, Document, MaintenanceWrite, Outcome, Step, Target,
+    maintenance::{ApprovedMaintenance, Direction, Failure, Goal, Maintenance, Next, ServiceState},
 };
 
 /// How long the Swarm may take to create and place tasks after a write.

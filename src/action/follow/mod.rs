@@ -27,4 +27,4 @@ pub use rollout::Rollout;
 pub use slots::{Bar, MAX_BARS, TaskCounts};
 pub use unknown_outcome::{Readings, ResolvedOutcome};
 pub use verify::is_intact;
-pub(in crate::action) use verify::{contains_change, describe_difference, is_only_write};
+pub(crate) use verify::{contains_change, describe_difference, is_only_write};

@@ -2,14 +2,13 @@
 
 use std::fmt;
 
-use super::{Phase, phase::later_write_message};
-use crate::{
-    action::plan::{NodeChange, NodeChangeState},
-    cluster::{
-        Availability, Node, NodeId, NodeState, Role, ServiceId, Store, Task, TaskState, Timestamp,
-        scheduling::{EvictionImpact, running_elsewhere, violates_constraints},
-    },
+use skep_cluster::{
+    Availability, Node, NodeId, NodeState, Role, ServiceId, Store, Task, TaskState, Timestamp,
+    scheduling::{EvictionImpact, running_elsewhere, violates_constraints},
 };
+
+use super::{Phase, phase::later_write_message};
+use crate::plan::{NodeChange, NodeChangeState};
 
 /// The reason why a node can't take over from the next one that is shut down.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -10,6 +10,9 @@
 use std::time::Duration;
 
 use serde_json::Value;
+use skep_cluster::{
+    AuditResult, Service, Store, TaskState, Timestamp, history::confirmed_crash_loop,
+};
 
 use super::{
     ActionTracker, Phase, ResolvedOutcome,
@@ -19,11 +22,8 @@ use super::{
     unknown_outcome::{LATE_WRITE_WINDOW, NOT_APPLIED_DETAIL},
 };
 use crate::{
-    action::{
-        plan::{ApprovedStack, Dependency, Document, Gate, Outcome, Step, Target, WrittenObjects},
-        spec::StackObject,
-    },
-    cluster::{AuditResult, Service, Store, TaskState, Timestamp, history::confirmed_crash_loop},
+    plan::{ApprovedStack, Dependency, Document, Gate, Outcome, Step, Target, WrittenObjects},
+    spec::StackObject,
 };
 
 /// How long a task may stay pending, with nothing else in progress, before the plan fails.

@@ -4,20 +4,18 @@
 use std::{cell::LazyCell, sync::Arc, time::Duration};
 
 use serde_json::Value;
+use skep_cluster::{
+    Clock, RestartCondition, Service, Store, Task, TaskId, TaskState, Timestamp, UpdateState,
+    UpdateStatus,
+    history::{CrashLimits, ServiceHistory, confirmed_crash_loop, exited_prematurely},
+    spec::same_spec,
+};
 
 use super::{
     CanaryStatus, Phase, TaskCounts, contains_change, describe_difference, diagnosis,
     is_only_write, phase::later_write_message,
 };
-use crate::{
-    action::plan::Step,
-    cluster::{
-        Clock, RestartCondition, Service, Store, Task, TaskId, TaskState, Timestamp, UpdateState,
-        UpdateStatus,
-        history::{CrashLimits, ServiceHistory, confirmed_crash_loop, exited_prematurely},
-        spec::same_spec,
-    },
-};
+use crate::plan::Step;
 
 /// Minimum time that all tasks must stay up after a crash. A crash-looping task may otherwise
 /// outlast the monitor period of the service's update policy.

@@ -1,10 +1,9 @@
 //! Decides when the next stage of a sequential plan may be sent.
 
+use skep_cluster::Store;
+
 use super::ActionTracker;
-use crate::{
-    action::plan::{ApprovedStack, Dependency, Gate, Readiness, Stage, Step},
-    cluster::Store,
-};
+use crate::plan::{ApprovedStack, Dependency, Gate, Readiness, Stage, Step};
 
 /// A plan whose stages are sent one at a time.
 #[derive(Clone, Debug)]

@@ -2,12 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::{
-    cluster::{
-        Mode, NodeState, Service, SlotKey, Store, Task, TaskState, Timestamp, history::IdleState,
-        scheduling::may_run,
-    },
-    sort::SharedSort,
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    Mode, NodeState, Service, SlotKey, Store, Task, TaskState, Timestamp, history::IdleState,
+    scheduling::may_run,
 };
 
 /// Maximum number of slots for which per-slot progress bars are shown.
@@ -133,7 +131,7 @@ fn slots<'s>(service: &Service, store: &'s Store) -> Slots<'s> {
     let idle_slots = service.idle_slots(store.tasks_of(&service.id).filter(is_current), store);
     for task in store.tasks_of(&service.id).filter(is_current) {
         let node = task.node.as_ref().and_then(|n| store.node(n));
-        let is_up = node.is_none_or(crate::cluster::Node::is_up);
+        let is_up = node.is_none_or(skep_cluster::Node::is_up);
         if task.desired.ordinal() == 0 || task.state.ordinal() == 0 || !is_up {
             continue;
         }

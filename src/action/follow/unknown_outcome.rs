@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
+use skep_cluster::{AuditResult, Store, Timestamp};
+
 use super::{contains_change, describe_difference};
-use crate::{
-    action::plan::{Document, ReadBack, Step, Target},
-    cluster::{AuditResult, Store, Timestamp},
-};
+use crate::plan::{Document, ReadBack, Step, Target};
 
 /// How long an object must stay unchanged before a write counts as not applied. The write can
 /// arrive late, because a stalled connection delivers its buffered data when it recovers.

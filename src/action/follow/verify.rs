@@ -4,13 +4,11 @@
 //! name matches a network ID.
 
 use serde_json::{Map, Value};
+use skep_cluster::spec::{Field, changes, same_field, same_spec};
 
 use crate::{
-    action::{
-        plan::{Step, Target, written_spec},
-        spec::StackObject,
-    },
-    cluster::spec::{Field, changes, same_field, same_spec},
+    plan::{Step, Target, written_spec},
+    spec::StackObject,
 };
 
 /// Maximum number of differences to list.

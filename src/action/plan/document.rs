@@ -1,13 +1,11 @@
 //! An object's raw spec as returned by the engine, and helpers for reading and editing it.
 
 use serde_json::{Map, Value};
+use skep_cluster::{NodeId, ServiceId, StackDeploy, StatePart, Store, spec::CurrentSpec};
 
 use self::DocumentError::Missing;
 use super::{Target, id_of, name_of};
-use crate::{
-    action::spec::StackObject,
-    cluster::{NodeId, ServiceId, StackDeploy, StatePart, Store, spec::CurrentSpec},
-};
+use crate::spec::StackObject;
 
 /// A freshly read object with its complete spec.
 #[derive(Clone, Debug, PartialEq)]

@@ -1,12 +1,13 @@
 //! Edits that remove the cause of a warning, which a plan offers on a key.
 
 use serde_json::Value;
+use skep_cluster::spec::items;
 
 use super::{
     Change, DocumentError, OverlapCause, Plan, Recording, Risk, RolloutRole, StackPlan,
     StackWarning, document::set_field, name_of,
 };
-use crate::{action::spec::StackObject, cluster::spec::items};
+use crate::spec::StackObject;
 
 const CONSTRAINTS: [&str; 3] = ["TaskTemplate", "Placement", "Constraints"];
 

@@ -9,15 +9,16 @@ use std::{
     },
 };
 
+use skep_base::text::shell_quote;
+use skep_cluster::{
+    ServiceId, Store, TaskId,
+    grant::{ClusterNo, ShellGrant},
+};
+
 use super::{
     ApprovalError, ConfirmMode, Confirmation, OutlineLine, PlanOutline, Severity, ShellRefusal,
     TaskContainer,
     task::{FindTaskError, find_task},
-};
-use crate::{
-    cluster::{ServiceId, Store, TaskId},
-    grant::{ClusterNo, ShellGrant},
-    text::shell_quote,
 };
 
 /// The maximum number of ports in one forward.

@@ -35,15 +35,19 @@ pub mod task;
 pub mod transfer;
 mod warning;
 
-use crate::{
-    action::spec::{Adjustment, DiffLine, StackObject, VolumeChange, diff, rebase::rebase},
-    cluster::{Service, Store, hosts::NodeQuery, scheduling::EvictionImpact, spec::same_spec},
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    Service, Store,
     grant::{ClusterNo, Grant, WriteGrant},
-    sort::SharedSort,
+    hosts::NodeQuery,
+    scheduling::EvictionImpact,
+    spec::same_spec,
 };
+
+use crate::spec::{Adjustment, DiffLine, StackObject, VolumeChange, diff, rebase::rebase};
 pub use document::{Document, DocumentError, ReadBack};
 pub use editable::{from_editable, locate_refusal, to_editable};
-pub(in crate::action) use effects::placement::explain_shortage;
+pub(crate) use effects::placement::explain_shortage;
 pub use effects::{
     NewFault, OverlapCause, RequestGap, Starts, Uptime, assess_handover, assess_node_loss,
 };
@@ -78,7 +82,7 @@ pub use rollout::{
 pub use shell::{ApprovedShell, ShellPlan, ShellRefusal, TaskContainer};
 pub use shortage::Shortage;
 use stack::check_ports_available;
-pub(in crate::action) use stack::written_spec;
+pub(crate) use stack::written_spec;
 pub use stack::{
     ApprovedStack, Blocker, Condition, Content, ContentAction, ContentError, ContentKind,
     ContentRequest, ContentSource, CreatedIds, CredentialHasher, Credentials, Dependency,
@@ -132,7 +136,7 @@ pub struct Step {
 impl Step {
     /// Returns the diff for the audit file. A deploy records none for the objects that it creates
     /// or removes.
-    pub(in crate::action) fn audit_diff(&self) -> Vec<String> {
+    pub(crate) fn audit_diff(&self) -> Vec<String> {
         if self.diff.is_empty() { Vec::new() } else { diff::audit_lines(&self.before, &self.after) }
     }
 
@@ -190,7 +194,7 @@ impl Step {
     /// That is the engine's rollback, unless it would revert a later update instead.
     pub fn reverting_change(&self, previous: Option<&Value>) -> Change {
         let is_last_update =
-            previous.is_some_and(|spec| crate::cluster::spec::same_spec(spec, &self.before));
+            previous.is_some_and(|spec| skep_cluster::spec::same_spec(spec, &self.before));
         if is_last_update || self.after.is_null() || self.before.is_null() {
             Change::Rollback
         } else {

@@ -2,11 +2,12 @@
 
 use std::collections::HashSet;
 
+use skep_cluster::scheduling::EvictionImpact;
+
 use super::{
     Change, ConfirmMode, Document, Plan, Severity, Skipped, StackAction, StackPlan, Warning,
     WarningKey, stack::StackWarningKey,
 };
-use crate::cluster::scheduling::EvictionImpact;
 
 /// Returns true if any count has more than doubled. Smaller differences are ignored because
 /// failing tasks come and go.

@@ -1,10 +1,9 @@
 //! Plans for running one of the user's plugins.
 
+use skep_cluster::grant::{ClusterNo, WriteGrant};
+
 use super::{ApprovalError, ConfirmMode, Confirmation, OutlineLine, PlanOutline};
-use crate::{
-    action::spec::mask::mask_command,
-    grant::{ClusterNo, WriteGrant},
-};
+use crate::spec::mask::mask_command;
 
 /// A local program to run, with all of its placeholders filled in.
 #[derive(Clone, Debug, PartialEq, Eq)]

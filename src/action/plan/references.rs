@@ -1,9 +1,9 @@
 //! Resolves a spec's secret and config references. Users edit names, but the engine uses IDs.
 
 use serde_json::Value;
+use skep_cluster::{StatePart, Store};
 
 use super::{Refusal, document::set_field};
-use crate::cluster::{StatePart, Store};
 
 /// Updates the ID of each secret or config reference whose name was edited.
 ///

@@ -2,11 +2,10 @@
 
 use std::fmt;
 
+use skep_cluster::volumes::Copies;
+
 use super::{DocumentError, transfer::StaleUse};
-use crate::{
-    action::spec::{Adjustment, ImageError, Rejection},
-    cluster::volumes::Copies,
-};
+use crate::spec::{Adjustment, ImageError, Rejection};
 
 /// The reason why a change can't be planned for an object.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

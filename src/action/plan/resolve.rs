@@ -3,8 +3,10 @@
 //! Planning performs no I/O, so a plan that sets an image is built twice. The first plan names the
 //! image to resolve, and the second includes the result.
 
+use skep_cluster::Store;
+
 use super::{Change, Document, Plan, Refusal, ResolvedImage, RolloutRole, Step, Target};
-use crate::{action::spec::image::image_of, cluster::Store};
+use crate::spec::image::image_of;
 
 impl Change {
     /// Returns the image that the service in `document` has after this change, even if that is its

@@ -1,12 +1,10 @@
 //! Applies a registry's response to a spec, as `docker service update --with-registry-auth` does.
 
 use serde_json::{Map, Value};
+use skep_cluster::{Manifest, Platform, RegistryError};
 
 use super::{Credentials, Refusal, Risk, document::set_field};
-use crate::{
-    action::spec::image::{drops_only_digest, image_of, registry_name, with_digest},
-    cluster::{Manifest, Platform, RegistryError},
-};
+use crate::spec::image::{drops_only_digest, image_of, registry_name, with_digest};
 
 const IMAGE_PATH: [&str; 3] = ["TaskTemplate", "ContainerSpec", "Image"];
 const PLATFORMS_PATH: [&str; 3] = ["TaskTemplate", "Placement", "Platforms"];

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use super::{ApprovalError, ConfirmMode, Confirmation, OutlineLine, PlanOutline, Severity};
-use crate::{
-    action::spec::mask::mask_command,
-    cluster::{NodeId, ServiceId, Store, Task, TaskId, TaskState},
+use skep_cluster::{
+    NodeId, ServiceId, Store, Task, TaskId, TaskState,
     grant::{ClusterNo, ShellGrant},
 };
+
+use super::{ApprovalError, ConfirmMode, Confirmation, OutlineLine, PlanOutline, Severity};
+use crate::spec::mask::mask_command;
 
 /// The default command, which runs bash if it is installed and sh otherwise.
 const DEFAULT_SHELL: [&str; 3] =

@@ -2,12 +2,10 @@
 
 use std::fmt;
 
-use crate::{
-    cluster::{
-        Platform, Resource, Service, format_resource,
-        scheduling::{CapacityLimit, Constraint, PlacementCapacity},
-    },
-    text::pluralize,
+use skep_base::text::pluralize;
+use skep_cluster::{
+    Platform, Resource, Service, format_resource,
+    scheduling::{CapacityLimit, Constraint, PlacementCapacity},
 };
 
 /// One reason why the scheduler can place only some of a service's tasks.

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use super::{ApprovalError, ConfirmMode, Confirmation, Outcome, PlanOutline, Severity};
-use crate::{
-    cluster::{JoinRole, UnlockKey},
+use skep_cluster::{
+    JoinRole, UnlockKey,
     grant::{ClusterNo, WriteGrant},
 };
+
+use super::{ApprovalError, ConfirmMode, Confirmation, Outcome, PlanOutline, Severity};
 
 /// A change to the Swarm itself.
 #[derive(Clone, Debug, PartialEq, Eq)]

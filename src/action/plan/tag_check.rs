@@ -9,16 +9,17 @@ use std::{
     sync::Arc,
 };
 
-use super::{Change, command::quote_arg};
-use crate::{
-    action::spec::image::{tagged_name, with_digest},
-    cluster::{
-        Manifest, NodeId, RegistryError, Service, ServiceId, Store, Task,
-        hosts::{ImageInUse, NodeListings, StoredImage, reference_key},
-    },
+use skep_base::{
     sort::SharedSort,
     text::{name_list, pluralize},
 };
+use skep_cluster::{
+    Manifest, NodeId, RegistryError, Service, ServiceId, Store, Task,
+    hosts::{ImageInUse, NodeListings, StoredImage, reference_key},
+};
+
+use super::{Change, command::quote_arg};
+use crate::spec::image::{tagged_name, with_digest};
 
 /// What a check needs to read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

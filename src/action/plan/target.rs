@@ -1,10 +1,9 @@
 //! The object that a plan changes, and the names used to refer to it.
 
+use skep_cluster::{NodeId, ServiceId, Store, Subject};
+
 use super::Document;
-use crate::{
-    action::spec::StackObject,
-    cluster::{NodeId, ServiceId, Store, Subject},
-};
+use crate::spec::StackObject;
 
 /// An object that a plan can create, change or remove.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

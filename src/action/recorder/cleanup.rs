@@ -11,8 +11,7 @@ use rustix::{
     fs::{FlockOperation, flock},
     process::{Pid, Signal, kill_process_group},
 };
-
-use crate::connect::private_dirs;
+use skep_engine::connect::private_dirs;
 
 /// File name of the recording socket.
 pub(super) const SOCKET_NAME: &str = "docker.sock";

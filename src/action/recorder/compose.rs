@@ -8,6 +8,8 @@ use std::{
 };
 
 use serde_json::Value;
+use skep_base::text::{clean, truncate_message};
+use skep_engine::Engine;
 
 use super::{
     BufferedInputs, CliError, DeployOptions,
@@ -20,12 +22,8 @@ use super::{
     variables::Variables,
 };
 use crate::{
-    action::{
-        compose::{Attachment, Conversion},
-        plan::{Recording, StackWarning},
-    },
-    engine::Engine,
-    text::{clean, truncate_message},
+    compose::{Attachment, Conversion},
+    plan::{Recording, StackWarning},
 };
 
 /// The project name for a stack whose own name Compose would reject, such as `Shop`. It is replaced

@@ -10,6 +10,10 @@ use std::{
 };
 
 use rustix::process::{Pid, Signal, kill_process_group};
+use skep_base::{
+    background,
+    text::{clean, format_duration_exact, shell_quote, truncate_message},
+};
 use tokio::{
     io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader},
     process::{Child, Command},
@@ -20,11 +24,7 @@ use super::{
     query::NO_SOCKET,
     variables::Variables,
 };
-use crate::{
-    action::compose::ATTACHMENT_DIR_VARIABLE,
-    background,
-    text::{clean, format_duration_exact, shell_quote, truncate_message},
-};
+use crate::compose::ATTACHMENT_DIR_VARIABLE;
 
 /// The CLI is considered hung if it sends no request for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);

@@ -27,6 +27,8 @@ pub use compose::{ComposeDefect, compose_version};
 pub use docker_cli::{CliError, DeployOptions, docker_cli_version};
 pub use input::BufferedInputs;
 pub use query::{QueryOutput, query};
+use skep_base::sort::SharedSort;
+use skep_engine::Engine;
 
 use self::{
     input::display_name,
@@ -35,16 +37,12 @@ use self::{
     variables::Variables,
 };
 use crate::{
-    action::{
-        compose::compose_spec_keys,
-        plan::{
-            Recording, StackWarning, container_names, ignored_key_warnings, separate_harmless_keys,
-            unused_networks,
-        },
-        spec::StackObject,
+    compose::compose_spec_keys,
+    plan::{
+        Recording, StackWarning, container_names, ignored_key_warnings, separate_harmless_keys,
+        unused_networks,
     },
-    engine::Engine,
-    sort::SharedSort,
+    spec::StackObject,
 };
 
 /// Maximum number of networks to look up individually.

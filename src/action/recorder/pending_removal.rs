@@ -6,13 +6,11 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use skep_base::text::format_duration_exact;
+use skep_engine::{Engine, EngineError, NamedNetwork};
 
 use super::MAX_NETWORK_LOOKUPS;
-use crate::{
-    action::plan::{ForeignNetwork, Recording},
-    engine::{Engine, EngineError, NamedNetwork},
-    text::format_duration_exact,
-};
+use crate::plan::{ForeignNetwork, Recording};
 
 /// Maximum time that planning waits for a removal to finish.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);

@@ -3,16 +3,14 @@
 
 use std::{ffi::OsString, path::Path, process::Stdio, time::Duration};
 
+use skep_base::text::{format_duration_exact, truncate_message};
+use skep_engine::Engine;
 use tokio::{io::AsyncReadExt, process::Command};
 
 use super::{
     CliError,
     docker_cli::{ProcessGroup, docker_command},
     socket::RecordingSocket,
-};
-use crate::{
-    engine::Engine,
-    text::{format_duration_exact, truncate_message},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(120);

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-use crate::action::{
+use crate::{
     plan::{
         Credentials, KnownObjects, RecordedWrite, Recording, StackWarning, WriteTarget, id_of,
         name_of,

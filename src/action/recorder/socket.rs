@@ -17,6 +17,8 @@ use hyper::{
 use hyper_util::rt::TokioIo;
 use rustix::process::{Pid, geteuid, getpgid};
 use serde_json::{Value, json};
+use skep_base::text::{clean, truncate_message};
+use skep_engine::{Engine, EngineError, RelayedResponse, connect::create_private_dir};
 use tokio::net::{UnixListener, UnixStream, unix::SocketAddr};
 
 use super::{
@@ -25,13 +27,8 @@ use super::{
     request_log::RequestLog,
 };
 use crate::{
-    action::{
-        plan::{Credentials, Recording},
-        spec::StackObject,
-    },
-    connect::create_private_dir,
-    engine::{Engine, EngineError, RelayedResponse},
-    text::{clean, truncate_message},
+    plan::{Credentials, Recording},
+    spec::StackObject,
 };
 
 /// Delay before accepting again after a failure, such as running out of file descriptors.

@@ -6,16 +6,14 @@ use std::{
 };
 
 use serde_norway::Value;
+use skep_base::sort::SharedSort;
 
 use super::{
     CliError, DeployOptions, env_file,
     input::unreadable,
     interpolation::{Token, tokens},
 };
-use crate::{
-    action::plan::{DotEnv, UnsetVariables},
-    sort::SharedSort,
-};
+use crate::plan::{DotEnv, UnsetVariables};
 
 /// Shorter values, such as `1`, appear in messages by chance, so they are redacted only if quoted.
 const MIN_UNQUOTED_LEN: usize = 4;

@@ -1,11 +1,9 @@
 //! Computes the field-by-field difference between two specs.
 
 use serde_json::Value;
+use skep_cluster::spec::{Field, FieldDiff, child_path, field_names, same_field};
 
-use crate::{
-    action::spec::diff::masked,
-    cluster::spec::{Field, FieldDiff, child_path, field_names, same_field},
-};
+use crate::spec::diff::masked;
 
 /// Returns every field that differs, with secrets masked. Lists are compared as a whole.
 pub fn fields(before: &Value, after: &Value) -> Vec<FieldDiff> {

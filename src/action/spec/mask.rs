@@ -1,12 +1,8 @@
 //! Masks values that look like secrets, so that they are only shown on request.
 
 use serde_json::{Map, Value};
-
-use crate::{
-    cluster::{SECRET_PLACEHOLDER, looks_secret},
-    sort::SharedSort,
-    text::shell_quote,
-};
+use skep_base::{sort::SharedSort, text::shell_quote};
+use skep_cluster::{SECRET_PLACEHOLDER, looks_secret};
 
 /// A callback that returns the placeholder for a secret.
 type MaskFn<'a> = &'a mut dyn FnMut(&str) -> String;

@@ -2,7 +2,7 @@
 
 pub(crate) mod diff;
 pub(crate) mod fields;
-pub(crate) mod image;
+pub mod image;
 pub(crate) mod mask;
 pub(crate) mod object;
 pub(crate) mod rebase;

@@ -1,8 +1,7 @@
 //! Three-way merge of an edited spec with changes that someone else made in the meantime.
 
 use serde_json::Value;
-
-use crate::cluster::spec::{Element, Field, Kind};
+use skep_cluster::spec::{Element, Field, Kind};
 
 /// Applies the differences between `before` and `edited` to `current`. On a conflict, the edit
 /// wins.

@@ -5,8 +5,7 @@
 //! fields from newer engines.
 
 use serde_json::Value;
-
-use crate::cluster::spec::{Field, Kind, items};
+use skep_cluster::spec::{Field, Kind, items};
 
 /// One step on the way to a value in a document.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,8 +5,7 @@
 use std::fmt;
 
 use serde_json::{Map, Value};
-
-use crate::cluster::{SECRET_PLACEHOLDER, looks_secret};
+use skep_cluster::{SECRET_PLACEHOLDER, looks_secret};
 
 /// A named volume whose driver or driver options differ from those in use.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use hashbrown::{HashMap, HashSet};
 use serde_json::Value;
 
-use crate::cluster::{Service, ServiceId, Store, Task, Timestamp, history::running_since};
+use crate::{Service, ServiceId, Store, Task, Timestamp, history::running_since};
 
 /// The number of ended tasks per slot under Docker's default history limit.
 const DEFAULT_RETAINED_TASKS: usize = 4;

@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use crate::{
-    cluster::{TaskId, Timestamp},
+    TaskId, Timestamp,
     logs::{LogLevel, Quote},
 };
 

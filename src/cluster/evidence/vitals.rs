@@ -7,12 +7,11 @@ use std::{
     time::Duration,
 };
 
+use skep_base::text::{format_bytes, format_cpus, pluralize};
+
 use crate::{
-    cluster::{
-        Task, TaskId, Timestamp,
-        hosts::{Disk, Inodes},
-    },
-    text::{format_bytes, format_cpus, pluralize},
+    Task, TaskId, Timestamp,
+    hosts::{Disk, Inodes},
 };
 
 /// How long a reading stays valid. The time is short, because load can drop at any moment.

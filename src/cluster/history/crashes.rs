@@ -2,14 +2,13 @@
 
 use std::{cmp::Reverse, collections::HashSet, time::Duration};
 
+use skep_base::sort::SharedSort;
+
 use super::{
     engine_restart::ended_by_engine_restart,
     slots::{SlotHistory, TaskHistory, slot_range},
 };
-use crate::{
-    cluster::{Clock, Service, Store, Task, TaskHealthCheck, TaskId, TaskState, Timestamp},
-    sort::SharedSort,
-};
+use crate::{Clock, Service, Store, Task, TaskHealthCheck, TaskId, TaskState, Timestamp};
 
 /// How long a failure remains relevant. This is also the longest gap within a crash loop.
 pub const RECENT_WINDOW: Duration = Duration::from_secs(15 * 60);

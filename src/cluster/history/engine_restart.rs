@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::slots::SlotHistory;
-use crate::cluster::{NodeId, Store, Task, TaskState, Timestamp};
+use crate::{NodeId, Store, Task, TaskState, Timestamp};
 
 // All times are in nanoseconds.
 

@@ -4,14 +4,12 @@
 use std::{cmp::Reverse, time::Duration};
 
 use hashbrown::HashMap;
+use skep_base::sort::SharedSort;
 
 use super::slots::{SlotHistory, TaskHistory};
 use crate::{
-    cluster::{
-        Mode, RestartCondition, Service, ServiceId, SlotKey, Store, Task, TaskHealthCheck,
-        TaskState, Timestamp,
-    },
-    sort::SharedSort,
+    Mode, RestartCondition, Service, ServiceId, SlotKey, Store, Task, TaskHealthCheck, TaskState,
+    Timestamp,
 };
 
 /// The task count above which a service's idle slots are not recounted while a list is streaming.
@@ -218,7 +216,7 @@ fn limits_restarts(task: &Task) -> bool {
 impl Store {
     /// Recounts the idle slots of a service. Returns false if the count was deferred, which avoids
     /// recounting a large service for every chunk of a task list.
-    pub(in crate::cluster) fn recount_idle_slots(&mut self, id: &ServiceId) -> bool {
+    pub(crate) fn recount_idle_slots(&mut self, id: &ServiceId) -> bool {
         let Some(group) = self.by_service.get(id) else { return true };
         if group.tasks.len() > LARGE_SERVICE_TASKS && !self.lists.is_empty() {
             return false;

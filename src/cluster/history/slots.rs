@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::cluster::{SlotKey, Task, TaskState, Timestamp};
+use crate::{SlotKey, Task, TaskState, Timestamp};
 
 /// The tasks of one service, sorted by slot and then from oldest to newest.
 ///

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::text::clean;
+use skep_base::text::clean;
 
 /// A container that belongs to no service and is attached to a Swarm network.
 #[derive(Clone, Debug, PartialEq, Eq)]

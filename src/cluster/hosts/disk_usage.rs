@@ -2,10 +2,9 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use crate::{
-    cluster::{NodeId, Timestamp},
-    text::{format_bytes, shell_quote},
-};
+use skep_base::text::{format_bytes, shell_quote};
+
+use crate::{NodeId, Timestamp};
 
 /// The size at which a log without rotation is reported.
 pub const LARGE_LOG_BYTES: u64 = 50 << 20;

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use crate::cluster::{
+use crate::{
     Container, ContainerState, DataKind, Membership, Node, NodeId, Port, ServiceId, Store, Task,
     TaskState, Timestamp,
     wiring::{Proxy, StandaloneProxy},

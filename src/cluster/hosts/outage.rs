@@ -1,6 +1,6 @@
 //! The outages of nodes that have come back, and what their own logs show about them.
 
-use crate::cluster::{EntryCategory, NodeId, Period, Store, Subject, Timestamp};
+use crate::{EntryCategory, NodeId, Period, Store, Subject, Timestamp};
 
 /// How long a node can be gone before it is marked down, in nanoseconds. This includes an election.
 const DETECTION_DELAY: i64 = 60_000_000_000;

@@ -6,14 +6,13 @@ use std::{
     sync::Arc,
 };
 
+use skep_base::text::name_list;
+
 use super::{StoredImage, reference_key};
 use crate::{
-    cluster::{
-        NodeId, Platform, Store, Task,
-        volumes::{NodeSurvey, SurveyQuery},
-        wiring::{SocketCheck, SocketQuery},
-    },
-    text::name_list,
+    NodeId, Platform, Store, Task,
+    volumes::{NodeSurvey, SurveyQuery},
+    wiring::{SocketCheck, SocketQuery},
 };
 
 /// The lookups that a plan needs.

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use crate::cluster::{NodeId, Timestamp};
+use crate::{NodeId, Timestamp};
 
 /// The objects on each node that was queried, or the reason why the node could not be read.
 pub type NodeListings<T> = BTreeMap<NodeId, Result<Vec<T>, String>>;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::{
+use skep_base::{
     sort::SharedSort,
     text::{clean, truncate_end},
 };

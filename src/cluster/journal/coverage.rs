@@ -4,13 +4,10 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use skep_base::{sort::SharedSort, text::format_duration};
 
 use super::{Entry, EntryCategory, EntryLevel, Journal, Subject};
-use crate::{
-    cluster::{Store, Timestamp},
-    sort::SharedSort,
-    text::format_duration,
-};
+use crate::{Store, Timestamp};
 
 /// A shorter interruption is not a gap. This exceeds the interval at which periods are stored, so a
 /// process that is still running leaves no gap.

@@ -1,16 +1,14 @@
 //! Derives journal entries from changes to the store.
 
 use serde_json::{Map, Value, json};
+use skep_base::sort::SharedSort;
 
 use super::maintenance::{has_same_own_labels, is_move, is_paused_for_drain};
 use crate::{
-    cluster::{
-        Availability, EngineEvent, EntryLevel, Mode, Node, NodeId, NodeState, Reachability, Role,
-        Service, ServiceId, Store, Subject, Task, TaskState, Timestamp, UpdateState,
-        journal::{Disruption, DisruptionKind, EnteredState, Entry, EntryCategory, NewEntry},
-        spec::{changes, differences},
-    },
-    sort::SharedSort,
+    Availability, EngineEvent, EntryLevel, Mode, Node, NodeId, NodeState, Reachability, Role,
+    Service, ServiceId, Store, Subject, Task, TaskState, Timestamp, UpdateState,
+    journal::{Disruption, DisruptionKind, EnteredState, Entry, EntryCategory, NewEntry},
+    spec::{changes, differences},
 };
 
 /// The maximum number of past task failures to add to the journal. The newest are kept.
@@ -23,7 +21,7 @@ const CREATED: &str = "created";
 const REMOVED: &str = "removed";
 
 impl Store {
-    pub(in crate::cluster) fn journal_node(&mut self, before: &Node, after: &Node, at: Timestamp) {
+    pub(crate) fn journal_node(&mut self, before: &Node, after: &Node, at: Timestamp) {
         let mut record = |text: String, level, category| {
             let subject = Subject::Node(after.id.clone());
             let name = &*after.hostname;
@@ -100,12 +98,7 @@ impl Store {
         }
     }
 
-    pub(in crate::cluster) fn journal_service(
-        &mut self,
-        before: &Service,
-        after: &Service,
-        at: Timestamp,
-    ) {
+    pub(crate) fn journal_service(&mut self, before: &Service, after: &Service, at: Timestamp) {
         let description = changes(&before.spec, &after.spec);
         if description.is_empty() {
             return;
@@ -164,12 +157,7 @@ impl Store {
 
     /// Records that a service appeared in or disappeared from the list, unless an event already
     /// reported it. Events alone are not enough, because a proxy may block or drop them.
-    pub(in crate::cluster) fn journal_listing(
-        &mut self,
-        service: &Service,
-        was_added: bool,
-        at: Timestamp,
-    ) {
+    pub(crate) fn journal_listing(&mut self, service: &Service, was_added: bool, at: Timestamp) {
         let subject = Subject::Service(service.id.clone());
         if !self.services_known()
             || self.was_recorded(&subject, if was_added { CREATED } else { REMOVED })
@@ -209,7 +197,7 @@ impl Store {
 
     /// Adds the history that the manager has from before skep connected, namely failed tasks and
     /// the last update of each service.
-    pub(in crate::cluster) fn backfill_journal(&mut self) {
+    pub(crate) fn backfill_journal(&mut self) {
         let mut past = Vec::new();
         let mut entry = |at: Timestamp, kind: &str, name: &str, text: String, subject, state| {
             let (level, category) = match state {
@@ -285,7 +273,7 @@ impl Store {
 
     /// Returns entries for spec changes that skep missed and that did not start a rolling update.
     /// Without them, an older recorded change would appear to be the latest.
-    pub(in crate::cluster) fn missed_changes(&self) -> Vec<Entry> {
+    pub(crate) fn missed_changes(&self) -> Vec<Entry> {
         let missed = |service: &Service| {
             let subject = Subject::Service(service.id.clone());
             let last_recorded = self
@@ -328,12 +316,7 @@ impl Store {
         (text, level)
     }
 
-    pub(in crate::cluster) fn journal_task(
-        &mut self,
-        before: Option<&TaskState>,
-        task: &Task,
-        at: Timestamp,
-    ) {
+    pub(crate) fn journal_task(&mut self, before: Option<&TaskState>, task: &Task, at: Timestamp) {
         let (text, level) = self.task_text(before, task);
         let name = self.task_name(task);
         let subject = Subject::Task(task.id.clone(), task.service.clone());
@@ -354,7 +337,7 @@ impl Store {
         );
     }
 
-    pub(in crate::cluster) fn record_event(&mut self, event: EngineEvent) {
+    pub(crate) fn record_event(&mut self, event: EngineEvent) {
         // Node and service changes are recorded from the lists. Events that repeat the same
         // information are skipped to avoid duplicate entries.
         let subject = event_subject(&event);

@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use crate::cluster::{
+use crate::{
     Availability, Node, Service,
     spec::{DRAIN_LABEL, HANDOVER_LABEL, differences, undo_handover},
 };

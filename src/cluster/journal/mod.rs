@@ -14,12 +14,12 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
+use skep_base::{sort::SharedSort, text::truncate_message};
 
 use super::{
     ConfigId, ContainerId, NetworkId, NodeId, SecretId, ServiceId, TaskId, TaskState, Timestamp,
     UpdateState,
 };
-use crate::{sort::SharedSort, text::truncate_message};
 
 pub use coverage::Period;
 pub use observations::{

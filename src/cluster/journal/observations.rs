@@ -10,7 +10,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use super::{Entry, EntryCategory, Period, Subject};
-use crate::cluster::{
+use crate::{
     MAX_LEADER_FAILOVER_TIME, NetworkId, NodeId, Service, ServiceId, Task, Timestamp, UpdateState,
     overlay::StandaloneContainer, spec::endpoint_fingerprint,
 };
@@ -58,7 +58,7 @@ pub struct Observations {
     /// The periods in which skep was watching, oldest first, once they have been loaded.
     pub(super) coverage: Option<Vec<Period>>,
     /// The standalone containers that a network check has found.
-    pub(in crate::cluster) standalone: Vec<StandaloneContainer>,
+    pub(crate) standalone: Vec<StandaloneContainer>,
     removed: HashMap<ServiceId, VecDeque<Task>>,
     /// The endpoint history of services whose ports changed in an unfinished update. Each item has
     /// the time when an endpoint spec took effect (unknown for the first) and its fingerprint.
@@ -121,12 +121,7 @@ pub struct Disruption {
 }
 
 impl Disruption {
-    pub(in crate::cluster) fn new(
-        service: &Service,
-        kind: DisruptionKind,
-        text: &str,
-        at: Timestamp,
-    ) -> Self {
+    pub(crate) fn new(service: &Service, kind: DisruptionKind, text: &str, at: Timestamp) -> Self {
         Self {
             at,
             service: service.id.clone(),
@@ -183,7 +178,7 @@ impl Observations {
         self.onsets.is_some()
     }
 
-    pub(in crate::cluster) fn load_onsets(&mut self, onsets: Vec<ProblemOnset>) {
+    pub(crate) fn load_onsets(&mut self, onsets: Vec<ProblemOnset>) {
         self.onsets
             .get_or_insert_default()
             .extend(onsets.into_iter().map(|onset| (onset.key.clone(), onset)));
@@ -207,21 +202,21 @@ impl Observations {
         &self.leader_changes
     }
 
-    pub(in crate::cluster) fn state_changed(&mut self, id: &NodeId, at: Timestamp) {
+    pub(crate) fn state_changed(&mut self, id: &NodeId, at: Timestamp) {
         self.nodes.entry(id.clone()).or_default().state_since = Some(at);
     }
 
-    pub(in crate::cluster) fn reachability_changed(&mut self, id: &NodeId, at: Timestamp) {
+    pub(crate) fn reachability_changed(&mut self, id: &NodeId, at: Timestamp) {
         self.nodes.entry(id.clone()).or_default().reachability_since = Some(at);
     }
 
     /// Forgets the node's earlier leadership, because it joins the managers as a new member.
-    pub(in crate::cluster) fn promoted(&mut self, id: &NodeId) {
+    pub(crate) fn promoted(&mut self, id: &NodeId) {
         self.nodes.entry(id.clone()).or_default().leader_until = None;
     }
 
     /// Records that the node is the leader at time `at`.
-    pub(in crate::cluster) fn record_leader(&mut self, id: &NodeId, at: Timestamp) {
+    pub(crate) fn record_leader(&mut self, id: &NodeId, at: Timestamp) {
         if let Some((before, last)) = self.leader.replace((id.clone(), at))
             && before != *id
         {
@@ -242,7 +237,7 @@ impl Observations {
         self.removed.get(service).into_iter().flatten()
     }
 
-    pub(in crate::cluster) fn record_removed_task(&mut self, task: Task) {
+    pub(crate) fn record_removed_task(&mut self, task: Task) {
         let tasks = self.removed.entry(task.service.clone()).or_default();
         tasks.push_back(task);
         if tasks.len() > MAX_HISTORY {
@@ -258,17 +253,13 @@ impl Observations {
     }
 
     /// Returns true if `task` was created before its service's ports last changed.
-    pub(in crate::cluster) fn has_old_endpoint(&self, task: &Task) -> bool {
+    pub(crate) fn has_old_endpoint(&self, task: &Task) -> bool {
         let current = self.endpoints.get(&task.service).and_then(|history| history.last());
         current.is_some_and(|(_, current)| self.endpoint_of(task) != Some(*current))
     }
 
     /// Records the endpoint spec of a new or changed service.
-    pub(in crate::cluster) fn record_endpoint(
-        &mut self,
-        existing: Option<&Service>,
-        current: &Service,
-    ) {
+    pub(crate) fn record_endpoint(&mut self, existing: Option<&Service>, current: &Service) {
         let update = current.update.as_ref();
         let is_finished = |state: &UpdateState| {
             matches!(state, UpdateState::Completed | UpdateState::RollbackCompleted)
@@ -316,7 +307,7 @@ impl Observations {
     }
 
     /// Records that a stopped service was scaled up again.
-    pub(in crate::cluster) fn record_resume(&mut self, service: &ServiceId, at: Timestamp) {
+    pub(crate) fn record_resume(&mut self, service: &ServiceId, at: Timestamp) {
         let stopped = |disruption: &&mut Disruption| {
             disruption.service == *service && matches!(disruption.kind, DisruptionKind::Stopped(_))
         };
@@ -326,7 +317,7 @@ impl Observations {
         }
     }
 
-    pub(in crate::cluster) fn record_disruption(&mut self, new: Disruption) {
+    pub(crate) fn record_disruption(&mut self, new: Disruption) {
         let index = self.disruptions.partition_point(|existing| existing.at <= new.at);
         self.disruptions.insert(index, new);
         if self.disruptions.len() > MAX_DISRUPTIONS {
@@ -335,7 +326,7 @@ impl Observations {
         self.disruption_revision += 1;
     }
 
-    pub(in crate::cluster) fn forget(&mut self, subject: &Subject) {
+    pub(crate) fn forget(&mut self, subject: &Subject) {
         self.changes.remove(subject);
         if let Subject::Service(id) = subject {
             self.removed.remove(id);
@@ -348,7 +339,7 @@ impl Observations {
     }
 
     /// Updates the observations from a live or historical journal entry.
-    pub(in crate::cluster) fn observe(&mut self, entry: &Entry) {
+    pub(crate) fn observe(&mut self, entry: &Entry) {
         let Entry { at, meaning: category, ref subject, .. } = *entry;
         if let (EntryCategory::Change, Subject::Service(id)) = (category, subject) {
             self.record_update(id, at);

@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
+use skep_base::text::truncate_message;
+
 use super::{
     Entry, EntryCategory, EntryLevel, Subject,
     derive::{event_level, event_name, event_state, event_subject, event_text},
 };
-use crate::{
-    cluster::{EngineEvent, Store, Timestamp},
-    text::truncate_message,
-};
+use crate::{EngineEvent, Store, Timestamp};
 
 /// An entry this close to an event describes the same change. Nodes are polled at this interval.
 const SAME_CHANGE_WINDOW: Duration = Duration::from_secs(3);

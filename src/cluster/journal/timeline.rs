@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use serde_json::Value;
 
-use crate::cluster::{
+use crate::{
     Entry, EntryCategory, Journal, ServiceId, Store, Subject, TaskId, Timestamp,
     spec::{SpecStart, template_fingerprint},
 };

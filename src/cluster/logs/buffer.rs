@@ -5,8 +5,9 @@ use std::{
     hash::Hash,
 };
 
+use skep_base::text::truncate_middle;
+
 use super::{LineRole, LogLevel, ParsedLine, SelectedLine, TraceTracker, ansi};
-use crate::text::truncate_middle;
 
 /// The reason that a source can't be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -5,13 +5,13 @@ use std::{borrow::Cow, sync::LazyLock};
 
 use regex::Regex;
 use serde_json::{Map, Value};
+use skep_base::text::filter::Filter;
 
 use super::{
     LogLevel, Request,
     fields::quoted_len,
     request::{METHOD_KEYS, PATH_KEYS},
 };
-use crate::text::filter::Filter;
 
 static LEADING_TIMESTAMP: LazyLock<Option<Regex>> = LazyLock::new(|| {
     let date = r"[0-9]{4}[-/][0-9]{2}[-/][0-9]{2}[T ]|[A-Z][a-z]{2} [ 0-9][0-9] ";

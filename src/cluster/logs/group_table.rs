@@ -5,8 +5,9 @@ use std::{
     collections::{HashMap, hash_map::Entry},
 };
 
+use skep_base::sort::SharedSort;
+
 use super::{ErrorKind, ProxyError, Quote, Recurrence};
-use crate::sort::SharedSort;
 
 /// The maximum number of groups in a table. Further errors are only counted.
 pub const MAX_GROUPS: usize = 1_000;

@@ -2,6 +2,8 @@
 
 use std::{collections::HashMap, ops::RangeInclusive};
 
+use skep_base::text::truncate_end;
+
 use super::{
     ErrorGroup, GroupKind, GroupTable, Histogram, LineKind, LogLevel, ParsedLine, Quote, RawLine,
     Recurrence, Request, RequestLog, SplitRequests, TREND_CELLS, TraceTracker, ansi,
@@ -14,7 +16,6 @@ use super::{
     shorten,
     split_requests::without_request_id,
 };
-use crate::text::truncate_end;
 
 /// The maximum length of a group's example and of its message.
 const MAX_EXAMPLE_CHARS: usize = 1_000;

@@ -2,10 +2,11 @@
 
 use std::collections::VecDeque;
 
+use skep_base::text::filter::Filter;
+
 use super::{
     LineKind, LineRole, LogLevel, ParsedLine, RawLine, TraceTracker, ansi, passes_as_shown,
 };
-use crate::text::filter::Filter;
 
 /// The maximum number of context lines on each side of a match.
 pub const MAX_CONTEXT_LINES: usize = 10_000;

@@ -2,8 +2,9 @@
 
 use std::ops::Range;
 
+use skep_base::text::truncate_end;
+
 use super::stated_error::known_reason;
-use crate::text::truncate_end;
 
 /// Returns at most `max_chars` consecutive characters of `message`, with `…` for each end that is
 /// cut.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::stack_of;
-use crate::cluster::{ConfigId, Timestamp, wiring::HostReference};
+use crate::{ConfigId, Timestamp, wiring::HostReference};
 
 /// The metadata of a config.
 #[derive(Clone, Debug, PartialEq, Eq)]

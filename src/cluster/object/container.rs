@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::open_enum::open_enum;
-use crate::cluster::{ContainerId, NodeId, TaskId, Timestamp};
+use crate::{ContainerId, NodeId, TaskId, Timestamp};
 
 open_enum! {
     /// The lifecycle state of a container.

@@ -3,11 +3,9 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use skep_base::text::pluralize;
 
-use crate::{
-    cluster::{ServiceId, Timestamp, spec::FieldDiff},
-    text::pluralize,
-};
+use crate::{ServiceId, Timestamp, spec::FieldDiff};
 
 /// A stack deploy that skep performed or observed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

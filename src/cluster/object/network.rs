@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 use ipnet::{IpNet, Ipv4Net};
 
 use super::{Node, stack_of};
-use crate::cluster::{NetworkId, Timestamp};
+use crate::{NetworkId, Timestamp};
 
 /// The label on built-in networks such as `host` and `bridge`. Services can join them, but they do
 /// not appear in the Swarm's network list.

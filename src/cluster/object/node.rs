@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{Resources, open_enum::open_enum};
-use crate::cluster::{NodeId, Timestamp};
+use crate::{NodeId, Timestamp};
 
 open_enum! {
     Role { Manager = "manager", Worker = "worker" }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::{
+use skep_base::{
     sort::SharedSort,
     text::{format_bytes, format_cpus},
 };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::stack_of;
-use crate::cluster::{SecretId, Timestamp};
+use crate::{SecretId, Timestamp};
 
 /// The metadata of a secret.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use super::{
     Resources, Task, open_enum::open_enum, stack::image_parts, volume::is_node_local_filesystem,
 };
-use crate::cluster::{
+use crate::{
     ConfigId, NetworkId, NodeId, SecretId, ServiceId, Timestamp,
     spec::{STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, UNKNOWN_NODE, changes},
     wiring::ContainerWiring,
@@ -253,7 +253,7 @@ pub struct Mount {
     /// directory on the node.
     pub filesystem: Arc<str>,
     /// The device or the share that the driver mounts. See
-    /// [`crate::cluster::volumes::Storage::device`].
+    /// [`crate::volumes::Storage::device`].
     pub device: Arc<str>,
 }
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use crate::cluster::{ConfigId, NetworkId, SecretId, ServiceId};
+use crate::{ConfigId, NetworkId, SecretId, ServiceId};
 
 /// The label that `docker stack deploy` puts on every object that it creates.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";

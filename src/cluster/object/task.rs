@@ -5,7 +5,7 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 use super::{
     HealthCheck, Mount, Platform, Resources, RestartCondition, RestartPolicy, open_enum::open_enum,
 };
-use crate::cluster::{NetworkId, NodeId, ServiceId, TaskId, Timestamp, task_reason};
+use crate::{NetworkId, NodeId, ServiceId, TaskId, Timestamp, task_reason};
 
 open_enum! {
     /// The states of a task in lifecycle order (swarmkit `api/types.proto`). Every state after

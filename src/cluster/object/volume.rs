@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::cluster::ServiceId;
+use crate::ServiceId;
 
 /// A named volume that at least one service mounts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,7 +33,7 @@ impl Volume {
 
 /// Returns true if this file system type stores data on the node's own disk. Network file systems
 /// are shared by all nodes, and `tmpfs` loses its data when the last container exits.
-pub(in crate::cluster) fn is_node_local_filesystem(filesystem: &str) -> bool {
+pub(crate) fn is_node_local_filesystem(filesystem: &str) -> bool {
     const NON_LOCAL_TYPES: [&str; 9] =
         ["nfs", "cifs", "smb", "ceph", "gluster", "lustre", "9p", "fuse", "tmpfs"];
     !NON_LOCAL_TYPES.iter().any(|prefix| filesystem.starts_with(prefix))

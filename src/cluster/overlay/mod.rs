@@ -11,12 +11,13 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
+use skep_base::sort::SharedSort;
+
 pub use self::ports::{ConnectResult, PortRun, PortTargets, PublishedPort, parse_socket};
 pub use self::probe::{
     PingResult, ProbeOutput, ProbeRun, ProbeTargets, ServiceTarget, TaskTarget, VipResult,
 };
 use super::{Network, NetworkId, Node, NodeId, NodeState, Store, Task, TaskId};
-use crate::sort::SharedSort;
 
 /// The number of networks whose peers are polled in a Swarm that has no ingress network.
 const MAX_POLLED_NETWORKS: usize = 4;

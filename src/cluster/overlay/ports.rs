@@ -5,11 +5,10 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
+use skep_base::sort::SharedSort;
+
 use super::ProbeOutput;
-use crate::{
-    cluster::{NodeId, NodeState, PublishMode, ServiceId, Store},
-    sort::SharedSort,
-};
+use crate::{NodeId, NodeState, PublishMode, ServiceId, Store};
 
 /// The maximum number of ports that are tested.
 const MAX_PORTS: usize = 48;

@@ -6,11 +6,10 @@ use std::{
     sync::Arc,
 };
 
+use skep_base::sort::SharedSort;
+
 use super::{ConnectResult, StandaloneContainer, ports::parse_socket};
-use crate::{
-    cluster::{EndpointMode, Network, NetworkId, NodeId, Service, ServiceId, Store, TaskId},
-    sort::SharedSort,
-};
+use crate::{EndpointMode, Network, NetworkId, NodeId, Service, ServiceId, Store, TaskId};
 
 /// The maximum number of tasks that one probe pings.
 const MAX_TASKS: usize = 128;

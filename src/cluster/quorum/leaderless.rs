@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use crate::cluster::Timestamp;
+use crate::Timestamp;
 
 /// The longest time for which a manager reports "no leader" during a normal election.
 ///

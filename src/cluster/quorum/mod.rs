@@ -13,8 +13,9 @@ pub use leaderless::{
 
 use std::sync::Arc;
 
+use skep_base::sort::SharedSort;
+
 use super::{Node, NodeId, NodeState, Reachability, Store};
-use crate::sort::SharedSort;
 
 /// The reason why a manager's vote does not count.
 #[derive(Clone, Debug, PartialEq, Eq)]

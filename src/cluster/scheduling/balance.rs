@@ -13,13 +13,11 @@ use std::{
 };
 
 use serde_json::Value;
+use skep_base::sort::SharedSort;
 
 use super::{is_eligible, supports_platform};
 use crate::{
-    cluster::{
-        Availability, Node, NodeId, NodeState, PublishMode, Resources, Service, Store, spec::items,
-    },
-    sort::SharedSort,
+    Availability, Node, NodeId, NodeState, PublishMode, Resources, Service, Store, spec::items,
 };
 
 /// The number of spread preferences that are considered.

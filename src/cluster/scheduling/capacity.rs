@@ -3,13 +3,12 @@
 
 use std::{collections::HashMap, sync::Arc};
 
+use skep_base::sort::SharedSort;
+
 use super::{may_run, supports_platform, unmet_constraint};
 use crate::{
-    cluster::{
-        Availability, Mode, Node, NodeId, Port, PublishMode, Resource, Resources, Service,
-        ServiceId, Store, Task, TaskState,
-    },
-    sort::SharedSort,
+    Availability, Mode, Node, NodeId, Port, PublishMode, Resource, Resources, Service, ServiceId,
+    Store, Task, TaskState,
 };
 
 /// What happens to a service's existing tasks while new tasks are placed.

@@ -4,7 +4,7 @@ use std::{net::IpAddr, sync::Arc};
 
 use ipnet::IpNet;
 
-use crate::cluster::Node;
+use crate::Node;
 
 /// A syntactically valid constraint, such as `node.labels.zone==a`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,13 +5,12 @@ use std::{
     sync::Arc,
 };
 
+use skep_base::sort::SharedSort;
+
 use super::{NoRestart, is_eligible, no_restart, supports_platform, unmet_constraint};
 use crate::{
-    cluster::{
-        Availability, Node, NodeId, NodeState, PublishMode, Resources, Service, ServiceId, Store,
-        Task, TaskState, history::current_spec_failure,
-    },
-    sort::SharedSort,
+    Availability, Node, NodeId, NodeState, PublishMode, Resources, Service, ServiceId, Store, Task,
+    TaskState, history::current_spec_failure,
 };
 
 /// The effect of an eviction on one service.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::cluster::{Mode, Mount, Node, Service, Store, Task, TaskState, scheduling::Constraint};
+use crate::{Mode, Mount, Node, Service, Store, Task, TaskState, scheduling::Constraint};
 
 /// A failed task that ran longer than this is assumed to have written data.
 const MIN_TIME_TO_WRITE: Duration = Duration::from_secs(10);

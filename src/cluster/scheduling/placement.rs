@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::Constraint;
-use crate::cluster::{Availability, Node, NodeState, Platform, Service};
+use crate::{Availability, Node, NodeState, Platform, Service};
 
 /// Returns true if the scheduler could place a task of `service` on `node` right now.
 pub fn is_eligible(service: &Service, node: &Node) -> bool {

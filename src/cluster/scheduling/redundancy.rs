@@ -2,10 +2,9 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use crate::{
-    cluster::{Mode, NodeId, Service, ServiceId, Store},
-    sort::SharedSort,
-};
+use skep_base::sort::SharedSort;
+
+use crate::{Mode, NodeId, Service, ServiceId, Store};
 
 /// The effect on a service of losing one node, before its tasks are rescheduled.
 #[derive(Clone, Debug, PartialEq, Eq)]

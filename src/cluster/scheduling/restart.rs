@@ -3,7 +3,7 @@
 //! A drain, or a label or role change that violates a constraint, goes through the restart policy
 //! and uses up a restart attempt (swarmkit `orchestrator/restart`). A rolling update does neither.
 
-use crate::cluster::{RestartCondition, Service, Store, Task, history::TaskHistory};
+use crate::{RestartCondition, Service, Store, Task, history::TaskHistory};
 
 /// The reason why a restart policy leaves a slot empty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,10 +9,9 @@ use std::{
     collections::{BTreeMap, HashMap},
 };
 
-use crate::{
-    cluster::{Mode, NodeId, Service, ServiceId, Store, Task},
-    sort::SharedSort,
-};
+use skep_base::sort::SharedSort;
+
+use crate::{Mode, NodeId, Service, ServiceId, Store, Task};
 
 /// Go's sort keeps equally ranked slots in order only up to this length.
 const MAX_STABLE_SLOTS: usize = 12;

@@ -1,7 +1,7 @@
 //! Detects start-first updates in which a new task can't start alongside the old one.
 
 use super::is_eligible;
-use crate::cluster::{Node, PublishMode, Resources, Service, Store, Task, TaskState, Timestamp};
+use crate::{Node, PublishMode, Resources, Service, Store, Task, TaskState, Timestamp};
 
 /// The reason why no eligible node can run a new task alongside the old tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! Detects a failing update that was started before the previous update had finished.
 
-use crate::cluster::{Service, Store, Task, history::current_spec_failure};
+use crate::{Service, Store, Task, history::current_spec_failure};
 
 /// Returns a running task whose spec is older than the previous spec, if the current update is
 /// failing and no task runs the previous spec.

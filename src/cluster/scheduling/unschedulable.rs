@@ -1,7 +1,7 @@
 //! Detects services that are blocked by an unschedulable task.
 
 use super::start_first::is_making_progress;
-use crate::cluster::{Service, Store, Task, TaskState};
+use crate::{Service, Store, Task, TaskState};
 
 /// Returns the unschedulable task that is blocking `service`, if nothing else is making progress.
 ///

@@ -7,11 +7,8 @@ use std::{
 };
 
 use crate::{
-    cluster::{
-        DataKind, Node, NodeState, Port, PublishMode, Service, ServiceId, Store, Task, Timestamp,
-        wiring::Site,
-    },
-    logs::Quote,
+    DataKind, Node, NodeState, Port, PublishMode, Service, ServiceId, Store, Task, Timestamp,
+    logs::Quote, wiring::Site,
 };
 
 /// How long a proxy may keep sending requests to a task that has been replaced. Traefik reads the
@@ -233,7 +230,7 @@ impl Store {
     ) {
         let Some(site) = self.wiring().site(&address).cloned() else { return };
         if let (Ok(response), Some(service)) = (&mut result, self.service(&site.service)) {
-            crate::cluster::SpecSecrets::of(service).hide_in(response.title.iter_mut());
+            crate::SpecSecrets::of(service).hide_in(response.title.iter_mut());
         }
         let was_failing = self.site_failure(&site).is_some();
         let is_settling = !was_failing && self.is_settling(&site, at);

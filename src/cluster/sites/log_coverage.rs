@@ -6,7 +6,7 @@ use hashbrown::HashSet;
 use serde_json::Value;
 
 use super::AccessLog;
-use crate::cluster::{
+use crate::{
     Service, ServiceId, Store, Timestamp,
     evidence::{Fact, RecentErrors},
     wiring::{ContainerWiring, Logging, Route, Router},

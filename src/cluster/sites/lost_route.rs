@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::{Response, SiteCheck};
-use crate::cluster::{
+use crate::{
     Service, ServiceId, Store, Timestamp,
     evidence::RunningError,
     wiring::{FaultStage, Route, Site, traefik_name},
@@ -156,7 +156,7 @@ fn has_new_settings(proxy: &Service) -> bool {
         let task = &spec["TaskTemplate"];
         let container = &spec["TaskTemplate"]["ContainerSpec"];
         (
-            crate::cluster::wiring::ContainerWiring::read(container).proxy,
+            crate::wiring::ContainerWiring::read(container).proxy,
             [&container["Image"], &container["Configs"], &task["Networks"]].map(Clone::clone),
         )
     };

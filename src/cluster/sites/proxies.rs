@@ -8,15 +8,13 @@ use std::{
 };
 
 use serde_json::Value;
+use skep_base::sort::SharedSort;
 
 use crate::{
-    cluster::{
-        ConfigId, DataKind, Node, Service, ServiceId, Store,
-        evidence::{FailingRequests, Observation, RecentErrors},
-        spec::items,
-        wiring::{LoggedHost, Proxy, ProxyFiles, Route, Router, Site, is_host_name, web_port},
-    },
-    sort::SharedSort,
+    ConfigId, DataKind, Node, Service, ServiceId, Store,
+    evidence::{FailingRequests, Observation, RecentErrors},
+    spec::items,
+    wiring::{LoggedHost, Proxy, ProxyFiles, Route, Router, Site, is_host_name, web_port},
 };
 
 /// The maximum number of hosts that are taken from the log of one proxy. The busiest come first.
@@ -47,7 +45,7 @@ pub struct ForwardedRequests {
     /// The number of requests that were read.
     pub count: usize,
     /// When a request has last succeeded.
-    pub served_at: Option<crate::cluster::Timestamp>,
+    pub served_at: Option<crate::Timestamp>,
     pub host: Option<String>,
     /// Traefik's name for the router, such as `shop@file`.
     pub router: Option<String>,

@@ -2,13 +2,12 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use skep_base::text::pluralize;
+
 use super::SiteCheck;
 use crate::{
-    cluster::{
-        DataKind, Entry, EntryCategory, EntryLevel, Period, Store, Subject, Timestamp,
-        evidence::FailingRequests, journal::NewEntry, wiring::Site,
-    },
-    text::pluralize,
+    DataKind, Entry, EntryCategory, EntryLevel, Period, Store, Subject, Timestamp,
+    evidence::FailingRequests, journal::NewEntry, wiring::Site,
 };
 
 /// The kind of the timeline's entries about sites.

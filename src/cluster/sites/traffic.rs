@@ -3,12 +3,10 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use crate::{
-    cluster::{
-        DataKind, Period, Service, ServiceId, Store, TaskId, Timestamp,
-        evidence::{FailingRequests, RecentErrors},
-        wiring::Route,
-    },
+    DataKind, Period, Service, ServiceId, Store, TaskId, Timestamp,
+    evidence::{FailingRequests, RecentErrors},
     logs::{Fingerprint, LoggedRequest, NameId, Names, RequestLog},
+    wiring::Route,
 };
 
 /// How long the failures that an investigation has found take precedence. It reads further back.
@@ -101,9 +99,8 @@ impl Store {
 
     /// Returns the service whose log has the requests of `route`. A proxy's log takes precedence.
     pub fn traffic_source(&self, route: &Route) -> Option<&Service> {
-        let proxy = self
-            .proxy_of(route)
-            .filter(|proxy| proxy.probe() != Some(crate::cluster::wiring::Probe::Off));
+        let proxy =
+            self.proxy_of(route).filter(|proxy| proxy.probe() != Some(crate::wiring::Probe::Off));
         proxy
             .filter(|proxy| self.access_log(&proxy.id).is_none_or(|log| log.names_sites()))
             .filter(|_| self.gap_in_settings(route).is_none())

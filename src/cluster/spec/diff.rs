@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
+use skep_base::sort::SharedSort;
 
 use super::{
     element::Element,
@@ -14,10 +15,7 @@ use super::{
     path::{child_path, field_names, items, plain_text},
     variable_values::{VARIABLE_NOUN, quote_value},
 };
-use crate::{
-    cluster::{IMAGE_LABEL, SECRET_PLACEHOLDER, looks_secret},
-    sort::SharedSort,
-};
+use crate::{IMAGE_LABEL, SECRET_PLACEHOLDER, looks_secret};
 
 /// Maximum length of a displayed value. A longer value is only reported as changed.
 const MAX_VALUE_LEN: usize = 40;

@@ -9,9 +9,9 @@ use std::{
 };
 
 use serde_json::Value;
+use skep_base::text::name_list;
 
 use super::{health_hosts::called_hosts, items};
-use crate::text::name_list;
 
 const SECRETS_DIR: &str = "/run/secrets";
 

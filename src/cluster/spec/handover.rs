@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::{Field, same_field};
-use crate::cluster::{Node, NodeId, Service};
+use crate::{Node, NodeId, Service};
 
 /// The service label that marks a temporary spec.
 pub const HANDOVER_LABEL: &str = "skep.move";

@@ -7,9 +7,9 @@
 //! another. LLVM 21 and 22 miscompile such calls by reusing the argument of the outermost call.
 
 use serde_json::{Map, Value};
+use skep_base::sort::SharedSort;
 
 use super::field::{Field, Implied, Kind};
-use crate::sort::SharedSort;
 
 /// Returns true if `value` is null, false, zero or empty.
 fn is_empty(value: &Value) -> bool {

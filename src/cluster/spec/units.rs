@@ -3,8 +3,7 @@
 use std::{fmt, time::Duration};
 
 use serde_json::Value;
-
-use crate::text::{format_bytes_exact, format_duration_exact, parse_duration};
+use skep_base::text::{format_bytes_exact, format_duration_exact, parse_duration};
 
 const BILLION: u64 = 1_000_000_000;
 /// The size suffixes, in steps of 1024.

@@ -8,7 +8,7 @@ use std::{borrow::Cow, sync::LazyLock};
 
 use regex::Regex;
 
-use crate::cluster::SECRET_PLACEHOLDER;
+use crate::SECRET_PLACEHOLDER;
 
 /// The word that precedes a variable's name in a description.
 pub(super) const VARIABLE_NOUN: &str = "env";
@@ -68,7 +68,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::cluster::spec::differences;
+    use crate::spec::differences;
 
     #[test]
     fn no_value_remains_and_every_variable_is_named() {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::cluster::{Service, ServiceId, StackDeploy, Timestamp, UpdateState, UpdateStatus};
+use crate::{Service, ServiceId, StackDeploy, Timestamp, UpdateState, UpdateStatus};
 
 /// One entry in a service's spec history.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -1,13 +1,11 @@
 //! Applies deltas, which are the only way for cluster state to enter the store.
 
+use skep_base::text::format_duration;
+
 use super::{DataKind, OpenList, Store};
 use crate::{
-    cluster::{
-        ClusterInfo, Delta, Entry, EntryCategory, EntryLevel, Leaderless, ListId,
-        MAX_ELECTION_TIME, Node, ProblemOnset, StatePart, Subject, Timestamp, UnavailableParts,
-        journal::NewEntry,
-    },
-    text::format_duration,
+    ClusterInfo, Delta, Entry, EntryCategory, EntryLevel, Leaderless, ListId, MAX_ELECTION_TIME,
+    Node, ProblemOnset, StatePart, Subject, Timestamp, UnavailableParts, journal::NewEntry,
 };
 
 impl Store {
@@ -147,7 +145,7 @@ impl Store {
         self.journal.sort_if_needed();
     }
 
-    pub(in crate::cluster) fn record_entry(&mut self, at: Timestamp, new_entry: NewEntry<'_>) {
+    pub(crate) fn record_entry(&mut self, at: Timestamp, new_entry: NewEntry<'_>) {
         self.bump_revision(DataKind::Journal);
         self.journal.push(at, new_entry);
         if let Some(entry) = self.journal.iter().next_back() {
@@ -177,7 +175,7 @@ impl Store {
     }
 
     /// Adds past entries that are only shown, and are not evidence for any rule.
-    pub(in crate::cluster) fn merge_entries(&mut self, past: Vec<Entry>) {
+    pub(crate) fn merge_entries(&mut self, past: Vec<Entry>) {
         if !past.is_empty() && self.journal.merge_history(past) {
             self.bump_revision(DataKind::Journal);
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{Store, counts::NodeStatus};
-use crate::cluster::{ListId, ListScope, StatePart, Timestamp};
+use crate::{ListId, ListScope, StatePart, Timestamp};
 
 /// A limit above the size of any real Swarm. Interrupted lists never remove tasks, so a long series
 /// of them could otherwise grow the store without bound.

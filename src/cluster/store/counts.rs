@@ -1,7 +1,7 @@
 //! Task counts per service, per node and for the whole Swarm, updated incrementally.
 
 use super::{DataKind, Store};
-use crate::cluster::{Node, NodeId, NodeState, ServiceId, Task, TaskState, history::IdleSlots};
+use crate::{Node, NodeId, NodeState, ServiceId, Task, TaskState, history::IdleSlots};
 
 /// Cluster-wide counts of nodes, services and tasks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -25,7 +25,7 @@ use super::{
     Task, TaskId, TaskState, Timestamp, UnavailableParts, UpdateStatus, history::IdleSlots,
     usage::UsageSamples,
 };
-use crate::cluster::{
+use crate::{
     RestartCondition,
     history::{IdleState, classify_idle_slots},
 };

@@ -1,7 +1,7 @@
 //! Applies node lists to the store.
 
 use super::{DataKind, Store, counts::NodeStatus};
-use crate::cluster::{
+use crate::{
     EntryCategory, EntryLevel, Node, NodeState, Role, Subject, Timestamp, journal::NewEntry,
 };
 

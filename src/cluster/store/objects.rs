@@ -3,13 +3,12 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use skep_base::sort::SharedSort;
+
 use super::{DataKind, Store};
 use crate::{
-    cluster::{
-        Config, ConfigId, Drift, Network, NetworkId, NodeId, Relations, Secret, SecretId, Service,
-        ServiceId, Stack, StatePart, Subject, Task, Timestamp, Volume,
-    },
-    sort::SharedSort,
+    Config, ConfigId, Drift, Network, NetworkId, NodeId, Relations, Secret, SecretId, Service,
+    ServiceId, Stack, StatePart, Subject, Task, Timestamp, Volume,
 };
 
 /// The combined progress of a stack's services.
@@ -277,7 +276,7 @@ impl Store {
     }
 
     /// Returns the results of the latest plan's lookups on the nodes.
-    pub fn node_facts(&self) -> &crate::cluster::hosts::NodeFacts {
+    pub fn node_facts(&self) -> &crate::hosts::NodeFacts {
         &self.node_facts
     }
 

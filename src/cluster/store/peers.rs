@@ -5,7 +5,7 @@ use std::{net::IpAddr, time::Duration};
 use hashbrown::HashMap;
 
 use super::Store;
-use crate::cluster::{NetworkId, Node, NodeId, NodeState, Timestamp};
+use crate::{NetworkId, Node, NodeId, NodeState, Timestamp};
 
 /// How long a node must stay both ready and missing. A node that loses power leaves the peer list
 /// after about 5 seconds, but the manager takes up to 20 seconds to mark it as down.

@@ -1,7 +1,7 @@
 //! Revision counters for each kind of data, so that a view can tell when it needs to be rebuilt.
 
 use super::Store;
-use crate::cluster::StatePart;
+use crate::StatePart;
 
 /// A kind of data in the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -69,7 +69,7 @@ impl Store {
     }
 
     /// Records a change to one kind of data.
-    pub(in crate::cluster) fn bump_revision(&mut self, kind: DataKind) {
+    pub(crate) fn bump_revision(&mut self, kind: DataKind) {
         self.revision += 1;
         self.revisions.0[kind as usize] = self.revision;
     }

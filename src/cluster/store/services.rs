@@ -3,9 +3,7 @@
 use std::sync::Arc;
 
 use super::{DataKind, Store};
-use crate::cluster::{
-    Disruption, DisruptionKind, Mode, Service, ServiceId, Subject, Task, Timestamp,
-};
+use crate::{Disruption, DisruptionKind, Mode, Service, ServiceId, Subject, Task, Timestamp};
 
 impl Store {
     pub(super) fn replace_services(&mut self, services: Vec<Arc<Service>>, at: Timestamp) {
@@ -120,7 +118,7 @@ impl Store {
     }
 
     /// Discards the cached wiring. A finished task counts as a server's if the service has clients.
-    pub(in crate::cluster) fn invalidate_wiring(&mut self) {
+    pub(crate) fn invalidate_wiring(&mut self) {
         if self.wiring.take().is_some() {
             let groups = self.by_service.iter().filter(|(_, g)| g.idle.done + g.idle.given_up > 0);
             let idle: Vec<ServiceId> = groups.map(|(id, _)| id.clone()).collect();

@@ -6,7 +6,7 @@
 use hashbrown::{DefaultHashBuilder, HashTable};
 use std::hash::BuildHasher;
 
-use crate::cluster::{ListId, Task, TaskId};
+use crate::{ListId, Task, TaskId};
 
 /// A generational reference to a task. Unlike a bare index, it never refers to a different task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -17,7 +17,7 @@ pub struct TaskRef {
 
 /// A task and its positions in the per-service and per-node indexes.
 #[derive(Clone, Debug)]
-pub(in crate::cluster) struct SlabRow {
+pub(crate) struct SlabRow {
     pub task: Task,
     /// The newest list that included the task.
     pub last_seen: ListId,
@@ -27,7 +27,7 @@ pub(in crate::cluster) struct SlabRow {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(in crate::cluster) struct TaskSlab {
+pub(crate) struct TaskSlab {
     rows: Vec<Option<SlabRow>>,
     free: Vec<u32>,
     /// Pairs of row index and ID hash. Storing the hash lets the table grow without reading tasks.

@@ -1,7 +1,7 @@
 //! Applies task lists to the store and maintains the task indexes by service and by node.
 
 use super::{DataKind, OpenList, Store, Tally};
-use crate::cluster::{
+use crate::{
     ContainerExit, ListId, ListScope, Mode, NodeId, Service, ServiceId, StatePart, Task, TaskId,
     TaskState, Timestamp,
 };
@@ -179,7 +179,7 @@ impl Store {
     }
 
     /// Stores the exit details that a node reported for a task's container.
-    pub(in crate::cluster) fn set_container_exit(&mut self, id: TaskId, mut exit: ContainerExit) {
+    pub(crate) fn set_container_exit(&mut self, id: TaskId, mut exit: ContainerExit) {
         let Some(task) = self.task(&id).cloned() else { return };
         self.secrets_of(&task.service).hide_in([&mut exit.health_output].into_iter());
         self.container_exits.insert(id, exit);

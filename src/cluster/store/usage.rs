@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{DataKind, Store};
-use crate::cluster::{
+use crate::{
     Node, NodeId, Subject, Task, TaskState, Timestamp,
     hosts::Machine,
     usage::{Measurement, Metric, SampleBatch, SamplePace, SampleTarget, UsageSamples, UsageTotal},
@@ -123,12 +123,7 @@ impl Store {
         self.bump_revision(DataKind::Usage);
     }
 
-    pub(in crate::cluster) fn record_machine(
-        &mut self,
-        node: NodeId,
-        machine: Arc<Machine>,
-        at: Timestamp,
-    ) {
+    pub(crate) fn record_machine(&mut self, node: NodeId, machine: Arc<Machine>, at: Timestamp) {
         self.dirty.node_tasks.insert(node.clone());
         self.usage.record_host(node, machine, at);
     }

@@ -2,7 +2,7 @@
 
 use std::{cell::Cell, time::Duration};
 
-use crate::cluster::Timestamp;
+use crate::Timestamp;
 
 /// The time of one evaluation of the model. Triage uses the recorded deadline to evaluate an object
 /// again only when the passage of time can change the result.

@@ -4,7 +4,7 @@ use std::{cell::RefCell, sync::OnceLock};
 
 use jiff::{Zoned, civil::Date, tz::TimeZone};
 
-use crate::cluster::Timestamp;
+use crate::Timestamp;
 
 static PROCESS_ZONE: OnceLock<TimeZone> = OnceLock::new();
 

@@ -5,12 +5,10 @@ use jiff::{
     civil::{DateTime, Time},
     tz::TimeZone,
 };
+use skep_base::text::parse_ago;
 
 use super::format::zone_name;
-use crate::{
-    cluster::{Since, Timestamp},
-    text::parse_ago,
-};
+use crate::{Since, Timestamp};
 
 /// A shorter number is more likely a duration without its unit than a time before 1973.
 const MIN_UNIX_DIGITS: usize = 9;
@@ -82,7 +80,7 @@ mod tests {
     #[test]
     fn printed_times_can_be_typed_back() {
         let zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
-        crate::cluster::use_zone_on_this_thread(zone.clone());
+        crate::use_zone_on_this_thread(zone.clone());
         let now = Timestamp::parse("2026-10-25T12:00:00Z").unwrap();
         for time in ["2026-10-25T00:30:00Z", "2026-10-25T01:30:00Z", "2026-10-20T23:30:00Z"] {
             let time = Timestamp::parse(time).unwrap();

@@ -9,7 +9,7 @@ pub use format::{Day, display_zone, use_system_zone, use_zone_on_this_thread};
 
 use std::{fmt, num::NonZeroI64, time::Duration};
 
-use crate::text::format_age;
+use skep_base::text::format_age;
 
 /// A point in time, in nanoseconds since the Unix epoch.
 ///

@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, time::Duration};
 
-use crate::cluster::{Timestamp, hosts::Disk};
+use crate::{Timestamp, hosts::Disk};
 
 /// How far back the readings go.
 const WINDOW: Duration = Duration::from_secs(30 * 60);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::sample::{Metric, Sample};
-use crate::cluster::Timestamp;
+use crate::Timestamp;
 
 /// The time that one step of the history covers. It spans two sampling intervals, so that a late
 /// sample leaves no gap.

@@ -1,6 +1,6 @@
 //! The metrics that are measured for each task, and one sample of them.
 
-use crate::cluster::Task;
+use crate::Task;
 
 /// A quantity that is measured for each task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,17 +3,14 @@
 use std::{collections::BTreeSet, fmt, time::Duration};
 
 use serde_json::Value;
+use skep_base::{sort::SharedSort, text::format_bytes};
 
 use super::{Staleness, Stray, VolumeCopy};
 use crate::{
-    cluster::{
-        Mode, Mount, Node, NodeId, Service, Store, Task, TaskState, Timestamp,
-        object::is_node_local_filesystem,
-        scheduling::unmet_constraint,
-        spec::{STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, items},
-    },
-    sort::SharedSort,
-    text::format_bytes,
+    Mode, Mount, Node, NodeId, Service, Store, Task, TaskState, Timestamp,
+    object::is_node_local_filesystem,
+    scheduling::unmet_constraint,
+    spec::{STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, items},
 };
 
 /// Swarm creates the replacement of a task within this time after the task's last change.
@@ -449,10 +446,7 @@ impl SplitVolume<'_> {
         };
         let suits_all = |node: &&Node| {
             homes.iter().all(|id| *id == node.id)
-                && self
-                    .services
-                    .iter()
-                    .all(|service| crate::cluster::scheduling::may_run(service, node))
+                && self.services.iter().all(|service| crate::scheduling::may_run(service, node))
         };
         store.nodes().filter(suits_all).min_by_key(|node| &node.hostname)
     }

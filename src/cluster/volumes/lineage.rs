@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{Staleness, Storage, VolumeCopy};
-use crate::cluster::{Node, NodeId, Store, Timestamp};
+use crate::{Node, NodeId, Store, Timestamp};
 
 /// The label that lists the origins of a volume that a move or a restore has created.
 const ORIGIN_LABEL: &str = "skep.origin";

@@ -8,13 +8,11 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
+use skep_base::sort::SharedSort;
 
 use super::{VolumeCopy, started_tasks};
 use crate::{
-    cluster::{
-        Mode, Mount, Node, NodeId, Service, ServiceId, Store, Timestamp, scheduling::volume_users,
-    },
-    sort::SharedSort,
+    Mode, Mount, Node, NodeId, Service, ServiceId, Store, Timestamp, scheduling::volume_users,
 };
 
 /// How long a service is reported after it has left its data.

@@ -3,13 +3,12 @@
 
 use std::{sync::Arc, time::Duration};
 
+use skep_base::text::shell_quote;
+
 use super::{Lineage, Source, StaleCopy, Stay, VolumeCopy, locate_data};
 use crate::{
-    cluster::{
-        Node, NodeId, Service, Store, Timestamp,
-        scheduling::{pin_constraint, unmet_constraint},
-    },
-    text::shell_quote,
+    Node, NodeId, Service, Store, Timestamp,
+    scheduling::{pin_constraint, unmet_constraint},
 };
 
 /// A stay on a node that is shorter than this counts as temporary.

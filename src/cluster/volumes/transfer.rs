@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use serde_json::Value;
 
 use super::Storage;
-use crate::cluster::{
+use crate::{
     Config, NodeId, Service, ServiceId, Store, Timestamp,
     scheduling::unmet_constraint,
     spec::{STOPPED_CONSTRAINT, TRANSFER_LABEL, TRANSFER_TARGET_LABEL, is_stopped_spec, items},

@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
+use skep_base::text::name_list;
+
 use super::{HostReference, LabelError, ListenFault, Origin, Protocol, RuleError};
-use crate::{
-    cluster::{Service, ServiceId},
-    text::name_list,
-};
+use crate::{Service, ServiceId};
 
 /// What a fault does to requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,7 +1,7 @@
 //! Derives routes from the hosts that a label declares or that a proxy's log names.
 
 use super::{Entrance, Probe, Route, RouteSource, Router, Topology, sites::web_port};
-use crate::cluster::{Service, ServiceId};
+use crate::{Service, ServiceId};
 
 /// A host in the log of `proxy`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

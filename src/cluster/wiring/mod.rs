@@ -18,6 +18,7 @@ mod traefik;
 use std::{collections::BTreeSet, fmt, sync::Arc};
 
 use hashbrown::{HashMap, HashSet};
+use skep_base::{sort::SharedSort, text::name_list};
 
 pub(super) use self::sites::{is_host_name, web_port};
 pub use self::{
@@ -36,7 +37,6 @@ pub use self::{
     },
 };
 use super::{Mode, Network, NetworkId, Node, Port, PublishMode, Service, ServiceId, Store};
-use crate::{sort::SharedSort, text::name_list};
 
 /// A network, as far as it matters for names and routes.
 #[derive(Clone, Debug, PartialEq, Eq)]

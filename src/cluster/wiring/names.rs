@@ -5,9 +5,10 @@
 //! without tasks holds no name (all measured on 20.10 and 28.5).
 
 use hashbrown::HashMap;
+use skep_base::sort::SharedSort;
 
 use super::{Dependency, Effect, Fault, FaultKind, HostReference, NetworkFacts, Route, Topology};
-use crate::{cluster::Service, sort::SharedSort};
+use crate::Service;
 
 /// The services that hold each lowercase name, with the network on which they hold it.
 pub(super) struct Names<'a> {

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use skep_base::text::is_valid_host;
+
 use super::{Entrance, EntryPoint, Protocol, Request, Route, RouteSource, Router, Topology};
-use crate::{
-    cluster::{Port, PublishMode, Service, ServiceId},
-    text::is_valid_host,
-};
+use crate::{Port, PublishMode, Service, ServiceId};
 
 pub const PROBE_LABEL: &str = "skep.probe";
 const MAX_PATH_BYTES: usize = 1_024;
@@ -118,7 +117,7 @@ impl Service {
 }
 
 /// Returns true for a DNS name without a port.
-pub(in crate::cluster) fn is_host_name(host: &str) -> bool {
+pub(crate) fn is_host_name(host: &str) -> bool {
     is_valid_host(host)
         && host.len() <= 253
         && !host.contains([':', '%'])
@@ -126,7 +125,7 @@ pub(in crate::cluster) fn is_host_name(host: &str) -> bool {
 }
 
 /// Returns the port on which `service` accepts HTTP or HTTPS, judging by its numbers.
-pub(in crate::cluster) fn web_port(service: &Service, is_https: bool) -> Option<&Port> {
+pub(crate) fn web_port(service: &Service, is_https: bool) -> Option<&Port> {
     let standard = if is_https { 443 } else { 80 };
     let ports = tcp_ports(service).filter(|port| !NON_HTTP_PORTS.contains(&port.target));
     ports

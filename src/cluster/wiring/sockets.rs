@@ -8,11 +8,10 @@ use std::{
     time::Duration,
 };
 
+use skep_base::text::name_list;
+
 use super::Route;
-use crate::{
-    cluster::{Node, NodeId, Service, ServiceId, Store, Task, Timestamp},
-    text::name_list,
-};
+use crate::{Node, NodeId, Service, ServiceId, Store, Task, Timestamp};
 
 /// How long a server may take to open its ports after its task has started.
 const STARTUP_TIME: Duration = Duration::from_secs(60);

@@ -1,12 +1,11 @@
 //! Traefik as a standalone container on an overlay network, as some hosting panels run it.
 
+use skep_base::text::shell_quote;
+
 use super::{ContainerWiring, Route};
 use crate::{
-    cluster::{
-        ContainerState, Mode, NetworkId, NodeId, Service, ServiceId, Store, Timestamp,
-        hosts::ContainerDetails,
-    },
-    text::shell_quote,
+    ContainerState, Mode, NetworkId, NodeId, Service, ServiceId, Store, Timestamp,
+    hosts::ContainerDetails,
 };
 
 #[derive(Clone, Debug)]
@@ -23,11 +22,7 @@ pub struct StandaloneProxy {
 
 impl StandaloneProxy {
     /// Returns the proxy, unless the container is none or ignores the Swarm's services.
-    pub(in crate::cluster) fn new(
-        store: &Store,
-        node: &NodeId,
-        details: &ContainerDetails,
-    ) -> Option<Self> {
+    pub(crate) fn new(store: &Store, node: &NodeId, details: &ContainerDetails) -> Option<Self> {
         let proxy = details.proxy.clone().filter(|proxy| {
             proxy.reads_services() != Some(false)
                 || proxy.has_files() && details.container.state == ContainerState::Running

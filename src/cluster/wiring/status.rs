@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
+use skep_base::text::name_list;
+
 use super::{Effect, Entrance, Route, SocketCheck};
-use crate::{
-    cluster::{PublishMode, Service, Store},
-    text::name_list,
-};
+use crate::{PublishMode, Service, Store};
 
 /// The states of a route, worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

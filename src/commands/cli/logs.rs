@@ -1,8 +1,8 @@
 //! The arguments of the commands that read logs and events.
 
 use clap::{Args, ValueEnum, builder::RangedU64ValueParser};
-
-use crate::{logs::MAX_CONTEXT_LINES, session::LogRoute};
+use skep_cluster::logs::MAX_CONTEXT_LINES;
+use skep_session::LogRoute;
 
 /// The options of `skep logs`.
 #[derive(Debug, Args)]

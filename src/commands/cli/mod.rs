@@ -7,23 +7,22 @@ mod transfer;
 use std::{ffi::OsString, net::SocketAddr, path::PathBuf, time::Duration};
 
 use clap::{Arg, ArgAction, CommandFactory, Parser, Subcommand, builder::BoolishValueParser};
+use skep_action::plan::PortMapping;
+use skep_config::FailOn;
 
 pub use self::{
     logs::{ErrorsArgs, EventsArgs, LogsArgs, MinLevel, NodeLogsArgs, SelectArgs, WhyArgs},
     service::{Format, ListArgs, NetworkCreateArgs, RolloutArgs, UpdateArgs},
     transfer::{BackupArgs, ImageCommand, MoveArgs, RestoreArgs, VolumeCommand},
 };
-use crate::{
-    action::plan::PortMapping,
-    config::FailOn,
-    help::{TOPICS, add_examples, help_template, ui_examples},
-};
+use crate::help::{TOPICS, add_examples, help_template, ui_examples};
 
 const GLOBAL: &str = "Global options";
 
 /// A terminal UI for live Docker Swarm operation.
 #[derive(Debug, Parser)]
-#[command(name = "skep", version = env!("SKEP_VERSION"), about, disable_help_subcommand = true)]
+#[command(name = "skep", version = env!("SKEP_VERSION"), disable_help_subcommand = true)]
+#[command(about = "A terminal UI for live Docker Swarm operation")]
 #[command(help_template = help_template(&CliCommand::augment_subcommands(clap::Command::new(""))))]
 #[command(after_help = ui_examples(), mut_subcommands = |command| add_examples(command, ""))]
 pub struct Cli {
@@ -970,7 +969,8 @@ pub struct DockerListArgs {
 /// Parses the value of `--verify`. An hour is the most of a log that a verification reads.
 fn parse_verify_duration(text: &str) -> Result<Duration, &'static str> {
     let range = Duration::from_secs(1)..=Duration::from_secs(3_600);
-    let duration = crate::text::parse_duration(text).filter(|duration| range.contains(duration));
+    let duration =
+        skep_base::text::parse_duration(text).filter(|duration| range.contains(duration));
     duration.ok_or("expected a duration from 1s to 1h, such as 30s or 5m")
 }
 
@@ -1002,7 +1002,7 @@ pub fn disambiguate_demo_flag(mut args: impl Iterator<Item = OsString>) -> Vec<O
         in_subcommand |= !out.is_empty() && cli.find_subcommand(&arg).is_some();
         if let Some(last) = out.last_mut().filter(|last| *last == "--demo")
             && in_subcommand
-            && !crate::demo::SCENARIOS.iter().any(|scenario| arg == *scenario)
+            && !skep_demo::SCENARIOS.iter().any(|scenario| arg == *scenario)
         {
             *last = "--demo=story".into();
         }

@@ -1,15 +1,13 @@
 //! The arguments of `skep service` and `skep network` that mirror Docker's.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, ops::Deref};
 
 use clap::{Arg, ArgAction, ArgMatches, Command, builder::BoolishValueParser};
 use ipnet::IpNet;
+use skep_action::plan::{FlagUsage, UpdateFlag, UpdateFlags};
+use skep_cluster::spec::{Element, Kind, Unit};
 
 use super::{ApplyArgs, allow_explicit_bool};
-use crate::{
-    action::plan::{FlagUsage, UpdateFlag, UpdateFlags},
-    cluster::spec::{Element, Kind, Unit},
-};
 
 /// The options of the commands that change services and wait for them.
 #[derive(Debug, clap::Args)]
@@ -114,10 +112,22 @@ pub struct UpdateArgs {
     pub rollout: RolloutArgs,
     /// The changes to the spec.
     #[command(flatten)]
-    pub flags: UpdateFlags,
+    pub flags: SpecFlags,
 }
 
-impl clap::Args for UpdateFlags {
+/// The flags of `docker service update` that change a spec, which come from the spec table.
+#[derive(Debug)]
+pub struct SpecFlags(UpdateFlags);
+
+impl Deref for SpecFlags {
+    type Target = UpdateFlags;
+
+    fn deref(&self) -> &UpdateFlags {
+        &self.0
+    }
+}
+
+impl clap::Args for SpecFlags {
     fn augment_args(command: Command) -> Command {
         command.args(UpdateFlag::all().iter().map(spec_arg))
     }
@@ -127,7 +137,7 @@ impl clap::Args for UpdateFlags {
     }
 }
 
-impl clap::FromArgMatches for UpdateFlags {
+impl clap::FromArgMatches for SpecFlags {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let mut flags = Vec::new();
         for flag in UpdateFlag::all() {
@@ -141,7 +151,7 @@ impl clap::FromArgMatches for UpdateFlags {
             flags
                 .extend(values.into_iter().map(|value| (flag, with_inherited_value(&flag, value))));
         }
-        Ok(Self(flags))
+        Ok(Self(UpdateFlags(flags)))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {

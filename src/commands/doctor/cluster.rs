@@ -3,19 +3,18 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::future::join_all;
+use skep_base::text::{format_elapsed, name_list, pluralize};
+use skep_cluster::{Node, NodeId, describe_clock_skew};
+use skep_config::ConfigFile;
+use skep_engine::{
+    Engine, EngineError,
+    connect::{ClusterTarget, Connector, Endpoint, prompts::prompt_for_manager},
+};
+use skep_session::{LogAccess, access::NodeEngines, add_route_evidence, connect_and_probe};
+use skep_triage::{RuleId, checks::network_check::IssueKind, evidence::Depth, problems};
 
 use super::{Check, identifier, local::has_permission};
-use crate::{
-    access::NodeEngines,
-    cluster::{Node, NodeId, describe_clock_skew},
-    commands::shared::read_swarms::{LoadedCluster, load_cluster},
-    config::ConfigFile,
-    connect::{ClusterTarget, Connector, Endpoint, prompts::prompt_for_manager},
-    engine::{Engine, EngineError},
-    session::{LogAccess, add_route_evidence, connect_and_probe},
-    text::{format_elapsed, name_list, pluralize},
-    triage::{RuleId, checks::network_check::IssueKind, evidence::Depth, problems},
-};
+use crate::shared::read_swarms::{LoadedCluster, load_cluster};
 
 /// How long an endpoint or a node gets to respond, including the SSH login.
 const TIMEOUT: Duration = Duration::from_secs(30);

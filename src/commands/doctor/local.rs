@@ -4,15 +4,13 @@ use std::{
     io::IsTerminal, os::unix::fs::PermissionsExt, path::Path, process::Stdio, time::Duration,
 };
 
+use skep_action::recorder::{CliError, ComposeDefect, compose_version, docker_cli_version};
+use skep_config::{ColorDepth, ConfigError, ConfigFile, default_path, state_dir};
+use skep_session::terminal::is_utf8;
+use skep_state::{DISK, ensure_private_dir};
+
 use super::{Check, identifier};
-use crate::{
-    cli::Cli,
-    commands::tui::ui_settings,
-    config::{ColorDepth, ConfigError, ConfigFile, default_path, state_dir},
-    recorder::{CliError, ComposeDefect, compose_version, docker_cli_version},
-    state::{DISK, ensure_private_dir},
-    terminal::is_utf8,
-};
+use crate::{cli::Cli, tui::ui_settings};
 
 const SSH_TIMEOUT: Duration = Duration::from_secs(5);
 /// The smallest terminal that all views fit in, as columns and rows.

@@ -8,18 +8,17 @@ mod local;
 
 use anyhow::{Error, Result};
 use serde_json::json;
+use skep_base::text::pluralize;
+use skep_config::{ConfigError, ConfigFile};
+use skep_engine::connect::{ClusterTarget, DockerDir, Endpoint, choose};
 
 use crate::{
     cli::Cli,
-    commands::shared::{
+    shared::{
         error::{FAILED, USAGE, WithExitCode},
         output::{print, print_wrapped},
         table::json_text,
     },
-    config::{ConfigError, ConfigFile},
-    connect::{ClusterTarget, DockerDir, Endpoint, choose},
-    demo,
-    text::pluralize,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,7 +82,7 @@ pub async fn run(cli: &Cli, file: Result<ConfigFile, ConfigError>, json: bool) -
 
     let has_explicit_target = !cli.hosts.is_empty() || !cli.contexts.is_empty();
     if let Some(scenario) = &cli.demo {
-        let demo = demo::start(scenario).await.map_err(Error::msg).exit_code(USAGE)?;
+        let demo = skep_demo::start(scenario).await.map_err(Error::msg).exit_code(USAGE)?;
         let endpoints = vec![Endpoint::Unix(demo.socket().to_owned())];
         let clusters = [ClusterTarget { endpoints, ..ClusterTarget::default() }];
         checks.extend(cluster::check_all(&clusters, &file.unwrap_or_default()).await);

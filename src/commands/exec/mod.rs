@@ -5,38 +5,42 @@ mod shell_cleanup;
 use std::{io::IsTerminal, time::Duration};
 
 use anyhow::{Context, Error, Result, anyhow, bail};
+use skep_action::{
+    audit::Audit,
+    plan::{ShellPlan, task::find_task},
+};
+use skep_base::background;
+use skep_cluster::{
+    NodeId,
+    grant::{ClusterNo, ShellGrant},
+};
+use skep_config::FailOn;
+use skep_engine::{
+    Engine, Probe,
+    connect::{ClusterSelection, ClusterTarget},
+};
+use skep_session::{
+    access::{
+        NodeEngines, OpenShells, ShellError, ShellHandle, ShellIo, ShellOutcome, ShellStarter,
+        ShellWarning,
+    },
+    terminal::{ExitSignals, RawModeGuard, relay_io, shell_io_options},
+};
+use skep_state::History;
 use tokio::sync::mpsc;
 
 use self::shell_cleanup::print_shell_events;
 pub use self::shell_cleanup::terminate_shells;
 use crate::{
-    access::{
-        NodeEngines, OpenShells, ShellError, ShellHandle, ShellIo, ShellOutcome, ShellStarter,
-        ShellWarning,
+    shared::{
+        apply::{PlanOutput, Reviewer},
+        error::{NOT_STARTED, READ_ONLY, UNREACHABLE, WithExitCode},
+        output::print_notices,
+        read_swarms::{LoadedCluster, load_cluster, single_cluster},
+        target::warn_about_ignored_variables,
+        user::whoami,
     },
-    action::{
-        audit::Audit,
-        plan::{ShellPlan, task::find_task},
-    },
-    background,
-    cluster::NodeId,
-    commands::{
-        shared::{
-            apply::{PlanOutput, Reviewer},
-            error::{NOT_STARTED, READ_ONLY, UNREACHABLE, WithExitCode},
-            output::print_notices,
-            read_swarms::{LoadedCluster, load_cluster, single_cluster},
-            target::warn_about_ignored_variables,
-            user::whoami,
-        },
-        shell_grant,
-    },
-    config::FailOn,
-    connect::{ClusterSelection, ClusterTarget},
-    engine::{Engine, Probe},
-    grant::{ClusterNo, ShellGrant},
-    state::History,
-    terminal::{ExitSignals, RawModeGuard, relay_io, shell_io_options},
+    shell_grant,
 };
 
 /// How long to wait on exit for processes in the container to be terminated.

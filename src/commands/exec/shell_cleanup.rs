@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use tokio::sync::mpsc;
-
-use crate::{
+use skep_session::{
     access::{OpenShells, ShellWarning, ShellWarningKind},
-    commands::shared::output::print_notices,
     terminal::ExitSignals,
 };
+use tokio::sync::mpsc;
+
+use crate::shared::output::print_notices;
 
 /// Terminates all open shells and warns about any that may still be running. Stops waiting after
 /// `timeout`, or when a signal arrives.

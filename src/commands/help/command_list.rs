@@ -3,8 +3,7 @@
 use std::fmt::Write;
 
 use clap::{Command, builder::Styles};
-
-use crate::text::wrap_options;
+use skep_base::text::wrap_options;
 
 const WIDTH: usize = 80;
 /// The commands under each heading. All remaining commands are listed last.

@@ -1,8 +1,7 @@
 //! Lays out headings, paragraphs, lists, code and tables for an 80-column terminal.
 
+use skep_base::text::wrap_options;
 use unicode_width::UnicodeWidthStr;
-
-use crate::text::wrap_options;
 
 const WIDTH: usize = 80;
 const INDENT: usize = 2;

@@ -2,8 +2,9 @@
 
 use std::cmp::Reverse;
 
+use skep_base::sort::SharedSort;
+
 use super::{Section, TOPICS, Topic, layout::Page, markdown};
-use crate::sort::SharedSort;
 
 /// Longer queries match nothing.
 const MAX_QUERY_BYTES: usize = 200;

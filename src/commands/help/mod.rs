@@ -29,6 +29,7 @@ pub struct Topic {
     markdown: &'static str,
 }
 
+// `docs` in this crate is a link to the top-level folder, which `cargo package` resolves.
 macro_rules! topics {
     ($($group:literal in $dir:literal { $($name:literal => $about:literal,)* })*) => {
         &[$($(Topic {
@@ -36,7 +37,7 @@ macro_rules! topics {
             name: $name,
             path: concat!("docs/", $dir, "/", $name, ".md"),
             about: $about,
-            markdown: include_str!(concat!("../../docs/", $dir, "/", $name, ".md")),
+            markdown: include_str!(concat!("../docs/", $dir, "/", $name, ".md")),
         },)*)*]
     };
 }

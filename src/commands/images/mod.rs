@@ -4,25 +4,25 @@ pub(super) mod outdated;
 
 use anyhow::{Error, Result, anyhow};
 use serde_json::{Value, json};
+use skep_action::plan::cleanup::{KeepReason, KeepRules, PruneOptions, SwarmImage};
+use skep_base::text::{clean, format_age, format_bytes, name_list};
+use skep_cluster::{
+    NodeId,
+    hosts::{Disk, DiskUsage, NodeDiskUsage, NodeListings, StoredImage},
+};
+use skep_engine::{
+    Engine,
+    connect::{ClusterSelection, ClusterTarget},
+};
+use skep_session::access::{NodeEngines, load_retained_images, read_disk_usage, read_images};
+use skep_state::SpecHistory;
 
 use super::{df::print_findings, shared::node_names::select_nodes};
-use crate::{
-    access::{NodeEngines, load_retained_images, read_disk_usage, read_images},
-    action::plan::cleanup::{KeepReason, KeepRules, PruneOptions, SwarmImage},
-    cluster::{
-        NodeId,
-        hosts::{Disk, DiskUsage, NodeDiskUsage, NodeListings, StoredImage},
-    },
-    commands::shared::{
-        error::{UNKNOWN, USAGE, WithExitCode},
-        output::{print, print_notices},
-        read_swarms::{LoadedCluster, load_cluster, single_cluster},
-        table::{format_columns, json_text},
-    },
-    connect::{ClusterSelection, ClusterTarget},
-    engine::Engine,
-    state::SpecHistory,
-    text::{clean, format_age, format_bytes, name_list},
+use crate::shared::{
+    error::{UNKNOWN, USAGE, WithExitCode},
+    output::{print, print_notices},
+    read_swarms::{LoadedCluster, load_cluster, single_cluster},
+    table::{format_columns, json_text},
 };
 
 /// The images on some of a Swarm's nodes.

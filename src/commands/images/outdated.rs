@@ -2,21 +2,20 @@
 
 use anyhow::{Error, Result, anyhow};
 use serde_json::{Value, json};
-
-use crate::{
-    access::NodeEngines,
-    action::plan::{ImageQuery, ImageStatus, TagCheck, summarize_tag_checks},
-    cluster::NodeId,
-    commands::shared::{
-        error::{UNKNOWN, WithExitCode},
-        output::{print, print_notices},
-        read_swarms::{load_cluster, single_cluster},
-        table::{format_columns, json_text},
-    },
+use skep_action::plan::{ImageQuery, ImageStatus, TagCheck, summarize_tag_checks};
+use skep_base::text::clean;
+use skep_cluster::NodeId;
+use skep_engine::{
+    Engine,
     connect::{ClusterSelection, CredentialStore},
-    engine::Engine,
-    session::read_image_facts,
-    text::clean,
+};
+use skep_session::{access::NodeEngines, read_image_facts};
+
+use crate::shared::{
+    error::{UNKNOWN, WithExitCode},
+    output::{print, print_notices},
+    read_swarms::{load_cluster, single_cluster},
+    table::{format_columns, json_text},
 };
 
 /// Checks every service. Finding an outdated image is not an error.

@@ -2,13 +2,22 @@
 
 use anyhow::{Context, Result, anyhow, bail};
 use serde_json::{Value, json};
+use skep_action::plan::{ApprovedProbes, ProbePlan};
+use skep_cluster::{
+    Network, NetworkId, Store,
+    grant::{ClusterNo, ShellGrant},
+};
+use skep_engine::connect::{ClusterSelection, ClusterTarget};
+use skep_session::{
+    ProbeResults, access::ShellStarter, add_standalone_containers, check_networks, run_probes,
+    terminal::ExitSignals,
+};
+use skep_state::History;
+use skep_triage::checks::network_check::{LineStyle, NetworkReport, NetworkResult, NetworkStatus};
 
 use crate::{
-    access::ShellStarter,
-    action::plan::{ApprovedProbes, ProbePlan},
     cli::{ConfirmArgs, NetworkCheckArgs},
-    cluster::{Network, NetworkId, Store},
-    commands::shared::{
+    shared::{
         apply::{PlanOutput, Reviewer},
         error::{READ_ONLY, UNKNOWN, USAGE, WithExitCode},
         grants::shell_grant,
@@ -18,12 +27,6 @@ use crate::{
         table::json_text,
         target,
     },
-    connect::{ClusterSelection, ClusterTarget},
-    grant::{ClusterNo, ShellGrant},
-    session::{ProbeResults, add_standalone_containers, check_networks, run_probes},
-    state::History,
-    terminal::ExitSignals,
-    triage::checks::network_check::{LineStyle, NetworkReport, NetworkResult, NetworkStatus},
 };
 
 /// The exit code if a network has an issue.

@@ -6,28 +6,25 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
+use skep_action::{
+    plan::{Change, NewNetwork, Target},
+    spec::StackObject,
+};
+use skep_base::{sort::SharedSort, text::clean};
+use skep_cluster::{Network, StatePart, Store};
+use skep_engine::connect::ClusterSelection;
+use skep_state::History;
 
 use super::service::list::{FilterKey, has_label, id_lines, json_lines, parse_filters};
 use crate::{
-    action::{
-        plan::{Change, NewNetwork, Target},
-        spec::StackObject,
-    },
     cli::{ApplyArgs, ListArgs, NetworkCreateArgs},
-    cluster::{Network, StatePart, Store},
-    commands::{
-        shared::{
-            apply::{PlanApplier, PlanInput, load},
-            output::{print, print_notices},
-            read_swarms::{LoadedCluster, single_cluster},
-            table::{format_columns, json_text},
-        },
-        snapshot::{network_json, time_json},
+    shared::{
+        apply::{PlanApplier, PlanInput, load},
+        output::{print, print_notices},
+        read_swarms::{LoadedCluster, single_cluster},
+        table::{format_columns, json_text},
     },
-    connect::ClusterSelection,
-    sort::SharedSort,
-    state::History,
-    text::clean,
+    snapshot::{network_json, time_json},
 };
 
 const FILTERS: [FilterKey<Network>; 5] = [

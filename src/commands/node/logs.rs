@@ -3,23 +3,19 @@
 use std::io::{IsTerminal, Write};
 
 use anyhow::{Context, Result, anyhow};
+use skep_cluster::{Delta, NodeId, Store, Timestamp, logs::Selector};
+use skep_engine::{JournalKind, LogRequest, connect::ClusterSelection};
+use skep_session::{LogAccess, LogSourceId};
 
 use crate::{
     cli::NodeLogsArgs,
-    cluster::{Delta, NodeId, Store, Timestamp},
-    commands::{
-        logs::{DEFAULT_TAIL, GROUP_SEPARATOR, parse_selection, write_message},
-        shared::{
-            error::{USAGE, WithExitCode},
-            node_names::select_nodes,
-            output::{check_write, print_notices},
-            read_swarms::{first_manager, now, single_cluster},
-        },
+    logs::{DEFAULT_TAIL, GROUP_SEPARATOR, parse_selection, write_message},
+    shared::{
+        error::{USAGE, WithExitCode},
+        node_names::select_nodes,
+        output::{check_write, print_notices},
+        read_swarms::{first_manager, now, single_cluster},
     },
-    connect::ClusterSelection,
-    engine::{JournalKind, LogRequest},
-    logs::Selector,
-    session::{LogAccess, LogSourceId},
 };
 
 pub async fn run(choice: ClusterSelection, args: &NodeLogsArgs) -> Result<u8> {

@@ -3,19 +3,22 @@
 pub(super) mod logs;
 
 use anyhow::{Context, Result, bail};
+use skep_action::{
+    execute::read,
+    plan::{
+        Change, NodeChange, Plan, Step,
+        maintenance::{Maintenance, MaintenanceError, MaintenancePlan},
+    },
+};
+use skep_base::text::pluralize;
+use skep_cluster::{Availability, NodeId, Store, grant::ClusterNo};
+use skep_engine::connect::ClusterSelection;
+use skep_state::History;
 
 use super::shared::apply::maintenance::report_unfinished;
 use crate::{
-    action::{
-        execute::read,
-        plan::{
-            Change, NodeChange, Plan, Step,
-            maintenance::{Maintenance, MaintenanceError, MaintenancePlan},
-        },
-    },
     cli::AvailabilityCommand,
-    cluster::{Availability, NodeId, Store},
-    commands::shared::{
+    shared::{
         apply::{
             ApplyOutcome, NOT_APPLIED, PlanApplier, load, look_up, read_documents, recovery_hint,
         },
@@ -24,10 +27,6 @@ use crate::{
         output::print_notices,
         read_swarms::LoadedCluster,
     },
-    connect::ClusterSelection,
-    grant::ClusterNo,
-    state::History,
-    text::pluralize,
 };
 
 /// Drains or activates a node, and returns the exit code.

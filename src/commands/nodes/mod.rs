@@ -6,21 +6,24 @@ use std::{collections::HashSet, io::IsTerminal};
 
 use anyhow::{Result, anyhow, bail};
 use serde_json::{Value, json};
+use skep_base::sort::SharedSort;
+use skep_cluster::{Node, NodeId};
+use skep_engine::{
+    Engine, Probe,
+    connect::{ClusterSelection, ClusterTarget, Connector, prompts::request_logins},
+};
+use skep_session::{
+    ProbeOnly, Selected,
+    access::{NodeAccess, NodeAccessStatus, NodeEngines},
+    select_managers, try_logins,
+};
 
 pub use self::text::nodes_text;
-use crate::{
-    access::{NodeAccess, NodeAccessStatus, NodeEngines},
-    cluster::{Node, NodeId},
-    commands::shared::{
-        error::{UNKNOWN, WithExitCode},
-        output::{print, print_notices},
-        read_swarms::swarm_scope,
-        table::json_text,
-    },
-    connect::{ClusterSelection, ClusterTarget, Connector, prompts::request_logins},
-    engine::{Engine, Probe},
-    session::{ProbeOnly, Selected, select_managers, try_logins},
-    sort::SharedSort,
+use crate::shared::{
+    error::{UNKNOWN, WithExitCode},
+    output::{print, print_notices},
+    read_swarms::swarm_scope,
+    table::json_text,
 };
 
 /// The data for one row of the node table.

@@ -1,12 +1,11 @@
 //! Formats the node table and the version comparison.
 
+use skep_base::text::{clean, format_age, format_bytes, format_bytes_ratio};
+use skep_cluster::hosts::{VERSION_HEADINGS, version_matrix, version_widths};
+use skep_session::access::NodeAccess;
+
 use super::NodeRow;
-use crate::{
-    access::NodeAccess,
-    cluster::hosts::{VERSION_HEADINGS, version_matrix, version_widths},
-    commands::shared::table::format_columns,
-    text::{clean, format_age, format_bytes, format_bytes_ratio},
-};
+use crate::shared::table::format_columns;
 
 /// Formats the node table, followed by any access errors and the version comparison.
 pub fn nodes_text(lines: &[NodeRow]) -> String {
@@ -88,12 +87,11 @@ fn node_versions(line: &NodeRow) -> [Option<&str>; 5] {
 mod tests {
     use std::sync::Arc;
 
+    use skep_cluster::hosts::{Disk, Machine};
+    use skep_engine::decode_nodes;
+    use skep_session::access::NodeAccessStatus;
+
     use super::*;
-    use crate::{
-        access::NodeAccessStatus,
-        cluster::hosts::{Disk, Machine},
-        engine::decode_nodes,
-    };
 
     fn lines() -> Vec<NodeRow> {
         let long = "a-host-name-that-has-no-end";
@@ -139,7 +137,7 @@ mod tests {
             },
             NodeAccessStatus {
                 access: NodeAccess::Ssh {
-                    transport: crate::connect::Transport::SshSocket,
+                    transport: skep_engine::connect::Transport::SshSocket,
                     jump: true,
                 },
                 machine: Some(Arc::new(outlier)),

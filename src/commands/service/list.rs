@@ -4,29 +4,29 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, anyhow};
 use serde_json::{Value, json};
-
-use super::find_service;
-use crate::{
-    action::spec::{mask_document, to_yaml},
-    cli::ListArgs,
-    cluster::{Service, Store, Task, Timestamp},
-    commands::{
-        shared::{
-            apply::load,
-            error::{USAGE, WithExitCode},
-            output::print,
-            table::json_text,
-        },
-        snapshot::{ports, service_json, task_json, time_json},
-        stack::list::{report_unreadable, services_table, sorted_tasks, tasks_table},
-    },
-    connect::ClusterTarget,
+use skep_action::spec::{mask_document, to_yaml};
+use skep_base::{
     sort::SharedSort,
     text::{clean, format_age, sanitize_json, sanitize_multiline},
 };
+use skep_cluster::{Service, Store, Task, Timestamp};
+use skep_engine::connect::ClusterTarget;
+
+use super::find_service;
+use crate::{
+    cli::ListArgs,
+    shared::{
+        apply::load,
+        error::{USAGE, WithExitCode},
+        output::print,
+        table::json_text,
+    },
+    snapshot::{ports, service_json, task_json, time_json},
+    stack::list::{report_unreadable, services_table, sorted_tasks, tasks_table},
+};
 
 /// The key of a `--filter`, and a function that tests an object against the filter's value.
-pub(in crate::commands) type FilterKey<T> = (&'static str, fn(&T, &str, &Store) -> bool);
+pub(crate) type FilterKey<T> = (&'static str, fn(&T, &str, &Store) -> bool);
 
 const SERVICE_FILTERS: [FilterKey<Service>; 4] = [
     ("id", |service, prefix, _| service.id.as_str().starts_with(prefix)),
@@ -47,14 +47,14 @@ const TASK_FILTERS: [FilterKey<Task>; 4] = [
 ];
 
 /// Returns true if `labels` match a filter of the form `KEY` or `KEY=VALUE`.
-pub(in crate::commands) fn has_label(labels: &[(Arc<str>, Arc<str>)], filter: &str) -> bool {
+pub(crate) fn has_label(labels: &[(Arc<str>, Arc<str>)], filter: &str) -> bool {
     let (key, value) = filter.split_once('=').map_or((filter, None), |(k, v)| (k, Some(v)));
     labels.iter().any(|(k, v)| **k == *key && value.is_none_or(|value| **v == *value))
 }
 
 /// Parses filters into a predicate. As in Docker, an object must match one value of each key, and
 /// every label.
-pub(in crate::commands) fn parse_filters<'a, T>(
+pub(crate) fn parse_filters<'a, T>(
     filters: &'a [String],
     keys: &'a [FilterKey<T>],
 ) -> Result<impl Fn(&T, &Store) -> bool + 'a> {
@@ -78,11 +78,11 @@ pub(in crate::commands) fn parse_filters<'a, T>(
     })
 }
 
-pub(in crate::commands) fn id_lines<'a>(ids: impl Iterator<Item = &'a str>) -> String {
+pub(crate) fn id_lines<'a>(ids: impl Iterator<Item = &'a str>) -> String {
     ids.map(|id| format!("{}\n", clean(id))).collect()
 }
 
-pub(in crate::commands) fn json_lines(rows: impl Iterator<Item = Value>) -> String {
+pub(crate) fn json_lines(rows: impl Iterator<Item = Value>) -> String {
     rows.map(|row| format!("{}\n", sanitize_json(&row.to_string()))).collect()
 }
 

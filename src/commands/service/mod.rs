@@ -6,21 +6,17 @@ mod rollout;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
+use skep_action::plan::{Change, Target, task::TaskRequest};
+use skep_cluster::{Service, Store};
+use skep_engine::connect::{ClusterSelection, CredentialStore};
+use skep_state::History;
+use skep_triage::Thresholds;
 
 use super::volume;
 use crate::{
-    action::plan::{Change, Target, task::TaskRequest},
     cli::ServiceCommand,
-    cluster::{Service, Store},
-    commands::{
-        logs,
-        shared::{
-            apply::PlanApplier, job as task, output::print_notices, read_swarms::single_cluster,
-        },
-    },
-    connect::{ClusterSelection, CredentialStore},
-    state::History,
-    triage::Thresholds,
+    logs,
+    shared::{apply::PlanApplier, job as task, output::print_notices, read_swarms::single_cluster},
 };
 
 /// The length of the IDs that listings print. A shorter prefix could be a mistyped name.

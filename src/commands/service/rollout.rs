@@ -5,35 +5,34 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, bail};
 
 use serde_json::Value;
+use skep_action::{
+    execute::read,
+    follow::ActionTracker,
+    plan::{
+        Change, Document, FlagError, ScaleTo, ServiceHistory, Target, has_canary_policy,
+        update_policy,
+    },
+};
+use skep_cluster::{
+    Service, Store,
+    spec::{
+        HANDOVER_LABEL, TEMPORARY_PIN_LABEL, TRANSFER_LABEL, differences, without_temporary_changes,
+    },
+};
+use skep_config::FailOn;
+use skep_engine::connect::{ClusterTarget, CredentialStore};
+use skep_state::{History, SpecHistory};
+use skep_triage::Thresholds;
 
 use super::{find_service, find_services};
 use crate::{
-    action::{
-        execute::read,
-        follow::ActionTracker,
-        plan::{
-            Change, Document, FlagError, ScaleTo, ServiceHistory, Target, has_canary_policy,
-            update_policy,
-        },
-    },
     cli::{RolloutArgs, UpdateArgs},
-    cluster::{
-        Service, Store,
-        spec::{
-            HANDOVER_LABEL, TEMPORARY_PIN_LABEL, TRANSFER_LABEL, differences,
-            without_temporary_changes,
-        },
-    },
-    commands::shared::{
+    shared::{
         apply::{ApplyOutcome, NOT_APPLIED, PlanApplier, PlanInput, RegistryOptions, Verifier},
         error::{FAILED, USAGE, WithExitCode},
         output::print_notices,
         read_swarms::LoadedCluster,
     },
-    config::FailOn,
-    connect::{ClusterTarget, CredentialStore},
-    state::{History, SpecHistory},
-    triage::Thresholds,
 };
 
 fn applier(cluster: ClusterTarget, history: History, args: &RolloutArgs) -> Result<PlanApplier> {

@@ -2,12 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use crate::{
-    cluster::{Since, StatePart, Store, Timestamp},
-    notify::CommandTarget,
-    observer::Observer,
-    triage::{Problem, RuleId, Thresholds, explain::incident::Incident, rank},
-};
+use skep_cluster::{Since, StatePart, Store, Timestamp};
+use skep_monitor::notify::CommandTarget;
+use skep_session::observer::Observer;
+use skep_triage::{Problem, RuleId, Thresholds, explain::incident::Incident, rank};
 
 /// The state of a Swarm at one point in time.
 pub struct ClusterSnapshot {

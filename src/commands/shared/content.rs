@@ -7,20 +7,18 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
+use skep_action::plan::{Content, ContentAction, ContentKind, ContentRequest, ContentSource};
+use skep_engine::connect::ClusterSelection;
+use skep_session::{StackRequest, read_content};
+use skep_state::History;
 
 use crate::{
-    action::plan::{Content, ContentAction, ContentKind, ContentRequest, ContentSource},
     cli::ContentCommand,
-    commands::{
-        shared::{
-            apply::{ApplyOutcome, PlanApplier},
-            output::print_notices,
-        },
-        stack::plan_without_files,
+    shared::{
+        apply::{ApplyOutcome, PlanApplier},
+        output::print_notices,
     },
-    connect::ClusterSelection,
-    session::{StackRequest, read_content},
-    state::History,
+    stack::plan_without_files,
 };
 
 /// Creates or rotates a secret or config, and returns the exit code.

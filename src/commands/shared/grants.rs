@@ -1,6 +1,6 @@
 //! Creates grants. No other module may do so.
 
-use crate::grant::{CleanupGrant, ClusterNo, Grant, ShellGrant, WriteGrant};
+use skep_cluster::grant::{CleanupGrant, ClusterNo, Grant, ShellGrant, WriteGrant};
 
 /// Returns the write grant for a cluster, or `None` if it is read-only. A grant for a production
 /// cluster requires typed confirmation for every plan.
@@ -23,6 +23,6 @@ pub fn cleanup_grant(
 }
 
 fn mint_grant<K>(cluster: ClusterNo, read_only: bool, production: bool) -> Option<Grant<K>> {
-    let grant = (!read_only).then(|| Grant::mint(cluster));
+    let grant = (!read_only).then(|| skep_grant::mint(cluster));
     if production { grant.map(Grant::typed_confirmation) } else { grant }
 }

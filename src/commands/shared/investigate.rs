@@ -5,14 +5,13 @@ use std::{
     sync::Arc,
 };
 
-use crate::{
-    cluster::{NodeId, Store},
+use skep_cluster::{NodeId, Store};
+use skep_engine::{
+    Engine,
     connect::{ClusterTarget, evidence_deadline},
-    engine::Engine,
-    observer::Observer,
-    session::{Collector, LogAccess, OwnRequests},
-    triage::{Problem, SiteRequests, evidence::Depth, problems},
 };
+use skep_session::{Collector, LogAccess, OwnRequests, observer::Observer};
+use skep_triage::{Problem, SiteRequests, evidence::Depth, problems};
 
 /// Returns the problems of the observer's store, with the evidence that the rules need at `depth`.
 pub async fn investigate(

@@ -3,33 +3,32 @@
 use std::{io::IsTerminal, time::Duration};
 
 use anyhow::{Context, Error, Result, anyhow};
+use skep_action::plan::{
+    task::{CopyDirection, TaskOperation, TaskPlan, TaskRequest, TaskWarning},
+    transfer::{Transfer, TransferRequest},
+};
+use skep_cluster::{Store, grant::ClusterNo};
+use skep_config::FailOn;
+use skep_engine::connect::{ClusterSelection, CredentialStore};
+use skep_session::{
+    access::OpenShells,
+    job::{Job, JobOutcome, JobServices, archive_source, inspect_archive, review_output},
+    terminal::{ExitSignals, relay_job},
+};
+use skep_state::History;
 
 use super::unread_input::UnreadInput;
 use crate::{
-    access::OpenShells,
-    action::plan::{
-        task::{CopyDirection, TaskOperation, TaskPlan, TaskRequest, TaskWarning},
-        transfer::{Transfer, TransferRequest},
-    },
     cli::ConfirmArgs,
-    cluster::Store,
-    commands::{
-        exec::{EXIT_BROKEN_PIPE, shell_starter, terminate_shells},
-        shared::{
-            apply::{PlanOutput, Reviewer, look_up},
-            error::{FAILED, NOT_STARTED, READ_ONLY, UNREACHABLE, USAGE, WithExitCode},
-            output::print_notices,
-            read_swarms::{LoadedCluster, load_cluster, now, single_cluster},
-            target,
-        },
-        shell_grant, write_grant,
+    exec::{EXIT_BROKEN_PIPE, shell_starter, terminate_shells},
+    shared::{
+        apply::{PlanOutput, Reviewer, look_up},
+        error::{FAILED, NOT_STARTED, READ_ONLY, UNREACHABLE, USAGE, WithExitCode},
+        output::print_notices,
+        read_swarms::{LoadedCluster, load_cluster, now, single_cluster},
+        target,
     },
-    config::FailOn,
-    connect::{ClusterSelection, CredentialStore},
-    grant::ClusterNo,
-    job::{Job, JobOutcome, JobServices, archive_source, inspect_archive, review_output},
-    state::History,
-    terminal::{ExitSignals, relay_job},
+    shell_grant, write_grant,
 };
 
 /// How long to wait on exit for processes in containers to be terminated.

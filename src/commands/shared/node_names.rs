@@ -1,11 +1,8 @@
 //! Finds the nodes that a command line names.
 
 use anyhow::{Result, anyhow};
-
-use crate::{
-    cluster::{NodeId, Store},
-    sort::SharedSort,
-};
+use skep_base::sort::SharedSort;
+use skep_cluster::{NodeId, Store};
 
 /// Resolves hostnames and IDs to nodes, sorted by name. No names select all nodes.
 pub fn select_nodes(store: &Store, names: &[String]) -> Result<Vec<NodeId>> {

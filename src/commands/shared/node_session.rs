@@ -3,24 +3,23 @@
 use std::time::Duration;
 
 use anyhow::{Error, Result, anyhow};
+use skep_action::audit::Audit;
+use skep_cluster::{NodeId, grant::ShellGrant};
+use skep_engine::{Engine, connect::ClusterTarget};
+use skep_session::{
+    LogAccess,
+    access::{NodeEngines, OpenShells, ShellStarter, ShellWarning},
+    add_route_evidence, missing_lists,
+};
+use skep_state::History;
+use skep_triage::evidence::Depth;
 use tokio::sync::mpsc;
 
 use super::{
     error::{UNKNOWN, WithExitCode},
     read_swarms::{LoadedCluster, load_cluster, now},
 };
-use crate::{
-    access::{NodeEngines, OpenShells, ShellStarter, ShellWarning},
-    action::audit::Audit,
-    cluster::NodeId,
-    commands::{exec::terminate_shells, shared::user::whoami},
-    connect::ClusterTarget,
-    engine::Engine,
-    grant::ShellGrant,
-    session::{LogAccess, add_route_evidence, missing_lists},
-    state::History,
-    triage::evidence::Depth,
-};
+use crate::{exec::terminate_shells, shared::user::whoami};
 
 /// How long to wait for the commands in tasks to stop, and for their containers to be removed.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(16);

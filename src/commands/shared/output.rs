@@ -11,6 +11,9 @@ use anstyle::Style;
 use anyhow::{Context, Result};
 use clap::{CommandFactory, Parser, error::ErrorKind};
 use rustix::fs::{OFlags, fcntl_getfl};
+use skep_base::text::{clean, sanitize_multiline, truncate_middle, wrap_options};
+use skep_config::state_dir;
+use skep_state::{DISK, LogFile, ensure_private_dir};
 use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::{
     filter::{LevelFilter, Targets},
@@ -22,14 +25,7 @@ use super::{
     error::{USAGE, exit_code_of},
     read_swarms::now,
 };
-use crate::{
-    cli::Cli,
-    config::state_dir,
-    help::short_help,
-    state::{DISK, LogFile, ensure_private_dir},
-    text::wrap_options,
-    text::{clean, sanitize_multiline, truncate_middle},
-};
+use crate::{cli::Cli, help::short_help};
 
 /// Prints a command's output to stdout. Fails if the output can't be written.
 pub fn print(text: &str) -> Result<()> {
@@ -112,7 +108,7 @@ pub fn print_notices(notices: &[String]) {
 
 /// Prints an error and its causes to stderr on one line, and returns the error's exit code.
 pub fn print_error(error: &anyhow::Error) -> u8 {
-    if let Some(crate::terminal::Interrupted(code)) = error.downcast_ref() {
+    if let Some(skep_session::terminal::Interrupted(code)) = error.downcast_ref() {
         return *code;
     }
     print_notices(&[format!("{error:#}")]);

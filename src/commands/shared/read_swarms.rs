@@ -6,27 +6,26 @@ use std::{
 };
 
 use anyhow::{Result, anyhow};
+use skep_cluster::{Delta, Leaderless, MAX_ELECTION_TIME, Period, Store, Timestamp};
+use skep_engine::{
+    Engine, Probe,
+    connect::{ClusterTarget, Connector},
+};
+use skep_session::{
+    Event, FullState, LogAccess, Manager, ManagerError, NoUsableManager, OwnRequests, ProbeOnly,
+    Selected, SwarmScope, add_peer_lists, add_route_evidence, leaderless, observer::Observer,
+    select_manager, select_managers,
+};
+use skep_state::History;
+use skep_triage::{Thresholds, evidence::Depth};
 
 use crate::{
-    cluster::{Delta, Leaderless, MAX_ELECTION_TIME, Period, Store, Timestamp},
-    commands::{
-        ClusterSnapshot,
-        shared::{
-            error::{UNKNOWN, USAGE, WithExitCode},
-            investigate::investigate,
-            stays::add_stays,
-        },
+    ClusterSnapshot,
+    shared::{
+        error::{UNKNOWN, USAGE, WithExitCode},
+        investigate::investigate,
+        stays::add_stays,
     },
-    connect::{ClusterTarget, Connector},
-    engine::{Engine, Probe},
-    observer::Observer,
-    session::{
-        Event, FullState, LogAccess, Manager, ManagerError, NoUsableManager, OwnRequests,
-        ProbeOnly, Selected, SwarmScope, add_peer_lists, add_route_evidence, leaderless,
-        select_manager, select_managers,
-    },
-    state::History,
-    triage::{Thresholds, evidence::Depth},
 };
 
 /// The time allowed for reading the timeline. A disk that hangs must not block a check.
@@ -230,7 +229,7 @@ async fn read_cluster(
         // The demo's socket is gone by the time that a command is pasted.
         if !snapshot.store.nodes().any(|node| node.is_embedded()) {
             // Suggested commands use the endpoints, because Docker may not know the cluster's name.
-            snapshot.command_target = crate::commands::monitor::target_options(cluster, false);
+            snapshot.command_target = crate::monitor::target_options(cluster, false);
         }
         snapshots.results.push(Ok(snapshot));
     }

@@ -1,7 +1,10 @@
 //! Loads the record of where services have used their local volumes, for one-shot commands.
 
+use skep_cluster::Store;
+use skep_engine::connect::ClusterTarget;
+use skep_state::read_stays;
+
 use super::output::print_notices;
-use crate::{cluster::Store, connect::ClusterTarget, state::read_stays};
 
 /// Loads the stays that the UI or the monitor has stored with the timeline.
 pub async fn add_stays(store: &mut Store, cluster: &ClusterTarget) {

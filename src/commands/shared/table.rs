@@ -1,6 +1,6 @@
 //! Formats command output as aligned columns or JSON.
 
-use crate::text::sanitize_json;
+use skep_base::text::sanitize_json;
 
 /// Pretty-prints JSON, escaping any characters that are unsafe to show on a terminal.
 pub fn json_text(value: &serde_json::Value) -> String {

@@ -1,10 +1,9 @@
 //! Reports which cluster a command is about to change.
 
+use skep_config::ConfigFile;
+use skep_engine::connect::{ClusterTarget, DockerDir, choose};
+
 use super::output::print_notices;
-use crate::{
-    config::ConfigFile,
-    connect::{ClusterTarget, DockerDir, choose},
-};
 
 /// Environment variables with which the Docker CLI selects an engine.
 const SELECTORS: [&str; 2] = ["DOCKER_HOST", "DOCKER_CONTEXT"];
@@ -56,8 +55,9 @@ fn ignored_variables(
 
 #[cfg(test)]
 mod tests {
+    use skep_engine::connect::Endpoint;
+
     use super::*;
-    use crate::connect::Endpoint;
 
     #[test]
     fn only_variables_that_select_another_engine_count_as_ignored() {

@@ -2,10 +2,9 @@
 
 use std::io::IsTerminal;
 
-use crate::{
-    action::plan::task::{TaskOperation, TaskPlan, TaskWarning},
-    commands::shared::output::print_notices,
-};
+use skep_action::plan::task::{TaskOperation, TaskPlan, TaskWarning};
+
+use crate::shared::output::print_notices;
 
 /// Returns true if a pipe or a file on standard input has unread bytes. This reads none of them.
 fn is_input_waiting() -> bool {

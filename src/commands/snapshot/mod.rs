@@ -7,28 +7,25 @@ use std::sync::Arc;
 
 use anyhow::{Result, anyhow};
 use serde_json::{Value, json};
+use skep_base::{sort::SharedSort, text::clean};
+use skep_cluster::{Mode, PublishMode, Service, StatePart, Store, Task, Timestamp};
+use skep_engine::connect::ClusterSelection;
+use skep_state::History;
+use skep_triage::{NextStep, Problem, Thresholds, evidence::Depth, next_steps};
 
 pub use self::objects::network_json;
 use crate::{
-    cluster::{Mode, PublishMode, Service, StatePart, Store, Task, Timestamp},
-    commands::{
-        ClusterSnapshot,
-        shared::{
-            error::{UNKNOWN, WithExitCode},
-            output::{print, print_notices},
-            read_swarms::read_swarms,
-            table::{format_columns, json_text},
-        },
+    ClusterSnapshot,
+    shared::{
+        error::{UNKNOWN, WithExitCode},
+        output::{print, print_notices},
+        read_swarms::read_swarms,
+        table::{format_columns, json_text},
     },
-    connect::ClusterSelection,
-    sort::SharedSort,
-    state::History,
-    text::clean,
-    triage::{NextStep, Problem, Thresholds, evidence::Depth, next_steps},
 };
 
 /// Prints every readable Swarm. Exits with [`UNKNOWN`] if any data is missing.
-pub(in crate::commands) async fn run(
+pub(crate) async fn run(
     choice: ClusterSelection,
     history: &History,
     thresholds: &Thresholds,
@@ -59,7 +56,7 @@ pub fn time_json(at: impl Into<Option<Timestamp>>) -> Value {
     at.into().map_or(Value::Null, |at| at.to_string().into())
 }
 
-pub(in crate::commands) fn problems_json(snapshot: &ClusterSnapshot) -> Vec<Value> {
+pub(crate) fn problems_json(snapshot: &ClusterSnapshot) -> Vec<Value> {
     let to_json = |p: &Problem, parent: Option<&Problem>| {
         let mut steps = next_steps(&snapshot.store, p);
         for command in steps.iter_mut().flat_map(|step| &mut step.command) {
@@ -237,7 +234,7 @@ fn cluster(snapshot: &ClusterSnapshot) -> Value {
 }
 
 /// Returns the parts of the cluster state that couldn't be read, each with the reason.
-pub(in crate::commands) fn unknown_parts_json(snapshot: &ClusterSnapshot) -> Vec<Value> {
+pub(crate) fn unknown_parts_json(snapshot: &ClusterSnapshot) -> Vec<Value> {
     let to_json =
         |(part, reason): (StatePart, &str)| json!({ "part": part.as_str(), "why": reason });
     snapshot.store.unavailable().iter().map(to_json).collect()

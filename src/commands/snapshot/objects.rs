@@ -3,12 +3,10 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use serde_json::{Value, json};
+use skep_base::sort::SharedSort;
+use skep_cluster::{Config, Network, Secret, ServiceId, StatePart, Store, Timestamp, Volume};
 
 use super::{ClusterSnapshot, time_json};
-use crate::{
-    cluster::{Config, Network, Secret, ServiceId, StatePart, Store, Timestamp, Volume},
-    sort::SharedSort,
-};
 
 /// The JSON keys that this module adds to a cluster.
 pub(super) const ARRAY_KEYS: [&str; 5] = ["stacks", "networks", "secrets", "configs", "volumes"];

@@ -3,26 +3,25 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
+use skep_action::plan::{OriginalPolicy, StackPlan};
+use skep_base::text::parse_ago;
+use skep_cluster::Service;
+use skep_config::FailOn;
+use skep_engine::connect::ClusterTarget;
+use skep_session::{Command, StackRequest, terminal::Interrupted, unchanged_records};
+use skep_state::{DISK, DeployedFiles, History, Record};
+use skep_triage::Thresholds;
 
 use super::{ROTATE_HINT, plan, plan_without_files, removal::wait_for_tasks, request, rollback};
 use crate::{
-    action::plan::{OriginalPolicy, StackPlan},
     cli::{ConfirmArgs, DeployArgs, StackFiles},
-    cluster::Service,
-    commands::shared::{
+    shared::{
         apply::{ApplyOutcome, PlanApplier, Runner, Verifier, WaitOptions},
         error::{USAGE, WithExitCode},
         output::{print_error, print_notices},
         read_swarms::now,
         user::whoami,
     },
-    config::FailOn,
-    connect::ClusterTarget,
-    session::{Command, StackRequest, unchanged_records},
-    state::{DISK, DeployedFiles, History, Record},
-    terminal::Interrupted,
-    text::parse_ago,
-    triage::Thresholds,
 };
 
 /// The maximum number of plans per deploy. Each conflict with a concurrent change needs a new plan.

@@ -2,31 +2,29 @@
 
 use anyhow::Result;
 use serde_json::{Value, json};
+use skep_action::{
+    compose::DriftOverride,
+    plan::{SpecHistorySource, detect_drift},
+};
+use skep_base::text::{clean, format_age, pluralize};
+use skep_cluster::{
+    Drift, ServiceDrift, ServiceId, Stack, Store, Subject, Timestamp, UnfinishedDeploy,
+    spec::{CurrentSpec, SpecVersion},
+};
+use skep_engine::connect::ClusterTarget;
+use skep_state::{DISK, SpecHistory};
 
 use super::{
     CLEAR_TEXT_NOTICE, EXIT_CHANGES,
     list::{report_unreadable, stack_not_found},
 };
 use crate::{
-    action::{
-        compose::DriftOverride,
-        plan::{SpecHistorySource, detect_drift},
+    shared::{
+        error::FAILED,
+        output::{print, print_notices},
+        table::json_text,
     },
-    cluster::{
-        Drift, ServiceDrift, ServiceId, Stack, Store, Subject, Timestamp, UnfinishedDeploy,
-        spec::{CurrentSpec, SpecVersion},
-    },
-    commands::{
-        shared::{
-            error::FAILED,
-            output::{print, print_notices},
-            table::json_text,
-        },
-        snapshot::time_json,
-    },
-    connect::ClusterTarget,
-    state::{DISK, SpecHistory},
-    text::{clean, format_age, pluralize},
+    snapshot::time_json,
 };
 
 /// Compares the named stack, or every stack, with its last deploy. Returns the exit code.

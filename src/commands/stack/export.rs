@@ -7,23 +7,19 @@ use std::{
 };
 
 use anyhow::{Context, Error, Result, bail};
+use skep_action::{
+    compose::{ConfigStyle, Export},
+    plan::{Rotation, StackPlan},
+    recorder::DeployOptions,
+};
+use skep_cluster::grant::ClusterNo;
+use skep_engine::{Engine, connect::ClusterTarget};
+use skep_session::{StackRequest, read_stack, terminal::ExitSignals};
 
 use super::CLEAR_TEXT_NOTICE;
-use crate::{
-    action::{
-        compose::{ConfigStyle, Export},
-        plan::{Rotation, StackPlan},
-    },
-    commands::shared::{
-        output::{print, print_notices, write_new_file},
-        read_swarms::{LoadedCluster, load_cluster},
-    },
-    connect::ClusterTarget,
-    engine::Engine,
-    grant::ClusterNo,
-    recorder::DeployOptions,
-    session::{StackRequest, read_stack},
-    terminal::ExitSignals,
+use crate::shared::{
+    output::{print, print_notices, write_new_file},
+    read_swarms::{LoadedCluster, load_cluster},
 };
 
 const COMPOSE_FILE: &str = "compose.yml";

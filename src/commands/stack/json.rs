@@ -1,8 +1,7 @@
 //! Formats a stack plan as JSON. The format is stable: fields may be added, but never renamed.
 
 use serde_json::{Value, json};
-
-use crate::action::plan::{StackChange, StackPlan};
+use skep_action::plan::{StackChange, StackPlan};
 
 pub fn stack_plan_json(plan: &StackPlan) -> Value {
     json!({

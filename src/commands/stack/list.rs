@@ -4,21 +4,21 @@ use std::cmp::Reverse;
 
 use anyhow::{Error, Result};
 use serde_json::{Value, json};
-
-use crate::{
-    cluster::{Service, ServiceId, Store, Task, Timestamp},
-    commands::{
-        shared::{
-            error::FAILED,
-            output::{print, print_notices},
-            read_swarms::load_cluster,
-            table::{format_columns, json_text},
-        },
-        snapshot::{ports, service_json, task_json, time_json},
-    },
-    connect::ClusterTarget,
+use skep_base::{
     sort::SharedSort,
     text::{clean, format_age},
+};
+use skep_cluster::{Service, ServiceId, Store, Task, Timestamp};
+use skep_engine::connect::ClusterTarget;
+
+use crate::{
+    shared::{
+        error::FAILED,
+        output::{print, print_notices},
+        read_swarms::load_cluster,
+        table::{format_columns, json_text},
+    },
+    snapshot::{ports, service_json, task_json, time_json},
 };
 
 const SHORT_ID_LEN: usize = 12;
@@ -64,7 +64,7 @@ pub(super) async fn stacks(cluster: &ClusterTarget, json: bool) -> Result<u8> {
 
 /// Warns if part of the Swarm was unreadable, since the output may then be incomplete. Returns the
 /// exit code.
-pub(in crate::commands) fn report_unreadable(store: &Store) -> u8 {
+pub(crate) fn report_unreadable(store: &Store) -> u8 {
     match store.unavailable().essential_summary() {
         Some(reason) => {
             print_notices(&[reason]);
@@ -116,7 +116,7 @@ pub(super) async fn tasks(cluster: &ClusterTarget, name: &str, json: bool) -> Re
     Ok(report_unreadable(&store))
 }
 
-pub(in crate::commands) fn services_table<'s>(
+pub(crate) fn services_table<'s>(
     store: &Store,
     services: impl Iterator<Item = &'s Service>,
 ) -> String {
@@ -143,10 +143,7 @@ pub(in crate::commands) fn services_table<'s>(
 }
 
 /// Returns the tasks of `services` in that order, then by slot, and the newest first.
-pub(in crate::commands) fn sorted_tasks<'s>(
-    store: &'s Store,
-    services: &[ServiceId],
-) -> Vec<&'s Task> {
+pub(crate) fn sorted_tasks<'s>(store: &'s Store, services: &[ServiceId]) -> Vec<&'s Task> {
     let mut tasks: Vec<_> = services.iter().flat_map(|id| store.tasks_of(id)).collect();
     let service_index = |id: &ServiceId| services.iter().position(|service| service == id);
     tasks.shared_sort_by_key(|task| {
@@ -156,7 +153,7 @@ pub(in crate::commands) fn sorted_tasks<'s>(
     tasks
 }
 
-pub(in crate::commands) fn tasks_table(store: &Store, tasks: &[&Task], now: Timestamp) -> String {
+pub(crate) fn tasks_table(store: &Store, tasks: &[&Task], now: Timestamp) -> String {
     let header = ["TASK", "NODE", "STATE", "DESIRED", "AGE", "IMAGE", "ERROR"];
     let mut lines = vec![header.map(String::from).into()];
     lines.extend(tasks.iter().map(|task| {

@@ -18,26 +18,28 @@ pub use self::{
     json::stack_plan_json,
 };
 use anyhow::{Error, Result, anyhow};
+use skep_action::{
+    plan::{Change, Recording, Rotation, StackPlan},
+    recorder::DeployOptions,
+};
+use skep_cluster::{Delta, grant::ClusterNo};
+use skep_engine::{
+    Engine,
+    connect::{ClusterSelection, ClusterTarget},
+};
+use skep_session::{StackRequest, terminal::ExitSignals, with_sent_credentials};
+use skep_state::{History, SpecHistory};
+use skep_triage::Thresholds;
 
 use super::shared::apply::{Reviewer, look_up, print_plan};
 use crate::{
-    action::plan::{Change, Recording, Rotation, StackPlan},
     cli::{ConfirmArgs, StackCommand, StackFiles},
-    cluster::Delta,
-    commands::shared::{
+    shared::{
         error::{FAILED, USAGE, WithExitCode},
         output::{print, print_notices},
         read_swarms::{LoadedCluster, load_cluster, single_cluster},
         table::json_text,
     },
-    connect::{ClusterSelection, ClusterTarget},
-    engine::Engine,
-    grant::ClusterNo,
-    recorder::DeployOptions,
-    session::{StackRequest, with_sent_credentials},
-    state::{History, SpecHistory},
-    terminal::ExitSignals,
-    triage::Thresholds,
 };
 
 /// The exit code for "there are changes", as in `terraform plan -detailed-exitcode`.

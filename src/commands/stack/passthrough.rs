@@ -3,18 +3,17 @@
 use std::ffi::OsString;
 
 use anyhow::{Error, Result};
+use skep_action::recorder::query;
+use skep_base::text::clean;
+use skep_engine::{Engine, connect::ClusterTarget};
+use skep_session::terminal::ExitSignals;
 
 use crate::{
     cli::DockerListArgs,
-    commands::shared::{
+    shared::{
         output::{print, print_notices},
         read_swarms::first_manager,
     },
-    connect::ClusterTarget,
-    engine::Engine,
-    recorder::query,
-    terminal::ExitSignals,
-    text::clean,
 };
 
 impl DockerListArgs {
@@ -41,10 +40,7 @@ pub(super) async fn list(
 }
 
 /// Prints the output of `docker stack config`, which needs no cluster.
-pub(in crate::commands) async fn config(
-    files: &[std::path::PathBuf],
-    skip_interpolation: bool,
-) -> Result<u8> {
+pub(crate) async fn config(files: &[std::path::PathBuf], skip_interpolation: bool) -> Result<u8> {
     let mut args: Vec<OsString> = vec!["config".into()];
     args.extend(files.iter().flat_map(|file| ["--compose-file".into(), file.into()]));
     args.extend(skip_interpolation.then(|| "--skip-interpolation".into()));

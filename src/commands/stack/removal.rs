@@ -3,14 +3,12 @@
 use std::time::Duration;
 
 use anyhow::{Error, Result};
+use skep_base::text::pluralize;
+use skep_engine::connect::ClusterTarget;
 
-use crate::{
-    commands::shared::{
-        output::{print, print_notices},
-        read_swarms::first_manager,
-    },
-    connect::ClusterTarget,
-    text::pluralize,
+use crate::shared::{
+    output::{print, print_notices},
+    read_swarms::first_manager,
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

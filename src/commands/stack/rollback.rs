@@ -6,25 +6,21 @@ use std::{
 };
 
 use anyhow::{Error, Result, bail};
+use skep_action::{
+    execute::find,
+    follow::{Phase, PlanTracker},
+    plan::{ReadBack, StackPlan, WrittenObjects},
+};
+use skep_base::text::{clean, shell_quote};
+use skep_engine::{Engine, connect::ClusterTarget};
+use skep_session::{StackRequest, terminal::Interrupted};
 
 use super::{deploy::Deployer, plan_without_files};
-use crate::{
-    action::{
-        execute::find,
-        follow::{Phase, PlanTracker},
-        plan::{ReadBack, StackPlan, WrittenObjects},
-    },
-    commands::shared::{
-        apply::ApplyOutcome,
-        error::FAILED,
-        output::{print_error, print_notices},
-        read_swarms::first_manager,
-    },
-    connect::ClusterTarget,
-    engine::Engine,
-    session::StackRequest,
-    terminal::Interrupted,
-    text::{clean, shell_quote},
+use crate::shared::{
+    apply::ApplyOutcome,
+    error::FAILED,
+    output::{print_error, print_notices},
+    read_swarms::first_manager,
 };
 
 /// How long a manager may keep listing a network after its removal.

@@ -1,15 +1,12 @@
 //! `skep stack stop` and `skep stack start`.
 
 use anyhow::{Context, Result};
+use skep_action::plan::{Change, Target};
+use skep_cluster::Store;
+use skep_engine::connect::ClusterTarget;
+use skep_state::History;
 
-use crate::{
-    action::plan::{Change, Target},
-    cli::ApplyArgs,
-    cluster::Store,
-    commands::shared::apply::PlanApplier,
-    connect::ClusterTarget,
-    state::History,
-};
+use crate::{cli::ApplyArgs, shared::apply::PlanApplier};
 
 /// Applies `change` to every service of the named stack, and returns the exit code.
 pub(super) async fn run(

@@ -10,7 +10,7 @@ use serde_json::json;
 use tokio::io::AsyncWriteExt;
 
 use super::{SimContainer, files::files_of, helper, logs::encode_frame};
-use crate::demo::{
+use crate::{
     http::response::{ApiError, ApiResult, api_error, build_response, ok},
     sim::{ExecResult, Files, Sim},
 };
@@ -44,12 +44,7 @@ struct CreateRequest {
 }
 
 /// Handles `POST /containers/{id}/exec`. The command runs at once, before the exec is started.
-pub(in crate::demo) fn create(
-    sim: &mut Sim,
-    node: &str,
-    container: &str,
-    body: &[u8],
-) -> ApiResult {
+pub(crate) fn create(sim: &mut Sim, node: &str, container: &str, body: &[u8]) -> ApiResult {
     let request: CreateRequest =
         serde_json::from_slice(body).map_err(|error| api_error(400, error.to_string()))?;
     let helper_target = helper::target_of(container);
@@ -114,7 +109,7 @@ fn run(command: &[&str], env: &[String], files: &Files) -> Option<Result<String,
 }
 
 /// Handles `POST /exec/{id}/start`. Sends the output on the upgraded connection, then closes it.
-pub(in crate::demo) fn start(sim: &Sim, id: &str, upgrade: Option<OnUpgrade>) -> ApiResult {
+pub(crate) fn start(sim: &Sim, id: &str, upgrade: Option<OnUpgrade>) -> ApiResult {
     let stream = find(sim, id)?.stream.clone();
     let Some(upgrade) = upgrade else { return Ok(build_response(StatusCode::OK, stream)) };
     tokio::spawn(async move {
@@ -137,7 +132,7 @@ pub(super) fn switching_protocols() -> axum::response::Response {
 }
 
 /// Handles `GET /exec/{id}/json`.
-pub(in crate::demo) fn inspect(sim: &Sim, id: &str) -> ApiResult {
+pub(crate) fn inspect(sim: &Sim, id: &str) -> ApiResult {
     let exit_code = find(sim, id)?.exit_code;
     Ok(ok(&json!({ "ID": id, "Running": false, "ExitCode": exit_code, "Pid": 0 })))
 }

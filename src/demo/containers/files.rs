@@ -11,7 +11,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::json;
 use tar::{Archive, Builder, EntryType, Header};
 
-use crate::demo::{
+use crate::{
     http::response::{ApiError, ApiResult, api_error, build_response},
     sim::{Files, Sim},
 };
@@ -49,7 +49,7 @@ fn not_found(path: &str, container: &str) -> ApiError {
 }
 
 /// Handles `GET /containers/{id}/archive`.
-pub(in crate::demo) fn read(sim: &mut Sim, node: &str, container: &str, path: &str) -> ApiResult {
+pub(crate) fn read(sim: &mut Sim, node: &str, container: &str, path: &str) -> ApiResult {
     let files = files_of(sim, node, container)?;
     let stat = match files.get(Path::new(path)).ok_or_else(|| not_found(path, container))? {
         Some(data) => json!({ "size": data.len(), "mode": 0o644, "linkTarget": "" }),
@@ -89,7 +89,7 @@ fn pack(files: &Files, root: &Path) -> io::Result<Vec<u8>> {
 }
 
 /// Handles `PUT /containers/{id}/archive`.
-pub(in crate::demo) fn write(
+pub(crate) fn write(
     sim: &mut Sim,
     node: &str,
     container: &str,

@@ -7,7 +7,7 @@ use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
 
 use super::{SimContainer, exec::switching_protocols};
-use crate::demo::{
+use crate::{
     http::response::{ApiResult, api_error, build_response},
     sim::{Sim, SimService},
 };
@@ -28,7 +28,7 @@ pub(super) fn exposed_ports(image: &str) -> &'static [u16] {
 }
 
 /// Handles `POST /containers/create`.
-pub(in crate::demo) fn create(body: &[u8]) -> ApiResult {
+pub(crate) fn create(body: &[u8]) -> ApiResult {
     let request: Value = serde_json::from_slice(body).unwrap_or_default();
     let target = request["Labels"]["skep.forward"].as_str();
     let target = target.ok_or_else(|| api_error(501, "the demo can't create containers"))?;
@@ -39,7 +39,7 @@ pub(in crate::demo) fn create(body: &[u8]) -> ApiResult {
 }
 
 /// Handles `POST /containers/{id}/attach`. The connection stays open until the client closes it.
-pub(in crate::demo) fn attach(upgrade: Option<OnUpgrade>) -> ApiResult {
+pub(crate) fn attach(upgrade: Option<OnUpgrade>) -> ApiResult {
     let upgrade =
         upgrade.ok_or_else(|| api_error(400, "the request must upgrade the connection"))?;
     tokio::spawn(async move {

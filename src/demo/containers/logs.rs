@@ -4,7 +4,7 @@
 use serde_json::json;
 
 use super::find_standalone;
-use crate::demo::{
+use crate::{
     objects::ObjectKind,
     outage::{self, Outage},
     sim::{Nanos, SECOND, Sim, SimState, SimTask},
@@ -15,7 +15,7 @@ use crate::demo::{
 const RETAINED_LINES: usize = 6_000;
 
 /// One line of a container's log.
-pub(in crate::demo) struct ContainerLine {
+pub(crate) struct ContainerLine {
     pub at: Nanos,
     pub stderr: bool,
     pub text: String,
@@ -132,7 +132,7 @@ fn log_script(image: &str) -> LogScript {
 }
 
 /// Returns the log source ID if `name` is one of a node's own logs, or the status of a site.
-pub(in crate::demo) fn pseudo_log_id(node: &str, name: &str) -> Option<String> {
+pub(crate) fn pseudo_log_id(node: &str, name: &str) -> Option<String> {
     let is_known = matches!(name, "engine.journal" | "kernel.journal") || name.ends_with(".site");
     is_known.then(|| format!("{name}@{node}"))
 }
@@ -164,7 +164,7 @@ fn site_status(sim: &Sim, service: &str) -> Option<u16> {
 }
 
 /// A container or a node that produces log lines.
-pub(in crate::demo) struct LogSource {
+pub(crate) struct LogSource {
     image: String,
     /// The start time, or 0 if the container hasn't started.
     started: Nanos,
@@ -243,7 +243,7 @@ impl LogSource {
 }
 
 /// Returns the container's log lines from `since` to `now`, limited to the last `tail` lines.
-pub(in crate::demo) fn lines(
+pub(crate) fn lines(
     now: Nanos,
     source: &LogSource,
     since: Nanos,
@@ -302,7 +302,7 @@ pub(in crate::demo) fn lines(
 }
 
 /// Encodes a line as a frame of the multiplexed log stream, appending `suffix` before the newline.
-pub(in crate::demo) fn frame(
+pub(crate) fn frame(
     line: &ContainerLine,
     source: &LogSource,
     timestamps: bool,
@@ -323,7 +323,7 @@ pub(in crate::demo) fn frame(
 }
 
 /// Encodes an engine error as a frame of the multiplexed log stream.
-pub(in crate::demo) fn error_frame(message: &str) -> Vec<u8> {
+pub(crate) fn error_frame(message: &str) -> Vec<u8> {
     encode_frame(3, message.as_bytes())
 }
 

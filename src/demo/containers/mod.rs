@@ -13,6 +13,7 @@ use std::{
 
 use axum::http::StatusCode;
 use serde_json::{Value, json};
+use skep_base::sort::SharedSort;
 
 use super::{
     http::response::{ApiResult, api_error, build_response, ok},
@@ -20,7 +21,6 @@ use super::{
     sim::{Nanos, SECOND, Sim, SimState, SimTask},
     story::DAY,
 };
-use crate::sort::SharedSort;
 
 /// A standalone container, created with `docker run` or Docker Compose.
 struct StandaloneContainer {

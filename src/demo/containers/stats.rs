@@ -4,14 +4,14 @@ use std::f64::consts::TAU;
 
 use serde_json::{Value, json};
 
-use crate::demo::{
+use crate::{
     http::response::{ApiResult, api_error, ok},
     render,
     sim::{Nanos, SECOND, Sim, SimState, SimTask},
 };
 
 /// The time in the story at which the leaking task reaches its memory limit.
-pub(in crate::demo) const LEAK_KILLED_AT: Nanos = 150 * SECOND;
+pub(crate) const LEAK_KILLED_AT: Nanos = 150 * SECOND;
 const LEAKING_SERVICE: &str = "mon_agent";
 const LEAKING_NODE: &str = "mgr-1";
 /// The memory that usage is scaled to for a task without a limit.
@@ -51,7 +51,7 @@ fn is_leaking(sim: &Sim, task: &SimTask) -> bool {
 }
 
 /// Kills the leaking task, as the kernel would at its memory limit.
-pub(in crate::demo) fn kill_leaking_task(sim: &mut Sim) {
+pub(crate) fn kill_leaking_task(sim: &mut Sim) {
     let mut running = sim.tasks.iter().filter(|(_, task)| task.state == SimState::Running);
     if let Some((&number, _)) = running.find(|(_, task)| is_leaking(sim, task)) {
         sim.fail(number, SimState::Failed, 137, "task: non-zero exit (137)");
@@ -60,7 +60,7 @@ pub(in crate::demo) fn kill_leaking_task(sim: &mut Sim) {
 
 /// Handles `GET /containers/{id}/stats`. Unlike a real engine, this one also serves the containers
 /// of other nodes, because `demo-serve` gives them no engines.
-pub(in crate::demo) fn stats(sim: &Sim, id: &str) -> ApiResult {
+pub(crate) fn stats(sim: &Sim, id: &str) -> ApiResult {
     let task = sim.tasks.values().find(|task| task.container.as_deref() == Some(id));
     let task = task.ok_or_else(|| api_error(404, format!("No such container: {id}")))?;
     if task.state != SimState::Running {

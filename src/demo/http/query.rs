@@ -3,12 +3,12 @@
 use std::collections::HashMap;
 
 use super::response::{ApiError, api_error};
-use crate::demo::{
+use crate::{
     filters::Filters,
     sim::{Nanos, SECOND},
 };
 
-pub(in crate::demo) struct Query(HashMap<String, String>);
+pub(crate) struct Query(HashMap<String, String>);
 
 impl Query {
     /// Parses a query string without the leading `?`.

@@ -8,26 +8,26 @@ use axum::{
 use serde_json::Value;
 
 /// The newest API version that the simulated engine supports.
-pub(in crate::demo) const API_VERSION: &str = "1.51";
+pub(crate) const API_VERSION: &str = "1.51";
 
 /// The engine's error message when the Swarm has no leader.
-pub(in crate::demo) const NO_LEADER: &str = "rpc error: code = Unknown desc = The swarm does not \
+pub(crate) const NO_LEADER: &str = "rpc error: code = Unknown desc = The swarm does not \
     have a leader. It's possible that too few managers are online. Make sure more than half of the \
     managers are online.";
 
 /// An Engine API error, with its status code and message.
-pub(in crate::demo) struct ApiError(pub StatusCode, pub String);
+pub(crate) struct ApiError(pub StatusCode, pub String);
 
-pub(in crate::demo) type ApiResult = Result<Response, ApiError>;
+pub(crate) type ApiResult = Result<Response, ApiError>;
 
-pub(in crate::demo) fn api_error(status: u16, message: impl Into<String>) -> ApiError {
+pub(crate) fn api_error(status: u16, message: impl Into<String>) -> ApiError {
     ApiError(
         StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR),
         message.into(),
     )
 }
 
-pub(in crate::demo) fn build_response(status: StatusCode, body: impl Into<Body>) -> Response {
+pub(crate) fn build_response(status: StatusCode, body: impl Into<Body>) -> Response {
     let mut response = Response::new(body.into());
     *response.status_mut() = status;
     let headers = response.headers_mut();
@@ -38,6 +38,6 @@ pub(in crate::demo) fn build_response(status: StatusCode, body: impl Into<Body>)
     response
 }
 
-pub(in crate::demo) fn ok(value: &Value) -> Response {
+pub(crate) fn ok(value: &Value) -> Response {
     build_response(StatusCode::OK, value.to_string())
 }

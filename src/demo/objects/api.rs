@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 use serde_json::{Value, json};
 
 use super::{ObjectKind, id_of, is_predefined, labels_of, name_of, overlay, text};
-use crate::demo::{
+use crate::{
     filters::Filters,
     http::response::{ApiError, ApiResult, api_error, build_response, ok},
     render,
@@ -12,7 +12,7 @@ use crate::demo::{
 };
 
 /// Renders the objects of one kind that match `filters`.
-pub(in crate::demo) fn list(sim: &Sim, kind: ObjectKind, filters: &Filters) -> String {
+pub(crate) fn list(sim: &Sim, kind: ObjectKind, filters: &Filters) -> String {
     let is_local = |o: &Value| o["Scope"] == "local";
     let matches_network_filters = |o: &Value| {
         filters.matches("driver", |v| o["Driver"] == v)
@@ -44,18 +44,18 @@ fn find<'s>(sim: &'s Sim, kind: ObjectKind, name_or_id: &str) -> Result<&'s Valu
 }
 
 /// Handles `GET /networks/{id}`.
-pub(in crate::demo) fn inspect_network(sim: &Sim, name_or_id: &str, verbose: bool) -> ApiResult {
+pub(crate) fn inspect_network(sim: &Sim, name_or_id: &str, verbose: bool) -> ApiResult {
     let network = find(sim, ObjectKind::Network, name_or_id)?;
     Ok(ok(&overlay::inspect(sim, network, verbose)))
 }
 
 /// Handles `GET /secrets/{id}` and its equivalent for configs.
-pub(in crate::demo) fn inspect(sim: &Sim, kind: ObjectKind, name_or_id: &str) -> ApiResult {
+pub(crate) fn inspect(sim: &Sim, kind: ObjectKind, name_or_id: &str) -> ApiResult {
     find(sim, kind, name_or_id).map(ok)
 }
 
 /// Handles `POST /secrets/create` and its equivalents for configs and networks.
-pub(in crate::demo) fn create(sim: &mut Sim, kind: ObjectKind, body: &[u8]) -> ApiResult {
+pub(crate) fn create(sim: &mut Sim, kind: ObjectKind, body: &[u8]) -> ApiResult {
     let spec: Value =
         serde_json::from_slice(body).map_err(|e| api_error(400, format!("invalid JSON: {e}")))?;
     let name = text(&spec["Name"]).to_owned();
@@ -84,21 +84,12 @@ pub(in crate::demo) fn create(sim: &mut Sim, kind: ObjectKind, body: &[u8]) -> A
 }
 
 /// Returns the version index of a secret or config.
-pub(in crate::demo) fn version(
-    sim: &Sim,
-    kind: ObjectKind,
-    name_or_id: &str,
-) -> Result<u64, ApiError> {
+pub(crate) fn version(sim: &Sim, kind: ObjectKind, name_or_id: &str) -> Result<u64, ApiError> {
     Ok(find(sim, kind, name_or_id)?["Version"]["Index"].as_u64().unwrap_or_default())
 }
 
 /// Handles `POST /secrets/{id}/update` and its equivalent for configs. Only labels can change.
-pub(in crate::demo) fn update(
-    sim: &mut Sim,
-    kind: ObjectKind,
-    name_or_id: &str,
-    body: &[u8],
-) -> ApiResult {
+pub(crate) fn update(sim: &mut Sim, kind: ObjectKind, name_or_id: &str, body: &[u8]) -> ApiResult {
     let spec: Value =
         serde_json::from_slice(body).map_err(|e| api_error(400, format!("invalid JSON: {e}")))?;
     if kind == ObjectKind::Network {
@@ -131,7 +122,7 @@ pub(in crate::demo) fn update(
 }
 
 /// Deletes an object, unless a service uses it.
-pub(in crate::demo) fn remove(sim: &mut Sim, kind: ObjectKind, name_or_id: &str) -> ApiResult {
+pub(crate) fn remove(sim: &mut Sim, kind: ObjectKind, name_or_id: &str) -> ApiResult {
     let object = find(sim, kind, name_or_id)?;
     let id = id_of(object).to_owned();
     let name = name_of(object).to_owned();

@@ -9,7 +9,7 @@ use super::{
     pool::{Address, Pool},
     text,
 };
-use crate::demo::{
+use crate::{
     render,
     sim::{Nanos, Sim},
 };

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::id_of;
-use crate::demo::sim::{Sim, SimState};
+use crate::sim::{Sim, SimState};
 
 /// Returns `network` as an engine that has joined it would report it. Service entries are included
 /// only if `verbose` is set.

@@ -5,7 +5,7 @@ use std::{net::Ipv4Addr, sync::Arc};
 use ipnet::Ipv4Net;
 
 /// The allocatable addresses of a network.
-pub(in crate::demo) struct Pool {
+pub(crate) struct Pool {
     /// The network's JSON as it appears in task attachments.
     pub network: Arc<str>,
     first: u32,
@@ -17,7 +17,7 @@ pub(in crate::demo) struct Pool {
 }
 
 /// An address allocated to a task.
-pub(in crate::demo) struct Address {
+pub(crate) struct Address {
     /// The network ID.
     pub network_id: Arc<str>,
     /// The network as JSON.

@@ -4,14 +4,14 @@ use axum::http::StatusCode;
 use serde_json::{Value, json};
 
 use super::ObjectKind;
-use crate::demo::{
+use crate::{
     http::response::{ApiError, ApiResult, api_error, build_response},
     orchestrator::template_text,
     sim::{Nanos, Sim, SimService},
 };
 
 /// Creates a service. Its tasks start as the simulation advances.
-pub(in crate::demo) fn create(sim: &mut Sim, body: &[u8]) -> ApiResult {
+pub(crate) fn create(sim: &mut Sim, body: &[u8]) -> ApiResult {
     let mut spec: Value =
         serde_json::from_slice(body).map_err(|e| api_error(400, format!("invalid JSON: {e}")))?;
     let name = spec["Name"].as_str().unwrap_or_default().to_owned();
@@ -63,7 +63,7 @@ impl Sim {
 }
 
 /// Removes a service and its tasks.
-pub(in crate::demo) fn remove(sim: &mut Sim, name_or_id: &str) -> ApiResult {
+pub(crate) fn remove(sim: &mut Sim, name_or_id: &str) -> ApiResult {
     let service = sim.find_service(name_or_id);
     let service =
         service.ok_or_else(|| api_error(404, format!("service {name_or_id} not found")))?;
@@ -76,7 +76,7 @@ pub(in crate::demo) fn remove(sim: &mut Sim, name_or_id: &str) -> ApiResult {
 
 /// Normalizes a spec like the engine does, by defaulting the replica count and resolving network
 /// names to IDs. Also rejects port conflicts.
-pub(in crate::demo) fn resolve(sim: &Sim, spec: &mut Value) -> Result<(), ApiError> {
+pub(crate) fn resolve(sim: &Sim, spec: &mut Value) -> Result<(), ApiError> {
     let modes = ["Global", "ReplicatedJob", "GlobalJob"];
     if modes.iter().all(|mode| spec["Mode"].get(mode).is_none()) {
         if spec["Mode"]["Replicated"].is_null() {

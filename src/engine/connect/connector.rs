@@ -192,7 +192,10 @@ impl Connector {
             Ok(stream) => stream.map(TokioIo::new),
             Err(_) => Err(io::Error::new(
                 io::ErrorKind::TimedOut,
-                format!("timed out after {}", crate::text::format_duration_exact(CONNECT_TIMEOUT)),
+                format!(
+                    "timed out after {}",
+                    skep_base::text::format_duration_exact(CONNECT_TIMEOUT)
+                ),
             )),
         }
     }

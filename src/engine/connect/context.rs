@@ -6,9 +6,9 @@ use std::{
 };
 
 use serde::Deserialize;
+use skep_base::sort::SharedSort;
 
 use super::{Endpoint, EndpointError, tls::TlsFiles};
-use crate::sort::SharedSort;
 
 /// A Docker context, which may be invalid.
 #[derive(Clone, Debug)]

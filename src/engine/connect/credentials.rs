@@ -18,13 +18,13 @@ use base64::{
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde::Deserialize;
 use serde_json::json;
+use skep_base::text::truncate_end;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
     process::{Child, Command},
 };
 
 use super::context::DockerDir;
-use crate::text::truncate_end;
 
 const DOCKER_HUB: &str = "docker.io";
 /// The name under which Docker Hub's credentials are stored.

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
+use skep_base::text::parse_duration;
 use tokio::time::Instant;
-
-use crate::text::parse_duration;
 
 const MAX_TIMEOUT: Duration = Duration::from_secs(3_600);
 

@@ -2,8 +2,9 @@
 
 use std::{fmt, path::PathBuf, str::FromStr};
 
+use skep_base::text::{is_valid_host, is_valid_user};
+
 use super::tls::TlsFiles;
-use crate::text::{is_valid_host, is_valid_user};
 
 /// The socket that dockerd listens on by default.
 pub(super) const DEFAULT_SOCKET: &str = "/var/run/docker.sock";

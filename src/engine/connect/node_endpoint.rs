@@ -1,10 +1,9 @@
 //! Derives the endpoint of a node's engine from the config file or from the manager's endpoint.
 
+use skep_base::text::is_valid_host;
+use skep_config::{NODE_PLACEHOLDERS, NodesConfig};
+
 use super::{Endpoint, EndpointError, SshTarget, tls::TlsFiles};
-use crate::{
-    config::{NODE_PLACEHOLDERS, NodesConfig},
-    text::is_valid_host,
-};
 
 /// The node access settings of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -9,10 +9,10 @@ use std::{
 };
 
 use rustix::process::{Signal, kill_current_process_group};
+use skep_base::text::clean;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{Connector, SshErrorKind, ssh::login::lock, ssh::master::SshPrompts};
-use crate::text::clean;
 
 static FRONT_END: OnceLock<FrontEnd> = OnceLock::new();
 static PROMPT_TIME: Mutex<Duration> = Mutex::new(Duration::ZERO);

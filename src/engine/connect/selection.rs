@@ -2,8 +2,9 @@
 
 use std::path::PathBuf;
 
+use skep_config::{ClusterConfig, ConfigFile, FailOn};
+
 use super::{Endpoint, EndpointError, NodeSettings, context::DockerDir, tls::TlsFiles};
-use crate::config::{ClusterConfig, ConfigFile, FailOn};
 
 /// A cluster to open, with its manager endpoints and settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::sort::SharedSort;
+use skep_base::sort::SharedSort;
 
 /// Returns a path to the running executable. On Linux, it stays valid if an upgrade replaces the
 /// file.

@@ -19,13 +19,13 @@ pub(super) enum Access {
 }
 
 /// Strips the API version prefix from a path.
-pub(in crate::engine) fn strip_api_version(path: &str) -> &str {
+pub(crate) fn strip_api_version(path: &str) -> &str {
     let version = path.strip_prefix("/v").filter(|p| p.starts_with(|c: char| c.is_ascii_digit()));
     version.and_then(|p| p.find('/').map(|index| &p[index..])).unwrap_or(path)
 }
 
 /// Strips the API version, the query string and the leading slash from a path.
-pub(in crate::engine) fn bare_path(path: &str) -> &str {
+pub(crate) fn bare_path(path: &str) -> &str {
     let path = strip_api_version(path.split('?').next().unwrap_or(path));
     path.strip_prefix('/').unwrap_or(path)
 }

@@ -25,6 +25,8 @@ use hyper::{
     upgrade::Upgraded,
 };
 use hyper_util::{client::legacy::Client, rt::TokioExecutor};
+use skep_base::text::truncate_message;
+use skep_cluster::grant::{CleanupGrant, ShellGrant, WriteGrant};
 
 pub use self::allow_list::{
     ALLOWED_CLEANUP_REQUESTS, ALLOWED_READS, ALLOWED_SHELL_REQUESTS, ALLOWED_TRANSFER_REQUESTS,
@@ -38,12 +40,8 @@ use super::{
     error::{EngineError, Result, from_response},
     transport_error::{ssh_error, transport_error},
 };
-use crate::{
-    connect::{
-        Connector, Endpoint, IDLE_TIMEOUT, MAX_IDLE_CONNECTIONS, prompts::prompt_time, read_timeout,
-    },
-    grant::{CleanupGrant, ShellGrant, WriteGrant},
-    text::truncate_message,
+use crate::connect::{
+    Connector, Endpoint, IDLE_TIMEOUT, MAX_IDLE_CONNECTIONS, prompts::prompt_time, read_timeout,
 };
 
 /// Cumulative traffic to one engine.

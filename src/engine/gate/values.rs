@@ -6,7 +6,7 @@ const MAX_VALUES: usize = 4_000_000;
 const MAX_LISTED_OBJECTS: usize = 500_000;
 
 /// Returns a description of the limit that `json` exceeds, if any.
-pub(in crate::engine) fn too_many_values(json: &[u8]) -> Option<String> {
+pub(crate) fn too_many_values(json: &[u8]) -> Option<String> {
     // Fast path: almost every document has too few commas and brackets to reach either limit.
     let count = |byte| memchr::memchr_iter(byte, json).count();
     if count(b',') + count(b'[') <= MAX_LISTED_OBJECTS

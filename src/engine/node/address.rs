@@ -8,14 +8,12 @@ use std::{
 
 use ipnet::IpNet;
 use serde::Deserialize;
+use skep_base::sort::SharedSort;
 
 use crate::{
-    engine::{
-        client::Engine,
-        error::{EngineError, Result},
-        gate::Limits,
-    },
-    sort::SharedSort,
+    client::Engine,
+    error::{EngineError, Result},
+    gate::Limits,
 };
 
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -8,7 +8,7 @@ use hyper::Method;
 use serde::Deserialize;
 use tokio::sync::mpsc;
 
-use crate::engine::{
+use crate::{
     client::Engine,
     error::Result,
     gate::{EngineResponse, Limits},

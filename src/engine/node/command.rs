@@ -1,5 +1,6 @@
 //! Streams the output of a shell script that runs on a node's host.
 
+use skep_base::background;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     process::ChildStderr,
@@ -7,9 +8,8 @@ use tokio::{
 };
 
 use crate::{
-    background,
+    EngineError, Result,
     connect::{Connector, Process},
-    engine::{EngineError, Result},
 };
 
 /// Reads the script from stdin, so that no login shell has to parse it.

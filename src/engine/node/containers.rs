@@ -10,19 +10,18 @@ use bollard::{
     models::{ContainerInspectResponse, HealthcheckResult},
 };
 use bytes::Bytes;
+use skep_base::text::{shell_quote, truncate_middle};
+use skep_cluster::{
+    Container, ContainerExit, ContainerId, Platform, Timestamp, logs::mask_credentials,
+};
 
 use crate::{
-    cluster::{Container, ContainerExit, ContainerId, Platform, Timestamp},
-    engine::{
-        client::{Engine, ResponseCost},
-        error::Result,
-        gate::Limits,
-        lists::percent_encode,
-        probe::PROBE_TIMEOUT,
-        wire::{DecodedList, decode_containers},
-    },
-    logs::mask_credentials,
-    text::{shell_quote, truncate_middle},
+    client::{Engine, ResponseCost},
+    error::Result,
+    gate::Limits,
+    lists::percent_encode,
+    probe::PROBE_TIMEOUT,
+    wire::{DecodedList, decode_containers},
 };
 
 /// The timeout for the response headers of a container list.
@@ -146,7 +145,7 @@ impl Engine {
     }
 
     /// Inspects a container on this node.
-    pub(in crate::engine) async fn container_details(
+    pub(crate) async fn container_details(
         &self,
         container: &str,
         timeout: Duration,

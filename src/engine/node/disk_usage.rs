@@ -5,24 +5,19 @@ use std::{cmp::Reverse, collections::HashMap, time::Duration};
 use bollard::models::ContainerSummary;
 use bytes::Bytes;
 use serde::Deserialize;
+use skep_base::{sort::SharedSort, text::truncate_message};
+use skep_cluster::{
+    Timestamp,
+    hosts::{CacheRecord, DiskScope, DiskUsage, LARGE_LOG_BYTES, LogOwner, LogUsage, sum_bytes},
+};
 
 use super::{NodeInfo, host_metrics, storage::DISK_TIMEOUT};
 use crate::{
-    cluster::{
-        Timestamp,
-        hosts::{
-            CacheRecord, DiskScope, DiskUsage, LARGE_LOG_BYTES, LogOwner, LogUsage, sum_bytes,
-        },
-    },
-    engine::{
-        client::Engine,
-        error::Result,
-        gate::Limits,
-        lists::percent_encode,
-        probe::{PROBE_TIMEOUT, parse_api_version},
-    },
-    sort::SharedSort,
-    text::truncate_message,
+    client::Engine,
+    error::Result,
+    gate::Limits,
+    lists::percent_encode,
+    probe::{PROBE_TIMEOUT, parse_api_version},
 };
 
 /// The first API version (Engine 23) that can measure only some kinds of data.

@@ -3,18 +3,15 @@
 use std::collections::BTreeSet;
 
 use bollard::models::{ContainerInspectResponse, PortMap, RestartPolicyNameEnum};
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    Container, ContainerState, Node, Port, PublishMode, Timestamp,
+    hosts::{ContainerDetails, HostContents, HostFacts, HostQuery},
+    wiring::Proxy,
+};
 
 use super::containers::single_line;
-use crate::{
-    cluster::{
-        Container, ContainerState, Node, Port, PublishMode, Timestamp,
-        hosts::{ContainerDetails, HostContents, HostFacts, HostQuery},
-        wiring::Proxy,
-    },
-    connect::Endpoint,
-    engine::{Engine, error::Result, probe::PROBE_TIMEOUT},
-    sort::SharedSort,
-};
+use crate::{Engine, connect::Endpoint, error::Result, probe::PROBE_TIMEOUT};
 
 /// The maximum number of standalone containers that are inspected on one node.
 const MAX_INSPECTIONS: usize = 16;

@@ -2,12 +2,10 @@
 
 use std::{collections::HashMap, fmt::Write, path::Path, process::Stdio, time::Duration};
 
+use skep_cluster::hosts::{Disk, Inodes, Machine};
+
 use super::NodeInfo;
-use crate::{
-    cluster::hosts::{Disk, Inodes, Machine},
-    connect::Endpoint,
-    engine::Engine,
-};
+use crate::{Engine, connect::Endpoint};
 
 /// The files to read, relative to `/proc`.
 const PROC_FILES: [&str; 6] =

@@ -8,8 +8,10 @@ use std::{
     sync::Arc,
 };
 
+use skep_base::text::shell_quote;
+
 use super::host_metrics::{engine_pid, run_remote};
-use crate::{connect::Endpoint, engine::Engine, text::shell_quote};
+use crate::{Engine, connect::Endpoint};
 
 /// The maximum number of paths that are checked on one host.
 const MAX_PATHS: usize = 64;

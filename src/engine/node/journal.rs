@@ -1,16 +1,16 @@
 //! Reads the engine's or the kernel's log from the systemd journal of a node's host.
 
 use serde_json::Value;
+use skep_base::text::truncate_message;
+use skep_cluster::{SECRET_PLACEHOLDER, Timestamp};
 
 use super::{
     command::{HostCommand, HostOutput, host_error},
     host_metrics::check_local,
 };
 use crate::{
-    cluster::{SECRET_PLACEHOLDER, Timestamp},
+    Engine, LogFrame, LogRequest, LogStream, Output, Result,
     connect::{Connector, Endpoint},
-    engine::{Engine, LogFrame, LogRequest, LogStream, Output, Result},
-    text::truncate_message,
 };
 
 /// The exit code of [`HOSTNAME_CHECK`] on a different host.
@@ -38,7 +38,7 @@ impl JournalKind {
 }
 
 /// A running `journalctl`. Each boot of the host is reported as a frame of [`Output::Engine`].
-pub(in crate::engine) struct JournalStream {
+pub(crate) struct JournalStream {
     command: Option<HostCommand>,
     decoder: JournalDecoder,
 }

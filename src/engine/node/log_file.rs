@@ -3,13 +3,13 @@
 //! The node may send too many lines, but never too few. The caller applies the real pattern.
 
 use serde::Deserialize;
+use skep_base::text::{filter::Filter, truncate_message};
+use skep_cluster::{ContainerId, Timestamp};
 
 use super::command::{HostCommand, HostOutput, host_error};
 use crate::{
-    cluster::{ContainerId, Timestamp},
-    connect::Connector,
-    engine::{Engine, LogFrame, LogReader, LogStream, Output, Result, probe::PROBE_TIMEOUT},
-    text::{filter::Filter, truncate_message},
+    Engine, LogFrame, LogReader, LogStream, Output, Result, connect::Connector,
+    probe::PROBE_TIMEOUT,
 };
 
 /// Prints the rotated files, oldest first, then the current file and [`END`].
@@ -87,7 +87,7 @@ struct WireEntry<'e> {
 }
 
 /// A running search of the log files.
-pub(in crate::engine) struct FileSearch {
+pub(crate) struct FileSearch {
     command: HostCommand,
     reader: LogReader,
     entries: usize,

@@ -20,17 +20,15 @@ mod vitals;
 use std::{sync::Arc, time::Duration};
 
 use serde::Deserialize;
+use skep_base::text::truncate_message;
+use skep_cluster::{Node, NodeId, Timestamp, hosts::Machine, volumes::EngineSetup};
 
 pub use self::{archive::ArchiveStream, stats::ContainerCounters, transfer::HELPER_MOUNT};
 use super::{
     client::Engine, error::Result, gate::Limits, lists::percent_encode, probe::PROBE_TIMEOUT,
     wire::decode_nodes,
 };
-use crate::{
-    cluster::{Node, NodeId, Timestamp, hosts::Machine, volumes::EngineSetup},
-    connect::Endpoint,
-    text::truncate_message,
-};
+use crate::connect::Endpoint;
 pub use address::ContainerNetwork;
 
 /// The timeout for a liveness check.

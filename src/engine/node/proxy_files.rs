@@ -4,14 +4,13 @@
 
 use std::path::{Component, Path, PathBuf};
 
-use super::command::{HostCommand, HostOutput, host_error};
-use crate::{
-    cluster::{
-        Node,
-        wiring::{MAX_PROXY_FILE_BYTES, MAX_PROXY_FILES, ProxyFiles},
-    },
-    engine::{Engine, error::Result, probe::PROBE_TIMEOUT},
+use skep_cluster::{
+    Node,
+    wiring::{MAX_PROXY_FILE_BYTES, MAX_PROXY_FILES, ProxyFiles},
 };
+
+use super::command::{HostCommand, HostOutput, host_error};
+use crate::{Engine, error::Result, probe::PROBE_TIMEOUT};
 
 const MAX_TOTAL_BYTES: usize = 4 << 20;
 

@@ -3,17 +3,14 @@
 use std::{collections::HashMap, time::Duration};
 
 use serde::Deserialize;
+use skep_cluster::{
+    Timestamp,
+    evidence::LimitUsage,
+    usage::{Metric, Sample},
+};
 
 use crate::{
-    cluster::{
-        Timestamp,
-        evidence::LimitUsage,
-        usage::{Metric, Sample},
-    },
-    engine::{
-        client::Engine, error::Result, gate::Limits, lists::percent_encode,
-        probe::parse_api_version,
-    },
+    client::Engine, error::Result, gate::Limits, lists::percent_encode, probe::parse_api_version,
 };
 
 /// The timeout for the response headers. Old engines take up to two seconds.

@@ -13,18 +13,16 @@ use bollard::{
         RemoveVolumeOptions,
     },
 };
+use skep_cluster::{
+    Timestamp,
+    hosts::{ContainerStorage, ImageInUse, NodeContents, StoredImage, StoredVolume},
+};
 
 use crate::{
-    cluster::{
-        Timestamp,
-        hosts::{ContainerStorage, ImageInUse, NodeContents, StoredImage, StoredVolume},
-    },
-    engine::{
-        client::Engine,
-        error::{EngineError, Result},
-        gate::Limits,
-        lists::percent_encode,
-    },
+    client::Engine,
+    error::{EngineError, Result},
+    gate::Limits,
+    lists::percent_encode,
 };
 
 const LIST_TIMEOUT: Duration = Duration::from_secs(30);

@@ -6,21 +6,19 @@ use bytes::Bytes;
 use hyper::Method;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::json;
+use skep_base::text::truncate_message;
+use skep_cluster::{
+    Timestamp,
+    volumes::{EngineSetup, ImageBuild, Storage, VolumeCopy, VolumeUser},
+};
 use tokio::sync::mpsc;
 
 use super::{WireNodeInfo, archive::ArchiveStream};
 use crate::{
-    cluster::{
-        Timestamp,
-        volumes::{EngineSetup, ImageBuild, Storage, VolumeCopy, VolumeUser},
-    },
-    engine::{
-        client::Engine,
-        error::{EngineError, Result},
-        gate::Limits,
-        lists::percent_encode,
-    },
-    text::truncate_message,
+    client::Engine,
+    error::{EngineError, Result},
+    gate::Limits,
+    lists::percent_encode,
 };
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);

@@ -2,17 +2,16 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use super::containers::MAX_MOUNTS;
-use crate::{
-    cluster::{
-        Timestamp,
-        evidence::{Connections, LimitUsage, MountSpace, SocketTable, Vitals},
-        hosts::{Disk, Inodes},
-        overlay::parse_socket,
-    },
-    engine::{Engine, error::Result, probe::PROBE_TIMEOUT},
-    text::shell_quote,
+use skep_base::text::shell_quote;
+use skep_cluster::{
+    Timestamp,
+    evidence::{Connections, LimitUsage, MountSpace, SocketTable, Vitals},
+    hosts::{Disk, Inodes},
+    overlay::parse_socket,
 };
+
+use super::containers::MAX_MOUNTS;
+use crate::{Engine, error::Result, probe::PROBE_TIMEOUT};
 
 /// The time between the two readings, which spans ten periods of the CPU scheduler.
 const SAMPLE_TIME: Duration = Duration::from_secs(1);

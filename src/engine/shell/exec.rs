@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::stream::ShellStream;
-use crate::engine::{client::Engine, error::Result, gate::Limits, lists::percent_encode};
+use crate::{client::Engine, error::Result, gate::Limits, lists::percent_encode};
 
 /// The timeout for exec requests. A healthy engine responds to them immediately.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);

@@ -10,7 +10,7 @@ use super::{
     exec::{CreateResponse, Exec, ExecSpec},
     stream::ShellStream,
 };
-use crate::engine::{client::Engine, error::Result, lists::percent_encode};
+use crate::{client::Engine, error::Result, lists::percent_encode};
 
 /// The timeout for creating or starting a container.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);

@@ -4,7 +4,7 @@ use std::{collections::HashSet, time::Duration};
 
 use bollard::{Docker, query_parameters::TopOptions};
 
-use crate::engine::{client::Engine, error::Result, gate::Limits, lists::percent_encode};
+use crate::{client::Engine, error::Result, gate::Limits, lists::percent_encode};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -5,8 +5,10 @@ use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 
-use crate::engine::{
-    Output, error::EngineError, error::Result, transport_error::describe_disconnect,
+use crate::{
+    Output,
+    error::{EngineError, Result},
+    transport_error::describe_disconnect,
 };
 
 /// The maximum number of bytes per read.

@@ -3,20 +3,17 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use serde::{Deserialize, de::IgnoredAny};
+use skep_base::{sort::SharedSort, text::truncate_middle};
+use skep_cluster::{
+    Container, ContainerHealth, ContainerId, ContainerPort, ContainerState, NodeId, TaskId,
+    Timestamp,
+};
 
 use super::{
     DecodedList, Labels, Text, check_id, identity::ObjectIdentity, list, or_default,
     parse_leading_value,
 };
-use crate::{
-    cluster::{
-        Container, ContainerHealth, ContainerId, ContainerPort, ContainerState, NodeId, TaskId,
-        Timestamp,
-    },
-    engine::DecodeError,
-    sort::SharedSort,
-    text::truncate_middle,
-};
+use crate::DecodeError;
 
 /// Maximum number of bytes stored for a container's name, image, status or command.
 const MAX_TEXT_BYTES: usize = 400;

@@ -3,9 +3,10 @@
 use std::{collections::HashMap, sync::Arc};
 
 use serde_json::value::RawValue;
+use skep_base::text::truncate_message;
+use skep_cluster::STACK_LABEL;
 
 use super::{check_id, parse_leading_value};
-use crate::{cluster::STACK_LABEL, text::truncate_message};
 
 type RawFields<'a> = HashMap<String, &'a RawValue>;
 

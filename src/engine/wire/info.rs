@@ -1,9 +1,9 @@
 //! Decodes the `/info` response and engine events.
 
 use serde::{Deserialize, Deserializer, de::DeserializeOwned};
+use skep_cluster::{ClusterInfo, EngineEvent, ManagerReport, Timestamp};
 
 use super::{Labels, Text, labels, or_default};
-use crate::cluster::{ClusterInfo, EngineEvent, ManagerReport, Timestamp};
 
 /// Deserializes a field, falling back to its default if it has an unexpected type. This keeps skep
 /// working with newer or patched engines.
@@ -19,7 +19,7 @@ where
 /// The Swarm-related fields of `GET /info`.
 #[derive(Deserialize, Default, Debug, Clone)]
 #[serde(rename_all = "PascalCase", default)]
-pub(in crate::engine) struct WireInfo {
+pub(crate) struct WireInfo {
     #[serde(deserialize_with = "known_or_default")]
     pub name: String,
     #[serde(deserialize_with = "known_or_default")]
@@ -32,7 +32,7 @@ pub(in crate::engine) struct WireInfo {
 
 #[derive(Deserialize, Default, Debug, Clone)]
 #[serde(rename_all = "PascalCase", default)]
-pub(in crate::engine) struct WireSwarm {
+pub(crate) struct WireSwarm {
     #[serde(rename = "NodeID", deserialize_with = "known_or_default")]
     pub node_id: String,
     #[serde(deserialize_with = "known_or_default")]
@@ -49,7 +49,7 @@ pub(in crate::engine) struct WireSwarm {
 
 #[derive(Deserialize, Default, Debug, Clone)]
 #[serde(rename_all = "PascalCase", default)]
-pub(in crate::engine) struct WirePeer {
+pub(crate) struct WirePeer {
     #[serde(rename = "NodeID", deserialize_with = "known_or_default")]
     pub node_id: String,
     #[serde(deserialize_with = "known_or_default")]
@@ -58,7 +58,7 @@ pub(in crate::engine) struct WirePeer {
 
 #[derive(Deserialize, Default, Debug, Clone)]
 #[serde(rename_all = "PascalCase", default)]
-pub(in crate::engine) struct WireCluster {
+pub(crate) struct WireCluster {
     #[serde(rename = "ID", deserialize_with = "known_or_default")]
     pub id: String,
     #[serde(deserialize_with = "known_or_default")]
@@ -67,7 +67,7 @@ pub(in crate::engine) struct WireCluster {
 
 #[derive(Deserialize, Default, Debug, Clone)]
 #[serde(rename_all = "PascalCase", default)]
-pub(in crate::engine) struct WireClusterSpec {
+pub(crate) struct WireClusterSpec {
     #[serde(deserialize_with = "known_or_default")]
     pub orchestration: WireOrchestration,
     #[serde(rename = "CAConfig", deserialize_with = "known_or_default")]
@@ -76,21 +76,21 @@ pub(in crate::engine) struct WireClusterSpec {
 
 #[derive(Deserialize, Default, Debug, Clone)]
 #[serde(rename_all = "PascalCase", default)]
-pub(in crate::engine) struct WireCaConfig {
+pub(crate) struct WireCaConfig {
     #[serde(deserialize_with = "known_or_default")]
     pub node_cert_expiry: i64,
 }
 
 #[derive(Deserialize, Default, Debug, Clone)]
 #[serde(rename_all = "PascalCase", default)]
-pub(in crate::engine) struct WireOrchestration {
+pub(crate) struct WireOrchestration {
     #[serde(deserialize_with = "known_or_default")]
     pub task_history_retention_limit: i64,
 }
 
 impl WireInfo {
     /// Returns the manager's view of itself and its peers, for use while the Swarm has no leader.
-    pub(in crate::engine) fn responding_manager(&self) -> ManagerReport {
+    pub(crate) fn responding_manager(&self) -> ManagerReport {
         let peers = self.swarm.remote_managers.iter();
         ManagerReport {
             id: self.swarm.node_id.as_str().into(),
@@ -99,7 +99,7 @@ impl WireInfo {
         }
     }
 
-    pub(in crate::engine) fn cluster(&self, api: &str) -> ClusterInfo {
+    pub(crate) fn cluster(&self, api: &str) -> ClusterInfo {
         ClusterInfo {
             id: self.swarm.cluster.id.as_str().into(),
             manager: self.name.as_str().into(),
@@ -142,7 +142,7 @@ struct WireActor<'a> {
 }
 
 /// Decodes one event from the event stream.
-pub(in crate::engine) fn decode_event(json: &[u8]) -> serde_json::Result<EngineEvent> {
+pub(crate) fn decode_event(json: &[u8]) -> serde_json::Result<EngineEvent> {
     let wire: WireEvent<'_> = serde_json::from_slice(json)?;
     let at = match wire.time_nano {
         0 => Timestamp::from_secs(wire.time),

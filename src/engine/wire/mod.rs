@@ -24,6 +24,7 @@ pub(super) use info::{WireInfo, decode_event};
 pub use node::decode_nodes;
 pub use object::{decode_configs, decode_networks, decode_secrets};
 pub use service::{ServiceReader, decode_service};
+use skep_cluster::{NetworkId, Resources, TaskSpec, Timestamp};
 pub use task::TaskReader;
 
 use self::template::WireTemplate;
@@ -32,7 +33,6 @@ use super::{
     gate::too_many_values,
     json_array::{ArrayParser, DecodeErrors},
 };
-use crate::cluster::{NetworkId, Resources, TaskSpec, Timestamp};
 
 /// Limits on the number of cached specs and the total size of their JSON. Beyond these limits the
 /// specs are mostly unique, so caching them would waste memory.

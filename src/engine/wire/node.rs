@@ -3,17 +3,15 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use serde::Deserialize;
+use skep_base::text::truncate_message;
+use skep_cluster::{Availability, Manager, Node, NodeId, NodeState, Reachability, Role};
 
 use super::{
     DecodedList, Labels, Text, WireResourceAmounts, WireVersion, check_id,
     identity::ObjectIdentity, labels, list, or_default, parse_leading_value,
     template::WirePlatform,
 };
-use crate::{
-    cluster::{Availability, Manager, Node, NodeId, NodeState, Reachability, Role},
-    engine::DecodeError,
-    text::truncate_message,
-};
+use crate::DecodeError;
 
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "PascalCase", default)]

@@ -4,19 +4,17 @@ use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde::Deserialize;
+use skep_base::text::truncate_message;
+use skep_cluster::{
+    Config, ConfigId, Network, NetworkId, Secret, SecretId, Subnet, uses_slot,
+    wiring::{HostReference, find_config_references},
+};
 
 use super::{
     DecodedList, Labels, Text, WireDriver, WireVersion, check_id, identity::ObjectIdentity, labels,
     list, or_default, parse_leading_value,
 };
-use crate::{
-    cluster::{
-        Config, ConfigId, Network, NetworkId, Secret, SecretId, Subnet, uses_slot,
-        wiring::{HostReference, find_config_references},
-    },
-    engine::DecodeError,
-    text::truncate_message,
-};
+use crate::DecodeError;
 
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "PascalCase", default)]

@@ -8,6 +8,11 @@ use std::{
 use hashbrown::HashMap;
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use skep_base::text::truncate_message;
+use skep_cluster::{
+    EndpointMode, EngineTaskCounts, FailureAction, Mode, NetworkId, Port, PublishMode, STACK_LABEL,
+    Service, ServiceId, UpdateConfig, UpdateState, UpdateStatus, wiring::ContainerWiring,
+};
 
 use super::{
     DecodedList, Labels, MAX_TASK_COUNT, Text, WireVersion, check_id, duration_from_nanos,
@@ -15,15 +20,7 @@ use super::{
     labels, list, or_default, parse_leading_value,
     template::{WireAttachment, WireReferences, WireTemplate, parse_or_default},
 };
-use crate::{
-    cluster::{
-        EndpointMode, EngineTaskCounts, FailureAction, Mode, NetworkId, Port, PublishMode,
-        STACK_LABEL, Service, ServiceId, UpdateConfig, UpdateState, UpdateStatus,
-        wiring::ContainerWiring,
-    },
-    engine::DecodeError,
-    text::truncate_message,
-};
+use crate::DecodeError;
 
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "PascalCase", default)]

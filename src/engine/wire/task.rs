@@ -3,6 +3,8 @@
 use std::{borrow::Cow, net::IpAddr, sync::Arc};
 
 use serde::{Deserialize, de::value::MapAccessDeserializer};
+use skep_base::text::truncate_message;
+use skep_cluster::{Attachment, NodeId, ServiceId, Task, TaskId, TaskSpec, TaskState};
 
 use super::{
     Interner, MAX_ID_LEN, Text, WireVersion, check_id,
@@ -10,10 +12,8 @@ use super::{
     or_default,
 };
 use crate::{
-    cluster::{Attachment, NodeId, ServiceId, Task, TaskId, TaskSpec, TaskState},
-    engine::DecodeError,
-    engine::json_array::{ArrayParser, DecodeErrors},
-    text::truncate_message,
+    DecodeError,
+    json_array::{ArrayParser, DecodeErrors},
 };
 
 #[derive(Deserialize, Default)]
@@ -197,22 +197,22 @@ impl TaskReader {
     }
 
     /// Returns the approximate memory used by the strings and lists of the decoded tasks.
-    pub(in crate::engine) fn text_bytes(&self) -> usize {
+    pub(crate) fn text_bytes(&self) -> usize {
         self.interner.text_bytes
     }
 
     /// Resets the reader to start at an element boundary in the middle of a list.
-    pub(in crate::engine) fn start_mid_list(&mut self) {
+    pub(crate) fn start_mid_list(&mut self) {
         self.parser = ArrayParser::mid_array();
     }
 
     /// Returns true if the reader is between two elements.
-    pub(in crate::engine) fn is_between_elements(&self) -> bool {
+    pub(crate) fn is_between_elements(&self) -> bool {
         self.parser.is_between_elements()
     }
 
     /// Takes over the parsing position of another reader of the same list.
-    pub(in crate::engine) fn resume_from(&mut self, other: &mut Self) {
+    pub(crate) fn resume_from(&mut self, other: &mut Self) {
         self.parser.continue_from(std::mem::take(&mut other.parser));
     }
 

@@ -4,12 +4,12 @@ use std::{borrow::Cow, sync::Arc, time::Duration};
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
-
-use super::{Text, WireDriver, WireResourceAmounts, duration_from_nanos, or_default};
-use crate::cluster::{
+use skep_cluster::{
     ConfigId, HealthCheck, Mount, NetworkId, Platform, Reference, RestartCondition, RestartPolicy,
     SecretId, TaskHealthCheck, TaskSpec, spec::TemplateParts, volumes::Storage,
 };
+
+use super::{Text, WireDriver, WireResourceAmounts, duration_from_nanos, or_default};
 
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "PascalCase", default)]

@@ -2,7 +2,7 @@
 
 use std::fmt::{Display, Write};
 
-use crate::text::{clean, truncate_middle};
+use skep_base::text::{clean, truncate_middle};
 
 /// The number of series in one family above which further series are left out.
 pub const MAX_SERIES_PER_FAMILY: usize = 50_000;

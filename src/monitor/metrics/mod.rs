@@ -6,16 +6,14 @@ mod services;
 
 use std::{collections::BTreeMap, time::Duration};
 
+use skep_cluster::{Entry, EntryCategory, Store, Timestamp, sites::SiteState};
+use skep_config::MonitorConfig;
+use skep_session::{Reachability, observer::Observer};
+use skep_triage::{RuleId, Severity, SuppressedProblem, facts::sites::site_state};
+
 pub use self::exposition::{Exposition, Family, MAX_SERIES_PER_FAMILY, labels};
 use self::{nodes::NodeMetrics, services::ServiceMetrics};
-use crate::{
-    cluster::{Entry, EntryCategory, Store, Timestamp, sites::SiteState},
-    config::MonitorConfig,
-    notify::{is_muted, stack_of},
-    observer::Observer,
-    session::Reachability,
-    triage::{RuleId, Severity, SuppressedProblem, facts::sites::site_state},
-};
+use crate::notify::{is_muted, stack_of};
 
 /// The age of the data at which its series disappear and the cluster counts as unhealthy.
 const STALE_AFTER: Duration = Duration::from_secs(60);

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use skep_cluster::{DataKind, Node, NodeId, Store, Timestamp};
+
 use super::exposition::{Exposition, Family, labels};
-use crate::cluster::{DataKind, Node, NodeId, Store, Timestamp};
 
 #[derive(Debug, Default)]
 pub(super) struct NodeMetrics {

@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use super::exposition::{Exposition, Family, labels};
-use crate::cluster::{
+use skep_cluster::{
     DataKind, Mode, RestartCondition, Service, ServiceId, Store, Task, TaskState, Timestamp,
     UpdateState,
     scheduling::{may_run, supports_platform},
     usage::Metric,
 };
+
+use super::exposition::{Exposition, Family, labels};
 
 /// The task states in the order of [`TaskState::ordinal`], which starts at 1.
 const TASK_STATES: [TaskState; 15] = [

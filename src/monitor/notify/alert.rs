@@ -1,12 +1,9 @@
 //! The content of notifications. The field names are part of the state file's format.
 
 use serde::{Deserialize, Serialize};
-
-use crate::{
-    cluster::Timestamp,
-    config::AlertSeverity,
-    triage::{Role, RuleId, rule},
-};
+use skep_cluster::Timestamp;
+use skep_config::AlertSeverity;
+use skep_triage::{Role, RuleId, rule};
 
 /// A problem as it is reported to a target. All text is sanitized and of bounded length.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,11 +1,12 @@
 //! Describes notices in plain text that fits a receiver's size limit.
 
-use super::alert::Notice;
-use crate::{
-    logs::crash_reason,
+use skep_base::{
     sort::SharedSort,
     text::{format_duration, truncate_middle},
 };
+use skep_cluster::logs::crash_reason;
+
+use super::alert::Notice;
 
 /// The number of alerts that the text of a message describes.
 const MAX_DESCRIBED: usize = 5;

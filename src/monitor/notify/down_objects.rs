@@ -7,8 +7,10 @@ use std::{
     time::Duration,
 };
 
+use skep_base::sort::SharedSort;
+use skep_cluster::Timestamp;
+
 use super::{alert::Alert, open_alert::RECURRENCE_WINDOW};
-use crate::{cluster::Timestamp, sort::SharedSort};
 
 /// Each recent update lengthens the pause before the next one by this much. Services that fail one
 /// after another then share a few messages.

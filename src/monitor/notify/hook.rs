@@ -6,9 +6,8 @@ use std::{
     time::Duration,
 };
 
+use skep_base::{background, text::truncate_middle};
 use tokio::{io::AsyncWriteExt, process::Command};
-
-use crate::{background, text::truncate_middle};
 
 /// How long the command may run before it is killed.
 const HOOK_TIMEOUT: Duration = Duration::from_secs(10);

@@ -5,22 +5,21 @@ use std::{
     time::Duration,
 };
 
-use super::{alert::Alert, command_target::CommandTarget, policy::Policy};
-use crate::{
-    cluster::{
-        Store, Subject, TaskId, Timestamp, sites::SiteState, spec::without_variable_values,
-        wiring::Site,
-    },
-    config::{AlertFilter, AlertSeverity, CONNECTION_RULE},
-    observer::Observer,
-    text::{clean, format_age, truncate_middle},
-    triage::{
-        Problem, Quiet, Role, RuleId, Severity, SuppressedProblem,
-        evidence::{EvidenceKey, evidence_task},
-        facts::sites::responsible_services,
-        next_steps,
-    },
+use skep_base::text::{clean, format_age, truncate_middle};
+use skep_cluster::{
+    Store, Subject, TaskId, Timestamp, sites::SiteState, spec::without_variable_values,
+    wiring::Site,
 };
+use skep_config::{AlertFilter, AlertSeverity, CONNECTION_RULE};
+use skep_session::observer::Observer;
+use skep_triage::{
+    Problem, Quiet, Role, RuleId, Severity, SuppressedProblem,
+    evidence::{EvidenceKey, evidence_task},
+    facts::sites::responsible_services,
+    next_steps,
+};
+
+use super::{alert::Alert, command_target::CommandTarget, policy::Policy};
 
 /// The extra time that a lost connection must last, so that a failover raises no alert.
 const FAILOVER_TIME: Duration = Duration::from_secs(20);

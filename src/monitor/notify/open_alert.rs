@@ -6,13 +6,13 @@
 use std::{collections::HashSet, time::Duration};
 
 use serde::{Deserialize, Serialize};
+use skep_cluster::Timestamp;
 
 use super::{
     alert::{Alert, Notice},
     down_objects::DownObjects,
     policy::Policy,
 };
-use crate::cluster::Timestamp;
 
 /// How long a resolution or an update counts toward flapping.
 pub(super) const RECURRENCE_WINDOW: Duration = Duration::from_secs(30 * 60);

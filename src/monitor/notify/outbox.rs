@@ -6,9 +6,10 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
+use skep_cluster::Timestamp;
+use skep_config::TargetKind;
 
 use super::alert::Notice;
-use crate::{cluster::Timestamp, config::TargetKind};
 
 /// The number of queued notices above which the oldest are dropped.
 pub const MAX_QUEUED_NOTICES: usize = 5_000;

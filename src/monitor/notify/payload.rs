@@ -3,15 +3,13 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use skep_base::text::{clean, pluralize, truncate_end};
+use skep_cluster::Timestamp;
+use skep_config::AlertSeverity;
 
 use super::{
     alert::{Alert, Notice},
     description::{describe, summarize},
-};
-use crate::{
-    cluster::Timestamp,
-    config::AlertSeverity,
-    text::{clean, pluralize, truncate_end},
 };
 
 const MAX_TITLE_CHARS: usize = 200;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::config::{AlertFilter, MonitorConfig, NotifyConfig, TargetKind};
+use skep_config::{AlertFilter, MonitorConfig, NotifyConfig, TargetKind};
 
 /// A target's subscription, and how long a change must last before the target is notified.
 #[derive(Clone, Debug)]

@@ -2,17 +2,15 @@
 
 use std::{io::Read, path::Path, sync::Arc, time::Duration};
 
+use skep_cluster::Timestamp;
+use skep_config::{Destination, NotifyConfig, SecretUrl, TargetKind, trim_pasted};
+use skep_session::https::{NoCertificates, basic_authorization, proxy, tls_config};
 use ureq::{
     Agent,
     http::{HeaderValue, StatusCode},
 };
 
 use super::{hook, outbox::DeliveryError, payload::Message};
-use crate::{
-    cluster::Timestamp,
-    config::{Destination, NotifyConfig, SecretUrl, TargetKind, trim_pasted},
-    https::{NoCertificates, basic_authorization, proxy, tls_config},
-};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_SECRET_FILE_BYTES: u64 = 8 << 10;

@@ -6,6 +6,8 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
+use skep_cluster::Timestamp;
+use skep_config::TargetKind;
 
 use super::{
     alert::{Level, Notice},
@@ -13,7 +15,6 @@ use super::{
     open_alert::{Change, OpenAlert, RECURRENCE_WINDOW},
     policy::Policy,
 };
-use crate::{cluster::Timestamp, config::TargetKind};
 
 /// How long the problems that were grouped under an alert get to recover after it ends.
 const RECOVERY_TIME: Duration = Duration::from_secs(2 * 60);

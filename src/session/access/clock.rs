@@ -1,6 +1,6 @@
 //! The local wall clock.
 
-use crate::cluster::Timestamp;
+use skep_cluster::Timestamp;
 
 /// Returns the current local time. A manager's clock differs from it by the measured skew.
 pub fn wall_clock() -> Timestamp {

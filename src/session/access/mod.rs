@@ -5,7 +5,7 @@
 pub(crate) mod backoff;
 pub(crate) mod clock;
 pub(crate) mod exit_feed;
-pub(crate) mod nodes;
+pub mod nodes;
 pub(crate) mod panics;
 pub(crate) mod shell;
 

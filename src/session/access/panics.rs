@@ -7,9 +7,8 @@
 use std::{any::Any, panic::AssertUnwindSafe};
 
 use futures_util::FutureExt;
+use skep_engine::EngineError;
 use tokio::task::JoinSet;
-
-use crate::engine::EngineError;
 
 /// Runs `work` and converts a panic into an error.
 ///
@@ -37,7 +36,7 @@ impl<T: Send + 'static> WorkSet<T> {
     }
 
     pub fn spawn(&mut self, job: impl Future<Output = T> + Send + 'static) {
-        // See `crate::background` for why the job is boxed.
+        // See `skep_base::background` for why the job is boxed.
         self.running.spawn(job.boxed());
     }
 

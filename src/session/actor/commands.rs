@@ -2,27 +2,25 @@
 
 use std::slice::from_ref;
 
+use skep_action::{audit::Audit, follow::ResolvedOutcome, plan::ReadBack};
+use skep_base::background;
+use skep_cluster::{NodeId, TagError};
+use skep_engine::Engine;
+use skep_state::Record;
+
 use super::{Actor, registry::unresolved};
 use crate::{
     access::shell::{ShellError, ShellStarter},
-    action::{audit::Audit, follow::ResolvedOutcome, plan::ReadBack},
-    background,
-    cluster::NodeId,
-    cluster::TagError,
-    engine::Engine,
+    containers,
+    export::fetch_stacks,
     forward::{ForwardError, ForwardEvent},
     job::{JobEvent, JobOutcome},
-    session::{
-        containers,
-        export::fetch_stacks,
-        logs::follow,
-        operations::{self, PlanRunner},
-        outbox::UiClosed,
-        poller::Poller,
-        protocol::{Command, Event},
-        stacks::list_dir,
-    },
-    state::Record,
+    logs::follow,
+    operations::{self, PlanRunner},
+    outbox::UiClosed,
+    poller::Poller,
+    protocol::{Command, Event},
+    stacks::list_dir,
 };
 
 impl Actor {

@@ -2,17 +2,15 @@
 
 use std::time::{Duration, Instant};
 
+use skep_engine::EngineError;
 use tokio::task::JoinSet;
 
 use crate::{
     access::{backoff::Backoff, clock::wall_clock, exit_feed::ExitFeed, panics::catch_panic},
-    engine::EngineError,
-    session::{
-        connection::{failover::Failover, race::Winner, selector::Manager},
-        operations::PlanRunner,
-        poller::{Poller, failover_reason::FailoverReason},
-        protocol::ConnectionStatus,
-    },
+    connection::{failover::Failover, race::Winner, selector::Manager},
+    operations::PlanRunner,
+    poller::{Poller, failover_reason::FailoverReason},
+    protocol::ConnectionStatus,
 };
 
 use super::{
@@ -103,7 +101,7 @@ impl Actor {
         // An endpoint that denies Swarm events denies container events too.
         let _exit_feed = (!poller.lacks_events())
             .then(|| ExitFeed::start(engine.clone(), self.exit_sender.clone()));
-        self.own_requests = crate::session::OwnRequests::new(&self.config.history, skew);
+        self.own_requests = crate::OwnRequests::new(&self.config.history, skew);
         self.last_log_access = Some(self.log_reader(&engine));
         self.tails.set(&self.log_reader(&engine), &self.out, self.logs.0, &self.logs.1);
         let (view, tasks) = &self.preview_logs;

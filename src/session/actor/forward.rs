@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use skep_action::plan::{ApprovalError, ApprovedForward};
+use skep_base::background;
+use skep_cluster::NodeId;
+
 use super::Actor;
 use crate::{
     access::shell::ShellStarter,
-    action::plan::{ApprovalError, ApprovedForward},
-    background,
-    cluster::NodeId,
     forward::{ForwardEvent, start_forward},
-    session::protocol::{Event, Token},
+    protocol::{Event, Token},
 };
 
 impl Actor {

@@ -1,13 +1,11 @@
 //! Loads and stores the history that persists across runs.
 
-use crate::{
-    access::clock::wall_clock,
-    background,
-    cluster::{Period, Timestamp},
-    engine::Engine,
-    session::{poller::Poller, protocol::Event},
-    state::{Record, SpecHistory},
-};
+use skep_base::background;
+use skep_cluster::{Period, Timestamp};
+use skep_engine::Engine;
+use skep_state::{Record, SpecHistory};
+
+use crate::{access::clock::wall_clock, poller::Poller, protocol::Event};
 
 use super::Actor;
 

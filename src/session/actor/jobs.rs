@@ -1,15 +1,15 @@
 //! Handles the UI's requests to run jobs.
 
+use skep_action::plan::task::ApprovedTaskPlan;
+use skep_base::background;
+use skep_engine::Engine;
 use tokio::sync::watch;
 
 use super::Actor;
 use crate::{
     access::shell::ShellStarter,
-    action::plan::task::ApprovedTaskPlan,
-    background,
-    engine::Engine,
     job::{Job, JobEvent, JobOutcome, JobServices},
-    session::protocol::{Event, Token},
+    protocol::{Event, Token},
 };
 
 impl Actor {

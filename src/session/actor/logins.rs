@@ -1,16 +1,15 @@
 //! Starts the SSH logins that may prompt.
 
-use super::Actor;
-use crate::{
-    background,
-    cluster::NodeId,
-    connect::{
-        Connector,
-        prompts::{prompt_for_manager, request_logins},
-        reset_login_backoff,
-    },
-    session::try_logins,
+use skep_base::background;
+use skep_cluster::NodeId;
+use skep_engine::connect::{
+    Connector,
+    prompts::{prompt_for_manager, request_logins},
+    reset_login_backoff,
 };
+
+use super::Actor;
+use crate::try_logins;
 
 impl Actor {
     /// Prompts for the managers that need it, and then for the nodes that a view is missing.

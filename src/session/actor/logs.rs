@@ -3,18 +3,16 @@
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
+use skep_base::background;
+use skep_engine::Engine;
+use skep_triage::{evidence::EvidenceRequest, facts::errors::ErrorQuery};
 use tokio::time::Instant;
 
 use super::Actor;
 use crate::{
-    background,
-    engine::Engine,
-    session::{
-        Collector,
-        logs::{access::LogAccess, errors::read_errors, search::LogSearch},
-        protocol::{Event, Token},
-    },
-    triage::{evidence::EvidenceRequest, facts::errors::ErrorQuery},
+    Collector,
+    logs::{access::LogAccess, errors::read_errors, search::LogSearch},
+    protocol::{Event, Token},
 };
 
 impl Actor {

@@ -1,19 +1,17 @@
 //! Chooses among the managers, and hands those of other Swarms to their own sessions.
 
+use skep_cluster::grant::ClusterNo;
+use skep_engine::{Engine, EngineError, Probe};
 use tokio::sync::mpsc;
 
 use crate::{
-    engine::{Engine, EngineError, Probe},
-    grant::ClusterNo,
-    session::{
-        connection::{
-            race::{Race, RaceOutcome, Winner},
-            selector::{Manager, Rating},
-        },
-        poller::{Poller, failover_reason::FailoverReason},
-        protocol::{Command, Event},
-        swarm_claims::Join,
+    connection::{
+        race::{Race, RaceOutcome, Winner},
+        selector::{Manager, Rating},
     },
+    poller::{Poller, failover_reason::FailoverReason},
+    protocol::{Command, Event},
+    swarm_claims::Join,
 };
 
 use super::{Actor, ConnectionEnd, RaceError, short_id};

@@ -20,6 +20,17 @@ use std::{
     time::{Duration, Instant},
 };
 
+use skep_action::{audit::Audit, execute::Executor};
+use skep_base::background;
+use skep_cluster::{
+    Leaderless, NodeId, ServiceId,
+    grant::{ClusterNo, ShellGrant, WriteGrant},
+};
+use skep_engine::{
+    Engine, EngineError, Probe, TaskExit,
+    connect::{Connector, CredentialStore, NodeSettings},
+};
+use skep_state::{History, HistoryWriter};
 use tokio::{
     sync::mpsc,
     task::{AbortHandle, JoinSet},
@@ -33,30 +44,21 @@ use crate::{
         nodes::{NodeAccessStatus, NodeEngines},
         shell::{OpenShells, ShellStarter},
     },
-    action::{audit::Audit, execute::Executor},
-    background,
-    cluster::{Leaderless, NodeId, ServiceId},
-    connect::{Connector, CredentialStore, NodeSettings},
-    engine::{Engine, EngineError, Probe, TaskExit},
-    grant::{ClusterNo, ShellGrant, WriteGrant},
-    session::{
-        connection::{
-            leaderless::leaderless,
-            managers::{ConnectFailure, Managers},
-            race::Winner,
-        },
-        containers::ContainerPoller,
-        drift::DriftTask,
-        logs::{access::LogAccess, follow::Tails, search::Searches},
-        operations::PlanRunner,
-        outbox::{EventSender, UiClosed},
-        poller::{budget::Budget, failover_reason::FailoverReason},
-        protocol::{Command, ConnectionStatus, Event, FollowedLog, Generation, Token},
-        sampler::{SampleSources, Sampler},
-        stacks::StackRecorder,
-        swarm_claims::{Join, SwarmClaims},
+    connection::{
+        leaderless::leaderless,
+        managers::{ConnectFailure, Managers},
+        race::Winner,
     },
-    state::{History, HistoryWriter},
+    containers::ContainerPoller,
+    drift::DriftTask,
+    logs::{access::LogAccess, follow::Tails, search::Searches},
+    operations::PlanRunner,
+    outbox::{EventSender, UiClosed},
+    poller::{budget::Budget, failover_reason::FailoverReason},
+    protocol::{Command, ConnectionStatus, Event, FollowedLog, Generation, Token},
+    sampler::{SampleSources, Sampler},
+    stacks::StackRecorder,
+    swarm_claims::{Join, SwarmClaims},
 };
 
 /// Interval between attempts while the Swarm has no leader.

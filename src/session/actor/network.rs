@@ -1,21 +1,21 @@
 //! Handles the UI's requests for a network check, a trace, and the sockets of tasks.
 
+use skep_action::plan::ApprovedProbes;
+use skep_base::background;
+use skep_cluster::{NetworkId, wiring::SocketQuery};
+use skep_engine::Engine;
+use skep_triage::{checks::reach::ReachQuery, evidence::Depth};
+
 use super::Actor;
 use crate::{
+    Tracer,
     access::{
         clock::wall_clock, nodes::sockets::read_sockets, panics::catch_panic, shell::ShellStarter,
     },
-    action::plan::ApprovedProbes,
-    background,
-    cluster::{NetworkId, wiring::SocketQuery},
-    engine::Engine,
-    session::{
-        Tracer, add_route_evidence,
-        load::load,
-        network::{check_networks, missing_lists, run_probes},
-        protocol::{Event, Token},
-    },
-    triage::{checks::reach::ReachQuery, evidence::Depth},
+    add_route_evidence,
+    load::load,
+    network::{check_networks, missing_lists, run_probes},
+    protocol::{Event, Token},
 };
 
 impl Actor {

@@ -1,17 +1,16 @@
 //! Handles the UI's requests that need a registry.
 
+use skep_action::plan::{ImageQuery, ResolvedImage};
+use skep_base::background;
+use skep_cluster::RegistryError;
+use skep_engine::Engine;
+
 use super::Actor;
 use crate::{
     access::panics::catch_panic,
-    action::plan::{ImageQuery, ResolvedImage},
-    background,
-    cluster::RegistryError,
-    engine::Engine,
-    session::{
-        protocol::{Event, Token},
-        registry::{read_image_facts, resolve_image},
-        tags::list_tags,
-    },
+    protocol::{Event, Token},
+    registry::{read_image_facts, resolve_image},
+    tags::list_tags,
 };
 
 impl Actor {

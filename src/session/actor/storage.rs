@@ -1,5 +1,14 @@
 //! Handles the UI's requests for the images and volumes on nodes.
 
+use skep_action::{
+    audit::Audit,
+    cleanup::CleanupExecutor,
+    plan::cleanup::{ApprovedCleanup, RemovalOutcome, RemovalReport},
+};
+use skep_base::background;
+use skep_cluster::{NodeId, hosts::DiskScope};
+use skep_engine::Engine;
+
 use super::Actor;
 use crate::{
     access::{
@@ -9,19 +18,9 @@ use crate::{
             storage::{load_retained_images, read_disk_usage, read_images, read_volumes},
         },
     },
-    action::{
-        audit::Audit,
-        cleanup::CleanupExecutor,
-        plan::cleanup::{ApprovedCleanup, RemovalOutcome, RemovalReport},
-    },
-    background,
-    cluster::{NodeId, hosts::DiskScope},
-    engine::Engine,
     job::cleanup::start_cleanup,
-    session::{
-        outbox::{EventSender, UiClosed},
-        protocol::{Event, StorageEvent, StorageRequest, Token},
-    },
+    outbox::{EventSender, UiClosed},
+    protocol::{Event, StorageEvent, StorageRequest, Token},
 };
 
 impl Actor {

@@ -1,16 +1,17 @@
 //! Handles the UI's requests to read and change the Swarm itself.
 
+use skep_action::{
+    audit::Audit,
+    plan::{ApprovedSwarmChange, Outcome, SwarmChange, SwarmReport},
+    swarm::{apply, read_settings},
+};
+use skep_base::background;
+use skep_engine::{Engine, EngineError};
+
 use super::Actor;
 use crate::{
     access::{clock::wall_clock, panics::catch_panic},
-    action::{
-        audit::Audit,
-        plan::{ApprovedSwarmChange, Outcome, SwarmChange, SwarmReport},
-        swarm::{apply, read_settings},
-    },
-    background,
-    engine::{Engine, EngineError},
-    session::protocol::Event,
+    protocol::Event,
 };
 
 impl Actor {

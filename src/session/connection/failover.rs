@@ -8,7 +8,7 @@ use std::{
 use tokio::task::JoinSet;
 
 use super::race::RaceOutcome;
-use crate::session::poller::{Poller, failover_reason::FailoverReason};
+use crate::poller::{Poller, failover_reason::FailoverReason};
 
 /// The cooldown after a race that found no better manager.
 const MIN_COOLDOWN: Duration = Duration::from_secs(2);
@@ -26,7 +26,7 @@ struct Lane {
 /// Runs failover races. Each category of reason has its own lane, so that a list that no manager
 /// can provide does not delay failover from a dead manager.
 #[derive(Default)]
-pub(in crate::session) struct Failover {
+pub(crate) struct Failover {
     connection: Lane,
     tasks: Lane,
     nodes: Lane,

@@ -2,10 +2,8 @@
 
 use std::collections::HashSet;
 
-use crate::{
-    cluster::{Leaderless, ManagerReport, Timestamp},
-    engine::EngineError,
-};
+use skep_cluster::{Leaderless, ManagerReport, Timestamp};
+use skep_engine::EngineError;
 
 /// Summarizes which managers still respond, given the error from each one. Returns `None` unless at
 /// least one manager reports that the Swarm has no leader.

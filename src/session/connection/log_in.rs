@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::connect::{Connector, prompts::PendingLogin};
+use skep_engine::connect::{Connector, prompts::PendingLogin};
 
 /// How long to wait for non-interactive logins. Interactive logins aren't subject to this limit.
 pub const LOGIN_TIMEOUT: Duration = Duration::from_secs(3);

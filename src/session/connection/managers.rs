@@ -6,14 +6,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{
-    connect::Connector,
-    engine::{Engine, EngineError, Probe},
-};
-use crate::{
-    session::protocol::{ManagerStatus, Reachability},
-    sort::SharedSort,
-};
+use skep_base::sort::SharedSort;
+use skep_engine::{Engine, EngineError, Probe, connect::Connector};
+
+use crate::protocol::{ManagerStatus, Reachability};
 
 /// The number of round-trip times to store per manager.
 const ROUND_TRIP_SAMPLES: usize = 3;
@@ -25,7 +21,7 @@ const AVOID_DURATION: Duration = Duration::from_secs(900);
 
 /// The reason that none of a session's managers is usable.
 #[derive(Debug, PartialEq, thiserror::Error)]
-pub(in crate::session) enum ConnectFailure {
+pub(crate) enum ConnectFailure {
     #[error("there is no manager to try")]
     NoManagers,
     #[error(
@@ -42,7 +38,7 @@ pub(in crate::session) enum ConnectFailure {
 
 /// A configured manager and its connection state.
 #[derive(Debug)]
-pub(in crate::session) struct KnownManager {
+pub(crate) struct KnownManager {
     /// The API client. Clones share its connection pool.
     pub engine: Engine,
     node: Option<Arc<str>>,
@@ -79,7 +75,7 @@ impl KnownManager {
 
 /// All managers of one cluster.
 #[derive(Debug)]
-pub(in crate::session) struct Managers {
+pub(crate) struct Managers {
     managers: Vec<KnownManager>,
     in_use: Option<usize>,
     last_reported: Vec<ManagerStatus>,
@@ -266,8 +262,10 @@ impl Managers {
 
 #[cfg(test)]
 mod tests {
+    use skep_cluster::ClusterInfo;
+    use skep_engine::connect::Endpoint;
+
     use super::*;
-    use crate::{cluster::ClusterInfo, connect::Endpoint};
 
     fn managers(count: u8) -> Managers {
         let endpoint = |n| Endpoint::parse(&format!("tcp://10.0.0.{n}:2375"), None);

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use super::selector::{Loader, Manager, Rating, Selected, SwarmScope, select};
-use crate::{
-    cluster::{Store, Timestamp},
+use skep_cluster::{Store, Timestamp};
+use skep_engine::{
+    Engine, EngineError,
     connect::{Connector, Endpoint, prompts::prompt_for_manager},
-    engine::{Engine, EngineError},
-    session::load::load,
 };
+
+use super::selector::{Loader, Manager, Rating, Selected, SwarmScope, select};
+use crate::load::load;
 
 /// The overall timeout, which ensures that a one-shot command finishes even if an engine hangs.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -134,7 +135,7 @@ pub async fn select_manager<L: Loader>(
 
 /// Waits until `current` stops responding and one of `managers` can take its place in the Swarm
 /// with the ID `swarm`. Returns that manager.
-pub(in crate::session) async fn wait_for_replacement(
+pub(crate) async fn wait_for_replacement(
     current: Engine,
     managers: Vec<Connector>,
     swarm: String,

@@ -2,15 +2,14 @@
 
 use std::time::Duration;
 
+use skep_engine::{Engine, EngineError, Probe};
+
 use super::selector::{Loader, Manager, Rating, Selected, Selection, SwarmScope, select};
 use crate::{
     access::clock::wall_clock,
-    engine::{Engine, EngineError, Probe},
-    session::{
-        outbox::EventSender,
-        poller::{Poller, budget::Budget, failover_reason::FailoverReason},
-        protocol::Generation,
-    },
+    outbox::EventSender,
+    poller::{Poller, budget::Budget, failover_reason::FailoverReason},
+    protocol::Generation,
 };
 
 /// How long to wait for a leader to detect a partition. It marks the other managers as unreachable
@@ -18,11 +17,11 @@ use crate::{
 const PARTITION_DETECTION_DELAY: Duration = Duration::from_millis(3_500);
 
 /// A manager that has returned its initial lists, and the poller that holds them.
-pub(in crate::session) type Winner = Selected<Box<Poller>>;
-pub(in crate::session) type RaceOutcome = Selection<Box<Poller>>;
+pub(crate) type Winner = Selected<Box<Poller>>;
+pub(crate) type RaceOutcome = Selection<Box<Poller>>;
 
 /// A contest in which the first suitable manager to start a [`Poller`] wins.
-pub(in crate::session) struct Race {
+pub(crate) struct Race {
     /// The ID of the expected Swarm, if it is known.
     pub swarm: Option<String>,
     /// The managers to use only as a last resort, with the most recent failure last.

@@ -7,12 +7,10 @@
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
+use skep_engine::{Engine, EngineError, Probe};
 use tokio::time::{Instant, sleep_until};
 
-use crate::{
-    access::{clock::wall_clock, panics::catch_panic},
-    engine::{Engine, EngineError, Probe},
-};
+use crate::access::{clock::wall_clock, panics::catch_panic};
 
 /// How long a manager has to deliver its data before the next manager is also tried.
 const HEAD_START: Duration = Duration::from_millis(800);
@@ -257,11 +255,10 @@ async fn wait_until(deadline: Option<Instant>) {
 
 #[cfg(test)]
 mod tests {
+    use skep_cluster::ClusterInfo;
+    use skep_engine::connect::{Connector, Endpoint};
+
     use super::*;
-    use crate::{
-        cluster::ClusterInfo,
-        connect::{Connector, Endpoint},
-    };
 
     #[derive(Clone, Copy)]
     enum Behavior {

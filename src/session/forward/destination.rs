@@ -10,19 +10,19 @@ use std::{
     time::Duration,
 };
 
+use skep_action::{
+    audit::{Audit, AuditRecord, ShellRecord},
+    plan::{ForwardTarget, TaskContainer, TaskProbe},
+};
+use skep_base::sort::SharedSort;
+use skep_cluster::{AuditResult, ListScope, Task, TaskId, TaskState, overlay::ProbeOutput};
+use skep_engine::{
+    ContainerNetwork, Engine, EngineError, ForwardHelper,
+    connect::{Endpoint, Tunnel, prompts::can_prompt},
+};
 use tokio::{net::TcpStream, sync::Mutex};
 
 use super::{Forward, ForwardError, ForwardEvent, relay};
-use crate::{
-    action::{
-        audit::{Audit, AuditRecord, ShellRecord},
-        plan::{ForwardTarget, TaskContainer, TaskProbe},
-    },
-    cluster::{AuditResult, ListScope, Task, TaskId, TaskState, overlay::ProbeOutput},
-    connect::{Endpoint, Tunnel, prompts::can_prompt},
-    engine::{ContainerNetwork, Engine, EngineError, ForwardHelper},
-    sort::SharedSort,
-};
 
 /// The maximum number of nodes to try when looking for a task.
 const MAX_NODES: usize = 4;

@@ -16,17 +16,15 @@ use std::{
 };
 
 use futures_util::{StreamExt, future::select_all, stream::FuturesUnordered};
+use skep_action::plan::{ApprovalError, ApprovedForward, ForwardPlan, PortMapping};
+use skep_base::background;
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::{Mutex, mpsc},
 };
 
 use self::{destination::Destination, relay::Counters};
-use crate::{
-    access::shell::ShellStarter,
-    action::plan::{ApprovalError, ApprovedForward, ForwardPlan, PortMapping},
-    background,
-};
+use crate::access::shell::ShellStarter;
 
 /// The maximum number of open connections. Further clients wait until one closes.
 const MAX_CONNECTIONS: usize = 128;

@@ -6,16 +6,13 @@ use std::{
     time::Duration,
 };
 
+use skep_engine::{Output, ShellStream, connect::Tunnel};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::TcpStream,
 };
 
 use super::ForwardTraffic;
-use crate::{
-    connect::Tunnel,
-    engine::{Output, ShellStream},
-};
 
 const BUFFER_SIZE: usize = 128 << 10;
 /// How long a client may keep sending after the task has closed the connection.

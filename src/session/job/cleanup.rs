@@ -2,21 +2,19 @@
 
 use std::sync::Arc;
 
+use skep_action::{
+    cleanup::CleanupExecutor,
+    plan::cleanup::{NeededImages, RemovalOutcome, RemovalReport, StoredObject},
+};
+use skep_base::background;
+use skep_cluster::NodeId;
+use skep_engine::{Engine, ServiceReader};
 use tokio::sync::{Semaphore, mpsc};
 
-use crate::{
-    access::{
-        clock::wall_clock,
-        nodes::{NodeEngines, storage::MAX_CONCURRENT_NODES},
-        panics::catch_panic,
-    },
-    action::{
-        cleanup::CleanupExecutor,
-        plan::cleanup::{NeededImages, RemovalOutcome, RemovalReport, StoredObject},
-    },
-    background,
-    cluster::NodeId,
-    engine::{Engine, ServiceReader},
+use crate::access::{
+    clock::wall_clock,
+    nodes::{NodeEngines, storage::MAX_CONCURRENT_NODES},
+    panics::catch_panic,
 };
 
 /// Starts a cleanup. The receiver yields one report for each removal and then closes. Dropping the

@@ -1,17 +1,13 @@
 //! The events of a running job, and the context through which every job writes and reports.
 
 use serde_json::Value;
+use skep_action::{audit::AuditRecord, plan::TaskContainer};
+use skep_cluster::{AuditResult, ListScope, ServiceId, Task, grant::WriteGrant};
+use skep_engine::{Engine, EngineError, Output, connect::CredentialStore};
 use tokio::sync::{mpsc, watch};
 
 use super::{CopyProgress, JobOutcome};
-use crate::{
-    access::shell::ShellStarter,
-    action::{audit::AuditRecord, plan::TaskContainer},
-    cluster::{AuditResult, ListScope, ServiceId, Task},
-    connect::CredentialStore,
-    engine::{Engine, EngineError, Output},
-    grant::WriteGrant,
-};
+use crate::access::shell::ShellStarter;
 
 /// The connections and permissions that task operations use.
 #[derive(Clone, Debug)]

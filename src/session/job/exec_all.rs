@@ -1,13 +1,13 @@
 //! Runs one command in several tasks, and splits each task's output into lines.
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
+use skep_action::plan::{ApprovedShell, ShellPlan};
+use skep_engine::Output;
 use tokio::sync::Semaphore;
 
 use super::context::{JobContext, JobEvent, OutputLine};
 use crate::{
     access::shell::{ShellError, ShellIo, ShellOutcome, ShellOutput, ShellStarter},
-    action::plan::{ApprovedShell, ShellPlan},
-    engine::Output,
     job::JobOutcome,
 };
 

@@ -19,6 +19,11 @@ mod transfer;
 
 pub use cleanup::start_cleanup;
 
+use skep_action::plan::{
+    ApprovalError,
+    task::{ApprovedTaskPlan, TaskOperation, TaskPlan},
+};
+use skep_base::background;
 use tokio::sync::{RwLock, mpsc, watch};
 
 use self::context::JobContext;
@@ -29,14 +34,7 @@ pub use self::{
     progress::CopyProgress,
     transfer::{archive, archive_source, inspect_archive, review_output},
 };
-use crate::{
-    access::panics::catch_panic,
-    action::plan::{
-        ApprovalError,
-        task::{ApprovedTaskPlan, TaskOperation, TaskPlan},
-    },
-    background,
-};
+use crate::access::panics::catch_panic;
 
 /// The number of events to buffer for a slow terminal.
 const CHANNEL_CAPACITY: usize = 16;

@@ -6,27 +6,25 @@
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
+use skep_action::{
+    audit::AuditRecord,
+    execute::find,
+    plan::{
+        ReadBack, Target,
+        task::{Invocation, OneOff},
+    },
+    spec::StackObject,
+};
+use skep_base::text::shell_quote;
+use skep_cluster::{AuditResult, ServiceId, Task, TaskState, spec::same_spec};
+use skep_engine::EngineError;
 use tokio::sync::watch;
 
 use super::{
     context::{JobContext, JobEvent},
     one_off_log::{LogState, forward_log},
 };
-use crate::{
-    action::{
-        audit::AuditRecord,
-        execute::find,
-        plan::{
-            ReadBack, Target,
-            task::{Invocation, OneOff},
-        },
-        spec::StackObject,
-    },
-    cluster::{AuditResult, ServiceId, Task, TaskState, spec::same_spec},
-    engine::EngineError,
-    job::JobOutcome,
-    text::shell_quote,
-};
+use crate::job::JobOutcome;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How many times the service is looked up after it was created.

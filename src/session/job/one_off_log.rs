@@ -5,13 +5,11 @@
 
 use std::time::Duration;
 
+use skep_cluster::{TaskId, Timestamp};
+use skep_engine::{LogFrame, LogRequest, Output};
 use tokio::sync::watch;
 
 use super::context::{JobContext, JobEvent, OutputLine};
-use crate::{
-    cluster::{TaskId, Timestamp},
-    engine::{LogFrame, LogRequest, Output},
-};
 
 const REOPEN_DELAY: Duration = Duration::from_secs(1);
 /// How long the log of an exited task may stall.

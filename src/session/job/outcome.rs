@@ -1,9 +1,7 @@
 //! How a job ends. The outcome alone decides the exit code, the audit result and the UI's status.
 
-use crate::{
-    action::follow::{MaintenanceStatus, MaintenanceTracker},
-    cluster::AuditResult,
-};
+use skep_action::follow::{MaintenanceStatus, MaintenanceTracker};
+use skep_cluster::AuditResult;
 
 /// How a job ended. Each text is a complete message for the user.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use std::{fmt, time::Duration};
 
-use crate::text::{bar, format_bytes, format_bytes_ratio, format_duration};
+use skep_base::text::{bar, format_bytes, format_bytes_ratio, format_duration};
 
 /// The width of the progress bar in columns.
 const BAR_WIDTH: usize = 20;

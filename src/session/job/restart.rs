@@ -1,12 +1,11 @@
 //! Stops a task's container and follows its slot until the new task is up.
 
+use skep_action::plan::task::TaskRestart;
+use skep_cluster::{AuditResult, Task, TaskState};
+
 use super::context::{JobContext, JobEvent};
 use super::stability::{Start, StartError};
-use crate::{
-    action::plan::task::TaskRestart,
-    cluster::{AuditResult, Task, TaskState},
-    job::JobOutcome,
-};
+use crate::job::JobOutcome;
 
 pub(super) async fn run(context: &JobContext, restart: &TaskRestart) -> JobOutcome {
     let container = &restart.container;

@@ -2,11 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use skep_cluster::{ServiceId, Task, TaskState};
+use skep_engine::EngineError;
+
 use super::context::JobContext;
-use crate::{
-    cluster::{ServiceId, Task, TaskState},
-    engine::EngineError,
-};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a new task may take to start after its delay, including a pull and its health check.

@@ -2,21 +2,26 @@
 
 use std::sync::Arc;
 
-use crate::{
-    access::nodes::{NodeEngines, login::route_to},
-    cluster::{ContainerId, Node, NodeId},
+use skep_cluster::{ContainerId, Node, NodeId};
+use skep_engine::{
+    Engine, EngineError, JournalKind, LogRequest, LogStream,
     connect::{Connector, Endpoint, NodeSettings},
-    engine::{Engine, EngineError, JournalKind, LogRequest, LogStream, open_journal},
-    session::{OwnRequests, protocol::LogSourceId},
+    open_journal,
+};
+
+use crate::{
+    OwnRequests,
+    access::nodes::{NodeEngines, login::route_to},
+    protocol::LogSourceId,
 };
 
 /// The engines and hosts from which logs are read.
 #[derive(Clone, Debug)]
 pub struct LogAccess {
     /// The manager in use.
-    pub(in crate::session) manager: Engine,
+    pub(crate) manager: Engine,
     pub nodes: NodeEngines,
-    pub(in crate::session) settings: Arc<NodeSettings>,
+    pub(crate) settings: Arc<NodeSettings>,
     /// The requests to sites, whose traces in the logs are not evidence.
     pub own_requests: OwnRequests,
 }
@@ -93,7 +98,7 @@ impl LogAccess {
     }
 
     /// Returns a connector to the host of `node`, which works even while its engine is down.
-    pub(in crate::session) fn ssh_host(&self, node: &Node) -> Option<Connector> {
+    pub(crate) fn ssh_host(&self, node: &Node) -> Option<Connector> {
         let route = route_to(&self.settings, node, &self.manager).ok()?;
         (matches!(route.endpoint, Endpoint::Ssh(_)) && !node.is_embedded())
             .then(|| Connector::to_node(&route, self.manager.connector()))

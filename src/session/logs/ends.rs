@@ -2,18 +2,18 @@
 
 use std::time::Duration;
 
+use skep_cluster::{
+    TaskId, Timestamp,
+    evidence::LogTail,
+    logs::{CRASH_LOG_LINES, ansi::plain_text},
+};
+use skep_engine::{Engine, EngineError, LogRequest, LogStream, connect::read_timeout};
 use tokio::time::Instant;
 
 use super::follow::NODE_NOT_RESPONDING;
-use crate::{
-    cluster::{TaskId, Timestamp, evidence::LogTail},
-    connect::read_timeout,
-    engine::{Engine, EngineError, LogRequest, LogStream},
-    logs::{CRASH_LOG_LINES, ansi::plain_text},
-};
 
 /// The usual time for reading the end of a log.
-pub(in crate::session) const TAIL_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const TAIL_TIMEOUT: Duration = Duration::from_secs(5);
 /// One read may take the remaining time divided by this number, if that exceeds [`TAIL_TIMEOUT`]. A
 /// few logs that hang therefore can't use up a long deadline.
 const MAX_HANGING_TAILS: u32 = 6;
@@ -21,7 +21,7 @@ const MAX_HANGING_TAILS: u32 = 6;
 const MAX_LINE_BYTES: usize = 4_096;
 
 /// Returns the end of a task's log, or the reason that it can't be read.
-pub(in crate::session) async fn read_log_tail(
+pub(crate) async fn read_log_tail(
     engine: &Engine,
     task: &TaskId,
     deadline: Instant,
@@ -34,7 +34,7 @@ pub(in crate::session) async fn read_log_tail(
 }
 
 /// Returns the last `count` lines of the log that `open` opens, as plain text.
-pub(in crate::session) async fn read_last_lines(
+pub(crate) async fn read_last_lines(
     open: impl Future<Output = Result<LogStream, EngineError>>,
     count: usize,
     timeout: Duration,

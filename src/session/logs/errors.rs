@@ -6,6 +6,18 @@ use futures_util::{
     Stream, StreamExt,
     stream::{self, FuturesUnordered},
 };
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    Since, Timestamp,
+    logs::{Criteria, ErrorGrouper, RawLine},
+    sites::AccessLog,
+};
+use skep_engine::connect::read_timeout;
+use skep_state::SentRequest;
+use skep_triage::facts::{
+    errors::{ErrorQuery, ErrorTally, LogScan, ServiceErrors, TaskLog},
+    sites::AccessLogQuery,
+};
 use tokio::{
     sync::OnceCell,
     time::{Instant, timeout},
@@ -16,20 +28,9 @@ use super::{
     search::{self, LogSearch, SearchUpdate, SearchedLog},
 };
 use crate::{
-    cluster::{Since, Timestamp, sites::AccessLog},
-    connect::read_timeout,
-    logs::{Criteria, ErrorGrouper, RawLine},
-    session::{
-        node_permits::NodePermits,
-        outbox::EventSender,
-        protocol::{Event, SessionEvent, Token},
-    },
-    sort::SharedSort,
-    state::SentRequest,
-    triage::facts::{
-        errors::{ErrorQuery, ErrorTally, LogScan, ServiceErrors, TaskLog},
-        sites::AccessLogQuery,
-    },
+    node_permits::NodePermits,
+    outbox::EventSender,
+    protocol::{Event, SessionEvent, Token},
 };
 
 const MAX_CONCURRENT_LOGS: usize = 32;
@@ -74,7 +75,7 @@ pub fn read_errors(
     stream::iter(queries).map(read).buffer_unordered(MAX_CONCURRENT_LOGS)
 }
 
-pub(in crate::session) struct ErrorReader {
+pub(crate) struct ErrorReader {
     access: LogAccess,
     permits: NodePermits,
     /// The time after which the remaining logs count as unread. It is set for an investigation,

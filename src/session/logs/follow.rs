@@ -12,19 +12,19 @@ use std::{
     time::{Duration, Instant},
 };
 
+use skep_base::background;
+use skep_cluster::{
+    Timestamp,
+    logs::{LineKind, SelectedLine, SourceError},
+};
+use skep_engine::{EngineError, LogFrame, LogRequest, LogStream, Output};
 use tokio::{sync::Mutex, task::AbortHandle};
 
 use crate::{
     access::panics::catch_panic,
-    background,
-    cluster::Timestamp,
-    engine::{EngineError, LogFrame, LogRequest, LogStream, Output},
-    logs::{LineKind, SelectedLine, SourceError},
-    session::{
-        logs::{access::LogAccess, throttle::Throttle},
-        outbox::{EventSender, UiClosed},
-        protocol::{Event, FollowedLog, LogSourceId, Token},
-    },
+    logs::{access::LogAccess, throttle::Throttle},
+    outbox::{EventSender, UiClosed},
+    protocol::{Event, FollowedLog, LogSourceId, Token},
 };
 
 /// Number of existing lines to read when a task's log is first opened.
@@ -45,7 +45,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The position at which to start reading a log for the first time.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::session) struct StartPosition {
+pub(crate) struct StartPosition {
     /// Number of lines to read from the end of the log, or `None` for all lines.
     pub tail: Option<usize>,
     /// Skips lines older than this time.
@@ -60,7 +60,7 @@ impl Default for StartPosition {
 
 /// The set of active log streams.
 #[derive(Debug, Default)]
-pub(in crate::session) struct Tails {
+pub(crate) struct Tails {
     view: Token,
     start: StartPosition,
     /// Whether the streams may skip lines to limit their bandwidth.
@@ -242,7 +242,7 @@ impl Drop for Tails {
 }
 
 /// Loads lines older than each log's given timestamp, if the engine still has them.
-pub(in crate::session) fn load_older_lines(
+pub(crate) fn load_older_lines(
     access: &LogAccess,
     out: &EventSender,
     view: Token,
@@ -309,7 +309,7 @@ enum StallCheck {
 }
 
 /// The error shown when the engine opens a log but never sends any data.
-pub(in crate::session) const NODE_NOT_RESPONDING: &str = "the node is not responding";
+pub(crate) const NODE_NOT_RESPONDING: &str = "the node is not responding";
 
 fn source_error(error: &EngineError) -> SourceError {
     if error.is_log_not_found() {
@@ -526,11 +526,12 @@ impl Tail {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::{
+    use skep_engine::{
+        Engine,
         connect::{Connector, Endpoint},
-        engine::Engine,
     };
+
+    use super::*;
 
     fn frame(at: i64, text: &str) -> LogFrame {
         LogFrame { at: Some(Timestamp::from_nanos(at)), output: Output::Stdout, text: text.into() }

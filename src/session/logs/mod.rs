@@ -17,30 +17,29 @@ use std::{
     time::{Duration, Instant},
 };
 
+use skep_base::text::pluralize;
+use skep_cluster::{
+    Delta, ListId, ListScope, NamedServices, ServiceId, Since, StatePart, Store, TaskId, Timestamp,
+    logs::{Criteria, SelectedLine, Selector, entry_count},
+};
+use skep_engine::{
+    Engine, EngineError, LogRequest, ServiceReader,
+    connect::{Connector, NodeSettings, prompts::prompt_for_manager},
+};
 use tokio::{sync::mpsc, time::MissedTickBehavior};
 
 use crate::{
     access::{clock::wall_clock, panics::WorkSet},
-    cluster::{
-        Delta, ListId, ListScope, NamedServices, ServiceId, Since, StatePart, Store, TaskId,
-        Timestamp,
+    connection::one_shot::wait_for_replacement,
+    logs::{
+        access::LogAccess,
+        follow::{NODE_NOT_RESPONDING, StartPosition, Tails},
+        search::{LogRoute, LogSearch, SearchUpdate, SearchedLog, Searches},
+        silence::{Overdue, SilenceTracker},
     },
-    connect::{Connector, NodeSettings, prompts::prompt_for_manager},
-    engine::{Engine, EngineError, LogRequest, ServiceReader},
-    logs::{Criteria, SelectedLine, Selector, entry_count},
-    session::{
-        connection::one_shot::wait_for_replacement,
-        logs::{
-            access::LogAccess,
-            follow::{NODE_NOT_RESPONDING, StartPosition, Tails},
-            search::{LogRoute, LogSearch, SearchUpdate, SearchedLog, Searches},
-            silence::{Overdue, SilenceTracker},
-        },
-        outbox::EventSender,
-        poller::{lists::task_list_end_deltas, refusals::catch_rejection},
-        protocol::{Event, FollowedLog, LogSourceId, SessionEvent, Token},
-    },
-    text::pluralize,
+    outbox::EventSender,
+    poller::{lists::task_list_end_deltas, refusals::catch_rejection},
+    protocol::{Event, FollowedLog, LogSourceId, SessionEvent, Token},
 };
 
 /// Interval between refreshes of the task list.
@@ -568,7 +567,7 @@ impl LogContext {
             warnings.extend(self.record_unreadable(unreadable, task.id.clone(), reason));
         }
         let with_log = with_log.into_iter();
-        let alive = |t: &crate::cluster::Task| follow && !t.state.is_terminal();
+        let alive = |t: &skep_cluster::Task| follow && !t.state.is_terminal();
         with_log.map(|t| FollowedLog { source: t.id.clone().into(), alive: alive(t) }).collect()
     }
 

@@ -2,18 +2,16 @@
 
 use std::time::Duration;
 
-use super::access::LogAccess;
-use crate::{
-    access::panics::catch_panic,
-    cluster::{
-        Period, Timestamp,
-        hosts::{Outage, OutageCause, OutageVerdict},
-    },
-    engine::{EngineError, JournalKind, LogFrame, LogRequest, Output},
+use skep_base::text::{format_duration_exact, truncate_middle};
+use skep_cluster::{
+    Period, Timestamp,
+    hosts::{Outage, OutageCause, OutageVerdict},
     logs::ansi::plain_text,
-    session::protocol::LogSourceId,
-    text::{format_duration_exact, truncate_middle},
 };
+use skep_engine::{EngineError, JournalKind, LogFrame, LogRequest, Output};
+
+use super::access::LogAccess;
+use crate::{access::panics::catch_panic, protocol::LogSourceId};
 
 /// The time allowed for the login and both logs.
 const TIMEOUT: Duration = Duration::from_secs(15);

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 
 use tokio::sync::watch;
 
-use crate::session::protocol::LogSourceId;
+use crate::protocol::LogSourceId;
 
 /// The position of each log that is being read.
 #[derive(Default)]

@@ -6,6 +6,12 @@ use std::{
     time::Duration,
 };
 
+use skep_base::background;
+use skep_cluster::{TaskId, Timestamp};
+use skep_engine::{
+    Engine,
+    connect::{Connector, Endpoint},
+};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     sync::mpsc,
@@ -17,14 +23,8 @@ use super::{
     follow::{Tails, load_older_lines},
 };
 use crate::{
-    background,
-    cluster::{TaskId, Timestamp},
-    connect::{Connector, Endpoint},
-    engine::Engine,
-    session::{
-        outbox::EventSender,
-        protocol::{Event, FollowedLog, LogSourceId, SessionEvent, Token},
-    },
+    outbox::EventSender,
+    protocol::{Event, FollowedLog, LogSourceId, SessionEvent, Token},
 };
 
 /// How a response ends after its lines.
@@ -112,8 +112,8 @@ impl ScriptedEngine {
         let Some(SessionEvent::Cluster(_, event)) = events.expect("an event should arrive") else {
             return "nothing".into();
         };
-        let texts = |frames: Vec<crate::engine::LogFrame>| {
-            let text = |f: &crate::engine::LogFrame| String::from_utf8_lossy(&f.text).into_owned();
+        let texts = |frames: Vec<skep_engine::LogFrame>| {
+            let text = |f: &skep_engine::LogFrame| String::from_utf8_lossy(&f.text).into_owned();
             frames.iter().map(text).collect::<Vec<_>>().join(" ")
         };
         match event {

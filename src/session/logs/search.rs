@@ -10,6 +10,13 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream};
+use skep_base::background;
+use skep_cluster::{
+    ContainerId, NodeId, Store, Task, Timestamp,
+    logs::{Criteria, RawLine, SelectedLine, Selector},
+};
+use skep_engine::{EngineError, LogRequest, LogStream, RequiredText, connect::read_timeout};
+use skep_triage::facts::errors::TaskLog;
 use tokio::{
     sync::Semaphore,
     task::AbortHandle,
@@ -23,16 +30,8 @@ use super::{
 };
 use crate::{
     access::panics::catch_panic,
-    background,
-    cluster::{ContainerId, NodeId, Store, Task, Timestamp},
-    connect::read_timeout,
-    engine::{EngineError, LogFrame, LogRequest, LogStream, Output, RequiredText},
-    logs::{Criteria, LineKind, RawLine, SelectedLine, Selector},
-    session::{
-        outbox::EventSender,
-        protocol::{Event, LogSourceId, Token},
-    },
-    triage::facts::errors::TaskLog,
+    outbox::EventSender,
+    protocol::{Event, LogSourceId, Token},
 };
 
 /// The status with which an engine rejects a read from a log driver that only sends.
@@ -138,7 +137,7 @@ pub enum SearchUpdate {
 
 /// The searches that the UI has asked for. Dropping the value stops them.
 #[derive(Debug, Default)]
-pub(in crate::session) struct Searches(HashMap<Token, AbortHandle>);
+pub(crate) struct Searches(HashMap<Token, AbortHandle>);
 
 impl Searches {
     /// Starts the searches that are new, and stops those that are missing from `desired`.
@@ -394,12 +393,5 @@ impl Reader {
         self.stream = None;
         self.tail = Some(tail.into());
         Ok(())
-    }
-}
-
-impl From<LogFrame> for RawLine {
-    fn from(frame: LogFrame) -> Self {
-        let kind = if frame.output == Output::Stderr { LineKind::Stderr } else { LineKind::Stdout };
-        Self { at: frame.at.map_or(0, Timestamp::nanos), kind, text: frame.text }
     }
 }

@@ -5,7 +5,7 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use crate::cluster::TaskId;
+use skep_cluster::TaskId;
 
 /// Maximum time that other tasks' lines are held back while waiting for a silent log.
 const MAX_HOLD_BACK: Duration = Duration::from_secs(3);

@@ -10,6 +10,9 @@ use std::{
 };
 
 use futures_util::{StreamExt, future::join_all, stream};
+use skep_cluster::{NetworkId, Node, NodeId, StatePart, Store};
+use skep_engine::{Engine, EngineError};
+use skep_triage::checks::network_check::{Discrepancy, NetworkReport, NodeViews, Survey};
 
 pub(super) use self::probe::run_script;
 pub use self::{
@@ -17,14 +20,9 @@ pub use self::{
     probe::{ProbeResults, run_probes},
 };
 use super::load::load;
-use crate::{
-    access::{
-        clock::wall_clock,
-        nodes::{NodeEngines, storage::MAX_CONCURRENT_NODES},
-    },
-    cluster::{NetworkId, Node, NodeId, StatePart, Store},
-    engine::{Engine, EngineError},
-    triage::checks::network_check::{Discrepancy, NetworkReport, NodeViews, Survey},
+use crate::access::{
+    clock::wall_clock,
+    nodes::{NodeEngines, storage::MAX_CONCURRENT_NODES},
 };
 
 /// The maximum number of nodes whose views are read.

@@ -3,11 +3,8 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::future::join_all;
-
-use crate::{
-    cluster::{Delta, NodeId, Store, Timestamp, overlay::peer_networks},
-    engine::Engine,
-};
+use skep_cluster::{Delta, NodeId, Store, Timestamp, overlay::peer_networks};
+use skep_engine::Engine;
 
 /// How long a one-shot command waits for a peer list.
 const TIMEOUT: Duration = Duration::from_secs(3);

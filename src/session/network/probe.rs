@@ -3,17 +3,15 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
-
-use crate::{
-    access::shell::{ShellError, ShellIo, ShellOutcome, ShellOutput, ShellStarter},
-    action::plan::{ApprovedProbes, ApprovedShell, ProbeId},
-    cluster::{
-        NodeId,
-        overlay::{PortRun, ProbeOutput, ProbeRun},
-    },
-    engine::TerminalSize,
-    text::format_duration,
+use skep_action::plan::{ApprovedProbes, ApprovedShell, ProbeId};
+use skep_base::text::format_duration;
+use skep_cluster::{
+    NodeId,
+    overlay::{PortRun, ProbeOutput, ProbeRun},
 };
+use skep_engine::TerminalSize;
+
+use crate::access::shell::{ShellError, ShellIo, ShellOutcome, ShellOutput, ShellStarter};
 
 const MAX_CONCURRENT_PROBES: usize = 8;
 /// The time limit of one probe. The script needs about a minute if every test times out.
@@ -111,7 +109,7 @@ async fn run_probe(
 }
 
 /// Runs the script once. Returns `None` if the container lacks the programs that it needs.
-pub(in crate::session) async fn run_script(
+pub(crate) async fn run_script(
     starter: &ShellStarter,
     shell: &ApprovedShell,
 ) -> Result<Option<ProbeOutput>, String> {

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use crate::{
-    cluster::Timestamp,
-    session::{Generation, ManagerStatus, Usage},
-};
+use skep_cluster::Timestamp;
+
+use crate::{Generation, ManagerStatus, Usage};
 
 /// What the session has reported about its connection to a cluster.
 pub struct Connection {

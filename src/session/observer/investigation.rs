@@ -1,14 +1,13 @@
 //! Drives the investigation of an observer, and passes its requests to the session.
 
-use super::Observer;
-use crate::{
-    cluster::{NodeId, TaskId},
-    session::{Collected, Command},
-    triage::{
-        Problem, SiteRequests,
-        evidence::{BackgroundReads, Batch, Depth, EvidenceKey, EvidenceRequest, Scope, Situation},
-    },
+use skep_cluster::{NodeId, TaskId};
+use skep_triage::{
+    Problem, SiteRequests,
+    evidence::{BackgroundReads, Batch, Depth, EvidenceKey, EvidenceRequest, Scope, Situation},
 };
+
+use super::Observer;
+use crate::{Collected, Command};
 
 impl Observer {
     /// Starts a full investigation. It includes the services of one that is still running.
@@ -22,7 +21,7 @@ impl Observer {
     }
 
     /// Turns a rule off for all later evaluations.
-    pub fn ignore_rule(&mut self, rule: crate::triage::RuleId) {
+    pub fn ignore_rule(&mut self, rule: skep_triage::RuleId) {
         self.thresholds.ignore.insert(rule.to_string());
         self.triage.ignore_rule(rule);
     }

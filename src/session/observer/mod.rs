@@ -15,21 +15,19 @@ mod investigation;
 
 use std::{borrow::Cow, collections::HashMap, sync::Arc, time::Duration};
 
+use skep_base::text::format_duration_exact;
+use skep_cluster::{
+    Delta, EngineEvent, EntryLevel, Leaderless, MAX_ELECTION_TIME, NodeId, Period, Store,
+    Timestamp, hosts::Machine,
+};
+use skep_triage::{
+    ActiveSilences, Problem, Quiet, RuleId, Severity, Thresholds, Triage, evidence::Investigation,
+    rank,
+};
+
 use self::connection::ConnectionHistory;
 pub use self::connection::{Connection, ConnectionState};
-use crate::{
-    access::NodeAccessStatus,
-    cluster::{
-        Delta, EngineEvent, EntryLevel, Leaderless, MAX_ELECTION_TIME, NodeId, Period, Store,
-        Timestamp, hosts::Machine,
-    },
-    session::{Command, ConnectionStatus, Event, Generation, Record},
-    text::format_duration_exact,
-    triage::{
-        ActiveSilences, Problem, Quiet, RuleId, Severity, Thresholds, Triage,
-        evidence::Investigation, rank,
-    },
-};
+use crate::{Command, ConnectionStatus, Event, Generation, Record, access::NodeAccessStatus};
 
 /// The time without updates after which the data is stale. Nodes are polled every three seconds.
 const STALE_AFTER: Duration = Duration::from_secs(6);

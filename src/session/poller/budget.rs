@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{connect::Endpoint, engine::ResponseCost};
+use skep_engine::{ResponseCost, connect::Endpoint};
 
 /// Limits on the load that skep causes.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -36,17 +36,17 @@ impl Budget {
 
     /// Adjusts the budget for `endpoint`. A Unix socket has no bandwidth limit, except in
     /// low-bandwidth mode.
-    pub(in crate::session) fn for_endpoint(self, endpoint: &Endpoint) -> Self {
+    pub(crate) fn for_endpoint(self, endpoint: &Endpoint) -> Self {
         let is_limited = self.is_low_bandwidth() || !matches!(endpoint, Endpoint::Unix(_));
         Self { rate: if is_limited { self.rate } else { f64::INFINITY }, ..self }
     }
 
-    pub(in crate::session) fn is_low_bandwidth(self) -> bool {
+    pub(crate) fn is_low_bandwidth(self) -> bool {
         self.rate < Self::DEFAULT_RATE
     }
 
     /// Returns the period within which `work` takes no more than the budget's share of the time.
-    pub(in crate::session) fn time_to_cover(self, work: Duration) -> Duration {
+    pub(crate) fn time_to_cover(self, work: Duration) -> Duration {
         Duration::try_from_secs_f64(work.as_secs_f64() / self.share).unwrap_or(Duration::MAX)
     }
 
@@ -60,7 +60,7 @@ impl Budget {
 
 /// The polling intervals and budget weight of one kind of request.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::session) struct PollSchedule {
+pub(crate) struct PollSchedule {
     /// The interval while the cluster is active.
     pub active: Duration,
     /// The interval while the cluster is idle.
@@ -78,7 +78,7 @@ pub(in crate::session) struct PollSchedule {
 /// cost, and regular polling waits until then. An expedited request may borrow one request ahead. A
 /// change is therefore fetched immediately, and the next regular poll is delayed to compensate.
 #[derive(Debug)]
-pub(in crate::session) struct Pacer {
+pub(crate) struct Pacer {
     schedule: PollSchedule,
     /// The desired interval at the current level of activity.
     desired_interval: Duration,
@@ -101,7 +101,7 @@ pub(in crate::session) struct Pacer {
 }
 
 /// How long a cluster must go without changes to count as idle.
-pub(in crate::session) const IDLE_AFTER: Duration = Duration::from_secs(20);
+pub(crate) const IDLE_AFTER: Duration = Duration::from_secs(20);
 
 /// The number of recent costs to store. The lowest time is used, because time spent waiting for a
 /// busy manager is not load caused by skep.
@@ -307,7 +307,7 @@ impl Pacer {
 
 /// Distributes `budget` among `pacers`. Pass the current time as `reschedule_at` if the budget has
 /// changed.
-pub(in crate::session) fn distribute_budget(
+pub(crate) fn distribute_budget(
     budget: Budget,
     pacers: &mut [&mut Pacer],
     reschedule_at: Option<Instant>,

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::cluster::{EngineEvent, ServiceId};
+use skep_cluster::{EngineEvent, ServiceId};
 
 /// How long a service is polled after an event, while its tasks start and stop.
 const POLL_WINDOW: Duration = Duration::from_secs(15);
@@ -54,8 +54,9 @@ impl ChangedServices {
 
 #[cfg(test)]
 mod tests {
+    use skep_cluster::Timestamp;
+
     use super::*;
-    use crate::cluster::Timestamp;
 
     #[test]
     fn service_is_polled_after_event_until_removed_or_idle() {

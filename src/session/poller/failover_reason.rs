@@ -2,18 +2,17 @@
 
 use std::time::{Duration, Instant};
 
+use skep_cluster::ListScope;
+use skep_engine::{Engine, EngineError};
+
 use super::{Poller, usage::RequestKind};
-use crate::{
-    cluster::ListScope,
-    engine::{Engine, EngineError},
-};
 
 /// How long the current manager may be unresponsive before other managers are tried.
 const UNRESPONSIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A problem with the current manager that switching to another manager might fix.
 #[derive(Clone, Debug)]
-pub(in crate::session) enum FailoverReason {
+pub(crate) enum FailoverReason {
     /// The manager has not responded to any request since this time.
     Unresponsive(Instant),
     /// The manager's leader has lost quorum.

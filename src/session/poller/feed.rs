@@ -11,11 +11,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{
-    access::{backoff::Backoff, clock::wall_clock},
-    cluster::{EngineEvent, Timestamp},
-    engine::{Engine, EngineError, EventStream},
-};
+use skep_cluster::{EngineEvent, Timestamp};
+use skep_engine::{Engine, EngineError, EventStream};
+
+use crate::access::{backoff::Backoff, clock::wall_clock};
 
 /// The maximum number of events that the engine replays, and so the number to deduplicate against.
 const MAX_REPLAYED_EVENTS: usize = 256;
@@ -34,13 +33,13 @@ enum FeedState {
     Forbidden,
 }
 
-pub(in crate::session) enum FeedItem {
+pub(crate) enum FeedItem {
     Events(Vec<EngineEvent>),
     /// The stream was reopened. Lists must be refreshed in case events were missed.
     Reopened,
 }
 
-pub(in crate::session) struct Feed {
+pub(crate) struct Feed {
     engine: Engine,
     since: Timestamp,
     /// The manager's clock minus the local clock, in nanoseconds.
@@ -170,8 +169,9 @@ impl Feed {
 
 #[cfg(test)]
 mod tests {
+    use skep_engine::connect::{Connector, Endpoint};
+
     use super::*;
-    use crate::connect::{Connector, Endpoint};
 
     fn feed() -> Feed {
         Feed {

@@ -5,9 +5,8 @@
 
 use std::time::{Duration, Instant};
 
+use skep_engine::Engine;
 use tokio::task::JoinSet;
-
-use crate::engine::Engine;
 
 /// How long to go without a response before sending a heartbeat. This is shorter than the time
 /// after which the UI reports the manager as unresponsive.
@@ -60,13 +59,13 @@ impl Heartbeat {
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;
+    use skep_engine::connect::{Connector, Endpoint};
     use tokio::{
         io::{AsyncReadExt, AsyncWriteExt},
         net::UnixListener,
     };
 
     use super::*;
-    use crate::connect::{Connector, Endpoint};
 
     #[tokio::test]
     async fn heartbeat_is_sent_after_idle_interval() {

@@ -8,16 +8,16 @@ use std::{
 };
 
 use hashbrown::DefaultHashBuilder;
+use skep_cluster::{
+    Delta, ListId, ListScope, NodeId, ServiceId, Task, TaskId, TaskState, Timestamp,
+};
+use skep_engine::{EngineError, ResponseCost, TaskList};
 
 use crate::{
     access::clock::wall_clock,
-    cluster::{Delta, ListId, ListScope, NodeId, ServiceId, Task, TaskId, TaskState, Timestamp},
-    engine::{EngineError, ResponseCost, TaskList},
-    session::{
-        outbox::EventSender,
-        poller::refusals::describe_gaps,
-        protocol::{Event, Generation},
-    },
+    outbox::EventSender,
+    poller::refusals::describe_gaps,
+    protocol::{Event, Generation},
 };
 
 /// The number of tasks per message. Small batches let the UI handle key presses in between.
@@ -29,7 +29,7 @@ static FINGERPRINT_HASHER: LazyLock<DefaultHashBuilder> =
 
 /// Sends deltas to the UI, tagged with the generation of the connection that produced them.
 #[derive(Clone)]
-pub(in crate::session) struct DeltaSender {
+pub(crate) struct DeltaSender {
     pub out: EventSender,
     pub generation: Generation,
     /// The manager's clock minus the local clock, in nanoseconds.
@@ -47,7 +47,7 @@ impl DeltaSender {
 
 /// A summary of a task list that was read to the end.
 #[derive(Default)]
-pub(in crate::session) struct TaskListSummary {
+pub(crate) struct TaskListSummary {
     pub cost: ResponseCost,
     /// A fingerprint of the tasks of each requested service, used to detect changes.
     pub fingerprints: Vec<(ServiceId, u64)>,
@@ -63,7 +63,7 @@ pub(in crate::session) struct TaskListSummary {
 
 /// Task counts for one service, taken from a task list.
 #[derive(Clone, Copy, Debug, Default)]
-pub(in crate::session) struct ServiceTaskCounts {
+pub(crate) struct ServiceTaskCounts {
     /// Running tasks, counted by state alone to match the engine's count.
     pub running: u64,
     /// Tasks that failed within [`RECENT_FAILURE_WINDOW`].
@@ -102,7 +102,7 @@ impl ServiceTaskCounts {
 /// lists.
 const TASK_SAMPLE_SIZE: usize = 20;
 
-pub(in crate::session) fn add_to_sample(sample: &mut Vec<(ServiceId, NodeId)>, task: &Task) {
+pub(crate) fn add_to_sample(sample: &mut Vec<(ServiceId, NodeId)>, task: &Task) {
     if let Some(node) = task.node.as_ref().filter(|_| sample.len() < TASK_SAMPLE_SIZE) {
         sample.push((task.service.clone(), node.clone()));
     }
@@ -111,7 +111,7 @@ pub(in crate::session) fn add_to_sample(sample: &mut Vec<(ServiceId, NodeId)>, t
 /// Streams a task list to the UI as deltas. `at` is the time of the request on the manager's clock.
 ///
 /// Batches are buffered until `sender` resolves.
-pub(in crate::session) async fn stream_list(
+pub(crate) async fn stream_list(
     mut tasks: TaskList,
     list: ListId,
     scope: ListScope,
@@ -213,7 +213,7 @@ pub(in crate::session) async fn stream_list(
 
 /// Returns the deltas that finish a task list and report any entries that could not be decoded.
 /// If no entry could be decoded, the list is aborted and the existing tasks stay unchanged.
-pub(in crate::session) fn task_list_end_deltas(tasks: &TaskList, list: ListId) -> Vec<Delta> {
+pub(crate) fn task_list_end_deltas(tasks: &TaskList, list: ListId) -> Vec<Delta> {
     let decoded = tasks.count();
     let gaps = tasks.decode_errors();
     match describe_gaps(decoded, gaps) {

@@ -32,38 +32,36 @@ pub(super) mod usage;
 
 use std::time::{Duration, Instant};
 
+use skep_cluster::{
+    Delta, ListId, ListScope, NetworkId, Node, NodeId, Service, ServiceId, StatePart, Timestamp,
+    spec::CurrentSpec,
+};
+use skep_engine::{DecodedList, Engine, EngineError, Probe, ResponseCost, ServiceReader, TaskExit};
 use tokio::sync::oneshot;
 
 use crate::{
     access::{clock::wall_clock, panics::WorkSet},
-    cluster::{
-        Delta, ListId, ListScope, NetworkId, Node, NodeId, Service, ServiceId, StatePart,
-        Timestamp, spec::CurrentSpec,
+    outbox::EventSender,
+    poller::{
+        budget::{Budget, IDLE_AFTER, Pacer},
+        changed_services::ChangedServices,
+        feed::{Feed, FeedItem},
+        heartbeat::Heartbeat,
+        hot_services::HotServices,
+        lists::{DeltaSender, TaskListSummary},
+        new_specs::NewSpecs,
+        objects::FetchedObjects,
+        pacing::{PULSE, SCHEDULES},
+        pending_exits::PendingExits,
+        references::References,
+        refusals::{Refusals, catch_rejection, node_deltas, service_deltas, unavailable},
+        usage::{Meter, RequestKind, Usage},
     },
-    engine::{DecodedList, Engine, EngineError, Probe, ResponseCost, ServiceReader, TaskExit},
-    session::{
-        outbox::EventSender,
-        poller::{
-            budget::{Budget, IDLE_AFTER, Pacer},
-            changed_services::ChangedServices,
-            feed::{Feed, FeedItem},
-            heartbeat::Heartbeat,
-            hot_services::HotServices,
-            lists::{DeltaSender, TaskListSummary},
-            new_specs::NewSpecs,
-            objects::FetchedObjects,
-            pacing::{PULSE, SCHEDULES},
-            pending_exits::PendingExits,
-            references::References,
-            refusals::{Refusals, catch_rejection, node_deltas, service_deltas, unavailable},
-            usage::{Meter, RequestKind, Usage},
-        },
-        protocol::Generation,
-    },
+    protocol::Generation,
 };
 
 /// Result of [`Poller::next`].
-pub(in crate::session) enum PollerEvent {
+pub(crate) enum PollerEvent {
     Feed(Result<FeedItem, EngineError>),
     Response(Result<Finished, EngineError>),
     /// The manager responded to a heartbeat.
@@ -71,7 +69,7 @@ pub(in crate::session) enum PollerEvent {
     TimerFired,
 }
 
-pub(in crate::session) struct Finished {
+pub(crate) struct Finished {
     kind: RequestKind,
     cost: ResponseCost,
     result: Result<Payload, EngineError>,
@@ -93,7 +91,7 @@ enum Payload {
 const ELECTION_SILENCE_THRESHOLD: Duration = Duration::from_secs(3);
 
 /// Polls one manager and forwards the changes to the UI.
-pub(in crate::session) struct Poller {
+pub(crate) struct Poller {
     engine: Engine,
     delta_sender: DeltaSender,
     /// The initial lists, buffered until they are sent to the UI.

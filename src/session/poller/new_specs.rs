@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use crate::cluster::{
+use skep_cluster::{
     Service, ServiceId,
     spec::{CurrentSpec, detect_identical_deploy},
 };
@@ -10,7 +10,7 @@ use crate::cluster::{
 /// Collects the specs that have changed between service lists. An unchanged service costs only a
 /// version comparison, so this scales to thousands of services.
 #[derive(Debug, Default)]
-pub(in crate::session) struct NewSpecs {
+pub(crate) struct NewSpecs {
     /// The version and spec of each service in the latest list, and whether the same spec was
     /// deployed twice in a row.
     known: HashMap<ServiceId, (u64, Arc<str>, bool)>,
@@ -61,8 +61,9 @@ impl NewSpecs {
 
 #[cfg(test)]
 mod tests {
+    use skep_cluster::Timestamp;
+
     use super::*;
-    use crate::cluster::Timestamp;
 
     #[test]
     fn service_list_is_returned_after_a_change_or_removal() {

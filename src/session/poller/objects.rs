@@ -3,14 +3,12 @@
 use std::{collections::HashSet, sync::Arc};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
+use skep_cluster::{Delta, NetworkId, Service, StatePart};
+use skep_engine::{DecodedList, Engine, EngineError, ResponseCost};
 
-use crate::session::poller::{
+use crate::poller::{
     references::{OBJECT_KINDS, References},
     refusals::{list_deltas, list_status_delta},
-};
-use crate::{
-    cluster::{Delta, NetworkId, Service, StatePart},
-    engine::{DecodedList, Engine, EngineError, ResponseCost},
 };
 
 /// The maximum number of unlisted IDs to look up per list. Normally the only unlisted networks are
@@ -18,7 +16,7 @@ use crate::{
 const MAX_LOOKUPS: usize = 20;
 
 /// A fetched list of networks, secrets or configs.
-pub(in crate::session) struct FetchedObjects {
+pub(crate) struct FetchedObjects {
     pub part: StatePart,
     pub cost: ResponseCost,
     pub deltas: Vec<Delta>,
@@ -39,7 +37,7 @@ impl FetchedObjects {
 ///
 /// # Errors
 /// Returns an error if the list can't be fetched.
-pub(in crate::session) async fn read_objects(
+pub(crate) async fn read_objects(
     engine: &Engine,
     part: StatePart,
     requested: Vec<Arc<str>>,
@@ -100,7 +98,7 @@ fn unpack_list<T>(
 
 /// The network, secret and config lists of one snapshot. Each list can fail independently.
 #[derive(Default)]
-pub(in crate::session) struct ObjectLists(Vec<(StatePart, Result<FetchedObjects, EngineError>)>);
+pub(crate) struct ObjectLists(Vec<(StatePart, Result<FetchedObjects, EngineError>)>);
 
 impl ObjectLists {
     /// Fetches all three lists concurrently. If canceled, the lists fetched so far are retained.
@@ -135,7 +133,7 @@ impl ObjectLists {
 
 /// Looks up objects that services reference but the earlier lists omitted. This can happen when
 /// services and objects are fetched concurrently.
-pub(in crate::session) async fn resolve_references<'s>(
+pub(crate) async fn resolve_references<'s>(
     engine: &Engine,
     references: &mut References,
     services: impl Iterator<Item = &'s Service>,

@@ -2,16 +2,15 @@
 
 use std::time::{Duration, Instant};
 
+use skep_cluster::StatePart;
+use skep_engine::ResponseCost;
+
 use super::Poller;
-use crate::{
-    cluster::StatePart,
-    engine::ResponseCost,
-    session::poller::{
-        budget::{Budget, IDLE_AFTER, Pacer, PollSchedule, distribute_budget},
-        hot_services::Surprise,
-        refusals::Refusals,
-        usage::RequestKind,
-    },
+use crate::poller::{
+    budget::{Budget, IDLE_AFTER, Pacer, PollSchedule, distribute_budget},
+    hot_services::Surprise,
+    refusals::Refusals,
+    usage::RequestKind,
 };
 
 /// Builds a schedule. `active` and `idle` are in milliseconds, and `max_interval` is in seconds.
@@ -207,7 +206,7 @@ impl Poller {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::session::poller::budget::Budget;
+    use crate::poller::budget::Budget;
 
     /// The response sizes are those of a Swarm with 5 nodes and 20 services of 3 tasks.
     #[test]

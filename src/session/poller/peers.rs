@@ -2,11 +2,10 @@
 
 use std::time::Instant;
 
+use skep_cluster::{Delta, overlay::peer_networks};
+use skep_engine::ResponseCost;
+
 use super::{Finished, Payload, Poller, usage::RequestKind};
-use crate::{
-    cluster::{Delta, overlay::peer_networks},
-    engine::ResponseCost,
-};
 
 impl Poller {
     /// Selects the networks to poll if `deltas` includes the network list.

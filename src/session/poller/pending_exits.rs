@@ -8,12 +8,11 @@ use std::{
     time::{Duration, Instant},
 };
 
+use skep_base::sort::SharedSort;
+use skep_cluster::{ServiceId, TaskId};
+use skep_engine::TaskExit;
+
 use super::lists::TaskListSummary;
-use crate::{
-    cluster::{ServiceId, TaskId},
-    engine::TaskExit,
-    sort::SharedSort,
-};
 
 /// The delay before each request for an exited task. A manager normally knows the new state 40 to
 /// 120 ms after the event, but a busy node can take seconds to report it. After the last request,

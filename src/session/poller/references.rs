@@ -3,10 +3,10 @@
 
 use std::{collections::HashSet, sync::Arc};
 
-use crate::cluster::{Service, StatePart};
+use skep_cluster::{Service, StatePart};
 
 /// The object kinds that services reference by ID.
-pub(in crate::session) const OBJECT_KINDS: [StatePart; 3] =
+pub(crate) const OBJECT_KINDS: [StatePart; 3] =
     [StatePart::Networks, StatePart::Secrets, StatePart::Configs];
 
 /// The known IDs of one object kind.
@@ -24,7 +24,7 @@ struct Ids {
 
 /// The IDs of networks, secrets and configs, both listed and only referenced by services.
 #[derive(Debug, Default)]
-pub(in crate::session) struct References {
+pub(crate) struct References {
     kinds: [Ids; OBJECT_KINDS.len()],
     /// Recently removed IDs. In measurements, a manager that still had a task attached to a removed
     /// network kept listing the network for up to a minute.
@@ -103,8 +103,9 @@ impl References {
 
 #[cfg(test)]
 mod tests {
+    use skep_engine::decode_service;
+
     use super::*;
-    use crate::engine::decode_service;
 
     fn service(networks: &[&str], secrets: &[&str]) -> Service {
         let networks: Vec<_> =

@@ -5,11 +5,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::session::poller::usage::RequestKind;
-use crate::{
-    cluster::{Delta, Node, Service, StatePart},
-    engine::{DecodeErrors, DecodedList, EngineError},
-};
+use skep_cluster::{Delta, Node, Service, StatePart};
+use skep_engine::{DecodeErrors, DecodedList, EngineError};
+
+use crate::poller::usage::RequestKind;
 
 /// How often a forbidden list is retried, in case a proxy's rules have changed.
 const FORBIDDEN_RETRY_INTERVAL: Duration = Duration::from_secs(60);
@@ -20,7 +19,7 @@ const MIN_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The rejected and failing lists, and when to retry them.
 #[derive(Debug, Default)]
-pub(in crate::session) struct Refusals {
+pub(crate) struct Refusals {
     /// Each rejected part, with the time of its last rejection and the time of its next retry.
     parts: Vec<(StatePart, Instant, Instant)>,
     /// Each list whose last request failed, with the time of the first failure. `None` stands for
@@ -92,7 +91,7 @@ impl Refusals {
 }
 
 /// Awaits a request. If the list is forbidden or too large, that is the inner error.
-pub(in crate::session) async fn catch_rejection<T>(
+pub(crate) async fn catch_rejection<T>(
     request: impl Future<Output = Result<T, EngineError>>,
 ) -> Result<Result<T, EngineError>, EngineError> {
     match request.await {
@@ -102,17 +101,13 @@ pub(in crate::session) async fn catch_rejection<T>(
 }
 
 /// Returns a delta that marks `part` as unavailable.
-pub(in crate::session) fn unavailable(part: StatePart, reason: &str) -> Delta {
+pub(crate) fn unavailable(part: StatePart, reason: &str) -> Delta {
     Delta::Unavailable(part, reason.into())
 }
 
 /// Returns a delta that reports whether all entries of a list could be decoded. `decoded` is the
 /// number of decoded entries.
-pub(in crate::session) fn list_status_delta(
-    part: StatePart,
-    decoded: usize,
-    gaps: &DecodeErrors,
-) -> Delta {
+pub(crate) fn list_status_delta(part: StatePart, decoded: usize, gaps: &DecodeErrors) -> Delta {
     match describe_gaps(decoded as u64, gaps) {
         Some(reason) => Delta::Incomplete(part, reason.into()),
         // A valid node list contains at least the responding manager.
@@ -125,7 +120,7 @@ pub(in crate::session) fn list_status_delta(
 
 /// Describes the entries that could not be decoded, if any. For example:
 /// `1 of 3 can't be read (web: invalid type…)`.
-pub(in crate::session) fn describe_gaps(decoded: u64, gaps: &DecodeErrors) -> Option<String> {
+pub(crate) fn describe_gaps(decoded: u64, gaps: &DecodeErrors) -> Option<String> {
     let example = gaps.first_error.as_deref().unwrap_or("no reason given");
     let total = decoded + gaps.count;
     let more = gaps.count.saturating_sub(gaps.names.len() as u64);
@@ -138,20 +133,20 @@ pub(in crate::session) fn describe_gaps(decoded: u64, gaps: &DecodeErrors) -> Op
 }
 
 /// Returns the deltas for a node list. If no entry could be decoded, the nodes stay unchanged.
-pub(in crate::session) fn node_deltas(nodes: DecodedList<Node>) -> Vec<Delta> {
+pub(crate) fn node_deltas(nodes: DecodedList<Node>) -> Vec<Delta> {
     let status = list_status_delta(StatePart::Nodes, nodes.len(), &nodes.gaps);
     list_deltas(status, nodes, Delta::Nodes)
 }
 
 /// Returns the deltas for a service list. If it has only errors, the services stay unchanged.
-pub(in crate::session) fn service_deltas(services: DecodedList<Arc<Service>>) -> Vec<Delta> {
+pub(crate) fn service_deltas(services: DecodedList<Arc<Service>>) -> Vec<Delta> {
     let decoded = services.iter().filter(|service| !service.is_unreadable).count();
     let status = list_status_delta(StatePart::Services, decoded, &services.gaps);
     list_deltas(status, services, Delta::Services)
 }
 
 /// Returns the status delta followed by the list's items, unless no entry could be decoded.
-pub(in crate::session) fn list_deltas<T>(
+pub(crate) fn list_deltas<T>(
     status: Delta,
     list: DecodedList<T>,
     delta: fn(Vec<T>) -> Delta,

@@ -2,12 +2,13 @@
 
 use std::time::{Duration, Instant};
 
+use skep_cluster::{ListId, ListScope};
+use skep_engine::{ResponseCost, ServiceReader};
+
 use super::{Finished, Payload, Poller};
 use crate::{
     access::clock::wall_clock,
-    cluster::{ListId, ListScope},
-    engine::{ResponseCost, ServiceReader},
-    session::poller::{
+    poller::{
         lists::{DeltaSender, stream_list},
         objects::read_objects,
         usage::RequestKind,

@@ -5,15 +5,15 @@ use std::{
     time::{Duration, Instant},
 };
 
+use skep_cluster::{
+    Delta, EngineEvent, ListId, Node, NodeId, Reachability, Service, ServiceId, StatePart, needed,
+};
+use skep_engine::{EngineError, ServiceReader};
+
 use super::{Finished, Payload, Poller};
 use crate::{
     access::clock::wall_clock,
-    cluster::{
-        Delta, EngineEvent, ListId, Node, NodeId, Reachability, Service, ServiceId, StatePart,
-        needed,
-    },
-    engine::{EngineError, ServiceReader},
-    session::poller::{
+    poller::{
         hot_services::Surprise,
         lists::TaskListSummary,
         refusals::{Refusals, node_deltas, service_deltas, unavailable},

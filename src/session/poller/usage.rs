@@ -2,13 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use crate::cluster::StatePart;
-use crate::engine::ResponseCost;
-use crate::session::poller::budget::{Budget, Pacer};
+use skep_cluster::StatePart;
+use skep_engine::ResponseCost;
+
+use crate::poller::budget::{Budget, Pacer};
 
 /// The purpose of a polling request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::session) enum RequestKind {
+pub(crate) enum RequestKind {
     /// All services, with task counts.
     Pulse,
     /// Recently changed services, with task counts.
@@ -130,7 +131,7 @@ impl Usage {
 
 /// Accumulates request costs and event counts.
 #[derive(Debug)]
-pub(in crate::session) struct Meter {
+pub(crate) struct Meter {
     started_at: Instant,
     pub events: u64,
     pub failures: u64,

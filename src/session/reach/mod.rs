@@ -2,26 +2,24 @@
 
 pub(super) mod request;
 
+use skep_action::plan::{TaskProbe, task::find_task};
+use skep_cluster::{
+    Node, Service, Store, Task, Timestamp, overlay::ProbeOutput, sites::is_failure,
+    wiring::SocketCheck,
+};
+use skep_engine::{LogRequest, connect::Connector};
+use skep_triage::checks::reach::{
+    ConnectionTest, ReachQuery, ReachReport, ServiceTrace, TargetUrl, UrlTrace, Verdict,
+};
+
 use super::{
     LogAccess, LogSourceId,
     logs::ends::{TAIL_TIMEOUT, read_last_lines},
     network::run_script,
 };
-use crate::{
-    access::{
-        nodes::{NodeEngines, sockets::read_sockets},
-        shell::ShellStarter,
-    },
-    action::plan::{TaskProbe, task::find_task},
-    cluster::{
-        Node, Service, Store, Task, Timestamp, overlay::ProbeOutput, sites::is_failure,
-        wiring::SocketCheck,
-    },
-    connect::Connector,
-    engine::LogRequest,
-    triage::checks::reach::{
-        ConnectionTest, ReachQuery, ReachReport, ServiceTrace, TargetUrl, UrlTrace, Verdict,
-    },
+use crate::access::{
+    nodes::{NodeEngines, sockets::read_sockets},
+    shell::ShellStarter,
 };
 
 /// The maximum number of dependencies that are traced to explain a server error.

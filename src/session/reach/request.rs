@@ -22,6 +22,16 @@ use rustls::{
     pki_types::{CertificateDer, ServerName, UnixTime},
     server::ParsedCertificate,
 };
+use skep_action::plan::host_connection_command;
+use skep_base::text::truncate_end;
+use skep_cluster::{
+    Node, Period, Timestamp,
+    logs::{Quote, mask_credentials},
+    overlay::{ConnectResult, ProbeOutput},
+    sites::RequestResult,
+};
+use skep_engine::connect::{Connector, Endpoint, TlsFiles, Transport, Tunnel};
+use skep_triage::checks::reach::{Destination, Exchange, RequestError, Response, TargetUrl};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     time::{Instant, timeout, timeout_at},
@@ -29,18 +39,6 @@ use tokio::{
 use tokio_rustls::TlsConnector;
 
 use super::Tracer;
-use crate::{
-    action::plan::host_connection_command,
-    cluster::{
-        Node, Period, Timestamp,
-        overlay::{ConnectResult, ProbeOutput},
-        sites::RequestResult,
-    },
-    connect::{Connector, Endpoint, TlsFiles, Transport, Tunnel},
-    logs::{Quote, mask_credentials},
-    text::truncate_end,
-    triage::checks::reach::{Destination, Exchange, RequestError, Response, TargetUrl},
-};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
@@ -78,7 +76,7 @@ pub(super) async fn get(
 }
 
 /// Sends the request, whatever certificate the server has. No credentials are sent.
-pub(in crate::session) async fn get_unverified(
+pub(crate) async fn get_unverified(
     manager: &Connector,
     address: SocketAddr,
     url: &TargetUrl,
@@ -86,7 +84,7 @@ pub(in crate::session) async fn get_unverified(
     exchange(connect(manager, address, url, false).await?, url).await
 }
 
-pub(in crate::session) fn address_of(
+pub(crate) fn address_of(
     manager: &Connector,
     node: &Node,
     is_manager: bool,

@@ -11,21 +11,18 @@ use std::{
 };
 
 use futures_util::future::join_all;
+use skep_base::background;
+use skep_cluster::{
+    TaskId,
+    usage::{
+        MAX_SAMPLED_NODES, Sample, SampleBatch, SampleError, SamplePace, SampleSource, SampleTarget,
+    },
+};
 use tokio::{sync::watch, task::JoinHandle, time::Instant};
 
 use self::{node::NodeSampler, prometheus::Prometheus};
 use super::{outbox::EventSender, protocol::Event};
-use crate::{
-    access::{NodeEngines, panics::catch_panic},
-    background,
-    cluster::{
-        TaskId,
-        usage::{
-            MAX_SAMPLED_NODES, Sample, SampleBatch, SampleError, SamplePace, SampleSource,
-            SampleTarget,
-        },
-    },
-};
+use crate::access::{NodeEngines, panics::catch_panic};
 
 /// The interval between two samples of a task.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);

@@ -3,17 +3,15 @@
 use std::{collections::HashMap, time::Duration};
 
 use futures_util::{StreamExt, stream};
+use skep_cluster::{
+    NodeId, TaskId,
+    usage::{SAMPLE_STALE_AFTER, SampleError, SampleTarget},
+};
+use skep_engine::{ContainerCounters, EngineError};
 use tokio::time::Instant;
 
 use super::{RoundError, RoundResult, SAMPLE_INTERVAL};
-use crate::{
-    access::{NodeAccessError, NodeEngines},
-    cluster::{
-        NodeId, TaskId,
-        usage::{SAMPLE_STALE_AFTER, SampleError, SampleTarget},
-    },
-    engine::{ContainerCounters, EngineError},
-};
+use crate::access::{NodeAccessError, NodeEngines};
 
 /// The retry delay after a failed login.
 const LOGIN_RETRY_DELAY: Duration = Duration::from_secs(20);

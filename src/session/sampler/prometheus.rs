@@ -7,17 +7,15 @@ use std::{
 };
 
 use serde::Deserialize;
+use skep_base::text::truncate_message;
+use skep_cluster::{
+    TaskId,
+    usage::{Metric, Sample, SampleError, SampleTarget},
+};
 use ureq::{Agent, http::HeaderValue};
 
 use super::{RoundError, RoundResult, SAMPLE_INTERVAL};
-use crate::{
-    cluster::{
-        TaskId,
-        usage::{Metric, Sample, SampleError, SampleTarget},
-    },
-    https::{NoCertificates, basic_authorization, tls_config},
-    text::truncate_message,
-};
+use crate::https::{NoCertificates, basic_authorization, tls_config};
 
 /// The label in which cAdvisor reports a container's task ID.
 const TASK_LABEL: &str = "container_label_com_docker_swarm_task_id";

@@ -5,13 +5,14 @@ use std::sync::LazyLock;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use regex::Regex;
 use serde::Deserialize;
+use skep_cluster::TagError;
+use skep_engine::connect::RegistrySecret;
 use ureq::http::header::WWW_AUTHENTICATE;
 
 use super::{
     check_status,
     origin::{Network, Origin, Response},
 };
-use crate::{cluster::TagError, connect::RegistrySecret};
 
 /// The maximum size of a token service's response.
 const MAX_TOKEN_BYTES: usize = 64 << 10;

@@ -8,17 +8,15 @@ mod tunnel;
 use std::time::{Duration, Instant};
 
 use serde::Deserialize;
+use skep_action::spec::image::{is_tag, registry_name, validate};
+use skep_cluster::{TagError, TagList};
+use skep_engine::connect::{Connector, CredentialStore};
 use tokio::{runtime::Handle, sync::oneshot};
 use ureq::http::{StatusCode, header::LINK};
 
 use self::{
     authorization::{Login, authorize},
     origin::{Network, Origin, Response},
-};
-use crate::{
-    action::spec::image::{is_tag, registry_name, validate},
-    cluster::{TagError, TagList},
-    connect::{Connector, CredentialStore},
 };
 
 /// The time for all requests of one listing.

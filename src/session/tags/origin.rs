@@ -2,6 +2,8 @@
 
 use std::{net::IpAddr, time::Instant};
 
+use skep_cluster::TagError;
+use skep_engine::connect::{Connector, Endpoint};
 use tokio::runtime::Handle;
 use ureq::{
     Agent, Body,
@@ -14,11 +16,7 @@ use ureq::{
 };
 
 use super::tunnel::TunnelConnector;
-use crate::{
-    cluster::TagError,
-    connect::{Connector, Endpoint},
-    https::{proxy, tls_config},
-};
+use crate::https::{proxy, tls_config};
 
 const MAX_REDIRECTS: usize = 3;
 

@@ -10,6 +10,7 @@ use std::{
     time::Duration,
 };
 
+use skep_engine::connect::{Connector, Tunnel};
 use tokio::runtime::Handle;
 use ureq::{
     Error,
@@ -17,8 +18,6 @@ use ureq::{
         self, Buffers, ConnectionDetails, LazyBuffers, NextTimeout, Transport,
     },
 };
-
-use crate::connect::{Connector, Tunnel};
 
 #[derive(Debug)]
 pub(super) struct TunnelConnector {

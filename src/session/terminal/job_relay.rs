@@ -7,14 +7,14 @@ use std::{
 
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
+use skep_action::plan::task::TaskOperation;
+use skep_base::text::{clean, sanitize_multiline};
+use skep_cluster::logs::ansi::strip_escapes;
 use tokio::sync::{mpsc, watch};
 
 use crate::{
-    action::plan::task::TaskOperation,
+    Output,
     job::{Job, JobEvent, JobOutcome, OutputLine},
-    logs::ansi::strip_escapes,
-    session::Output,
-    text::{clean, sanitize_multiline},
 };
 
 /// Interrupts within this time count as one. For example, `timeout` signals both its child and its

@@ -1,10 +1,10 @@
 //! Signals and the standard streams, as the commands and the UI both use them.
 
-pub(crate) mod job_relay;
+pub mod job_relay;
 mod locale;
-pub(crate) mod shell;
-pub(crate) mod signals;
-pub(crate) mod stdin_reader;
+pub mod shell;
+pub mod signals;
+pub mod stdin_reader;
 
 pub use job_relay::relay_job;
 pub use locale::is_utf8;

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, io, path::Path};
 use serde::{Deserialize, Serialize};
 
 use super::{SpecHistory, lock};
-use crate::state::{
+use crate::{
     ensure_private_dir, format,
     own_file::{read_text, replace},
 };

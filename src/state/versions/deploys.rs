@@ -13,14 +13,12 @@ use std::{
 
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
+use skep_cluster::{RolledBackDeploy, StackDeploy, UnfinishedDeploy};
 
 use super::{SpecHistory, encode, file, lock};
 use crate::{
-    cluster::{RolledBackDeploy, StackDeploy, UnfinishedDeploy},
-    state::{
-        DISK, ensure_private_dir, format,
-        own_file::{open_private, read_text, replace},
-    },
+    DISK, ensure_private_dir, format,
+    own_file::{open_private, read_text, replace},
 };
 
 /// Maximum size of a progress file, enough for a thousand writes with the longest names.
@@ -167,9 +165,9 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use serde_json::json;
+    use skep_cluster::{Timestamp, spec::CurrentSpec};
 
     use super::*;
-    use crate::cluster::{Timestamp, spec::CurrentSpec};
 
     #[test]
     fn unfinished_deploy_is_reported_with_its_progress() {

@@ -11,13 +11,11 @@ use std::{
 use flate2::{Compression, GzBuilder, bufread::GzDecoder};
 use ring::digest::{Context, SHA256};
 use serde_json::Value;
+use skep_base::sort::SharedSort;
+use skep_cluster::spec::{SpecVersion, normalize_spec};
 
 use super::EXTENSION;
-use crate::{
-    cluster::spec::{SpecVersion, normalize_spec},
-    sort::SharedSort,
-    state::format,
-};
+use crate::format;
 
 /// Maximum decompressed size of a file in bytes.
 const MAX_DECOMPRESSED_SIZE: usize = 16 << 20;

@@ -21,16 +21,16 @@ use std::{
 
 use rustix::fs::{FlockOperation, flock};
 use serde_json::Value;
+use skep_cluster::{
+    ServiceId, StackDeploy, Timestamp,
+    spec::{CurrentSpec, SpecVersion, without_scale},
+};
 
 pub use self::deploys::DeployProgressFile;
 use self::file::{decode, encode, hash, newest_hash, prune};
 use super::{
     ensure_private_dir,
     own_file::{open_private, read_bytes, replace},
-};
-use crate::cluster::{
-    ServiceId, StackDeploy, Timestamp,
-    spec::{CurrentSpec, SpecVersion, without_scale},
 };
 
 /// Maximum number of versions stored per service.

@@ -3,14 +3,13 @@
 
 use std::{collections::HashMap, sync::Arc};
 
+use skep_base::sort::SharedSort;
+use skep_cluster::{Store, Subject};
+
 use super::grouping::compare_by_impact;
 use crate::{
-    cluster::{Store, Subject},
-    sort::SharedSort,
-    triage::{
-        problem::{CauseEdge, Family, Problem, Remedy, RuleId, ServerFault},
-        rules::stuck::waits_for_its_node,
-    },
+    problem::{CauseEdge, Family, Problem, Remedy, RuleId, ServerFault},
+    rules::stuck::waits_for_its_node,
 };
 
 impl CauseEdge {

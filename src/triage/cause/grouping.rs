@@ -7,24 +7,24 @@ use std::{
     time::Duration,
 };
 
+use skep_base::{sort::SharedSort, text::name_list};
+use skep_cluster::{
+    Disruption, DisruptionKind, Mode, Service, ServiceId, Store, Subject, Timestamp,
+};
+
 use super::{
     edges::group_by_cause,
     trace::{KnownCauses, trace_symptoms},
 };
 use crate::{
-    cluster::{Disruption, DisruptionKind, Mode, Service, ServiceId, Store, Subject, Timestamp},
-    sort::SharedSort,
-    text::name_list,
-    triage::{
-        facts::preceding_change::{
-            annotate_with_changes, attribution, describe_disruption, running_again_at,
-        },
-        problem::{
-            CauseEdge, Family, Fix, Onset, PrecedingChange, Problem, RULES, Remedy, Role, RuleId,
-            Statement, wording::predicate,
-        },
-        rules::{finding::Finding, nodes::has_other_active_node, transfer::is_planned_stop},
+    facts::preceding_change::{
+        annotate_with_changes, attribution, describe_disruption, running_again_at,
     },
+    problem::{
+        CauseEdge, Family, Fix, Onset, PrecedingChange, Problem, RULES, Remedy, Role, RuleId,
+        Statement, wording::predicate,
+    },
+    rules::{finding::Finding, nodes::has_other_active_node, transfer::is_planned_stop},
 };
 
 /// The findings for one object, each paired with its rule's index in `RULES`.

@@ -3,17 +3,16 @@
 
 use std::{collections::HashSet, time::Duration};
 
+use skep_cluster::{
+    NetworkId, Service, ServiceId, Store, Timestamp,
+    evidence::{Fact, Observation},
+};
+
 use crate::{
-    cluster::{
-        NetworkId, Service, ServiceId, Store, Timestamp,
-        evidence::{Fact, Observation},
-    },
-    triage::{
-        cause::trace::symptom::Symptom,
-        evidence::Scope,
-        facts::{observations, suspects::suspects_of, upstream::neighbors},
-        problem::Problem,
-    },
+    cause::trace::symptom::Symptom,
+    evidence::Scope,
+    facts::{observations, suspects::suspects_of, upstream::neighbors},
+    problem::Problem,
 };
 
 const MAX_SERVICES: usize = 200;

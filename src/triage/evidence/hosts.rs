@@ -8,17 +8,16 @@ use std::{
     time::Duration,
 };
 
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    NodeId, Since, Subject,
+    hosts::{HostQuery, Login},
+};
+
 use super::{EvidenceKey, EvidenceRequest, Situation, investigation::Plan, needs::open_problems};
 use crate::{
-    cluster::{
-        NodeId, Since, Subject,
-        hosts::{HostQuery, Login},
-    },
-    sort::SharedSort,
-    triage::{
-        problem::RuleId,
-        rules::containers::{has_faulty_container, taken_port},
-    },
+    problem::RuleId,
+    rules::containers::{has_faulty_container, taken_port},
 };
 
 /// The maximum number of nodes that are read. Those that are involved in a problem take priority.

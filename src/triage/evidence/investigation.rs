@@ -8,14 +8,13 @@ use std::{
     time::Duration,
 };
 
+use skep_cluster::{NodeId, Store, Timestamp, hosts::Login};
+
 use super::{
     Depth, EvidenceKey, EvidenceRequest, needs,
     request::{Limit, MAX_OUTAGE_AGE, Quota},
 };
-use crate::{
-    cluster::{NodeId, Store, Timestamp, hosts::Login},
-    triage::problem::Problem,
-};
+use crate::problem::Problem;
 
 /// The time limit for the requests that an observer sends by itself. Nobody waits for them.
 pub const BACKGROUND_TIME_LIMIT: Duration = Duration::from_secs(30);

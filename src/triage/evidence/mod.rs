@@ -15,6 +15,8 @@ mod traffic;
 
 use std::{collections::BTreeSet, time::Duration};
 
+use skep_cluster::{Service, ServiceId, Since, Store, Timestamp};
+
 pub(super) use self::needs::has_tcp_route;
 pub use self::{
     investigation::{BACKGROUND_TIME_LIMIT, BackgroundReads, Batch, Investigation, Situation},
@@ -22,10 +24,7 @@ pub use self::{
     request::{EvidenceKey, EvidenceRequest, MAX_TASK_OUTPUTS},
     sites::SiteQuery,
 };
-use crate::{
-    cluster::{Service, ServiceId, Since, Store, Timestamp},
-    triage::facts::periods::RECENT_PERIOD,
-};
+use crate::facts::periods::RECENT_PERIOD;
 
 /// How much evidence one round of an investigation collects.
 #[derive(Clone, Debug, PartialEq, Eq)]

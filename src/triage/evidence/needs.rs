@@ -2,6 +2,14 @@
 
 use std::{cmp::Reverse, collections::HashSet, time::Duration};
 
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    NodeId, Service, ServiceId, Since, Store, Subject, Task, TaskState, Timestamp,
+    evidence::RecentErrors,
+    hosts::{Host, Login},
+    wiring::Site,
+};
+
 use super::{
     BackgroundReads, Depth, EvidenceKey, EvidenceRequest, MAX_TASK_OUTPUTS, Scope, Situation,
     hosts::{read_entrances, read_hosts, read_proxy_files},
@@ -13,17 +21,8 @@ use super::{
     traffic::{read_traffic, read_traffic_since},
 };
 use crate::{
-    cluster::{
-        NodeId, Service, ServiceId, Since, Store, Subject, Task, TaskState, Timestamp,
-        evidence::RecentErrors,
-        hosts::{Host, Login},
-        wiring::Site,
-    },
-    sort::SharedSort,
-    triage::{
-        facts::{errors::ErrorQuery, upstream::servers_of},
-        problem::{Problem, RuleId, Severity},
-    },
+    facts::{errors::ErrorQuery, upstream::servers_of},
+    problem::{Problem, RuleId, Severity},
 };
 
 /// The maximum number of logs that one round searches for errors.
@@ -347,7 +346,7 @@ fn read_crash_reasons(plan: &mut Plan<'_>, scope: &Scope, suspects: &Suspects<'_
             scope
                 .at
                 .zip(task.since)
-                .is_none_or(|(at, end)| at.age(end) < crate::triage::facts::periods::RECENT_PERIOD)
+                .is_none_or(|(at, end)| at.age(end) < crate::facts::periods::RECENT_PERIOD)
         })
         .filter(|task| {
             (scope.includes(&task.service) || suspects.logs.contains_key(&task.service))
@@ -417,6 +416,6 @@ fn servers_to_check<'s>(cx: &Situation<'s>, services: &[&'s Service]) -> Vec<&'s
     named.map(|server| server.service).chain(routed).collect()
 }
 
-pub(in crate::triage) fn has_tcp_route(store: &Store, service: &Service) -> bool {
+pub(crate) fn has_tcp_route(store: &Store, service: &Service) -> bool {
     store.wiring().routes_to(&service.id).any(|route| route.tcp_port().is_some())
 }

@@ -2,16 +2,15 @@
 
 use std::time::Duration;
 
-use super::{SiteQuery, Situation};
-use crate::{
-    cluster::{
-        NodeId, Period, ServiceId, Task, TaskId, Timestamp,
-        hosts::{HostQuery, HostReading, Liveness, Login, Outage},
-        sites::{ProxyFileQuery, is_failure},
-        wiring::{ProxyFiles, SocketQuery},
-    },
-    triage::facts::{errors::ErrorQuery, periods::RECOVERY_TIME, sites::AccessLogQuery},
+use skep_cluster::{
+    NodeId, Period, ServiceId, Task, TaskId, Timestamp,
+    hosts::{HostQuery, HostReading, Liveness, Login, Outage},
+    sites::{ProxyFileQuery, is_failure},
+    wiring::{ProxyFiles, SocketQuery},
 };
+
+use super::{SiteQuery, Situation};
+use crate::facts::{errors::ErrorQuery, periods::RECOVERY_TIME, sites::AccessLogQuery};
 
 /// The maximum number of tasks whose last lines are read. The worst problems take priority.
 pub const MAX_TASK_OUTPUTS: usize = 40;
@@ -240,7 +239,7 @@ fn site_pause(address: &str, cx: &Situation<'_>) -> Duration {
     let route = store.wiring().route_of(site);
     let has_logged_failures = route
         .and_then(|route| store.route_failures(route))
-        .is_some_and(|failures| failures.status >= crate::logs::ABANDONED);
+        .is_some_and(|failures| failures.status >= skep_cluster::logs::ABANDONED);
     let is_settling = || store.is_settling(site, cx.now);
     Duration::from_secs(match store.site_check(site) {
         // A user is probably waiting to see whether a change has ended the outage.

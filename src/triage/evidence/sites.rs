@@ -2,16 +2,15 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::{EvidenceKey, EvidenceRequest, Situation, investigation::Plan, needs::open_problems};
-use crate::{
-    cluster::{
-        Node, PublishMode, ServiceId, Store,
-        sites::{Response, SiteCheck, is_failure},
-        wiring::Site,
-    },
-    sort::SharedSort,
-    triage::problem::Severity,
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    Node, PublishMode, ServiceId, Store,
+    sites::{Response, SiteCheck, is_failure},
+    wiring::Site,
 };
+
+use super::{EvidenceKey, EvidenceRequest, Situation, investigation::Plan, needs::open_problems};
+use crate::problem::Severity;
 
 /// One request to a site, through a published port of `node`.
 #[derive(Clone, Debug)]
@@ -30,7 +29,7 @@ pub struct SiteQuery {
 
 impl SiteQuery {
     /// Returns the query, or `None` if no node is known to accept the site's connections.
-    pub(in crate::triage) fn new(site: &Site, store: &Store) -> Option<Self> {
+    pub(crate) fn new(site: &Site, store: &Store) -> Option<Self> {
         let entry = site.entry.as_ref()?;
         let node = store.entry_node(&entry.front, &entry.port)?;
         if entry.port.mode != PublishMode::Host && store.lacks_ipvs(&node.id) {
@@ -40,9 +39,9 @@ impl SiteQuery {
         let routers = router.into_iter().flat_map(|router| router.logged_names());
         // An observer repeats a failed path for a few minutes, so that it notices a fix.
         let is_recent = |check: &&SiteCheck| {
-            check.failing_since.is_some_and(|at| {
-                at.age(check.at) < 5 * crate::triage::facts::periods::RECOVERY_TIME
-            })
+            check
+                .failing_since
+                .is_some_and(|at| at.age(check.at) < 5 * crate::facts::periods::RECOVERY_TIME)
         };
         Some(Self {
             asked_path: store

@@ -2,21 +2,20 @@
 
 use std::collections::{HashMap, HashSet};
 
+use skep_base::sort::SharedSort;
+use skep_cluster::{Period, Service, ServiceId, Since, Task, Timestamp, hosts::Host, wiring::Site};
+
 use super::{
     EvidenceKey, EvidenceRequest, Scope, Situation, investigation::Plan, needs::open_problems,
 };
 use crate::{
-    cluster::{Period, Service, ServiceId, Since, Task, Timestamp, hosts::Host, wiring::Site},
-    sort::SharedSort,
-    triage::{
-        cause::trace::symptom::{Symptom, is_slow},
-        evidence::focus::Focus,
-        facts::{
-            periods::QUIET_PERIOD,
-            suspects::{MAX_TRACES, competing_clients, suspects_of},
-        },
-        problem::{Problem, Severity},
+    cause::trace::symptom::{Symptom, is_slow},
+    evidence::focus::Focus,
+    facts::{
+        periods::QUIET_PERIOD,
+        suspects::{MAX_TRACES, competing_clients, suspects_of},
     },
+    problem::{Problem, Severity},
 };
 
 const MAX_MEASURED_NEIGHBORS: usize = 8;

@@ -5,14 +5,13 @@ use std::{
     time::Duration,
 };
 
+use skep_base::sort::SharedSort;
+use skep_cluster::{Service, Store, Timestamp, wiring::Probe};
+
 use super::{
     EvidenceKey, EvidenceRequest, Situation, investigation::Plan, request::follows_a_change,
 };
-use crate::{
-    cluster::{Service, Store, Timestamp, wiring::Probe},
-    sort::SharedSort,
-    triage::facts::sites::AccessLogQuery,
-};
+use crate::facts::sites::AccessLogQuery;
 
 /// The pauses between two readings of an access log, in seconds.
 struct Pauses {

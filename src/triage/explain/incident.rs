@@ -6,19 +6,20 @@ use std::{
     sync::Arc,
 };
 
-use super::why::{Chain, Explanation, Page, Target};
-use crate::{
-    cluster::{
-        EnteredState, Entry, EntryCategory, EntryLevel, NodeState, Period, ServiceId, Since,
-        StatePart, Store, Subject, Timestamp, describe_clock_skew,
-    },
+use skep_base::{
     sort::SharedSort,
     text::{clean, format_duration, pluralize, truncate_message},
-    triage::{
-        evidence::evidence_task,
-        facts::{context::Context, sites::site_tally},
-        problem::{Family, Onset, Problem, Severity, Thresholds, describe_inexact_onset},
-    },
+};
+use skep_cluster::{
+    EnteredState, Entry, EntryCategory, EntryLevel, NodeState, Period, ServiceId, Since, StatePart,
+    Store, Subject, Timestamp, describe_clock_skew,
+};
+
+use super::why::{Chain, Explanation, Page, Target};
+use crate::{
+    evidence::evidence_task,
+    facts::{context::Context, sites::site_tally},
+    problem::{Family, Onset, Problem, Severity, Thresholds, describe_inexact_onset},
 };
 
 /// The input for an incident report.

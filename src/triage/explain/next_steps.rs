@@ -1,18 +1,16 @@
 //! Turns a problem's fixes and remedies into the steps that every front end shows.
 
 use serde_json::Value;
+use skep_base::sort::SharedSort;
+use skep_cluster::{Availability, Service, ServiceId, Store, Subject, spec::differences};
 
 use crate::{
-    cluster::{Availability, Service, ServiceId, Store, Subject, spec::differences},
-    sort::SharedSort,
-    triage::{
-        facts::{observations::failing_replica, rollback::has_temporary_previous_spec},
-        problem::{
-            CauseEdge, Caution, Certainty, Family, Fix, Lead, Problem, Remedy, RuleId, Setting,
-            fix::command_name,
-        },
-        rules::sites::may_fail_only_for_skep,
+    facts::{observations::failing_replica, rollback::has_temporary_previous_spec},
+    problem::{
+        CauseEdge, Caution, Certainty, Family, Fix, Lead, Problem, Remedy, RuleId, Setting,
+        fix::command_name,
     },
+    rules::sites::may_fail_only_for_skep,
 };
 
 const MAX_NEXT_STEPS: usize = 3;
@@ -77,7 +75,7 @@ impl NextStep {
             cautions: Vec::new(),
             command: Some(format!(
                 "skep task restart {}",
-                crate::text::shell_quote(task.id.short())
+                skep_base::text::shell_quote(task.id.short())
             )),
         })
     }

@@ -2,14 +2,14 @@
 
 use std::{collections::HashSet, sync::Arc};
 
-use crate::{
-    cluster::{
-        Node, ServiceId, Store, TaskState,
-        scheduling::{services_at_risk_on, simulate_eviction},
-        wiring::Affected,
-    },
+use skep_base::{
     sort::SharedSort,
     text::{name_list, pluralize},
+};
+use skep_cluster::{
+    Node, ServiceId, Store, TaskState,
+    scheduling::{services_at_risk_on, simulate_eviction},
+    wiring::Affected,
 };
 
 /// How the loss of a node affects one service.

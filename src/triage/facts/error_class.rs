@@ -4,7 +4,7 @@
 //! (`daemon/cluster/executor/container`, `distribution/errors.go`) and swarmkit
 //! (`manager/scheduler`).
 
-use crate::cluster::{PullFailure, Task, TaskState};
+use skep_cluster::{PullFailure, Task, TaskState};
 
 /// A reason that the scheduler gives for finding no suitable node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -247,12 +247,13 @@ fn reasons(text: &str) -> Vec<(PlacementFailure, u64)> {
 
 #[cfg(test)]
 mod tests {
+    use skep_cluster::{ServiceId, Task, TaskId, TaskSpec, TaskState};
+
     use super::{
         ErrorClass,
         PlacementFailure::{Constraints, MaxPerNode, Resources, Unavailable},
         ReferenceKind, classify, reasons,
     };
-    use crate::cluster::{ServiceId, Task, TaskId, TaskSpec, TaskState};
 
     fn failed(err: &str) -> Task {
         Task {

@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
-use crate::{
-    cluster::{
-        Service, ServiceId, Store, Task, Timestamp,
-        evidence::{Confinement, Fact, Observation, QuotedLine},
-    },
-    sort::SharedSort,
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    Service, ServiceId, Store, Task, Timestamp,
+    evidence::{Confinement, Fact, Observation, QuotedLine},
 };
 
 const MAX_TASKS: usize = 500;

@@ -3,15 +3,15 @@
 use std::{sync::Arc, time::Duration};
 
 use serde_json::{Value, json};
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    Mode, Service, Since, Store, Timestamp, evidence::RunningError, logs::ErrorKind,
+    spec::differences,
+};
 
 use crate::{
-    cluster::{Mode, Service, Since, Store, Timestamp, evidence::RunningError, spec::differences},
-    logs::ErrorKind,
-    sort::SharedSort,
-    triage::{
-        facts::{periods::RECOVERY_TIME, preceding_change::attribution},
-        problem::PrecedingChange,
-    },
+    facts::{periods::RECOVERY_TIME, preceding_change::attribution},
+    problem::PrecedingChange,
 };
 
 /// How long requests may keep succeeding after their cause has appeared. A proxy needs that long to
@@ -29,7 +29,7 @@ const MAX_RARE_ERROR_DELAY: Duration = Duration::from_secs(3 * 60);
 
 /// The period in which a symptom started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::triage) struct OnsetWindow {
+pub(crate) struct OnsetWindow {
     /// The last time at which the service was known to work.
     pub earliest: Timestamp,
     /// The first time at which the symptom was seen.
@@ -73,7 +73,7 @@ impl OnsetWindow {
 
 /// A change to a service's spec.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::triage) struct SpecChange {
+pub(crate) struct SpecChange {
     pub kind: ChangeKind,
     pub at: Timestamp,
     /// The time by which all tasks had the change.
@@ -83,7 +83,7 @@ pub(in crate::triage) struct SpecChange {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::triage) enum ChangeKind {
+pub(crate) enum ChangeKind {
     Created,
     /// The tasks run another program, or with other settings or routes.
     Released,
@@ -159,7 +159,7 @@ impl SpecChange {
             (ChangeKind::Undone, _) => "a release, which has been rolled back since".to_owned(),
             _ => service.last_changes().join(", "),
         };
-        let subject = crate::cluster::Subject::Service(service.id.clone());
+        let subject = skep_cluster::Subject::Service(service.id.clone());
         PrecedingChange { at: self.at, text: text + &attribution(store, &subject, self.at) }
     }
 }
@@ -218,11 +218,7 @@ pub(crate) fn has_worked_without(error: &RunningError, service: &Service, store:
 
 /// Returns true if `error` is new in the current release, and appeared soon after its tasks
 /// started.
-pub(in crate::triage) fn began_with_release(
-    error: &RunningError,
-    service: &Service,
-    store: &Store,
-) -> bool {
+pub(crate) fn began_with_release(error: &RunningError, service: &Service, store: &Store) -> bool {
     let Some(released_at) = error.new_since else { return false };
     // Pulling the image and passing a health check can take minutes.
     let first_tasks = store.tasks_of(&service.id).filter(|task| task.created == Some(released_at));

@@ -5,16 +5,15 @@
 //! (swarmkit `manager/scheduler`). The largest count therefore often refers to nodes that were
 //! never eligible. This module reports the reason that applies to the eligible nodes instead.
 
-use crate::{
-    cluster::{
-        Availability, Node, NodeId, NodeState, PublishMode, Service, Task, TaskSpec, TaskState,
-        scheduling::{supports_platform, unmet_constraint},
-    },
-    sort::SharedSort,
-    triage::facts::{
-        context::ServiceContext,
-        error_class::{ErrorClass, PlacementFailure},
-    },
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    Availability, Node, NodeId, NodeState, PublishMode, Service, Task, TaskSpec, TaskState,
+    scheduling::{supports_platform, unmet_constraint},
+};
+
+use crate::facts::{
+    context::ServiceContext,
+    error_class::{ErrorClass, PlacementFailure},
 };
 
 /// Reasons that make a node ineligible regardless of its current state.

@@ -3,16 +3,15 @@
 
 use std::{sync::Arc, time::Duration};
 
+use skep_cluster::{
+    Disruption, DisruptionKind, EntryCategory, Mode, PastChange, Service, ServiceId, Store,
+    Subject, Task, Timestamp, scheduling::unmet_constraint,
+};
+
 use super::{context::nanos, rollback::offer_rollback};
-use crate::{
-    cluster::{
-        Disruption, DisruptionKind, EntryCategory, Mode, PastChange, Service, ServiceId, Store,
-        Subject, Task, Timestamp, scheduling::unmet_constraint,
-    },
-    triage::problem::{
-        CauseEdge, Family, Fix, GRACE, Lead, Onset, PrecedingChange, Problem, Remedy, RuleId,
-        Severity, urgency::may_be_caused_by_dependency,
-    },
+use crate::problem::{
+    CauseEdge, Family, Fix, GRACE, Lead, Onset, PrecedingChange, Problem, Remedy, RuleId, Severity,
+    urgency::may_be_caused_by_dependency,
 };
 
 const MINUTE: i64 = 60 * 1_000_000_000;

@@ -4,14 +4,13 @@
 
 use std::time::Duration;
 
-use super::preceding_change::{append_explanation, is_after, last_change_kept_tasks};
-use crate::{
-    cluster::{
-        Service, Store, Timestamp, UpdateStatus, scheduling::task_predating_previous_spec,
-        spec::without_temporary_changes,
-    },
-    triage::problem::{CauseEdge, Family, Onset, Problem, Remedy, RuleId, ServerFault},
+use skep_cluster::{
+    Service, Store, Timestamp, UpdateStatus, scheduling::task_predating_previous_spec,
+    spec::without_temporary_changes,
 };
+
+use super::preceding_change::{append_explanation, is_after, last_change_kept_tasks};
+use crate::problem::{CauseEdge, Family, Onset, Problem, Remedy, RuleId, ServerFault};
 
 /// A problem younger than this may be a single failure followed by the wait for a new task.
 const SINGLE_FAILURE_WINDOW: i64 = 10 * 1_000_000_000;

@@ -2,15 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use crate::{
-    cluster::{
-        Service, Store, Timestamp,
-        evidence::{Connections, SocketTable},
-    },
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    Service, Store, Timestamp,
+    evidence::{Connections, SocketTable},
     logs::{ErrorKind, StatedError},
-    sort::SharedSort,
-    triage::facts::upstream::{neighbors, services_at},
 };
+
+use crate::facts::upstream::{neighbors, services_at};
 
 /// The maximum number of symptoms that are traced. The worst ones take priority.
 pub(crate) const MAX_TRACES: usize = 20;
@@ -19,7 +18,7 @@ pub(crate) const MAX_TRACES: usize = 20;
 const MAX_SUSPECTS: usize = 24;
 
 #[derive(Clone, Debug)]
-pub(in crate::triage) struct Suspect<'s> {
+pub(crate) struct Suspect<'s> {
     pub service: &'s Service,
     /// The index of the suspect that uses this one. The symptom's own service has none.
     pub client: Option<usize>,
@@ -34,7 +33,7 @@ pub(in crate::triage) struct Suspect<'s> {
 type Servers<'s> = BTreeMap<&'s str, (&'s Service, Option<u16>)>;
 
 /// Returns the suspects, starting with `service`. Each comes after its client.
-pub(in crate::triage) fn suspects_of<'s>(
+pub(crate) fn suspects_of<'s>(
     store: &'s Store,
     service: &'s Service,
     crash_reason: Option<&StatedError>,
@@ -151,7 +150,7 @@ pub(crate) fn socket_tables<'s>(
 }
 
 /// Returns the connections of the tasks of `client` that lead to other services.
-pub(in crate::triage) fn connections_of<'s>(
+pub(crate) fn connections_of<'s>(
     store: &'s Store,
     client: &Service,
     now: Timestamp,
@@ -164,7 +163,7 @@ pub(in crate::triage) fn connections_of<'s>(
 }
 
 /// Returns the possible clients of the suspects, if an error reports too many connections.
-pub(in crate::triage) fn competing_clients<'s>(
+pub(crate) fn competing_clients<'s>(
     store: &'s Store,
     suspects: &[Suspect<'s>],
     crash_reason: Option<&StatedError>,

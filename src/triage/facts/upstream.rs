@@ -2,16 +2,15 @@
 
 use std::{collections::BTreeSet, net::IpAddr};
 
-use super::context::{Context, ServiceContext};
-use crate::{
-    cluster::{
-        Service, Store,
-        evidence::EVIDENCE_VALIDITY,
-        wiring::{Fault, FaultStage, HostReference, Origin, Topology},
-    },
+use skep_cluster::{
+    Service, Store,
+    evidence::EVIDENCE_VALIDITY,
     logs::{ErrorKind, StatedError},
-    triage::problem::{CauseEdge, ServerFault},
+    wiring::{Fault, FaultStage, HostReference, Origin, Topology},
 };
+
+use super::context::{Context, ServiceContext};
+use crate::problem::{CauseEdge, ServerFault};
 
 /// A service that a client has tried to use.
 pub(crate) struct Server<'s> {

@@ -2,22 +2,20 @@
 //! does not have the fault.
 
 use serde_json::Value;
+use skep_cluster::{
+    Service, Store,
+    spec::items,
+    volumes::Repin,
+    wiring::{
+        ContainerWiring, Fault, FaultKind, ListenFault, Request, Route, Site, Topology, Wiring,
+    },
+};
 
 use super::onset_window::OnsetWindow;
 use crate::{
-    cluster::{
-        Service, Store,
-        spec::items,
-        volumes::Repin,
-        wiring::{
-            ContainerWiring, Fault, FaultKind, ListenFault, Request, Route, Site, Topology, Wiring,
-        },
-    },
-    triage::{
-        checks::reach::TargetUrl,
-        facts::rollback::has_temporary_previous_spec,
-        problem::{Fix, Setting},
-    },
+    checks::reach::TargetUrl,
+    facts::rollback::has_temporary_previous_spec,
+    problem::{Fix, Setting},
 };
 
 /// Returns the fix for a fault in the specs, if there is exactly one way to correct it.

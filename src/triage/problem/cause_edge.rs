@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::cluster::{NetworkId, NodeId, ServiceId, Subject, wiring::ListenFault};
+use skep_cluster::{NetworkId, NodeId, ServiceId, Subject, wiring::ListenFault};
 
 /// The object that causes a finding, and the reason that it does.
 #[derive(Clone, Debug, PartialEq, Eq)]

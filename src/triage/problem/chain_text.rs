@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::{cluster::Subject, logs::StatedError};
+use skep_cluster::{Subject, logs::StatedError};
 
 /// The headline and the links of a chain at one time. A resolved problem keeps those of its worst
 /// moment.

@@ -2,15 +2,14 @@
 
 use std::{sync::Arc, time::Duration};
 
-use crate::{
-    cluster::{
-        Mount, NodeId, Service, ServiceId, Store, Subject,
-        spec::{Quantity, Topic, Unit, describe_differences},
-        volumes::Repin,
-    },
-    text::{clean, format_duration, is_valid_host, shell_quote},
-    triage::problem::Remedy,
+use skep_base::text::{clean, format_duration, is_valid_host, shell_quote};
+use skep_cluster::{
+    Mount, NodeId, Service, ServiceId, Store, Subject,
+    spec::{Quantity, Topic, Unit, describe_differences},
+    volumes::Repin,
 };
+
+use crate::problem::Remedy;
 
 /// Longer names are replaced by IDs, so that a command is never truncated.
 const MAX_NAME_BYTES: usize = 100;

@@ -14,6 +14,7 @@ pub(super) mod wording;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use skep_cluster::{NodeId, Silence, Subject, TaskId, Timestamp, logs::StatedError};
 
 pub use self::{
     catalog::{RULES, RuleId, rule},
@@ -26,10 +27,6 @@ pub use self::{
     trace::{Certainty, Hop, Lead, OutsideCause, Trace, TraceEnd},
     urgency::Urgency,
     wording::{Statement, Wording},
-};
-use crate::{
-    cluster::{NodeId, Silence, Subject, TaskId, Timestamp},
-    logs::StatedError,
 };
 
 /// The severity of a finding or problem.

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
+use skep_base::text::{self, format_age};
+use skep_cluster::{ProblemOnset, Store, Subject, Timestamp};
+
 use super::Problem;
-use crate::{
-    cluster::{ProblemOnset, Store, Subject, Timestamp},
-    text::{self, format_age},
-};
 
 /// When a problem started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

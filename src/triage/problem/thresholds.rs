@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use crate::cluster::history::CrashLimits;
+use skep_cluster::history::CrashLimits;
 
 /// How long a service may be missing replicas by default before it is reported.
 pub const GRACE: Duration = CrashLimits::DEFAULT.grace;

@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
+use skep_cluster::{ServiceId, Subject, logs::StatedError};
+
 use super::{Problem, RuleId};
-use crate::{
-    cluster::{ServiceId, Subject},
-    logs::StatedError,
-};
 
 /// The path from a symptom to the service at which the trace ended.
 #[derive(Clone, Debug, PartialEq, Eq)]

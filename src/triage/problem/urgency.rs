@@ -2,10 +2,9 @@
 
 use std::{cmp::Reverse, sync::Arc};
 
-use crate::{
-    sort::SharedSort,
-    triage::problem::{Problem, RuleId, Severity},
-};
+use skep_base::sort::SharedSort;
+
+use crate::problem::{Problem, RuleId, Severity};
 
 /// A sort key that puts the most urgent problem first. It does not depend on observed history, so
 /// a new session sorts problems the same way as a long-running one.
@@ -55,7 +54,7 @@ impl Problem {
 }
 
 /// Sorts problems by urgency within these groups: active, suppressed, advice, resolved.
-pub(crate) fn rank(problems: &mut [Arc<Problem>]) {
+pub fn rank(problems: &mut [Arc<Problem>]) {
     // Computing a key visits the grouped problems, so it is done only once for each problem.
     problems.shared_sort_by_cached_key(|p| {
         let group = (p.resolved_at.is_some(), p.severity == Severity::Advice, p.is_suppressed());

@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::{
-    text::{name_list, pluralize},
-    triage::problem::{CauseEdge, Problem, RuleId},
-};
+use skep_base::text::{name_list, pluralize};
+
+use crate::problem::{CauseEdge, Problem, RuleId};
 
 /// What a finding states, with the relevant numbers and without a final period.
 #[derive(Clone, Debug, PartialEq, Eq)]

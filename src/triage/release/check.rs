@@ -8,22 +8,21 @@ use std::{
     time::Duration,
 };
 
+use skep_base::text::pluralize;
+use skep_cluster::{
+    Service, ServiceId, Store, Task, TaskId, Timestamp,
+    history::exited_prematurely,
+    logs::Recurrence,
+    wiring::{ListenFault, SocketCheck, SocketQuery},
+};
+
 use super::ReleaseWatch;
 use crate::{
-    cluster::{
-        Service, ServiceId, Store, Task, TaskId, Timestamp,
-        history::exited_prematurely,
-        wiring::{ListenFault, SocketCheck, SocketQuery},
+    facts::errors::{
+        BaselineGap, LoggedError, Novelty, ServiceErrors, Trigger, query::has_log,
+        report::MIN_RECURRENCES,
     },
-    logs::Recurrence,
-    text::pluralize,
-    triage::{
-        facts::errors::{
-            BaselineGap, LoggedError, Novelty, ServiceErrors, Trigger, query::has_log,
-            report::MIN_RECURRENCES,
-        },
-        problem::{CauseEdge, Family, Problem, ServerFault},
-    },
+    problem::{CauseEdge, Family, Problem, ServerFault},
 };
 
 /// The interval between reads of the sockets, until every port is open.

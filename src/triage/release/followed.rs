@@ -2,13 +2,12 @@
 
 use std::{sync::Arc, time::Duration};
 
+use skep_cluster::{ServiceId, Since, Store, Timestamp};
+
 use super::{ReleaseRead, ReleaseWatch, RequestFault, RequestWatch, has_outside_cause};
 use crate::{
-    cluster::{ServiceId, Since, Store, Timestamp},
-    triage::{
-        facts::errors::{ErrorQuery, ServiceErrors},
-        problem::{Problem, SiteRequests},
-    },
+    facts::errors::{ErrorQuery, ServiceErrors},
+    problem::{Problem, SiteRequests},
 };
 
 /// How long the logs are read after a rollout has ended.

@@ -1,10 +1,9 @@
 //! The reads that the judges of a release request from their front end.
 
+use skep_cluster::{Store, Timestamp, wiring::SocketQuery};
+
 use super::RequestWatch;
-use crate::{
-    cluster::{Store, Timestamp, wiring::SocketQuery},
-    triage::{evidence::EvidenceRequest, facts::errors::ErrorQuery},
-};
+use crate::{evidence::EvidenceRequest, facts::errors::ErrorQuery};
 
 /// A read that is due. The front end passes it to its session, and records the result.
 pub enum ReleaseRead {

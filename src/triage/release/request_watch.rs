@@ -7,29 +7,28 @@ use std::{
     time::Duration,
 };
 
+use skep_base::text::pluralize;
+use skep_cluster::{
+    Service, ServiceId, Since, Store, Timestamp,
+    logs::{Quote, is_about_dropped_connection},
+    sites::{RequestError, SiteCheck},
+    wiring::{RouteSource, Site},
+};
+
 use super::{
     SiteVerdict,
     site_comparison::{SiteComparison, TIMED_REQUESTS},
 };
 use crate::{
-    cluster::{
-        Service, ServiceId, Since, Store, Timestamp,
-        sites::{RequestError, SiteCheck},
-        wiring::{RouteSource, Site},
+    evidence::{BACKGROUND_TIME_LIMIT, EvidenceRequest, SiteQuery},
+    facts::{
+        errors::{Baseline, ErrorQuery, LoggedError, ServiceErrors, Trigger},
+        periods::RECENT_PERIOD,
+        sites::{RequestCounts, Traffic, site_state},
+        suspects::suspects_of,
+        upstream::{neighbors, services_at},
     },
-    logs::{Quote, is_about_dropped_connection},
-    text::pluralize,
-    triage::{
-        evidence::{BACKGROUND_TIME_LIMIT, EvidenceRequest, SiteQuery},
-        facts::{
-            errors::{Baseline, ErrorQuery, LoggedError, ServiceErrors, Trigger},
-            periods::RECENT_PERIOD,
-            sites::{RequestCounts, Traffic, site_state},
-            suspects::suspects_of,
-            upstream::{neighbors, services_at},
-        },
-        problem::SiteRequests,
-    },
+    problem::SiteRequests,
 };
 
 const MAX_SITES: usize = 20;

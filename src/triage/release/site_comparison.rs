@@ -2,7 +2,7 @@
 
 use std::{fmt, time::Duration};
 
-use crate::cluster::{
+use skep_cluster::{
     ServiceId, Timestamp,
     evidence::Slowdown,
     sites::{RequestError, Response, SiteCheck, is_failure},

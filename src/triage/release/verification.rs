@@ -2,13 +2,12 @@
 
 use std::{collections::BTreeSet, ops::RangeInclusive, time::Duration};
 
+use skep_cluster::{Service, ServiceId, Store, Timestamp, wiring::SocketCheck};
+
 use super::{ReleaseCheck, ReleaseFault, ReleaseRead, ReleaseWatch, RequestFault, RequestWatch};
 use crate::{
-    cluster::{Service, ServiceId, Store, Timestamp, wiring::SocketCheck},
-    triage::{
-        facts::errors::{BaselineGap, LoggedError, ServiceErrors},
-        problem::SiteRequests,
-    },
+    facts::errors::{BaselineGap, LoggedError, ServiceErrors},
+    problem::SiteRequests,
 };
 
 /// How long to wait for the task list, and for the reads before the write and after the period.

@@ -2,15 +2,13 @@
 
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
+use skep_base::sort::SharedSort;
+use skep_cluster::{Service, Store, Task, TaskSpec, Timestamp, UpdateStatus, logs::Quote};
+
 use super::{ReleaseWatch, followed::WATCH_AFTER_END};
-use crate::{
-    cluster::{Service, Store, Task, TaskSpec, Timestamp, UpdateStatus},
-    logs::Quote,
-    sort::SharedSort,
-    triage::facts::{
-        errors::ErrorQuery,
-        sites::{Figures, SiteTraffic},
-    },
+use crate::facts::{
+    errors::ErrorQuery,
+    sites::{Figures, SiteTraffic},
 };
 
 const MAX_VERSIONS: usize = 3;

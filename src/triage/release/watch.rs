@@ -2,12 +2,11 @@
 
 use std::{collections::HashSet, time::Duration};
 
-use crate::{
-    cluster::{Service, ServiceId, Since, Store, Task, TaskId, Timestamp},
-    triage::facts::errors::{
-        Baseline, ErrorQuery, ServiceErrors, TaskLog,
-        query::{LAST_HOUR, has_log, previous_tasks},
-    },
+use skep_cluster::{Service, ServiceId, Since, Store, Task, TaskId, Timestamp};
+
+use crate::facts::errors::{
+    Baseline, ErrorQuery, ServiceErrors, TaskLog,
+    query::{LAST_HOUR, has_log, previous_tasks},
 };
 
 /// The shortest pause between two reads.

@@ -1,13 +1,12 @@
 //! Best-practice recommendations for service specs.
 
+use skep_base::text::format_duration;
+use skep_cluster::{Service, scheduling::Overlap};
+
 use crate::{
-    cluster::{Service, scheduling::Overlap},
-    text::format_duration,
-    triage::{
-        facts::context::ServiceContext,
-        problem::{Remedy, wording::predicate},
-        rules::finding::Finding,
-    },
+    facts::context::ServiceContext,
+    problem::{Remedy, wording::predicate},
+    rules::finding::Finding,
 };
 
 /// Returns true if the service publishes a port or has a router.

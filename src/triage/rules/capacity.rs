@@ -2,15 +2,16 @@
 
 use std::collections::BinaryHeap;
 
-use crate::{
-    cluster::{Node, Resource, Resources, format_resource},
+use skep_base::{
     sort::SharedSort,
     text::{format_bytes, format_cpus, pluralize},
-    triage::{
-        facts::context::Context,
-        problem::{Onset, Remedy, Severity},
-        rules::finding::Finding,
-    },
+};
+use skep_cluster::{Node, Resource, Resources, format_resource};
+
+use crate::{
+    facts::context::Context,
+    problem::{Onset, Remedy, Severity},
+    rules::finding::Finding,
 };
 
 /// Reports that reservations use almost all capacity of the available nodes, so new tasks may stay

@@ -2,23 +2,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use skep_base::text::{name_list, pluralize, shell_quote};
+use skep_cluster::{
+    Container, ContainerState, Membership, Mount, Node, PublishMode, ServiceId, Store, Subject,
+    Task,
+    evidence::EVIDENCE_VALIDITY,
+    hosts::{ContainerDetails, Host},
+    wiring::StandaloneProxy,
+};
+
 use crate::{
-    cluster::{
-        Container, ContainerState, Membership, Mount, Node, PublishMode, ServiceId, Store, Subject,
-        Task,
-        evidence::EVIDENCE_VALIDITY,
-        hosts::{ContainerDetails, Host},
-        wiring::StandaloneProxy,
+    facts::{
+        context::Context,
+        error_class::{ErrorClass, classify},
     },
-    text::{name_list, pluralize, shell_quote},
-    triage::{
-        facts::{
-            context::Context,
-            error_class::{ErrorClass, classify},
-        },
-        problem::{Onset, Remedy, Severity, wording::predicate},
-        rules::finding::Finding,
-    },
+    problem::{Onset, Remedy, Severity, wording::predicate},
+    rules::finding::Finding,
 };
 
 fn current_hosts<'a>(cx: &Context<'a>) -> impl Iterator<Item = (&'a Node, &'a Host)> {

@@ -2,21 +2,20 @@
 
 use std::collections::BTreeSet;
 
+use skep_base::text::pluralize;
+use skep_cluster::{Task, TaskState};
+
 use super::{
     containers::{describe_port_holder, taken_port},
     nodes::has_other_active_node,
 };
 use crate::{
-    cluster::{Task, TaskState},
-    text::pluralize,
-    triage::{
-        facts::{
-            context::ServiceContext,
-            error_class::{ErrorClass, ReferenceKind},
-        },
-        problem::{CauseEdge, Remedy},
-        rules::finding::Finding,
+    facts::{
+        context::ServiceContext,
+        error_class::{ErrorClass, ReferenceKind},
     },
+    problem::{CauseEdge, Remedy},
+    rules::finding::Finding,
 };
 
 /// Explains `invalid mount config for type "bind": bind source path does not exist: PATH`.

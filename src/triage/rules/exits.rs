@@ -2,24 +2,23 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use skep_base::text::{format_bytes, format_duration, pluralize};
+use skep_cluster::{
+    Task, TaskHealthCheck,
+    history::{Crash, OBSERVATION_PERIOD},
+};
+
 use super::{
     spec_faults::{Stage, with_spec_faults},
     stated_errors::with_crash_reason,
 };
 use crate::{
-    cluster::{
-        Task, TaskHealthCheck,
-        history::{Crash, OBSERVATION_PERIOD},
+    facts::{
+        context::ServiceContext,
+        error_class::{ErrorClass, classify},
     },
-    text::{format_bytes, format_duration, pluralize},
-    triage::{
-        facts::{
-            context::ServiceContext,
-            error_class::{ErrorClass, classify},
-        },
-        problem::{Fix, Onset, Remedy, Setting, Severity, wording::predicate},
-        rules::finding::Finding,
-    },
+    problem::{Fix, Onset, Remedy, Setting, Severity, wording::predicate},
+    rules::finding::Finding,
 };
 
 /// The maximum number of characters of an engine error in a message. The evidence has the rest.
@@ -454,7 +453,7 @@ pub fn unrecognized_error(s: &ServiceContext<'_>) -> Option<Finding> {
     };
     let tasks = s.tasks_with_error(|class| *class == ErrorClass::Other || is_undiagnosed(class));
     let newest = tasks.first()?;
-    let detail = crate::text::truncate_end(&newest.reason(), MAX_ERROR_CHARS);
+    let detail = skep_base::text::truncate_end(&newest.reason(), MAX_ERROR_CHARS);
     let hosts = if newest.node.is_some() { s.format_hostnames(&tasks) } else { String::new() };
     let location = if hosts.is_empty() { hosts } else { format!(" (on {hosts})") };
     Some(

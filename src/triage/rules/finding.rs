@@ -2,14 +2,12 @@
 
 use std::sync::Arc;
 
+use skep_base::text::pluralize;
+use skep_cluster::{Node, NodeId, Subject, Task, Timestamp, logs::StatedError};
+
 use crate::{
-    cluster::{Node, NodeId, Subject, Task, Timestamp},
-    logs::StatedError,
-    text::pluralize,
-    triage::{
-        facts::context::{Context, ServiceContext},
-        problem::{CauseEdge, Evidence, Fix, Onset, Remedy, Severity, Statement, Wording},
-    },
+    facts::context::{Context, ServiceContext},
+    problem::{CauseEdge, Evidence, Fix, Onset, Remedy, Severity, Statement, Wording},
 };
 
 /// A rule's check function, by the kind of object that it inspects.
@@ -46,7 +44,7 @@ pub struct Finding {
     pub caused_by: Option<CauseEdge>,
     /// Overrides the rule's impact with a lower value.
     pub impact: Option<u8>,
-    /// See [`crate::triage::problem::Problem::traffic`].
+    /// See [`crate::problem::Problem::traffic`].
     pub traffic: usize,
     /// True if the finding has no ongoing effect. Such a finding ranks below current symptoms.
     pub is_resolved: bool,

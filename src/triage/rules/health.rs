@@ -2,20 +2,19 @@
 
 use std::time::Duration;
 
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    ContainerExit, HealthCheck, Service, Task, TaskHealthCheck, spec::health_check_hosts,
+};
+
 use super::{
     exits::{failure_count_suffix, short_count_suffix},
     spec_faults::{Stage, with_fix, with_spec_faults},
 };
 use crate::{
-    cluster::{
-        ContainerExit, HealthCheck, Service, Task, TaskHealthCheck, spec::health_check_hosts,
-    },
-    sort::SharedSort,
-    triage::{
-        facts::{context::ServiceContext, error_class::ErrorClass},
-        problem::{CauseEdge, Fix, Remedy, ServerFault, Setting},
-        rules::finding::Finding,
-    },
+    facts::{context::ServiceContext, error_class::ErrorClass},
+    problem::{CauseEdge, Fix, Remedy, ServerFault, Setting},
+    rules::finding::Finding,
 };
 
 /// The range of start periods that skep suggests. A server that needs longer has another problem.

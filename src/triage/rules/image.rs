@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use skep_base::text::{pluralize, truncate_end};
+use skep_cluster::{Platform, PullFailure, Task, scheduling::supports_platform};
+
 use crate::{
-    cluster::{Platform, PullFailure, Task, scheduling::supports_platform},
-    text::{pluralize, truncate_end},
-    triage::{
-        facts::{context::ServiceContext, error_class::ErrorClass},
-        problem::{Onset, Remedy, wording::predicate},
-        rules::finding::Finding,
-    },
+    facts::{context::ServiceContext, error_class::ErrorClass},
+    problem::{Onset, Remedy, wording::predicate},
+    rules::finding::Finding,
 };
 
 /// The maximum length of a quoted answer from a registry.
@@ -85,7 +84,11 @@ pub fn missing(s: &ServiceContext<'_>) -> Option<Finding> {
 /// Describes the pull that shows the registry's response, which the engine leaves out of a task.
 fn describe_manual_pull(s: &ServiceContext<'_>, tasks: &[&Task]) -> String {
     let image = tasks.first().map(|task| task.image_tag()).unwrap_or_default();
-    format!("on {}, run docker pull {}", s.format_hostnames(tasks), crate::text::shell_quote(image))
+    format!(
+        "on {}, run docker pull {}",
+        s.format_hostnames(tasks),
+        skep_base::text::shell_quote(image)
+    )
 }
 
 /// Explains `pull access denied`, `unauthorized: …` and `no basic auth credentials`.

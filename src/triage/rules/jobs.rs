@@ -1,17 +1,16 @@
 //! Rules for failed jobs and exhausted restart policies.
 
+use skep_base::text::pluralize;
+use skep_cluster::{Availability, Mode, RestartCondition, Task, TaskState, history::IdleState};
+
 use crate::{
-    cluster::{Availability, Mode, RestartCondition, Task, TaskState, history::IdleState},
-    text::pluralize,
-    triage::{
-        facts::{
-            context::ServiceContext,
-            error_class::{ErrorClass, classify},
-            upstream::obstacle,
-        },
-        problem::{Remedy, wording::predicate},
-        rules::finding::Finding,
+    facts::{
+        context::ServiceContext,
+        error_class::{ErrorClass, classify},
+        upstream::obstacle,
     },
+    problem::{Remedy, wording::predicate},
+    rules::finding::Finding,
 };
 
 /// Reports an unfinished job with failed tasks, whether or not it is still retrying. This is only a

@@ -3,17 +3,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use skep_base::text::name_list;
+use skep_cluster::{
+    Service,
+    evidence::{ReachedLimit, VITALS_VALIDITY},
+};
+
 use crate::{
-    cluster::{
-        Service,
-        evidence::{ReachedLimit, VITALS_VALIDITY},
-    },
-    text::name_list,
-    triage::{
-        facts::context::ServiceContext,
-        problem::{Fix, Onset, Remedy, Setting, wording::predicate},
-        rules::finding::Finding,
-    },
+    facts::context::ServiceContext,
+    problem::{Fix, Onset, Remedy, Setting, wording::predicate},
+    rules::finding::Finding,
 };
 
 /// Reports a task that has reached a limit. `cpu-throttled` covers the CPU limit.
@@ -39,7 +38,7 @@ pub fn limit_reached(s: &ServiceContext<'_>) -> Option<Finding> {
     ))
 }
 
-pub(in crate::triage) fn with_remedy_for(
+pub(crate) fn with_remedy_for(
     finding: Finding,
     service: &Service,
     limit: &ReachedLimit,

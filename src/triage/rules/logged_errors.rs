@@ -3,20 +3,21 @@
 
 use std::time::Duration;
 
+use skep_cluster::{
+    evidence::{EVIDENCE_VALIDITY, Observation, RunningError},
+    logs::ErrorKind,
+};
+
 use super::stated_errors::with_stated_error;
 use crate::{
-    cluster::evidence::{EVIDENCE_VALIDITY, Observation, RunningError},
-    logs::ErrorKind,
-    triage::{
-        facts::{
-            context::ServiceContext,
-            onset_window::began_with_release,
-            suspects::{MAX_TRACES, suspects_of},
-            upstream::{Obstacle, obstacle, servers_of},
-        },
-        problem::{Evidence, Onset, Remedy, Severity, wording::predicate},
-        rules::finding::Finding,
+    facts::{
+        context::ServiceContext,
+        onset_window::began_with_release,
+        suspects::{MAX_TRACES, suspects_of},
+        upstream::{Obstacle, obstacle, servers_of},
     },
+    problem::{Evidence, Onset, Remedy, Severity, wording::predicate},
+    rules::finding::Finding,
 };
 
 /// How long after a deploy its new errors are reported.

@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
+use skep_cluster::Node;
+
 use crate::{
-    cluster::Node,
-    triage::{
-        facts::context::{Context, ServiceContext},
-        problem::{Remedy, wording::predicate},
-        rules::finding::Finding,
-    },
+    facts::context::{Context, ServiceContext},
+    problem::{Remedy, wording::predicate},
+    rules::finding::Finding,
 };
 
 /// How long an operation may go without a write before it is reported. A replacement can take

@@ -5,15 +5,16 @@ use std::{
     time::Duration,
 };
 
-use crate::{
-    cluster::{Availability, Node, NodeState, Role, Timestamp},
+use skep_base::{
     sort::SharedSort,
     text::{format_duration, name_list, pluralize},
-    triage::{
-        facts::context::{Context, nanos},
-        problem::{Remedy, wording::predicate},
-        rules::finding::Finding,
-    },
+};
+use skep_cluster::{Availability, Node, NodeState, Role, Timestamp};
+
+use crate::{
+    facts::context::{Context, nanos},
+    problem::{Remedy, wording::predicate},
+    rules::finding::Finding,
 };
 
 fn hostnames(nodes: &[&Node]) -> String {

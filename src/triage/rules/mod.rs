@@ -32,7 +32,7 @@ pub mod usage;
 pub mod wiring;
 
 use self::finding::Check;
-use crate::triage::problem::RuleId;
+use crate::problem::RuleId;
 
 /// Returns the function that implements a rule of the catalog.
 pub(super) fn check_of(id: RuleId) -> Check {

@@ -2,22 +2,23 @@
 
 use std::{cmp::Reverse, time::Duration};
 
-use crate::{
-    cluster::{
-        Availability, Node, NodeId, NodeState, Role, Store, Task, TaskState, Timestamp,
-        hosts::{HostReading, Liveness, OutageCause, OutageVerdict},
-    },
+use skep_base::{
     sort::SharedSort,
     text::{format_duration, pluralize},
-    triage::{
-        facts::context::{
-            Context, RECENT_WINDOW,
-            expected_delays::{has_disk_full_error, has_space_again},
-            nanos,
-        },
-        problem::{Evidence, Onset, Remedy, wording::predicate},
-        rules::finding::Finding,
+};
+use skep_cluster::{
+    Availability, Node, NodeId, NodeState, Role, Store, Task, TaskState, Timestamp,
+    hosts::{HostReading, Liveness, OutageCause, OutageVerdict},
+};
+
+use crate::{
+    facts::context::{
+        Context, RECENT_WINDOW,
+        expected_delays::{has_disk_full_error, has_space_again},
+        nanos,
     },
+    problem::{Evidence, Onset, Remedy, wording::predicate},
+    rules::finding::Finding,
 };
 
 fn role_label(node: &Node) -> &'static str {

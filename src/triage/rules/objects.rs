@@ -5,18 +5,19 @@ use std::{
     time::Duration,
 };
 
-use crate::{
-    cluster::{
-        AddressUsage, Network, NetworkId, PublishMode, Service, ServiceDrift, Stack, StatePart,
-        Subject, Timestamp, volumes::StaleCopy,
-    },
+use skep_base::{
     sort::SharedSort,
     text::{name_list, pluralize},
-    triage::{
-        facts::context::{Context, ServiceContext},
-        problem::{Onset, Remedy, Severity, wording::predicate},
-        rules::finding::Finding,
-    },
+};
+use skep_cluster::{
+    AddressUsage, Network, NetworkId, PublishMode, Service, ServiceDrift, Stack, StatePart,
+    Subject, Timestamp, volumes::StaleCopy,
+};
+
+use crate::{
+    facts::context::{Context, ServiceContext},
+    problem::{Onset, Remedy, Severity, wording::predicate},
+    rules::finding::Finding,
 };
 
 /// The minimum age of an unused object. A newer one may be meant for an upcoming service.

@@ -2,16 +2,14 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use skep_base::{sort::SharedSort, text::name_list};
+use skep_cluster::{Absence, Node, NodeId, NodeState, PeerList, Subject, Task};
+
 use crate::{
-    cluster::{Absence, Node, NodeId, NodeState, PeerList, Subject, Task},
-    sort::SharedSort,
-    text::name_list,
-    triage::{
-        checks::network_check::{IssueKind, describe_wrong_address},
-        facts::context::Context,
-        problem::{Onset, Remedy, wording::predicate},
-        rules::finding::Finding,
-    },
+    checks::network_check::{IssueKind, describe_wrong_address},
+    facts::context::Context,
+    problem::{Onset, Remedy, wording::predicate},
+    rules::finding::Finding,
 };
 
 /// How long a node gets to rejoin the gossip cluster after it becomes ready. It usually takes a few

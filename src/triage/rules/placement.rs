@@ -2,24 +2,25 @@
 
 use std::sync::Arc;
 
-use crate::{
-    cluster::{
-        Availability, Node, NodeState, Resource, format_resource,
-        scheduling::{
-            blocked_replacement, constraint_key_and_value, supports_platform, unmet_constraint,
-        },
-    },
+use skep_base::{
     sort::SharedSort,
     text::{name_list, pluralize},
-    triage::{
-        facts::{
-            context::ServiceContext,
-            error_class::PlacementFailure,
-            placement_diagnosis::{PlacementDiagnosis, host_ports, is_available},
-        },
-        problem::{CauseEdge, Remedy},
-        rules::finding::Finding,
+};
+use skep_cluster::{
+    Availability, Node, NodeState, Resource, format_resource,
+    scheduling::{
+        blocked_replacement, constraint_key_and_value, supports_platform, unmet_constraint,
     },
+};
+
+use crate::{
+    facts::{
+        context::ServiceContext,
+        error_class::PlacementFailure,
+        placement_diagnosis::{PlacementDiagnosis, host_ports, is_available},
+    },
+    problem::{CauseEdge, Remedy},
+    rules::finding::Finding,
 };
 
 /// Returns the placement diagnosis if `reason` is its primary reason.

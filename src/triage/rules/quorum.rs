@@ -5,17 +5,16 @@ use std::{
     time::Duration,
 };
 
+use skep_base::text::{format_duration, name_list};
+use skep_cluster::{
+    Leaderless, MAX_ELECTION_TIME, MAX_LEADER_FAILOVER_TIME, Node, NodeState, Quorum, Role,
+    Timestamp, VoteLoss, Voter,
+};
+
 use crate::{
-    cluster::{
-        Leaderless, MAX_ELECTION_TIME, MAX_LEADER_FAILOVER_TIME, Node, NodeState, Quorum, Role,
-        Timestamp, VoteLoss, Voter,
-    },
-    text::{format_duration, name_list},
-    triage::{
-        facts::context::Context,
-        problem::{CauseEdge, Onset, Remedy, wording::predicate},
-        rules::finding::Finding,
-    },
+    facts::context::Context,
+    problem::{CauseEdge, Onset, Remedy, wording::predicate},
+    rules::finding::Finding,
 };
 
 /// A manager that stays unreachable this long, across two polls, has missed more than one message.

@@ -2,21 +2,22 @@
 
 use std::{collections::HashSet, time::Duration};
 
-use crate::{
-    cluster::{
-        Mode, Node, NodeId, NodeState, RestartCondition, Task, TaskState, Timestamp,
-        scheduling::is_eligible,
-    },
+use skep_base::{
     sort::SharedSort,
     text::{name_list, pluralize},
-    triage::{
-        facts::{
-            context::ServiceContext,
-            error_class::{ErrorClass, classify},
-        },
-        problem::{CauseEdge, Onset, Remedy, Severity, Statement, wording::predicate},
-        rules::finding::Finding,
+};
+use skep_cluster::{
+    Mode, Node, NodeId, NodeState, RestartCondition, Task, TaskState, Timestamp,
+    scheduling::is_eligible,
+};
+
+use crate::{
+    facts::{
+        context::ServiceContext,
+        error_class::{ErrorClass, classify},
     },
+    problem::{CauseEdge, Onset, Remedy, Severity, Statement, wording::predicate},
+    rules::finding::Finding,
 };
 
 /// Returns true if tasks are missing because of an error, or for longer than startup should take.

@@ -7,36 +7,34 @@ use std::{
     time::Duration,
 };
 
-use crate::{
-    cluster::{
-        Service, ServiceId, Store, Subject,
-        evidence::{EVIDENCE_VALIDITY, FailingRequests},
-        sites::{LostRoute, SiteCheck, SiteOutage, SiteState},
-        wiring::{PROBE_LABEL, Probe, Site},
-    },
+use skep_base::{sort::SharedSort, text::name_list};
+use skep_cluster::{
+    Service, ServiceId, Store, Subject,
+    evidence::{EVIDENCE_VALIDITY, FailingRequests},
     logs::StatedError,
-    sort::SharedSort,
-    text::name_list,
-    triage::{
-        facts::{
-            context::{Context, ServiceContext},
-            sites::{
-                signals::{affect_everyone, slow_requests},
-                site_state, site_status,
-                state::MAX_EXACT_ONSET,
-            },
-            wiring_fixes::rejected_route_fix,
+    sites::{LostRoute, SiteCheck, SiteOutage, SiteState},
+    wiring::{PROBE_LABEL, Probe, Site},
+};
+
+use crate::{
+    facts::{
+        context::{Context, ServiceContext},
+        sites::{
+            signals::{affect_everyone, slow_requests},
+            site_state, site_status,
+            state::MAX_EXACT_ONSET,
         },
-        problem::{Onset, Remedy, Severity, wording::predicate},
-        rules::finding::Finding,
+        wiring_fixes::rejected_route_fix,
     },
+    problem::{Onset, Remedy, Severity, wording::predicate},
+    rules::finding::Finding,
 };
 
 /// How long before its expiry a certificate is reported.
 const CERTIFICATE_NOTICE: Duration = Duration::from_secs(7 * 86_400);
 
 /// Returns the sites that have an outage, busiest first.
-pub(in crate::triage) fn outages<'s>(cx: &Context<'s>) -> Vec<(&'s Site, SiteOutage)> {
+pub(crate) fn outages<'s>(cx: &Context<'s>) -> Vec<(&'s Site, SiteOutage)> {
     let outage_of =
         |site: &'s Site| Some((site, site_status(cx.store, site, cx.now).outage()?.clone()));
     let mut outages = Vec::from_iter(cx.store.wiring().sites().iter().filter_map(outage_of));
@@ -137,7 +135,7 @@ pub fn site_failing(cx: &Context<'_>) -> Vec<Finding> {
 
 /// Returns true if the sites of `service` may fail only for skep. A WebSocket server or an API can
 /// fail a plain GET while its clients work.
-pub(in crate::triage) fn may_fail_only_for_skep(store: &Store, service: &Service) -> bool {
+pub(crate) fn may_fail_only_for_skep(store: &Store, service: &Service) -> bool {
     let mut sites = store.wiring().sites().iter().filter(|site| site.service == service.id);
     let has_worked = sites.any(|site| {
         store.site_worked_at(site).is_some()
@@ -274,10 +272,7 @@ fn failures_without_site(cx: &Context<'_>, service: &Service) -> Option<(Failing
 }
 
 /// Returns the recent, confirmed failures of a service's requests.
-pub(in crate::triage) fn failing_requests(
-    cx: &Context<'_>,
-    service: &ServiceId,
-) -> Option<FailingRequests> {
+pub(crate) fn failing_requests(cx: &Context<'_>, service: &ServiceId) -> Option<FailingRequests> {
     let failures = cx.store.failing_requests(service)?;
     let proxy =
         cx.store.most_failing_route(service).and_then(|(route, _)| cx.store.proxy_of(route));
@@ -313,7 +308,7 @@ pub fn site_slow(cx: &Context<'_>) -> Vec<Finding> {
 }
 
 /// Returns the proxy's error about a lost route, or else the title of the error page.
-pub(in crate::triage) fn failure_quote(store: &Store, site: &Site) -> Option<Arc<StatedError>> {
+pub(crate) fn failure_quote(store: &Store, site: &Site) -> Option<Arc<StatedError>> {
     if let Some(LostRoute::Rejected) = store.lost_route(site) {
         return Some(store.proxy_error(store.wiring().route_of(site)?)?.error.clone());
     }

@@ -1,14 +1,12 @@
 //! Adds the faults in the spec of a failed task to the cause of its failure.
 
 use serde_json::Value;
-
-use crate::{
-    cluster::{
-        Task,
-        spec::{QuotedVariables, SpecFault},
-    },
-    triage::{facts::context::ServiceContext, problem::Remedy, rules::finding::Finding},
+use skep_cluster::{
+    Task,
+    spec::{QuotedVariables, SpecFault},
 };
+
+use crate::{facts::context::ServiceContext, problem::Remedy, rules::finding::Finding};
 
 /// How a task failed, which decides the faults that can explain it.
 #[derive(Clone, Copy, PartialEq, Eq)]

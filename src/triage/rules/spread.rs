@@ -2,20 +2,21 @@
 
 use std::collections::HashMap;
 
-use super::placement::unmet_constraints;
-use crate::{
-    cluster::{
-        Availability, Mode, Node, NodeId, NodeState, PullFailure, RestartCondition, TaskState,
-        scheduling::{is_eligible, may_run, unmet_constraint, worst_node_loss},
-        volumes::{Repin, STRAY_WARNING_PERIOD, Stray, older_idle_copy},
-    },
+use skep_base::{
     sort::SharedSort,
     text::{format_duration, name_list, pluralize},
-    triage::{
-        facts::context::{Context, RECENT_WINDOW, ServiceContext},
-        problem::{Fix, Remedy, Setting, wording::predicate},
-        rules::finding::Finding,
-    },
+};
+use skep_cluster::{
+    Availability, Mode, Node, NodeId, NodeState, PullFailure, RestartCondition, TaskState,
+    scheduling::{is_eligible, may_run, unmet_constraint, worst_node_loss},
+    volumes::{Repin, STRAY_WARNING_PERIOD, Stray, older_idle_copy},
+};
+
+use super::placement::unmet_constraints;
+use crate::{
+    facts::context::{Context, RECENT_WINDOW, ServiceContext},
+    problem::{Fix, Remedy, Setting, wording::predicate},
+    rules::finding::Finding,
 };
 
 /// Reports a service that has all replicas on one node although other nodes are eligible.

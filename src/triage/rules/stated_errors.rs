@@ -5,21 +5,21 @@
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
 use serde_json::Value;
+use skep_base::text::{name_list, shell_quote};
+use skep_cluster::{
+    Mount, Service, Task, Timestamp,
+    logs::{ErrorKind, StatedError},
+};
 
 use crate::{
-    cluster::{Mount, Service, Task, Timestamp},
-    logs::{ErrorKind, StatedError},
-    text::{name_list, shell_quote},
-    triage::{
-        checks::network_check::IssueKind,
-        facts::{
-            context::ServiceContext,
-            upstream::{Obstacle, obstacle, servers_of},
-            wiring_fixes::fault_fix,
-        },
-        problem::{Fix, Remedy, ServerFault, wording::predicate},
-        rules::finding::Finding,
+    checks::network_check::IssueKind,
+    facts::{
+        context::ServiceContext,
+        upstream::{Obstacle, obstacle, servers_of},
+        wiring_fixes::fault_fix,
     },
+    problem::{Fix, Remedy, ServerFault, wording::predicate},
+    rules::finding::Finding,
 };
 
 /// Explains the exit of `task` by its log, once that has been read.

@@ -3,15 +3,14 @@
 
 use std::collections::BTreeSet;
 
+use skep_base::text::{name_list, pluralize};
+use skep_cluster::{Node, NodeState, Task, TaskHealthCheck, TaskState};
+
 use super::health::with_check_diagnosis;
 use crate::{
-    cluster::{Node, NodeState, Task, TaskHealthCheck, TaskState},
-    text::{name_list, pluralize},
-    triage::{
-        facts::context::{Context, ServiceContext},
-        problem::{CauseEdge, Remedy, wording::predicate},
-        rules::finding::Finding,
-    },
+    facts::context::{Context, ServiceContext},
+    problem::{CauseEdge, Remedy, wording::predicate},
+    rules::finding::Finding,
 };
 
 /// Returns the tasks without an error that have been in one of `states` for too long.
@@ -140,7 +139,7 @@ pub fn starting(s: &ServiceContext<'_>) -> Option<Finding> {
 
 /// Returns true if `task` is waiting for its node's engine. A starting task counts only if it has
 /// no health check to wait for.
-pub(in crate::triage) fn waits_for_its_node(task: &Task) -> bool {
+pub(crate) fn waits_for_its_node(task: &Task) -> bool {
     use TaskState::{Accepted, Assigned, Preparing, Starting};
     matches!(task.state, Assigned | Accepted | Preparing)
         || task.state == Starting && task.spec.health == TaskHealthCheck::Disabled

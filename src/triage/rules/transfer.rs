@@ -3,18 +3,16 @@
 
 use std::time::Duration;
 
+use skep_base::{sort::SharedSort, text::name_list};
+use skep_cluster::{
+    Service, Store, Subject, Timestamp,
+    volumes::{SplitVolume, split_volumes},
+};
+
 use crate::{
-    cluster::{
-        Service, Store, Subject, Timestamp,
-        volumes::{SplitVolume, split_volumes},
-    },
-    sort::SharedSort,
-    text::name_list,
-    triage::{
-        facts::context::{Context, ServiceContext},
-        problem::{Problem, Remedy, RuleId, wording::predicate},
-        rules::finding::Finding,
-    },
+    facts::context::{Context, ServiceContext},
+    problem::{Problem, Remedy, RuleId, wording::predicate},
+    rules::finding::Finding,
 };
 
 /// How long a transfer may keep a service stopped before that is reported.

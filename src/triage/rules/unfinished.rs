@@ -3,19 +3,19 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use serde_json::Value;
-
-use crate::{
-    cluster::{
-        Service, Store, Subject, Timestamp, UpdateConfig,
-        rotation::{FAMILY_LABEL, rotation_family},
-    },
+use skep_base::{
     sort::SharedSort,
     text::{name_list, shell_quote},
-    triage::{
-        facts::context::{Context, ServiceContext},
-        problem::{Fix, Setting, Severity, wording::predicate},
-        rules::finding::Finding,
-    },
+};
+use skep_cluster::{
+    Service, Store, Subject, Timestamp, UpdateConfig,
+    rotation::{FAMILY_LABEL, rotation_family},
+};
+
+use crate::{
+    facts::context::{Context, ServiceContext},
+    problem::{Fix, Setting, Severity, wording::predicate},
+    rules::finding::Finding,
 };
 
 /// How long a rotation may take to move on to the next service.

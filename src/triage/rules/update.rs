@@ -2,18 +2,17 @@
 
 use std::time::Duration;
 
+use skep_base::text::{format_duration, pluralize};
+use skep_cluster::{
+    FailureAction, Task, TaskId, TaskState, Timestamp, UpdateState, UpdateStatus,
+    history::running_since,
+    scheduling::{StartFirstConflict, stalled_update, unmet_constraint},
+};
+
 use crate::{
-    cluster::{
-        FailureAction, Task, TaskId, TaskState, Timestamp, UpdateState, UpdateStatus,
-        history::running_since,
-        scheduling::{StartFirstConflict, stalled_update, unmet_constraint},
-    },
-    text::{format_duration, pluralize},
-    triage::{
-        facts::context::{RECENT_WINDOW, ServiceContext},
-        problem::{Remedy, Severity, Statement, wording::predicate},
-        rules::finding::Finding,
-    },
+    facts::context::{RECENT_WINDOW, ServiceContext},
+    problem::{Remedy, Severity, Statement, wording::predicate},
+    rules::finding::Finding,
 };
 
 /// How long an automatic rollback is reported as a warning before it becomes advice.

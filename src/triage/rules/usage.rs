@@ -3,18 +3,17 @@
 
 use std::time::Duration;
 
+use skep_base::text::{format_bytes, format_cpus, format_duration};
+use skep_cluster::{
+    Node, Task,
+    evidence::{ReachedLimit, VITALS_VALIDITY},
+    usage::{HostUsage, Metric, TaskUsage},
+};
+
 use crate::{
-    cluster::{
-        Node, Task,
-        evidence::{ReachedLimit, VITALS_VALIDITY},
-        usage::{HostUsage, Metric, TaskUsage},
-    },
-    text::{format_bytes, format_cpus, format_duration},
-    triage::{
-        facts::context::{Context, ServiceContext},
-        problem::{Fix, Onset, Remedy, Setting, wording::predicate},
-        rules::finding::Finding,
-    },
+    facts::context::{Context, ServiceContext},
+    problem::{Fix, Onset, Remedy, Setting, wording::predicate},
+    rules::finding::Finding,
 };
 
 /// How long a sample supports a finding. Sampling stops when the user opens the Problems view, and

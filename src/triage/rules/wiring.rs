@@ -2,24 +2,23 @@
 
 use std::collections::BTreeMap;
 
+use skep_base::text::name_list;
+use skep_cluster::{
+    Service, ServiceId, Subject,
+    evidence::EVIDENCE_VALIDITY,
+    wiring::{Effect, Entrance, Fault, FaultKind, FaultStage, ListenFault, Route},
+};
+
 use super::exits::exit_code;
 use crate::{
-    cluster::{
-        Service, ServiceId, Subject,
-        evidence::EVIDENCE_VALIDITY,
-        wiring::{Effect, Entrance, Fault, FaultKind, FaultStage, ListenFault, Route},
+    facts::{
+        context::{Context, ServiceContext},
+        preceding_change::last_change_kept_tasks,
+        upstream::{Obstacle, obstacle},
+        wiring_fixes::{fault_fix, port_fix, previous_open_port},
     },
-    text::name_list,
-    triage::{
-        facts::{
-            context::{Context, ServiceContext},
-            preceding_change::last_change_kept_tasks,
-            upstream::{Obstacle, obstacle},
-            wiring_fixes::{fault_fix, port_fix, previous_open_port},
-        },
-        problem::{Fix, Onset, Remedy, Severity},
-        rules::finding::Finding,
-    },
+    problem::{Fix, Onset, Remedy, Severity},
+    rules::finding::Finding,
 };
 
 /// Reports the services with a route that serves no request.

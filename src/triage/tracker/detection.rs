@@ -2,11 +2,10 @@
 
 use std::{cmp::Reverse, sync::Arc, time::Duration};
 
-use crate::{
-    cluster::Timestamp,
-    sort::SharedSort,
-    triage::problem::{Problem, RuleId, Severity, urgency::rank},
-};
+use skep_base::sort::SharedSort;
+use skep_cluster::Timestamp;
+
+use crate::problem::{Problem, RuleId, Severity, urgency::rank};
 
 /// How long a problem counts as new.
 const NEW_PROBLEM_WINDOW: Duration = Duration::from_secs(5 * 60);

@@ -13,6 +13,10 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    DirtySet, ProblemOnset, Store, Subject, Timestamp, evidence::EVIDENCE_VALIDITY,
+};
 
 use self::{
     detection::rank_new_first,
@@ -21,23 +25,17 @@ use self::{
     tracked_problem::TrackedProblem,
 };
 use crate::{
-    cluster::{DirtySet, ProblemOnset, Store, Subject, Timestamp, evidence::EVIDENCE_VALIDITY},
-    sort::SharedSort,
-    triage::{
-        cause::{
-            grouping::{RuleFindings, SubjectProblems, group_findings},
-            trace::KnownCauses,
-        },
-        facts::{
-            context::{Context, ServiceContext},
-            periods::RECOVERY_TIME,
-            sites::advance_sites,
-        },
-        problem::{
-            Family, Onset, Problem, Quiet, RULES, RuleId, Severity, Thresholds, urgency::rank,
-        },
-        rules::{check_of, finding::Check},
+    cause::{
+        grouping::{RuleFindings, SubjectProblems, group_findings},
+        trace::KnownCauses,
     },
+    facts::{
+        context::{Context, ServiceContext},
+        periods::RECOVERY_TIME,
+        sites::advance_sites,
+    },
+    problem::{Family, Onset, Problem, Quiet, RULES, RuleId, Severity, Thresholds, urgency::rank},
+    rules::{check_of, finding::Check},
 };
 
 /// The number of tasks to evaluate per update. The rest is deferred to keep input responsive.

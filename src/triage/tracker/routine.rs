@@ -3,13 +3,14 @@
 
 use std::time::Duration;
 
+use skep_cluster::{
+    Availability, Disruption, DisruptionKind, Node, Service, Store, Subject, Timestamp,
+};
+
 use crate::{
-    cluster::{Availability, Disruption, DisruptionKind, Node, Service, Store, Subject, Timestamp},
-    triage::{
-        facts::preceding_change::is_after,
-        problem::{CauseEdge, Family, Problem, RuleId, urgency::may_be_caused_by_dependency},
-        rules::{service::STARTUP_GRACE, transfer::is_planned_stop},
-    },
+    facts::preceding_change::is_after,
+    problem::{CauseEdge, Family, Problem, RuleId, urgency::may_be_caused_by_dependency},
+    rules::{service::STARTUP_GRACE, transfer::is_planned_stop},
 };
 
 /// How long a drained node may be away.

@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
-use crate::{
-    cluster::{
-        DataKind, Node, NodeId, Silence, SilenceScope, Store, Subject, Timestamp,
-        scheduling::{is_eligible, unmet_constraint},
-    },
-    triage::problem::{Problem, RuleId, Severity},
+use skep_cluster::{
+    DataKind, Node, NodeId, Silence, SilenceScope, Store, Subject, Timestamp,
+    scheduling::{is_eligible, unmet_constraint},
 };
+
+use crate::problem::{Problem, RuleId, Severity};
 
 /// The silences that are in effect.
 #[derive(Debug, Default)]

@@ -3,11 +3,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use crate::{
-    cluster::{ProblemOnset, Store, Timestamp},
-    sort::SharedSort,
-    triage::problem::{Onset, Problem, RuleId, Severity},
-};
+use skep_base::sort::SharedSort;
+use skep_cluster::{ProblemOnset, Store, Timestamp};
+
+use crate::problem::{Onset, Problem, RuleId, Severity};
 
 /// The minimum interval between writes while the start times are changing.
 const MIN_WRITE_INTERVAL: Duration = Duration::from_secs(5);

@@ -2,17 +2,16 @@
 
 use std::{sync::Arc, time::Duration};
 
+use skep_cluster::{Silence, Store, Subject, Task, Timestamp, UpdateState};
+
 use super::{detection::Detection, stored_onsets::stored_onset};
 use crate::{
-    cluster::{Silence, Store, Subject, Task, Timestamp, UpdateState},
-    triage::{
-        explain::why::{ChainText, Target},
-        facts::{
-            context::Context,
-            preceding_change::{is_after, preceding_change},
-        },
-        problem::{Certainty, Family, Onset, Problem, Quiet, RuleId, Severity},
+    explain::why::{ChainText, Target},
+    facts::{
+        context::Context,
+        preceding_change::{is_after, preceding_change},
     },
+    problem::{Certainty, Family, Onset, Problem, Quiet, RuleId, Severity},
 };
 
 /// A problem that reappears within this time with its old start time was never really resolved.
@@ -291,9 +290,9 @@ impl TrackedProblem {
     /// Adds the cause to the problem of a lost node. The cause is known only once the node is back,
     /// when no rule reports the problem any longer.
     pub fn explain_outage(&mut self, store: &Store) {
-        use crate::triage::rules::nodes::{outage_evidence, outage_explanation};
+        use crate::rules::nodes::{outage_evidence, outage_explanation};
         let is_loss = matches!(self.worst.rule, RuleId::NodeDown | RuleId::NodeDisconnected);
-        let crate::cluster::Subject::Node(node) = &self.worst.subject else { return };
+        let skep_cluster::Subject::Node(node) = &self.worst.subject else { return };
         let lost_at = store.observations().node(node).and_then(|seen| seen.losses.back());
         let cause = lost_at.and_then(|at| store.outage_cause(node, *at));
         let Some(cause) = cause.filter(|_| is_loss && self.resolved_since.is_some()) else {

@@ -5,40 +5,42 @@ use std::sync::Arc;
 
 use crossterm::event::KeyEvent;
 use ratatui::style::Style;
+use skep_action::{
+    follow::{ActionTracker, Phase},
+    plan::{NodeChange, Target},
+};
+use skep_cluster::{
+    Availability, EntryLevel, NodeId, ServiceId, Subject, Timestamp, grant::ClusterNo,
+    spec::SpecVersion,
+};
+use skep_config::Slot;
+use skep_session::{
+    Command, DeployedFiles, Driver, Token,
+    observer::{Connection, Observer},
+};
+use skep_triage::Problem;
 
 use crate::{
-    action::{
-        follow::{ActionTracker, Phase},
-        plan::{NodeChange, Target},
+    app::{
+        AvailableCluster, Effect,
+        model::Model,
+        sampling::Sampling,
+        settings::{OtherClusterAlert, Request, Settings},
+        subscriptions::Subscriptions,
+        toast::{Toast, Toasts},
+        trend::Trend,
     },
-    cluster::{Availability, EntryLevel, NodeId, ServiceId, Subject, Timestamp, spec::SpecVersion},
-    config::Slot,
-    grant::ClusterNo,
-    observer::{Connection, Observer},
-    session::{Command, DeployedFiles, Driver, Token},
-    triage::Problem,
-    ui::{
-        app::{
-            AvailableCluster, Effect,
-            model::Model,
-            sampling::Sampling,
-            settings::{OtherClusterAlert, Request, Settings},
-            subscriptions::Subscriptions,
-            toast::{Toast, Toasts},
-            trend::Trend,
-        },
-        input::{
-            actions::{ActionKind, KeyContext, action},
-            chord::Chord,
-        },
-        operate::{forward::OpenForward, operations::Operations},
-        terminal::performance::Performance,
+    input::{
+        actions::{ActionKind, KeyContext, action},
+        chord::Chord,
     },
+    operate::{forward::OpenForward, operations::Operations},
+    terminal::performance::Performance,
 };
 
 /// Popup state that is retained after the popup closes.
 #[derive(Default)]
-pub(in crate::ui) struct PopupMemory {
+pub(crate) struct PopupMemory {
     /// Palette history, most recent first.
     pub commands: Vec<String>,
     /// When `y` was last pressed, in any context.
@@ -55,7 +57,7 @@ pub(in crate::ui) struct PopupMemory {
 
 /// What this cluster's screens need to know about the other clusters.
 #[derive(Default)]
-pub(in crate::ui) struct OtherClusters {
+pub(crate) struct OtherClusters {
     /// The other cluster with the most urgent problem.
     pub worst: Option<OtherClusterAlert>,
     pub open: Vec<ClusterNo>,
@@ -83,44 +85,44 @@ impl OtherClusters {
 
 /// The UI state of one cluster.
 pub struct Cluster {
-    pub(in crate::ui) no: ClusterNo,
-    pub(in crate::ui) settings: Settings,
+    pub(crate) no: ClusterNo,
+    pub(crate) settings: Settings,
     /// False if the cluster has not been opened yet or was merged into another one.
-    pub(in crate::ui) is_open: bool,
+    pub(crate) is_open: bool,
     /// The displayed cluster data.
     pub model: Model,
     /// Running task counts over the last hour.
-    pub(in crate::ui) trend: Trend,
+    pub(crate) trend: Trend,
     /// True if derived state needs to be recomputed.
-    pub(in crate::ui) needs_refresh: bool,
+    pub(crate) needs_refresh: bool,
     /// True from a key press until its frame is ready, if the cluster is large. Updates that the
     /// key doesn't need then wait for the next event or tick.
-    pub(in crate::ui) defers_updates: bool,
+    pub(crate) defers_updates: bool,
     /// The store revision and the value of `is_live` when state was last derived.
     last_derived: (u64, bool),
     subscriptions: Subscriptions,
-    pub(in crate::ui) sampling: Sampling,
+    pub(crate) sampling: Sampling,
     /// The finished rollouts whose ports have been checked, by service and start time.
-    pub(super) checked_rollouts: std::collections::HashSet<(crate::cluster::ServiceId, Timestamp)>,
+    pub(super) checked_rollouts: std::collections::HashSet<(skep_cluster::ServiceId, Timestamp)>,
     pub(super) follow_ups: super::investigations::FollowUps,
-    pub(in crate::ui) operations: Operations,
-    pub(in crate::ui) forwards: Vec<OpenForward>,
-    pub(in crate::ui) popup_memory: PopupMemory,
-    pub(in crate::ui) others: OtherClusters,
+    pub(crate) operations: Operations,
+    pub(crate) forwards: Vec<OpenForward>,
+    pub(crate) popup_memory: PopupMemory,
+    pub(crate) others: OtherClusters,
     /// skep's own performance metrics.
-    pub(in crate::ui) performance: Option<Performance>,
-    pub(in crate::ui) toasts: Toasts,
+    pub(crate) performance: Option<Performance>,
+    pub(crate) toasts: Toasts,
     pub(super) pending_copy: Option<super::copying::PendingCopy>,
-    pub(in crate::ui) requests: Vec<Request>,
-    pub(in crate::ui) effects: Vec<Effect>,
+    pub(crate) requests: Vec<Request>,
+    pub(crate) effects: Vec<Effect>,
     next_token: u64,
     /// True if the screen needs to be redrawn.
-    pub(in crate::ui) dirty: bool,
+    pub(crate) dirty: bool,
 }
 
 impl Cluster {
     /// Creates a cluster in the connecting state, with no data.
-    pub(in crate::ui) fn new(
+    pub(crate) fn new(
         no: ClusterNo,
         settings: Settings,
         endpoint: String,
@@ -157,25 +159,25 @@ impl Cluster {
     }
 
     /// Returns the observer, which has the latest state even while the display is paused.
-    pub(in crate::ui) fn observer(&self) -> &Observer {
+    pub(crate) fn observer(&self) -> &Observer {
         &self.model.observer
     }
 
     /// Returns the current local time.
-    pub(in crate::ui) fn now(&self) -> Timestamp {
+    pub(crate) fn now(&self) -> Timestamp {
         self.observer().now()
     }
 
     /// Returns the current time on the manager's clock.
-    pub(in crate::ui) fn manager_now(&self) -> Timestamp {
+    pub(crate) fn manager_now(&self) -> Timestamp {
         self.observer().manager_now()
     }
 
-    pub(in crate::ui) fn set_now(&mut self, now: Timestamp) {
+    pub(crate) fn set_now(&mut self, now: Timestamp) {
         self.model.observer.set_now(now);
     }
 
-    pub(in crate::ui) fn connection(&self) -> &Connection {
+    pub(crate) fn connection(&self) -> &Connection {
         self.observer().connection()
     }
 
@@ -189,23 +191,23 @@ impl Cluster {
     }
 
     /// Returns the visible toast.
-    pub(in crate::ui) fn toast(&self) -> Option<&Toast> {
+    pub(crate) fn toast(&self) -> Option<&Toast> {
         self.toasts.visible()
     }
 
     /// Shows a message above the footer for a few seconds.
-    pub(in crate::ui) fn show_toast(&mut self, text: impl Into<String>) {
+    pub(crate) fn show_toast(&mut self, text: impl Into<String>) {
         self.toasts.show(text.into(), self.now());
     }
 
     /// Shows a message above the footer until a key is pressed. Use this for errors and
     /// instructions.
-    pub(in crate::ui) fn show_sticky_toast(&mut self, text: impl Into<String>) {
+    pub(crate) fn show_sticky_toast(&mut self, text: impl Into<String>) {
         self.toasts.show_sticky(text.into(), self.now());
     }
 
     /// Reports that a key that works in another view has no effect in this one.
-    pub(in crate::ui) fn show_unbound_key_hint(&mut self, key: &KeyEvent) {
+    pub(crate) fn show_unbound_key_hint(&mut self, key: &KeyEvent) {
         if self.settings.keymap.lookup_in_any_view(key).is_some() {
             let key = Chord::from_event(key).to_string();
             // A toast starts with a capital letter, which would name another key.
@@ -215,50 +217,50 @@ impl Cluster {
     }
 
     /// Records a warning in the journal and shows it until a key is pressed.
-    pub(in crate::ui) fn show_warning(&mut self, text: String) {
+    pub(crate) fn show_warning(&mut self, text: String) {
         self.model.observer.record_note(self.now(), text.clone(), EntryLevel::Bad);
         self.show_sticky_toast(text);
     }
 
     /// Notifies the session of user activity, which makes it poll more often.
-    pub(in crate::ui) fn notify_activity(&mut self, now: Timestamp) {
+    pub(crate) fn notify_activity(&mut self, now: Timestamp) {
         self.sampling.record_activity(now);
         let command = self.subscriptions.record_activity(now);
         self.send_commands(command);
     }
 
-    pub(in crate::ui) fn send_commands(&mut self, commands: impl IntoIterator<Item = Command>) {
+    pub(crate) fn send_commands(&mut self, commands: impl IntoIterator<Item = Command>) {
         commands.into_iter().for_each(|command| self.send_command(command));
     }
 
-    pub(in crate::ui) fn send_observer_commands(&mut self) {
+    pub(crate) fn send_observer_commands(&mut self) {
         let commands = self.model.observer.take_commands();
         self.send_commands(commands);
     }
 
     /// Queues a command for the session.
-    pub(in crate::ui) fn send_command(&mut self, command: Command) {
+    pub(crate) fn send_command(&mut self, command: Command) {
         self.effects.push(Effect::Session(self.no, command));
     }
 
     /// Returns a new token for matching a request to its response.
-    pub(in crate::ui) fn new_token(&mut self) -> Token {
+    pub(crate) fn new_token(&mut self) -> Token {
         self.next_token += 1;
         Token(self.next_token)
     }
 
     /// Drains the queued effects.
-    pub(in crate::ui) fn take_effects(&mut self) -> Vec<Effect> {
+    pub(crate) fn take_effects(&mut self) -> Vec<Effect> {
         std::mem::take(&mut self.effects)
     }
 
     /// Returns true if the screen needs to be redrawn, and clears the flag.
-    pub(in crate::ui) fn take_dirty(&mut self) -> bool {
+    pub(crate) fn take_dirty(&mut self) -> bool {
         std::mem::take(&mut self.dirty)
     }
 
     /// Returns true if an action is in progress.
-    pub(in crate::ui) fn is_busy(&self) -> bool {
+    pub(crate) fn is_busy(&self) -> bool {
         let operations = &self.operations;
         operations.follows.iter().any(|f| !f.is_adopted && !f.is_finished())
             || operations.is_cleaning_up()
@@ -272,16 +274,16 @@ impl Cluster {
     }
 
     /// Returns the problems that need attention, most severe first.
-    pub(in crate::ui) fn active_problems(&self) -> impl Iterator<Item = &Problem> {
+    pub(crate) fn active_problems(&self) -> impl Iterator<Item = &Problem> {
         self.observer().active_problems()
     }
 
-    pub(in crate::ui) fn theme(&self) -> &crate::config::Theme {
+    pub(crate) fn theme(&self) -> &skep_config::Theme {
         &self.settings.appearance.theme
     }
 
     /// Returns true if there are finished actions to dismiss.
-    pub(in crate::ui) fn has_finished_actions(&self) -> bool {
+    pub(crate) fn has_finished_actions(&self) -> bool {
         let operations = &self.operations;
         operations.follows.iter().any(ActionTracker::is_finished)
             || operations.jobs.iter().any(|job| job.is_finished())
@@ -290,7 +292,7 @@ impl Cluster {
     }
 
     /// Returns an error message if a deploy in progress has yet to write to any of `targets`.
-    pub(in crate::ui) fn deploy_conflict<'t>(
+    pub(crate) fn deploy_conflict<'t>(
         &self,
         mut targets: impl Iterator<Item = &'t Target>,
     ) -> Option<String> {
@@ -303,7 +305,7 @@ impl Cluster {
     }
 
     /// Recomputes action progress, problems and other state derived from the latest data.
-    pub(in crate::ui) fn derive(&mut self, now: Timestamp) {
+    pub(crate) fn derive(&mut self, now: Timestamp) {
         self.needs_refresh = false;
         self.set_now(now);
         self.toasts.expire(now);
@@ -320,7 +322,7 @@ impl Cluster {
     }
 
     /// Updates the progress of operations, and resolves writes whose outcome was unknown.
-    pub(in crate::ui) fn update_operations(&mut self) {
+    pub(crate) fn update_operations(&mut self) {
         let now = self.now();
         let manager_now = self.manager_now();
         let is_connected = self.connection().is_connected();
@@ -418,7 +420,7 @@ impl Cluster {
 
     /// Returns those of `nodes` that skep tries to read without prompting. `skep demo-serve` has
     /// an engine only for the connected manager.
-    pub(in crate::ui) fn readable_nodes(&self, mut nodes: Vec<NodeId>) -> Vec<NodeId> {
+    pub(crate) fn readable_nodes(&self, mut nodes: Vec<NodeId>) -> Vec<NodeId> {
         let store = self.model.live();
         nodes.retain(|id| {
             self.settings.has_node_access
@@ -428,11 +430,11 @@ impl Cluster {
         nodes
     }
 
-    pub(in crate::ui) fn service_name(&self, id: &ServiceId) -> String {
+    pub(crate) fn service_name(&self, id: &ServiceId) -> String {
         self.model.store().service(id).map_or_else(|| id.short().to_owned(), |s| s.name.to_string())
     }
 
-    pub(in crate::ui) fn services_label(&self, targets: &[ServiceId]) -> String {
+    pub(crate) fn services_label(&self, targets: &[ServiceId]) -> String {
         match targets {
             [id] => self.service_name(id),
             many => format!("{} services", many.len()),
@@ -440,7 +442,7 @@ impl Cluster {
     }
 
     /// Returns the name of a single target, or a count such as "3 services" for several.
-    pub(in crate::ui) fn targets_label(&self, targets: &[Target]) -> String {
+    pub(crate) fn targets_label(&self, targets: &[Target]) -> String {
         match targets {
             [Target::Service(id)] => self.service_name(id),
             [Target::Node(id)] => self.model.live().node_label(id),
@@ -452,29 +454,29 @@ impl Cluster {
     }
 
     /// Returns the names of all targets, separated by commas.
-    pub(in crate::ui) fn target_names(&self, targets: &[Target]) -> String {
+    pub(crate) fn target_names(&self, targets: &[Target]) -> String {
         let name_of = |target| self.targets_label(std::slice::from_ref(target));
         targets.iter().map(name_of).collect::<Vec<_>>().join(", ")
     }
 
     /// Returns the key to display for an action in `context`, if one is bound.
-    pub(in crate::ui) fn key_for(&self, act: ActionKind, context: KeyContext) -> Option<String> {
+    pub(crate) fn key_for(&self, act: ActionKind, context: KeyContext) -> Option<String> {
         self.settings.keymap.first_key(act, context)
     }
 
     /// Returns what a message should tell the user to press for an action: its key in `context`, or
     /// its palette command if it has none.
-    pub(in crate::ui) fn key_hint_in(&self, act: ActionKind, context: KeyContext) -> String {
+    pub(crate) fn key_hint_in(&self, act: ActionKind, context: KeyContext) -> String {
         self.key_for(act, context).unwrap_or_else(|| format!(":{}", action(act).id))
     }
 
     /// Like [`Self::key_hint_in`], for a key that is pressed in a table.
-    pub(in crate::ui) fn key_hint(&self, act: ActionKind) -> String {
+    pub(crate) fn key_hint(&self, act: ActionKind) -> String {
         self.key_hint_in(act, KeyContext::Table)
     }
 
     /// Returns the theme's style for `slot`.
-    pub(in crate::ui) fn style(&self, slot: Slot) -> Style {
+    pub(crate) fn style(&self, slot: Slot) -> Style {
         self.settings.appearance.theme.style(slot)
     }
 }

@@ -2,11 +2,10 @@
 
 use std::borrow::Cow;
 
-use crate::{
-    access::NodeAccessError,
-    cluster::{Container, ContainerId, Membership, NodeId, Subject, Task, TaskId},
-    ui::app::model::Model,
-};
+use skep_cluster::{Container, ContainerId, Membership, NodeId, Subject, Task, TaskId};
+use skep_session::access::NodeAccessError;
+
+use crate::app::model::Model;
 
 /// The containers on one node.
 #[derive(Debug)]
@@ -39,7 +38,7 @@ impl Model {
     }
 
     /// Returns a container's display name, which is its task name if it belongs to a task.
-    pub(in crate::ui) fn container_label<'c>(
+    pub(crate) fn container_label<'c>(
         &self,
         container: &'c Container,
         membership: &Membership,
@@ -57,7 +56,7 @@ impl Model {
     }
 
     /// Returns a container's display name, or its short ID if it is no longer listed.
-    pub(in crate::ui) fn container_name(&self, node: &NodeId, id: &ContainerId) -> String {
+    pub(crate) fn container_name(&self, node: &NodeId, id: &ContainerId) -> String {
         match self.container(node, id) {
             Some(container) => {
                 let membership = self.store().membership(container, node);
@@ -69,7 +68,7 @@ impl Model {
 
     /// Returns the task that `subject` stands for: the task itself, a container's task, or the only
     /// running task of a service.
-    pub(in crate::ui) fn task_of(&self, subject: &Subject) -> Option<TaskId> {
+    pub(crate) fn task_of(&self, subject: &Subject) -> Option<TaskId> {
         match subject {
             Subject::Task(id, _) => Some(id.clone()),
             Subject::Service(id) => {
@@ -90,7 +89,7 @@ impl Model {
 
     /// Returns the running task in which a shell for `subject` opens. For a service, a task on the
     /// connected manager is preferred, because that node needs no login.
-    pub(in crate::ui) fn shell_task(&self, subject: &Subject) -> Option<&Task> {
+    pub(crate) fn shell_task(&self, subject: &Subject) -> Option<&Task> {
         let store = self.live();
         let Subject::Service(id) = subject else {
             return store.task(&self.task_of(subject)?).filter(|task| store.is_running(task));
@@ -102,7 +101,7 @@ impl Model {
     }
 
     /// Returns the display name of any object, including containers.
-    pub(in crate::ui) fn name_of(&self, subject: &Subject) -> String {
+    pub(crate) fn name_of(&self, subject: &Subject) -> String {
         match subject {
             Subject::Container(node, id) => self.container_name(node, id),
             other => self.store().name_of(other),
@@ -110,7 +109,7 @@ impl Model {
     }
 
     /// Selects the node whose containers are listed. Does nothing while the display is paused.
-    pub(in crate::ui) fn list_containers_of(&mut self, node: Option<&NodeId>) {
+    pub(crate) fn list_containers_of(&mut self, node: Option<&NodeId>) {
         if self.is_paused() || self.containers.as_ref().map(|containers| &containers.node) == node {
             return;
         }
@@ -119,7 +118,7 @@ impl Model {
     }
 
     /// Stores a container list or error. Late responses for a previous node are ignored.
-    pub(in crate::ui) fn set_containers(
+    pub(crate) fn set_containers(
         &mut self,
         node: &NodeId,
         result: Result<(Vec<Container>, u64), NodeAccessError>,

@@ -24,7 +24,7 @@ pub(super) struct PendingCopy {
 impl Cluster {
     /// Copies `text`. The message calls it by its `description`, and ends with `note`, which is a
     /// sentence or empty.
-    pub(in crate::ui) fn copy(&mut self, text: String, description: String, note: &'static str) {
+    pub(crate) fn copy(&mut self, text: String, description: String, note: &'static str) {
         self.pending_copy = Some(PendingCopy { description, note });
         self.effects.push(Effect::Copy(text));
     }

@@ -1,7 +1,7 @@
 //! Simulates past usage for the demo, so that its charts don't start empty. The Engine API only
 //! reports current usage, so the simulated Swarm can't serve a history.
 
-use crate::cluster::{
+use skep_cluster::{
     Delta, Store, Timestamp,
     usage::{Metric, Sample, SampleBatch, USAGE_HISTORY_LEN, USAGE_HISTORY_STEP},
 };

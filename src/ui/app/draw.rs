@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use ratatui::{Frame, buffer::Buffer, layout::Rect};
 
-use crate::ui::{
+use crate::{
     app::{App, cluster::Cluster, workspace::Layers},
     chrome::{clear, demo_hint, dim, draw_tiny, footer, header, tabs},
     operate::progress,
@@ -39,7 +39,7 @@ fn sanitize_buffer(buffer: &mut Buffer) {
 }
 
 /// Returns true if the terminal is too small for the normal layout.
-pub(in crate::ui) fn is_tiny(area: Rect) -> bool {
+pub(crate) fn is_tiny(area: Rect) -> bool {
     area.width < 60 || area.height < 9
 }
 
@@ -47,13 +47,13 @@ pub(in crate::ui) fn is_tiny(area: Rect) -> bool {
 const TOP_ROWS: u16 = 2;
 
 /// Returns the area that remains after the header, tabs, problem strip and footer.
-pub(in crate::ui) fn body_area(cluster: &Cluster, area: Rect) -> Rect {
+pub(crate) fn body_area(cluster: &Cluster, area: Rect) -> Rect {
     let top = (TOP_ROWS + strip_height(cluster, area)).min(area.height);
     Rect { y: area.y + top, height: area.height.saturating_sub(top + 1), ..area }
 }
 
 /// Returns the row of tabs.
-pub(in crate::ui) fn tabs_area(area: Rect) -> Rect {
+pub(crate) fn tabs_area(area: Rect) -> Rect {
     Rect { y: area.y + 1, height: 1, ..area }
 }
 

@@ -5,14 +5,12 @@ use std::{
     time::Duration,
 };
 
-use crate::{
-    cluster::{
-        Service, ServiceId, Subject, Timestamp, evidence::EVIDENCE_VALIDITY,
-        spec::endpoint_fingerprint,
-    },
-    triage::{Family, Problem, RuleId, evidence::Scope},
-    ui::app::cluster::Cluster,
+use skep_cluster::{
+    Service, ServiceId, Subject, Timestamp, evidence::EVIDENCE_VALIDITY, spec::endpoint_fingerprint,
 };
+use skep_triage::{Family, Problem, RuleId, evidence::Scope};
+
+use crate::app::cluster::Cluster;
 
 const INTERVAL: Duration = Duration::from_secs(30);
 /// How long a service is investigated after a change.
@@ -33,7 +31,7 @@ pub(super) struct FollowUps {
 
 impl Cluster {
     /// Starts a full investigation, unless no manager is responding.
-    pub(in crate::ui) fn investigate(&mut self, scope: Scope) {
+    pub(crate) fn investigate(&mut self, scope: Scope) {
         if self.is_live() {
             self.model.observer.investigate(scope);
             self.send_observer_commands();

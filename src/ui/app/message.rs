@@ -4,18 +4,18 @@ use std::path::PathBuf;
 
 use crossterm::event::{KeyEvent, MouseEvent};
 use ratatui::layout::Rect;
+use skep_action::plan::{ApprovedPlugin, ApprovedShell};
+use skep_cluster::grant::ClusterNo;
+use skep_session::{
+    Command, LoginRequest, PluginReport, SessionEvent, Token,
+    access::{ShellHandle, ShellOutcome, ShellWarning},
+    job::Job,
+};
 use tokio::sync::oneshot;
 
-use crate::{
-    access::{ShellHandle, ShellOutcome, ShellWarning},
-    action::plan::{ApprovedPlugin, ApprovedShell},
-    grant::ClusterNo,
-    job::Job,
-    session::{Command, LoginRequest, PluginReport, SessionEvent, Token},
-    ui::terminal::{
-        external_editor::{EditRequest, EditResult},
-        user_files::FileEvent,
-    },
+use crate::terminal::{
+    external_editor::{EditRequest, EditResult},
+    user_files::FileEvent,
 };
 
 /// An event for the app to handle.

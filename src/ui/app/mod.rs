@@ -1,60 +1,57 @@
 //! The UI state: the open clusters, their screens and popups, and the multi-cluster screens.
 //! All state changes go through [`App::update`].
 
-pub(in crate::ui) mod cluster;
-pub(in crate::ui) mod containers;
-pub(in crate::ui) mod copying;
+pub(crate) mod cluster;
+pub(crate) mod containers;
+pub(crate) mod copying;
 mod demo_history;
-pub(in crate::ui) mod draw;
+pub(crate) mod draw;
 mod investigations;
-pub(in crate::ui) mod message;
-pub(in crate::ui) mod model;
+pub(crate) mod message;
+pub(crate) mod model;
 mod plugins;
-pub(in crate::ui) mod popups;
-pub(in crate::ui) mod sampling;
-pub(in crate::ui) mod session_events;
-pub(in crate::ui) mod settings;
+pub(crate) mod popups;
+pub(crate) mod sampling;
+pub(crate) mod session_events;
+pub(crate) mod settings;
 mod sockets;
-pub(in crate::ui) mod startup_options;
-pub(in crate::ui) mod storage;
+pub(crate) mod startup_options;
+pub(crate) mod storage;
 mod subscriptions;
-pub(in crate::ui) mod toast;
+pub(crate) mod toast;
 mod traffic;
-pub(in crate::ui) mod trend;
-pub(in crate::ui) mod workspace;
+pub(crate) mod trend;
+pub(crate) mod workspace;
 
 use std::{path::PathBuf, sync::Arc};
 
+use skep_cluster::{EntryLevel, Timestamp, grant::ClusterNo};
+use skep_session::{Command, SessionEvent, observer::ClusterHealth};
+use skep_triage::{Severity, SiteRequests, evidence::BackgroundReads};
+
 use crate::{
-    cluster::{EntryLevel, Timestamp},
-    grant::ClusterNo,
-    observer::ClusterHealth,
-    session::{Command, SessionEvent},
-    triage::{Severity, SiteRequests, evidence::BackgroundReads},
-    ui::{
-        app::{
-            cluster::Cluster,
-            draw::{body_area, is_tiny, tabs_area},
-            settings::{Input, OtherClusterAlert, Request, Settings},
-            workspace::{Layers, Workspace},
-        },
-        input::mouse::MouseState,
-        popup::Popup,
-        screen::{
-            Cx, Screen,
-            kinds::{MultiClusterView, View},
-            registry::MultiClusterScreens,
-            screen_state::ScreenState,
-            usage::columns::SparklineScales,
-        },
-        terminal::{
-            performance::Performance,
-            user_files::{Failed, FileEvent},
-        },
+    app::{
+        cluster::Cluster,
+        draw::{body_area, is_tiny, tabs_area},
+        settings::{Input, OtherClusterAlert, Request, Settings},
+        workspace::{Layers, Workspace},
+    },
+    input::mouse::MouseState,
+    popup::Popup,
+    screen::{
+        Cx, Screen,
+        kinds::{MultiClusterView, View},
+        registry::MultiClusterScreens,
+        screen_state::ScreenState,
+        usage::columns::SparklineScales,
+    },
+    terminal::{
+        performance::Performance,
+        user_files::{Failed, FileEvent},
     },
 };
 
-pub use crate::ui::app::{
+pub use crate::app::{
     message::{Effect, Msg},
     startup_options::{Appearance, AvailableCluster, OpenCluster, StartupOptions},
 };
@@ -62,17 +59,17 @@ pub use crate::ui::app::{
 /// The complete state of the UI.
 pub struct App {
     /// Indexed by cluster number. Clusters that are unopened or were merged keep their slots.
-    pub(in crate::ui) clusters: Vec<Cluster>,
+    pub(crate) clusters: Vec<Cluster>,
     /// The screens and popups of each cluster, indexed like `clusters`.
-    pub(in crate::ui) layers: Vec<Layers>,
+    pub(crate) layers: Vec<Layers>,
     /// Index of the selected cluster.
-    pub(in crate::ui) current: usize,
+    pub(crate) current: usize,
     /// The screens that span all clusters.
-    pub(in crate::ui) multi_cluster: MultiClusterScreens,
-    pub(in crate::ui) mouse: MouseState,
-    pub(in crate::ui) now: Timestamp,
+    pub(crate) multi_cluster: MultiClusterScreens,
+    pub(crate) mouse: MouseState,
+    pub(crate) now: Timestamp,
     /// True if the screen needs to be redrawn.
-    pub(in crate::ui) dirty: bool,
+    pub(crate) dirty: bool,
     /// Marker file to create when help is first opened. The footer shows a hint until then.
     help_marker: Option<PathBuf>,
 }
@@ -146,7 +143,7 @@ impl App {
     }
 
     /// Returns a read-only view of the selected cluster and its screens.
-    pub(in crate::ui) fn view_state(&self) -> ScreenState<'_> {
+    pub(crate) fn view_state(&self) -> ScreenState<'_> {
         let screens = &self.layers[self.current].screens;
         ScreenState {
             cluster: self.cluster(),
@@ -157,7 +154,7 @@ impl App {
     }
 
     /// Returns mutable access to a cluster and its screens and popups.
-    pub(in crate::ui) fn workspace(&mut self, index: usize) -> Workspace<'_> {
+    pub(crate) fn workspace(&mut self, index: usize) -> Workspace<'_> {
         let Layers { screens, popups } = &mut self.layers[index];
         let cluster = &mut self.clusters[index];
         let multi_cluster = &mut self.multi_cluster;
@@ -165,7 +162,7 @@ impl App {
     }
 
     /// Returns the clusters that are currently open.
-    pub(in crate::ui) fn open_clusters(&self) -> impl DoubleEndedIterator<Item = &Cluster> + Clone {
+    pub(crate) fn open_clusters(&self) -> impl DoubleEndedIterator<Item = &Cluster> + Clone {
         self.clusters.iter().filter(|cluster| cluster.is_open)
     }
 
@@ -281,11 +278,7 @@ impl App {
     }
 
     /// Applies a session event. Several events may be applied before [`App::catch_up`] runs.
-    pub(in crate::ui) fn handle_session_event(
-        &mut self,
-        session_event: SessionEvent,
-        now: Timestamp,
-    ) {
+    pub(crate) fn handle_session_event(&mut self, session_event: SessionEvent, now: Timestamp) {
         match session_event {
             SessionEvent::Cluster(index, event) => {
                 if index.0 < self.clusters.len() {
@@ -312,7 +305,7 @@ impl App {
     }
 
     /// Continues work that was deferred to keep the UI responsive.
-    pub(in crate::ui) fn run_deferred_work(&mut self, now: Timestamp) -> Vec<Effect> {
+    pub(crate) fn run_deferred_work(&mut self, now: Timestamp) -> Vec<Effect> {
         let is_shown = self.visible_cluster();
         for (index, (cluster, layers)) in self.clusters.iter_mut().zip(&self.layers).enumerate() {
             let is_behind = is_shown == Some(index) && layers.has_pending_rows();
@@ -327,7 +320,7 @@ impl App {
     }
 
     /// Recomputes derived state after a batch of session events.
-    pub(in crate::ui) fn catch_up(&mut self, now: Timestamp) -> Vec<Effect> {
+    pub(crate) fn catch_up(&mut self, now: Timestamp) -> Vec<Effect> {
         self.now = now;
         self.derive(now)
     }
@@ -421,7 +414,7 @@ impl App {
 
     /// Returns true if any deferred work remains. Pending table rows count only once the previous
     /// batch has been drawn, as indicated by `drawn`.
-    pub(in crate::ui) fn has_work(&self, drawn: bool) -> bool {
+    pub(crate) fn has_work(&self, drawn: bool) -> bool {
         let mut all = self.clusters.iter().zip(&self.layers);
         all.any(|(cluster, layers)| has_work(cluster, layers))
             || (drawn
@@ -431,7 +424,7 @@ impl App {
     }
 
     /// Returns when the app needs a [`Msg::Tick`] in addition to the periodic ones.
-    pub(in crate::ui) fn wakes_at(&self) -> Option<Timestamp> {
+    pub(crate) fn wakes_at(&self) -> Option<Timestamp> {
         self.layers[self.current].screens.preview.settles_at
     }
 
@@ -441,7 +434,7 @@ impl App {
     }
 
     /// Reports a failed file write and stops any log that was being saved to that file.
-    pub(in crate::ui) fn handle_write_failure(&mut self, failed: &Failed) {
+    pub(crate) fn handle_write_failure(&mut self, failed: &Failed) {
         // The user didn't ask for this file, and another instance may have created it first.
         if self.help_marker.as_ref() == Some(&failed.path) {
             return;
@@ -458,12 +451,12 @@ impl App {
     }
 
     /// Returns true if the stats page, which shows skep's own performance, is open.
-    pub(in crate::ui) fn wants_performance(&self) -> bool {
+    pub(crate) fn wants_performance(&self) -> bool {
         self.layers[self.current].shows_stats()
     }
 
     /// Stores skep's latest performance metrics for the stats page.
-    pub(in crate::ui) fn set_performance(&mut self, performance: Performance) {
+    pub(crate) fn set_performance(&mut self, performance: Performance) {
         self.clusters[self.current].performance = Some(performance);
     }
 
@@ -475,7 +468,7 @@ impl App {
     }
 
     /// Returns true if the screen needs to be redrawn, and clears the dirty flags.
-    pub(in crate::ui) fn take_dirty(&mut self) -> bool {
+    pub(crate) fn take_dirty(&mut self) -> bool {
         let mut dirty = std::mem::take(&mut self.dirty);
         for (index, cluster) in self.clusters.iter_mut().enumerate() {
             let is_shown = index == self.current;
@@ -487,7 +480,7 @@ impl App {
     }
 
     /// Returns true until the selected cluster has finished its initial load.
-    pub(in crate::ui) fn is_loading(&self) -> bool {
+    pub(crate) fn is_loading(&self) -> bool {
         !self.cluster().model.live().is_loaded()
     }
 

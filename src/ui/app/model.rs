@@ -6,21 +6,22 @@ use std::{
     sync::Arc,
 };
 
-use crate::{
+use skep_base::text::format_age;
+use skep_cluster::{
+    Consequence, DataKind, Node, NodeId, Service, ServiceId, Store, Subject, Timestamp,
+    consequences, hosts::majority_versions,
+};
+use skep_session::{
     access::{NodeAccess, NodeAccessStatus},
-    cluster::{
-        Consequence, DataKind, Node, NodeId, Service, ServiceId, Store, Subject, Timestamp,
-        consequences, hosts::majority_versions,
-    },
     observer::Observer,
-    text::format_age,
-    triage::{Problem, Severity},
-    ui::{
-        app::{containers::NodeContainers, storage::Storage, traffic::TrafficCache},
-        names::Names,
-        screen::usage::columns::SparklineScales,
-        table::order::NameOrder,
-    },
+};
+use skep_triage::{Problem, Severity};
+
+use crate::{
+    app::{containers::NodeContainers, storage::Storage, traffic::TrafficCache},
+    names::Names,
+    screen::usage::columns::SparklineScales,
+    table::order::NameOrder,
 };
 
 /// How long the header of a large cluster may show the same counts of services.
@@ -40,7 +41,7 @@ struct ServiceCounts {
 /// The displayed state of a cluster and the data derived from it.
 pub struct Model {
     /// The latest state of the cluster.
-    pub(in crate::ui) observer: Observer,
+    pub(crate) observer: Observer,
     paused: Option<PausedDisplay>,
     /// The displayed time on the manager's clock, used to compute ages. It stops during a pause.
     pub now: Timestamp,
@@ -52,7 +53,7 @@ pub struct Model {
     /// Containers of the node that is shown in the containers view.
     pub(super) containers: Option<NodeContainers>,
     /// The images and volumes that have been read from nodes.
-    pub(in crate::ui) storage: Storage,
+    pub(crate) storage: Storage,
     /// The versions that more than half of the nodes share, in the order of [`Model::versions`].
     majority_versions: [Option<Arc<str>>; 5],
     majority_versions_key: u64,
@@ -62,11 +63,11 @@ pub struct Model {
     pub consequences: HashMap<u64, Consequence>,
     consequences_key: Option<(u64, usize)>,
     /// Services and nodes sorted by name.
-    pub(in crate::ui) order: NameOrder,
-    pub(in crate::ui) names: Names,
-    pub(in crate::ui) sparkline_scales: SparklineScales,
-    pub(in crate::ui) traffic: TrafficCache<ServiceId>,
-    pub(in crate::ui) site_traffic: TrafficCache<String>,
+    pub(crate) order: NameOrder,
+    pub(crate) names: Names,
+    pub(crate) sparkline_scales: SparklineScales,
+    pub(crate) traffic: TrafficCache<ServiceId>,
+    pub(crate) site_traffic: TrafficCache<String>,
 }
 
 /// The snapshot that is displayed during a pause.
@@ -77,7 +78,7 @@ struct PausedDisplay {
 }
 
 impl Model {
-    pub(in crate::ui) fn new(observer: Observer) -> Self {
+    pub(crate) fn new(observer: Observer) -> Self {
         Self {
             now: observer.manager_now(),
             observer,
@@ -102,12 +103,12 @@ impl Model {
 
     /// Creates an empty model.
     #[cfg(test)]
-    pub(in crate::ui) fn at(now: Timestamp) -> Self {
-        Self::new(Observer::new(String::new(), crate::triage::Thresholds::default(), now))
+    pub(crate) fn at(now: Timestamp) -> Self {
+        Self::new(Observer::new(String::new(), skep_triage::Thresholds::default(), now))
     }
 
     /// Formats the time since `at` compactly, or returns `?` if `at` is unknown.
-    pub(in crate::ui) fn age(&self, at: Option<Timestamp>) -> String {
+    pub(crate) fn age(&self, at: Option<Timestamp>) -> String {
         at.map_or_else(|| "?".to_owned(), |at| format_age(at.age(self.now)))
     }
 
@@ -117,31 +118,31 @@ impl Model {
     }
 
     /// Returns the latest cluster state, even while the display is paused.
-    pub(in crate::ui) fn live(&self) -> &Store {
+    pub(crate) fn live(&self) -> &Store {
         self.observer.store()
     }
 
     /// Mutable version of [`Model::live`].
-    pub(in crate::ui) fn live_mut(&mut self) -> &mut Store {
+    pub(crate) fn live_mut(&mut self) -> &mut Store {
         self.observer.store_mut()
     }
 
     /// Returns the local time at which the display was paused.
-    pub(in crate::ui) fn paused_at(&self) -> Option<Timestamp> {
+    pub(crate) fn paused_at(&self) -> Option<Timestamp> {
         self.paused.as_ref().map(|paused| paused.since)
     }
 
-    pub(in crate::ui) fn is_paused(&self) -> bool {
+    pub(crate) fn is_paused(&self) -> bool {
         self.paused.is_some()
     }
 
     /// Freezes the display at the current state.
-    pub(in crate::ui) fn pause(&mut self, since: Timestamp) {
+    pub(crate) fn pause(&mut self, since: Timestamp) {
         self.paused = Some(PausedDisplay { since, store: Box::new(self.live().clone()) });
     }
 
     /// Switches the display back to the live state.
-    pub(in crate::ui) fn resume(&mut self) {
+    pub(crate) fn resume(&mut self) {
         self.paused = None;
     }
 
@@ -168,18 +169,18 @@ impl Model {
     }
 
     /// Returns true if a service has no problem. It may still be converging.
-    pub(in crate::ui) fn is_healthy(&self, service: &Service) -> bool {
+    pub(crate) fn is_healthy(&self, service: &Service) -> bool {
         !service.is_unreadable && !self.troubled_services.contains(&service.id)
     }
 
     /// Counts the services that have no problem. Returns `None` if that is unknown.
-    pub(in crate::ui) fn healthy_service_count(&self) -> Option<usize> {
+    pub(crate) fn healthy_service_count(&self) -> Option<usize> {
         let is_known = self.store().services_known() && self.store().tasks_known();
         is_known.then(|| self.service_counts().healthy)
     }
 
     /// Counts the services that have no problem, but are being updated or still lack tasks.
-    pub(in crate::ui) fn converging_service_count(&self) -> usize {
+    pub(crate) fn converging_service_count(&self) -> usize {
         self.service_counts().converging
     }
 
@@ -213,7 +214,7 @@ impl Model {
     }
 
     /// Returns the short name of a node. The text is untrusted.
-    pub(in crate::ui) fn node_name<'m>(&'m self, node: &'m NodeId) -> &'m str {
+    pub(crate) fn node_name<'m>(&'m self, node: &'m NodeId) -> &'m str {
         self.names.node(self.store().hostname(node))
     }
 
@@ -228,7 +229,7 @@ impl Model {
     }
 
     /// Returns a suggestion for making a node reachable, if the last attempt to connect failed.
-    pub(in crate::ui) fn access_hint(&self, node: &NodeId) -> Option<&str> {
+    pub(crate) fn access_hint(&self, node: &NodeId) -> Option<&str> {
         match &self.node_status(node)?.access {
             NodeAccess::Unreachable { hint, .. } => Some(hint),
             _ => None,
@@ -237,7 +238,7 @@ impl Model {
 
     /// Returns a node's engine, kernel, OS, storage driver and cgroup versions. Only the engine
     /// version is available without node access, because Swarm reports it.
-    pub(in crate::ui) fn versions<'a>(&'a self, node: &'a Node) -> [Option<&'a str>; 5] {
+    pub(crate) fn versions<'a>(&'a self, node: &'a Node) -> [Option<&'a str>; 5] {
         let machine = self.node_status(&node.id).and_then(|status| status.machine.as_deref());
         let mut versions = machine.map_or([None; 5], |machine| machine.versions());
         versions[0] = Some(&*node.engine).filter(|engine| !engine.is_empty()).or(versions[0]);
@@ -245,13 +246,13 @@ impl Model {
     }
 
     /// Returns the majority version at index `index` if `node` has a different one.
-    pub(in crate::ui) fn version_mismatch(&self, node: &Node, index: usize) -> Option<&str> {
+    pub(crate) fn version_mismatch(&self, node: &Node, index: usize) -> Option<&str> {
         let majority = self.majority_versions[index].as_deref()?;
         self.versions(node)[index].filter(|version| *version != majority).map(|_| majority)
     }
 
     /// Recomputes the majority versions if any node has changed.
-    pub(in crate::ui) fn refresh_versions(&mut self) {
+    pub(crate) fn refresh_versions(&mut self) {
         let key = self.cache_key(&[DataKind::Nodes]);
         if self.majority_versions_key == key {
             return;
@@ -264,40 +265,40 @@ impl Model {
 
     /// Returns a cache key that changes whenever objects of the given kinds, service severities or
     /// node details change.
-    pub(in crate::ui) fn cache_key(&self, kinds: &[DataKind]) -> u64 {
+    pub(crate) fn cache_key(&self, kinds: &[DataKind]) -> u64 {
         (self.store().revision_of_all(kinds) << 16)
             ^ (self.revision + self.storage.revision + self.observer.node_status_revision())
     }
 
     /// Returns a cache key that changes whenever the journal changes.
-    pub(in crate::ui) fn journal_cache_key(&self) -> u64 {
+    pub(crate) fn journal_cache_key(&self) -> u64 {
         let journal = self.store().journal();
         // Loading stored history prepends entries, which changes only the length.
         (journal.next_seq() << 16) ^ journal.iter().len() as u64
     }
 
     /// Updates the sort order of service and node names.
-    pub(in crate::ui) fn refresh_order(&mut self) {
+    pub(crate) fn refresh_order(&mut self) {
         let paused = self.paused.as_ref();
         self.order.refresh(paused.map_or(self.observer.store(), |paused| &paused.store));
     }
 
     /// Updates the request figures of the services, unless the display is paused.
-    pub(in crate::ui) fn refresh_traffic(&mut self) {
+    pub(crate) fn refresh_traffic(&mut self) {
         if !self.is_paused() {
             self.traffic.refresh(self.observer.store());
         }
     }
 
     /// Recomputes which images a prune would keep, unless the display is paused.
-    pub(in crate::ui) fn refresh_image_overview(&mut self) {
+    pub(crate) fn refresh_image_overview(&mut self) {
         if !self.is_paused() {
             self.storage.refresh_overview(self.observer.store(), self.now);
         }
     }
 
     /// Recomputes the consequences of changes if the journal has changed.
-    pub(in crate::ui) fn refresh_consequences(&mut self) {
+    pub(crate) fn refresh_consequences(&mut self) {
         let journal = self.store().journal();
         let key = Some((journal.next_seq(), journal.iter().len()));
         if self.consequences_key != key {

@@ -1,23 +1,21 @@
 //! Runs plugins on the selected object and reports their results.
 
+use skep_action::plan::{ApprovedPlugin, PluginPlan, PluginRefusal};
+use skep_cluster::Subject;
+use skep_config::{Placeholder, PluginMode};
+use skep_session::{PluginOutcome, PluginReport, Token};
 use tokio::sync::oneshot;
 
 use crate::{
-    action::plan::{ApprovedPlugin, PluginPlan, PluginRefusal},
-    cluster::Subject,
-    config::{Placeholder, PluginMode},
-    session::{PluginOutcome, PluginReport, Token},
-    ui::{
-        app::{Effect, cluster::Cluster, message::PluginRun, workspace::Workspace},
-        input::plugin::Plugin,
-        popup::{Page, PageKind, Popup, pages::plugin_output::PluginOutput, review::PluginReview},
-        screen::open::id_of,
-    },
+    app::{Effect, cluster::Cluster, message::PluginRun, workspace::Workspace},
+    input::plugin::Plugin,
+    popup::{Page, PageKind, Popup, pages::plugin_output::PluginOutput, review::PluginReview},
+    screen::open::id_of,
 };
 
 impl Workspace<'_> {
     /// Runs the palette command `plugin NAME`.
-    pub(in crate::ui) fn plugin_command(&mut self, name: &str) -> Result<(), String> {
+    pub(crate) fn plugin_command(&mut self, name: &str) -> Result<(), String> {
         let plugins = &self.cluster.settings.customization.plugins;
         let plugin = plugins.iter().find(|plugin| plugin.name() == name).cloned();
         let plugin = plugin.ok_or_else(|| format!("No such plugin: {name}"))?;
@@ -31,7 +29,7 @@ impl Workspace<'_> {
     }
 
     /// Starts a plugin, or asks for confirmation first if it requires that.
-    pub(in crate::ui) fn request_plugin(&mut self, plugin: &Plugin) {
+    pub(crate) fn request_plugin(&mut self, plugin: &Plugin) {
         if let Err(reason) = self.confirm_or_start(plugin) {
             self.cluster.show_toast(format!("Can't run {}: {reason}.", plugin.name()));
         }
@@ -79,7 +77,7 @@ impl Workspace<'_> {
         Ok(())
     }
 
-    pub(in crate::ui) fn launch_plugin(&mut self, approved: ApprovedPlugin, mode: PluginMode) {
+    pub(crate) fn launch_plugin(&mut self, approved: ApprovedPlugin, mode: PluginMode) {
         let plan = approved.plan();
         let run = match mode {
             PluginMode::Foreground => PluginRun::Foreground,
@@ -100,11 +98,7 @@ impl Workspace<'_> {
     }
 
     /// Shows the result of a plugin on the page that has `token`, or in a toast if it had no page.
-    pub(in crate::ui) fn handle_plugin_report(
-        &mut self,
-        report: &PluginReport,
-        token: Option<Token>,
-    ) {
+    pub(crate) fn handle_plugin_report(&mut self, report: &PluginReport, token: Option<Token>) {
         let name = &report.plan.name;
         let outcome = &report.outcome;
         if token.is_some() {

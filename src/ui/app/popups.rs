@@ -1,15 +1,14 @@
 //! Implements the operations that popups perform on the underlying workspace.
 
+use skep_action::plan::ApprovedPlugin;
+use skep_cluster::{ConfigId, ServiceId, Subject};
+use skep_config::PluginMode;
+
 use crate::{
-    action::plan::ApprovedPlugin,
-    cluster::{ConfigId, ServiceId, Subject},
-    config::PluginMode,
-    ui::{
-        app::{cluster::Cluster, workspace::Workspace},
-        input::actions::ActionKind,
-        operate::Operator,
-        popup::{CompletionSources, Help, Host, Popup, pages::search::PageSearch},
-    },
+    app::{cluster::Cluster, workspace::Workspace},
+    input::actions::ActionKind,
+    operate::Operator,
+    popup::{CompletionSources, Help, Host, Popup, pages::search::PageSearch},
 };
 
 /// Maximum number of commands in the palette's history.

@@ -5,17 +5,15 @@
 
 use std::{collections::HashSet, time::Duration};
 
-use crate::{
-    cluster::{
-        NodeId, Store, Subject, Timestamp,
-        usage::{MAX_SAMPLED_NODES, MAX_SAMPLED_TASKS, SamplePace, SampleSource, SampleTarget},
-    },
-    config::Slot,
-    session::Command,
-    sort::SharedSort,
-    text::pluralize,
-    ui::{app::model::Model, widget::text},
+use skep_base::{sort::SharedSort, text::pluralize};
+use skep_cluster::{
+    NodeId, Store, Subject, Timestamp,
+    usage::{MAX_SAMPLED_NODES, MAX_SAMPLED_TASKS, SamplePace, SampleSource, SampleTarget},
 };
+use skep_config::Slot;
+use skep_session::Command;
+
+use crate::{app::model::Model, widget::text};
 
 /// How often the tasks of unchanged objects are looked up again. There can be thousands.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
@@ -26,7 +24,7 @@ const SMALL_SWARM_NODES: usize = 20;
 const SMALL_SWARM_RUNNING_TASKS: u64 = 200;
 
 /// Returns true if sampling all tasks is cheap enough to do in the background.
-pub(in crate::ui) fn is_small_swarm(store: &Store) -> bool {
+pub(crate) fn is_small_swarm(store: &Store) -> bool {
     store.nodes().len() <= SMALL_SWARM_NODES
         && store.health().running <= SMALL_SWARM_RUNNING_TASKS
         && store.task_count() <= MAX_SAMPLED_TASKS
@@ -34,7 +32,7 @@ pub(in crate::ui) fn is_small_swarm(store: &Store) -> bool {
 
 /// The tasks that the session was last asked to sample.
 #[derive(Debug, Default)]
-pub(in crate::ui) struct Sampling {
+pub(crate) struct Sampling {
     subjects: Vec<Subject>,
     refreshed_at: Option<Timestamp>,
     targets: HashSet<SampleTarget>,
@@ -130,7 +128,7 @@ impl Sampling {
 }
 
 /// A sanitized line about data that is missing.
-pub(in crate::ui) struct Notice {
+pub(crate) struct Notice {
     pub text: String,
     /// A shorter text for a narrow pane.
     brief: Option<String>,

@@ -1,20 +1,17 @@
 //! Applies session events to the UI state.
 
+use skep_cluster::Timestamp;
+use skep_session::{Event, Token, access::NodeAccess, observer::Notification};
+
 use crate::{
-    access::NodeAccess,
-    cluster::Timestamp,
-    observer::Notification,
-    session::{Event, Token},
-    ui::{
-        app::{Effect, demo_history, storage::Storage, workspace::Workspace},
-        operate::operations::Operations,
-        popup::{PageKind, Popup},
-    },
+    app::{Effect, demo_history, storage::Storage, workspace::Workspace},
+    operate::operations::Operations,
+    popup::{PageKind, Popup},
 };
 
 impl Workspace<'_> {
     /// Applies a session event. Several events may be applied before state is derived.
-    pub(in crate::ui) fn handle_session_event(&mut self, event: Event, now: Timestamp) {
+    pub(crate) fn handle_session_event(&mut self, event: Event, now: Timestamp) {
         self.cluster.set_now(now);
         self.cluster.needs_refresh = true;
         // A node's error stays on screen during each retry, so that it doesn't flicker.

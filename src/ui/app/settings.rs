@@ -4,17 +4,17 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use crossterm::event::KeyEvent;
 use ratatui::style::Style;
+use skep_cluster::{
+    Subject,
+    grant::{CleanupGrant, ClusterNo, ShellGrant, WriteGrant},
+};
+use skep_config::Theme;
+use skep_session::StackRequest;
+use skep_triage::Thresholds;
 
 use crate::{
-    cluster::Subject,
-    config::Theme,
-    grant::{CleanupGrant, ClusterNo, ShellGrant, WriteGrant},
-    session::StackRequest,
-    triage::Thresholds,
-    ui::{
-        Appearance, Customization, Keymap, input::deploy_args::BaseDirs,
-        terminal::external_editor::EditResult,
-    },
+    Appearance, Customization, Keymap, input::deploy_args::BaseDirs,
+    terminal::external_editor::EditResult,
 };
 
 /// The settings of one cluster.
@@ -83,14 +83,14 @@ impl Settings {
     }
 
     /// Returns the base directories for resolving paths that the user types.
-    pub(in crate::ui) fn base_dirs(&self) -> BaseDirs<'_> {
+    pub(crate) fn base_dirs(&self) -> BaseDirs<'_> {
         BaseDirs { working_dir: &self.working_dir, home: self.home.as_deref() }
     }
 }
 
 /// A request for a stack plan, with options for how to present it.
 #[derive(Clone, Debug)]
-pub(in crate::ui) struct StackPlanOptions {
+pub(crate) struct StackPlanOptions {
     /// The deploy, removal or rollback to plan.
     pub request: StackRequest,
     /// False if the plan is only a preview and cannot be applied.
@@ -110,7 +110,7 @@ impl StackPlanOptions {
 
 /// What the service form does with the service that it is opened on.
 #[derive(Clone, Debug)]
-pub(in crate::ui) enum FormPurpose {
+pub(crate) enum FormPurpose {
     /// Updates the service. `typed_image` is the text of the image prompt, if the user changed it.
     Edit { typed_image: Option<String> },
     /// Creates a copy of the service.
@@ -119,7 +119,7 @@ pub(in crate::ui) enum FormPurpose {
 
 /// User input for the selected cluster.
 #[derive(Debug)]
-pub(in crate::ui) enum Input {
+pub(crate) enum Input {
     Key(KeyEvent),
     Paste(String),
     /// The external editor has exited.
@@ -130,7 +130,7 @@ pub(in crate::ui) enum Input {
 
 /// A request from a workspace to the app.
 #[derive(Debug)]
-pub(in crate::ui) enum Request {
+pub(crate) enum Request {
     /// Switches to a cluster and optionally jumps to an object in it.
     Open(ClusterNo, Option<Subject>),
     /// Probes the endpoints of all unopened clusters.
@@ -147,7 +147,7 @@ pub(in crate::ui) enum Request {
 
 /// The header's summary of other clusters that have problems.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::ui) struct OtherClusterAlert {
+pub(crate) struct OtherClusterAlert {
     /// Name of the cluster with the most urgent problem.
     pub name: String,
     pub critical: bool,

@@ -2,12 +2,11 @@
 
 use std::collections::HashSet;
 
-use crate::{
-    action::follow::{ActionTracker, Phase},
-    cluster::{Delta, ServiceId, evidence::Reading, wiring::SocketCheck},
-    session::Command,
-    ui::app::cluster::Cluster,
-};
+use skep_action::follow::{ActionTracker, Phase};
+use skep_cluster::{Delta, ServiceId, evidence::Reading, wiring::SocketCheck};
+use skep_session::Command;
+
+use crate::app::cluster::Cluster;
 
 impl Cluster {
     /// Reads the sockets of the services whose rollouts have just converged.

@@ -3,16 +3,14 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use ratatui::style::Style;
+use skep_cluster::grant::{CleanupGrant, ClusterNo, ShellGrant, WriteGrant};
+use skep_config::{Borders, ColorDepth, RolloutConfig, TerminalColors, Theme, Themes};
+use skep_triage::Thresholds;
 
 use crate::{
-    config::{Borders, ColorDepth, RolloutConfig, TerminalColors, Theme, Themes},
-    grant::{CleanupGrant, ClusterNo, ShellGrant, WriteGrant},
-    triage::Thresholds,
-    ui::{
-        input::{aliases::Aliases, keymap::Keymap, plugin::Plugin},
-        screen::{kinds::View, wall::WallSettings},
-        table::layout::ColumnLayout,
-    },
+    input::{aliases::Aliases, keymap::Keymap, plugin::Plugin},
+    screen::{kinds::View, wall::WallSettings},
+    table::layout::ColumnLayout,
 };
 
 /// The options that the UI starts with.
@@ -81,9 +79,9 @@ impl Default for StartupOptions {
 /// The plugins, aliases and columns from the config file.
 #[derive(Debug, Default)]
 pub struct Customization {
-    pub(in crate::ui) plugins: Vec<Plugin>,
-    pub(in crate::ui) aliases: Aliases,
-    pub(in crate::ui) columns: Vec<(View, ColumnLayout)>,
+    pub(crate) plugins: Vec<Plugin>,
+    pub(crate) aliases: Aliases,
+    pub(crate) columns: Vec<(View, ColumnLayout)>,
 }
 
 /// Theme and rendering options.

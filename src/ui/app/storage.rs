@@ -2,13 +2,13 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use crate::{
-    action::plan::cleanup::{KeepRules, MissingSpecs, PruneOptions, RetainedImages, SwarmImage},
-    cluster::{
-        DataKind, NodeId, Store, Timestamp,
-        hosts::{DiskUsage, NodeDiskUsage, NodeListings, StoredImage, StoredVolume},
-    },
-    text::pluralize,
+use skep_action::plan::cleanup::{
+    KeepRules, MissingSpecs, PruneOptions, RetainedImages, SwarmImage,
+};
+use skep_base::text::pluralize;
+use skep_cluster::{
+    DataKind, NodeId, Store, Timestamp,
+    hosts::{DiskUsage, NodeDiskUsage, NodeListings, StoredImage, StoredVolume},
 };
 
 /// The interval between reads of a node while its images or volumes are on screen.
@@ -18,7 +18,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(300);
 
 /// The latest objects of one kind on each node.
 #[derive(Debug)]
-pub(in crate::ui) struct Listings<T> {
+pub(crate) struct Listings<T> {
     pub by_node: NodeListings<T>,
     /// The local time at which each node was last queried.
     requested_at: HashMap<NodeId, Timestamp>,
@@ -64,7 +64,7 @@ impl<T> Listings<T> {
 
 /// The images of all nodes that have been read, and what a prune would do with them.
 #[derive(Debug, Default)]
-pub(in crate::ui) struct ImageOverview {
+pub(crate) struct ImageOverview {
     pub images: Vec<SwarmImage>,
     /// The bytes that a prune would free on each node.
     pub reclaimable: HashMap<NodeId, u64>,
@@ -73,7 +73,7 @@ pub(in crate::ui) struct ImageOverview {
 
 /// A full measurement of a node that the user has requested.
 #[derive(Debug)]
-pub(in crate::ui) enum DiskMeasurement {
+pub(crate) enum DiskMeasurement {
     InProgress,
     /// The result, and its time on the manager's clock.
     Finished(Result<DiskUsage, String>, Timestamp),
@@ -81,7 +81,7 @@ pub(in crate::ui) enum DiskMeasurement {
 
 /// What is known about the disk usage of a cluster's nodes.
 #[derive(Debug, Default)]
-pub(in crate::ui) struct Storage {
+pub(crate) struct Storage {
     pub images: Listings<StoredImage>,
     pub volumes: Listings<StoredVolume>,
     /// The build cache and the logs, as read for the latest prune.

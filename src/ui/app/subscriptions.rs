@@ -2,11 +2,9 @@
 
 use std::time::Duration;
 
-use crate::{
-    cluster::{NodeId, ServiceId, Timestamp},
-    session::Command,
-    sort::SharedSort,
-};
+use skep_base::sort::SharedSort;
+use skep_cluster::{NodeId, ServiceId, Timestamp};
+use skep_session::Command;
 
 /// Minimum interval between user activity notifications to the session.
 const ACTIVITY_INTERVAL: Duration = Duration::from_secs(5);

@@ -1,6 +1,6 @@
 //! Status messages, shown for a few seconds or until the next keypress.
 
-use crate::cluster::Timestamp;
+use skep_cluster::Timestamp;
 
 /// How long a transient toast is shown, in nanoseconds.
 const TOAST_DURATION_NANOS: i64 = 6_000_000_000;
@@ -12,7 +12,7 @@ const MAX_STICKY_TOASTS: usize = 4;
 
 /// A message above the footer.
 #[derive(Debug)]
-pub(in crate::ui) struct Toast {
+pub(crate) struct Toast {
     pub text: String,
     shown_at: Timestamp,
     /// If true, the toast stays until a key is pressed, so that there is time to read instructions.
@@ -21,7 +21,7 @@ pub(in crate::ui) struct Toast {
 
 /// The queued toasts. Only the most recent one is visible.
 #[derive(Debug, Default)]
-pub(in crate::ui) struct Toasts {
+pub(crate) struct Toasts {
     queue: Vec<Toast>,
 }
 

@@ -2,16 +2,14 @@
 
 use std::{collections::HashMap, hash::Hash, time::Duration};
 
-use crate::{
-    cluster::{DataKind, ServiceId, Store, Timestamp, wiring::Site},
-    triage::facts::sites::{FIGURES_PERIOD, SiteTraffic},
-};
+use skep_cluster::{DataKind, ServiceId, Store, Timestamp, wiring::Site};
+use skep_triage::facts::sites::{FIGURES_PERIOD, SiteTraffic};
 
 /// Older figures are not shown, because a list or a tile has no room for their age.
 const MAX_AGE: Duration = Duration::from_secs(150);
 
 /// The figures for each service ID or site address.
-pub(in crate::ui) struct TrafficCache<K> {
+pub(crate) struct TrafficCache<K> {
     entries: HashMap<K, SiteTraffic>,
     revision: Option<u64>,
 }

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::cluster::{self, Journal, Store, Timestamp};
+use skep_cluster::{Journal, Store, Timestamp};
 
 /// Length of the history in minutes.
 pub const MINUTES: usize = 60;
@@ -50,13 +50,14 @@ impl Trend {
 /// Returns the number of task failures in each of the last `minutes` minutes, oldest first.
 pub fn failures(journal: &Journal, now: Timestamp, minutes: usize) -> Vec<u64> {
     let since = now.add_nanos(-60_000_000_000 * i64::try_from(minutes).unwrap_or(0));
-    cluster::failures(journal, since, now, minutes).into_iter().map(u64::from).collect()
+    skep_cluster::failures(journal, since, now, minutes).into_iter().map(u64::from).collect()
 }
 
 #[cfg(test)]
 mod tests {
+    use skep_cluster::{Entry, EntryCategory, EntryLevel, Subject};
+
     use super::*;
-    use crate::cluster::{Entry, EntryCategory, EntryLevel, Subject};
 
     #[test]
     fn failures_are_counted_per_minute() {

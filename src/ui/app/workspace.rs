@@ -1,20 +1,19 @@
 //! Mutable access to one cluster and its screens and popups, borrowed from the app.
 
+use skep_base::sort::SharedSort;
+use skep_cluster::{Node, NodeId, Subject};
+use skep_session::Command;
+use skep_triage::RuleId;
+
 use crate::{
-    cluster::{Node, NodeId, Subject},
-    session::Command,
-    sort::SharedSort,
-    triage::RuleId,
-    ui::{
-        app::{cluster::Cluster, settings::Request, startup_options::StartupOptions},
-        operate::Operator,
-        popup::{Contexts, Help, Page, PageKind, Popup},
-        screen::{
-            Cx, Screen,
-            kinds::View,
-            registry::{MultiClusterScreens, Screens},
-            screen_state::ScreenState,
-        },
+    app::{cluster::Cluster, settings::Request, startup_options::StartupOptions},
+    operate::Operator,
+    popup::{Contexts, Help, Page, PageKind, Popup},
+    screen::{
+        Cx, Screen,
+        kinds::View,
+        registry::{MultiClusterScreens, Screens},
+        screen_state::ScreenState,
     },
 };
 
@@ -23,7 +22,7 @@ use crate::{
 const MAX_COMPARED_NODES: usize = 50;
 
 /// A cluster's screens and the popups on top of them.
-pub(in crate::ui) struct Layers {
+pub(crate) struct Layers {
     pub screens: Screens,
     /// The popup stack. The last popup has keyboard focus.
     pub popups: Vec<Popup>,
@@ -124,7 +123,7 @@ impl Layers {
 }
 
 /// A mutable borrow of one cluster and its screens and popups.
-pub(in crate::ui) struct Workspace<'a> {
+pub(crate) struct Workspace<'a> {
     pub cluster: &'a mut Cluster,
     pub screens: &'a mut Screens,
     pub popups: &'a mut Vec<Popup>,
@@ -133,19 +132,19 @@ pub(in crate::ui) struct Workspace<'a> {
 
 impl Workspace<'_> {
     /// Returns a read-only view of the workspace.
-    pub(in crate::ui) fn view_state(&self) -> ScreenState<'_> {
+    pub(crate) fn view_state(&self) -> ScreenState<'_> {
         let screens = &*self.screens;
         let multi_cluster = &*self.multi_cluster;
         ScreenState { cluster: self.cluster, screens, multi_cluster, parent_popup: None }
     }
 
     /// Returns the component that runs operations on the cluster.
-    pub(in crate::ui) fn operator(&mut self) -> Operator<'_> {
+    pub(crate) fn operator(&mut self) -> Operator<'_> {
         Operator { cluster: self.cluster, popups: self.popups }
     }
 
     /// Returns the screen that has keyboard focus.
-    pub(in crate::ui) fn screen_mut(&mut self) -> &mut dyn Screen {
+    pub(crate) fn screen_mut(&mut self) -> &mut dyn Screen {
         match self.multi_cluster.screen_mut() {
             Some(overlay) => overlay,
             None => self.screens.focused_mut(),
@@ -153,11 +152,7 @@ impl Workspace<'_> {
     }
 
     /// Runs `action`, which was started from `pages`, so that Esc returns to those pages.
-    pub(in crate::ui) fn leave_pages(
-        &mut self,
-        mut pages: Vec<Popup>,
-        action: impl FnOnce(&mut Self),
-    ) {
+    pub(crate) fn leave_pages(&mut self, mut pages: Vec<Popup>, action: impl FnOnce(&mut Self)) {
         let departures = self.screens.departures;
         self.screens.page_subject = pages.last().map(|popup| match popup {
             Popup::Page(page) => page.subject().unwrap_or(Subject::Other),
@@ -176,31 +171,31 @@ impl Workspace<'_> {
     }
 
     /// Opens the key help for `context`.
-    pub(in crate::ui) fn open_help(&mut self, help: Help) {
+    pub(crate) fn open_help(&mut self, help: Help) {
         self.cluster.send_command(Command::Usage);
         self.cluster.requests.push(Request::HelpUsed);
         self.popups.push(Popup::Help(help));
     }
 
     /// Opens the stats page, which shows skep's resource usage.
-    pub(in crate::ui) fn open_stats(&mut self) {
+    pub(crate) fn open_stats(&mut self) {
         self.cluster.send_command(Command::Usage);
         self.popups.push(Popup::Page(Page::new("Resource usage".into(), PageKind::Stats)));
     }
 
     /// Opens the page that compares the versions of all nodes.
-    pub(in crate::ui) fn open_versions(&mut self) {
+    pub(crate) fn open_versions(&mut self) {
         self.popups.push(Popup::Page(Page::new("Versions".into(), PageKind::Versions)));
     }
 
     /// Opens the list of available contexts and probes their endpoints.
-    pub(in crate::ui) fn open_contexts(&mut self) {
+    pub(crate) fn open_contexts(&mut self) {
         self.cluster.requests.push(Request::Probe);
         self.popups.push(Popup::Contexts(Contexts::default()));
     }
 
     /// Pauses or resumes the display.
-    pub(in crate::ui) fn toggle_pause(&mut self) {
+    pub(crate) fn toggle_pause(&mut self) {
         let now = self.cluster.now();
         let model = &mut self.cluster.model;
         let log = self.screens.logs.log.as_mut();
@@ -219,7 +214,7 @@ impl Workspace<'_> {
     }
 
     /// Refreshes open pages, plans and logs, and requests any data that they need.
-    pub(in crate::ui) fn refresh(&mut self, is_shown: bool) {
+    pub(crate) fn refresh(&mut self, is_shown: bool) {
         self.resume_deferred();
         self.refresh_page();
         self.refresh_plans();

@@ -5,19 +5,15 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
+use skep_config::Slot;
+use skep_triage::{Family, Problem, Remedy, SiteRequests, release::has_recent_rollout};
 
 use crate::{
-    config::Slot,
-    triage::{Family, Problem, Remedy, SiteRequests, release::has_recent_rollout},
-    ui::{
-        app::cluster::Cluster,
-        chrome::pane::is_blank_border,
-        input::actions::{ActionKind, action},
-        screen::{
-            kinds::View, preview::Tab, problems::detail::action_for, screen_state::ScreenState,
-        },
-        widget::text,
-    },
+    app::cluster::Cluster,
+    chrome::pane::is_blank_border,
+    input::actions::{ActionKind, action},
+    screen::{kinds::View, preview::Tab, problems::detail::action_for, screen_state::ScreenState},
+    widget::text,
 };
 
 /// Returns a problem's object and its condition, such as `shop_api is crashing`.
@@ -162,7 +158,7 @@ fn hint_line(state: ScreenState<'_>, width: u16) -> Option<Line<'static>> {
 }
 
 /// Draws the hint over the pane border in the row `area`, unless it would cover other text.
-pub(in crate::ui) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
+pub(crate) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
     let cluster = state.cluster;
     let is_ready = cluster.settings.is_demo && cluster.is_live() && !cluster.is_busy();
     let Some(line) = is_ready.then(|| hint_line(state, area.width)).flatten() else { return };

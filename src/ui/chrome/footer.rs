@@ -7,20 +7,18 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span, Text},
 };
+use skep_cluster::Subject;
+use skep_config::Slot;
 
 use crate::{
-    cluster::Subject,
-    config::Slot,
-    ui::{
-        app::cluster::Cluster,
-        chrome::clear,
-        input::{
-            actions::{ACTIONS, ActionKind, action},
-            availability::is_rotation,
-        },
-        screen::screen_state::ScreenState,
-        widget::text,
+    app::cluster::Cluster,
+    chrome::clear,
+    input::{
+        actions::{ACTIONS, ActionKind, action},
+        availability::is_rotation,
     },
+    screen::screen_state::ScreenState,
+    widget::text,
 };
 
 /// A key and its label, both padded for drawing.
@@ -64,7 +62,7 @@ fn drop_until_fit(hints: &mut Vec<KeyHint>, width: usize) {
     }
 }
 
-pub(in crate::ui) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
+pub(crate) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
     let cluster = state.cluster;
     let screen = state.screen();
     let mut spans = Vec::new();
@@ -135,7 +133,7 @@ pub(in crate::ui) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: R
 const MAX_TOAST_ROWS: usize = 8;
 
 /// Draws the visible toast, if any, in the row `area`. A long message wraps and extends upward.
-pub(in crate::ui) fn draw_toast(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
+pub(crate) fn draw_toast(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
     let Some(toast) = cluster.toast() else { return };
     let message = text::clean(&toast.text);
     let width = area.width.saturating_sub(2).max(1) as usize;

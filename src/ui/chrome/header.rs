@@ -7,26 +7,23 @@ use ratatui::{
     text::{Line, Span},
     widgets::Paragraph,
 };
+use skep_base::text::pluralize;
+use skep_cluster::{StatePart, describe_clock_skew, hosts::HostReading};
+use skep_config::Slot;
+use skep_session::{Reachability, Transport, observer::ConnectionState};
+use skep_triage::facts::sites::site_tally;
 
 use crate::{
-    cluster::{StatePart, describe_clock_skew, hosts::HostReading},
-    config::Slot,
-    observer::ConnectionState,
-    session::{Reachability, Transport},
-    text::pluralize,
-    triage::facts::sites::site_tally,
-    ui::{
-        app::cluster::Cluster,
-        input::actions::ActionKind,
-        names::NameKind,
-        screen::{kinds::View, problems::format},
-        widget::text,
-    },
+    app::cluster::Cluster,
+    input::actions::ActionKind,
+    names::NameKind,
+    screen::{kinds::View, problems::format},
+    widget::text,
 };
 
 /// Draws the fallback view for a terminal that is too small for panes: a summary, as many problems
 /// as fit, and an optional note.
-pub(in crate::ui) fn draw_tiny(
+pub(crate) fn draw_tiny(
     cluster: &Cluster,
     note: Option<&'static str>,
     frame: &mut Frame<'_>,
@@ -68,7 +65,7 @@ fn fit_name(cluster: &Cluster, kind: NameKind, name: &str, width: usize) -> Stri
 const HEADER_LAYOUTS: [(&str, usize, usize); 5] =
     [(TITLE, 24, 12), ("", 24, 12), ("", 24, 6), ("", 12, 6), ("", 6, 3)];
 
-pub(in crate::ui) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
+pub(crate) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
     frame.buffer_mut().set_style(area, cluster.style(Slot::Header));
     let available = area.width as usize;
     let fits = |(title, own_width, other_width): &(&'static str, usize, usize)| {
@@ -336,7 +333,7 @@ fn connection_error(cluster: &Cluster, retry_label: &str, width: u16) -> Option<
 
 /// Returns the height of the status strip. Connection errors wrap instead of being truncated
 /// because they end with advice.
-pub(in crate::ui) fn strip_rows(cluster: &Cluster, area: Rect) -> u16 {
+pub(crate) fn strip_rows(cluster: &Cluster, area: Rect) -> u16 {
     let Some((error, available)) = connection_error(cluster, WIDEST_RETRY_LABEL, area.width) else {
         return 1;
     };
@@ -360,7 +357,7 @@ fn connection_error_lines(
 }
 
 /// Draws the status strip: the connection state if not connected, or else the most severe problem.
-pub(in crate::ui) fn draw_strip(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
+pub(crate) fn draw_strip(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
     let line = match &cluster.connection().state {
         ConnectionState::Lost { retry_at: next, .. } => {
             let wait = cluster.now().nanos_until(*next).max(0) as u64;
@@ -477,7 +474,7 @@ fn problem_line(cluster: &Cluster, available: usize) -> Line<'static> {
 }
 
 /// Returns a one-line cluster summary for a terminal that is too small for anything else.
-pub(in crate::ui) fn summary(cluster: &Cluster) -> Line<'static> {
+pub(crate) fn summary(cluster: &Cluster) -> Line<'static> {
     let store = cluster.model.store();
     let health = store.health();
     let mut spans = vec![connection_status(cluster)];

@@ -8,22 +8,18 @@ use ratatui::{
     text::{Line, Span, Text},
     widgets::{Block, BorderType, Borders, Clear, Widget},
 };
+use skep_cluster::{StatePart, Store};
+use skep_config::Slot;
+use skep_session::observer::ConnectionState;
 
 use crate::{
-    cluster::{StatePart, Store},
-    config::{self, Slot},
-    observer::ConnectionState,
-    ui::{
-        app::cluster::Cluster,
-        table::{
-            Row, Table, columns::Column, draw::TableStyle, filter::Filter, hidden::HiddenRows,
-        },
-        widget::text,
-    },
+    app::cluster::Cluster,
+    table::{Row, Table, columns::Column, draw::TableStyle, filter::Filter, hidden::HiddenRows},
+    widget::text,
 };
 
 /// Returns true if `area` contains only horizontal borders, which a label may cover.
-pub(in crate::ui) fn is_blank_border(buffer: &Buffer, area: Rect) -> bool {
+pub(crate) fn is_blank_border(buffer: &Buffer, area: Rect) -> bool {
     let row = String::from_iter(
         area.positions().map(|at| buffer.cell(at).map_or(" ", |cell| cell.symbol())),
     );
@@ -32,7 +28,7 @@ pub(in crate::ui) fn is_blank_border(buffer: &Buffer, area: Rect) -> bool {
 }
 
 /// Draws a pane's border and returns the inner area.
-pub(in crate::ui) fn draw_border(
+pub(crate) fn draw_border(
     cluster: &Cluster,
     frame: &mut Frame<'_>,
     area: Rect,
@@ -42,8 +38,8 @@ pub(in crate::ui) fn draw_border(
     let block = Block::new()
         .borders(Borders::ALL)
         .border_type(match cluster.settings.appearance.borders {
-            config::Borders::Rounded => BorderType::Rounded,
-            config::Borders::Plain => BorderType::Plain,
+            skep_config::Borders::Rounded => BorderType::Rounded,
+            skep_config::Borders::Plain => BorderType::Plain,
         })
         .border_style(cluster.style(if focused { Slot::Focus } else { Slot::Border }))
         .title(title);
@@ -53,7 +49,7 @@ pub(in crate::ui) fn draw_border(
 }
 
 /// Builds a pane title with its row counts and filter, such as ` Services 3/42 /api `.
-pub(in crate::ui) fn title<'a>(
+pub(crate) fn title<'a>(
     cluster: &Cluster,
     name: &str,
     shown: usize,
@@ -81,15 +77,12 @@ pub(in crate::ui) fn title<'a>(
 
 /// Builds the ` PAUSED +12 ` badge, which counts the rows added since a list stopped following.
 /// Returns `None` while the list is following.
-pub(in crate::ui) fn paused_badge(
-    cluster: &Cluster,
-    new_rows: Option<u64>,
-) -> Option<Span<'static>> {
+pub(crate) fn paused_badge(cluster: &Cluster, new_rows: Option<u64>) -> Option<Span<'static>> {
     new_rows.map(|n| Span::styled(format!(" PAUSED +{n} "), cluster.style(Slot::Banner)))
 }
 
 /// Draws a table's visible rows with the cursor, sort arrow, and marks.
-pub(in crate::ui) fn draw_rows<'a, T: Row, R: 'a>(
+pub(crate) fn draw_rows<'a, T: Row, R: 'a>(
     cluster: &'a Cluster,
     frame: &mut Frame<'_>,
     inner: Rect,
@@ -100,7 +93,7 @@ pub(in crate::ui) fn draw_rows<'a, T: Row, R: 'a>(
 }
 
 /// Like [`draw_rows`], but the caller decides whether the rows are dimmed as stale.
-pub(in crate::ui) fn draw_rows_with_staleness<'a, T: Row, R: 'a>(
+pub(crate) fn draw_rows_with_staleness<'a, T: Row, R: 'a>(
     cluster: &'a Cluster,
     frame: &mut Frame<'_>,
     inner: Rect,
@@ -113,7 +106,7 @@ pub(in crate::ui) fn draw_rows_with_staleness<'a, T: Row, R: 'a>(
 }
 
 /// Draws one line for each note at the bottom of `area`, and returns the area above them.
-pub(in crate::ui) fn draw_notes(
+pub(crate) fn draw_notes(
     cluster: &Cluster,
     frame: &mut Frame<'_>,
     area: Rect,
@@ -131,7 +124,7 @@ pub(in crate::ui) fn draw_notes(
 }
 
 /// Formats the ready and total node counts, such as `11/12`. Unknown values appear as `?`.
-pub(in crate::ui) fn nodes_ready(store: &Store) -> String {
+pub(crate) fn nodes_ready(store: &Store) -> String {
     match (store.nodes_known(), store.leaderless()) {
         (true, None) => format!("{}/{}", store.health().ready, store.nodes().len()),
         (true, Some(_)) => format!("?/{}", store.nodes().len()),
@@ -141,24 +134,24 @@ pub(in crate::ui) fn nodes_ready(store: &Store) -> String {
 
 /// Formats the number of services without a problem and the total, such as `40/42`, or `?` if they
 /// are unknown.
-pub(in crate::ui) fn services_healthy(cluster: &Cluster, store: &Store) -> String {
+pub(crate) fn services_healthy(cluster: &Cluster, store: &Store) -> String {
     let healthy = cluster.model.healthy_service_count();
     healthy.map_or("?".into(), |healthy| format!("{healthy}/{}", store.services().len()))
 }
 
 /// Formats the number of running tasks, or `?` if it is unknown.
-pub(in crate::ui) fn tasks_running(store: &Store) -> String {
+pub(crate) fn tasks_running(store: &Store) -> String {
     store.running().map_or("?".into(), |running| running.to_string())
 }
 
 /// Returns the empty-state message for a pane whose data the endpoint refuses to provide.
-pub(in crate::ui) fn unavailable_message(cluster: &Cluster, part: StatePart) -> Option<String> {
+pub(crate) fn unavailable_message(cluster: &Cluster, part: StatePart) -> Option<String> {
     let reason = cluster.model.store().unavailable().reason(part)?;
     Some(format!("unavailable: {}", text::clean(reason)))
 }
 
 /// Draws the message for a pane that has no rows.
-pub(in crate::ui) fn draw_empty(
+pub(crate) fn draw_empty(
     cluster: &Cluster,
     frame: &mut Frame<'_>,
     area: Rect,
@@ -195,7 +188,7 @@ pub(in crate::ui) fn draw_empty(
 const MIN_VISIBLE_COLUMNS: u16 = 8;
 
 /// Draws a centered popup and returns its inner area.
-pub(in crate::ui) fn popup(
+pub(crate) fn popup(
     cluster: &Cluster,
     frame: &mut Frame<'_>,
     width: u16,
@@ -218,14 +211,14 @@ pub(in crate::ui) fn popup(
 }
 
 /// Fades what has been drawn in `area` to the color of an unfocused border.
-pub(in crate::ui) fn dim(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
+pub(crate) fn dim(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
     let screen = cluster.settings.appearance.theme.screen();
     let style = Style::reset().patch(screen).patch(cluster.style(Slot::Border));
     frame.buffer_mut().set_style(area, style);
 }
 
 /// Clears `area` to the theme's background so that an overlay can be drawn there.
-pub(in crate::ui) fn clear(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
+pub(crate) fn clear(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
     frame.render_widget(Clear, area);
     frame.buffer_mut().set_style(area, cluster.settings.appearance.theme.screen());
 }

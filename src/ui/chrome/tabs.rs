@@ -5,17 +5,15 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
+use skep_config::Slot;
 
 use crate::{
-    config::Slot,
-    ui::{
-        input::actions::ActionKind,
-        screen::{
-            kinds::{MultiClusterView, View},
-            screen_state::ScreenState,
-        },
-        widget::text,
+    input::actions::ActionKind,
+    screen::{
+        kinds::{MultiClusterView, View},
+        screen_state::ScreenState,
     },
+    widget::text,
 };
 
 /// The tabs in their order. If they don't all fit, those with the highest number are left out
@@ -87,7 +85,7 @@ fn tabs(state: ScreenState<'_>, width: u16) -> Vec<Tab> {
     tabs
 }
 
-pub(in crate::ui) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
+pub(crate) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
     let style = |slot| state.cluster.style(slot);
     let spans = tabs(state, area.width).into_iter().flat_map(|tab| {
         let current = style(Slot::Title).patch(style(Slot::Focus));
@@ -99,7 +97,7 @@ pub(in crate::ui) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: R
 }
 
 /// Returns the action of the tab at column `x` of `area`, unless its view is already shown.
-pub(in crate::ui) fn action_at(state: ScreenState<'_>, area: Rect, x: u16) -> Option<ActionKind> {
+pub(crate) fn action_at(state: ScreenState<'_>, area: Rect, x: u16) -> Option<ActionKind> {
     let mut end = usize::from(area.x);
     let tab = tabs(state, area.width).into_iter().find(|tab| {
         end += tab.width();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 /// Maps each alias to the command that it stands for.
 #[derive(Clone, Debug, Default)]
-pub(in crate::ui) struct Aliases(pub BTreeMap<String, String>);
+pub(crate) struct Aliases(pub BTreeMap<String, String>);
 
 impl Aliases {
     /// Replaces the first word of `line` with its command if that word is an alias.

@@ -1,21 +1,20 @@
 //! Decides which actions apply to the current selection. The footer and help show only those.
 
+use skep_action::plan::Target;
+use skep_cluster::{Service, Store, Subject, TaskId};
+
 use crate::{
-    action::plan::Target,
-    cluster::{Service, Store, Subject, TaskId},
-    ui::{
-        input::actions::{Action, ActionKind, KeyContext, Requirement},
-        screen::{
-            kinds::View,
-            screen_state::{ScreenState, services_in},
-            tasks::TaskScope,
-        },
+    input::actions::{Action, ActionKind, KeyContext, Requirement},
+    screen::{
+        kinds::View,
+        screen_state::{ScreenState, services_in},
+        tasks::TaskScope,
     },
 };
 
 impl ScreenState<'_> {
     /// Returns true if `action` is currently available. Write actions never are in read-only mode.
-    pub(in crate::ui) fn is_available(&self, action: &Action) -> bool {
+    pub(crate) fn is_available(&self, action: &Action) -> bool {
         let context = self.context();
         if (action.writes && self.cluster.is_read_only()) || !action.contexts.contains(&context) {
             return false;
@@ -60,7 +59,7 @@ impl ScreenState<'_> {
     }
 
     /// Returns true if the cursor is on a stopped service, or on a stack that has one.
-    pub(in crate::ui) fn is_on_stopped(&self) -> bool {
+    pub(crate) fn is_on_stopped(&self) -> bool {
         has_stopped_service(self.subject().as_slice(), self.cluster.model.store())
     }
 
@@ -165,12 +164,12 @@ impl ScreenState<'_> {
 }
 
 /// Returns true if `selection` includes a stopped service, directly or through its stack.
-pub(in crate::ui) fn has_stopped_service(selection: &[Subject], store: &Store) -> bool {
+pub(crate) fn has_stopped_service(selection: &[Subject], store: &Store) -> bool {
     services_in(selection, store).iter().filter_map(|id| store.service(id)).any(Service::is_stopped)
 }
 
 /// Returns true if `act` rotates `subject`.
-pub(in crate::ui) fn is_rotation(act: ActionKind, subject: Option<&Subject>) -> bool {
+pub(crate) fn is_rotation(act: ActionKind, subject: Option<&Subject>) -> bool {
     matches!(
         (act, subject),
         (ActionKind::Update, Some(Subject::Secret(_)))

@@ -6,7 +6,7 @@ use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 
 /// A key with its modifiers, such as `s`, `G`, `Ctrl-x`, `Alt-l`, `F5` or `Space`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(in crate::ui) struct Chord {
+pub(crate) struct Chord {
     ctrl: bool,
     alt: bool,
     code: KeyCode,

@@ -2,33 +2,31 @@
 
 use std::sync::Arc;
 
+use skep_action::plan::{Change, ScaleTo};
+use skep_base::{sort::SharedSort, text::filter::MIN_ID_PREFIX_LEN};
+use skep_cluster::{ConfigId, NodeId, ServiceId, Since, Store, Subject, Timestamp};
+use skep_session::JournalKind;
+use skep_triage::{
+    checks::reach::{QueryError, ReachQuery},
+    explain::why,
+};
+
 use crate::{
-    action::plan::{Change, ScaleTo},
-    cluster::{ConfigId, NodeId, ServiceId, Since, Store, Subject, Timestamp},
-    session::JournalKind,
-    sort::SharedSort,
-    text::filter::MIN_ID_PREFIX_LEN,
-    triage::{
-        checks::reach::{QueryError, ReachQuery},
-        explain::why,
+    app::{settings::Request, workspace::Workspace},
+    input::{
+        actions::{self, ActionKind, Requirement},
+        synonyms,
     },
-    ui::{
-        app::{settings::Request, workspace::Workspace},
-        input::{
-            actions::{self, ActionKind, Requirement},
-            synonyms,
-        },
-        screen::{
-            kinds::{MultiClusterView, View},
-            logs::LogSource,
-            tasks::TaskScope,
-        },
+    screen::{
+        kinds::{MultiClusterView, View},
+        logs::LogSource,
+        tasks::TaskScope,
     },
 };
 
 impl Workspace<'_> {
     /// Runs a palette command.
-    pub(in crate::ui) fn run_command(&mut self, command: &str) -> Result<(), String> {
+    pub(crate) fn run_command(&mut self, command: &str) -> Result<(), String> {
         let command = self.cluster.settings.customization.aliases.expand(command.trim());
         let command = synonyms::expand(&command);
         let (verb, name) = match command.split_once(' ') {
@@ -321,7 +319,7 @@ impl Workspace<'_> {
     }
 
     /// Performs an action on the given service, regardless of the selection.
-    pub(in crate::ui) fn act_on_service(&mut self, act: ActionKind, id: ServiceId) {
+    pub(crate) fn act_on_service(&mut self, act: ActionKind, id: ServiceId) {
         if actions::action(act).writes && self.cluster.is_read_only() {
             return self.cluster.show_toast("Read-only: changes are disabled.");
         }
@@ -344,7 +342,7 @@ fn operation_named(id: &str, requirements: &[Requirement]) -> Option<ActionKind>
 }
 
 /// Returns true if a command that takes a service's name also takes a stack's.
-pub(in crate::ui) fn applies_to_stack(verb: &str) -> bool {
+pub(crate) fn applies_to_stack(verb: &str) -> bool {
     const VERBS: [&str; 14] = [
         "tasks", "logs", "errors", "describe", "yaml", "why", "scale", "update", "rollback",
         "force", "remove", "stop", "start", "export",
@@ -353,7 +351,7 @@ pub(in crate::ui) fn applies_to_stack(verb: &str) -> bool {
 }
 
 /// Looks up a service or a stack. If both have the name, `service/` or `stack/` must precede it.
-pub(in crate::ui) fn find_service_or_stack(store: &Store, name: &str) -> Result<Subject, String> {
+pub(crate) fn find_service_or_stack(store: &Store, name: &str) -> Result<Subject, String> {
     let service = |name: &str| {
         // A letter or two would match the ID of some service by accident.
         let by_id = || store.resolve_service(name).filter(|_| name.len() >= MIN_ID_PREFIX_LEN);
@@ -417,7 +415,7 @@ fn split_moment(arguments: &str, now: Timestamp) -> Result<(String, Option<Times
             continue;
         };
         let time =
-            Since::parse(value, now, &crate::cluster::display_zone()).map(|time| time.resolve(now));
+            Since::parse(value, now, &skep_cluster::display_zone()).map(|time| time.resolve(now));
         at = Some(
             time.filter(|time| *time <= now)
                 .ok_or("--at needs a time in the past, such as 03:00 or 2h.")?,

@@ -3,13 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use clap::{ArgAction, CommandFactory, FromArgMatches, Parser, builder::BoolishValueParser};
-
-use crate::{
-    action::plan::Rotation,
-    session::{DeployOptions, DeployedFiles, StackRequest},
-    sort::SharedSort,
-    text::shell_quote,
-};
+use skep_action::plan::Rotation;
+use skep_base::{sort::SharedSort, text::shell_quote};
+use skep_session::{DeployOptions, DeployedFiles, StackRequest};
 
 /// The base directories for resolving paths that the user types.
 #[derive(Clone, Copy, Debug)]

@@ -2,37 +2,35 @@
 //! action, which is offered to the focused screen and then to the workspace.
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
+use skep_action::plan::{Change, ContentKind, NodeChange};
+use skep_cluster::{Availability, ContainerId, NodeId, Role, Subject, Timestamp};
+use skep_session::Command;
+use skep_triage::{NextStep, checks::reach::ReachQuery, explain::why};
 
 use crate::{
-    action::plan::{Change, ContentKind, NodeChange},
-    cluster::{Availability, ContainerId, NodeId, Role, Subject, Timestamp},
-    session::Command,
-    triage::{NextStep, checks::reach::ReachQuery, explain::why},
-    ui::{
-        app::{
-            Effect,
-            settings::{Input, Request},
-            workspace::Workspace,
-        },
-        input::{
-            actions::{self, ActionKind, KeyContext, Requirement, SortKey},
-            availability::has_stopped_service,
-            chord::Chord,
-        },
-        operate::operations::{Deferred, DeferredAction},
-        popup::{
-            Help, LinePrompt, Palette, Popup, Reaction, is_ctrl_c,
-            prompts::{task::TaskPromptKind, transfer::TransferKind},
-        },
-        screen::{
-            FollowUp, Handled, Screen,
-            kinds::{MultiClusterView, View},
-            preview::Tab,
-            problems::detail::action_for,
-            tasks::TaskScope,
-        },
-        table::rows::Navigable,
+    app::{
+        Effect,
+        settings::{Input, Request},
+        workspace::Workspace,
     },
+    input::{
+        actions::{self, ActionKind, KeyContext, Requirement, SortKey},
+        availability::has_stopped_service,
+        chord::Chord,
+    },
+    operate::operations::{Deferred, DeferredAction},
+    popup::{
+        Help, LinePrompt, Palette, Popup, Reaction, is_ctrl_c,
+        prompts::{task::TaskPromptKind, transfer::TransferKind},
+    },
+    screen::{
+        FollowUp, Handled, Screen,
+        kinds::{MultiClusterView, View},
+        preview::Tab,
+        problems::detail::action_for,
+        tasks::TaskScope,
+    },
+    table::rows::Navigable,
 };
 
 /// The number of columns that the left and right arrow keys scroll a log.
@@ -55,7 +53,7 @@ fn needs_tasks(act: ActionKind) -> bool {
 
 impl Workspace<'_> {
     /// Handles user input. Derived state is recomputed afterward by the caller.
-    pub(in crate::ui) fn handle_input(&mut self, input: Input, now: Timestamp) {
+    pub(crate) fn handle_input(&mut self, input: Input, now: Timestamp) {
         self.cluster.set_now(now);
         self.note_input();
         match input {
@@ -83,7 +81,7 @@ impl Workspace<'_> {
         }
     }
 
-    pub(in crate::ui) fn paste(&mut self, text: &str) {
+    pub(crate) fn paste(&mut self, text: &str) {
         if let Some(mut top) = self.popups.pop() {
             let reaction = top.behavior_mut().paste(text);
             self.apply_popup_reaction(top, reaction);
@@ -91,7 +89,7 @@ impl Workspace<'_> {
     }
 
     /// Passes a key to the topmost popup.
-    pub(in crate::ui) fn handle_popup_key(&mut self, key: &KeyEvent) {
+    pub(crate) fn handle_popup_key(&mut self, key: &KeyEvent) {
         let action = self.cluster.settings.keymap.lookup(KeyContext::Page, key);
         if action.is_some_and(|action| action.kind == ActionKind::Palette)
             && self.popups.last().is_some_and(Popup::is_page)
@@ -160,7 +158,7 @@ impl Workspace<'_> {
     }
 
     /// Performs an action, whether it came from a key, the mouse or the palette.
-    pub(in crate::ui) fn act(&mut self, act: ActionKind) {
+    pub(crate) fn act(&mut self, act: ActionKind) {
         let action = actions::action(act);
         let needs_object = !matches!(action.requires, Requirement::Nothing | Requirement::Rows);
         if needs_object && self.view_state().context() == KeyContext::Events {
@@ -226,14 +224,14 @@ impl Workspace<'_> {
     }
 
     /// Performs an action as if the cursor were on `subject`.
-    pub(in crate::ui) fn act_on_subject(&mut self, act: ActionKind, subject: Subject) {
+    pub(crate) fn act_on_subject(&mut self, act: ActionKind, subject: Subject) {
         let outer = self.screens.page_subject.replace(subject.clone());
         self.act_on(act, &[subject]);
         self.screens.page_subject = outer;
     }
 
     /// Continues the operation that waited for the tasks, if they have loaded.
-    pub(in crate::ui) fn resume_deferred(&mut self) {
+    pub(crate) fn resume_deferred(&mut self) {
         let Some(action) = self.operator().resume_deferred() else { return };
         let pages = self.popups.extract_if(.., |popup| popup.is_page()).collect();
         self.leave_pages(pages, |workspace| {
@@ -243,7 +241,7 @@ impl Workspace<'_> {
     }
 
     /// Performs an action that the focused screen did not handle. Operations apply to `selection`.
-    pub(in crate::ui) fn act_on(&mut self, act: ActionKind, selection: &[Subject]) {
+    pub(crate) fn act_on(&mut self, act: ActionKind, selection: &[Subject]) {
         if needs_tasks(act) && !self.cluster.model.live().is_loaded() {
             let under_cursor = self.view_state().subject().unwrap_or(Subject::Other);
             let action = DeferredAction { kind: act, selection: selection.to_vec(), under_cursor };
@@ -563,13 +561,13 @@ impl Workspace<'_> {
     }
 
     /// Switches to `view`.
-    pub(in crate::ui) fn go_to(&mut self, view: View) {
+    pub(crate) fn go_to(&mut self, view: View) {
         self.multi_cluster.active = None;
         self.screens.go(view, self.cluster);
     }
 
     /// Opens the Tasks view, limited to `scope`.
-    pub(in crate::ui) fn open_tasks(&mut self, scope: TaskScope) {
+    pub(crate) fn open_tasks(&mut self, scope: TaskScope) {
         self.go_to(View::Tasks);
         self.screens.tasks.open(scope);
     }
@@ -587,11 +585,7 @@ impl Workspace<'_> {
     }
 
     /// Opens the Containers view for `node`.
-    pub(in crate::ui) fn open_containers_of(
-        &mut self,
-        node: NodeId,
-        container: Option<ContainerId>,
-    ) {
+    pub(crate) fn open_containers_of(&mut self, node: NodeId, container: Option<ContainerId>) {
         self.cluster.send_command(Command::LogIn(node.clone()));
         self.screens.containers.open(node, container);
         self.go_to(View::Containers);
@@ -608,7 +602,7 @@ impl Workspace<'_> {
     }
 
     /// Opens the view that lists `subject` and selects it.
-    pub(in crate::ui) fn show_object(&mut self, subject: &Subject) {
+    pub(crate) fn show_object(&mut self, subject: &Subject) {
         let view = match subject {
             Subject::Service(_) => View::Services,
             Subject::Node(_) => View::Nodes,
@@ -634,24 +628,24 @@ impl Workspace<'_> {
     }
 
     /// Opens the Services view, limited to services that use the given object.
-    pub(in crate::ui) fn open_services(&mut self, subject: Subject) {
+    pub(crate) fn open_services(&mut self, subject: Subject) {
         self.go_to(View::Services);
         self.screens.services.open(Some(subject));
     }
 
     /// Shows a toast if the result is an error.
-    pub(in crate::ui) fn show_if_error(&mut self, result: Result<(), String>) {
+    pub(crate) fn show_if_error(&mut self, result: Result<(), String>) {
         if let Err(error) = result {
             self.cluster.show_toast(error);
         }
     }
 
     /// Returns the filter text of the focused list.
-    pub(in crate::ui) fn filter_text(&self) -> &str {
+    pub(crate) fn filter_text(&self) -> &str {
         self.view_state().screen().rows().map_or("", |rows| rows.filter_text())
     }
 
-    pub(in crate::ui) fn set_filter(&mut self, text: &str) {
+    pub(crate) fn set_filter(&mut self, text: &str) {
         if let Some(rows) = self.screen_mut().rows_mut() {
             rows.set_filter(text);
         }

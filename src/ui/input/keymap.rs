@@ -3,14 +3,12 @@
 use std::collections::HashMap;
 
 use crossterm::event::KeyEvent;
+use skep_cluster::Subject;
 
-use crate::{
-    cluster::Subject,
-    ui::input::{
-        actions::{ACTIONS, Action, ActionKind, KeyContext, VIEWS, action, canonical_id},
-        chord::Chord,
-        presets::{PRESETS, Preset},
-    },
+use crate::input::{
+    actions::{ACTIONS, Action, ActionKind, KeyContext, VIEWS, action, canonical_id},
+    chord::Chord,
+    presets::{PRESETS, Preset},
 };
 
 /// The config section that applies to every context. `[keys.global]` is equivalent to `[keys]`.
@@ -162,11 +160,7 @@ impl Keymap {
     ///
     /// # Errors
     /// Returns the action that keeps the key.
-    pub(in crate::ui) fn release(
-        &mut self,
-        key: Chord,
-        context: KeyContext,
-    ) -> Result<(), ActionKind> {
+    pub(crate) fn release(&mut self, key: Chord, context: KeyContext) -> Result<(), ActionKind> {
         let owner = self.bindings.iter_mut().find(|b| b.context == context && b.has(key));
         let Some(owner) = owner else { return Ok(()) };
         owner.keys.retain(|(bound, priority)| *bound != key || *priority > Priority::Overridable);
@@ -311,7 +305,7 @@ impl Keymap {
     }
 
     /// Returns the keymap that applies while `subject` is selected.
-    pub(in crate::ui) fn for_subject(&self, subject: Option<&Subject>) -> &Self {
+    pub(crate) fn for_subject(&self, subject: Option<&Subject>) -> &Self {
         match (subject, &self.on_tasks) {
             (Some(Subject::Task(..) | Subject::Container(..)), Some(on_tasks)) => on_tasks,
             _ => self,
@@ -330,7 +324,7 @@ impl Keymap {
     }
 
     /// Returns the action bound to `key` in any view. Used to explain keys that are unbound here.
-    pub(in crate::ui) fn lookup_in_any_view(&self, key: &KeyEvent) -> Option<&'static Action> {
+    pub(crate) fn lookup_in_any_view(&self, key: &KeyEvent) -> Option<&'static Action> {
         VIEWS.iter().find_map(|context| self.lookup(*context, key))
     }
 

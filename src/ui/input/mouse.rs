@@ -4,15 +4,13 @@ use std::time::Duration;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers, MouseButton, MouseEvent, MouseEventKind};
 use ratatui::layout::Rect;
+use skep_cluster::Timestamp;
 
 use crate::{
-    cluster::Timestamp,
-    ui::{
-        app::workspace::Workspace,
-        chrome::tabs,
-        input::actions::ActionKind,
-        screen::{kinds::View, overview::Edge},
-    },
+    app::workspace::Workspace,
+    chrome::tabs,
+    input::actions::ActionKind,
+    screen::{kinds::View, overview::Edge},
 };
 
 /// The number of rows to scroll per wheel step.
@@ -22,14 +20,14 @@ const DOUBLE_CLICK_INTERVAL: Duration = Duration::from_millis(400);
 
 /// State for detecting double-clicks and tracking drags.
 #[derive(Debug, Default)]
-pub(in crate::ui) struct MouseState {
+pub(crate) struct MouseState {
     last_click: Option<(u16, u16, Timestamp)>,
     dragged_edge: Option<Edge>,
 }
 
 impl MouseState {
     /// Handles a mouse event. `area` is the body of the screen, which is below `tabs_area`.
-    pub(in crate::ui) fn handle_event(
+    pub(crate) fn handle_event(
         &mut self,
         event: MouseEvent,
         tabs_area: Rect,

@@ -1,13 +1,12 @@
 //! A validated plugin and the views that it applies to.
 
-use crate::{
-    config::PluginConfig,
-    ui::{input::chord::Chord, screen::kinds::View},
-};
+use skep_config::PluginConfig;
+
+use crate::{input::chord::Chord, screen::kinds::View};
 
 /// A plugin from the config file.
 #[derive(Clone, Debug)]
-pub(in crate::ui) struct Plugin {
+pub(crate) struct Plugin {
     pub config: PluginConfig,
     pub key: Option<Chord>,
     pub views: Vec<View>,

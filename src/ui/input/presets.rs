@@ -1,12 +1,12 @@
 //! The built-in keymaps, each defined by how it differs from the default keys.
 
-use crate::ui::{
+use crate::{
     input::actions::{ActionKind, KeyContext, LIST_VIEWS, SortKey, VIEWS},
     screen::kinds::View,
 };
 
 /// A built-in keymap.
-pub(in crate::ui) struct Preset {
+pub(crate) struct Preset {
     /// The value of `preset` in the config file.
     pub name: &'static str,
     /// The actions whose keys are replaced, and the contexts in which that happens.
@@ -17,7 +17,7 @@ pub(in crate::ui) struct Preset {
 
 const EVERYWHERE: &[KeyContext] = &KeyContext::ALL;
 
-pub(in crate::ui) const PRESETS: &[Preset] = &[
+pub(crate) const PRESETS: &[Preset] = &[
     Preset { name: "default", bindings: &[], task_shell_key: None },
     Preset {
         name: "k9s",

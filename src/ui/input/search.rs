@@ -6,12 +6,10 @@ use nucleo_matcher::{
     Config, Matcher, Utf32Str,
     pattern::{Atom, AtomKind, CaseMatching, Normalization},
 };
+use skep_base::sort::SharedSort;
+use skep_cluster::{PublishMode, Service, Store, Subject, TaskState};
 
-use crate::{
-    cluster::{PublishMode, Service, Store, Subject, TaskState},
-    sort::SharedSort,
-    ui::table::{filter::Needle, order::natural_cmp},
-};
+use crate::table::{filter::Needle, order::natural_cmp};
 
 /// A search result.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -234,7 +232,7 @@ fn match_label<'a>(
 ) -> Option<(u8, String)> {
     // Sensitive values are masked on screen, so they must not be searchable either.
     let hit = |(key, value): &(&str, &str)| {
-        (query.is_in(key) || query.is_in(value)) && !crate::cluster::looks_secret(key, value)
+        (query.is_in(key) || query.is_in(value)) && !skep_cluster::looks_secret(key, value)
     };
     labels.find(hit).map(|(key, value)| (ATTRIBUTE, format!("label {key}={value}")))
 }

@@ -3,13 +3,12 @@
 
 use std::{collections::HashSet, time::Duration};
 
+use skep_cluster::{Store, Subject, Timestamp};
+
 use crate::{
-    cluster::{Store, Subject, Timestamp},
-    ui::{
-        app::workspace::Workspace,
-        input::actions::{ActionKind, KeyContext},
-        screen::kinds::View,
-    },
+    app::workspace::Workspace,
+    input::actions::{ActionKind, KeyContext},
+    screen::kinds::View,
 };
 
 /// How long actions are ignored after the selection has vanished. A key that comes sooner was
@@ -18,7 +17,7 @@ const GUARD_TIME: Duration = Duration::from_secs(2);
 
 /// Tracks what keys act on, in order to notice when it changes without the user.
 #[derive(Debug, Default)]
-pub(in crate::ui) struct Selection {
+pub(crate) struct Selection {
     /// Whether the user has pressed a key or used the mouse. Until then, a cursor stays on the top
     /// row, which is the most severe.
     is_pinned: bool,
@@ -46,7 +45,7 @@ impl Selection {
 
 impl Workspace<'_> {
     /// Keeps every visible cursor on its object from now on. Called before input is handled.
-    pub(in crate::ui) fn note_input(&mut self) {
+    pub(crate) fn note_input(&mut self) {
         self.screens.selection.is_pinned = true;
         self.screens.selection.has_new_input = true;
         self.pin_cursors();
@@ -59,7 +58,7 @@ impl Workspace<'_> {
     }
 
     /// Reports a selected object that has vanished. Called after the rows have been rebuilt.
-    pub(in crate::ui) fn track_selection(&mut self) {
+    pub(crate) fn track_selection(&mut self) {
         // A list that the user has only just opened still starts at its top row.
         if self.screens.focused().is_filling(self.cluster) {
             self.screens.selection.view = None;
@@ -109,7 +108,7 @@ impl Workspace<'_> {
 
     /// Returns true, and explains why, if an action on the selection might hit the wrong object.
     /// `act` is `None` for a plugin.
-    pub(in crate::ui) fn rejects_selection(&mut self, act: Option<ActionKind>) -> bool {
+    pub(crate) fn rejects_selection(&mut self, act: Option<ActionKind>) -> bool {
         // A page names its own object.
         if self.screens.page_subject.is_some() || self.multi_cluster.active.is_some() {
             return false;

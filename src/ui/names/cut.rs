@@ -1,6 +1,6 @@
 //! Cuts a name with one ellipsis, at a position that distinguishes it from similar names.
 
-use crate::ui::widget::text;
+use crate::widget::text;
 
 /// A name without its middle. Either end may be empty.
 #[derive(Clone, Copy, Debug)]

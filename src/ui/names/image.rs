@@ -1,6 +1,8 @@
 //! The short forms of an image reference and of a change of image.
 
-use crate::{cluster::image_parts, ui::widget::text};
+use skep_cluster::image_parts;
+
+use crate::widget::text;
 
 /// The number of hexadecimal characters that identify a commit or a digest, as in Git.
 const SHORT_HASH_LEN: usize = 7;

@@ -11,9 +11,11 @@ mod tests;
 use std::{borrow::Cow, net::IpAddr};
 
 use hashbrown::{HashMap, HashSet};
+use skep_base::sort::SharedSort;
+use skep_cluster::Store;
 
 use self::cut::Cut;
-use crate::{cluster::Store, sort::SharedSort, ui::widget::text};
+use crate::widget::text;
 
 /// The number of columns of a stack's name that remain when a prefix is cut.
 const MIN_STACK_WIDTH: usize = 5;

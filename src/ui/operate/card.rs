@@ -1,12 +1,10 @@
 //! The layout of an operation's entry in the Actions panel.
 
 use ratatui::text::{Line, Span};
+use skep_config::Slot;
+use skep_session::job::JobOutcome;
 
-use crate::{
-    config::Slot,
-    job::JobOutcome,
-    ui::{app::cluster::Cluster, popup::wrap, widget::text},
-};
+use crate::{app::cluster::Cluster, popup::wrap, widget::text};
 
 /// A title with a status, followed by detail messages.
 pub(super) struct Card {

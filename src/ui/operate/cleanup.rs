@@ -2,22 +2,20 @@
 
 use std::sync::Arc;
 
+use skep_action::plan::cleanup::{ApprovedCleanup, CleanupPlan, CleanupProgress, PruneOptions};
+use skep_base::{sort::SharedSort, text::pluralize};
+use skep_cluster::{NodeId, Subject, hosts::DiskScope};
+use skep_session::{Command, StorageEvent, StorageRequest, Token};
+
 use super::{
     Operator,
     operations::{CleanupOperation, PendingOperation},
 };
 use crate::{
-    action::plan::cleanup::{ApprovedCleanup, CleanupPlan, CleanupProgress, PruneOptions},
-    cluster::{NodeId, Subject, hosts::DiskScope},
-    session::{Command, StorageEvent, StorageRequest, Token},
-    sort::SharedSort,
-    text::pluralize,
-    ui::{
-        app::{cluster::Cluster, storage::DiskMeasurement},
-        popup::{
-            Popup,
-            review::{CleanupReview, PruneReview},
-        },
+    app::{cluster::Cluster, storage::DiskMeasurement},
+    popup::{
+        Popup,
+        review::{CleanupReview, PruneReview},
     },
 };
 
@@ -27,7 +25,7 @@ const MAX_LISTED_NODES: usize = 200;
 
 impl Operator<'_> {
     /// Plans a prune of the selected nodes, or of all nodes if no node is selected.
-    pub(in crate::ui) fn prune(&mut self, selection: &[Subject]) {
+    pub(crate) fn prune(&mut self, selection: &[Subject]) {
         if !self.can_start_cleanup() {
             return;
         }
@@ -44,7 +42,7 @@ impl Operator<'_> {
     }
 
     /// Reads `nodes`, and then plans their prune.
-    pub(in crate::ui) fn prune_nodes(&mut self, nodes: Vec<NodeId>, options: PruneOptions) {
+    pub(crate) fn prune_nodes(&mut self, nodes: Vec<NodeId>, options: PruneOptions) {
         let description = format!("the images on {}", pluralize(nodes.len(), "node", "nodes"));
         let token =
             self.wait("Reading", description, PendingOperation::Prune(nodes.clone(), options));
@@ -53,7 +51,7 @@ impl Operator<'_> {
     }
 
     /// Plans the removal of the selected volume from one of the nodes that have it.
-    pub(in crate::ui) fn remove_volume(&mut self, selection: &[Subject]) {
+    pub(crate) fn remove_volume(&mut self, selection: &[Subject]) {
         let [Subject::Volume(name)] = selection else {
             return self.cluster.show_toast("Select a single volume. Esc clears the marks.");
         };
@@ -87,7 +85,7 @@ impl Operator<'_> {
     }
 
     /// Handles one response to a request for images, volumes or a cleanup.
-    pub(in crate::ui) fn handle_storage_event(&mut self, token: Token, event: StorageEvent) {
+    pub(crate) fn handle_storage_event(&mut self, token: Token, event: StorageEvent) {
         match event {
             StorageEvent::Retained(retained) => self.cluster.model.storage.set_retained(retained),
             StorageEvent::Images(node, images) => {
@@ -153,7 +151,7 @@ impl Operator<'_> {
     }
 
     /// Sends an approved cleanup and shows its progress.
-    pub(in crate::ui) fn start_cleanup(&mut self, approved: ApprovedCleanup) {
+    pub(crate) fn start_cleanup(&mut self, approved: ApprovedCleanup) {
         let token = self.cluster.new_token();
         let progress = CleanupProgress::new(approved.plan());
         let title = approved.plan().title.clone();
@@ -186,13 +184,13 @@ impl Operator<'_> {
 
 impl Cluster {
     /// Returns the nodes that the Images screen reads, sorted by name.
-    pub(in crate::ui) fn listed_nodes(&self) -> Vec<NodeId> {
+    pub(crate) fn listed_nodes(&self) -> Vec<NodeId> {
         self.model.order.nodes.iter().take(MAX_LISTED_NODES).cloned().collect()
     }
 
     /// Returns those of `nodes` that skep may contact without being asked to. Unless node access is
     /// configured, these are the connected manager and the nodes that already have a connection.
-    pub(in crate::ui) fn accessible_nodes(&self, mut nodes: Vec<NodeId>) -> Vec<NodeId> {
+    pub(crate) fn accessible_nodes(&self, mut nodes: Vec<NodeId>) -> Vec<NodeId> {
         let manager = &*self.model.live().info().manager_id;
         nodes.retain(|node| {
             self.settings.has_node_access
@@ -203,7 +201,7 @@ impl Cluster {
     }
 
     /// Reads the images of those `nodes` that have not been read recently.
-    pub(in crate::ui) fn refresh_images(&mut self, nodes: Vec<NodeId>) {
+    pub(crate) fn refresh_images(&mut self, nodes: Vec<NodeId>) {
         let now = self.now();
         let nodes = self.model.storage.images.take_due(nodes, now);
         if !nodes.is_empty() {
@@ -221,7 +219,7 @@ impl Cluster {
     }
 
     /// Reads the volumes of the nodes that have not been read recently.
-    pub(in crate::ui) fn refresh_volumes(&mut self) {
+    pub(crate) fn refresh_volumes(&mut self) {
         let nodes = self.readable_nodes(self.listed_nodes());
         let now = self.now();
         let nodes = self.model.storage.volumes.take_due(nodes, now);
@@ -233,7 +231,7 @@ impl Cluster {
     }
 
     /// Measures everything that Docker stores on a node.
-    pub(in crate::ui) fn measure_disk(&mut self, node: NodeId) {
+    pub(crate) fn measure_disk(&mut self, node: NodeId) {
         let measurements = &mut self.model.storage.disk_measurements;
         let previous = measurements.insert(node.clone(), DiskMeasurement::InProgress);
         if !matches!(previous, Some(DiskMeasurement::InProgress)) {
@@ -243,7 +241,7 @@ impl Cluster {
     }
 
     /// Measures the volumes on all nodes that need no prompt.
-    pub(in crate::ui) fn measure_volumes(&mut self) {
+    pub(crate) fn measure_volumes(&mut self) {
         let nodes = self.readable_nodes(self.listed_nodes());
         self.show_toast(format!(
             "Measuring the volumes on {}. This can take a while.",

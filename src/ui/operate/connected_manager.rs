@@ -1,12 +1,10 @@
 //! Handles demoting the manager that skep is connected to.
 
-use crate::{
-    action::plan::{Plan, Risk},
-    cluster::NodeId,
-    observer::ConnectionState,
-    session::{ManagerStatus, Reachability},
-    ui::app::cluster::Cluster,
-};
+use skep_action::plan::{Plan, Risk};
+use skep_cluster::NodeId;
+use skep_session::{ManagerStatus, Reachability, observer::ConnectionState};
+
+use crate::app::cluster::Cluster;
 
 /// Returns true if skep can fail over to `manager`.
 fn is_ready(manager: &&ManagerStatus) -> bool {
@@ -28,7 +26,7 @@ impl Cluster {
     }
 
     /// Adds a warning about the connection if `plan` demotes the manager that skep is connected to.
-    pub(in crate::ui) fn warn_if_demoting_connected_manager(&self, plan: &mut Plan) {
+    pub(crate) fn warn_if_demoting_connected_manager(&self, plan: &mut Plan) {
         let connected = self.connected_manager();
         let is_connected = |id: Option<&NodeId>| id.is_some_and(|id| id.as_str() == connected);
         if !plan.steps.iter().any(|step| is_connected(step.target.node())) {
@@ -56,7 +54,7 @@ impl Cluster {
 
     /// Returns the last used manager if it now reports being a worker and no other one is
     /// available.
-    pub(in crate::ui) fn lost_to_demotion(&self) -> Option<NodeId> {
+    pub(crate) fn lost_to_demotion(&self) -> Option<NodeId> {
         let connected = self.connected_manager();
         let mut managers = self.connection().managers.iter();
         let is_worker = managers.any(|manager| {

@@ -1,30 +1,29 @@
 //! Creates and rotates secrets and configs: prompts for the content, then shows the plan.
 
+use skep_action::{
+    plan::{Content, ContentKind, Document, Target, config_in_use},
+    spec::StackObject,
+};
+use skep_cluster::Subject;
+use skep_session::Command;
+
 use super::{Operator, operations::PendingOperation};
 use crate::{
-    action::{
-        plan::{Content, ContentKind, Document, Target, config_in_use},
-        spec::StackObject,
-    },
-    cluster::Subject,
-    session::Command,
-    ui::{
-        app::Effect,
-        popup::{ContentPrompt, Popup},
-    },
+    app::Effect,
+    popup::{ContentPrompt, Popup},
 };
 
 const SINGLE_OBJECT_HINT: &str = "Select a single secret or config. Esc clears the marks.";
 
 impl Operator<'_> {
     /// Prompts for the name and content of a new secret or config.
-    pub(in crate::ui) fn create_content(&mut self, kind: ContentKind) {
+    pub(crate) fn create_content(&mut self, kind: ContentKind) {
         self.popups.push(Popup::Content(Box::new(ContentPrompt::create(kind))));
     }
 
     /// Prompts for the new content of the selected secret or config. With `opens_editor`, a config
     /// opens in the user's editor right away.
-    pub(in crate::ui) fn rotate_content(&mut self, selection: &[Subject], opens_editor: bool) {
+    pub(crate) fn rotate_content(&mut self, selection: &[Subject], opens_editor: bool) {
         match selection {
             [Subject::Secret(_)] if opens_editor => {
                 self.cluster.show_toast("A secret can't be read or edited. Rotate it instead.");

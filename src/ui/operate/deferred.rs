@@ -8,13 +8,13 @@ use super::{
 
 impl Operator<'_> {
     /// Holds `operation` until the tasks have loaded or have turned out to be unavailable.
-    pub(in crate::ui) fn wait_for_tasks(&mut self, operation: Deferred) {
+    pub(crate) fn wait_for_tasks(&mut self, operation: Deferred) {
         self.wait("Reading", "the tasks".to_owned(), PendingOperation::Deferred(operation));
     }
 
     /// Ends the wait if the tasks have loaded. Shows a deferred plan, or returns a deferred action
     /// for the workspace to perform.
-    pub(in crate::ui) fn resume_deferred(&mut self) -> Option<DeferredAction> {
+    pub(crate) fn resume_deferred(&mut self) -> Option<DeferredAction> {
         if let Some((token, PendingOperation::Deferred(_))) = self.cluster.operations.pending
             && self.cluster.model.live().is_loaded()
             && let Some(PendingOperation::Deferred(operation)) = self.finish_waiting(token)

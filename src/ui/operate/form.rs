@@ -1,21 +1,19 @@
 //! Opens the service form, for an existing service or a new one.
 
 use serde_json::Value;
+use skep_action::plan::{Document, Draft, Target};
+use skep_cluster::{ServiceId, Subject};
+use skep_session::Command;
 
 use super::{Operator, operations::PendingOperation};
 use crate::{
-    action::plan::{Document, Draft, Target},
-    cluster::{ServiceId, Subject},
-    session::Command,
-    ui::{
-        app::settings::FormPurpose,
-        popup::{Editor, NewServiceMenu, Popup, ServiceForm},
-    },
+    app::settings::FormPurpose,
+    popup::{Editor, NewServiceMenu, Popup, ServiceForm},
 };
 
 impl Operator<'_> {
     /// Starts a new service. If one service is selected, offers to copy it.
-    pub(in crate::ui) fn create_service(&mut self, selection: &[Subject]) {
+    pub(crate) fn create_service(&mut self, selection: &[Subject]) {
         match selection {
             [Subject::Service(id)] => {
                 self.popups.push(Popup::NewService(NewServiceMenu::new(id.clone())));
@@ -24,13 +22,13 @@ impl Operator<'_> {
         }
     }
 
-    pub(in crate::ui) fn open_empty_form(&mut self) {
+    pub(crate) fn open_empty_form(&mut self) {
         let form = ServiceForm::new(Draft::empty(self.cluster.model.live()));
         self.popups.push(Popup::Form(Box::new(form)));
     }
 
     /// Fetches the current spec of `service`, then opens the form on it.
-    pub(in crate::ui) fn read_for_form(&mut self, service: ServiceId, purpose: FormPurpose) {
+    pub(crate) fn read_for_form(&mut self, service: ServiceId, purpose: FormPurpose) {
         let description = format!("the spec of {}", self.cluster.service_name(&service));
         let token = self.wait("Reading", description, PendingOperation::Form(purpose));
         self.cluster.send_command(Command::Documents(token, vec![Target::Service(service)]));
@@ -44,7 +42,7 @@ impl Operator<'_> {
     }
 
     /// Opens the YAML editor on `spec`, which is an unfinished edit of `document`.
-    pub(in crate::ui) fn resume_in_editor(&mut self, document: Document, spec: Value) {
+    pub(crate) fn resume_in_editor(&mut self, document: Document, spec: Value) {
         let editor = Editor::resume(document, spec, self.cluster.model.live());
         self.popups.push(Popup::Editor(Box::new(editor)));
     }

@@ -1,20 +1,21 @@
 //! Starts and stops port forwards, and tracks the open ones.
 
+use skep_action::plan::{ApprovedForward, ForwardPlan, ForwardTarget, PortMapping};
+use skep_cluster::{Subject, Timestamp};
+use skep_session::{
+    Command, Token,
+    forward::{ForwardEvent, ForwardTraffic},
+};
+
 use super::Operator;
 use crate::{
-    action::plan::{ApprovedForward, ForwardPlan, ForwardTarget, PortMapping},
-    cluster::{Subject, Timestamp},
-    forward::{ForwardEvent, ForwardTraffic},
-    session::{Command, Token},
-    ui::{
-        app::cluster::Cluster,
-        popup::{Popup, prompts::forward::ForwardPrompt},
-    },
+    app::cluster::Cluster,
+    popup::{Popup, prompts::forward::ForwardPrompt},
 };
 
 /// A forward that is starting or running.
 #[derive(Clone, Debug)]
-pub(in crate::ui) struct OpenForward {
+pub(crate) struct OpenForward {
     pub token: Token,
     /// The name of the service or the task.
     pub target: String,
@@ -33,7 +34,7 @@ pub(in crate::ui) struct OpenForward {
 
 impl Operator<'_> {
     /// Prompts for the ports to forward to the service or task that `subject` stands for.
-    pub(in crate::ui) fn prompt_for_forward(&mut self, subject: Option<&Subject>) {
+    pub(crate) fn prompt_for_forward(&mut self, subject: Option<&Subject>) {
         let target = match self.cluster.forward_target(subject) {
             Ok(target) => target,
             Err(reason) => return self.cluster.show_toast(reason),
@@ -52,7 +53,7 @@ impl Operator<'_> {
         }
     }
 
-    pub(in crate::ui) fn handle_exposed_ports(&mut self, token: Token, ports: Vec<u16>) {
+    pub(crate) fn handle_exposed_ports(&mut self, token: Token, ports: Vec<u16>) {
         if let Some(Popup::Forward(prompt)) = self.popups.last_mut()
             && prompt.token == token
         {
@@ -61,7 +62,7 @@ impl Operator<'_> {
     }
 
     /// Starts a forward. In production, it is confirmed first.
-    pub(in crate::ui) fn open_forward(&mut self, plan: ForwardPlan) {
+    pub(crate) fn open_forward(&mut self, plan: ForwardPlan) {
         let grant = self.cluster.settings.shell.as_ref();
         match grant.map(|grant| plan.clone().approve_without_helper(grant)) {
             Some(Ok(approved)) => self.start_forward(approved),
@@ -70,7 +71,7 @@ impl Operator<'_> {
     }
 
     /// Handles an event, and asks for confirmation if the forward needs a helper container.
-    pub(in crate::ui) fn handle_forward_event(&mut self, token: Token, event: ForwardEvent) {
+    pub(crate) fn handle_forward_event(&mut self, token: Token, event: ForwardEvent) {
         if let ForwardEvent::Failed(error) = &event
             && error.needs_confirmation()
             && self.popups.is_empty()
@@ -84,7 +85,7 @@ impl Operator<'_> {
         self.cluster.handle_forward_event(token, event);
     }
 
-    pub(in crate::ui) fn start_forward(&mut self, approved: ApprovedForward) {
+    pub(crate) fn start_forward(&mut self, approved: ApprovedForward) {
         self.popups.clear();
         let token = self.cluster.new_token();
         let plan = approved.plan();
@@ -106,7 +107,7 @@ impl Operator<'_> {
 
 impl Cluster {
     /// Returns the service or task that `subject` stands for, or the reason why it has no forward.
-    pub(in crate::ui) fn forward_target(
+    pub(crate) fn forward_target(
         &self,
         subject: Option<&Subject>,
     ) -> Result<ForwardTarget, String> {
@@ -151,7 +152,7 @@ impl Cluster {
     }
 
     /// Stops the forwards for which `is_selected` returns true.
-    pub(in crate::ui) fn stop_forwards(&mut self, is_selected: impl Fn(Token) -> bool) {
+    pub(crate) fn stop_forwards(&mut self, is_selected: impl Fn(Token) -> bool) {
         let stopped: Vec<_> = self.forwards.extract_if(.., |f| is_selected(f.token)).collect();
         for forward in stopped {
             self.send_command(Command::StopForward(forward.token));

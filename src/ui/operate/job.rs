@@ -1,18 +1,18 @@
 //! Shows the jobs that run in the background, such as backups and moves.
 
+use skep_cluster::Timestamp;
+use skep_config::Slot;
+use skep_session::{
+    Token,
+    job::{CopyProgress, JobEvent, JobOutcome},
+};
 use tokio::sync::watch;
 
 use super::card::Card;
-use crate::{
-    cluster::Timestamp,
-    config::Slot,
-    job::{CopyProgress, JobEvent, JobOutcome},
-    session::Token,
-    ui::{app::cluster::Cluster, widget::text},
-};
+use crate::{app::cluster::Cluster, widget::text};
 
 /// A job that the UI has started.
-pub(in crate::ui) struct BackgroundJob {
+pub(crate) struct BackgroundJob {
     token: Token,
     pub title: String,
     pub started_at: Timestamp,
@@ -70,7 +70,7 @@ impl Cluster {
         canceled
     }
 
-    pub(in crate::ui) fn handle_job_event(&mut self, token: Token, event: JobEvent) {
+    pub(crate) fn handle_job_event(&mut self, token: Token, event: JobEvent) {
         let job = self.operations.jobs.iter_mut().find(|job| job.token == token);
         match (job, event) {
             (Some(job), JobEvent::Progress(progress)) => job.progress = Some(progress),

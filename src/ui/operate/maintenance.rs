@@ -2,39 +2,37 @@
 
 use std::time::Duration;
 
-use super::Operator;
-use crate::{
-    action::{
-        follow::MaintenanceTracker,
-        plan::{
-            Document, Target,
-            maintenance::{
-                ApprovedMaintenance, Direction, Failure, Maintenance, MaintenanceError,
-                MaintenancePlan,
-            },
+use skep_action::{
+    follow::MaintenanceTracker,
+    plan::{
+        Document, Target,
+        maintenance::{
+            ApprovedMaintenance, Direction, Failure, Maintenance, MaintenanceError, MaintenancePlan,
         },
     },
-    cluster::{NodeId, Subject},
-    session::{Command, Outcome},
-    text::pluralize,
-    ui::{
-        app::cluster::Cluster,
-        input::actions::{ActionKind, KeyContext},
-        popup::review::MaintenanceReview,
-    },
+};
+use skep_base::text::pluralize;
+use skep_cluster::{NodeId, Subject};
+use skep_session::{Command, Outcome};
+
+use super::Operator;
+use crate::{
+    app::cluster::Cluster,
+    input::actions::{ActionKind, KeyContext},
+    popup::review::MaintenanceReview,
 };
 
 /// How long a step may take before the operation is undone.
 const STEP_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 impl Operator<'_> {
-    pub(in crate::ui) fn plan_graceful_drain(&mut self, node: NodeId) {
+    pub(crate) fn plan_graceful_drain(&mut self, node: NodeId) {
         let plan = MaintenancePlan::drain(self.cluster.no, &node, self.cluster.model.live());
         self.open_maintenance_plan(plan);
     }
 
     /// Plans a rebalance of the selected services, or of all services if none is selected.
-    pub(in crate::ui) fn plan_rebalance(&mut self, selection: &[Subject]) {
+    pub(crate) fn plan_rebalance(&mut self, selection: &[Subject]) {
         let services = self.services(selection);
         let plan =
             MaintenancePlan::rebalance(self.cluster.no, &services, self.cluster.model.live());
@@ -43,7 +41,7 @@ impl Operator<'_> {
 
     /// Offers to undo the operation in progress, or to finish or undo an unfinished one. A running
     /// job is canceled at once, and undoes its own writes.
-    pub(in crate::ui) fn recover_maintenance(&mut self) {
+    pub(crate) fn recover_maintenance(&mut self) {
         if self.cluster.cancel_job() {
             return;
         }
@@ -120,7 +118,7 @@ impl Operator<'_> {
     }
 
     /// Starts an approved operation, or cancels the one in progress if the plan undoes it.
-    pub(in crate::ui) fn start_maintenance(&mut self, approved: ApprovedMaintenance) {
+    pub(crate) fn start_maintenance(&mut self, approved: ApprovedMaintenance) {
         let now = self.cluster.manager_now();
         match &mut self.cluster.operations.maintenance {
             Some(running) if running.can_be_canceled() => running.fail(Failure::Canceled, now),
@@ -161,7 +159,7 @@ impl Cluster {
     }
 
     /// Suggests a rebalance if it would move any task.
-    pub(in crate::ui) fn offer_rebalance(&mut self) {
+    pub(crate) fn offer_rebalance(&mut self) {
         let plan = MaintenancePlan::rebalance(self.no, &[], self.model.live());
         if let Some(tasks @ 1..) = plan.ok().map(|plan| plan.moved_tasks())
             && let Some(key) = self.key_for(ActionKind::Rebalance, KeyContext::Table)

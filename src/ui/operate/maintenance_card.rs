@@ -1,18 +1,16 @@
 //! The lines that graceful drains and rebalances add to the Actions panel.
 
 use ratatui::text::Line;
+use skep_action::follow::MaintenanceTracker;
+use skep_base::sort::SharedSort;
+use skep_config::Slot;
+use skep_session::job::JobOutcome;
 
 use super::card::Card;
 use crate::{
-    action::follow::MaintenanceTracker,
-    config::Slot,
-    job::JobOutcome,
-    sort::SharedSort,
-    ui::{
-        app::cluster::Cluster,
-        input::actions::{ActionKind, KeyContext},
-        widget::text,
-    },
+    app::cluster::Cluster,
+    input::actions::{ActionKind, KeyContext},
+    widget::text,
 };
 
 pub(super) fn tracker_card(tracker: &MaintenanceTracker, cluster: &Cluster) -> Card {

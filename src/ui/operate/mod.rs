@@ -2,80 +2,79 @@
 //!
 //! An action passes through these modules, in order:
 //!
-//! 1. [`terminal::event_loop`](crate::ui::terminal::event_loop) receives the key. At the end of
-//!    each iteration it runs effects and sends commands to [`Sessions`](crate::session::Sessions).
-//! 2. [`app`](crate::ui::app): [`App::update`](crate::ui::App::update) borrows the active cluster.
-//! 3. [`input::dispatch`](crate::ui::input::dispatch) routes the key to the top popup or an action.
+//! 1. [`terminal::event_loop`](crate::terminal::event_loop) receives the key. At the end of
+//!    each iteration it runs effects and sends commands to [`Sessions`](skep_session::Sessions).
+//! 2. [`app`](crate::app): [`App::update`](crate::App::update) borrows the active cluster.
+//! 3. [`input::dispatch`](crate::input::dispatch) routes the key to the top popup or an action.
 //! 4. [`Operator`] resolves the targets, opens the prompt, requests the documents, builds the plan
 //!    and sends the command that applies it.
-//! 5. [`popup::value_prompt`](crate::ui::popup::prompts::value_prompt) prompts for a value.
+//! 5. [`popup::value_prompt`](crate::popup::prompts::value_prompt) prompts for a value.
 //! 6. `session::actor::commands` receives the command in the cluster's session.
 //! 7. `session::operations` reads the documents, and later applies the approved plan.
-//! 8. [`app::session_events`](crate::ui::app::session_events) handles the responses.
-//! 9. [`popup::plan`](crate::ui::popup::plan) shows the plan and asks for confirmation, after
+//! 8. [`app::session_events`](crate::app::session_events) handles the responses.
+//! 9. [`popup::plan`](crate::popup::plan) shows the plan and asks for confirmation, after
 //!    [`Operator::review`] has looked up what the plan needs to know about the nodes.
-//! 10. [`action::execute`](crate::action::execute) sends one write per step and never repeats it.
+//! 10. [`action::execute`](skep_action::execute) sends one write per step and never repeats it.
 //! 11. `engine::writes` makes the API requests.
 //!
-//! In addition, [`crate::action::plan`] builds plans from documents, [`outcome`] handles the
+//! In addition, [`skep_action::plan`] builds plans from documents, [`outcome`] handles the
 //! results of the requests, and [`progress`] displays them.
 
 mod card;
-pub(in crate::ui) mod cleanup;
-pub(in crate::ui) mod connected_manager;
-pub(in crate::ui) mod content;
+pub(crate) mod cleanup;
+pub(crate) mod connected_manager;
+pub(crate) mod content;
 mod deferred;
 mod form;
-pub(in crate::ui) mod forward;
-pub(in crate::ui) mod job;
+pub(crate) mod forward;
+pub(crate) mod job;
 mod maintenance;
 mod maintenance_card;
-pub(in crate::ui) mod network_check;
-pub(in crate::ui) mod operations;
-pub(in crate::ui) mod outcome;
-pub(in crate::ui) mod progress;
-pub(in crate::ui) mod registry;
-pub(in crate::ui) mod releases;
-pub(in crate::ui) mod report;
-pub(in crate::ui) mod rollback;
-pub(in crate::ui) mod shell;
-pub(in crate::ui) mod silence;
-pub(in crate::ui) mod stack_card;
+pub(crate) mod network_check;
+pub(crate) mod operations;
+pub(crate) mod outcome;
+pub(crate) mod progress;
+pub(crate) mod registry;
+pub(crate) mod releases;
+pub(crate) mod report;
+pub(crate) mod rollback;
+pub(crate) mod shell;
+pub(crate) mod silence;
+pub(crate) mod stack_card;
 mod stacks;
 mod successes;
-pub(in crate::ui) mod suggestion;
+pub(crate) mod suggestion;
 mod swarm;
-pub(in crate::ui) mod task;
+pub(crate) mod task;
 mod transfer;
+
+use skep_action::{
+    follow::{ActionTracker, Phase},
+    plan::{
+        ApprovedPlan, Change, Document, NodeChange, Plan, Refusal, Risk, Skipped, Target, Targets,
+        format_labels, maintenance::Direction,
+    },
+};
+use skep_cluster::{Availability, DataKind, Delta, ServiceId, Subject, hosts::NodeFacts};
+use skep_session::{Command, StorageRequest, Token};
 
 use self::operations::{Deferred, PendingOperation};
 use crate::{
-    action::{
-        follow::{ActionTracker, Phase},
-        plan::{
-            ApprovedPlan, Change, Document, NodeChange, Plan, Refusal, Risk, Skipped, Target,
-            Targets, format_labels, maintenance::Direction,
-        },
+    app::cluster::Cluster,
+    input::line_editor::LineEditor,
+    popup::{
+        Editor, PlanPopup, Popup, PromptKind, ValuePrompt, Waiting,
+        prompts::value_prompt::current_value,
+        review::{ChangeReview, Review},
     },
-    cluster::{Availability, DataKind, Delta, ServiceId, Subject, hosts::NodeFacts},
-    session::{Command, StorageRequest, Token},
-    ui::{
-        app::cluster::Cluster,
-        input::line_editor::LineEditor,
-        popup::{
-            Editor, PlanPopup, Popup, PromptKind, ValuePrompt, Waiting,
-            prompts::value_prompt::current_value,
-            review::{ChangeReview, Review},
-        },
-        screen::screen_state::services_in,
-    },
+    screen::screen_state::services_in,
 };
 
 /// Leads the user through an operation: prompt, plan, confirmation and outcome.
 ///
 /// It has no access to the screens. Callers pass the objects to act on, so an operation behaves the
 /// same whether it starts from a key, a page or the palette.
-pub(in crate::ui) struct Operator<'a> {
+pub(crate) struct Operator<'a> {
     pub cluster: &'a mut Cluster,
     pub popups: &'a mut Vec<Popup>,
 }
@@ -387,7 +386,7 @@ impl Cluster {
     }
 
     /// Starts tracking canary rollouts in progress that were not started in this session.
-    pub(in crate::ui) fn discover_canary_rollouts(&mut self) {
+    pub(crate) fn discover_canary_rollouts(&mut self) {
         let store = self.model.live();
         let revision = store.revision_of(DataKind::Services);
         if std::mem::replace(&mut self.operations.searched_revision, revision) == revision {
@@ -412,7 +411,7 @@ impl Cluster {
 
     /// Rebuilds the plan `reviewed` from the current state. Returns the new plan only if it is
     /// riskier.
-    pub(in crate::ui) fn replan_if_riskier(&self, reviewed: &Plan) -> Option<Plan> {
+    pub(crate) fn replan_if_riskier(&self, reviewed: &Plan) -> Option<Plan> {
         let (documents, change) = reviewed.inputs()?;
         let mut current = self.plan(documents, change);
         if !reviewed.is_outdated_by(&current) {
@@ -424,7 +423,7 @@ impl Cluster {
     }
 
     /// Plans a change, including its effect on skep's own connection.
-    pub(in crate::ui) fn plan(&self, documents: &[Document], change: &Change) -> Plan {
+    pub(crate) fn plan(&self, documents: &[Document], change: &Change) -> Plan {
         let store = self.model.live();
         let mut plan = Plan::new(self.no, documents, change, store);
         if change.node().is_some_and(NodeChange::demotes) {
@@ -438,7 +437,7 @@ impl Cluster {
 const MAX_REASONS: usize = 2;
 
 /// Joins the reasons why objects were skipped into one line.
-pub(in crate::ui) fn join_reasons(reasons: &[Skipped]) -> String {
+pub(crate) fn join_reasons(reasons: &[Skipped]) -> String {
     let shown: Vec<String> = reasons.iter().take(MAX_REASONS).map(Skipped::to_string).collect();
     let mut message = shown.join("; ");
     if reasons.len() > MAX_REASONS {

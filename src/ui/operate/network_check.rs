@@ -1,17 +1,16 @@
 //! Starts a network check and shows its result.
 
+use skep_action::plan::ApprovedProbes;
+use skep_cluster::Subject;
+use skep_session::Token;
+use skep_triage::checks::network_check::NetworkReport;
+
 use super::Operator;
-use crate::{
-    action::plan::ApprovedProbes,
-    cluster::Subject,
-    session::Token,
-    triage::checks::network_check::NetworkReport,
-    ui::popup::{NetworkCheckPopup, Popup},
-};
+use crate::popup::{NetworkCheckPopup, Popup};
 
 impl Operator<'_> {
     /// Checks the network that `subject` stands for.
-    pub(in crate::ui) fn check_network(&mut self, subject: Option<Subject>) {
+    pub(crate) fn check_network(&mut self, subject: Option<Subject>) {
         let Some(Subject::Network(id)) = subject else {
             return self.cluster.show_toast("Select a network first. :networks lists them.");
         };
@@ -24,14 +23,14 @@ impl Operator<'_> {
     }
 
     /// Starts the probes of the open check.
-    pub(in crate::ui) fn start_probe(&mut self, approved: ApprovedProbes) {
+    pub(crate) fn start_probe(&mut self, approved: ApprovedProbes) {
         if let Some(Popup::NetworkCheck(popup)) = self.popups.last_mut() {
             popup.start_probe(approved, self.cluster);
         }
     }
 
     /// Shows the result of a check, unless the user has closed its popup.
-    pub(in crate::ui) fn handle_network_report(
+    pub(crate) fn handle_network_report(
         &mut self,
         token: Token,
         result: Result<Box<NetworkReport>, String>,

@@ -2,32 +2,31 @@
 
 use std::sync::Arc;
 
+use skep_action::{
+    follow::{ActionTracker, MaintenanceTracker, PlanTracker},
+    plan::{
+        Change, OriginalPolicy, Plan, ShellPlan, UpdateFlags,
+        cleanup::{CleanupProgress, PruneOptions},
+        maintenance::Maintenance,
+        overrides_original,
+    },
+};
+use skep_cluster::{DataKind, NodeId, Store, Subject, Timestamp};
+use skep_session::{Driver, StackRequest, Token};
+
 use crate::{
-    action::{
-        follow::{ActionTracker, MaintenanceTracker, PlanTracker},
-        plan::{
-            Change, OriginalPolicy, Plan, ShellPlan, UpdateFlags,
-            cleanup::{CleanupProgress, PruneOptions},
-            maintenance::Maintenance,
-            overrides_original,
-        },
+    app::settings::{FormPurpose, StackPlanOptions},
+    input::actions::ActionKind,
+    operate::{
+        job::BackgroundJob,
+        releases::{Release, ReleaseRequests},
+        successes::Successes,
     },
-    cluster::{DataKind, NodeId, Store, Subject, Timestamp},
-    session::{Driver, StackRequest, Token},
-    ui::{
-        app::settings::{FormPurpose, StackPlanOptions},
-        input::actions::ActionKind,
-        operate::{
-            job::BackgroundJob,
-            releases::{Release, ReleaseRequests},
-            successes::Successes,
-        },
-        popup::review::Review,
-    },
+    popup::review::Review,
 };
 
 /// A deploy, removal or rollback of a stack, with the request that it was planned from.
-pub(in crate::ui) struct StackOperation {
+pub(crate) struct StackOperation {
     pub follow: PlanTracker,
     /// Used to plan again after a conflict.
     pub request: StackRequest,
@@ -61,7 +60,7 @@ impl StackOperation {
 }
 
 /// A removal of images or of a volume that has been sent.
-pub(in crate::ui) struct CleanupOperation {
+pub(crate) struct CleanupOperation {
     pub token: Token,
     pub title: String,
     pub progress: CleanupProgress,
@@ -69,7 +68,7 @@ pub(in crate::ui) struct CleanupOperation {
 
 /// An operation that waits for the task list.
 #[derive(Debug)]
-pub(in crate::ui) enum Deferred {
+pub(crate) enum Deferred {
     /// Builds a plan again and shows it, with the given notice.
     Review(Box<dyn Review>, Option<String>),
     Action(DeferredAction),
@@ -77,7 +76,7 @@ pub(in crate::ui) enum Deferred {
 
 /// An action with the objects that were selected when its key was pressed.
 #[derive(Debug)]
-pub(in crate::ui) struct DeferredAction {
+pub(crate) struct DeferredAction {
     pub kind: ActionKind,
     pub selection: Vec<Subject>,
     pub under_cursor: Subject,
@@ -85,7 +84,7 @@ pub(in crate::ui) struct DeferredAction {
 
 /// The operation to continue with once the session responds.
 #[derive(Debug)]
-pub(in crate::ui) enum PendingOperation {
+pub(crate) enum PendingOperation {
     /// Plans the given change.
     Plan(Change),
     /// Plans the change that these flags make to a service.
@@ -116,7 +115,7 @@ pub(in crate::ui) enum PendingOperation {
 
 /// The actions in progress and their pending requests.
 #[derive(Default)]
-pub(in crate::ui) struct Operations {
+pub(crate) struct Operations {
     /// The tracked actions on individual objects.
     pub follows: Vec<ActionTracker>,
     /// The revision of the services that was last searched for canary rollouts.

@@ -1,24 +1,22 @@
 //! Handles the outcomes of writes, and reads objects back when an outcome is unknown.
 
-use super::Operator;
-use crate::{
-    action::{
-        follow::Phase,
-        plan::{ReadBack, Step, Target},
-    },
-    cluster::Timestamp,
-    observer::ConnectionState,
-    session::{Command, Outcome, Token},
-    text::truncate_message,
-    ui::app::cluster::Cluster,
+use skep_action::{
+    follow::Phase,
+    plan::{ReadBack, Step, Target},
 };
+use skep_base::text::truncate_message;
+use skep_cluster::Timestamp;
+use skep_session::{Command, Outcome, Token, observer::ConnectionState};
+
+use super::Operator;
+use crate::app::cluster::Cluster;
 
 /// The minimum interval between attempts to read back an object.
 const READ_BACK_INTERVAL: std::time::Duration = std::time::Duration::from_secs(1);
 
 impl Cluster {
     /// Reads back the targets of writes that were in flight when the connection was lost.
-    pub(in crate::ui) fn read_back(&mut self) {
+    pub(crate) fn read_back(&mut self) {
         let now = self.manager_now();
         let unknown: Vec<Target> = self
             .operations
@@ -40,7 +38,7 @@ impl Cluster {
     }
 
     /// Handles the objects that were read back.
-    pub(in crate::ui) fn handle_read_back(&mut self, token: Token, objects: &[(Target, ReadBack)]) {
+    pub(crate) fn handle_read_back(&mut self, token: Token, objects: &[(Target, ReadBack)]) {
         if self.operations.reading_back.take_if(|pending| *pending == token).is_none() {
             return;
         }
@@ -54,12 +52,7 @@ impl Cluster {
 
     /// Adds an action to the timeline. This waits for the outcome, because a rejected action
     /// changes nothing.
-    pub(in crate::ui) fn record_outcome(
-        &mut self,
-        started_at: Timestamp,
-        step: &Step,
-        outcome: &Outcome,
-    ) {
+    pub(crate) fn record_outcome(&mut self, started_at: Timestamp, step: &Step, outcome: &Outcome) {
         let suffix = match outcome {
             Outcome::Applied { .. } => String::new(),
             Outcome::Rejected(reason) | Outcome::Outdated(reason) => {
@@ -81,7 +74,7 @@ impl Cluster {
     }
 
     /// Reports that a write is missing from the audit log, both as a toast and next to the action.
-    pub(in crate::ui) fn report_audit_failure(&mut self, target: &Target, reason: &str) {
+    pub(crate) fn report_audit_failure(&mut self, target: &Target, reason: &str) {
         let message = format!("not recorded in the audit log: {reason}");
         let operations = &mut self.operations;
         if let Some(operation) =
@@ -97,7 +90,7 @@ impl Cluster {
 
 impl Operator<'_> {
     /// Handles the outcome of one step of a plan.
-    pub(in crate::ui) fn handle_outcome(&mut self, target: &Target, outcome: Outcome) {
+    pub(crate) fn handle_outcome(&mut self, target: &Target, outcome: Outcome) {
         if self.cluster.handle_maintenance_outcome(target, &outcome) {
             return;
         }

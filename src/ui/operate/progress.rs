@@ -8,27 +8,27 @@ use ratatui::{
     text::{Line, Span},
 };
 use serde_json::Value;
+use skep_action::{
+    follow::{ActionTracker, CanaryStatus, NextStep, Phase, PlanTracker, Rollout},
+    plan::Change,
+};
+use skep_base::{
+    sort::SharedSort,
+    text::{bar, format_duration, format_duration_exact, pluralize},
+};
+use skep_cluster::{ServiceId, TaskHealthCheck, TaskId, TaskState, Timestamp};
+use skep_config::Slot;
+use skep_session::StackRequest;
 
 use super::{Operator, card::Card};
 use crate::{
-    action::{
-        follow::{ActionTracker, CanaryStatus, NextStep, Phase, PlanTracker, Rollout},
-        plan::Change,
-    },
-    cluster::{ServiceId, TaskHealthCheck, TaskId, TaskState, Timestamp},
-    config::Slot,
-    session::StackRequest,
-    sort::SharedSort,
-    text::{bar, format_duration, format_duration_exact, pluralize},
-    ui::{
-        app::{Effect, cluster::Cluster, settings::StackPlanOptions},
-        chrome::{clear, draw_border},
-        input::actions::ActionKind,
-        operate::{maintenance_card, stack_card},
-        popup::{Page, PageKind, Popup, Quit, behavior::key_hints},
-        screen::{kinds::View, problems, screen_state::ScreenState},
-        widget::text,
-    },
+    app::{Effect, cluster::Cluster, settings::StackPlanOptions},
+    chrome::{clear, draw_border},
+    input::actions::ActionKind,
+    operate::{maintenance_card, stack_card},
+    popup::{Page, PageKind, Popup, Quit, behavior::key_hints},
+    screen::{kinds::View, problems, screen_state::ScreenState},
+    widget::text,
 };
 
 /// The panel takes at most 1/N of the screen's height.
@@ -43,7 +43,7 @@ const MAX_SHORT_BODY_HEIGHT: u16 = 22;
 const MAX_HEIGHT_BELOW_LOG: u16 = 5;
 
 /// Returns the height of the panel, or 0 if it is empty.
-pub(in crate::ui) fn height(below: ScreenState<'_>, body: Rect) -> u16 {
+pub(crate) fn height(below: ScreenState<'_>, body: Rect) -> u16 {
     let max_height = max_height(below, body);
     match lines(below, body).len() as u16 {
         0 => 0,
@@ -169,7 +169,7 @@ fn cards(
     cards
 }
 
-pub(in crate::ui) fn draw(below: ScreenState<'_>, frame: &mut Frame<'_>, body: Rect) {
+pub(crate) fn draw(below: ScreenState<'_>, frame: &mut Frame<'_>, body: Rect) {
     let cluster = below.cluster;
     let mut lines = lines(below, body);
     if lines.is_empty() {
@@ -468,7 +468,7 @@ fn progress_line(cluster: &Cluster, follow: &ActionTracker, width: usize) -> Lin
 
 impl Cluster {
     /// Returns the task whose log best explains the most recent action, with its service.
-    pub(in crate::ui) fn most_relevant_task(&self) -> Option<(ServiceId, TaskId)> {
+    pub(crate) fn most_relevant_task(&self) -> Option<(ServiceId, TaskId)> {
         let candidates = self.operations.all().filter_map(|f| {
             Some((f.started_at, (f.target.service()?.clone(), f.task_for_logs()?.clone())))
         });
@@ -476,14 +476,14 @@ impl Cluster {
     }
 
     /// Returns true if [`Operator::roll_back_failed_action`] has something to undo.
-    pub(in crate::ui) fn can_roll_back_action(&self) -> bool {
+    pub(crate) fn can_roll_back_action(&self) -> bool {
         self.operations.stack_to_roll_back().is_some()
             || self.rollback_change().is_some()
             || self.operations.last_removed_service(self.model.live()).is_some()
     }
 
     /// Returns the change that rolls back the most recent failed action or canary rollout.
-    pub(in crate::ui) fn rollback_change(&self) -> Option<(ServiceId, Change)> {
+    pub(crate) fn rollback_change(&self) -> Option<(ServiceId, Change)> {
         self.operations.follows.iter().rev().filter(|f| f.can_be_undone()).find_map(|f| {
             let service = self.model.live().service(f.target.service()?)?;
             let has_failed = f.failing().is_some() || self.operations.has_new_errors(f);
@@ -495,7 +495,7 @@ impl Cluster {
     }
 
     /// Returns the change that restores an update policy that a canary rollout replaced.
-    pub(in crate::ui) fn policy_to_restore(&self) -> Option<(ServiceId, Change)> {
+    pub(crate) fn policy_to_restore(&self) -> Option<(ServiceId, Change)> {
         self.operations.follows.iter().rev().find_map(|f| {
             let policy = f.restore_policy_change(self.model.live())?;
             Some((f.target.service()?.clone(), policy))
@@ -504,7 +504,7 @@ impl Cluster {
 
     /// Returns the label for the key that restores update policies, if a canary rollout replaced
     /// any.
-    pub(in crate::ui) fn restore_policy_label(&self) -> Option<&'static str> {
+    pub(crate) fn restore_policy_label(&self) -> Option<&'static str> {
         if let Some((operation, _)) = self.operations.canary_stack(self.model.live()) {
             let is_finished = operation.follow.is_finished();
             return Some(if is_finished { "restore policies" } else { "promote canary" });
@@ -517,14 +517,14 @@ impl Cluster {
 
 impl Operator<'_> {
     /// Opens a page with the full details of all actions.
-    pub(in crate::ui) fn open_actions(&mut self) {
+    pub(crate) fn open_actions(&mut self) {
         if self.cluster.operations.is_empty() {
             return self.cluster.show_toast("No actions are in progress.");
         }
         self.popups.push(Popup::Page(Page::new("Actions".into(), PageKind::Live(full_lines))));
     }
 
-    pub(in crate::ui) fn roll_back_failed_action(&mut self) {
+    pub(crate) fn roll_back_failed_action(&mut self) {
         if self.cluster.operations.stack_to_roll_back().is_some() {
             return self.roll_back_deploy();
         }
@@ -541,7 +541,7 @@ impl Operator<'_> {
     }
 
     /// Plans to restore the update policy from before a canary rollout.
-    pub(in crate::ui) fn restore_policy(&mut self) {
+    pub(crate) fn restore_policy(&mut self) {
         let store = self.cluster.model.live();
         if let Some((operation, policies)) = self.cluster.operations.canary_stack(store) {
             let stack = operation.request.stack().to_owned();
@@ -555,7 +555,7 @@ impl Operator<'_> {
         }
     }
 
-    pub(in crate::ui) fn dismiss(&mut self) {
+    pub(crate) fn dismiss(&mut self) {
         if let Some(stack) = self.cluster.operations.failed_stack() {
             let key = self.cluster.key_hint(ActionKind::Rollback);
             let message = format!(
@@ -569,7 +569,7 @@ impl Operator<'_> {
         self.cluster.operations.stacks.retain(|operation| !operation.follow.is_finished());
     }
 
-    pub(in crate::ui) fn quit(&mut self) {
+    pub(crate) fn quit(&mut self) {
         let busy = self
             .cluster
             .operations

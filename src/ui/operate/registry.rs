@@ -1,17 +1,16 @@
 //! Lists the tags to choose from, resolves the image of a plan before it is shown, and checks the
 //! services for newer images.
 
-use super::{Operator, operations::PendingOperation};
-use crate::{
-    action::{
-        plan::{ImageFacts, ImageQuery, Plan, ResolvedImage, TagCheck},
-        spec::registry_name,
-    },
-    cluster::{TagError, TagList, hosts::is_image_id, image_parts},
-    session::{Command, Token},
-    text::pluralize,
-    ui::popup::{ImageUpdates, Popup, prompts::tag_choices::TagChoices},
+use skep_action::{
+    plan::{ImageFacts, ImageQuery, Plan, ResolvedImage, TagCheck},
+    spec::registry_name,
 };
+use skep_base::text::pluralize;
+use skep_cluster::{TagError, TagList, hosts::is_image_id, image_parts};
+use skep_session::{Command, Token};
+
+use super::{Operator, operations::PendingOperation};
+use crate::popup::{ImageUpdates, Popup, prompts::tag_choices::TagChoices};
 
 impl Operator<'_> {
     /// Requests the tags for the prompt that has just opened, if its services share an image.
@@ -27,7 +26,7 @@ impl Operator<'_> {
         self.cluster.send_command(Command::ListTags(token, repository.to_owned()));
     }
 
-    pub(in crate::ui) fn handle_tags(&mut self, token: Token, result: Result<TagList, TagError>) {
+    pub(crate) fn handle_tags(&mut self, token: Token, result: Result<TagList, TagError>) {
         // A plan or the form may already cover the prompt.
         let prompt = self.popups.iter_mut().find_map(|popup| match popup {
             Popup::ValuePrompt(prompt) => Some(prompt),
@@ -51,7 +50,7 @@ impl Operator<'_> {
         self.cluster.send_command(Command::ResolveImage(token, image));
     }
 
-    pub(in crate::ui) fn handle_resolved_image(&mut self, token: Token, resolved: ResolvedImage) {
+    pub(crate) fn handle_resolved_image(&mut self, token: Token, resolved: ResolvedImage) {
         if let Some(PendingOperation::ResolveImage(plan, notice)) = self.finish_waiting(token) {
             let plan = plan.with_resolved_image(resolved, self.cluster.model.live());
             self.open_plan(plan, notice);
@@ -59,7 +58,7 @@ impl Operator<'_> {
     }
 
     /// Checks which services run an older image than their tag names.
-    pub(in crate::ui) fn check_tags(&mut self) {
+    pub(crate) fn check_tags(&mut self) {
         if !self.cluster.model.live().services_known() {
             return self.cluster.show_toast("The services have not been read.");
         }
@@ -70,7 +69,7 @@ impl Operator<'_> {
         self.cluster.send_command(Command::CheckTags(token, query));
     }
 
-    pub(in crate::ui) fn handle_image_facts(
+    pub(crate) fn handle_image_facts(
         &mut self,
         token: Token,
         facts: Result<Box<ImageFacts>, String>,

@@ -1,26 +1,25 @@
 //! Feeds the judges of the rollouts in the Actions panel, and formats their results for the cards.
 
-use crate::{
-    action::{
-        follow::{ActionTracker, Phase},
-        plan::{RolloutRole, Step, Target},
-    },
-    cluster::{ServiceId, Timestamp},
-    config::Slot,
-    session::{Command, Token},
-    text::pluralize,
-    triage::{
-        facts::errors::ServiceErrors,
-        release::{FollowedRequests, FollowedRollout, ReleaseRead, ReleaseWatch, RequestVerdict},
-    },
-    ui::{app::cluster::Cluster, operate::operations::Operations},
+use skep_action::{
+    follow::{ActionTracker, Phase},
+    plan::{RolloutRole, Step, Target},
 };
+use skep_base::text::pluralize;
+use skep_cluster::{ServiceId, Timestamp};
+use skep_config::Slot;
+use skep_session::{Command, Token};
+use skep_triage::{
+    facts::errors::ServiceErrors,
+    release::{FollowedRequests, FollowedRollout, ReleaseRead, ReleaseWatch, RequestVerdict},
+};
+
+use crate::{app::cluster::Cluster, operate::operations::Operations};
 
 /// The maximum number of errors that a card lists for one service.
 const MAX_LISTED_ERRORS: usize = 2;
 
 /// A rollout whose errors are watched.
-pub(in crate::ui) struct Release {
+pub(crate) struct Release {
     rollout: FollowedRollout,
     /// Identifies the responses for this rollout.
     token: Token,
@@ -33,7 +32,7 @@ impl Release {
 }
 
 /// The requests that depend on the services of one action.
-pub(in crate::ui) struct ReleaseRequests {
+pub(crate) struct ReleaseRequests {
     followed: FollowedRequests,
     /// Identifies the responses with access logs.
     token: Token,
@@ -183,7 +182,7 @@ impl Cluster {
     }
 
     /// Forgets the rollouts that have left the panel, and reads the logs that are due.
-    pub(in crate::ui) fn update_releases(&mut self, is_shown: bool) {
+    pub(crate) fn update_releases(&mut self, is_shown: bool) {
         let store = self.model.live();
         let now = self.manager_now();
         if !self.is_live() || !store.is_loaded() {
@@ -226,7 +225,7 @@ impl Cluster {
         self.send_commands(commands);
     }
 
-    pub(in crate::ui) fn record_release_errors(&mut self, token: Token, result: ServiceErrors) {
+    pub(crate) fn record_release_errors(&mut self, token: Token, result: ServiceErrors) {
         let now = self.manager_now();
         if let Some(requests) =
             self.operations.release_requests.iter_mut().find(|r| r.token == token)

@@ -2,19 +2,18 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use crate::{
-    cluster::Since,
-    observer::ConnectionState,
-    triage::{evidence::Scope, explain::incident::Incident, rank},
-    ui::app::{Effect, cluster::Cluster},
-};
+use skep_cluster::Since;
+use skep_session::observer::ConnectionState;
+use skep_triage::{evidence::Scope, explain::incident::Incident, rank};
+
+use crate::app::{Effect, cluster::Cluster};
 
 /// The period that a report covers.
 const REPORT_PERIOD: Since = Since::Ago(Duration::from_secs(3_600));
 
 impl Cluster {
     /// Investigates the cluster, and then writes the incident report to a new file.
-    pub(in crate::ui) fn report(&mut self) {
+    pub(crate) fn report(&mut self) {
         if std::mem::replace(&mut self.operations.is_report_pending, true) {
             return self.show_toast("A report is already being written.");
         }
@@ -24,7 +23,7 @@ impl Cluster {
     }
 
     /// Writes the pending report once the investigation has ended.
-    pub(in crate::ui) fn write_report(&mut self) {
+    pub(crate) fn write_report(&mut self) {
         if self.observer().investigation_progress().is_some()
             || !std::mem::take(&mut self.operations.is_report_pending)
         {
@@ -61,7 +60,7 @@ impl Cluster {
     }
 
     /// Formats `path` with the home directory abbreviated to `~`.
-    pub(in crate::ui) fn display_path(&self, path: &std::path::Path) -> String {
+    pub(crate) fn display_path(&self, path: &std::path::Path) -> String {
         let in_home = self.settings.home.as_ref().and_then(|home| path.strip_prefix(home).ok());
         in_home
             .map_or_else(|| path.to_owned(), |rest| PathBuf::from("~").join(rest))

@@ -1,21 +1,20 @@
 //! Rolls back to an earlier spec, using either the engine's rollback or a spec that skep stored.
 
+use skep_action::plan::{Change, PastDeploy, ServiceHistory};
+use skep_cluster::Subject;
+use skep_session::{Command, Token};
+use skep_triage::Problem;
+
 use super::{ChangeReview, Operator};
 use crate::{
-    action::plan::{Change, PastDeploy, ServiceHistory},
-    cluster::Subject,
-    session::{Command, Token},
-    triage::Problem,
-    ui::{
-        operate::{join_reasons, operations::PendingOperation},
-        popup::{Popup, VersionsPopup},
-    },
+    operate::{join_reasons, operations::PendingOperation},
+    popup::{Popup, VersionsPopup},
 };
 
 impl Operator<'_> {
     /// Rolls back the selected stack or services. A single service can be rolled back further than
     /// the engine's previous spec.
-    pub(in crate::ui) fn roll_back(&mut self, selection: &[Subject]) {
+    pub(crate) fn roll_back(&mut self, selection: &[Subject]) {
         match (selection, self.services(selection).as_slice()) {
             ([Subject::Stack(name)], _) if !name.is_empty() => {
                 let token = self.wait_for_history(&format!("stack {name}"));
@@ -35,7 +34,7 @@ impl Operator<'_> {
     }
 
     /// Handles the response to a request for a stack's earlier deploys.
-    pub(in crate::ui) fn handle_past_deploys(
+    pub(crate) fn handle_past_deploys(
         &mut self,
         token: Token,
         result: Result<Vec<PastDeploy>, String>,
@@ -57,7 +56,7 @@ impl Operator<'_> {
     }
 
     /// Handles the response to a request for a service's spec history.
-    pub(in crate::ui) fn handle_spec_history(
+    pub(crate) fn handle_spec_history(
         &mut self,
         token: Token,
         result: Result<Box<ServiceHistory>, String>,

@@ -1,19 +1,20 @@
 //! Opens a shell in a task's container: hands over the terminal and reports the result.
 
-use super::{Operator, operations::PendingOperation};
-use crate::{
+use skep_action::plan::{ApprovedShell, Confirmation, ShellPlan};
+use skep_cluster::Subject;
+use skep_session::{
+    Token,
     access::{ShellError, ShellHandle, ShellOutcome, ShellWarning, ShellWarningKind},
-    action::plan::{ApprovedShell, Confirmation, ShellPlan},
-    cluster::Subject,
-    session::Token,
-    ui::app::{Effect, cluster::Cluster, message::ShellExit},
 };
+
+use super::{Operator, operations::PendingOperation};
+use crate::app::{Effect, cluster::Cluster, message::ShellExit};
 
 const NO_SHELL: &str = "This container has no shell. You can start a debug container instead:";
 
 impl Operator<'_> {
     /// Starts a shell in the task that `subject` stands for. In production, it is confirmed first.
-    pub(in crate::ui) fn open_shell(&mut self, subject: Option<Subject>) {
+    pub(crate) fn open_shell(&mut self, subject: Option<Subject>) {
         let Some(grant) = self.cluster.settings.shell.as_ref() else {
             return self
                 .cluster
@@ -37,7 +38,7 @@ impl Operator<'_> {
         }
     }
 
-    pub(in crate::ui) fn start_shell(&mut self, approved: ApprovedShell) {
+    pub(crate) fn start_shell(&mut self, approved: ApprovedShell) {
         let plan = approved.plan().clone();
         let description = format!("a shell in {} on {}", plan.name, plan.host);
         let token = self.wait("Starting", description, PendingOperation::Shell(Box::new(plan)));
@@ -46,7 +47,7 @@ impl Operator<'_> {
 
     /// Handles the result of starting a shell. If the user has canceled in the meantime, dropping
     /// the connection stops the shell.
-    pub(in crate::ui) fn handle_shell_start(
+    pub(crate) fn handle_shell_start(
         &mut self,
         token: Token,
         started: Result<ShellHandle, ShellError>,
@@ -67,7 +68,7 @@ impl Operator<'_> {
 
 impl Cluster {
     /// Reports how a shell ended.
-    pub(in crate::ui) fn handle_shell_exit(&mut self, ShellExit { name, end }: ShellExit) {
+    pub(crate) fn handle_shell_exit(&mut self, ShellExit { name, end }: ShellExit) {
         let message = match end {
             ShellOutcome::Exited(Some(code)) => {
                 return self.show_toast(format!("{name}: the shell exited with code {code}"));
@@ -87,7 +88,7 @@ impl Cluster {
     }
 
     /// Shows a notice for a shell event, such as a failed cleanup.
-    pub(in crate::ui) fn handle_shell_event(&mut self, event: &ShellWarning) {
+    pub(crate) fn handle_shell_event(&mut self, event: &ShellWarning) {
         self.show_warning(match &event.kind {
             ShellWarningKind::CleanupFailed(_) => format!("{event}; skep will keep trying"),
             _ => event.to_string(),

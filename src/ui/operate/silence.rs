@@ -1,19 +1,18 @@
 //! Adds or removes the silence of the selected problem.
 
+use skep_action::plan::SilenceRequest;
+use skep_session::StackRequest;
+use skep_triage::{Problem, Severity};
+
 use super::Operator;
 use crate::{
-    action::plan::SilenceRequest,
-    session::StackRequest,
-    triage::{Problem, Severity},
-    ui::{
-        app::settings::StackPlanOptions,
-        popup::{Popup, prompts::silence::SilencePrompt},
-    },
+    app::settings::StackPlanOptions,
+    popup::{Popup, prompts::silence::SilencePrompt},
 };
 
 impl Operator<'_> {
     /// Prompts for a silence that covers `problem`, or plans the removal of the one that does.
-    pub(in crate::ui) fn toggle_silence(&mut self, problem: &Problem) {
+    pub(crate) fn toggle_silence(&mut self, problem: &Problem) {
         let store = self.cluster.model.live();
         let now = self.cluster.manager_now();
         if let Some(silence) = &problem.silence {
@@ -28,7 +27,7 @@ impl Operator<'_> {
         }
     }
 
-    pub(in crate::ui) fn plan_silence(&mut self, request: SilenceRequest) {
+    pub(crate) fn plan_silence(&mut self, request: SilenceRequest) {
         self.plan_stack(StackPlanOptions::new(StackRequest::Silence(Box::new(request))));
     }
 }

@@ -2,19 +2,16 @@
 //! has not converged.
 
 use ratatui::text::Line;
+use skep_action::follow::{ActionTracker, Phase, PlanStatus, PlanTracker, Rollout, StopCause};
+use skep_base::{sort::SharedSort, text::pluralize};
+use skep_config::Slot;
 
 use super::card::Card;
 use crate::{
-    action::follow::{ActionTracker, Phase, PlanStatus, PlanTracker, Rollout, StopCause},
-    config::Slot,
-    sort::SharedSort,
-    text::pluralize,
-    ui::{
-        app::cluster::Cluster,
-        operate::progress::{canary_comparison, next_step},
-        popup::wrap,
-        widget::text,
-    },
+    app::cluster::Cluster,
+    operate::progress::{canary_comparison, next_step},
+    popup::wrap,
+    widget::text,
 };
 
 /// The maximum number of lines per detail message.
@@ -22,7 +19,7 @@ const MAX_DETAIL_LINES: usize = 3;
 
 /// Returns the lines of a deploy, most important first. Detail messages are truncated to fit
 /// `rows`.
-pub(in crate::ui) fn lines(
+pub(crate) fn lines(
     cluster: &Cluster,
     plan: &PlanTracker,
     (width, rows): (usize, usize),

@@ -3,23 +3,21 @@
 
 use std::path::PathBuf;
 
+use skep_action::{
+    follow::{Phase, PlanEvent, PlanTracker, Stop, StopCause},
+    plan::{ApprovedStack, Change, NodeChange, Recording, Target},
+};
+use skep_cluster::Subject;
+use skep_session::{
+    Command, DeployedFiles, Outcome, Record, StackRequest, Token, start_deploy, unchanged_records,
+};
+
 use super::Operator;
 use crate::{
-    action::{
-        follow::{Phase, PlanEvent, PlanTracker, Stop, StopCause},
-        plan::{ApprovedStack, Change, NodeChange, Recording, Target},
-    },
-    cluster::Subject,
-    session::{
-        Command, DeployedFiles, Outcome, Record, StackRequest, Token, start_deploy,
-        unchanged_records,
-    },
-    ui::{
-        app::{cluster::Cluster, settings::StackPlanOptions},
-        input::deploy_args::DeployArgs,
-        operate::operations::StackOperation,
-        popup::{ArgumentForm, Popup, Waiting, form::Purpose, review::StackReview},
-    },
+    app::{cluster::Cluster, settings::StackPlanOptions},
+    input::deploy_args::DeployArgs,
+    operate::operations::StackOperation,
+    popup::{ArgumentForm, Popup, Waiting, form::Purpose, review::StackReview},
 };
 
 const SINGLE_STACK_HINT: &str = "Select a single stack. Esc clears the marks.";
@@ -28,7 +26,7 @@ const USAGE: &str = "stack deploy FILE… [NAME], stack plan FILE… [NAME], sta
 
 impl Operator<'_> {
     /// Redeploys the selected stack, or prompts for an image if services are selected.
-    pub(in crate::ui) fn update(&mut self, selection: &[Subject]) {
+    pub(crate) fn update(&mut self, selection: &[Subject]) {
         match selection {
             [Subject::Stack(name)] if !name.is_empty() => {
                 let name = name.to_string();
@@ -40,7 +38,7 @@ impl Operator<'_> {
     }
 
     /// Plans the removal of the selected objects.
-    pub(in crate::ui) fn remove(&mut self, selection: &[Subject]) {
+    pub(crate) fn remove(&mut self, selection: &[Subject]) {
         match selection {
             [Subject::Stack(name)] if name.is_empty() => {
                 self.cluster.show_toast("These services don't belong to a stack.");
@@ -63,7 +61,7 @@ impl Operator<'_> {
     }
 
     /// Plans the rollback of the most recent deploy that can be rolled back.
-    pub(in crate::ui) fn roll_back_deploy(&mut self) {
+    pub(crate) fn roll_back_deploy(&mut self) {
         let failed = self.cluster.operations.stack_to_roll_back();
         let Some((stack, written)) = failed.and_then(|operation| {
             Some((
@@ -78,7 +76,7 @@ impl Operator<'_> {
     }
 
     /// Runs a `stack` palette command. Returns `None` if `rest` does not start with a known verb.
-    pub(in crate::ui) fn stack_command(&mut self, rest: &str) -> Option<Result<(), String>> {
+    pub(crate) fn stack_command(&mut self, rest: &str) -> Option<Result<(), String>> {
         let (verb, rest) = rest.split_once(' ').unwrap_or((rest, ""));
         let rest = rest.trim();
         let can_apply = match verb {
@@ -137,7 +135,7 @@ impl Operator<'_> {
     }
 
     /// Handles a finished recording and shows the plan built from it.
-    pub(in crate::ui) fn stack_recorded(
+    pub(crate) fn stack_recorded(
         &mut self,
         token: Token,
         recorded: Result<Box<Recording>, String>,
@@ -186,7 +184,7 @@ impl Operator<'_> {
     }
 
     /// Handles the outcome of one step of a stack plan.
-    pub(in crate::ui) fn stack_outcome(&mut self, target: &Target, outcome: Outcome) {
+    pub(crate) fn stack_outcome(&mut self, target: &Target, outcome: Outcome) {
         let mut stacks = self.cluster.operations.stacks.iter_mut();
         let Some(operation) = stacks.find(|operation| operation.follow.expects(target)) else {
             return;
@@ -249,7 +247,7 @@ impl Cluster {
 }
 
 impl Operator<'_> {
-    pub(in crate::ui) fn prompt_for_files(&mut self, stack: Option<&str>) {
+    pub(crate) fn prompt_for_files(&mut self, stack: Option<&str>) {
         self.open_deploy_form(stack, true);
     }
 
@@ -265,7 +263,7 @@ impl Operator<'_> {
 
     /// Stores the files of each stack's last deploy, which may have come from another skep process.
     /// An open form is updated with them unless the user has edited it.
-    pub(in crate::ui) fn handle_deployed_files(&mut self, files: Vec<DeployedFiles>) {
+    pub(crate) fn handle_deployed_files(&mut self, files: Vec<DeployedFiles>) {
         self.cluster.popup_memory.files = files;
         if let Some(Popup::Arguments(form)) = self.popups.last_mut()
             && let Purpose::Deploy { stack, can_apply } = &form.purpose
@@ -277,7 +275,7 @@ impl Operator<'_> {
     }
 
     /// Records the inputs of a stack plan, then shows the plan.
-    pub(in crate::ui) fn plan_stack(&mut self, options: StackPlanOptions) {
+    pub(crate) fn plan_stack(&mut self, options: StackPlanOptions) {
         let token = self.cluster.new_token();
         match self.popups.last_mut() {
             Some(Popup::Arguments(form)) if options.notice.is_none() => form.waiting = Some(token),
@@ -299,7 +297,7 @@ impl Operator<'_> {
     }
 
     /// Requests a directory listing, for path completion or a default file.
-    pub(in crate::ui) fn list_dir(&mut self, dir: PathBuf) {
+    pub(crate) fn list_dir(&mut self, dir: PathBuf) {
         let token = self.cluster.new_token();
         match self.popups.last_mut() {
             Some(Popup::Arguments(form)) => form.listing = Some(token),
@@ -309,14 +307,14 @@ impl Operator<'_> {
         self.cluster.send_command(Command::ListDirectory(token, dir));
     }
 
-    pub(in crate::ui) fn stop_recording(&mut self) {
+    pub(crate) fn stop_recording(&mut self) {
         self.cluster.operations.stack_plan = None;
         self.cluster.send_command(Command::StopRecording);
     }
 
     /// Sends an approved stack plan and tracks it as a single action. Returns false if another
     /// write is still in flight.
-    pub(in crate::ui) fn apply_stack_plan(
+    pub(crate) fn apply_stack_plan(
         &mut self,
         approved: ApprovedStack,
         request: StackRequest,

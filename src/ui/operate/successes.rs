@@ -2,22 +2,21 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use crate::{
-    action::follow::{ActionTracker, MaintenanceStatus, Phase, PlanStatus, PlanTracker},
-    cluster::Timestamp,
-    ui::app::cluster::Cluster,
-};
+use skep_action::follow::{ActionTracker, MaintenanceStatus, Phase, PlanStatus, PlanTracker};
+use skep_cluster::Timestamp;
+
+use crate::app::cluster::Cluster;
 
 /// How long the panel shows a success.
 const DISPLAY_TIME: Duration = Duration::from_secs(15);
 
 /// When each action that needs no more attention was first seen as such, by start time and title.
 #[derive(Default)]
-pub(in crate::ui) struct Successes(BTreeMap<(Timestamp, String), Timestamp>);
+pub(crate) struct Successes(BTreeMap<(Timestamp, String), Timestamp>);
 
 impl Cluster {
     /// Records the actions that have succeeded, and forgets those that no longer count.
-    pub(in crate::ui) fn record_successes(&mut self) {
+    pub(crate) fn record_successes(&mut self) {
         let operations = &self.operations;
         let follows = operations.follows.iter().filter(|follow| self.is_plain_success(follow));
         let stacks = operations.stacks.iter().map(|operation| &operation.follow);

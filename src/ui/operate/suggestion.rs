@@ -1,17 +1,16 @@
 //! Starts the operation that a plan or a problem recommends.
 
+use skep_action::plan::{Change, NodeChange, ScaleTo, Suggestion, UpdateFlags};
+use skep_cluster::{Availability, Subject};
+use skep_session::Command;
+use skep_triage::Fix;
+
 use super::{Operator, PendingOperation};
-use crate::{
-    action::plan::{Change, NodeChange, ScaleTo, Suggestion, UpdateFlags},
-    cluster::{Availability, Subject},
-    session::Command,
-    triage::Fix,
-    ui::popup::prompts::transfer::TransferKind,
-};
+use crate::popup::prompts::transfer::TransferKind;
 
 impl Operator<'_> {
     /// Shows the plan of `fix`.
-    pub(in crate::ui) fn plan_fix(&mut self, fix: &Fix) {
+    pub(crate) fn plan_fix(&mut self, fix: &Fix) {
         let change = match fix {
             Fix::Rollback(_) => Change::Rollback,
             Fix::Restart(_) => Change::Force,
@@ -30,7 +29,7 @@ impl Operator<'_> {
         self.plan(&[fix.subject()], change);
     }
 
-    pub(in crate::ui) fn follow(&mut self, suggestion: &Suggestion) {
+    pub(crate) fn follow(&mut self, suggestion: &Suggestion) {
         match suggestion {
             Suggestion::CopyImage(image) => self.prompt_for_image_copy(Some(image)),
             Suggestion::Move(name) => {

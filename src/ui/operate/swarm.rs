@@ -1,15 +1,14 @@
 //! Opens the Swarm page, keeps it current and reports the results of its changes.
 
+use skep_action::plan::{ApprovedSwarmChange, Outcome, SwarmChange, SwarmReport};
+use skep_cluster::SwarmSettings;
+use skep_session::Command;
+
 use super::Operator;
-use crate::{
-    action::plan::{ApprovedSwarmChange, Outcome, SwarmChange, SwarmReport},
-    cluster::SwarmSettings,
-    session::Command,
-    ui::popup::{Popup, SwarmPopup},
-};
+use crate::popup::{Popup, SwarmPopup};
 
 impl Operator<'_> {
-    pub(in crate::ui) fn open_swarm(&mut self) {
+    pub(crate) fn open_swarm(&mut self) {
         self.popups.push(Popup::Swarm(Box::default()));
         self.reload_swarm();
     }
@@ -22,27 +21,27 @@ impl Operator<'_> {
     }
 
     /// Reads the Swarm's settings again if its page is open.
-    pub(in crate::ui) fn reload_swarm(&mut self) {
+    pub(crate) fn reload_swarm(&mut self) {
         if self.swarm_popup().is_some() {
             self.cluster.send_command(Command::ReadSwarm);
         }
     }
 
     /// Sends an approved change, and shows its progress on the Swarm page.
-    pub(in crate::ui) fn change_swarm(&mut self, approved: ApprovedSwarmChange) {
+    pub(crate) fn change_swarm(&mut self, approved: ApprovedSwarmChange) {
         if let Some(popup) = self.swarm_popup() {
             popup.show_progress(&approved);
         }
         self.cluster.send_command(Command::ChangeSwarm(Box::new(approved)));
     }
 
-    pub(in crate::ui) fn handle_swarm(&mut self, settings: Result<Box<SwarmSettings>, String>) {
+    pub(crate) fn handle_swarm(&mut self, settings: Result<Box<SwarmSettings>, String>) {
         if let Some(popup) = self.swarm_popup() {
             popup.settings = Some(settings);
         }
     }
 
-    pub(in crate::ui) fn handle_swarm_report(&mut self, report: SwarmReport) {
+    pub(crate) fn handle_swarm_report(&mut self, report: SwarmReport) {
         let SwarmReport { change, outcome, audit_error } = report;
         let is_applied = matches!(outcome, Outcome::Applied { .. });
         let title = change.title();

@@ -1,19 +1,18 @@
 //! Restarts a task, runs commands and copies files: prompts, plans, and reports the result.
 
+use skep_action::plan::task::{ApprovedTaskPlan, TaskOperation, TaskRequest};
+use skep_base::text::shell_quote;
+use skep_cluster::{Subject, TaskId};
+use skep_session::Command;
+
 use super::Operator;
-use crate::{
-    action::plan::task::{ApprovedTaskPlan, TaskOperation, TaskRequest},
-    cluster::{Subject, TaskId},
-    session::Command,
-    text::shell_quote,
-    ui::popup::{
-        Popup,
-        prompts::{
-            task::{TaskPrompt, TaskPromptKind},
-            transfer::TransferKind,
-        },
-        review::TaskReview,
+use crate::popup::{
+    Popup,
+    prompts::{
+        task::{TaskPrompt, TaskPromptKind},
+        transfer::TransferKind,
     },
+    review::TaskReview,
 };
 
 impl Operator<'_> {
@@ -24,7 +23,7 @@ impl Operator<'_> {
     }
 
     /// Plans the restart of the selected task.
-    pub(in crate::ui) fn restart_task(&mut self, selection: &[Subject]) {
+    pub(crate) fn restart_task(&mut self, selection: &[Subject]) {
         let Some(task) = self.selected_task(selection) else {
             return self.cluster.show_toast(
                 "Select a single task to restart. Enter on a service lists its tasks.",
@@ -37,7 +36,7 @@ impl Operator<'_> {
     }
 
     /// Prompts for a command for the selected service. `kind` receives the service's name.
-    pub(in crate::ui) fn prompt_for_command(
+    pub(crate) fn prompt_for_command(
         &mut self,
         selection: &[Subject],
         kind: fn(String) -> TaskPromptKind,
@@ -51,7 +50,7 @@ impl Operator<'_> {
     }
 
     /// Prompts for the paths of a copy, starting with the selected task as the source.
-    pub(in crate::ui) fn prompt_for_copy(&mut self, selection: &[Subject]) {
+    pub(crate) fn prompt_for_copy(&mut self, selection: &[Subject]) {
         let store = self.cluster.model.live();
         let task = self.selected_task(selection).and_then(|id| store.task(&id));
         let source = task.map(|task| format!("{}:/", shell_quote(&store.task_name(task))));
@@ -61,7 +60,7 @@ impl Operator<'_> {
 
     /// Handles a palette command that has all of its arguments, such as `run web -- migrate`.
     /// Returns `None` for any other command.
-    pub(in crate::ui) fn task_command(
+    pub(crate) fn task_command(
         &mut self,
         verb: &str,
         arguments: &str,
@@ -89,7 +88,7 @@ impl Operator<'_> {
         }))
     }
 
-    pub(in crate::ui) fn start_task(&mut self, approved: ApprovedTaskPlan) {
+    pub(crate) fn start_task(&mut self, approved: ApprovedTaskPlan) {
         self.popups.clear();
         let token = self.cluster.new_token();
         let plan = approved.plan();

@@ -1,14 +1,13 @@
 //! Opens the form of a backup, a restore, a move or an image copy.
 
+use skep_cluster::Subject;
+
 use super::Operator;
-use crate::{
-    cluster::Subject,
-    ui::popup::{ArgumentForm, Popup, prompts::transfer::TransferKind},
-};
+use crate::popup::{ArgumentForm, Popup, prompts::transfer::TransferKind};
 
 impl Operator<'_> {
     /// Opens the form for `kind`, filled in from the selected volume or service.
-    pub(in crate::ui) fn prompt_for_transfer(&mut self, kind: TransferKind, selection: &[Subject]) {
+    pub(crate) fn prompt_for_transfer(&mut self, kind: TransferKind, selection: &[Subject]) {
         let store = self.cluster.model.live();
         let form = match (kind, selection) {
             (TransferKind::Backup, [Subject::Volume(volume)]) => {
@@ -26,7 +25,7 @@ impl Operator<'_> {
         self.open_transfer_form(kind, form);
     }
 
-    pub(in crate::ui) fn prompt_for_image_copy(&mut self, image: Option<&str>) {
+    pub(crate) fn prompt_for_image_copy(&mut self, image: Option<&str>) {
         let form = image.map(|image| ArgumentForm::copy_image(image, self.cluster.model.live()));
         self.open_transfer_form(TransferKind::Image, form);
     }

@@ -6,24 +6,22 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
+use skep_action::plan::ApprovedPlugin;
+use skep_cluster::{ConfigId, ServiceId, Subject};
+use skep_config::{PluginMode, Slot};
 
 use crate::{
-    action::plan::ApprovedPlugin,
-    cluster::{ConfigId, ServiceId, Subject},
-    config::{PluginMode, Slot},
-    ui::{
-        app::{Effect, cluster::Cluster},
-        input::{actions::ActionKind, line_editor::LineEditor},
-        operate::Operator,
-        popup::Help,
-        screen::screen_state::ScreenState,
-        terminal::external_editor::{EditRequest, EditResult, EditorText},
-        widget::text,
-    },
+    app::{Effect, cluster::Cluster},
+    input::{actions::ActionKind, line_editor::LineEditor},
+    operate::Operator,
+    popup::Help,
+    screen::screen_state::ScreenState,
+    terminal::external_editor::{EditRequest, EditResult, EditorText},
+    widget::text,
 };
 
 /// The operations that a popup can perform on the underlying workspace.
-pub(in crate::ui) trait Host {
+pub(crate) trait Host {
     /// Returns the component that runs operations on the cluster.
     fn operator(&mut self) -> Operator<'_>;
 
@@ -76,10 +74,10 @@ pub(in crate::ui) trait Host {
 }
 
 /// A callback that runs on the workspace after a popup has handled input.
-pub(in crate::ui) type Callback = Box<dyn FnOnce(&mut dyn Host)>;
+pub(crate) type Callback = Box<dyn FnOnce(&mut dyn Host)>;
 
 /// What happens to a popup after it handles input.
-pub(in crate::ui) enum Reaction {
+pub(crate) enum Reaction {
     /// The popup stays open.
     Stay,
     /// The popup is canceled, as if by Esc.
@@ -91,22 +89,22 @@ pub(in crate::ui) enum Reaction {
 }
 
 impl Reaction {
-    pub(in crate::ui) fn stay_and(callback: impl FnOnce(&mut dyn Host) + 'static) -> Self {
+    pub(crate) fn stay_and(callback: impl FnOnce(&mut dyn Host) + 'static) -> Self {
         Self::StayAnd(Box::new(callback))
     }
 
-    pub(in crate::ui) fn close_and(callback: impl FnOnce(&mut dyn Host) + 'static) -> Self {
+    pub(crate) fn close_and(callback: impl FnOnce(&mut dyn Host) + 'static) -> Self {
         Self::CloseAnd(Box::new(callback))
     }
 
-    pub(in crate::ui) fn close() -> Self {
+    pub(crate) fn close() -> Self {
         Self::close_and(|_| {})
     }
 }
 
 /// Where a popup is drawn, and what happens to the screen behind it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::ui) enum Placement {
+pub(crate) enum Placement {
     /// A box in front of the dimmed screen.
     Dialog,
     /// A box in front of a screen that keeps its colors, because the screen shows the popup's
@@ -121,7 +119,7 @@ pub(in crate::ui) enum Placement {
 }
 
 /// The input handling and rendering of a popup.
-pub(in crate::ui) trait PopupBehavior {
+pub(crate) trait PopupBehavior {
     /// Handles a keypress.
     fn key(&mut self, key: &KeyEvent, view_state: ScreenState<'_>) -> Reaction;
 
@@ -152,12 +150,12 @@ pub(in crate::ui) trait PopupBehavior {
 }
 
 /// Returns a reaction that repaints the whole screen and leaves the popup open.
-pub(in crate::ui) fn redraw() -> Reaction {
+pub(crate) fn redraw() -> Reaction {
     Reaction::stay_and(|host| host.cluster_mut().effects.push(Effect::Redraw))
 }
 
 /// Returns a reaction that opens `text` in the user's editor and leaves the popup open.
-pub(in crate::ui) fn open_external_editor(file_name: String, text: String) -> Reaction {
+pub(crate) fn open_external_editor(file_name: String, text: String) -> Reaction {
     Reaction::stay_and(move |host| {
         let cluster = host.cluster_mut();
         let request = EditRequest { file_name, text: EditorText(text) };
@@ -166,7 +164,7 @@ pub(in crate::ui) fn open_external_editor(file_name: String, text: String) -> Re
 }
 
 /// Returns true if `key` has no modifiers. For example, `Ctrl-y` must not confirm a prompt.
-pub(in crate::ui) fn is_unmodified(key: &KeyEvent) -> bool {
+pub(crate) fn is_unmodified(key: &KeyEvent) -> bool {
     key.modifiers.is_empty()
 }
 
@@ -174,7 +172,7 @@ pub(in crate::ui) fn is_unmodified(key: &KeyEvent) -> bool {
 const PAGE_ROWS: usize = 10;
 
 /// Returns the new cursor position in a list of `lines` rows, or `None` if `key` does not move it.
-pub(in crate::ui) fn move_cursor(key: &KeyEvent, cursor: usize, lines: usize) -> Option<usize> {
+pub(crate) fn move_cursor(key: &KeyEvent, cursor: usize, lines: usize) -> Option<usize> {
     let last = lines.saturating_sub(1);
     match key.code {
         KeyCode::Down | KeyCode::Char('j') => Some((cursor + 1).min(last)),
@@ -187,16 +185,16 @@ pub(in crate::ui) fn move_cursor(key: &KeyEvent, cursor: usize, lines: usize) ->
     }
 }
 
-pub(in crate::ui) fn is_ctrl_c(key: &KeyEvent) -> bool {
+pub(crate) fn is_ctrl_c(key: &KeyEvent) -> bool {
     key.modifiers.contains(KeyModifiers::CONTROL) && key.code == KeyCode::Char('c')
 }
 
-pub(in crate::ui) fn title(cluster: &Cluster, label: &str) -> Line<'static> {
+pub(crate) fn title(cluster: &Cluster, label: &str) -> Line<'static> {
     Line::styled(format!(" {} ", text::clean(label)), cluster.style(Slot::Title))
 }
 
 /// Returns a line that lists keys, each followed by its label.
-pub(in crate::ui) fn key_hints(cluster: &Cluster, keys: &[(&str, &str)]) -> Line<'static> {
+pub(crate) fn key_hints(cluster: &Cluster, keys: &[(&str, &str)]) -> Line<'static> {
     let spans = keys.iter().flat_map(|(key, label)| {
         [
             Span::styled(format!(" {key} "), cluster.style(Slot::Key)),
@@ -206,7 +204,7 @@ pub(in crate::ui) fn key_hints(cluster: &Cluster, keys: &[(&str, &str)]) -> Line
     spans.collect()
 }
 
-pub(in crate::ui) fn input_spans(
+pub(crate) fn input_spans(
     cluster: &Cluster,
     input: &LineEditor,
     max_width: u16,
@@ -221,7 +219,7 @@ pub(in crate::ui) fn input_spans(
 }
 
 /// Returns the text before and after the cursor, truncated to fit in `max_width` with the cursor.
-pub(in crate::ui) fn visible_input(input: &LineEditor, max_width: usize) -> (String, String) {
+pub(crate) fn visible_input(input: &LineEditor, max_width: usize) -> (String, String) {
     let (before, after) = input.split_at_cursor();
     let before = text::clean(before);
     let after = text::clean(after);
@@ -233,7 +231,7 @@ pub(in crate::ui) fn visible_input(input: &LineEditor, max_width: usize) -> (Str
     (visible_before.into_owned(), text::truncate(&after, remaining).into_owned())
 }
 
-pub(in crate::ui) fn draw_lines(frame: &mut Frame<'_>, area: Rect, lines: Vec<Line<'_>>) {
+pub(crate) fn draw_lines(frame: &mut Frame<'_>, area: Rect, lines: Vec<Line<'_>>) {
     for (row, line) in lines.into_iter().take(area.height as usize).enumerate() {
         frame.render_widget(line, Rect { y: area.y + row as u16, height: 1, ..area });
     }

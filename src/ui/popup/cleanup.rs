@@ -2,21 +2,19 @@
 
 use crossterm::event::KeyEvent;
 use ratatui::{Frame, layout::Rect};
+use skep_base::text::bar;
+use skep_config::Slot;
 
 use crate::{
-    config::Slot,
-    text::bar,
-    ui::{
-        app::cluster::Cluster,
-        input::actions::{ActionKind, KeyContext},
-        popup::{
-            behavior::{PopupBehavior, Reaction, redraw},
-            plan::{ConfirmDialog, PlanSheet},
-            scroll::Scroll,
-        },
-        screen::screen_state::ScreenState,
-        table::rows::Navigable,
+    app::cluster::Cluster,
+    input::actions::{ActionKind, KeyContext},
+    popup::{
+        behavior::{PopupBehavior, Reaction, redraw},
+        plan::{ConfirmDialog, PlanSheet},
+        scroll::Scroll,
     },
+    screen::screen_state::ScreenState,
+    table::rows::Navigable,
 };
 
 const MAX_WIDTH: u16 = 100;

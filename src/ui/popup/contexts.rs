@@ -6,16 +6,14 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
+use skep_config::Slot;
 
 use crate::{
-    config::Slot,
-    ui::{
-        app::{AvailableCluster, cluster::Cluster, settings::Request},
-        chrome::{clear, draw_border},
-        popup::behavior::{Placement, PopupBehavior, Reaction, draw_lines, move_cursor, title},
-        screen::screen_state::ScreenState,
-        widget::{cursor, text},
-    },
+    app::{AvailableCluster, cluster::Cluster, settings::Request},
+    chrome::{clear, draw_border},
+    popup::behavior::{Placement, PopupBehavior, Reaction, draw_lines, move_cursor, title},
+    screen::screen_state::ScreenState,
+    widget::{cursor, text},
 };
 
 /// Rows reserved for the full status of the selected entry.

@@ -6,15 +6,13 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
+use skep_config::Slot;
 
 use crate::{
-    config::Slot,
-    ui::{
-        chrome::popup,
-        popup::behavior::{PopupBehavior, Reaction, draw_lines, title},
-        screen::screen_state::ScreenState,
-        widget::text,
-    },
+    chrome::popup,
+    popup::behavior::{PopupBehavior, Reaction, draw_lines, title},
+    screen::screen_state::ScreenState,
+    widget::text,
 };
 
 /// The values that the copy menu offers.

@@ -5,26 +5,24 @@ use std::cell::RefCell;
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ratatui::{Frame, layout::Rect, text::Line};
 use serde_json::Value;
+use skep_action::{
+    plan::{Change, Document, from_editable, locate_refusal, to_editable},
+    spec::EditError,
+};
+use skep_cluster::Store;
+use skep_config::Slot;
 use tui_textarea::{CursorMove, DataCursor, TextArea};
 
 use crate::{
-    action::{
-        plan::{Change, Document, from_editable, locate_refusal, to_editable},
-        spec::EditError,
+    chrome::{clear, draw_border},
+    input::actions::{ActionKind, KeyContext},
+    popup::behavior::{
+        Placement, PopupBehavior, Reaction, is_ctrl_c, is_unmodified, key_hints,
+        open_external_editor, title,
     },
-    cluster::Store,
-    config::Slot,
-    ui::{
-        chrome::{clear, draw_border},
-        input::actions::{ActionKind, KeyContext},
-        popup::behavior::{
-            Placement, PopupBehavior, Reaction, is_ctrl_c, is_unmodified, key_hints,
-            open_external_editor, title,
-        },
-        screen::screen_state::ScreenState,
-        terminal::external_editor::EditResult,
-        widget::text,
-    },
+    screen::screen_state::ScreenState,
+    terminal::external_editor::EditResult,
+    widget::text,
 };
 
 /// The state of the spec editor.
@@ -45,7 +43,7 @@ pub struct Editor {
 }
 
 impl Editor {
-    pub(in crate::ui) fn new(document: Document, store: &Store) -> Self {
+    pub(crate) fn new(document: Document, store: &Store) -> Self {
         let original = to_editable(&document.spec, store);
         let mut area = tui_textarea::TextArea::from(original.lines());
         area.set_tab_length(2);
@@ -55,13 +53,13 @@ impl Editor {
     }
 
     /// Continues an edit of `document` that comes from the form or from a conflicting write.
-    pub(in crate::ui) fn resume(document: Document, edited: Value, store: &Store) -> Self {
+    pub(crate) fn resume(document: Document, edited: Value, store: &Store) -> Self {
         let draft = Self::new(Document { spec: edited, ..document.clone() }, store);
         Self { area: draft.area, unmasked_spec: draft.unmasked_spec, ..Self::new(document, store) }
     }
 
     /// Shows the reason that no plan could be created.
-    pub(in crate::ui) fn show_error(&mut self, message: String) {
+    pub(crate) fn show_error(&mut self, message: String) {
         self.error = Some(message);
     }
 
@@ -79,7 +77,7 @@ impl Editor {
     }
 
     /// Returns true if the text differs from the original.
-    pub(in crate::ui) fn is_changed(&self) -> bool {
+    pub(crate) fn is_changed(&self) -> bool {
         !self.original.lines().eq(self.area.borrow().lines().iter().map(String::as_str))
     }
 

@@ -6,27 +6,25 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
+use skep_cluster::Subject;
+use skep_config::Slot;
 
 use crate::{
-    cluster::Subject,
-    config::Slot,
-    ui::{
-        chrome::popup,
-        input::{
-            actions::{ACTIONS, Action, ActionKind, KeyContext, LIST_VIEWS, Requirement},
-            availability::is_rotation,
-            line_editor::LineEditor,
-        },
-        popup::{
-            behavior::{PopupBehavior, Reaction, input_spans, redraw, title},
-            pages::stats,
-            plan::wrap,
-            scroll::{Scroll, draw_scrolled, scroll_keys},
-        },
-        screen::{kinds::View, screen_state::ScreenState},
-        table::rows::Navigable,
-        widget::text,
+    chrome::popup,
+    input::{
+        actions::{ACTIONS, Action, ActionKind, KeyContext, LIST_VIEWS, Requirement},
+        availability::is_rotation,
+        line_editor::LineEditor,
     },
+    popup::{
+        behavior::{PopupBehavior, Reaction, input_spans, redraw, title},
+        pages::stats,
+        plan::wrap,
+        scroll::{Scroll, draw_scrolled, scroll_keys},
+    },
+    screen::{kinds::View, screen_state::ScreenState},
+    table::rows::Navigable,
+    widget::text,
 };
 
 /// The maximum width of the search text in the title.

@@ -6,17 +6,15 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
+use skep_action::plan::{ImageStatus, TagCheck, Target, summarize_tag_checks};
+use skep_config::Slot;
 
 use crate::{
-    action::plan::{ImageStatus, TagCheck, Target, summarize_tag_checks},
-    config::Slot,
-    ui::{
-        app::cluster::Cluster,
-        chrome::popup,
-        popup::behavior::{PopupBehavior, Reaction, draw_lines, move_cursor, title},
-        screen::screen_state::ScreenState,
-        widget::{cursor, text},
-    },
+    app::cluster::Cluster,
+    chrome::popup,
+    popup::behavior::{PopupBehavior, Reaction, draw_lines, move_cursor, title},
+    screen::screen_state::ScreenState,
+    widget::{cursor, text},
 };
 
 const MAX_WIDTH: u16 = 110;

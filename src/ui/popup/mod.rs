@@ -1,52 +1,50 @@
 //! Popups shown on top of a view. They form a stack, and the topmost popup receives input. Each
 //! submodule contains the state, key handling and rendering of one popup.
 
-pub(in crate::ui) mod behavior;
-pub(in crate::ui) mod cleanup;
-pub(in crate::ui) mod contexts;
-pub(in crate::ui) mod copy;
-pub(in crate::ui) mod editor;
-pub(in crate::ui) mod form;
-pub(in crate::ui) mod help;
-pub(in crate::ui) mod image_updates;
-pub(in crate::ui) mod network_check;
+pub(crate) mod behavior;
+pub(crate) mod cleanup;
+pub(crate) mod contexts;
+pub(crate) mod copy;
+pub(crate) mod editor;
+pub(crate) mod form;
+pub(crate) mod help;
+pub(crate) mod image_updates;
+pub(crate) mod network_check;
 pub(crate) mod pages;
-pub(in crate::ui) mod palette;
-pub(in crate::ui) mod plan;
+pub(crate) mod palette;
+pub(crate) mod plan;
 pub(crate) mod prompts;
-pub(in crate::ui) mod quit;
-pub(in crate::ui) mod review;
-pub(in crate::ui) mod scroll;
-pub(in crate::ui) mod service_menu;
-pub(in crate::ui) mod swarm;
-pub(in crate::ui) mod waiting;
+pub(crate) mod quit;
+pub(crate) mod review;
+pub(crate) mod scroll;
+pub(crate) mod service_menu;
+pub(crate) mod swarm;
+pub(crate) mod waiting;
 
 use ratatui::{Frame, layout::Rect};
 
 use self::prompts::{forward, new_network, silence, task};
-use crate::ui::screen::screen_state::ScreenState;
+use crate::screen::screen_state::ScreenState;
 
-pub(in crate::ui) use self::pages::page::{DocumentResult, Page, PageKind};
-pub(in crate::ui) use self::prompts::content::ContentPrompt;
-pub(in crate::ui) use self::prompts::line_prompt::LinePrompt;
-pub(in crate::ui) use self::prompts::new_service::NewServiceMenu;
-pub(in crate::ui) use self::prompts::value_prompt::{PromptKind, ValuePrompt};
-pub(in crate::ui) use crate::ui::popup::behavior::{
-    Host, Placement, PopupBehavior, Reaction, is_ctrl_c,
-};
-pub(in crate::ui) use crate::ui::popup::cleanup::CleanupPopup;
-pub(in crate::ui) use crate::ui::popup::contexts::Contexts;
-pub(in crate::ui) use crate::ui::popup::copy::CopyMenu;
-pub(in crate::ui) use crate::ui::popup::editor::Editor;
-pub(in crate::ui) use crate::ui::popup::form::{ArgumentForm, ServiceForm};
-pub(in crate::ui) use crate::ui::popup::help::Help;
-pub(in crate::ui) use crate::ui::popup::image_updates::ImageUpdates;
-pub(in crate::ui) use crate::ui::popup::network_check::NetworkCheckPopup;
-pub(in crate::ui) use crate::ui::popup::palette::{CompletionSources, Palette};
-pub(in crate::ui) use crate::ui::popup::plan::{PlanPopup, VersionsPopup, wrap};
-pub(in crate::ui) use crate::ui::popup::quit::Quit;
-pub(in crate::ui) use crate::ui::popup::swarm::SwarmPopup;
-pub(in crate::ui) use crate::ui::popup::waiting::Waiting;
+pub(crate) use self::pages::page::{DocumentResult, Page, PageKind};
+pub(crate) use self::prompts::content::ContentPrompt;
+pub(crate) use self::prompts::line_prompt::LinePrompt;
+pub(crate) use self::prompts::new_service::NewServiceMenu;
+pub(crate) use self::prompts::value_prompt::{PromptKind, ValuePrompt};
+pub(crate) use crate::popup::behavior::{Host, Placement, PopupBehavior, Reaction, is_ctrl_c};
+pub(crate) use crate::popup::cleanup::CleanupPopup;
+pub(crate) use crate::popup::contexts::Contexts;
+pub(crate) use crate::popup::copy::CopyMenu;
+pub(crate) use crate::popup::editor::Editor;
+pub(crate) use crate::popup::form::{ArgumentForm, ServiceForm};
+pub(crate) use crate::popup::help::Help;
+pub(crate) use crate::popup::image_updates::ImageUpdates;
+pub(crate) use crate::popup::network_check::NetworkCheckPopup;
+pub(crate) use crate::popup::palette::{CompletionSources, Palette};
+pub(crate) use crate::popup::plan::{PlanPopup, VersionsPopup, wrap};
+pub(crate) use crate::popup::quit::Quit;
+pub(crate) use crate::popup::swarm::SwarmPopup;
+pub(crate) use crate::popup::waiting::Waiting;
 
 /// An entry in the popup stack.
 #[derive(Debug)]
@@ -104,7 +102,7 @@ pub enum Popup {
 
 impl Popup {
     /// Returns true if the popup is preparing a change to the cluster.
-    pub(in crate::ui) fn writes(&self) -> bool {
+    pub(crate) fn writes(&self) -> bool {
         matches!(self, Self::ValuePrompt(_) | Self::Plan(_) | Self::Editor(_))
             || matches!(self, Self::Content(_) | Self::Silence(_))
             || matches!(self, Self::Swarm(swarm) if swarm.has_dialog())
@@ -114,7 +112,7 @@ impl Popup {
     }
 
     /// Returns true if the popup only shows information, so that the palette can open on top of it.
-    pub(in crate::ui) fn is_page(&self) -> bool {
+    pub(crate) fn is_page(&self) -> bool {
         match self {
             Self::Page(_) | Self::Contexts(_) | Self::ImageUpdates(_) | Self::NetworkCheck(_) => {
                 true
@@ -126,7 +124,7 @@ impl Popup {
     }
 
     /// Names this popup in the Esc hint of a plan that was opened from it.
-    pub(in crate::ui) fn back_label(&self) -> Option<&'static str> {
+    pub(crate) fn back_label(&self) -> Option<&'static str> {
         match self {
             Self::ValuePrompt(_) | Self::Silence(_) | Self::Forward(_) => Some("the prompt"),
             Self::Content(_) | Self::TaskPrompt(_) => Some("the prompt"),
@@ -140,7 +138,7 @@ impl Popup {
         }
     }
 
-    pub(in crate::ui) fn behavior(&self) -> &dyn PopupBehavior {
+    pub(crate) fn behavior(&self) -> &dyn PopupBehavior {
         match self {
             Self::Line(popup) => popup,
             Self::ValuePrompt(popup) => popup,
@@ -170,7 +168,7 @@ impl Popup {
         }
     }
 
-    pub(in crate::ui) fn behavior_mut(&mut self) -> &mut dyn PopupBehavior {
+    pub(crate) fn behavior_mut(&mut self) -> &mut dyn PopupBehavior {
         match self {
             Self::Line(popup) => popup,
             Self::ValuePrompt(popup) => popup,
@@ -200,12 +198,7 @@ impl Popup {
         }
     }
 
-    pub(in crate::ui) fn draw(
-        &self,
-        view_state: ScreenState<'_>,
-        frame: &mut Frame<'_>,
-        area: Rect,
-    ) {
+    pub(crate) fn draw(&self, view_state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
         self.behavior().draw(view_state, frame, area);
     }
 }

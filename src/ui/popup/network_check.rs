@@ -2,25 +2,23 @@
 
 use crossterm::event::KeyEvent;
 use ratatui::{Frame, layout::Rect, text::Line};
+use skep_action::plan::{ApprovedProbes, ProbePlan};
+use skep_cluster::{Network, NetworkId};
+use skep_config::Slot;
+use skep_session::{Command, Token};
+use skep_triage::checks::network_check::{LineStyle, NetworkReport, NetworkStatus};
 
 use crate::{
-    action::plan::{ApprovedProbes, ProbePlan},
-    cluster::{Network, NetworkId},
-    config::Slot,
-    session::{Command, Token},
-    triage::checks::network_check::{LineStyle, NetworkReport, NetworkStatus},
-    ui::{
-        app::cluster::Cluster,
-        input::actions::{ActionKind, KeyContext},
-        popup::{
-            behavior::{PopupBehavior, Reaction, redraw},
-            plan::{ConfirmDialog, PlanSheet},
-            review::ProbeReview,
-            scroll::Scroll,
-        },
-        screen::screen_state::ScreenState,
-        table::rows::Navigable,
+    app::cluster::Cluster,
+    input::actions::{ActionKind, KeyContext},
+    popup::{
+        behavior::{PopupBehavior, Reaction, redraw},
+        plan::{ConfirmDialog, PlanSheet},
+        review::ProbeReview,
+        scroll::Scroll,
     },
+    screen::screen_state::ScreenState,
+    table::rows::Navigable,
 };
 
 const MAX_WIDTH: u16 = 100;
@@ -40,7 +38,7 @@ pub struct NetworkCheckPopup {
 
 impl NetworkCheckPopup {
     /// Requests a check that only reads.
-    pub(in crate::ui) fn start(cluster: &mut Cluster, network: &Network) -> Self {
+    pub(crate) fn start(cluster: &mut Cluster, network: &Network) -> Self {
         let token = cluster.new_token();
         cluster.send_command(Command::CheckNetwork(token, network.id.clone(), None));
         Self {
@@ -54,11 +52,7 @@ impl NetworkCheckPopup {
     }
 
     /// Shows `result` if it belongs to this popup.
-    pub(in crate::ui) fn accept(
-        &mut self,
-        token: Token,
-        result: Result<Box<NetworkReport>, String>,
-    ) {
+    pub(crate) fn accept(&mut self, token: Token, result: Result<Box<NetworkReport>, String>) {
         if token == self.token {
             self.result = Some(result);
         }
@@ -77,7 +71,7 @@ impl NetworkCheckPopup {
         Ok(ProbeReview { plan, network: self.name.clone() })
     }
 
-    pub(in crate::ui) fn start_probe(&mut self, approved: ApprovedProbes, cluster: &mut Cluster) {
+    pub(crate) fn start_probe(&mut self, approved: ApprovedProbes, cluster: &mut Cluster) {
         self.result = None;
         self.is_probing = true;
         self.scroll = Scroll::default();

@@ -8,34 +8,30 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
+use skep_base::sort::SharedSort;
+use skep_cluster::{Node, Store, Subject, Timestamp};
+use skep_config::{Slot, Theme, Themes};
 
 use crate::{
-    cluster::{Node, Store, Subject, Timestamp},
-    config::{Slot, Theme, Themes},
-    sort::SharedSort,
-    ui::{
-        chrome::popup,
-        input::{
-            actions::{ACTIONS, Action, ActionKind, KeyContext},
-            aliases::Aliases,
-            commands::applies_to_stack,
-            keymap::Keymap,
-            line_editor::LineEditor,
-            plugin::Plugin,
-            search::{FuzzyMatcher, SearchResult, find},
-            synonyms,
-        },
-        names::NameKind,
-        popup::behavior::{
-            Host, Placement, PopupBehavior, Reaction, draw_lines, input_spans, title,
-        },
-        screen::{
-            kinds::{MultiClusterView, View},
-            screen_state::ScreenState,
-        },
-        table::order::natural_cmp,
-        widget::{cursor, text},
+    chrome::popup,
+    input::{
+        actions::{ACTIONS, Action, ActionKind, KeyContext},
+        aliases::Aliases,
+        commands::applies_to_stack,
+        keymap::Keymap,
+        line_editor::LineEditor,
+        plugin::Plugin,
+        search::{FuzzyMatcher, SearchResult, find},
+        synonyms,
     },
+    names::NameKind,
+    popup::behavior::{Host, Placement, PopupBehavior, Reaction, draw_lines, input_spans, title},
+    screen::{
+        kinds::{MultiClusterView, View},
+        screen_state::ScreenState,
+    },
+    table::order::natural_cmp,
+    widget::{cursor, text},
 };
 
 /// Width of the palette's content in columns.

@@ -6,20 +6,18 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
+use skep_base::text::pluralize;
+use skep_config::Slot;
 
 use crate::{
-    config::Slot,
-    text::pluralize,
-    ui::{
-        app::Effect,
-        chrome::popup,
-        popup::{
-            behavior::{PopupBehavior, Reaction, draw_lines, is_ctrl_c, is_unmodified, title},
-            plan::wrap,
-        },
-        screen::screen_state::ScreenState,
-        widget::text,
+    app::Effect,
+    chrome::popup,
+    popup::{
+        behavior::{PopupBehavior, Reaction, draw_lines, is_ctrl_c, is_unmodified, title},
+        plan::wrap,
     },
+    screen::screen_state::ScreenState,
+    widget::text,
 };
 
 /// The quit confirmation popup.

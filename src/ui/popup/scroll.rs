@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use ratatui::{Frame, layout::Rect, text::Line};
 
-use crate::ui::{
+use crate::{
     app::cluster::Cluster,
     input::actions::{ActionKind, KeyContext},
     popup::behavior::draw_lines,
@@ -49,7 +49,7 @@ impl Navigable for Scroll {
 }
 
 /// Returns the keys that scroll, such as `j k`.
-pub(in crate::ui) fn scroll_keys(cluster: &Cluster, context: KeyContext) -> String {
+pub(crate) fn scroll_keys(cluster: &Cluster, context: KeyContext) -> String {
     let keys = [ActionKind::Down, ActionKind::Up]
         .into_iter()
         .filter_map(|act| cluster.key_for(act, context));
@@ -58,7 +58,7 @@ pub(in crate::ui) fn scroll_keys(cluster: &Cluster, context: KeyContext) -> Stri
 
 /// Draws the lines that are visible at the scroll position, and a scrollbar on the nearest border
 /// to the right of `area`.
-pub(in crate::ui) fn draw_scrolled(
+pub(crate) fn draw_scrolled(
     frame: &mut Frame<'_>,
     area: Rect,
     lines: Vec<Line<'_>>,

@@ -6,19 +6,17 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
+use skep_base::sort::SharedSort;
+use skep_cluster::ServiceId;
+use skep_config::Slot;
 
 use crate::{
-    cluster::ServiceId,
-    config::Slot,
-    sort::SharedSort,
-    ui::{
-        app::cluster::Cluster,
-        chrome::popup,
-        input::actions::{ActionKind, action},
-        popup::behavior::{PopupBehavior, Reaction, draw_lines, key_hints, move_cursor, title},
-        screen::{screen_state::ScreenState, services::health},
-        widget::{cursor, text},
-    },
+    app::cluster::Cluster,
+    chrome::popup,
+    input::actions::{ActionKind, action},
+    popup::behavior::{PopupBehavior, Reaction, draw_lines, key_hints, move_cursor, title},
+    screen::{screen_state::ScreenState, services::health},
+    widget::{cursor, text},
 };
 
 #[derive(Debug)]
@@ -30,7 +28,7 @@ pub struct ServiceMenu {
 
 impl ServiceMenu {
     /// Lists the services by name. `services` must not be empty.
-    pub(in crate::ui) fn new(act: ActionKind, services: &[ServiceId], cluster: &Cluster) -> Self {
+    pub(crate) fn new(act: ActionKind, services: &[ServiceId], cluster: &Cluster) -> Self {
         let mut services = services.to_vec();
         services.shared_sort_by_cached_key(|id| cluster.service_name(id));
         Self { act, services, cursor: 0 }

@@ -2,16 +2,14 @@
 
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::{Frame, layout::Rect, text::Line};
+use skep_config::Slot;
+use skep_session::Token;
 
 use crate::{
-    config::Slot,
-    session::Token,
-    ui::{
-        chrome::popup,
-        popup::behavior::{Host, PopupBehavior, Reaction, title},
-        screen::screen_state::ScreenState,
-        widget::text,
-    },
+    chrome::popup,
+    popup::behavior::{Host, PopupBehavior, Reaction, title},
+    screen::screen_state::ScreenState,
+    widget::text,
 };
 
 /// A popup that waits for a response and can be canceled with Esc.

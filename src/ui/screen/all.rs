@@ -2,25 +2,23 @@
 //! the screens that have no key.
 
 use ratatui::{Frame, layout::Rect};
+use skep_cluster::Subject;
+use skep_config::Slot;
 
 use crate::{
-    cluster::Subject,
-    config::Slot,
-    ui::{
-        app::cluster::Cluster,
-        chrome::{draw_border, draw_rows, title},
-        input::actions::ActionKind,
-        screen::{Count, Cx, FollowUp, Handled, Screen, kinds::View, list::column},
-        table::{
-            Row, Sorting, Table,
-            columns::{Cell, Column, Key},
-            rows::Rows,
-        },
+    app::cluster::Cluster,
+    chrome::{draw_border, draw_rows, title},
+    input::actions::ActionKind,
+    screen::{Count, Cx, FollowUp, Handled, Screen, kinds::View, list::column},
+    table::{
+        Row, Sorting, Table,
+        columns::{Cell, Column, Key},
+        rows::Rows,
     },
 };
 
 #[derive(Clone, Debug)]
-pub(in crate::ui) struct KindRow {
+pub(crate) struct KindRow {
     view: View,
     count: Count,
     key: String,
@@ -71,7 +69,7 @@ const COLUMNS: &[Column<KindRow>] = &[
 ];
 
 /// The state of the All kinds screen.
-pub(in crate::ui) struct All {
+pub(crate) struct All {
     table: Table<KindRow>,
     /// The object count of each listed view.
     pub counts: Vec<(View, Count)>,

@@ -2,21 +2,20 @@
 
 use std::borrow::Cow;
 
+use skep_cluster::{DataKind, StatePart, Store, Subject};
+
 use crate::{
-    cluster::{DataKind, StatePart, Store, Subject},
-    ui::{
-        app::{cluster::Cluster, model::Model},
-        screen::list::{
-            List, ListKind,
-            secrets_and_configs::{self as both, SecretOrConfig},
-        },
-        table::columns::Column,
+    app::{cluster::Cluster, model::Model},
+    screen::list::{
+        List, ListKind,
+        secrets_and_configs::{self as both, SecretOrConfig},
     },
+    table::columns::Column,
 };
 
-pub(in crate::ui) type Configs = List<ConfigKind>;
+pub(crate) type Configs = List<ConfigKind>;
 
-pub(in crate::ui) struct ConfigKind;
+pub(crate) struct ConfigKind;
 
 impl ListKind for ConfigKind {
     type Row = SecretOrConfig;

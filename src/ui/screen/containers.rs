@@ -8,32 +8,30 @@ use ratatui::{
     layout::Rect,
     text::{Line, Text},
 };
+use skep_action::spec::mask_text;
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    Container, ContainerHealth, ContainerId, ContainerState, DataKind, Membership, NodeId, Store,
+    Subject,
+};
+use skep_config::Slot;
+use skep_session::access::{NodeAccess, NodeAccessError};
 
 use crate::{
-    access::{NodeAccess, NodeAccessError},
-    action::spec::mask_text,
-    cluster::{
-        Container, ContainerHealth, ContainerId, ContainerState, DataKind, Membership, NodeId,
-        Store, Subject,
+    app::{cluster::Cluster, containers::NodeContainers, model::Model},
+    chrome::{draw_border, draw_empty, draw_rows_with_staleness, title},
+    screen::{Count, Cx, Screen, list::column},
+    table::{
+        Row, Sorting, Table,
+        columns::{Cell, Column, Key},
+        order::{natural_cmp, sort},
+        rows::Rows,
     },
-    config::Slot,
-    sort::SharedSort,
-    ui::{
-        app::{cluster::Cluster, containers::NodeContainers, model::Model},
-        chrome::{draw_border, draw_empty, draw_rows_with_staleness, title},
-        screen::{Count, Cx, Screen, list::column},
-        table::{
-            Row, Sorting, Table,
-            columns::{Cell, Column, Key},
-            order::{natural_cmp, sort},
-            rows::Rows,
-        },
-        widget::text,
-    },
+    widget::text,
 };
 
 #[derive(Clone, Debug)]
-pub(in crate::ui) struct ContainerRow {
+pub(crate) struct ContainerRow {
     container: Container,
     membership: Membership,
     name: String,
@@ -44,7 +42,7 @@ pub(in crate::ui) struct ContainerRow {
 
 /// The condition of a container, ordered from worst to best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::ui) enum Condition {
+pub(crate) enum Condition {
     /// Dead, restarting, or failing its health check.
     Unhealthy,
     /// Exited with an error.

@@ -7,29 +7,29 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
-
-use crate::{
-    cluster::{ServiceId, Since, Subject, Timestamp},
-    config::Slot,
-    session::{Command, Token},
+use skep_base::{
     sort::SharedSort,
     text::{format_age, format_duration_exact, name_list},
-    triage::facts::errors::{
-        Coverage, ErrorQuery, LoggedError, MIN_MESSAGE_COLUMNS, ServiceErrors, ranked,
+};
+use skep_cluster::{ServiceId, Since, Subject, Timestamp};
+use skep_config::Slot;
+use skep_session::{Command, Token};
+use skep_triage::facts::errors::{
+    Coverage, ErrorQuery, LoggedError, MIN_MESSAGE_COLUMNS, ServiceErrors, ranked,
+};
+
+use crate::{
+    app::cluster::Cluster,
+    chrome::{draw_border, draw_empty, draw_notes, draw_rows, title},
+    input::actions::ActionKind,
+    screen::{Cx, FollowUp, Handled, Screen, list::column},
+    table::{
+        Row, Sorting, Table,
+        columns::{Cell, Column, Key},
+        order::sort,
+        rows::Rows,
     },
-    ui::{
-        app::cluster::Cluster,
-        chrome::{draw_border, draw_empty, draw_notes, draw_rows, title},
-        input::actions::ActionKind,
-        screen::{Cx, FollowUp, Handled, Screen, list::column},
-        table::{
-            Row, Sorting, Table,
-            columns::{Cell, Column, Key},
-            order::sort,
-            rows::Rows,
-        },
-        widget::text,
-    },
+    widget::text,
 };
 
 const DEFAULT_PERIOD: Since = Since::Ago(Duration::from_secs(15 * 60));
@@ -41,7 +41,7 @@ const PAUSE_FACTOR: u32 = 10;
 const MAX_EXAMPLE_LINES: usize = 3;
 
 #[derive(Clone, Debug)]
-pub(in crate::ui) struct ErrorRow {
+pub(crate) struct ErrorRow {
     service: ServiceId,
     name: String,
     note: String,
@@ -102,7 +102,7 @@ struct Search {
 }
 
 /// The state of the Errors screen.
-pub(in crate::ui) struct Errors {
+pub(crate) struct Errors {
     table: Table<ErrorRow>,
     /// The services to search. If there are none, all are searched.
     scope: Vec<ServiceId>,

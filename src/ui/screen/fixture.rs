@@ -2,18 +2,16 @@
 //! [`super::kinds`].
 
 use ratatui::{Frame, layout::Rect, text::Line};
+use skep_cluster::Subject;
 
 use crate::{
-    cluster::Subject,
-    ui::{
-        app::cluster::Cluster,
-        screen::{Cx, Screen},
-        table::rows::Rows,
-    },
+    app::cluster::Cluster,
+    screen::{Cx, Screen},
+    table::rows::Rows,
 };
 
 #[derive(Default)]
-pub(in crate::ui) struct Fixture;
+pub(crate) struct Fixture;
 
 impl Screen for Fixture {
     fn refresh(&mut self, _: Cx<'_>) {}
@@ -39,11 +37,9 @@ impl Screen for Fixture {
 mod tests {
     use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
     use ratatui::{Terminal, backend::TestBackend};
+    use skep_cluster::Timestamp;
 
-    use crate::{
-        cluster::Timestamp,
-        ui::{App, Msg, OpenCluster, StartupOptions, View, draw},
-    };
+    use crate::{App, Msg, OpenCluster, StartupOptions, View, draw};
 
     const NOW: Timestamp = Timestamp::from_nanos(1_000_000_000);
 

@@ -1,25 +1,23 @@
 //! The Forwards screen, which lists the open port forwards with their traffic.
 
 use ratatui::{Frame, layout::Rect};
+use skep_base::text::format_bytes;
+use skep_cluster::Subject;
+use skep_config::Slot;
+use skep_session::Token;
 
 use crate::{
-    cluster::Subject,
-    config::Slot,
-    session::Token,
-    text::format_bytes,
-    ui::{
-        app::cluster::Cluster,
-        chrome::{draw_border, draw_empty, draw_notes, draw_rows_with_staleness, title},
-        input::actions::ActionKind,
-        operate::forward::OpenForward,
-        screen::{Count, Cx, Handled, Screen, list::column},
-        table::{
-            Row, Sorting, Table,
-            columns::{Cell, Column, Key},
-            rows::Rows,
-        },
-        widget::text,
+    app::cluster::Cluster,
+    chrome::{draw_border, draw_empty, draw_notes, draw_rows_with_staleness, title},
+    input::actions::ActionKind,
+    operate::forward::OpenForward,
+    screen::{Count, Cx, Handled, Screen, list::column},
+    table::{
+        Row, Sorting, Table,
+        columns::{Cell, Column, Key},
+        rows::Rows,
     },
+    widget::text,
 };
 
 impl Row for OpenForward {
@@ -52,7 +50,7 @@ fn state_cell(forward: &OpenForward) -> Cell<'static> {
 }
 
 /// The state of the Forwards screen.
-pub(in crate::ui) struct Forwards {
+pub(crate) struct Forwards {
     table: Table<OpenForward>,
 }
 

@@ -3,30 +3,28 @@
 use std::{collections::HashMap, sync::Arc};
 
 use ratatui::{Frame, layout::Rect, text::Line};
+use skep_action::plan::cleanup::{KeepReason, SwarmImage};
+use skep_base::sort::SharedSort;
+use skep_cluster::{DataKind, Store, Subject};
+use skep_config::Slot;
 
 use crate::{
-    action::plan::cleanup::{KeepReason, SwarmImage},
-    cluster::{DataKind, Store, Subject},
-    config::Slot,
-    sort::SharedSort,
-    ui::{
-        app::cluster::Cluster,
-        chrome::{draw_border, draw_empty, draw_notes, draw_rows, title},
-        input::actions::{ActionKind, KeyContext},
-        names::image,
-        screen::{Cx, Screen, list::column, volumes::name_list_cell},
-        table::{
-            Row, Sorting, Table,
-            columns::{Cell, Column, Key},
-            order::{natural_cmp, sort},
-            rows::Rows,
-        },
-        widget::text,
+    app::cluster::Cluster,
+    chrome::{draw_border, draw_empty, draw_notes, draw_rows, title},
+    input::actions::{ActionKind, KeyContext},
+    names::image,
+    screen::{Cx, Screen, list::column, volumes::name_list_cell},
+    table::{
+        Row, Sorting, Table,
+        columns::{Cell, Column, Key},
+        order::{natural_cmp, sort},
+        rows::Rows,
     },
+    widget::text,
 };
 
 #[derive(Clone, Debug)]
-pub(in crate::ui) struct ImageRow {
+pub(crate) struct ImageRow {
     entry: SwarmImage,
     name: String,
     /// The name without its registry and path, unless only those tell it from another image.
@@ -140,7 +138,7 @@ const COLUMNS: &[Column<ImageRow>] = &[
 ];
 
 /// The state of the Images screen.
-pub(in crate::ui) struct Images {
+pub(crate) struct Images {
     table: Table<ImageRow>,
 }
 

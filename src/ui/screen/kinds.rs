@@ -3,7 +3,7 @@
 //! Screen names, keys, aliases, tabs, `--view` values, the help, and the table in the README are
 //! all derived from this list. [`super::registry`] uses it to construct the screens.
 
-use crate::ui::input::actions::ActionKind;
+use crate::input::actions::ActionKind;
 
 /// Invokes the given macro with the list of single-cluster screens.
 ///
@@ -37,7 +37,7 @@ macro_rules! kinds {
     };
 }
 
-pub(in crate::ui) use kinds;
+pub(crate) use kinds;
 
 /// Invokes the given macro with the list of multi-cluster screens.
 macro_rules! multi_cluster_kinds {
@@ -49,7 +49,7 @@ macro_rules! multi_cluster_kinds {
     };
 }
 
-pub(in crate::ui) use multi_cluster_kinds;
+pub(crate) use multi_cluster_kinds;
 
 /// The names and key bindings of a screen.
 #[derive(Debug)]
@@ -106,7 +106,7 @@ macro_rules! multi_cluster_views {
     ($($view:ident: $id:ident, $name:literal, $aliases:tt;)*) => {
         /// A multi-cluster screen, shown on top of the current cluster's screens.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub(in crate::ui) enum MultiClusterView {
+        pub(crate) enum MultiClusterView {
             $(
                 #[doc = concat!($name, ".")]
                 $view,

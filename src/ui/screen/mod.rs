@@ -1,57 +1,54 @@
 //! The screens of the UI. Each module holds one screen's state, rows, key handling, and drawing.
 //! Screens are registered only in [`kinds`].
 
-pub(in crate::ui) mod all;
-pub(in crate::ui) mod clusters;
-pub(in crate::ui) mod configs;
-pub(in crate::ui) mod containers;
-pub(in crate::ui) mod errors;
-pub(in crate::ui) mod events;
+pub(crate) mod all;
+pub(crate) mod clusters;
+pub(crate) mod configs;
+pub(crate) mod containers;
+pub(crate) mod errors;
+pub(crate) mod events;
 #[cfg(test)]
-pub(in crate::ui) mod fixture;
-pub(in crate::ui) mod forwards;
-pub(in crate::ui) mod images;
-pub(in crate::ui) mod kinds;
-pub(in crate::ui) mod list;
-pub(in crate::ui) mod logs;
-pub(in crate::ui) mod map;
-pub(in crate::ui) mod navigate;
-pub(in crate::ui) mod networks;
-pub(in crate::ui) mod nodes;
-pub(in crate::ui) mod open;
-pub(in crate::ui) mod overview;
-pub(in crate::ui) mod preview;
-pub(in crate::ui) mod problems;
-pub(in crate::ui) mod registry;
-pub(in crate::ui) mod screen_state;
-pub(in crate::ui) mod secrets;
-pub(in crate::ui) mod services;
-pub(in crate::ui) mod sites;
-pub(in crate::ui) mod stacks;
-pub(in crate::ui) mod tasks;
-pub(in crate::ui) mod usage;
-pub(in crate::ui) mod volumes;
-pub(in crate::ui) mod wall;
+pub(crate) mod fixture;
+pub(crate) mod forwards;
+pub(crate) mod images;
+pub(crate) mod kinds;
+pub(crate) mod list;
+pub(crate) mod logs;
+pub(crate) mod map;
+pub(crate) mod navigate;
+pub(crate) mod networks;
+pub(crate) mod nodes;
+pub(crate) mod open;
+pub(crate) mod overview;
+pub(crate) mod preview;
+pub(crate) mod problems;
+pub(crate) mod registry;
+pub(crate) mod screen_state;
+pub(crate) mod secrets;
+pub(crate) mod services;
+pub(crate) mod sites;
+pub(crate) mod stacks;
+pub(crate) mod tasks;
+pub(crate) mod usage;
+pub(crate) mod volumes;
+pub(crate) mod wall;
 
 use ratatui::{
     Frame,
     layout::{Position, Rect},
 };
+use skep_cluster::{ServiceId, Subject, TaskId, Timestamp, grant::ClusterNo};
 
 use crate::{
-    cluster::{ServiceId, Subject, TaskId, Timestamp},
-    grant::ClusterNo,
-    ui::{
-        app::{Effect, cluster::Cluster},
-        input::actions::{ActionKind, KeyContext},
-        screen::kinds::View,
-        table::rows::{Navigable, Rows},
-    },
+    app::{Effect, cluster::Cluster},
+    input::actions::{ActionKind, KeyContext},
+    screen::kinds::View,
+    table::rows::{Navigable, Rows},
 };
 
 /// The context passed to a screen: the clusters, and the screen's position in the layout.
 #[derive(Clone, Copy)]
-pub(in crate::ui) struct Cx<'a> {
+pub(crate) struct Cx<'a> {
     /// All clusters, including those that are not open.
     pub clusters: &'a [Cluster],
     /// The cluster being shown.
@@ -79,7 +76,7 @@ impl<'a> Cx<'a> {
 
 /// The number of objects on a screen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::ui) enum Count {
+pub(crate) enum Count {
     /// The screen has no countable objects.
     Uncounted,
     /// The objects have not been listed.
@@ -95,7 +92,7 @@ impl Count {
 }
 
 /// The result of passing an action to a screen.
-pub(in crate::ui) enum Handled {
+pub(crate) enum Handled {
     /// The screen does not handle this action.
     No,
     /// The screen handled the action.
@@ -105,13 +102,13 @@ pub(in crate::ui) enum Handled {
 }
 
 /// A follow-up action that a screen can't perform itself.
-pub(in crate::ui) enum FollowUp {
+pub(crate) enum FollowUp {
     /// Opens the logs of all services that have problems.
     OpenProblemLogs,
     /// Adds or removes the silence of a problem.
-    Silence(Box<crate::triage::Problem>),
+    Silence(Box<skep_triage::Problem>),
     /// Starts one of a problem's steps.
-    Step(Box<crate::triage::NextStep>),
+    Step(Box<skep_triage::NextStep>),
     /// Opens the log of a service at the line that one of its tasks logged at this time.
     OpenLogAt(ServiceId, TaskId, Timestamp),
     /// Opens the requests of a site in an access log.
@@ -127,7 +124,7 @@ pub(in crate::ui) enum FollowUp {
 }
 
 /// A screen that shows either one cluster or all clusters.
-pub(in crate::ui) trait Screen {
+pub(crate) trait Screen {
     /// Returns the context used to look up key bindings.
     fn context(&self) -> KeyContext {
         KeyContext::Table

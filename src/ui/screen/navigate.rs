@@ -1,17 +1,16 @@
 //! Screen visibility, keyboard focus, and navigation between screens.
 
+use skep_cluster::{ServiceId, Subject};
+
 use crate::{
-    cluster::{ServiceId, Subject},
-    ui::{
-        app::cluster::Cluster,
-        popup::Popup,
-        screen::{
-            Count, Cx, Screen,
-            kinds::{MultiClusterView, View},
-            overview::PANES,
-            registry::{MultiClusterScreens, Screens},
-            tasks::TaskScope,
-        },
+    app::cluster::Cluster,
+    popup::Popup,
+    screen::{
+        Count, Cx, Screen,
+        kinds::{MultiClusterView, View},
+        overview::PANES,
+        registry::{MultiClusterScreens, Screens},
+        tasks::TaskScope,
     },
 };
 
@@ -19,7 +18,7 @@ use crate::{
 const MAX_HISTORY: usize = 50;
 
 /// A screen that Esc returns to.
-pub(in crate::ui) struct Location {
+pub(crate) struct Location {
     view: View,
     scope: TaskScope,
     /// The focused pane of the Overview.

@@ -2,27 +2,26 @@
 
 use std::{borrow::Cow, sync::Arc};
 
+use skep_base::sort::SharedSort;
+use skep_cluster::{AddressUsage, DataKind, Network, NetworkId, StatePart, Store, Subject};
+use skep_config::Slot;
+
 use crate::{
-    cluster::{AddressUsage, DataKind, Network, NetworkId, StatePart, Store, Subject},
-    config::Slot,
-    sort::SharedSort,
-    ui::{
-        app::{cluster::Cluster, model::Model},
-        screen::list::{List, ListKind, column, usage_cell},
-        table::{
-            Row,
-            columns::{Cell, Column, Key},
-            layout::label_value,
-            order::natural_cmp,
-        },
-        widget::text,
+    app::{cluster::Cluster, model::Model},
+    screen::list::{List, ListKind, column, usage_cell},
+    table::{
+        Row,
+        columns::{Cell, Column, Key},
+        layout::label_value,
+        order::natural_cmp,
     },
+    widget::text,
 };
 
-pub(in crate::ui) type Networks = List<NetworkKind>;
+pub(crate) type Networks = List<NetworkKind>;
 
 #[derive(Clone, Debug)]
-pub(in crate::ui) struct NetworkRow {
+pub(crate) struct NetworkRow {
     network: Network,
     services: usize,
     addresses: AddressUsage,
@@ -42,7 +41,7 @@ impl Row for NetworkRow {
 }
 
 /// Lists a network's enabled properties, such as `attachable encrypted`.
-pub(in crate::ui) fn flags(network: &Network) -> String {
+pub(crate) fn flags(network: &Network) -> String {
     let candidates = [
         (network.ingress, "routing-mesh"),
         (network.attachable, "attachable"),
@@ -56,7 +55,7 @@ pub(in crate::ui) fn flags(network: &Network) -> String {
 }
 
 /// Formats the numbers of used and total addresses, such as `12/253`.
-pub(in crate::ui) fn addresses(usage: &AddressUsage) -> String {
+pub(crate) fn addresses(usage: &AddressUsage) -> String {
     match usage.capacity {
         Some(capacity) => format!("{}/{capacity}", usage.used()),
         None => usage.used().to_string(),
@@ -66,7 +65,7 @@ pub(in crate::ui) fn addresses(usage: &AddressUsage) -> String {
 /// The address usage, in percent, at which a network is flagged as nearly full.
 const NEARLY_FULL_PERCENT: u64 = 80;
 
-pub(in crate::ui) struct NetworkKind;
+pub(crate) struct NetworkKind;
 
 impl ListKind for NetworkKind {
     type Row = NetworkRow;
@@ -209,6 +208,6 @@ impl ListKind for NetworkKind {
 }
 
 /// Formats labels or options as `key=value` strings.
-pub(in crate::ui) fn pairs(pairs: &[(Arc<str>, Arc<str>)]) -> impl Iterator<Item = Cow<'_, str>> {
+pub(crate) fn pairs(pairs: &[(Arc<str>, Arc<str>)]) -> impl Iterator<Item = Cow<'_, str>> {
     pairs.iter().map(|(key, value)| Cow::from(format!("{key}={value}")))
 }

@@ -3,35 +3,32 @@
 use std::borrow::Cow;
 
 use ratatui::{Frame, layout::Rect, text::Line};
+use skep_base::text::bar;
+use skep_cluster::{
+    Availability, DataKind, Node, NodeId, NodeState, StatePart, Subject, hosts::Machine,
+};
+use skep_config::Slot;
 
 use crate::{
-    cluster::{
-        Availability, DataKind, Node, NodeId, NodeState, StatePart, Subject, hosts::Machine,
-    },
-    config::Slot,
-    text::bar,
-    ui::{
-        app::{cluster::Cluster, model::Model, sampling::Notice},
-        chrome::{draw_border, draw_empty, title, unavailable_message},
-        screen::{
-            Count, Cx, Screen,
-            usage::columns::{
-                HasUsage, cpu_column, draw_notice, draw_rows_with_usage, memory_column,
-                sampled_rows,
-            },
+    app::{cluster::Cluster, model::Model, sampling::Notice},
+    chrome::{draw_border, draw_empty, title, unavailable_message},
+    screen::{
+        Count, Cx, Screen,
+        usage::columns::{
+            HasUsage, cpu_column, draw_notice, draw_rows_with_usage, memory_column, sampled_rows,
         },
-        table::{
-            Sorting, Table,
-            columns::{Cell, Column, Key},
-            order::sort,
-            rows::Rows,
-        },
-        widget::text,
     },
+    table::{
+        Sorting, Table,
+        columns::{Cell, Column, Key},
+        order::sort,
+        rows::Rows,
+    },
+    widget::text,
 };
 
 /// Returns the color for a node's state.
-pub(in crate::ui) fn state_color(node: &Node) -> Slot {
+pub(crate) fn state_color(node: &Node) -> Slot {
     match node.state {
         NodeState::Ready => Slot::Text,
         NodeState::Unknown => Slot::Warn,
@@ -40,7 +37,7 @@ pub(in crate::ui) fn state_color(node: &Node) -> Slot {
 }
 
 /// Returns the status glyph for a node.
-pub(in crate::ui) fn glyph(node: &Node) -> Cell<'static> {
+pub(crate) fn glyph(node: &Node) -> Cell<'static> {
     match (&node.state, &node.availability) {
         (NodeState::Down | NodeState::Disconnected, _) => Cell::new("✗", Slot::Critical),
         (NodeState::Ready, Availability::Active) if node.is_leader() => Cell::new("★", Slot::Title),
@@ -54,7 +51,7 @@ fn role(node: &Node) -> &str {
 }
 
 /// The searchable fields, as listed when a filter matches nothing.
-pub(in crate::ui) const SEARCH_FIELDS: &str = "name, ID, role, status, availability, address, \
+pub(crate) const SEARCH_FIELDS: &str = "name, ID, role, status, availability, address, \
     engine, system, message, labels";
 
 /// Returns the strings that a filter is matched against.
@@ -92,7 +89,7 @@ fn format_cpus(used: u64, total: u64) -> String {
 }
 
 /// Returns the color for a usage ratio: a warning from 80%, and critical from 95%.
-pub(in crate::ui) fn usage_color(used: u64, total: u64) -> Slot {
+pub(crate) fn usage_color(used: u64, total: u64) -> Slot {
     match used.saturating_mul(100).checked_div(total).unwrap_or(0) {
         0..=79 => Slot::Dim,
         80..=94 => Slot::Warn,
@@ -389,7 +386,7 @@ fn version<'a>(n: &'a Node, c: &'a Model, index: usize) -> Cell<'a> {
 }
 
 /// Returns a line that names the `nodes` that provide no `data`, with a suggested fix.
-pub(in crate::ui) fn access_notice<'a>(
+pub(crate) fn access_notice<'a>(
     cluster: &'a Cluster,
     data: &str,
     nodes: impl IntoIterator<Item = &'a NodeId>,

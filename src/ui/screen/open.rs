@@ -1,29 +1,27 @@
 //! Read-only actions on an object: logs, describe, YAML, copy, and compare.
 
+use skep_action::plan::assess_node_loss;
+use skep_base::{sort::SharedSort, text::clean};
+use skep_cluster::{ConfigId, NodeId, ServiceId, Subject};
+use skep_session::{Command, RawKind, Token};
+use skep_triage::{checks::reach::ReachQuery, evidence::Scope, explain::why};
+
 use crate::{
-    action::plan::assess_node_loss,
-    cluster::{ConfigId, NodeId, ServiceId, Subject},
-    session::{Command, RawKind, Token},
-    sort::SharedSort,
-    text::clean,
-    triage::{checks::reach::ReachQuery, evidence::Scope, explain::why},
-    ui::{
-        app::workspace::Workspace,
-        input::actions::ActionKind,
-        popup::{
-            Popup,
-            copy::CopyMenu,
-            pages::{
-                describe::compare::{self, Comparison},
-                page::{Page, PageKind},
-            },
+    app::workspace::Workspace,
+    input::actions::ActionKind,
+    popup::{
+        Popup,
+        copy::CopyMenu,
+        pages::{
+            describe::compare::{self, Comparison},
+            page::{Page, PageKind},
         },
-        screen::{
-            kinds::View,
-            logs::{LogPane, LogSource, LoggedContainer},
-            problems::answer::Question,
-            tasks::TaskScope,
-        },
+    },
+    screen::{
+        kinds::View,
+        logs::{LogPane, LogSource, LoggedContainer},
+        problems::answer::Question,
+        tasks::TaskScope,
     },
 };
 
@@ -31,7 +29,7 @@ use crate::{
 const RELOAD_INTERVAL: std::time::Duration = std::time::Duration::from_secs(2);
 
 /// Returns the ID of an object. Volumes and stacks have no ID.
-pub(in crate::ui) fn id_of(subject: &Subject) -> Option<String> {
+pub(crate) fn id_of(subject: &Subject) -> Option<String> {
     Some(match subject {
         Subject::Service(id) => id.to_string(),
         Subject::Node(id) => id.to_string(),
@@ -64,7 +62,7 @@ fn inspect_command(subject: &Subject, token: Token) -> Option<Command> {
 
 impl Workspace<'_> {
     /// Opens the logs of the selection.
-    pub(in crate::ui) fn open_logs(&mut self) {
+    pub(crate) fn open_logs(&mut self) {
         let services_source = |ids: Vec<ServiceId>| {
             let names = self.cluster.services_label(&ids);
             (LogSource::Services(ids), names)
@@ -131,7 +129,7 @@ impl Workspace<'_> {
     }
 
     /// Opens the logs of `subject`, regardless of the cursor position.
-    pub(in crate::ui) fn open_logs_for(&mut self, subject: Subject) {
+    pub(crate) fn open_logs_for(&mut self, subject: Subject) {
         if let Subject::Stack(name) = &subject
             && !name.is_empty()
         {
@@ -197,7 +195,7 @@ impl Workspace<'_> {
         })
     }
 
-    pub(in crate::ui) fn follow_log(&mut self, source: LogSource, title: String) {
+    pub(crate) fn follow_log(&mut self, source: LogSource, title: String) {
         let is_reading = self.screens.focus() == View::Logs;
         if let Some(log) = self.screens.logs.log.as_mut().filter(|log| log.source == source) {
             if !is_reading {
@@ -217,14 +215,14 @@ impl Workspace<'_> {
         }
     }
 
-    pub(in crate::ui) fn describe(&mut self) {
+    pub(crate) fn describe(&mut self) {
         match self.view_state().single_target() {
             Ok(subject) => self.describe_subject(subject),
             Err(reason) => self.cluster.show_toast(reason),
         }
     }
 
-    pub(in crate::ui) fn describe_subject(&mut self, subject: Subject) {
+    pub(crate) fn describe_subject(&mut self, subject: Subject) {
         let title = self.subject_title(&subject);
         let token = self.cluster.new_token();
         let mut document = None;
@@ -238,7 +236,7 @@ impl Workspace<'_> {
         self.popups.push(Popup::Page(Page::new(title, kind)));
     }
 
-    pub(in crate::ui) fn subject_title(&self, subject: &Subject) -> String {
+    pub(crate) fn subject_title(&self, subject: &Subject) -> String {
         let store = self.cluster.model.store();
         match subject {
             Subject::Service(id) => format!("service {}", self.cluster.service_name(id)),
@@ -257,14 +255,14 @@ impl Workspace<'_> {
         }
     }
 
-    pub(in crate::ui) fn open_yaml(&mut self) {
+    pub(crate) fn open_yaml(&mut self) {
         match self.view_state().single_target() {
             Ok(subject) => self.open_yaml_for(&subject),
             Err(reason) => self.cluster.show_toast(reason),
         }
     }
 
-    pub(in crate::ui) fn open_yaml_for(&mut self, subject: &Subject) {
+    pub(crate) fn open_yaml_for(&mut self, subject: &Subject) {
         if let Subject::Stack(name) = subject {
             return self.open_export(std::slice::from_ref(name));
         }
@@ -281,7 +279,7 @@ impl Workspace<'_> {
     }
 
     /// Reloads the open describe page if its object has changed.
-    pub(in crate::ui) fn refresh_page(&mut self) {
+    pub(crate) fn refresh_page(&mut self) {
         let Some(Popup::Page(page)) = self.popups.last() else { return };
         let PageKind::Describe { subject, document: Some(Ok(document)), .. } = &page.kind else {
             return;
@@ -328,7 +326,7 @@ impl Workspace<'_> {
     }
 
     /// Opens the list related to `subject`, such as a service's tasks or a secret's services.
-    pub(in crate::ui) fn jump_to(&mut self, subject: &Subject) {
+    pub(crate) fn jump_to(&mut self, subject: &Subject) {
         match subject {
             Subject::Service(id) => self.open_tasks(TaskScope::Service(id.clone())),
             Subject::Node(id) => self.open_tasks(TaskScope::Node(id.clone())),
@@ -341,7 +339,7 @@ impl Workspace<'_> {
         }
     }
 
-    pub(in crate::ui) fn copy(&mut self) {
+    pub(crate) fn copy(&mut self) {
         let store = self.cluster.model.store();
         let (id, name) = match self.view_state().single_target() {
             Ok(Subject::Service(id)) => (id.to_string(), self.cluster.service_name(&id)),
@@ -364,7 +362,7 @@ impl Workspace<'_> {
     }
 
     /// Opens the blast radius page for the node under the cursor.
-    pub(in crate::ui) fn open_selected_blast_radius(&mut self) {
+    pub(crate) fn open_selected_blast_radius(&mut self) {
         let node = match self.view_state().single_target() {
             Ok(Subject::Node(id)) => Some(id),
             Ok(Subject::Task(id, _)) => {
@@ -383,7 +381,7 @@ impl Workspace<'_> {
     }
 
     /// Compares the marked configs, or the config under the cursor with its previous version.
-    pub(in crate::ui) fn compare(&mut self) {
+    pub(crate) fn compare(&mut self) {
         match &self.view_state().action_targets()[..] {
             [Subject::Stack(old), Subject::Stack(new)] => {
                 return self.open_export(&[old.clone(), new.clone()]);
@@ -406,7 +404,7 @@ impl Workspace<'_> {
     }
 
     /// Opens a diff of two configs. A single config is compared with its previous version.
-    pub(in crate::ui) fn compare_configs(&mut self, configs: &[ConfigId]) {
+    pub(crate) fn compare_configs(&mut self, configs: &[ConfigId]) {
         let store = self.cluster.model.store();
         let pair = match configs {
             [old, new] => Ok(compare::sort_by_age(store, [old.clone(), new.clone()])),
@@ -438,11 +436,7 @@ impl Workspace<'_> {
     }
 
     /// Starts an investigation, and opens Problems with only those that involve `target`.
-    pub(in crate::ui) fn open_why(
-        &mut self,
-        target: why::Target,
-        at: Option<crate::cluster::Timestamp>,
-    ) {
+    pub(crate) fn open_why(&mut self, target: why::Target, at: Option<skep_cluster::Timestamp>) {
         let token = self.cluster.new_token();
         let store = self.cluster.model.live();
         self.cluster.investigate(
@@ -462,20 +456,20 @@ impl Workspace<'_> {
     }
 
     /// Starts a trace, and opens the page that shows its result.
-    pub(in crate::ui) fn open_reach(&mut self, query: ReachQuery) {
+    pub(crate) fn open_reach(&mut self, query: ReachQuery) {
         let title = query.to_string();
         let token = self.cluster.new_token();
         self.cluster.send_command(Command::Reach(token, query.into()));
         self.popups.push(Popup::Page(Page::new(title, PageKind::Reach { token, result: None })));
     }
 
-    pub(in crate::ui) fn open_blast_radius(&mut self, id: NodeId) {
+    pub(crate) fn open_blast_radius(&mut self, id: NodeId) {
         let (_, mut query) = assess_node_loss(&id, self.cluster.model.live());
         query.nodes =
             self.cluster.accessible_nodes(Vec::from_iter(query.nodes)).into_iter().collect();
         let token = self.cluster.new_token();
         self.cluster
-            .send_command(Command::Storage(token, crate::session::StorageRequest::Facts(query)));
+            .send_command(Command::Storage(token, skep_session::StorageRequest::Facts(query)));
         let title = format!("What if {} fails?", self.cluster.model.store().node_label(&id));
         self.popups.push(Popup::Page(Page::new(title, PageKind::BlastRadius(id))));
     }

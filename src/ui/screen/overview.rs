@@ -10,16 +10,14 @@ use ratatui::{
     layout::{Constraint, Layout, Rect},
     text::{Line, Span},
 };
+use skep_cluster::Subject;
+use skep_config::Slot;
 
 use crate::{
-    cluster::Subject,
-    config::Slot,
-    ui::{
-        app::cluster::Cluster,
-        chrome::pane::is_blank_border,
-        input::actions::ActionKind,
-        screen::{Cx, kinds::View, registry::Screens, usage::charts},
-    },
+    app::cluster::Cluster,
+    chrome::pane::is_blank_border,
+    input::actions::ActionKind,
+    screen::{Cx, kinds::View, registry::Screens, usage::charts},
 };
 
 /// Pane sizes set by the user. A size of `None` is chosen automatically.

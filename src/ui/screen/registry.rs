@@ -1,6 +1,6 @@
 //! Generates the structs that hold the screens, from the lists in [`super::kinds`].
 
-use crate::ui::screen::{
+use crate::screen::{
     Screen,
     kinds::{MultiClusterView, View, kinds, multi_cluster_kinds},
     navigate::Location,
@@ -12,7 +12,7 @@ use crate::ui::screen::{
 macro_rules! screens {
     ($($(#[$attr:meta])* $view:ident: $module:ident, $id:literal, $name:literal, $aliases:tt, $keys:tt;)*) => {
         /// The screens of one cluster and the current view.
-        pub(in crate::ui) struct Screens {
+        pub(crate) struct Screens {
             pub view: View,
             /// The navigation history that Esc goes back through.
             pub back: Vec<Location>,
@@ -22,11 +22,11 @@ macro_rules! screens {
             pub last: Option<(View, TaskScope)>,
             /// Set while a command from a page runs. The page's object then replaces the cursor and
             /// the marks, which the page hides. A page without an object has `Subject::Other`.
-            pub page_subject: Option<crate::cluster::Subject>,
-            pub selection: crate::ui::input::selection::Selection,
+            pub page_subject: Option<skep_cluster::Subject>,
+            pub selection: crate::input::selection::Selection,
             pub overview: Overview,
             pub preview: Preview,
-            $($(#[$attr])* pub $module: crate::ui::screen::$module::$view,)*
+            $($(#[$attr])* pub $module: crate::screen::$module::$view,)*
         }
 
         impl Screens {
@@ -41,7 +41,7 @@ macro_rules! screens {
                     selection: Default::default(),
                     overview: Overview::default(),
                     preview: Preview::default(),
-                    $($(#[$attr])* $module: crate::ui::screen::$module::$view::default(),)*
+                    $($(#[$attr])* $module: crate::screen::$module::$view::default(),)*
                 }
             }
 
@@ -70,9 +70,9 @@ macro_rules! multi_cluster_views {
     ($($view:ident: $module:ident, $name:literal, $aliases:tt;)*) => {
         /// The multi-cluster screens, at most one of which is active.
         #[derive(Default)]
-        pub(in crate::ui) struct MultiClusterScreens {
+        pub(crate) struct MultiClusterScreens {
             pub active: Option<MultiClusterView>,
-            $(pub $module: crate::ui::screen::$module::$view,)*
+            $(pub $module: crate::screen::$module::$view,)*
         }
 
         impl MultiClusterScreens {

@@ -1,20 +1,19 @@
 //! Read-only access to the cluster and the focused screen underneath any popups.
 
+use skep_cluster::{ServiceId, Store, Subject};
+
 use crate::{
-    cluster::{ServiceId, Store, Subject},
-    ui::{
-        app::cluster::Cluster,
-        input::{actions::KeyContext, keymap::Keymap, plugin::Plugin},
-        screen::{
-            Screen,
-            registry::{MultiClusterScreens, Screens},
-        },
+    app::cluster::Cluster,
+    input::{actions::KeyContext, keymap::Keymap, plugin::Plugin},
+    screen::{
+        Screen,
+        registry::{MultiClusterScreens, Screens},
     },
 };
 
 /// A read-only view of a cluster, its screens, and the multi-cluster screens that may cover them.
 #[derive(Clone, Copy)]
-pub(in crate::ui) struct ScreenState<'a> {
+pub(crate) struct ScreenState<'a> {
     pub cluster: &'a Cluster,
     pub screens: &'a Screens,
     pub multi_cluster: &'a MultiClusterScreens,
@@ -112,7 +111,7 @@ impl<'a> ScreenState<'a> {
 }
 
 /// Returns the services in `selection`, resolving tasks and stacks to their services.
-pub(in crate::ui) fn services_in(selection: &[Subject], store: &Store) -> Vec<ServiceId> {
+pub(crate) fn services_in(selection: &[Subject], store: &Store) -> Vec<ServiceId> {
     let services = |subject: &Subject| match subject {
         Subject::Service(id) | Subject::Task(_, id) => vec![id.clone()],
         Subject::Stack(_) => store.users_of(subject).to_vec(),

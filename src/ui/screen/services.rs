@@ -3,32 +3,28 @@
 use std::{borrow::Cow, collections::HashSet};
 
 use ratatui::{Frame, layout::Rect, text::Line};
+use skep_cluster::{
+    DataKind, Mode, Port, PublishMode, Service, ServiceId, ServiceProgress, StatePart, Subject,
+    Timestamp, UpdateState,
+    scheduling::{NodeLossImpact, worst_node_loss},
+};
+use skep_config::Slot;
+use skep_triage::{Severity, facts::sites::Figures};
 
 use crate::{
-    cluster::{
-        DataKind, Mode, Port, PublishMode, Service, ServiceId, ServiceProgress, StatePart, Subject,
-        Timestamp, UpdateState,
-        scheduling::{NodeLossImpact, worst_node_loss},
+    app::{cluster::Cluster, model::Model},
+    chrome::{draw_border, draw_empty, title, unavailable_message},
+    screen::{
+        Count, Cx, Screen,
+        usage::columns::{HasUsage, cpu_column, draw_rows_with_usage, memory_column, sampled_rows},
     },
-    config::Slot,
-    triage::{Severity, facts::sites::Figures},
-    ui::{
-        app::{cluster::Cluster, model::Model},
-        chrome::{draw_border, draw_empty, title, unavailable_message},
-        screen::{
-            Count, Cx, Screen,
-            usage::columns::{
-                HasUsage, cpu_column, draw_rows_with_usage, memory_column, sampled_rows,
-            },
-        },
-        table::{
-            Sorting, Table,
-            columns::{Cell, Column, Key},
-            order::sort,
-            rows::Rows,
-        },
-        widget::text,
+    table::{
+        Sorting, Table,
+        columns::{Cell, Column, Key},
+        order::sort,
+        rows::Rows,
     },
+    widget::text,
 };
 
 /// The health of a service, ordered from worst to best.
@@ -145,7 +141,7 @@ pub fn meaning(counts: &ServiceProgress, now: Timestamp) -> Option<String> {
 }
 
 /// Returns a cell with the service's update status.
-pub(in crate::ui) fn update(service: &Service) -> Cell<'static> {
+pub(crate) fn update(service: &Service) -> Cell<'static> {
     let Some(update) = &service.update else { return Cell::dim("") };
     match &update.state {
         UpdateState::Updating => Cell::new("updating", Slot::Busy),

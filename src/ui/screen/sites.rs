@@ -8,39 +8,36 @@ use ratatui::{
     layout::{Constraint, Layout, Rect},
     text::Line,
 };
+use skep_cluster::{
+    DataKind, ServiceId, StatePart, Store, Subject, usage::USAGE_HISTORY_LEN, wiring::RouteState,
+};
+use skep_config::Slot;
+use skep_triage::facts::{
+    periods::RECENT_PERIOD,
+    sites::{FIGURES_PERIOD, Figures, PartKind, SiteRow, SiteTraffic, TrafficPart},
+};
 
 use crate::{
-    cluster::{
-        DataKind, ServiceId, StatePart, Store, Subject, usage::USAGE_HISTORY_LEN,
-        wiring::RouteState,
+    app::{cluster::Cluster, model::Model},
+    chrome::{draw_border, draw_notes, draw_rows},
+    input::actions::ActionKind,
+    screen::{
+        Count, Cx, FollowUp, Handled, Screen,
+        list::{List, ListKind, column},
+        preview::charts,
     },
-    config::Slot,
-    triage::facts::{
-        periods::RECENT_PERIOD,
-        sites::{FIGURES_PERIOD, Figures, PartKind, SiteRow, SiteTraffic, TrafficPart},
+    table::{
+        Row, Sorting, Table,
+        columns::{Cell, Column, Key},
+        rows::Rows,
     },
-    ui::{
-        app::{cluster::Cluster, model::Model},
-        chrome::{draw_border, draw_notes, draw_rows},
-        input::actions::ActionKind,
-        screen::{
-            Count, Cx, FollowUp, Handled, Screen,
-            list::{List, ListKind, column},
-            preview::charts,
-        },
-        table::{
-            Row, Sorting, Table,
-            columns::{Cell, Column, Key},
-            rows::Rows,
-        },
-        widget::text,
-    },
+    widget::text,
 };
 
 /// The number of spare rows from which the charts are drawn, including their border and their axis.
 const MIN_CHARTS_HEIGHT: u16 = 7;
 
-pub(in crate::ui) struct Sites {
+pub(crate) struct Sites {
     sites: List<SiteKind>,
     parts: Table<TrafficPart>,
     are_parts_focused: bool,
@@ -50,7 +47,7 @@ pub(in crate::ui) struct Sites {
 
 /// The lines of an access log that belong to the selection.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::ui) struct RequestLines {
+pub(crate) struct RequestLines {
     pub log: Subject,
     /// The service behind the site.
     pub backend: ServiceId,
@@ -68,7 +65,7 @@ impl Row for SiteRow {
 }
 
 impl Row for TrafficPart {
-    type Id = (String, Option<crate::cluster::TaskId>);
+    type Id = (String, Option<skep_cluster::TaskId>);
 
     fn id(&self) -> Self::Id {
         match &self.kind {
@@ -78,7 +75,7 @@ impl Row for TrafficPart {
     }
 }
 
-pub(in crate::ui) fn state_slot(state: RouteState) -> Slot {
+pub(crate) fn state_slot(state: RouteState) -> Slot {
     match state {
         RouteState::Broken | RouteState::Failing => Slot::Critical,
         RouteState::Degraded => Slot::Warn,

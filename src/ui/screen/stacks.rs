@@ -2,31 +2,30 @@
 
 use std::{borrow::Cow, collections::HashMap, sync::Arc};
 
+use skep_base::sort::SharedSort;
+use skep_cluster::{DataKind, ServiceId, StackProgress, StatePart, Store, Subject, Timestamp};
+use skep_config::Slot;
+use skep_triage::{Problem, Severity};
+
 use crate::{
-    cluster::{DataKind, ServiceId, StackProgress, StatePart, Store, Subject, Timestamp},
-    config::Slot,
-    sort::SharedSort,
-    triage::{Problem, Severity},
-    ui::{
-        app::{cluster::Cluster, model::Model},
-        names::{image::short_version, without_prefix},
-        screen::{
-            list::{List, ListKind, column},
-            problems::format,
-            usage::columns::{HasUsage, cpu_column, memory_column},
-        },
-        table::{
-            Row,
-            columns::{Cell, Column, Key},
-            order::natural_cmp,
-        },
+    app::{cluster::Cluster, model::Model},
+    names::{image::short_version, without_prefix},
+    screen::{
+        list::{List, ListKind, column},
+        problems::format,
+        usage::columns::{HasUsage, cpu_column, memory_column},
+    },
+    table::{
+        Row,
+        columns::{Cell, Column, Key},
+        order::natural_cmp,
     },
 };
 
-pub(in crate::ui) type Stacks = List<StackKind>;
+pub(crate) type Stacks = List<StackKind>;
 
 #[derive(Clone, Debug)]
-pub(in crate::ui) struct StackRow {
+pub(crate) struct StackRow {
     name: Arc<str>,
     services: Vec<ServiceId>,
     progress: StackProgress,
@@ -81,7 +80,7 @@ fn ratio_cell(row: &StackRow, current: u64, total: u64) -> Cell<'static> {
 }
 
 /// Lists images by their last path component and the versions in use: `api:1.8 web:2.3,2.4`.
-fn images(stack: &crate::cluster::Stack) -> String {
+fn images(stack: &skep_cluster::Stack) -> String {
     let mut groups: Vec<(&str, Vec<&str>)> = Vec::new();
     for image in &stack.images {
         let short = image.repository.rsplit('/').next().unwrap_or_default();
@@ -112,7 +111,7 @@ fn worst_by_stack(cluster: &Cluster) -> HashMap<&str, &Problem> {
     worst
 }
 
-pub(in crate::ui) struct StackKind;
+pub(crate) struct StackKind;
 
 impl ListKind for StackKind {
     type Row = StackRow;

@@ -7,33 +7,31 @@ use std::{
     sync::Arc,
 };
 
+use skep_base::{sort::SharedSort, text::name_list};
+use skep_cluster::{
+    DataKind, StatePart, Store, Subject, Volume, hosts::StoredVolume, volumes::StaleCopy,
+};
+use skep_config::Slot;
+
 use crate::{
-    cluster::{
-        DataKind, StatePart, Store, Subject, Volume, hosts::StoredVolume, volumes::StaleCopy,
+    app::{cluster::Cluster, model::Model},
+    input::actions::{ActionKind, KeyContext},
+    screen::{
+        list::{List, ListKind, column},
+        nodes::access_notice,
     },
-    config::Slot,
-    sort::SharedSort,
-    text::name_list,
-    ui::{
-        app::{cluster::Cluster, model::Model},
-        input::actions::{ActionKind, KeyContext},
-        screen::{
-            list::{List, ListKind, column},
-            nodes::access_notice,
-        },
-        table::{
-            Row,
-            columns::{Cell, Column, Key},
-            order::natural_cmp,
-        },
-        widget::text,
+    table::{
+        Row,
+        columns::{Cell, Column, Key},
+        order::natural_cmp,
     },
+    widget::text,
 };
 
-pub(in crate::ui) type Volumes = List<VolumeKind>;
+pub(crate) type Volumes = List<VolumeKind>;
 
 #[derive(Clone, Debug)]
-pub(in crate::ui) struct VolumeRow {
+pub(crate) struct VolumeRow {
     volume: Volume,
     /// Hostnames of the nodes that hold the volume's data.
     nodes: Vec<String>,
@@ -100,7 +98,7 @@ impl Row for VolumeRow {
 }
 
 /// Describes where a volume's data is stored.
-pub(in crate::ui) fn storage_label(volume: &Volume) -> &'static str {
+pub(crate) fn storage_label(volume: &Volume) -> &'static str {
     match (volume.is_cluster, volume.is_local()) {
         (true, _) => "cluster volume (CSI)",
         (_, true) => "local to each node",
@@ -110,7 +108,7 @@ pub(in crate::ui) fn storage_label(volume: &Volume) -> &'static str {
 }
 
 /// Returns a cell that shows as many of the space-separated names as fit.
-pub(in crate::ui) fn name_list_cell(names: String, model: &Model) -> Cell<'_> {
+pub(crate) fn name_list_cell(names: String, model: &Model) -> Cell<'_> {
     Cell::text(names.clone()).with_short_form(move |width| {
         let list = text::fit_words(&names, width);
         if text::width(&list) <= width {
@@ -126,7 +124,7 @@ pub(in crate::ui) fn name_list_cell(names: String, model: &Model) -> Cell<'_> {
     })
 }
 
-pub(in crate::ui) struct VolumeKind;
+pub(crate) struct VolumeKind;
 
 impl ListKind for VolumeKind {
     type Row = VolumeRow;

@@ -2,11 +2,10 @@
 
 use std::borrow::Cow;
 
-use crate::{
-    cluster::Timestamp,
-    config::Slot,
-    ui::{app::model::Model, names::NameKind},
-};
+use skep_cluster::Timestamp;
+use skep_config::Slot;
+
+use crate::{app::model::Model, names::NameKind};
 
 /// The text and style of a table cell.
 pub struct Cell<'a> {

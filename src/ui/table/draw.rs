@@ -3,6 +3,7 @@
 use std::{borrow::Cow, cell::RefCell, ops::Range};
 
 use ratatui::{buffer::Buffer, layout::Rect, style::Style};
+use skep_config::{Slot, Theme};
 
 use super::{
     Row, Table,
@@ -11,12 +12,9 @@ use super::{
     widths::{self, CellWidths, Content, Demand, LONG_TEXT_WIDTH, Placement},
 };
 use crate::{
-    config::{Slot, Theme},
-    ui::{
-        app::model::Model,
-        names::{FittedName, Names},
-        widget::{cursor, scrollbar, text},
-    },
+    app::model::Model,
+    names::{FittedName, Names},
+    widget::{cursor, scrollbar, text},
 };
 
 const HIDDEN: u8 = Column::<()>::HIDDEN;

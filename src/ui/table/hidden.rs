@@ -1,6 +1,6 @@
 //! Builds the message shown when filters hide every row of a table.
 
-use crate::ui::{
+use crate::{
     table::{Row, Table},
     widget::text,
 };
@@ -10,7 +10,7 @@ const MIN_FILTER_WIDTH: usize = 30;
 
 /// The filters that hide a table's rows, the number of rows hidden, and the fields searched.
 #[derive(Debug)]
-pub(in crate::ui) struct HiddenRows {
+pub(crate) struct HiddenRows {
     filters: Vec<String>,
     total: usize,
     noun: String,
@@ -47,7 +47,7 @@ impl HiddenRows {
 impl<R: Row> Table<R> {
     /// Describes the filter that hides this table's rows. Returns `None` if the table has no rows
     /// even without a filter.
-    pub(in crate::ui) fn hidden_rows(
+    pub(crate) fn hidden_rows(
         &self,
         noun: &str,
         searched_fields: &'static str,

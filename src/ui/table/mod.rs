@@ -1,25 +1,24 @@
 //! Table state: the ordered rows, and a selection that stays on its object when rows move.
 
 pub mod columns;
-pub(in crate::ui) mod draw;
-pub(in crate::ui) mod hidden;
-pub(in crate::ui) mod layout;
-pub(in crate::ui) mod order;
-pub(in crate::ui) mod rows;
+pub(crate) mod draw;
+pub(crate) mod hidden;
+pub(crate) mod layout;
+pub(crate) mod order;
+pub(crate) mod rows;
 mod widths;
 
-pub(in crate::ui) use crate::text::filter;
+pub(crate) use skep_base::text::filter;
 
 use std::{cell::Cell, collections::HashSet, hash::Hash};
 
-use crate::{
-    cluster::{NodeId, ServiceId, Store, Timestamp},
-    ui::table::{
-        columns::Key,
-        draw::Measurements,
-        filter::Filter,
-        layout::{ChosenColumn, ColumnLayout, label_value},
-    },
+use skep_cluster::{NodeId, ServiceId, Store, Timestamp};
+
+use crate::table::{
+    columns::Key,
+    draw::Measurements,
+    filter::Filter,
+    layout::{ChosenColumn, ColumnLayout, label_value},
 };
 
 /// A table row with a stable identity.

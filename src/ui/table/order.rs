@@ -6,11 +6,9 @@
 use std::{borrow::Cow, cmp::Ordering};
 
 use hashbrown::{HashMap, HashSet};
+use skep_cluster::{NodeId, ServiceId, Store};
 
-use crate::{
-    cluster::{NodeId, ServiceId, Store},
-    ui::table::columns::Key,
-};
+use crate::table::columns::Key;
 
 /// A cached ordering of services and nodes by name.
 #[derive(Debug, Default)]

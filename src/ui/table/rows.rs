@@ -1,6 +1,6 @@
 //! Behavior shared by all lists: navigation, filtering, sorting, and marking.
 
-use crate::ui::{
+use crate::{
     input::actions::{ActionKind, SortKey},
     table::{
         Row, Sorting, Table,
@@ -9,7 +9,7 @@ use crate::ui::{
 };
 
 /// A view that responds to the navigation keys.
-pub(in crate::ui) trait Navigable {
+pub(crate) trait Navigable {
     /// Moves down by `delta` lines, or up if `delta` is negative.
     fn step(&mut self, delta: isize);
 
@@ -39,7 +39,7 @@ pub(in crate::ui) trait Navigable {
 }
 
 /// A list that can be filtered, sorted, and marked.
-pub(in crate::ui) trait Rows: Navigable {
+pub(crate) trait Rows: Navigable {
     /// Returns the number of rows that pass the filter.
     fn row_count(&self) -> usize;
 

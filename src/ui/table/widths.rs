@@ -4,7 +4,7 @@
 //! stacks' prefixes, its important columns, some of its long text, and only then part of a name.
 
 use super::columns::Column;
-use crate::ui::names::NameKind;
+use crate::names::NameKind;
 
 const WIDE_GAP: usize = 2;
 const NARROW_GAP: usize = 1;

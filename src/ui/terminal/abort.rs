@@ -21,7 +21,7 @@ use signal_hook::low_level::pipe::register;
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Arranges for `restore` to run when the process aborts.
-pub(in crate::ui) fn before_abort(restore: fn()) -> io::Result<()> {
+pub(crate) fn before_abort(restore: fn()) -> io::Result<()> {
     let abort = Signal::ABORT.as_raw();
     // Handlers run in registration order. The first wakes the abort thread, and the second blocks
     // by writing to a full pipe.

@@ -3,7 +3,7 @@
 use ratatui::buffer::Buffer;
 
 /// Replaces the symbol of every non-ASCII cell with an ASCII approximation.
-pub(in crate::ui) fn convert_to_ascii(buffer: &mut Buffer) {
+pub(crate) fn convert_to_ascii(buffer: &mut Buffer) {
     for cell in &mut buffer.content {
         if !cell.symbol().is_ascii() {
             let ascii = ascii_symbol(cell.symbol());

@@ -12,31 +12,31 @@ use std::{
 };
 
 use crossterm::event::{Event as TermEvent, KeyCode, KeyEventKind, KeyModifiers};
-use tokio::task::JoinSet;
-
-use crate::{
+use skep_cluster::Timestamp;
+use skep_monitor::notify::hook;
+use skep_session::{
+    Command, Sessions,
     access::ShellIo,
-    cluster::Timestamp,
-    notify::hook,
-    session::{Command, Sessions},
     terminal::{
         shell::terminal_size,
         signals::{ExitSignals, JobControl, JobSignal, can_be_resumed},
     },
-    ui::{
-        app::{App, Effect, Msg, message::PluginRun},
-        draw,
-        input::actions::ActionKind,
-        terminal::{
-            clipboard::{copy_with_programs, is_safe_for_terminal},
-            foreground::ForegroundProgram,
-            handover::TerminalHandover,
-            keyboard::Keyboard,
-            performance::{Performance, resident_memory},
-            ssh_backlog::SshBacklog,
-            tty::{RawTerminal, area},
-            user_files::UserFiles,
-        },
+};
+use tokio::task::JoinSet;
+
+use crate::{
+    app::{App, Effect, Msg, message::PluginRun},
+    draw,
+    input::actions::ActionKind,
+    terminal::{
+        clipboard::{copy_with_programs, is_safe_for_terminal},
+        foreground::ForegroundProgram,
+        handover::TerminalHandover,
+        keyboard::Keyboard,
+        performance::{Performance, resident_memory},
+        ssh_backlog::SshBacklog,
+        tty::{RawTerminal, area},
+        user_files::UserFiles,
     },
 };
 

@@ -14,11 +14,12 @@ use std::{
 };
 
 use rustix::process::{Pid, Signal, kill_process};
+use skep_session::terminal::signals::JobControl;
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
 use super::foreground::{INTERRUPT_GRACE, wait_for_program};
-use crate::{terminal::signals::JobControl, ui::terminal::handover::TerminalHandover};
+use crate::terminal::handover::TerminalHandover;
 
 /// The maximum size of the edited file.
 const MAX_FILE_BYTES: usize = 1 << 20;

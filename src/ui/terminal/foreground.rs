@@ -2,19 +2,18 @@
 
 use std::{io, time::Duration};
 
+use skep_cluster::grant::ClusterNo;
+use skep_session::{
+    Event, LoginRequest, PluginProcess, SessionEvent, Sessions, Token,
+    access::ShellHandle,
+    job::{Job, JobEvent},
+    terminal::signals::{ExitSignals, JobControl, JobSignal, can_be_resumed},
+};
+
 use super::external_editor::EditRequest;
 use crate::{
-    access::ShellHandle,
-    grant::ClusterNo,
-    job::Job,
-    job::JobEvent,
-    session::Token,
-    session::{Event, LoginRequest, PluginProcess, SessionEvent, Sessions},
-    terminal::signals::{ExitSignals, JobControl, JobSignal, can_be_resumed},
-    ui::{
-        app::{Effect, Msg, message::PluginRun},
-        terminal::handover::TerminalHandover,
-    },
+    app::{Effect, Msg, message::PluginRun},
+    terminal::handover::TerminalHandover,
 };
 
 /// How long Ctrl-C is still ignored after a local program exits. The signal that ended the program

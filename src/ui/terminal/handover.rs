@@ -2,21 +2,22 @@
 
 use std::{io, io::Write};
 
-use crate::{
+use skep_base::text::clean;
+use skep_session::{
     access::{ShellHandle, ShellOutcome},
     terminal::{
         shell::{RawModeGuard, relay_io, terminal_size},
         signals::{ExitSignals, JobControl},
     },
-    text::clean,
-    ui::{
-        app::message::ShellExit,
-        terminal::{keyboard::Keyboard, tty::RawTerminal},
-    },
+};
+
+use crate::{
+    app::message::ShellExit,
+    terminal::{keyboard::Keyboard, tty::RawTerminal},
 };
 
 /// The terminal resources that a shell or an editor borrows from the event loop.
-pub(in crate::ui) struct TerminalHandover<'a> {
+pub(crate) struct TerminalHandover<'a> {
     pub screen: &'a mut RawTerminal,
     pub keys: &'a mut Keyboard,
     pub exit_signals: &'a mut ExitSignals,

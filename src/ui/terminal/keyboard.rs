@@ -11,9 +11,8 @@ use std::{
 };
 
 use crossterm::event::{Event, KeyCode};
+use skep_session::terminal::stdin_reader::StdinReader;
 use tokio::signal::unix::{Signal, SignalKind, signal};
-
-use crate::terminal::stdin_reader::StdinReader;
 
 const ESC: u8 = 0x1b;
 const CTRL_C: u8 = 0x03;
@@ -30,7 +29,7 @@ const ESC_TIMEOUT: Duration = Duration::from_millis(25);
 const MIN_BURST_BYTES: usize = 256;
 
 /// A stream of terminal input events.
-pub(in crate::ui) struct Keyboard {
+pub(crate) struct Keyboard {
     /// `None` while something else is reading the terminal.
     stdin: Option<StdinReader>,
     resized: Signal,

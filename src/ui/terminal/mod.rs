@@ -2,17 +2,17 @@
 //! and writes the files that the UI requests.
 
 mod abort;
-pub(in crate::ui) mod ascii;
+pub(crate) mod ascii;
 mod clipboard;
-pub(in crate::ui) mod event_loop;
-pub(in crate::ui) mod external_editor;
+pub(crate) mod event_loop;
+pub(crate) mod external_editor;
 mod foreground;
 pub(crate) mod handover;
-pub(in crate::ui) mod keyboard;
-pub(in crate::ui) mod performance;
+pub(crate) mod keyboard;
+pub(crate) mod performance;
 mod plugin;
-pub(in crate::ui) mod ssh_backlog;
+pub(crate) mod ssh_backlog;
 mod task_handover;
-pub(in crate::ui) mod tty;
+pub(crate) mod tty;
 pub mod user_files;
-pub(in crate::ui) mod writer;
+pub(crate) mod writer;

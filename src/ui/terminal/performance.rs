@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, time::Duration};
 
-use crate::sort::SharedSort;
+use skep_base::sort::SharedSort;
 
 /// The number of recent samples stored per metric.
 const MAX_SAMPLES: usize = 512;

@@ -4,14 +4,11 @@ use std::io::{self, Write};
 
 use crossterm::event::Event;
 use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
+use skep_session::{PluginOutcome, PluginProcess, PluginReport, terminal::signals::JobControl};
 use tokio::sync::oneshot;
 
 use super::foreground::{INTERRUPT_GRACE, wait_for_program};
-use crate::{
-    session::{PluginOutcome, PluginProcess, PluginReport},
-    terminal::signals::JobControl,
-    ui::terminal::handover::TerminalHandover,
-};
+use crate::terminal::handover::TerminalHandover;
 
 impl TerminalHandover<'_> {
     /// Gives the terminal to the plugin until it exits. Returns `None` if skep received a

@@ -15,7 +15,7 @@ const POLL_COST_FACTOR: u32 = 20;
 
 /// Monitors the send queue of the SSH session's socket.
 #[derive(Debug)]
-pub(in crate::ui) struct SshBacklog {
+pub(crate) struct SshBacklog {
     /// The socket tables to search, each with the address pair that identifies the session's row.
     socket_tables: Vec<(&'static str, String)>,
     last_polled_at: Instant,

@@ -4,17 +4,17 @@ use std::io::{self, Write};
 
 use crossterm::{event::Event, terminal::enable_raw_mode};
 use rustix::termios::{OptionalActions, OutputModes, tcgetattr, tcsetattr};
-
-use super::keyboard::Keyboard;
-use crate::{
+use skep_base::text::clean;
+use skep_session::{
     job::{Job, JobOutcome},
     terminal::{
         job_relay::relay_job,
         signals::{ExitSignals, JobControl},
     },
-    text::clean,
-    ui::{popup::is_ctrl_c, terminal::handover::TerminalHandover},
 };
+
+use super::keyboard::Keyboard;
+use crate::{popup::is_ctrl_c, terminal::handover::TerminalHandover};
 
 impl TerminalHandover<'_> {
     /// Gives the terminal to `job`, and then waits for a key so that the user can read the output.

@@ -19,18 +19,16 @@ use crossterm::{
 use ratatui::{
     Frame, Terminal, TerminalOptions, Viewport, backend::CrosstermBackend, layout::Rect,
 };
+use skep_session::terminal::{shell::terminal_size, signals::is_in_background};
 
-use crate::{
-    terminal::{shell::terminal_size, signals::is_in_background},
-    ui::terminal::{
-        abort::before_abort,
-        writer::{WriteMonitor, Writer, set_closed},
-    },
+use crate::terminal::{
+    abort::before_abort,
+    writer::{WriteMonitor, Writer, set_closed},
 };
 
 /// A terminal that sends each frame in one write. Unbuffered, a single scroll was measured at
 /// thousands of writes.
-pub(in crate::ui) type Tty = Terminal<CrosstermBackend<Writer>>;
+pub(crate) type Tty = Terminal<CrosstermBackend<Writer>>;
 
 /// The maximum columns and rows to draw. A terminal can report any size, and each cell costs
 /// memory.
@@ -57,7 +55,7 @@ pub fn is_dark() -> Option<bool> {
 }
 
 /// The terminal in raw mode on the alternate screen. Dropping this value restores the terminal.
-pub(in crate::ui) struct RawTerminal {
+pub(crate) struct RawTerminal {
     pub tty: Tty,
     /// Tracks how much output the terminal has accepted.
     pub monitor: WriteMonitor,

@@ -58,7 +58,7 @@ struct FileQueue {
 }
 
 /// The write queues of all files that the user has requested since startup.
-pub(in crate::ui) struct UserFiles {
+pub(crate) struct UserFiles {
     queues: BTreeMap<PathBuf, FileQueue>,
     event_tx: UnboundedSender<(PathBuf, FileEvent)>,
     event_rx: UnboundedReceiver<(PathBuf, FileEvent)>,

@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 static CLOSED: AtomicBool = AtomicBool::new(false);
 
 /// Sets whether frames are discarded instead of written to the terminal.
-pub(in crate::ui) fn set_closed(closed: bool) {
+pub(crate) fn set_closed(closed: bool) {
     CLOSED.store(closed, Ordering::SeqCst);
 }
 
@@ -34,7 +34,7 @@ struct WriteProgress {
 
 /// Buffers the output of a frame and sends it to the writer thread on flush.
 #[derive(Debug)]
-pub(in crate::ui) struct Writer {
+pub(crate) struct Writer {
     frame: Vec<u8>,
     thread: Sender<Vec<u8>>,
     progress: Arc<WriteProgress>,
@@ -42,7 +42,7 @@ pub(in crate::ui) struct Writer {
 
 /// A handle for observing the progress of the writer thread.
 #[derive(Clone, Debug)]
-pub(in crate::ui) struct WriteMonitor(Arc<WriteProgress>);
+pub(crate) struct WriteMonitor(Arc<WriteProgress>);
 
 impl Writer {
     /// Starts a thread that writes frames to `output`.

@@ -1,11 +1,8 @@
 //! Compact progress bars and meters.
 
 use ratatui::text::Span;
-
-use crate::{
-    config::{Slot, Theme},
-    text::bar,
-};
+use skep_base::text::bar;
+use skep_config::{Slot, Theme};
 
 /// Returns the color for a share of a limit, where 1 is the whole limit.
 pub fn level_color(share: f64) -> Slot {

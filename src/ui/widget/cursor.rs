@@ -4,8 +4,7 @@ use ratatui::{
     style::{Color, Modifier, Style},
     text::Line,
 };
-
-use crate::config::{Slot, Theme};
+use skep_config::{Slot, Theme};
 
 /// Returns the style to apply over a row after it is drawn. It replaces the colors of the text, so
 /// the bar itself takes the color of a row whose `status` needs attention.

@@ -1,13 +1,11 @@
 //! Renders a diff at a fixed width, shortening long lines to the part that changed.
 
 use ratatui::{style::Style, text::Line};
+use skep_action::spec::{DiffLine, Mark};
+use skep_base::text::clean;
+use skep_config::Slot;
 
-use crate::{
-    action::spec::{DiffLine, Mark},
-    config::Slot,
-    text::clean,
-    ui::widget::text,
-};
+use crate::widget::text;
 
 /// Maximum number of screen rows for one diff line.
 const MAX_ROWS: usize = 3;

@@ -1,8 +1,7 @@
 //! Single-row sparkline charts.
 
 use ratatui::{style::Style, text::Span};
-
-use crate::text::{SPARKLINE_STEPS, sparkline};
+use skep_base::text::{SPARKLINE_STEPS, sparkline};
 
 /// Renders a sparkline with a separate style for zeros, so that they can be dimmed.
 pub fn spans(

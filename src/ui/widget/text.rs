@@ -5,21 +5,21 @@ use std::borrow::Cow;
 use unicode_segmentation::UnicodeSegmentation;
 use unicode_width::UnicodeWidthStr;
 
-pub use crate::text::{format_age, format_bytes, format_bytes_ratio, format_cpus};
+pub use skep_base::text::{format_age, format_bytes, format_bytes_ratio, format_cpus};
 
 /// Maximum number of bytes of a string to render. A label or error can be as large as an entire
 /// engine response, and the cost of a frame should depend only on what is visible.
 pub const MAX_TEXT_BYTES: usize = 16 << 10;
 
-/// Sanitizes `text` with [`crate::text::clean`]. Very long text is truncated, with a note of how
+/// Sanitizes `text` with [`skep_base::text::clean`]. Very long text is truncated, with a note of how
 /// much was omitted.
 pub fn clean(text: &str) -> Cow<'_, str> {
     if text.len() <= MAX_TEXT_BYTES {
-        return crate::text::clean(text);
+        return skep_base::text::clean(text);
     }
     let begin = prefix(text, MAX_TEXT_BYTES);
     let omitted = format_bytes((text.len() - begin.len()) as u64);
-    Cow::Owned(format!("{}… and {omitted} more", crate::text::clean(begin)))
+    Cow::Owned(format!("{}… and {omitted} more", skep_base::text::clean(begin)))
 }
 
 /// Returns the longest prefix of at most `max_bytes` bytes that ends on a character boundary.

@@ -1,7 +1,7 @@
 //! Bar charts of usage over time. A step without a sample is blank, so that it never looks like
 //! zero.
 
-use crate::cluster::usage::Metric;
+use skep_cluster::usage::Metric;
 
 const BLOCKS: [char; 9] = [' ', '▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 

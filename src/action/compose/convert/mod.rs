@@ -10,17 +10,15 @@ mod service;
 use std::{collections::BTreeMap, fmt};
 
 use serde_json::{Map, Value, json};
+use skep_cluster::spec::plain_text;
 
 use super::{
     FORMAT_VERSION, is_blank, leaf_paths, put, put_nonempty, take, take_list, take_map, take_text,
     writer::to_compose_yaml,
 };
 use crate::{
-    action::{
-        plan::{Blocker, Dependency, Recording, StackWarning, name_of},
-        spec::StackObject,
-    },
-    cluster::spec::plain_text,
+    plan::{Blocker, Dependency, Recording, StackWarning, name_of},
+    spec::StackObject,
 };
 
 /// The environment variable that points to the directory of the [`Attachment`] files while Docker

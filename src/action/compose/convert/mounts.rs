@@ -1,12 +1,10 @@
 //! Converts the `volumes`, `tmpfs` and `shm_size` of a service into mounts.
 
 use serde_json::{Value, json};
+use skep_cluster::spec::{Unit, plain_text};
 
 use super::{Unsupported, file_mode, number, service::ServiceConverter, take_texts};
-use crate::{
-    action::compose::{put, put_nonempty, take, take_list},
-    cluster::spec::{Unit, plain_text},
-};
+use crate::compose::{put, put_nonempty, take, take_list};
 
 /// The tmpfs options that apply to every mount of a service.
 const DEFAULT_TMPFS_OPTIONS: [&str; 5] = ["", "rw", "noexec", "nosuid", "nodev"];

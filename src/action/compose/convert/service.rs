@@ -1,14 +1,12 @@
 //! Converts the services of a Compose project.
 
 use serde_json::{Map, Value, json};
+use skep_cluster::spec::{Unit, plain_text};
 
 use super::{Converter, Unsupported, file_mode, take_nonempty_text, take_texts};
 use crate::{
-    action::{
-        compose::{put, put_nonempty, take, take_list, take_map, take_text},
-        plan::{Blocker, Condition, Dependency, StackWarning},
-    },
-    cluster::spec::{Unit, plain_text},
+    compose::{put, put_nonempty, take, take_list, take_map, take_text},
+    plan::{Blocker, Condition, Dependency, StackWarning},
 };
 
 /// The keys that have the same meaning and notation in the stack format.

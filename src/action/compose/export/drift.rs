@@ -4,17 +4,15 @@
 //! are merged, lists are extended, and nothing can be removed.
 
 use serde_json::{Map, Value, json};
+use skep_cluster::{Drift, Store, spec::items};
 
 use super::{ConfigStyle, Exporter, StackSource};
 use crate::{
-    action::{
-        compose::{
-            put, put_nonempty,
-            writer::{comment, inline, to_compose_yaml},
-        },
-        spec::mask_document,
+    compose::{
+        put, put_nonempty,
+        writer::{comment, inline, to_compose_yaml},
     },
-    cluster::{Drift, Store, spec::items},
+    spec::mask_document,
 };
 
 /// The lists whose order matters. Some versions of Docker append to them instead of replacing them.

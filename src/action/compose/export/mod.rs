@@ -14,6 +14,11 @@ use std::{
 };
 
 use serde_json::{Map, Value, json};
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    IMAGE_LABEL,
+    spec::{differences, items, select},
+};
 
 pub use self::drift::DriftOverride;
 use super::{
@@ -21,20 +26,13 @@ use super::{
     writer::{comment, to_compose_yaml},
 };
 use crate::{
-    action::{
-        plan::{StackAction, StackPlan, name_of},
-        spec::{
-            DiffLine, Mark, StackObject,
-            diff::{mark_changed_secrets, texts},
-            fields::fields,
-            mask_document,
-        },
+    plan::{StackAction, StackPlan, name_of},
+    spec::{
+        DiffLine, Mark, StackObject,
+        diff::{mark_changed_secrets, texts},
+        fields::fields,
+        mask_document,
     },
-    cluster::{
-        IMAGE_LABEL,
-        spec::{differences, items, select},
-    },
-    sort::SharedSort,
 };
 
 /// Time limit for finding a minimal diff. After that, a larger diff is accepted.

@@ -3,15 +3,13 @@
 use base64::Engine as _;
 use ipnet::{IpNet, Ipv4Net};
 use serde_json::{Map, Value, json};
+use skep_cluster::{STACK_LABEL, spec::items};
 
 use super::{ConfigFile, ConfigStyle, Export, Exporter};
 use crate::{
-    action::{
-        compose::{is_blank, put, put_nonempty, take_map},
-        plan::name_of,
-        spec::StackObject,
-    },
-    cluster::{STACK_LABEL, spec::items},
+    compose::{is_blank, put, put_nonempty, take_map},
+    plan::name_of,
+    spec::StackObject,
 };
 
 /// The option in which Swarm records the VXLAN IDs that it allocated.

@@ -1,18 +1,16 @@
 //! Maps a service spec to the keys of a Compose service.
 
 use serde_json::{Map, Value, json};
+use skep_cluster::{
+    IMAGE_LABEL, STACK_LABEL,
+    spec::{Field, Unit, field_label, normalize_spec, plain_text, without_temporary_changes},
+};
 
 use super::Exporter;
 use crate::{
-    action::{
-        compose::{leaf_paths, put, put_nonempty, take, take_list, take_map, take_text},
-        plan::name_of,
-        spec::StackObject,
-    },
-    cluster::{
-        IMAGE_LABEL, STACK_LABEL,
-        spec::{Field, Unit, field_label, normalize_spec, plain_text, without_temporary_changes},
-    },
+    compose::{leaf_paths, put, put_nonempty, take, take_list, take_map, take_text},
+    plan::name_of,
+    spec::StackObject,
 };
 
 const CONTAINER: &str = "TaskTemplate.ContainerSpec";

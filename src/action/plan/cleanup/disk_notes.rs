@@ -1,10 +1,9 @@
 //! Notes about the disk space that a prune leaves in use, other than by images.
 
-use crate::{
-    action::plan::{OutlineLine, PlanOutline, Severity},
-    cluster::hosts::LogUsage,
-    text::{format_bytes, name_list},
-};
+use skep_base::text::{format_bytes, name_list};
+use skep_cluster::hosts::LogUsage;
+
+use crate::plan::{OutlineLine, PlanOutline, Severity};
 
 /// The build cache and the logs that remain after a prune. Each entry starts with a node's name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -7,14 +7,11 @@ use std::{
 };
 
 use serde_json::Value;
-
-use crate::{
-    cluster::{
-        NodeId, Service, ServiceId, Store, Task, Timestamp,
-        hosts::{CacheRecord, DiskScope, NodeListings, StoredImage, reference_key},
-        spec::SpecVersion,
-    },
-    sort::SharedSort,
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    NodeId, Service, ServiceId, Store, Task, Timestamp,
+    hosts::{CacheRecord, DiskScope, NodeListings, StoredImage, reference_key},
+    spec::SpecVersion,
 };
 
 /// The number of distinct images that are kept from each service's spec history.

@@ -1,7 +1,8 @@
 //! The outcomes of a cleanup's removals.
 
+use skep_base::text::format_bytes;
+
 use super::removals::{CleanupPlan, Removal, count_objects};
-use crate::text::format_bytes;
 
 /// The result of one removal.
 #[derive(Clone, Debug, PartialEq, Eq)]

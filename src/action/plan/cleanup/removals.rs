@@ -2,21 +2,22 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
+use skep_base::{
+    sort::SharedSort,
+    text::{format_bytes, name_list, pluralize, shell_quote},
+};
+use skep_cluster::{
+    NodeId, Store,
+    grant::{CleanupGrant, ClusterNo},
+    hosts::{CacheRecord, NodeDiskUsage, NodeListings, StoredImage, StoredVolume, sum_bytes},
+    volumes::{Staleness, VolumeUse},
+};
+
 use super::{
     disk_notes::DiskNotes,
     keep::{KeepReason, KeepRules, MissingSpecs},
 };
-use crate::{
-    action::plan::{ApprovalError, ConfirmMode, Confirmation, OutlineLine, PlanOutline, Severity},
-    cluster::{
-        NodeId, Store,
-        hosts::{CacheRecord, NodeDiskUsage, NodeListings, StoredImage, StoredVolume, sum_bytes},
-        volumes::{Staleness, VolumeUse},
-    },
-    grant::{CleanupGrant, ClusterNo},
-    sort::SharedSort,
-    text::{format_bytes, name_list, pluralize, shell_quote},
-};
+use crate::plan::{ApprovalError, ConfirmMode, Confirmation, OutlineLine, PlanOutline, Severity};
 
 /// A plan with more removals lists them only in its details.
 const MAX_LISTED_REMOVALS: usize = 8;

@@ -1,19 +1,17 @@
 //! Builds the `docker service create` command for a new service.
 
 use serde_json::Value;
+use skep_cluster::spec::{Field, items, normalize_spec, plain_text, select_mut};
 
 use super::{Flags, quote_arg, resolve_image_flag};
-use crate::{
-    action::spec::{
-        image::image_of,
-        mask::{collect_secrets, mask_arguments, mask_known},
-    },
-    cluster::spec::{Field, items, normalize_spec, plain_text, select_mut},
+use crate::spec::{
+    image::image_of,
+    mask::{collect_secrets, mask_arguments, mask_known},
 };
 
 /// Returns the command that creates a service with `spec`. Settings that have no flag are listed in
 /// a trailing comment.
-pub(in crate::action::plan) fn create_command(name: &str, spec: &Value) -> String {
+pub(in crate::plan) fn create_command(name: &str, spec: &Value) -> String {
     let secrets = collect_secrets(&Value::Null, spec);
     let mut flags = Flags { secrets, is_for_create: true, ..Flags::default() };
     flags.add("name", name);

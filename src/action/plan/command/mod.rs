@@ -6,19 +6,19 @@ mod quote;
 pub(super) use create::create_command;
 pub(super) use quote::quote_arg;
 use serde_json::Value;
-
-use super::Document;
-use crate::{
-    action::spec::{
-        image::image_of,
-        mask::{collect_secrets, mask_arguments, mask_document, mask_env, mask_known, mask_text},
-    },
-    cluster::{
-        SECRET_PLACEHOLDER,
-        spec::{Element, Fallback, Field, Kind, child_path, field_names, items, plain_text},
-    },
+use skep_base::{
     sort::SharedSort,
     text::{clean, shell_quote},
+};
+use skep_cluster::{
+    SECRET_PLACEHOLDER,
+    spec::{Element, Fallback, Field, Kind, child_path, field_names, items, plain_text},
+};
+
+use super::Document;
+use crate::spec::{
+    image::image_of,
+    mask::{collect_secrets, mask_arguments, mask_document, mask_env, mask_known, mask_text},
 };
 
 /// Returns the `docker service update` command that turns the service's spec into `after`. Changes
@@ -239,7 +239,7 @@ mod tests {
         after["TaskTemplate"]["ContainerSpec"]["Privileges"] = json!({"NoNewPrivileges": true});
         after["UpdateConfig"] = json!({"Delay": 1_500_000_000, "Parallelism": 2});
         let document = Document {
-            target: crate::cluster::ServiceId::from("x").into(),
+            target: skep_cluster::ServiceId::from("x").into(),
             name: "web".into(),
             version: 1,
             spec: before,

@@ -1,9 +1,9 @@
 //! Quotes shell arguments so that a command can be copied from the screen.
 
-use crate::text::{clean, shell_quote};
+use skep_base::text::{clean, shell_quote};
 
 /// Quotes one argument for bash. Unprintable characters are escaped, as in `$'line 1\nline 2'`.
-pub(in crate::action::plan) fn quote_arg(text: &str) -> String {
+pub(in crate::plan) fn quote_arg(text: &str) -> String {
     if is_printable(text) {
         return shell_quote(text);
     }

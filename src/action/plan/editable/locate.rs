@@ -4,18 +4,16 @@
 //! therefore found by undoing one edit at a time until the refusal goes away.
 
 use serde_json::Value;
+use skep_cluster::{
+    Store,
+    spec::{field_names, items},
+};
 
 use crate::{
-    action::{
-        plan::{Change, Document, Refusal, checked_spec},
-        spec::{
-            schema::PathSegment,
-            yaml::{EditError, find_line},
-        },
-    },
-    cluster::{
-        Store,
-        spec::{field_names, items},
+    plan::{Change, Document, Refusal, checked_spec},
+    spec::{
+        schema::PathSegment,
+        yaml::{EditError, find_line},
     },
 };
 

@@ -6,15 +6,13 @@ pub(super) mod names;
 mod units;
 
 use serde_json::Value;
+use skep_cluster::Store;
 
 pub use self::locate::locate_refusal;
-use crate::{
-    action::spec::{
-        mask::mask_for_editing,
-        schema::PathSegment,
-        yaml::{EditError, check_schema, find_line, parse_yaml, to_yaml, unmask},
-    },
-    cluster::Store,
+use crate::spec::{
+    mask::mask_for_editing,
+    schema::PathSegment,
+    yaml::{EditError, check_schema, find_line, parse_yaml, to_yaml, unmask},
 };
 
 /// Formats a spec for editing.

@@ -1,16 +1,14 @@
 //! Converts the references in a spec between IDs, which the engine needs, and names.
 
 use serde_json::Value;
+use skep_cluster::{
+    StatePart, Store,
+    spec::{plain_text, select, select_mut},
+};
 
 use crate::{
-    action::{
-        plan::Refusal,
-        spec::{schema::PathSegment, validate::PREDEFINED_NETWORKS},
-    },
-    cluster::{
-        StatePart, Store,
-        spec::{plain_text, select, select_mut},
-    },
+    plan::Refusal,
+    spec::{schema::PathSegment, validate::PREDEFINED_NETWORKS},
 };
 
 const NETWORKS: &str = "TaskTemplate.Networks";
@@ -44,7 +42,7 @@ const FILE_REFERENCES: [FileReferences; 2] = [
 ];
 
 /// Makes `spec` refer to networks, secrets and configs by name, wherever the name is known.
-pub(in crate::action::plan) fn replace_ids(spec: &mut Value, store: &Store) {
+pub(in crate::plan) fn replace_ids(spec: &mut Value, store: &Store) {
     replace_network_ids(spec, store);
     for references in &FILE_REFERENCES {
         for item in select_mut(spec, &format!("{}.*", references.list)) {
@@ -57,7 +55,7 @@ pub(in crate::action::plan) fn replace_ids(spec: &mut Value, store: &Store) {
 }
 
 /// Makes `spec` refer to networks by name, which the engine accepts too.
-pub(in crate::action::plan) fn replace_network_ids(spec: &mut Value, store: &Store) {
+pub(in crate::plan) fn replace_network_ids(spec: &mut Value, store: &Store) {
     for target in select_mut(spec, &format!("{NETWORKS}.*.Target")) {
         if let Some(name) = network_name(target, store) {
             *target = name.into();
@@ -74,7 +72,7 @@ fn network_name<'s>(target: &Value, store: &'s Store) -> Option<&'s str> {
 ///
 /// # Errors
 /// Returns the path of the first reference to an object that does not exist.
-pub(in crate::action::plan) fn restore_ids(
+pub(in crate::plan) fn restore_ids(
     spec: &mut Value,
     original: &Value,
     store: &Store,

@@ -1,11 +1,9 @@
 //! Converts the numbers in a spec to and from Docker's notation, such as `128M`, `0.5` and `30s`.
 
 use serde_json::Value;
+use skep_cluster::spec::{Field, Kind, ParseQuantityError, Quantity, Unit, plain_text};
 
-use crate::{
-    action::spec::schema::PathSegment,
-    cluster::spec::{Field, Kind, ParseQuantityError, Quantity, Unit, plain_text},
-};
+use crate::spec::schema::PathSegment;
 
 /// The smallest number that is read as nanoseconds or nano-CPUs. Whoever writes `Delay: 30` or
 /// `NanoCPUs: 2` does not mean billionths.

@@ -1,7 +1,8 @@
 //! The reasons why tasks are replaced or moved.
 
+use skep_cluster::scheduling::EvictionImpact;
+
 use super::SpecUpdate;
-use crate::cluster::scheduling::EvictionImpact;
 
 /// The reason why a service's tasks are replaced or moved.
 #[derive(Clone, Copy)]

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use skep_cluster::{Service, scheduling::EvictionImpact};
+
 use super::Prediction;
-use crate::{
-    action::plan::{Impact, Risk},
-    cluster::{Service, scheduling::EvictionImpact},
-};
+use crate::plan::{Impact, Risk};
 
 pub(super) fn predict(service: &Service, leaving: &EvictionImpact) -> Prediction {
     let name = || service.name.to_string();

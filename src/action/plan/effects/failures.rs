@@ -1,10 +1,9 @@
 //! Predicts failures from a service's recent tasks.
 
+use skep_cluster::{Service, Store, Task, history::current_spec_failure};
+
 use super::{cause::Cause, reruns::count_outdated_in_paused_update};
-use crate::{
-    action::plan::Risk,
-    cluster::{Service, Store, Task, history::current_spec_failure},
-};
+use crate::plan::Risk;
 
 /// Returns the task's error, or its state if the engine gave no error.
 pub(super) fn error_of(task: &Task) -> String {

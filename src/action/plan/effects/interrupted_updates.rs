@@ -3,12 +3,10 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use serde_json::Value;
+use skep_cluster::{Node, Service, ServiceId, Store, Task, TaskState};
 
 use super::reruns::monitor_period;
-use crate::{
-    action::plan::{OnFailure, Risk},
-    cluster::{Node, Service, ServiceId, Store, Task, TaskState},
-};
+use crate::plan::{OnFailure, Risk};
 
 /// A monitor period of at least this length will still be running after the operator reads the
 /// plan.
@@ -18,7 +16,7 @@ const LONG_MONITOR: Duration = Duration::from_secs(30);
 ///
 /// The engine counts every new task that stops during the monitor period as a failure, even if a
 /// drain, a constraint or the removal of its node stopped it (measured on 26.1).
-pub(in crate::action::plan) fn interrupted_update_risks(
+pub(in crate::plan) fn interrupted_update_risks(
     node: &Node,
     store: &Store,
     stops: impl Fn(&Task) -> bool,

@@ -1,11 +1,10 @@
 //! Compares a lower memory limit with what the running tasks use.
 
+use skep_base::sort::SharedSort;
+use skep_cluster::{Service, Store};
+
 use super::{Prediction, SpecUpdate, running_tasks};
-use crate::{
-    action::plan::Risk,
-    cluster::{Service, Store},
-    sort::SharedSort,
-};
+use crate::plan::Risk;
 
 /// The number of tasks whose usage is read. An old engine needs a second for each.
 const MAX_SAMPLED_TASKS: usize = 4;

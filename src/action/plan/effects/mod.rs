@@ -26,6 +26,8 @@ mod uptime;
 pub(super) mod volumes;
 mod wiring;
 
+use skep_cluster::{Service, ServiceId, Store};
+
 use self::cause::Cause;
 pub(super) use self::{
     interrupted_updates::interrupted_update_risks,
@@ -42,7 +44,6 @@ pub use self::{
     wiring::NewFault,
 };
 use super::{Request, Risk, RolloutRole};
-use crate::cluster::{Service, ServiceId, Store};
 
 /// Predicts what happens to the tasks of `service`.
 fn predict(service: &Service, cause: Cause<'_>, store: &Store) -> Prediction {

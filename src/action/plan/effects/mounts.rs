@@ -2,17 +2,15 @@
 //! another server already uses, and data that an earlier service left on some node.
 
 use serde_json::Value;
+use skep_cluster::{
+    Mode, Mount, Node, Service, Store,
+    scheduling::{Overlap, may_run},
+    spec::items,
+    volumes::Storage,
+};
 
 use super::{Prediction, running_tasks, volumes::pin_constraint};
-use crate::{
-    action::plan::Risk,
-    cluster::{
-        Mode, Mount, Node, Service, Store,
-        scheduling::{Overlap, may_run},
-        spec::items,
-        volumes::Storage,
-    },
-};
+use crate::plan::Risk;
 
 /// Predicts the effect of giving `updated` the mounts of the spec `after`. `current` is the service
 /// as it is now, unless it is new.

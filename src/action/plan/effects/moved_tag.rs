@@ -3,18 +3,16 @@
 use std::collections::HashSet;
 
 use serde_json::Value;
+use skep_cluster::{
+    Service, Store, Task,
+    hosts::is_image_id,
+    spec::{same_spec, template_fingerprint},
+};
 
 use super::Prediction;
 use crate::{
-    action::{
-        plan::{Risk, document::set_field},
-        spec::image::image_of,
-    },
-    cluster::{
-        Service, Store, Task,
-        hosts::is_image_id,
-        spec::{same_spec, template_fingerprint},
-    },
+    plan::{Risk, document::set_field},
+    spec::image::image_of,
 };
 
 const FORCE_UPDATE: [&str; 2] = ["TaskTemplate", "ForceUpdate"];
@@ -23,7 +21,7 @@ const MAX_FORCED_UPDATES: usize = 30;
 
 /// Predicts whether returning `service` from the spec `before` to the earlier spec `after` also
 /// restores the earlier build.
-pub(in crate::action::plan) fn predict_moved_tag(
+pub(in crate::plan) fn predict_moved_tag(
     before: &Value,
     after: &Value,
     service: &Service,

@@ -1,20 +1,19 @@
 //! Predicts which tasks leave a node or start on it when the node changes.
 
+use skep_base::text::pluralize;
+use skep_cluster::{
+    Mode, Node, NodeId, Service, Store, Task, TaskState,
+    scheduling::{EvictionImpact, is_eligible, simulate_eviction, violates_constraints},
+};
+
 use super::{
     Prediction, assess_handover, cause::Cause, eviction::merge_impacts, interrupted_update_risks,
     predict,
 };
-use crate::{
-    action::plan::{Risk, transfer::is_pin},
-    cluster::{
-        Mode, Node, NodeId, Service, Store, Task, TaskState,
-        scheduling::{EvictionImpact, is_eligible, simulate_eviction, violates_constraints},
-    },
-    text::pluralize,
-};
+use crate::plan::{Risk, transfer::is_pin};
 
 /// Predicts the eviction of the tasks on `node` that match `stops`. The summary is left empty.
-pub(in crate::action::plan) fn predict_evictions(
+pub(in crate::plan) fn predict_evictions(
     node: &Node,
     stops: impl Fn(&Task) -> bool,
     store: &Store,
@@ -28,11 +27,7 @@ pub(in crate::action::plan) fn predict_evictions(
 
 /// Predicts the tasks that stop or start because `node` meets different constraints once it has
 /// changed to `after`.
-pub(in crate::action::plan) fn predict_constraints(
-    node: &Node,
-    after: &Node,
-    store: &Store,
-) -> Prediction {
+pub(in crate::plan) fn predict_constraints(node: &Node, after: &Node, store: &Store) -> Prediction {
     let violates = |node: &Node, task: &Task| violates_constraints(store, node, task);
     let stops = |task: &Task| task.is_wanted() && violates(after, task) && !violates(node, task);
     let mut prediction = predict_evictions(node, stops, store);
@@ -87,10 +82,7 @@ fn add_service_risks(id: &NodeId, store: &Store, node: &mut Prediction) {
 }
 
 /// Summarizes where evicted tasks go, or returns `if_none` if no task stops.
-pub(in crate::action::plan) fn eviction_summary(
-    evictions: &[EvictionImpact],
-    if_none: &str,
-) -> String {
+pub(in crate::plan) fn eviction_summary(evictions: &[EvictionImpact], if_none: &str) -> String {
     let part = |tasks: fn(&EvictionImpact) -> u64, singular, plural| {
         let total: u64 = evictions.iter().map(tasks).sum();
         (total > 0).then(|| pluralize(total, singular, plural))
@@ -153,6 +145,6 @@ fn count_starting_tasks(node: &Node, after: &Node, store: &Store) -> (usize, usi
     (global, pending)
 }
 
-pub(in crate::action::plan) fn count_live_tasks(node: &Node, store: &Store) -> usize {
+pub(in crate::plan) fn count_live_tasks(node: &Node, store: &Store) -> usize {
     store.tasks_on(&node.id).filter(|t| t.is_live() && t.is_wanted()).count()
 }

@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use super::{SpecUpdate, turnover::running_tasks, volumes::stays_mounted};
-use crate::{
-    action::plan::Risk,
-    cluster::{
-        Mount, Service, Store,
-        scheduling::{Overlap, may_run},
-    },
+use skep_cluster::{
+    Mount, Service, Store,
+    scheduling::{Overlap, may_run},
 };
+
+use super::{SpecUpdate, turnover::running_tasks, volumes::stays_mounted};
+use crate::plan::Risk;
 
 /// How long Swarm waits for a task to stop before it starts the replacement anyway (swarmkit
 /// `orchestrator/restart`).

@@ -1,6 +1,14 @@
 //! Predicts whether the scheduler can place the tasks of a new spec.
 
 use serde_json::Value;
+use skep_base::text::pluralize;
+use skep_cluster::{
+    EndpointMode, Mode, Platform, Port, PublishMode, Resources, Service, ServiceId, Store, Task,
+    scheduling::{
+        OldTasks, PlacementCapacity, StartFirstConflict, placement_capacity, start_first_conflict,
+        unmet_constraint,
+    },
+};
 
 use super::{
     Prediction, SpecUpdate, Starts, Turnover,
@@ -9,19 +17,8 @@ use super::{
     turnover::running_tasks,
 };
 use crate::{
-    action::{
-        plan::{Risk, document::replicas, shortage::shortages},
-        spec::image::image_of,
-    },
-    cluster::{
-        EndpointMode, Mode, Platform, Port, PublishMode, Resources, Service, ServiceId, Store,
-        Task,
-        scheduling::{
-            OldTasks, PlacementCapacity, StartFirstConflict, placement_capacity,
-            start_first_conflict, unmet_constraint,
-        },
-    },
-    text::pluralize,
+    plan::{Risk, document::replicas, shortage::shortages},
+    spec::image::image_of,
 };
 
 /// How placement affects a rollout.
@@ -153,7 +150,7 @@ pub(super) fn new_service(spec: &Value, id: &str) -> Service {
 ///
 /// A service that is recreated passes the `id` of the old one. The services in `removed` free their
 /// resources first.
-pub(in crate::action::plan) fn predict_new_service(
+pub(in crate::plan) fn predict_new_service(
     spec: &Value,
     id: &str,
     removed: &[ServiceId],
@@ -230,7 +227,7 @@ pub(super) fn with_placement_of(service: &Service, after: &Value) -> Service {
 /// Returns true if the spec only drops the numbers of host ports. Swarm doesn't allocate the ports
 /// again for that, so new tasks still get the old numbers.
 fn keeps_allocated_ports(service: &Service, after: &Value) -> bool {
-    let ports = crate::cluster::spec::items(&after["EndpointSpec"]["Ports"]);
+    let ports = skep_cluster::spec::items(&after["EndpointSpec"]["Ports"]);
     ports.len() == service.ports.len()
         && ports.iter().zip(&service.ports).all(|(new, old)| {
             old.mode == PublishMode::Host
@@ -241,7 +238,7 @@ fn keeps_allocated_ports(service: &Service, after: &Value) -> bool {
 }
 
 /// Like [`with_placement_of`], but also takes the image and the labels from `after`.
-pub(in crate::action::plan) fn with_spec(service: &Service, after: &Value) -> Service {
+pub(in crate::plan) fn with_spec(service: &Service, after: &Value) -> Service {
     let labels = after["Labels"].as_object().into_iter().flatten();
     let label =
         |(key, value): (&String, &Value)| Some((key.as_str().into(), value.as_str()?.into()));
@@ -314,7 +311,7 @@ fn cannot_finish(
 }
 
 /// Explains why some of the service's tasks can't be placed, and suggests a fix.
-pub(in crate::action) fn explain_shortage(service: &Service, store: &Store) -> Option<String> {
+pub(crate) fn explain_shortage(service: &Service, store: &Store) -> Option<String> {
     let old = if service.is_updating() { OldTasks::StopFirst } else { OldTasks::KeepRunning };
     let room = placement_capacity(service, old, &[], store);
     let mut parts: Vec<String> = shortages(&room, service).map(|s| s.to_string()).collect();

@@ -1,13 +1,12 @@
 //! The result of predicting a change.
 
-use crate::{
-    action::plan::{Risk, Severity, Uptime},
-    cluster::{hosts::NodeQuery, scheduling::EvictionImpact},
-};
+use skep_cluster::{hosts::NodeQuery, scheduling::EvictionImpact};
+
+use crate::plan::{Risk, Severity, Uptime};
 
 /// The predicted effect of a change on one object.
 #[derive(Debug, Default)]
-pub(in crate::action::plan) struct Prediction {
+pub(in crate::plan) struct Prediction {
     /// A one-line description, such as `replaces 3 tasks, 1 at a time, stop-first`.
     pub summary: String,
     pub uptime: Uptime,

@@ -4,12 +4,10 @@
 use std::time::Duration;
 
 use serde_json::Value;
+use skep_base::text::pluralize;
+use skep_cluster::{Mode, Service, Store, UpdateConfig, UpdateState, history::IdleState};
 
-use crate::{
-    action::plan::{OnFailure, Risk},
-    cluster::{Mode, Service, Store, UpdateConfig, UpdateState, history::IdleState},
-    text::pluralize,
-};
+use crate::plan::{OnFailure, Risk};
 
 /// Tasks that start without replacing a running task.
 #[derive(Default)]
@@ -127,7 +125,7 @@ pub(super) fn count_outdated_in_paused_update(service: &Service, store: &Store) 
 }
 
 /// Counts the running tasks that a paused or running update has not replaced.
-pub(in crate::action::plan) fn count_outdated_in_unfinished_update(
+pub(in crate::plan) fn count_outdated_in_unfinished_update(
     service: &Service,
     store: &Store,
 ) -> Option<u64> {

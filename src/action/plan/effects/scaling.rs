@@ -1,16 +1,14 @@
 //! Predicts the tasks that stop and start when a service gains or loses slots.
 
 use serde_json::Value;
+use skep_base::text::pluralize;
+use skep_cluster::{
+    Mode, Service, Store, Task,
+    scheduling::{stopped_by_scaling, unmet_constraint},
+};
 
 use super::{placement::with_placement_of, running_tasks};
-use crate::{
-    action::plan::{Document, document::replicas},
-    cluster::{
-        Mode, Service, Store, Task,
-        scheduling::{stopped_by_scaling, unmet_constraint},
-    },
-    text::pluralize,
-};
+use crate::plan::{Document, document::replicas};
 
 /// Counts the running tasks that stop without a replacement, because the service scales down or
 /// because a global service no longer matches their nodes.
@@ -56,7 +54,7 @@ pub(super) fn scale_down_summary(from: u64, to: u64, stopped_tasks: u64) -> Stri
 }
 
 /// Summarizes a scale-up when the nodes have `room` for a total number of tasks.
-pub(in crate::action::plan) fn scale_up_summary(from: u64, to: u64, room: u64) -> String {
+pub(in crate::plan) fn scale_up_summary(from: u64, to: u64, room: u64) -> String {
     let starting = room.min(to).saturating_sub(from);
     let starts = pluralize(starting, "replica starts", "replicas start");
     match (starting, to - from - starting) {
@@ -68,6 +66,6 @@ pub(in crate::action::plan) fn scale_up_summary(from: u64, to: u64, room: u64) -
 }
 
 /// Counts the service's running tasks that are not being shut down.
-pub(in crate::action::plan) fn running(service: &Service, store: &Store) -> u64 {
+pub(in crate::plan) fn running(service: &Service, store: &Store) -> u64 {
     running_tasks(service, store).len() as u64
 }

@@ -1,21 +1,17 @@
 //! Risks that come from the new spec itself or from the state of the service's last update: images,
 //! rollback targets and canary rollouts.
 
+use skep_cluster::{
+    Service, Store, Task, UpdateState, hosts::is_image_id, scheduling::task_predating_previous_spec,
+};
+
 use super::{
     SpecUpdate,
     failures::{error_of, last_failure},
 };
 use crate::{
-    action::{
-        plan::{
-            Request, Risk, RolloutRole, rollout::policy::canary_risks, warning::SHORT_DIGEST_LEN,
-        },
-        spec::image::image_of,
-    },
-    cluster::{
-        Service, Store, Task, UpdateState, hosts::is_image_id,
-        scheduling::task_predating_previous_spec,
-    },
+    plan::{Request, Risk, RolloutRole, rollout::policy::canary_risks, warning::SHORT_DIGEST_LEN},
+    spec::image::image_of,
 };
 
 /// Collects the risks of `update`.
@@ -149,7 +145,7 @@ fn rollback_target(update: SpecUpdate<'_>, service: &Service, store: &Store) -> 
     }
     // After a bad release and then a scale, the rollback undoes only the scale.
     if service.previous_template == Some(service.template)
-        && crate::cluster::history::current_spec_failure(service, store).is_some()
+        && skep_cluster::history::current_spec_failure(service, store).is_some()
     {
         risks.push(Risk::RollbackKeepsFailingTasks { service: service.name.to_string() });
     }

@@ -4,18 +4,16 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use serde_json::Value;
+use skep_cluster::{
+    Node, Platform, Service, Store,
+    scheduling::{may_run, supports_platform},
+    spec::{SpecFault, items},
+};
 
 use super::{Prediction, Starts, Turnover};
 use crate::{
-    action::{
-        plan::{Risk, document::replicas},
-        spec::image::image_of,
-    },
-    cluster::{
-        Node, Platform, Service, Store,
-        scheduling::{may_run, supports_platform},
-        spec::{SpecFault, items},
-    },
+    plan::{Risk, document::replicas},
+    spec::image::image_of,
 };
 
 /// Predicts whether the tasks of `updated`, whose spec is `after`, can work. `current` is the

@@ -3,19 +3,17 @@
 
 use ipnet::IpNet;
 use serde_json::Value;
-
-use super::placement::new_service;
-use crate::{
-    action::plan::Risk,
-    cluster::{
-        EndpointMode, Mode, Network, Service, Store, Subnet,
-        scheduling::may_run,
-        spec::{is_stopped_spec, items},
-    },
-    sort::SharedSort,
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    EndpointMode, Mode, Network, Service, Store, Subnet,
+    scheduling::may_run,
+    spec::{is_stopped_spec, items},
 };
 
-pub(in crate::action::plan) fn overlaps(a: &IpNet, b: &IpNet) -> bool {
+use super::placement::new_service;
+use crate::plan::Risk;
+
+pub(in crate::plan) fn overlaps(a: &IpNet, b: &IpNet) -> bool {
     a.contains(b) || b.contains(a)
 }
 
@@ -34,7 +32,7 @@ fn overlay_subnets(request: &Value) -> Vec<Subnet> {
 }
 
 /// Returns the conflicts of the network that `request` creates.
-pub(in crate::action::plan) fn conflicts(request: &Value, store: &Store) -> Vec<Risk> {
+pub(in crate::plan) fn conflicts(request: &Value, store: &Store) -> Vec<Risk> {
     let mut risks = Vec::new();
     for pool in overlay_subnets(request) {
         let Ok(subnet) = pool.subnet.parse::<IpNet>() else { continue };
@@ -56,7 +54,7 @@ pub(in crate::action::plan) fn conflicts(request: &Value, store: &Store) -> Vec<
 ///
 /// `written` holds the name and the new spec of each changed service, or null for a removed one.
 /// `new_networks` holds the requests that create networks.
-pub(in crate::action::plan) fn shortages(
+pub(in crate::plan) fn shortages(
     written: &[(&str, &Value)],
     new_networks: &[&Value],
     store: &Store,

@@ -3,18 +3,17 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{Prediction, volumes::pin_constraint};
-use crate::{
-    action::plan::Risk,
-    cluster::{
-        Node, NodeId, Service, Store, Task,
-        hosts::{ImageNeed, NodeQuery, Pull},
-        scheduling::{may_run, supports_platform},
-    },
+use skep_cluster::{
+    Node, NodeId, Service, Store, Task,
+    hosts::{ImageNeed, NodeQuery, Pull},
+    scheduling::{may_run, supports_platform},
 };
 
+use super::{Prediction, volumes::pin_constraint};
+use crate::plan::Risk;
+
 /// The tasks of one service that stop and start.
-pub(in crate::action::plan) struct Turnover<'a> {
+pub(in crate::plan) struct Turnover<'a> {
     /// The service, with the placement, image and labels that it has after the change.
     pub service: &'a Service,
     /// The running tasks that may stop.
@@ -162,10 +161,7 @@ impl<'a> Turnover<'a> {
 }
 
 /// Returns the service's running tasks that are not being shut down.
-pub(in crate::action::plan) fn running_tasks<'s>(
-    service: &Service,
-    store: &'s Store,
-) -> Vec<&'s Task> {
+pub(in crate::plan) fn running_tasks<'s>(service: &Service, store: &'s Store) -> Vec<&'s Task> {
     store.tasks_of(&service.id).filter(|task| store.is_running(task) && task.is_wanted()).collect()
 }
 

@@ -3,6 +3,12 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use serde_json::Value;
+use skep_base::text::{format_duration_exact, pluralize};
+use skep_cluster::{
+    Service, Store, Task,
+    scheduling::{may_run, unmet_constraint},
+    spec::{endpoint_fingerprint, template_fingerprint},
+};
 
 use super::{
     Prediction, Starts, Turnover,
@@ -14,22 +20,14 @@ use super::{
         scale_up_summary,
     },
 };
-use crate::{
-    action::plan::{Document, Profile, Request, Risk, RolloutRole, document::replicas},
-    cluster::{
-        Service, Store, Task,
-        scheduling::{may_run, unmet_constraint},
-        spec::{endpoint_fingerprint, template_fingerprint},
-    },
-    text::{format_duration_exact, pluralize},
-};
+use crate::plan::{Document, Profile, Request, Risk, RolloutRole, document::replicas};
 
 /// The number of nodes that a summary names.
 const MAX_NODES_NAMED: usize = 6;
 
 /// A write of a service's spec.
 #[derive(Clone, Copy)]
-pub(in crate::action::plan) struct SpecUpdate<'a> {
+pub(in crate::plan) struct SpecUpdate<'a> {
     /// The service as it was read.
     pub document: &'a Document,
     /// The new spec.
@@ -348,6 +346,6 @@ fn current_nodes(service: &Service, store: &Store) -> Option<String> {
 
 /// Returns true if the new spec makes the orchestrator replace tasks. Only the task template and
 /// the endpoint spec do (swarmkit `orchestrator/task.go`).
-pub(in crate::action::plan) fn replaces_tasks(document: &Document, after: &Value) -> bool {
+pub(in crate::plan) fn replaces_tasks(document: &Document, after: &Value) -> bool {
     ["TaskTemplate", "EndpointSpec"].iter().any(|part| document.spec[part] != after[part])
 }

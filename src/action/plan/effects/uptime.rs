@@ -1,10 +1,9 @@
 //! Predicts whether a service keeps serving while a change is applied.
 
+use skep_cluster::{EndpointMode, PublishMode, Service, Store, scheduling::EvictionImpact};
+
 use super::{Prediction, SpecUpdate, placement::with_spec, scaling::running};
-use crate::{
-    action::plan::Risk,
-    cluster::{EndpointMode, PublishMode, Service, Store, scheduling::EvictionImpact},
-};
+use crate::plan::Risk;
 
 /// What the clients of a service see during a change, worst first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,22 +44,19 @@ impl Uptime {
     }
 
     /// Returns the uptime of a service whose `running` tasks all stop for good.
-    pub(in crate::action::plan) fn after_stop(service: &Service, running: u64) -> Self {
+    pub(in crate::plan) fn after_stop(service: &Service, running: u64) -> Self {
         if running > 0 && !service.mode.is_job() { Self::Down } else { Self::Unaffected }
     }
 
     /// Returns the uptime of a service whose replacements start before its tasks stop.
-    pub(in crate::action::plan) fn of_handover(service: &Service, store: &Store) -> Self {
+    pub(in crate::plan) fn of_handover(service: &Service, store: &Store) -> Self {
         let running = running(service, store);
         let gap = RequestGap::find(service, service.health_check, true);
         if running == 0 { Self::Starts } else { Self::Up { up: running, running, gap } }
     }
 
     /// Returns the uptime of a service whose tasks stop on one node before they start on another.
-    pub(in crate::action::plan) fn of_eviction(
-        service: &Service,
-        leaving: &EvictionImpact,
-    ) -> Self {
+    pub(in crate::plan) fn of_eviction(service: &Service, leaving: &EvictionImpact) -> Self {
         let up = leaving.running_elsewhere;
         match up {
             _ if leaving.running == 0 || service.mode.is_job() => Self::Unaffected,

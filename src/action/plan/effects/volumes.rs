@@ -3,6 +3,12 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use skep_cluster::{
+    Mode, Mount, Node, NodeId, Service, Store,
+    scheduling::{EvictionImpact, Overlap, may_run, supports_platform, unmet_constraint},
+    spec::{is_stopped_spec, start_pin},
+    volumes::{locate_data, split_volumes, started_tasks},
+};
 
 use super::{
     SpecUpdate,
@@ -10,19 +16,11 @@ use super::{
     placement::{capacity_after, new_service},
     scaling::running,
 };
-pub(in crate::action::plan) use crate::cluster::scheduling::pin_constraint;
-use crate::{
-    action::plan::Risk,
-    cluster::{
-        Mode, Mount, Node, NodeId, Service, Store,
-        scheduling::{EvictionImpact, Overlap, may_run, supports_platform, unmet_constraint},
-        spec::{is_stopped_spec, start_pin},
-        volumes::{locate_data, split_volumes, started_tasks},
-    },
-};
+use crate::plan::Risk;
+pub(in crate::plan) use skep_cluster::scheduling::pin_constraint;
 
 /// Returns the volumes whose data stays behind if a task of `service` moves.
-pub(in crate::action::plan) fn movable_volumes(service: &Service) -> impl Iterator<Item = &Mount> {
+pub(in crate::plan) fn movable_volumes(service: &Service) -> impl Iterator<Item = &Mount> {
     let can_move = !service.mode.is_global() && !service.mode.is_job();
     service
         .mounts
@@ -32,11 +30,7 @@ pub(in crate::action::plan) fn movable_volumes(service: &Service) -> impl Iterat
 
 /// Returns true if `mount` is a host path with data, unless it is on a network or cluster file
 /// system on each of the service's nodes that could be checked.
-pub(in crate::action::plan) fn may_stay_behind(
-    mount: &Mount,
-    service: &Service,
-    store: &Store,
-) -> bool {
+pub(in crate::plan) fn may_stay_behind(mount: &Mount, service: &Service, store: &Store) -> bool {
     let Some(path) = mount.host_path().filter(|_| mount.holds_data()) else { return false };
     let homes = nodes_with_data(service, store);
     let nodes = store.nodes().filter(|node| may_run(service, node) || homes.contains(&node.id));
@@ -188,7 +182,7 @@ pub(super) fn updated_bind_mount_risk(
 
 /// Returns a warning if a replacement may start on a node without the bind-mounted files that its
 /// predecessor had to itself. `skep.overlap=allow` states that the storage is shared.
-pub(in crate::action::plan) fn bind_mount_risk(service: &Service, store: &Store) -> Option<Risk> {
+pub(in crate::plan) fn bind_mount_risk(service: &Service, store: &Store) -> Option<Risk> {
     let has_own_files =
         service.exclusive_mounts().any(|mount| may_stay_behind(mount, service, store));
     if !has_own_files
@@ -210,7 +204,7 @@ pub(in crate::action::plan) fn bind_mount_risk(service: &Service, store: &Store)
 /// Warns about each service that gets to share a local volume with a service that may run on
 /// another node. `written` has the name and the new spec of each service, which is null for a
 /// removal.
-pub(in crate::action::plan) fn split_risks(written: &[(&str, &Value)], store: &Store) -> Vec<Risk> {
+pub(in crate::plan) fn split_risks(written: &[(&str, &Value)], store: &Store) -> Vec<Risk> {
     let is_written = |service: &Service| written.iter().any(|(name, _)| *name == &*service.name);
     let to_service = |(name, spec): &(&str, &Value)| {
         let id = store.service_by_name(name).map_or("", |service| service.id.as_str());
@@ -240,7 +234,7 @@ pub(in crate::action::plan) fn split_risks(written: &[(&str, &Value)], store: &S
 }
 
 /// Counts the nodes that meet the service's constraints, whether or not they are available now.
-pub(in crate::action::plan) fn allowed_nodes(service: &Service, store: &Store) -> usize {
+pub(in crate::plan) fn allowed_nodes(service: &Service, store: &Store) -> usize {
     store.nodes().filter(|node| unmet_constraint(&service.constraints, node).is_none()).count()
 }
 

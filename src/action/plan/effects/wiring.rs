@@ -6,28 +6,24 @@ use std::{
 };
 
 use serde_json::Value;
+use skep_base::{sort::SharedSort, text::name_list};
+use skep_cluster::{
+    Mode, NetworkId, Node, Port, PublishMode, STACK_LABEL, Service, ServiceId, Store, Timestamp,
+    hosts::NodeQuery,
+    scheduling::may_run,
+    spec::items,
+    wiring::{
+        ContainerWiring, Effect, Fault, FaultKind, FaultStage, NetworkFacts, Protocol, Request,
+        Route, Router, Topology, Wiring,
+    },
+};
 
 use super::placement::with_spec;
-use crate::{
-    action::plan::{Risk, document::replicas},
-    cluster::{
-        Mode, NetworkId, Node, Port, PublishMode, STACK_LABEL, Service, ServiceId, Store,
-        Timestamp,
-        hosts::NodeQuery,
-        scheduling::may_run,
-        spec::items,
-        wiring::{
-            ContainerWiring, Effect, Fault, FaultKind, FaultStage, NetworkFacts, Protocol, Request,
-            Route, Router, Topology, Wiring,
-        },
-    },
-    sort::SharedSort,
-    text::name_list,
-};
+use crate::plan::{Risk, document::replicas};
 
 /// The parts of a change that can affect routes and dependencies.
 #[derive(Default)]
-pub(in crate::action::plan) struct WiringChange<'a> {
+pub(in crate::plan) struct WiringChange<'a> {
     /// The name and the new spec of each service that is written. The spec is null for a removal.
     pub services: Vec<(&'a str, &'a Value)>,
     /// The names of those services whose tasks keep running.
@@ -51,7 +47,7 @@ pub struct NewFault {
 }
 
 impl NewFault {
-    pub(in crate::action::plan) fn message(&self) -> String {
+    pub(in crate::plan) fn message(&self) -> String {
         let Self { fault, sites, is_regression } = self;
         let sites = name_list(sites.iter().map(String::as_str));
         let consequence = match (fault.effect, fault.stage()) {

@@ -3,15 +3,13 @@
 use std::{collections::BTreeSet, net::IpAddr};
 
 use serde_json::{Value, json};
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    Store,
+    spec::{Element, items, plain_text, split_assignment},
+};
 
 use super::{FlagError, FlagUsage, UpdateFlag, UpdateFlags, set_at, value_at};
-use crate::{
-    cluster::{
-        Store,
-        spec::{Element, items, plain_text, split_assignment},
-    },
-    sort::SharedSort,
-};
 
 const ADDED_CAPABILITIES: &str = "TaskTemplate.ContainerSpec.CapabilityAdd";
 const DROPPED_CAPABILITIES: &str = "TaskTemplate.ContainerSpec.CapabilityDrop";

@@ -4,13 +4,13 @@
 mod lists;
 
 use serde_json::{Value, json};
+use skep_cluster::{
+    Store,
+    spec::{Field, Kind, ParseElementError, ParseQuantityError, align_notation, items, select},
+};
 
 use super::{
     Change, Document, DocumentError, Refusal, ScaleTo, document::set_field, editable::names,
-};
-use crate::cluster::{
-    Store,
-    spec::{Field, Kind, ParseElementError, ParseQuantityError, align_notation, items, select},
 };
 
 const LOG_DRIVER: &str = "log-driver";

@@ -3,18 +3,17 @@
 
 use std::collections::BTreeSet;
 
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    Node, Store,
+    scheduling::Constraint,
+    spec::{Element, Kind, items},
+};
+
 use super::{
     Draft,
     layout::{CONSTRAINTS, FormRow},
     values,
-};
-use crate::{
-    cluster::{
-        Node, Store,
-        scheduling::Constraint,
-        spec::{Element, Kind, items},
-    },
-    sort::SharedSort,
 };
 
 impl Draft {

@@ -1,11 +1,9 @@
 //! Keeps the options of a secret, config or mount when another one replaces it.
 
 use serde_json::Value;
+use skep_cluster::spec::Element;
 
-use crate::{
-    action::plan::{DocumentError, document::set_field},
-    cluster::spec::Element,
-};
+use crate::plan::{DocumentError, document::set_field};
 
 /// The fields of a mount that apply to only one type of mount.
 const TYPE_OPTIONS: [&str; 4] = ["BindOptions", "VolumeOptions", "TmpfsOptions", "Consistency"];

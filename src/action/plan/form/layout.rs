@@ -1,6 +1,6 @@
 //! The sections and rows of the service form. The field table provides their types.
 
-use crate::cluster::{spec::Field, usage::Metric};
+use skep_cluster::{spec::Field, usage::Metric};
 
 pub(super) const NAME: &str = "Name";
 pub(super) const IMAGE: &str = "TaskTemplate.ContainerSpec.Image";

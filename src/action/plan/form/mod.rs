@@ -6,6 +6,10 @@ mod layout;
 mod values;
 
 use serde_json::{Value, json};
+use skep_cluster::{
+    IMAGE_LABEL, ONE_OFF_LABEL, STACK_LABEL, Store,
+    spec::{Kind, align_notation, same_field, same_spec, select_mut, without_temporary_changes},
+};
 
 use self::layout::{IMAGE, NAME};
 pub use self::{
@@ -13,19 +17,11 @@ pub use self::{
     values::InputError,
 };
 use super::{Change, Document, Refusal, Target, document::set_field, editable::names};
-use crate::{
-    action::spec::{
-        DiffLine, StackObject, diff,
-        image::image_of,
-        mask::{mask_for_editing, unmask_edited},
-        validate::check_service,
-    },
-    cluster::{
-        IMAGE_LABEL, ONE_OFF_LABEL, STACK_LABEL, Store,
-        spec::{
-            Kind, align_notation, same_field, same_spec, select_mut, without_temporary_changes,
-        },
-    },
+use crate::spec::{
+    DiffLine, StackObject, diff,
+    image::image_of,
+    mask::{mask_for_editing, unmask_edited},
+    validate::check_service,
 };
 
 /// A service's spec while it is being edited or written for the first time.
@@ -61,7 +57,7 @@ impl Draft {
     /// ports nor network aliases, which would conflict with the original or take its traffic.
     pub fn copy_of(document: &Document, store: &Store) -> Self {
         let mut spec = without_temporary_changes(&document.spec);
-        crate::cluster::spec::remove_start_pin(&mut spec);
+        skep_cluster::spec::remove_start_pin(&mut spec);
         for (parent, keys) in [
             ("Labels", &[STACK_LABEL, IMAGE_LABEL, ONE_OFF_LABEL][..]),
             ("TaskTemplate.ContainerSpec.Labels", &[STACK_LABEL]),

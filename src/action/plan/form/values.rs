@@ -1,21 +1,19 @@
 //! Reads the rows of the form from a spec, and writes them back.
 
 use serde_json::{Map, Value, json};
+use skep_base::text::shell_quote;
+use skep_cluster::spec::{
+    Element, Field, Kind, ParseElementError, ParseQuantityError, items, plain_text,
+    split_assignment,
+};
 
 use super::{
     inherit::inherit_options,
     layout::{FormRow, HEALTH_TEST, MODE, Setting},
 };
 use crate::{
-    action::{
-        plan::{DocumentError, Refusal, document::set_field},
-        spec::rebase::rebase_field,
-    },
-    cluster::spec::{
-        Element, Field, Kind, ParseElementError, ParseQuantityError, items, plain_text,
-        split_assignment,
-    },
-    text::shell_quote,
+    plan::{DocumentError, Refusal, document::set_field},
+    spec::rebase::rebase_field,
 };
 
 /// The reason why the text of a row was not accepted.

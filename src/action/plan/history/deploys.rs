@@ -11,14 +11,11 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use serde_json::Value;
-
-use crate::{
-    cluster::{
-        IMAGE_LABEL, STACK_LABEL, Service, StackDeploy, Timestamp, UnfinishedDeploy,
-        hosts::reference_key,
-        spec::{SpecVersion, without_scale},
-    },
-    sort::SharedSort,
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    IMAGE_LABEL, STACK_LABEL, Service, StackDeploy, Timestamp, UnfinishedDeploy,
+    hosts::reference_key,
+    spec::{SpecVersion, without_scale},
 };
 
 /// An external deploy is assumed to write all of its services within this time.
@@ -293,7 +290,7 @@ fn matches_image_label(spec: &Value) -> bool {
 
 /// Returns true if `image` is the image that a Compose file names, ignoring digests. The Docker CLI
 /// shortens a name such as `docker.io/library/nginx` when it adds the digest.
-pub(in crate::action::plan) fn is_same_image(label: &str, image: &str) -> bool {
+pub(in crate::plan) fn is_same_image(label: &str, image: &str) -> bool {
     let key = |image: &str| reference_key(image.split('@').next().unwrap_or_default());
     key(label) == key(image)
 }

@@ -1,6 +1,13 @@
 //! Detects drift: the changes that were made to a stack since its last deploy.
 
 use serde_json::{Value, json};
+use skep_cluster::{
+    Drift, IMAGE_LABEL, Service, ServiceDrift, Stack, Store, UnfinishedDeploy,
+    spec::{
+        FieldDiff, SpecVersion, differences, remove_start_pin, same_spec, without_scale,
+        without_temporary_changes,
+    },
+};
 
 use super::{
     SpecHistorySource,
@@ -10,17 +17,8 @@ use super::{
     is_same_except_policy, removed_since, with_force_update_of,
 };
 use crate::{
-    action::{
-        plan::rollout::policy::{has_canary_policy, set_policy, update_policy},
-        spec::fields::fields,
-    },
-    cluster::{
-        Drift, IMAGE_LABEL, Service, ServiceDrift, Stack, Store, UnfinishedDeploy,
-        spec::{
-            FieldDiff, SpecVersion, differences, remove_start_pin, same_spec, without_scale,
-            without_temporary_changes,
-        },
-    },
+    plan::rollout::policy::{has_canary_policy, set_policy, update_policy},
+    spec::fields::fields,
 };
 
 /// The label for a change whose author skep could not record.

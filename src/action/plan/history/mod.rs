@@ -7,6 +7,14 @@ mod stack;
 use std::time::Duration;
 
 use serde_json::Value;
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    STACK_LABEL, ServiceId, StackDeploy, Store, Timestamp, UnfinishedDeploy,
+    spec::{
+        Difference, PIN_LABEL, SpecStart, SpecVersion, describe_differences, differences,
+        start_pin, without_scale, without_temporary_changes,
+    },
+};
 
 use self::deploys::DEPLOY_WINDOW;
 pub(super) use self::deploys::is_same_image;
@@ -20,18 +28,8 @@ use super::{
     rollout::policy::{has_canary_policy, set_policy, update_policy},
 };
 use crate::{
-    action::{
-        plan::{document::set_field, fix::add_constraint},
-        spec::image::image_of,
-    },
-    cluster::{
-        STACK_LABEL, ServiceId, StackDeploy, Store, Timestamp, UnfinishedDeploy,
-        spec::{
-            Difference, PIN_LABEL, SpecStart, SpecVersion, describe_differences, differences,
-            start_pin, without_scale, without_temporary_changes,
-        },
-    },
-    sort::SharedSort,
+    plan::{document::set_field, fix::add_constraint},
+    spec::image::image_of,
 };
 
 /// A freshly read service and its spec history.
@@ -260,7 +258,7 @@ fn reverted_versions<'v>(versions: impl Iterator<Item = &'v SpecVersion>) -> Vec
 
 /// Returns `spec` with the current `ForceUpdate` counter. Restoring the old counter would replace
 /// tasks needlessly.
-pub(in crate::action::plan) fn with_force_update_of(current: &Value, spec: &Value) -> Value {
+pub(in crate::plan) fn with_force_update_of(current: &Value, spec: &Value) -> Value {
     let mut spec = spec.clone();
     if let Some(template) = spec.get_mut("TaskTemplate").and_then(Value::as_object_mut) {
         match current["TaskTemplate"].get("ForceUpdate") {

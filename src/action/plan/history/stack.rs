@@ -1,6 +1,12 @@
 //! Lists the earlier deploys that a whole stack can be rolled back to.
 
 use serde_json::Value;
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    ServiceId, Stack, StackDeploy, Store, Timestamp,
+    spec::{differences, without_temporary_changes},
+    summarize_change,
+};
 
 use super::{
     SpecHistorySource,
@@ -10,16 +16,8 @@ use super::{
     is_same_except_policy, removed_since, reverted_versions, rollback_spec,
 };
 use crate::{
-    action::{
-        plan::{SkipReason, StackWarning, document::missing_references},
-        spec::{StackObject, image::image_of},
-    },
-    cluster::{
-        ServiceId, Stack, StackDeploy, Store, Timestamp,
-        spec::{differences, without_temporary_changes},
-        summarize_change,
-    },
-    sort::SharedSort,
+    plan::{SkipReason, StackWarning, document::missing_references},
+    spec::{StackObject, image::image_of},
 };
 
 /// An earlier deploy of a stack.

@@ -5,19 +5,17 @@
 
 use std::collections::BTreeSet;
 
+use skep_base::{sort::SharedSort, text::name_list};
+use skep_cluster::{
+    Availability, Mode, Node, NodeId, Service, ServiceId, Store, Task, Timestamp, UpdateStatus,
+    spec::{ForcedUpdate, HandoverMarker, HandoverSettings},
+};
+
 use super::{
     Obstacle,
     handover::{Handover, HandoverStep},
 };
-use crate::{
-    action::plan::{MaintenanceWrite, Target},
-    cluster::{
-        Availability, Mode, Node, NodeId, Service, ServiceId, Store, Task, Timestamp, UpdateStatus,
-        spec::{ForcedUpdate, HandoverMarker, HandoverSettings},
-    },
-    sort::SharedSort,
-    text::name_list,
-};
+use crate::plan::{MaintenanceWrite, Target};
 
 /// Identifies an operation by the labels that it leaves in the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -2,15 +2,14 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use super::Failure;
-use crate::{
-    action::plan::MaintenanceWrite,
-    cluster::{
-        Availability, Mode, NodeId, Service, Store, Task, Timestamp, UpdateStatus,
-        scheduling::{Slots, is_safe_to_scale_down, occupied_slots},
-        spec::{ForcedUpdate, HandoverMarker, HandoverSettings},
-    },
+use skep_cluster::{
+    Availability, Mode, NodeId, Service, Store, Task, Timestamp, UpdateStatus,
+    scheduling::{Slots, is_safe_to_scale_down, occupied_slots},
+    spec::{ForcedUpdate, HandoverMarker, HandoverSettings},
 };
+
+use super::Failure;
+use crate::plan::MaintenanceWrite;
 
 /// How long a replacement may wait for a node.
 const PENDING_TIMEOUT: Duration = Duration::from_secs(30);

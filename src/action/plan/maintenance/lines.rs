@@ -1,19 +1,20 @@
 //! Describes a maintenance plan, for both the TUI and the command line.
 
+use skep_base::{
+    sort::SharedSort,
+    text::{name_list, pluralize},
+};
+use skep_cluster::{
+    Mode, Service, Store,
+    scheduling::{EvictionImpact, Rebalancing},
+};
+
 use super::{
     Direction, Maintenance, MaintenancePlan, Obstacle, ServiceOutline, StartFirst, Treatment,
 };
-use crate::{
-    action::plan::{
-        OutlineLine, PlanOutline, ServiceRow, Severity, Suggestion, Uptime, Verdict, Warning,
-        outline::sort_rows, warning::notices,
-    },
-    cluster::{
-        Mode, Service, Store,
-        scheduling::{EvictionImpact, Rebalancing},
-    },
-    sort::SharedSort,
-    text::{name_list, pluralize},
+use crate::plan::{
+    OutlineLine, PlanOutline, ServiceRow, Severity, Suggestion, Uptime, Verdict, Warning,
+    outline::sort_rows, warning::notices,
 };
 
 impl MaintenancePlan {

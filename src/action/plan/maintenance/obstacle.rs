@@ -3,17 +3,12 @@
 use std::sync::Arc;
 
 use serde_json::Value;
-
-use crate::{
-    cluster::{
-        Mode, Node, PublishMode, Service, Store, Task, UpdateStatus,
-        history::current_spec_failure,
-        scheduling::{
-            EvictionImpact, Hindrance, NoRestart, Overlap, is_eligible, supports_platform,
-        },
-        uses_slot,
-    },
-    text::name_list,
+use skep_base::text::name_list;
+use skep_cluster::{
+    Mode, Node, PublishMode, Service, Store, Task, UpdateStatus,
+    history::current_spec_failure,
+    scheduling::{EvictionImpact, Hindrance, NoRestart, Overlap, is_eligible, supports_platform},
+    uses_slot,
 };
 
 /// The reason why a service is left out of a graceful drain or a rebalance.

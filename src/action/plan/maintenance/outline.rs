@@ -2,19 +2,18 @@
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
-use super::{Direction, Goal, Maintenance, Obstacle, PlannedHandover};
-use crate::{
-    action::plan::{
-        ApprovalError, ApprovedPlan, Change, ConfirmMode, Confirmation, Document, MaintenanceWrite,
-        Plan, Risk, Severity, assess_handover, operation::predict_drain,
-    },
-    cluster::{
-        Availability, Node, NodeId, Service, ServiceId, Store, Task,
-        hosts::NodeQuery,
-        scheduling::{Balancer, EvictionImpact, Rebalancing, simulate_eviction},
-    },
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    Availability, Node, NodeId, Service, ServiceId, Store, Task,
     grant::{ClusterNo, WriteGrant},
-    sort::SharedSort,
+    hosts::NodeQuery,
+    scheduling::{Balancer, EvictionImpact, Rebalancing, simulate_eviction},
+};
+
+use super::{Direction, Goal, Maintenance, Obstacle, PlannedHandover};
+use crate::plan::{
+    ApprovalError, ApprovedPlan, Change, ConfirmMode, Confirmation, Document, MaintenanceWrite,
+    Plan, Risk, Severity, assess_handover, operation::predict_drain,
 };
 
 /// The reason why an operation can't be planned.
@@ -303,7 +302,7 @@ impl ApprovedMaintenance {
     }
 
     /// Plans one of the operation's writes. The plan is empty if the write does not apply.
-    pub(in crate::action) fn plan_write(
+    pub(crate) fn plan_write(
         &self,
         document: Document,
         write: MaintenanceWrite,

@@ -1,14 +1,13 @@
 //! Chooses the handovers of a rebalance, and explains what stays uneven.
 
-use super::{MaintenancePlan, Obstacle, PlannedHandover, ServiceOutline, Treatment};
-use crate::{
-    action::plan::{Risk, assess_handover},
-    cluster::{
-        Mode, Service, Store,
-        hosts::NodeQuery,
-        scheduling::{Balancer, Hindrance, Rebalancing},
-    },
+use skep_cluster::{
+    Mode, Service, Store,
+    hosts::NodeQuery,
+    scheduling::{Balancer, Hindrance, Rebalancing},
 };
+
+use super::{MaintenancePlan, Obstacle, PlannedHandover, ServiceOutline, Treatment};
+use crate::plan::{Risk, assess_handover};
 
 type Move<'s> = (&'s Service, Rebalancing);
 

@@ -2,10 +2,8 @@
 
 use std::fmt;
 
-use crate::{
-    cluster::{Service, Store, Task},
-    text::pluralize,
-};
+use skep_base::text::pluralize;
+use skep_cluster::{Service, Store, Task};
 
 /// How many of a service's tasks are running.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,21 +1,19 @@
 //! Creates a service outside a stack.
 
 use serde_json::Value;
+use skep_cluster::{Store, Subject, spec::select};
 
 use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
 use crate::{
-    action::{
-        plan::{
-            Document, Refusal, Risk,
-            command::create_command,
-            effects::{Prediction, SpecUpdate, placement::predict_new_service, predict_update},
-        },
-        spec::{
-            Adjustment, StackObject,
-            validate::{check_edit, check_name},
-        },
+    plan::{
+        Document, Refusal, Risk,
+        command::create_command,
+        effects::{Prediction, SpecUpdate, placement::predict_new_service, predict_update},
     },
-    cluster::{Store, Subject, spec::select},
+    spec::{
+        Adjustment, StackObject,
+        validate::{check_edit, check_name},
+    },
 };
 
 /// Holds the spec. The document that the plan starts from has a `Target::New` and an empty spec.

@@ -4,25 +4,23 @@ use std::{collections::BTreeMap, net::IpAddr};
 
 use ipnet::IpNet;
 use serde_json::{Value, json};
+use skep_cluster::Store;
 
 use super::{Change, Names, Operation, Profile, Request, RolloutRole, Targets};
 use crate::{
-    action::{
-        plan::{
-            Document, Refusal, Target,
-            command::quote_arg,
-            effects::{
-                Prediction, SpecUpdate,
-                subnets::{conflicts, overlaps},
-            },
-        },
-        spec::{
-            StackObject,
-            mask::mask_env,
-            validate::{PREDEFINED_NETWORKS, check_name},
+    plan::{
+        Document, Refusal, Target,
+        command::quote_arg,
+        effects::{
+            Prediction, SpecUpdate,
+            subnets::{conflicts, overlaps},
         },
     },
-    cluster::Store,
+    spec::{
+        StackObject,
+        mask::mask_env,
+        validate::{PREDEFINED_NETWORKS, check_name},
+    },
 };
 
 /// The settings of a new overlay network.

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
-use crate::action::plan::{Document, Refusal};
+use crate::plan::{Document, Refusal};
 
 /// One write of a stack plan, which builds the spec and the command itself.
 pub(super) struct Deploy(pub Names);

@@ -1,21 +1,19 @@
 //! Replaces the spec of a service with a copy that the user edited.
 
 use serde_json::Value;
+use skep_cluster::{Store, spec::same_spec};
 
 use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
 use crate::{
-    action::{
-        plan::{
-            Document, Refusal, command::update_command, document::set_field,
-            references::resolve_edited_references,
-        },
-        spec::{
-            Adjustment,
-            image::{self, image_of},
-            validate::check_edit,
-        },
+    plan::{
+        Document, Refusal, command::update_command, document::set_field,
+        references::resolve_edited_references,
     },
-    cluster::{Store, spec::same_spec},
+    spec::{
+        Adjustment,
+        image::{self, image_of},
+        validate::check_edit,
+    },
 };
 
 pub(super) struct Edit<'a>(pub &'a Value);

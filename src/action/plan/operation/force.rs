@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
-use crate::action::plan::{Document, Refusal, command::quote_arg};
+use crate::plan::{Document, Refusal, command::quote_arg};
 
 pub(super) struct Force;
 

@@ -1,19 +1,17 @@
 //! The individual writes of a graceful drain or a rebalance.
 
 use serde_json::Value;
+use skep_cluster::{
+    Availability, Store,
+    spec::{DRAIN_LABEL, ForcedUpdate, HandoverSettings, undo_handover, with_handover},
+};
 
 use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
-use crate::{
-    action::plan::{
-        Document, Refusal,
-        command::{quote_arg, update_command},
-        document::set_field,
-        effects::{Prediction, SpecUpdate},
-    },
-    cluster::{
-        Availability, Store,
-        spec::{DRAIN_LABEL, ForcedUpdate, HandoverSettings, undo_handover, with_handover},
-    },
+use crate::plan::{
+    Document, Refusal,
+    command::{quote_arg, update_command},
+    document::set_field,
+    effects::{Prediction, SpecUpdate},
 };
 
 /// One write of a graceful drain or a rebalance.

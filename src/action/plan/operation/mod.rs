@@ -28,6 +28,7 @@ pub(super) use node::predict_drain;
 pub use node::{LabelError, NodeChange, NodeChangeState, diff_labels, format_labels, parse_labels};
 pub use profile::{Names, Profile, Request, RolloutRole, Targets};
 pub use scale::{ScaleError, ScaleTo};
+use skep_cluster::Store;
 
 use super::{
     Credentials, Document, Refusal, ResolvedImage, Step, Target,
@@ -35,7 +36,7 @@ use super::{
     effects::{Prediction, SpecUpdate, predict_update},
     rollout::policy::{canary_policy, set_policy, update_policy},
 };
-use crate::{action::spec::Adjustment, cluster::Store};
+use crate::spec::Adjustment;
 
 /// A requested change to a service, node or other Swarm object.
 #[derive(Clone, Debug, PartialEq)]

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
-use crate::action::plan::{
+use crate::plan::{
     Document, Refusal,
     command::update_command,
     rollout::policy::{set_policy, update_policy},

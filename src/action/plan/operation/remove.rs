@@ -1,18 +1,16 @@
 //! Removes a service, network, secret or config.
 
 use serde_json::Value;
+use skep_base::text::{pluralize, shell_quote};
+use skep_cluster::{Service, Store, Subject};
 
 use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
 use crate::{
-    action::{
-        plan::{
-            Document, Refusal, Risk, Target,
-            effects::{Prediction, SpecUpdate, assess_removal, scaling::running},
-        },
-        spec::StackObject,
+    plan::{
+        Document, Refusal, Risk, Target,
+        effects::{Prediction, SpecUpdate, assess_removal, scaling::running},
     },
-    cluster::{Service, Store, Subject},
-    text::{pluralize, shell_quote},
+    spec::StackObject,
 };
 
 pub(super) struct Remove;

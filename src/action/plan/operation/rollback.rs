@@ -1,18 +1,16 @@
 //! The three ways to return a service to an earlier spec.
 
 use serde_json::Value;
+use skep_cluster::{Store, UpdateState, spec::HANDOVER_LABEL};
 
 use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
 use crate::{
-    action::{
-        plan::{
-            Document, NoPreviousSpec, Refusal,
-            command::{quote_arg, update_command},
-            document::missing_references,
-        },
-        spec::rebase::rebase,
+    plan::{
+        Document, NoPreviousSpec, Refusal,
+        command::{quote_arg, update_command},
+        document::missing_references,
     },
-    cluster::{Store, UpdateState, spec::HANDOVER_LABEL},
+    spec::rebase::rebase,
 };
 
 fn profile(request: Request) -> Profile {

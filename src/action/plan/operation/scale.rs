@@ -1,14 +1,14 @@
 //! Sets the replica count of a service.
 
 use serde_json::Value;
+use skep_cluster::spec::remove_transfer_labels;
 
 use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
-use crate::action::plan::{
+use crate::plan::{
     Document, Refusal, Step, Target,
     command::quote_arg,
     document::{replicas, set_field},
 };
-use crate::cluster::spec::remove_transfer_labels;
 
 /// The maximum replica count. Swarm has no limit, so this only guards against typos.
 const MAX_REPLICAS: u64 = 1_000_000;

@@ -1,33 +1,31 @@
 //! Stops a service and starts it again. The service's own spec records how to start it.
 
 use serde_json::Value;
+use skep_base::text::pluralize;
+use skep_cluster::{
+    Availability, Mount, NodeId, Service, Store,
+    scheduling::may_run,
+    spec::{
+        PIN_LABEL, STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, UNKNOWN_NODE,
+        is_stopped_spec, remove_start_pin, remove_transfer_labels, start_pin, undo_stop,
+    },
+    volumes::{DataLocation, SurveyQuery, VolumeUse, last_task_node, locate_data},
+};
 
 use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
 use crate::{
-    action::{
-        plan::{
-            Document, MissingData, Refusal, Risk,
-            command::update_command,
-            document::set_field,
-            effects::{
-                Prediction, SpecUpdate, Starts, Turnover, predict_update, running_tasks,
-                scaling::running,
-                volumes::{allowed_nodes, movable_volumes, pin_constraint},
-            },
-            fix::add_constraint,
+    plan::{
+        Document, MissingData, Refusal, Risk,
+        command::update_command,
+        document::set_field,
+        effects::{
+            Prediction, SpecUpdate, Starts, Turnover, predict_update, running_tasks,
+            scaling::running,
+            volumes::{allowed_nodes, movable_volumes, pin_constraint},
         },
-        spec::Adjustment,
+        fix::add_constraint,
     },
-    cluster::{
-        Availability, Mount, NodeId, Service, Store,
-        scheduling::may_run,
-        spec::{
-            PIN_LABEL, STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, UNKNOWN_NODE,
-            is_stopped_spec, remove_start_pin, remove_transfer_labels, start_pin, undo_stop,
-        },
-        volumes::{DataLocation, SurveyQuery, VolumeUse, last_task_node, locate_data},
-    },
-    text::pluralize,
+    spec::Adjustment,
 };
 
 pub(super) struct Stop;
@@ -119,7 +117,7 @@ impl Operation for Stop {
             },
             risks,
             query,
-            uptime: crate::action::plan::Uptime::after_stop(service, tasks),
+            uptime: crate::plan::Uptime::after_stop(service, tasks),
             restarts: tasks,
             stops: tasks,
             ..Prediction::default()

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
-use crate::action::{
+use crate::{
     plan::{
         Document, Refusal,
         command::{quote_arg, resolve_image_flag},

@@ -1,12 +1,11 @@
 //! Builds the outline of a change to services, nodes or other objects.
 
+use skep_cluster::Store;
+
 use super::{OutlineLine, PlanOutline, ServiceRow, Suggestion, Verdict, sort_rows};
 use crate::{
-    action::{
-        plan::{Plan, Step, Uptime, warning::notices},
-        spec::StackObject,
-    },
-    cluster::Store,
+    plan::{Plan, Step, Uptime, warning::notices},
+    spec::StackObject,
 };
 
 impl Plan {

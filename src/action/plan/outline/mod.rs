@@ -5,16 +5,15 @@ mod change;
 mod table;
 mod verdict;
 
+use skep_cluster::grant::Grant;
+
 pub(super) use self::table::{named_differences, sort_rows};
 pub use self::{
     table::{ServiceRow, TableLine, table_lines},
     verdict::{Level, Verdict},
 };
 use super::{ConfirmMode, Risk, Severity, StackAction};
-use crate::{
-    action::spec::{DiffLine, StackObject},
-    grant::Grant,
-};
+use crate::spec::{DiffLine, StackObject};
 
 /// A plan as the user sees it. Its text may come from the cluster and is not sanitized.
 #[derive(Clone, Debug, PartialEq)]

@@ -1,20 +1,20 @@
 //! The table of the services that a plan affects.
 
 use serde_json::Value;
+use skep_base::{
+    sort::SharedSort,
+    text::{clean, pluralize, truncate_end, wrap_options},
+};
+use skep_cluster::{
+    Store,
+    scheduling::EvictionImpact,
+    spec::{Difference, Topic, describe_differences},
+};
 
 use super::Level;
 use crate::{
-    action::{
-        plan::{Consequence, Risk, Uptime, stack::describe_new_service},
-        spec::{diff::masked, image::image_of},
-    },
-    cluster::{
-        Store,
-        scheduling::EvictionImpact,
-        spec::{Difference, Topic, describe_differences},
-    },
-    sort::SharedSort,
-    text::{clean, pluralize, truncate_end, wrap_options},
+    plan::{Consequence, Risk, Uptime, stack::describe_new_service},
+    spec::{diff::masked, image::image_of},
 };
 
 const HEADINGS: [&str; 4] = ["SERVICE", "CHANGE", "TASKS", "IMPACT"];
@@ -55,7 +55,7 @@ pub struct TableLine {
 impl ServiceRow {
     /// Describes a write of a service's spec. `before` or `after` is null if the service is created
     /// or removed. `networks` has the ID and the name of each network.
-    pub(in crate::action::plan) fn of_specs(
+    pub(in crate::plan) fn of_specs(
         name: &str,
         [before, after]: [&Value; 2],
         networks: &[(&str, &str)],
@@ -84,10 +84,7 @@ impl ServiceRow {
     }
 
     /// Describes the eviction of a service's tasks from a node.
-    pub(in crate::action::plan) fn of_eviction(
-        leaving: &EvictionImpact,
-        store: &Store,
-    ) -> Option<Self> {
+    pub(in crate::plan) fn of_eviction(leaving: &EvictionImpact, store: &Store) -> Option<Self> {
         let service = store.service(&leaving.service)?;
         let change = match leaving.rescheduled() {
             0 => "stops on this node".to_owned(),
@@ -104,7 +101,7 @@ impl ServiceRow {
 
     /// Takes a risk of this service into account.
     #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
-    pub(in crate::action::plan) fn add_risk(&mut self, risk: &Risk) {
+    pub(in crate::plan) fn add_risk(&mut self, risk: &Risk) {
         match risk.consequence() {
             Some(Consequence::DataLoss) => self.endangers_data = true,
             Some(Consequence::FailingTasks) => {
@@ -148,7 +145,7 @@ impl ServiceRow {
 }
 
 /// Sorts `rows` worst first.
-pub(in crate::action::plan) fn sort_rows(rows: &mut [ServiceRow]) {
+pub(in crate::plan) fn sort_rows(rows: &mut [ServiceRow]) {
     let rank = |row: &ServiceRow| {
         let harm = row.uptime.min(Uptime::Unknown);
         (!row.endangers_data, harm, row.removals.is_empty(), row.uptime)
@@ -181,7 +178,7 @@ fn new_digest(before: &Value, after: &Value) -> String {
 
 /// Describes the differences between two specs, with network names in place of IDs. `networks` has
 /// the ID and the name of each network.
-pub(in crate::action::plan) fn named_differences(
+pub(in crate::plan) fn named_differences(
     before: &Value,
     after: &Value,
     networks: &[(&str, &str)],

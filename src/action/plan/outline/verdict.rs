@@ -1,11 +1,10 @@
 //! The first statement of a plan, which summarizes its effect on users and data.
 
+use skep_base::text::name_list;
+use skep_cluster::Store;
+
 use super::ServiceRow;
-use crate::{
-    action::plan::{Consequence, RequestGap, Risk, Severity, Uptime},
-    cluster::Store,
-    text::name_list,
-};
+use crate::plan::{Consequence, RequestGap, Risk, Severity, Uptime};
 
 /// How much a plan disturbs users or endangers data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,7 +56,7 @@ impl Verdict {
     }
 
     /// Judges a plan by its effect on `services` and by all of its risks.
-    pub(in crate::action::plan) fn new<'r>(
+    pub(in crate::plan) fn new<'r>(
         services: &[ServiceRow],
         risks: impl IntoIterator<Item = &'r Risk>,
         store: &Store,

@@ -7,19 +7,20 @@ mod single;
 
 use std::sync::Arc;
 
+use skep_base::{
+    sort::SharedSort,
+    text::{name_list, pluralize},
+};
+use skep_cluster::{
+    Network, NodeId, Store, Task, TaskId,
+    grant::{ClusterNo, ShellGrant},
+    overlay::{PortTargets, ProbeTargets},
+};
+
 pub use self::single::{TaskProbe, host_connection_command, host_listeners_command};
 use super::{
     ApprovalError, ApprovedShell, ConfirmMode, Confirmation, OutlineLine, PlanOutline, Severity,
     ShellPlan,
-};
-use crate::{
-    cluster::{
-        Network, NodeId, Store, Task, TaskId,
-        overlay::{PortTargets, ProbeTargets},
-    },
-    grant::{ClusterNo, ShellGrant},
-    sort::SharedSort,
-    text::{name_list, pluralize},
 };
 
 const SCRIPT: &str = concat!(include_str!("connect.sh"), include_str!("script.sh"));

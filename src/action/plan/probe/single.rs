@@ -3,12 +3,10 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use skep_cluster::{Store, Task, grant::ShellGrant};
+
 use super::LISTENERS_SCRIPT;
-use crate::{
-    action::plan::{ApprovedShell, ShellPlan, ShellRefusal},
-    cluster::{Store, Task},
-    grant::ShellGrant,
-};
+use crate::plan::{ApprovedShell, ShellPlan, ShellRefusal};
 
 const CONNECTION_SCRIPT: &str = concat!(include_str!("connect.sh"), include_str!("connection.sh"));
 

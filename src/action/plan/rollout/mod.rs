@@ -6,11 +6,11 @@ mod stack;
 use std::time::Duration;
 
 use serde_json::Value;
+use skep_cluster::Store;
 
 use self::policy::{canary_policy, set_policy, update_policy};
 pub use self::stack::OriginalPolicy;
 use super::{Change, Document, Plan, RolloutRole, effects::replaces_tasks};
-use crate::cluster::Store;
 
 /// The reason why a change can't be a canary rollout.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use skep_cluster::UpdateConfig;
 
-use crate::{action::plan::Risk, cluster::UpdateConfig};
+use crate::plan::Risk;
 
 /// The spec field that holds the update policy.
 const UPDATE_CONFIG: &str = "UpdateConfig";

@@ -4,14 +4,12 @@
 use std::time::Duration;
 
 use serde_json::Value;
+use skep_cluster::ServiceId;
 
 use super::policy::canary_duration;
 use crate::{
-    action::{
-        plan::{StackAction, StackChange, StackPlan, StackWarning, WriteTarget},
-        spec::StackObject,
-    },
-    cluster::ServiceId,
+    plan::{StackAction, StackChange, StackPlan, StackWarning, WriteTarget},
+    spec::StackObject,
 };
 
 /// The update policy to restore on a service after a canary rollout.
@@ -42,7 +40,7 @@ impl StackPlan {
     }
 
     /// Returns the notes that explain how the canary rollout of the stack behaves.
-    pub(in crate::action::plan) fn canary_notes(&self, watch: Duration) -> Vec<StackWarning> {
+    pub(in crate::plan) fn canary_notes(&self, watch: Duration) -> Vec<StackWarning> {
         if !self.supports_canary() {
             return vec![StackWarning::NoCanary];
         }

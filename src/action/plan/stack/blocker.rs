@@ -3,18 +3,16 @@
 use std::{collections::HashSet, fmt};
 
 use serde::{Serialize, Serializer};
+use skep_cluster::Store;
 
 use super::{DependencyFailure, Recording, StackAction, StackChange, id_of};
 use crate::{
-    action::{
-        compose::Unsupported,
-        plan::transfer::{StaleUse, check_stale_use},
-        spec::{
-            StackObject,
-            validate::{Rejection, check_object, is_local_network, network_targets},
-        },
+    compose::Unsupported,
+    plan::transfer::{StaleUse, check_stale_use},
+    spec::{
+        StackObject,
+        validate::{Rejection, check_object, is_local_network, network_targets},
     },
-    cluster::Store,
 };
 
 /// A reason why a deploy would stop halfway. A plan with a blocker writes nothing.

@@ -4,6 +4,11 @@ use std::{collections::BTreeSet, fmt, path::PathBuf, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
+use skep_base::text::pluralize;
+use skep_cluster::{
+    ConfigId, ONE_OFF_LABEL, STACK_LABEL, Store, Subject,
+    rotation::{is_truncated_version, rotation_family, version_prefix},
+};
 
 use super::{
     KnownObjects, RecordedWrite, Recording, StackAction, StackChange, StackWarning, WriteTarget,
@@ -13,16 +18,9 @@ use super::{
         replace_references_in, set_family, version_name,
     },
 };
-use crate::{
-    action::spec::{
-        DiffLine, StackObject, mask_text, text_diff,
-        validate::{CONFIG_LIMIT, SECRET_LIMIT},
-    },
-    cluster::{
-        ConfigId, ONE_OFF_LABEL, STACK_LABEL, Store, Subject,
-        rotation::{is_truncated_version, rotation_family, version_prefix},
-    },
-    text::pluralize,
+use crate::spec::{
+    DiffLine, StackObject, mask_text, text_diff,
+    validate::{CONFIG_LIMIT, SECRET_LIMIT},
 };
 
 /// The ID by which services refer to the new object until it exists.

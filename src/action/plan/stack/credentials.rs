@@ -8,18 +8,16 @@ use std::{collections::BTreeMap, num::NonZeroU32};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use ring::{hmac, pbkdf2};
 use serde_json::Value;
+use skep_cluster::{
+    RestartCondition, Service, Store,
+    history::{IdleState, classify_idle_slots},
+    spec::{normalize_spec, same_spec},
+};
 
 use super::{Credentials, Recording, StackAction, StackPlan, StackWarning, WriteTarget};
 use crate::{
-    action::{
-        plan::{Document, effects::reruns::count_outdated_in_unfinished_update},
-        spec::StackObject,
-    },
-    cluster::{
-        RestartCondition, Service, Store,
-        history::{IdleState, classify_idle_slots},
-        spec::{normalize_spec, same_spec},
-    },
+    plan::{Document, effects::reruns::count_outdated_in_unfinished_update},
+    spec::StackObject,
 };
 
 /// The number of PBKDF2 rounds, which make it expensive to guess a password from a fingerprint.

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_norway::Value;
+use skep_cluster::spec::{QuotedVariables, variables};
 
 use super::{Recording, StackChange, StackWarning, ignored_keys::entries};
-use crate::cluster::spec::{QuotedVariables, variables};
 
 impl Recording {
     /// Records which services have an `env_file` in the Compose `files` that Docker has read.

@@ -1,9 +1,9 @@
 //! Finds and explains the Compose keys that Docker ignores (measured with CLI 20.10 and 28).
 
 use serde_norway::Value;
+use skep_base::sort::SharedSort;
 
 use super::StackWarning;
-use crate::sort::SharedSort;
 
 /// The service keys that Docker ignores, each with the consequence.
 const IGNORED_SERVICE_KEYS: [(&str, &str); 2] =
@@ -185,7 +185,7 @@ mod tests {
             separate_harmless_keys(&mut warnings, &[file]);
             warnings.iter().map(StackWarning::severity).collect::<Vec<_>>()
         };
-        use crate::action::plan::Severity::{Caution, Note};
+        use crate::plan::Severity::{Caution, Note};
         assert_eq!(severities("always"), [Note]);
         assert_eq!(severities("no"), [Caution, Note]);
     }

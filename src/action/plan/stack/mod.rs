@@ -30,9 +30,9 @@ pub use credentials::CredentialHasher;
 pub use ignored_keys::{
     container_names, ignored_key_warnings, separate_harmless_keys, unused_networks,
 };
-pub(in crate::action::plan) use new_service::describe as describe_new_service;
+pub(in crate::plan) use new_service::describe as describe_new_service;
 pub use order::{Condition, Dependency, DependencyFailure, Gate, Readiness, Stage};
-pub(in crate::action::plan) use ports::check_ports_available;
+pub(in crate::plan) use ports::check_ports_available;
 pub use recording::{
     Credentials, ForeignNetwork, KnownObjects, RecordedWrite, Recording, WriteTarget, id_of,
     name_of,
@@ -40,30 +40,28 @@ pub use recording::{
 pub use rollback::WrittenObjects;
 pub use rotate::Rotation;
 pub use silence::{SilenceError, SilenceRequest};
-pub(in crate::action) use steps::written_spec;
+pub(crate) use steps::written_spec;
 pub use steps::{ApprovedStack, CreatedIds, matches_write};
 pub use unset_variables::{DotEnv, UnsetVariables};
-pub(in crate::action::plan) use warning::StackWarningKey;
+pub(in crate::plan) use warning::StackWarningKey;
 pub use warning::{SkipReason, StackWarning};
 
 use std::{cmp::Reverse, collections::HashSet, sync::Arc, time::Duration};
 
 use serde_json::Value;
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    RolledBackDeploy, Store,
+    grant::ClusterNo,
+    hosts::NodeQuery,
+    spec::{FieldDiff, align_notation, changes, same_spec, without_image_label},
+};
 
 use super::{
     ConfirmMode, Risk, ServiceRow, Severity, Uptime, Verdict, document::missing_references,
 };
-use crate::{
-    action::spec::{
-        Adjustment, ApiVersion, DiffLine, StackObject, diff, fields::fields, validate::adjust,
-    },
-    cluster::{
-        RolledBackDeploy, Store,
-        hosts::NodeQuery,
-        spec::{FieldDiff, align_notation, changes, same_spec, without_image_label},
-    },
-    grant::ClusterNo,
-    sort::SharedSort,
+use crate::spec::{
+    Adjustment, ApiVersion, DiffLine, StackObject, diff, fields::fields, validate::adjust,
 };
 
 /// What a deploy does to an object.
@@ -122,11 +120,11 @@ pub struct StackChange {
     /// The new spec as the engine will store it, or null if the object is removed.
     pub after: Value,
     /// The desired number of tasks after a service is updated.
-    pub(in crate::action::plan) desired_tasks: u64,
+    pub(in crate::plan) desired_tasks: u64,
     /// The update policy from the Compose files, or JSON null for the engine's default. This is
     /// `None` if the service does not support a canary rollout.
-    pub(in crate::action::plan) original_policy: Option<Value>,
-    pub(in crate::action::plan) write: RecordedWrite,
+    pub(in crate::plan) original_policy: Option<Value>,
+    pub(in crate::plan) write: RecordedWrite,
     /// The lookups that the warnings depend on, until the plan has collected them.
     query: NodeQuery,
     /// Whether the change is destructive, and therefore requires a typed confirmation.
@@ -181,7 +179,7 @@ pub struct StackPlan {
     /// The deploy that this plan rolls back, if any.
     pub undone: Option<RolledBackDeploy>,
     /// Warnings from earlier versions of this plan, each with the name of its object.
-    pub(in crate::action::plan) seen_warnings: HashSet<(String, StackWarningKey)>,
+    pub(in crate::plan) seen_warnings: HashSet<(String, StackWarningKey)>,
 }
 
 impl StackPlan {

@@ -1,13 +1,12 @@
 //! Describes a new service, so that the user can review it before it is created.
 
 use serde_json::Value;
-
-use crate::text::format_bytes_exact;
+use skep_base::text::format_bytes_exact;
 
 /// Describes the image, ports, mounts, networks, secrets, configs, placement and resources of a
 /// service. Environment variables are listed by name only. `networks` has the ID and the name of
 /// each network.
-pub(in crate::action::plan) fn describe(spec: &Value, networks: &[(&str, &str)]) -> Vec<String> {
+pub(in crate::plan) fn describe(spec: &Value, networks: &[(&str, &str)]) -> Vec<String> {
     let template = &spec["TaskTemplate"];
     let container = &template["ContainerSpec"];
     let image = container["Image"].as_str().unwrap_or_default();

@@ -6,20 +6,18 @@ use std::{
 };
 
 use serde_json::Value;
+use skep_cluster::{
+    Mode, RestartCondition, Service, Store, Task, TaskState, Timestamp, UpdateStatus,
+    history::{IdleState, TaskHistory, confirmed_crash_loop},
+    scheduling::may_run,
+};
 
 use super::{
     Blocker, Recording, StackAction, StackChange, StackPlan, StackWarning, rollback::is_unfinished,
 };
 use crate::{
-    action::{
-        plan::{OutlineLine, Step, document::replicas},
-        spec::StackObject,
-    },
-    cluster::{
-        Mode, RestartCondition, Service, Store, Task, TaskState, Timestamp, UpdateStatus,
-        history::{IdleState, TaskHistory, confirmed_crash_loop},
-        scheduling::may_run,
-    },
+    plan::{OutlineLine, Step, document::replicas},
+    spec::StackObject,
 };
 
 /// The state that a dependency has to reach.
@@ -32,7 +30,7 @@ pub enum Condition {
 
 impl Condition {
     /// Parses the `condition` of a `depends_on` entry.
-    pub(in crate::action) fn parse(condition: &Value) -> Self {
+    pub(crate) fn parse(condition: &Value) -> Self {
         match condition.as_str() {
             Some("service_healthy") => Self::Healthy,
             Some("service_completed_successfully") => Self::Completed,

@@ -3,26 +3,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
+use skep_cluster::{
+    Drift, IMAGE_LABEL, ServiceDrift, Store,
+    rotation::{is_truncated_version, rotation_family},
+    spec::{FieldDiff, TRANSFER_LABEL, field_label, is_stopped_spec, items, variables},
+};
 
 use super::{
     Content, Recording, StackAction, StackChange, StackPlan, StackWarning, name_of,
     rotate::{may_be_same_family, reference_fields},
 };
 use crate::{
-    action::{
-        plan::{
-            Risk,
-            document::replicas,
-            effects::{WiringChange, subnets, volumes::split_risks},
-            history::is_same_image,
-        },
-        spec::{StackObject, VolumeChange, image::image_of},
+    plan::{
+        Risk,
+        document::replicas,
+        effects::{WiringChange, subnets, volumes::split_risks},
+        history::is_same_image,
     },
-    cluster::{
-        Drift, IMAGE_LABEL, ServiceDrift, Store,
-        rotation::{is_truncated_version, rotation_family},
-        spec::{FieldDiff, TRANSFER_LABEL, field_label, is_stopped_spec, items, variables},
-    },
+    spec::{StackObject, VolumeChange, image::image_of},
 };
 
 /// Adds the warnings that apply to the whole plan.

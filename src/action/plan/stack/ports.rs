@@ -6,14 +6,12 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
+use skep_cluster::{PublishMode, Service, Store};
 
 use super::{Blocker, StackAction, StackChange, StackWarning};
 use crate::{
-    action::{
-        plan::{Document, Refusal},
-        spec::StackObject,
-    },
-    cluster::{PublishMode, Service, Store},
+    plan::{Document, Refusal},
+    spec::StackObject,
 };
 
 /// A port that a service publishes on the nodes.
@@ -164,7 +162,7 @@ pub(super) fn conflict_blockers(changes: &[StackChange], store: &Store) -> Vec<B
 ///
 /// # Errors
 /// Returns the ports that other services publish.
-pub(in crate::action::plan) fn check_ports_available(
+pub(in crate::plan) fn check_ports_available(
     document: &Document,
     together: &[Document],
     after: &Value,

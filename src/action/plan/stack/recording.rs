@@ -7,14 +7,11 @@ use std::{
 };
 
 use serde_json::Value;
+use skep_base::{sort::SharedSort, text::shell_quote};
+use skep_cluster::{STACK_LABEL, ServiceId};
 
 use super::{Blocker, Dependency, StackWarning};
-use crate::{
-    action::spec::StackObject,
-    cluster::{STACK_LABEL, ServiceId},
-    sort::SharedSort,
-    text::shell_quote,
-};
+use crate::spec::StackObject;
 
 /// Registry credentials as the CLI sends them to the engine. They are never displayed.
 #[derive(Clone, PartialEq, Eq)]

@@ -3,20 +3,18 @@
 use std::borrow::Cow;
 
 use serde_json::{Value, json};
+use skep_base::text::shell_quote;
+use skep_cluster::{RestartCondition, ServiceId, Store, TaskState, spec::same_spec};
 
 use super::{
     RecordedWrite, Recording, SkipReason, StackWarning, WriteTarget, matches_write, name_of,
 };
 use crate::{
-    action::{
-        plan::{
-            Change, Document, PastDeploy, ReadBack, Step, Target, history::with_force_update_of,
-            references::relink_references, rollout::policy::set_policy,
-        },
-        spec::StackObject,
+    plan::{
+        Change, Document, PastDeploy, ReadBack, Step, Target, history::with_force_update_of,
+        references::relink_references, rollout::policy::set_policy,
     },
-    cluster::{RestartCondition, ServiceId, Store, TaskState, spec::same_spec},
-    text::shell_quote,
+    spec::StackObject,
 };
 
 /// An object that a deploy has written.

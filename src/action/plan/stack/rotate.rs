@@ -4,15 +4,13 @@ use std::num::NonZeroU32;
 
 use ring::{digest, pbkdf2};
 use serde_json::Value;
+use skep_cluster::{
+    rotation::{FAMILY_LABEL, HASH_DIGITS, family_name, is_truncated_version, version_prefix},
+    spec::items,
+};
 
 use super::{KnownObjects, RecordedWrite, Recording, StackWarning, WriteTarget, id_of, name_of};
-use crate::{
-    action::spec::StackObject,
-    cluster::{
-        rotation::{FAMILY_LABEL, HASH_DIGITS, family_name, is_truncated_version, version_prefix},
-        spec::items,
-    },
-};
+use crate::spec::StackObject;
 
 /// The number of PBKDF2 rounds for the hash of a secret. Anyone can read the name of a secret, so
 /// guessing the content from the hash must be expensive.

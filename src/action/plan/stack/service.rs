@@ -1,27 +1,25 @@
 //! Plans the services of a deploy by comparing normalized specs and predicting the effect on tasks.
 
 use serde_json::{Value, json};
+use skep_base::text::pluralize;
+use skep_cluster::{IMAGE_LABEL, Store};
 
 use super::{
     RecordedWrite, Recording, StackAction, StackChange, StackWarning, WriteTarget, id_of, name_of,
     new_service,
 };
 use crate::{
-    action::{
-        plan::{
-            CanaryError, Change, Document, Risk, Uptime,
-            document::set_field,
-            effects::{
-                self, Prediction, assess_removal, placement::predict_new_service,
-                predict_moved_tag, reruns::count_outdated_in_unfinished_update,
-            },
-            outline::named_differences,
-            rollout::{policy::update_policy, with_canary_policy},
+    plan::{
+        CanaryError, Change, Document, Risk, Uptime,
+        document::set_field,
+        effects::{
+            self, Prediction, assess_removal, placement::predict_new_service, predict_moved_tag,
+            reruns::count_outdated_in_unfinished_update,
         },
-        spec::StackObject,
+        outline::named_differences,
+        rollout::{policy::update_policy, with_canary_policy},
     },
-    cluster::{IMAGE_LABEL, Store},
-    text::pluralize,
+    spec::StackObject,
 };
 
 /// Plans the change to a service. Returns `None` if an existing service is missing from the

@@ -4,19 +4,16 @@ use std::{sync::Arc, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Map, Value, json};
+use skep_base::{sort::SharedSort, text::pluralize};
+use skep_cluster::{
+    MAX_SILENCE_DURATION, MAX_SILENCE_FIELD_BYTES, Silence, SilenceScope, StatePart, Store,
+    Timestamp,
+};
 
 use super::{KnownObjects, RecordedWrite, Recording, StackChange, WriteTarget, id_of};
 use crate::{
-    action::{
-        plan::{OutlineLine, PlanOutline, Severity, Verdict},
-        spec::StackObject,
-    },
-    cluster::{
-        MAX_SILENCE_DURATION, MAX_SILENCE_FIELD_BYTES, Silence, SilenceScope, StatePart, Store,
-        Timestamp,
-    },
-    sort::SharedSort,
-    text::pluralize,
+    plan::{OutlineLine, PlanOutline, Severity, Verdict},
+    spec::StackObject,
 };
 
 const NAME_PREFIX: &str = "skep-silence-";

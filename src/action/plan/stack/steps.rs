@@ -9,21 +9,19 @@ use std::{
 };
 
 use serde_json::Value;
+use skep_cluster::{
+    StackDeploy,
+    grant::WriteGrant,
+    spec::{CurrentSpec, same_spec},
+};
 
 use super::{StackAction, StackChange, StackPlan, WriteTarget};
 use crate::{
-    action::{
-        plan::{
-            ApprovalError, Change, Confirmation, Document, Step, Target,
-            command::{quote_arg, update_command},
-        },
-        spec::{StackObject, mask_text},
+    plan::{
+        ApprovalError, Change, Confirmation, Document, Step, Target,
+        command::{quote_arg, update_command},
     },
-    cluster::{
-        StackDeploy,
-        spec::{CurrentSpec, same_spec},
-    },
-    grant::WriteGrant,
+    spec::{StackObject, mask_text},
 };
 
 /// A stack plan that the user has confirmed. Only [`StackPlan::approve`] creates this type.
@@ -84,13 +82,13 @@ impl StackPlan {
     }
 
     /// Returns true if the plan deploys its services, rather than only restoring their policies.
-    pub(in crate::action) fn is_deploy(&self) -> bool {
+    pub(crate) fn is_deploy(&self) -> bool {
         self.is_deploy
     }
 
     /// Returns true if the plan counts as a new deploy. Undoing a deploy does not, because it
     /// reinstates the previous deploy.
-    pub(in crate::action) fn is_new_deploy(&self) -> bool {
+    pub(crate) fn is_new_deploy(&self) -> bool {
         self.is_deploy && self.undone.is_none()
     }
 
@@ -254,7 +252,7 @@ impl ApprovedStack {
     }
 
     /// Returns the steps that were applied earlier, and the steps to apply.
-    pub(in crate::action) fn split_steps(&self) -> (Vec<Step>, Vec<Step>) {
+    pub(crate) fn split_steps(&self) -> (Vec<Step>, Vec<Step>) {
         let mut earlier = self.plan.steps();
         let range = self.only_steps.clone().unwrap_or(0..earlier.len());
         earlier.truncate(range.end);
@@ -263,13 +261,13 @@ impl ApprovedStack {
     }
 
     /// Returns the part of the approval that applies only the steps in `range`.
-    pub(in crate::action) fn only_steps(&self, range: Range<usize>) -> Self {
+    pub(crate) fn only_steps(&self, range: Range<usize>) -> Self {
         Self { plan: Arc::clone(&self.plan), only_steps: Some(range), held: Arc::default() }
     }
 
     /// Keeps `guard` alive until every clone of this stage is dropped. The tracker keeps one clone
     /// while it waits to send the next stage.
-    pub(in crate::action) fn hold(&self, guard: impl Debug + Send + Sync + 'static) {
+    pub(crate) fn hold(&self, guard: impl Debug + Send + Sync + 'static) {
         let _ = self.held.set(Box::new(guard));
     }
 
@@ -372,7 +370,7 @@ pub fn matches_write(step: &Step, current: &Value) -> bool {
 }
 
 /// Returns the spec that `step` wrote, with the real IDs of the objects that were created for it.
-pub(in crate::action) fn written_spec(step: &Step, current: &Value) -> Value {
+pub(crate) fn written_spec(step: &Step, current: &Value) -> Value {
     // Predefined networks such as `host` are sent by name, and their IDs differ in each Swarm.
     let mut requested = step.after.clone();
     CreatedIds::copy_ids_from(current, &mut requested);

@@ -2,21 +2,22 @@
 
 use std::{cmp::Reverse, collections::HashSet};
 
-use super::{Blocker, StackAction, StackChange, StackPlan, StackWarning};
-use crate::{
-    action::{
-        plan::{
-            Level, ObjectChange, OutlineLine, PlanOutline, Risk, ServiceRow, Severity, Suggestion,
-            Warning, outline::sort_rows, rollout::policy::set_policy, warning::notices,
-        },
-        spec::StackObject,
-    },
-    cluster::{
-        Store,
-        spec::{field_label, without_image_label},
-    },
+use skep_base::{
     sort::SharedSort,
     text::{name_list, pluralize},
+};
+use skep_cluster::{
+    Store,
+    spec::{field_label, without_image_label},
+};
+
+use super::{Blocker, StackAction, StackChange, StackPlan, StackWarning};
+use crate::{
+    plan::{
+        Level, ObjectChange, OutlineLine, PlanOutline, Risk, ServiceRow, Severity, Suggestion,
+        Warning, outline::sort_rows, rollout::policy::set_policy, warning::notices,
+    },
+    spec::StackObject,
 };
 
 impl StackAction {

@@ -2,7 +2,7 @@
 
 use std::{fmt, path::PathBuf};
 
-use crate::text::shell_quote;
+use skep_base::text::shell_quote;
 
 /// The unset variables of a deploy. Holds names only, never values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

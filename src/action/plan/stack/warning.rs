@@ -7,15 +7,13 @@ use std::{
 };
 
 use serde::{Serialize, Serializer};
+use skep_base::text::{format_duration_exact, pluralize};
+use skep_cluster::{UnfinishedDeploy, hosts::NetworkInUse, spec::QuotedVariables};
 
 use super::{UnsetVariables, ignored_keys::unsupported_key};
 use crate::{
-    action::{
-        plan::{Risk, Severity, Warning, WarningKey},
-        spec::StackObject,
-    },
-    cluster::{UnfinishedDeploy, hosts::NetworkInUse, spec::QuotedVariables},
-    text::{format_duration_exact, pluralize},
+    plan::{Risk, Severity, Warning, WarningKey},
+    spec::StackObject,
 };
 
 /// The Compose keys whose loss does not change how a service behaves.
@@ -193,7 +191,7 @@ pub enum SkipReason {
 
 /// The kind and subject of a warning, without its wording and figures.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(in crate::action::plan) enum StackWarningKey {
+pub(in crate::plan) enum StackWarningKey {
     Service(WarningKey),
     Stack(Discriminant<StackWarning>, String),
 }
@@ -290,7 +288,7 @@ impl StackWarning {
     ///
     /// For example, skep learns of its own aborted deploy only after it has shown the next plan.
     /// That does not make the plan more dangerous.
-    pub(in crate::action::plan) fn keys(&self) -> Vec<StackWarningKey> {
+    pub(in crate::plan) fn keys(&self) -> Vec<StackWarningKey> {
         let subject = match self {
             _ if self.severity() == Severity::Note => return Vec::new(),
             Self::Service(warning) => {

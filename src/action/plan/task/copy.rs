@@ -1,17 +1,15 @@
 //! Plans a copy between the local file system and a task's container.
 
+use skep_base::text::{shell_quote, truncate_message};
+use skep_cluster::{Store, grant::ClusterNo};
+
 use super::{
     find::find_task,
     operation::{CopyDirection, FileCopy, MountPoints, RemotePath, TaskOperation},
     outline::{TaskPlan, container_details},
     warning::{TaskRefusal, TaskWarning},
 };
-use crate::{
-    action::plan::{ConfirmMode, shell::TaskContainer},
-    cluster::Store,
-    grant::ClusterNo,
-    text::{shell_quote, truncate_message},
-};
+use crate::plan::{ConfirmMode, shell::TaskContainer};
 
 /// The maximum length of a path in bytes, as on Linux.
 const MAX_PATH_LEN: usize = 4096;

@@ -1,8 +1,7 @@
 //! Passes a one-off command to an entrypoint without losing any of its arguments.
 
 use serde_json::{Map, Value, json};
-
-use crate::text::shell_quote;
+use skep_base::text::shell_quote;
 
 const SHELLS: [&str; 6] = ["sh", "bash", "ash", "dash", "ksh", "zsh"];
 

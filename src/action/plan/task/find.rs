@@ -1,9 +1,7 @@
 //! Resolves the name or ID of a task that the user typed.
 
-use crate::{
-    cluster::{Store, Task, TaskState},
-    sort::SharedSort,
-};
+use skep_base::sort::SharedSort;
+use skep_cluster::{Store, Task, TaskState};
 
 /// The maximum number of candidates listed when a name is ambiguous.
 const MAX_CANDIDATES: usize = 8;

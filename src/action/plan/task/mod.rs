@@ -15,6 +15,16 @@ mod warning;
 
 use std::cmp::Reverse;
 
+use skep_base::{
+    sort::SharedSort,
+    text::{name_list, pluralize},
+};
+use skep_cluster::{
+    Service, Store, Task, Timestamp,
+    grant::{ClusterNo, Grant},
+    hosts::NodeQuery,
+};
+
 pub use self::{
     entrypoint::Invocation,
     find::{FindTaskError, find_task},
@@ -28,13 +38,7 @@ use super::{
     ApprovalError, ApprovedShell, ConfirmMode, Confirmation, Severity, ShellPlan,
     transfer::TransferRequest,
 };
-use crate::{
-    action::spec::mask::mask_command,
-    cluster::{Service, Store, Task, Timestamp, hosts::NodeQuery},
-    grant::{ClusterNo, Grant},
-    sort::SharedSort,
-    text::{name_list, pluralize},
-};
+use crate::spec::mask::mask_command;
 
 /// An operation as the user requested it, before any name has been resolved.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,6 +4,12 @@
 //! not do, because Swarm retries a failed job whatever its restart policy says.
 
 use serde_json::{Map, Value, json};
+use skep_base::text::{name_list, shell_quote};
+use skep_cluster::{
+    Mount, ONE_OFF_LABEL, Service, Store, Timestamp,
+    grant::ClusterNo,
+    spec::{items, without_temporary_changes},
+};
 
 use super::{
     entrypoint::Invocation,
@@ -13,15 +19,7 @@ use super::{
     placeholders::Placeholders,
     warning::{TaskRefusal, TaskWarning},
 };
-use crate::{
-    action::{plan::ConfirmMode, spec::mask::mask_command},
-    cluster::{
-        Mount, ONE_OFF_LABEL, Service, Store, Timestamp,
-        spec::{items, without_temporary_changes},
-    },
-    grant::ClusterNo,
-    text::{name_list, shell_quote},
-};
+use crate::{plan::ConfirmMode, spec::mask::mask_command};
 
 /// The length of the service's name that fits into Swarm's limit of 63 along with the suffix.
 const MAX_NAME_PREFIX_LEN: usize = 50;

@@ -4,15 +4,13 @@
 use std::sync::Arc;
 
 use serde_json::Value;
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    Availability, Mount, Node, NodeState, Service, Store, Task, scheduling::unmet_constraint,
+    spec::items, volumes::locate_data,
+};
 
 use super::warning::{TaskRefusal, TaskWarning};
-use crate::{
-    cluster::{
-        Availability, Mount, Node, NodeState, Service, Store, Task, scheduling::unmet_constraint,
-        spec::items, volumes::locate_data,
-    },
-    sort::SharedSort,
-};
 
 /// Where a command runs.
 pub(super) struct Placement<'s> {

@@ -6,13 +6,11 @@ use std::{
 };
 
 use serde_json::Value;
+use skep_cluster::{Mount, NodeId, ServiceId};
 
-use crate::{
-    action::plan::{
-        shell::{ShellPlan, TaskContainer},
-        transfer::TransferPlan,
-    },
-    cluster::{Mount, NodeId, ServiceId},
+use crate::plan::{
+    shell::{ShellPlan, TaskContainer},
+    transfer::TransferPlan,
 };
 
 /// An operation whose targets have been resolved.

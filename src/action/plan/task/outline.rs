@@ -1,15 +1,13 @@
 //! The task plan that the user reviews, and the formatting that all operations share.
 
+use skep_cluster::{Store, grant::ClusterNo};
+
 use super::{operation::TaskOperation, warning::TaskWarning};
-use crate::{
-    action::plan::{
-        ConfirmMode, OutlineLine, PlanOutline, RequestGap, Risk, ServiceRow, Severity, Suggestion,
-        Uptime, Verdict,
-        shell::TaskContainer,
-        transfer::{Transfer, TransferRefusal, TransferWarning},
-    },
-    cluster::Store,
-    grant::ClusterNo,
+use crate::plan::{
+    ConfirmMode, OutlineLine, PlanOutline, RequestGap, Risk, ServiceRow, Severity, Suggestion,
+    Uptime, Verdict,
+    shell::TaskContainer,
+    transfer::{Transfer, TransferRefusal, TransferWarning},
 };
 
 /// An outline of an operation on tasks, awaiting confirmation.

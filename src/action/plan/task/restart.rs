@@ -1,23 +1,22 @@
 //! Plans the restart of one task. Swarm has no API for that, so skep stops the task's container and
 //! relies on the restart policy to replace the task.
 
+use skep_base::text::{format_duration, shell_quote};
+use skep_cluster::{
+    RestartCondition, Service, Store, Task,
+    grant::ClusterNo,
+    scheduling::{is_eligible, no_restart_after_exit},
+};
+
 use super::{
     operation::{TaskOperation, TaskRestart},
     outline::{TaskPlan, container_details},
     warning::{TaskRefusal, TaskWarning},
 };
-use crate::{
-    action::plan::{
-        ConfirmMode,
-        effects::{Prediction, Starts, Turnover, volumes::bind_mount_risk},
-        shell::TaskContainer,
-    },
-    cluster::{
-        RestartCondition, Service, Store, Task,
-        scheduling::{is_eligible, no_restart_after_exit},
-    },
-    grant::ClusterNo,
-    text::{format_duration, shell_quote},
+use crate::plan::{
+    ConfirmMode,
+    effects::{Prediction, Starts, Turnover, volumes::bind_mount_risk},
+    shell::TaskContainer,
 };
 
 pub(super) fn plan(

@@ -1,13 +1,11 @@
 //! Presents a transfer as a task plan, so that it shares their confirmation and their progress.
 
+use skep_cluster::{Store, Timestamp, grant::ClusterNo};
+
 use super::{TaskOperation, TaskPlan, TaskRefusal, TaskWarning};
-use crate::{
-    action::plan::{
-        ConfirmMode,
-        transfer::{self, TransferRequest},
-    },
-    cluster::{Store, Timestamp},
-    grant::ClusterNo,
+use crate::plan::{
+    ConfirmMode,
+    transfer::{self, TransferRequest},
 };
 
 pub(super) fn plan(

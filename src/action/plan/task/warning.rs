@@ -2,13 +2,12 @@
 
 use std::fmt;
 
+use skep_cluster::scheduling::NoRestart;
+
 use super::find::FindTaskError;
-use crate::{
-    action::plan::{
-        Risk, Severity, ShellRefusal,
-        transfer::{TransferRefusal, TransferWarning},
-    },
-    cluster::scheduling::NoRestart,
+use crate::plan::{
+    Risk, Severity, ShellRefusal,
+    transfer::{TransferRefusal, TransferWarning},
 };
 
 /// The reason why an operation on tasks can't be planned.

@@ -3,26 +3,26 @@
 use std::{collections::BTreeMap, path::Path};
 
 use serde_json::Value;
+use skep_base::{
+    sort::SharedSort,
+    text::{name_list, pluralize, shell_quote, truncate_message},
+};
+use skep_cluster::{
+    Mount, Node, Service, Store, Task,
+    history::IdleState,
+    scheduling::may_run,
+    spec::items,
+    volumes::{
+        Lineage, STRAY_WARNING_PERIOD, Staleness, Storage, VolumeCopy, VolumeUse, VolumeUser,
+        idle_copies, locate_data,
+    },
+};
 
 use super::{
     Backup, BackupMode, CopyChoice, Hold, Restore, Site, Transfer, TransferRefusal,
     TransferWarning,
     draft::{Draft, Planned, reject_foreign_containers, site_names, with_size},
     output::RESTORED_FILE_LABEL,
-};
-use crate::{
-    cluster::{
-        Mount, Node, Service, Store, Task,
-        history::IdleState,
-        scheduling::may_run,
-        spec::items,
-        volumes::{
-            Lineage, STRAY_WARNING_PERIOD, Staleness, Storage, VolumeCopy, VolumeUse, VolumeUser,
-            idle_copies, locate_data,
-        },
-    },
-    sort::SharedSort,
-    text::{name_list, pluralize, shell_quote, truncate_message},
 };
 
 /// The maximum length of a volume name. It leaves room for the suffix of a safety volume within the

@@ -2,21 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use super::{Destination, Existing, Site, TransferRefusal, TransferWarning};
-use crate::{
-    cluster::{
-        Node, NodeId, Store, Timestamp,
-        hosts::NodeQuery,
-        volumes::{Lineage, NodeSurvey, Staleness, SurveyQuery, VolumeCopy, VolumeUser},
-    },
+use skep_base::{
     sort::SharedSort,
     text::{format_bytes, name_list},
 };
+use skep_cluster::{
+    Node, NodeId, Store, Timestamp,
+    hosts::NodeQuery,
+    volumes::{Lineage, NodeSurvey, Staleness, SurveyQuery, VolumeCopy, VolumeUser},
+};
+
+use super::{Destination, Existing, Site, TransferRefusal, TransferWarning};
 
 pub(super) type Planned<T> = Result<T, TransferRefusal>;
 
 /// The description of a transfer, which grows as the transfer is planned.
-pub(in crate::action::plan) struct Draft<'s> {
+pub(in crate::plan) struct Draft<'s> {
     pub(super) store: &'s Store,
     pub(super) id: String,
     pub(super) query: NodeQuery,

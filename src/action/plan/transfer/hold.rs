@@ -6,32 +6,29 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use serde_json::Value;
+use skep_cluster::{
+    Mode, Mount, NodeId, Service, ServiceId,
+    scheduling::{Constraint, may_run},
+    spec::{
+        PIN_LABEL, STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, TEMPORARY_PIN_LABEL,
+        TRANSFER_LABEL, TRANSFER_OWNER_LABEL, TRANSFER_STAYS_STOPPED_LABEL, TRANSFER_TARGET_LABEL,
+        is_stopped_spec, items, remove_start_pin, remove_transfer_labels, undo_stop,
+    },
+    volumes::{Storage, Stray},
+};
 
 use super::{
     Site, TransferRefusal, TransferWarning,
     draft::{Draft, Planned},
 };
-use crate::{
-    action::plan::{
-        DocumentError, Starts,
-        document::{replicas, set_field},
-        effects::{
-            Turnover, running_tasks,
-            volumes::{allowed_nodes, may_stay_behind, pin_constraint},
-        },
-        fix::add_constraint,
+use crate::plan::{
+    DocumentError, Starts,
+    document::{replicas, set_field},
+    effects::{
+        Turnover, running_tasks,
+        volumes::{allowed_nodes, may_stay_behind, pin_constraint},
     },
-    cluster::{
-        Mode, Mount, NodeId, Service, ServiceId,
-        scheduling::{Constraint, may_run},
-        spec::{
-            PIN_LABEL, STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, TEMPORARY_PIN_LABEL,
-            TRANSFER_LABEL, TRANSFER_OWNER_LABEL, TRANSFER_STAYS_STOPPED_LABEL,
-            TRANSFER_TARGET_LABEL, is_stopped_spec, items, remove_start_pin,
-            remove_transfer_labels, undo_stop,
-        },
-        volumes::{Storage, Stray},
-    },
+    fix::add_constraint,
 };
 
 /// The engine's default for the time between SIGTERM and SIGKILL.
@@ -141,7 +138,7 @@ fn stop(spec: &mut Value, node: Option<&NodeId>) -> Result<(), DocumentError> {
 }
 
 /// Returns true if `constraint` selects one node by its name or its ID.
-pub(in crate::action::plan) fn is_pin(constraint: &str) -> bool {
+pub(in crate::plan) fn is_pin(constraint: &str) -> bool {
     let is_identity = |key: &str| {
         ["node.hostname", "node.id"].iter().any(|identity| key.eq_ignore_ascii_case(identity))
     };

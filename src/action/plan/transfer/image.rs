@@ -1,12 +1,13 @@
 //! Plans the copy of an image from a node that has it to other nodes.
 
+use skep_base::text::{pluralize, shell_quote};
+use skep_cluster::{
+    Platform, hosts::is_image_id, scheduling::supports_platform, volumes::ImageBuild,
+};
+
 use super::{
     ImageCopy, Site, Transfer, TransferRefusal, TransferWarning,
     draft::{Draft, Planned, site_names, with_size},
-};
-use crate::{
-    cluster::{Platform, hosts::is_image_id, scheduling::supports_platform, volumes::ImageBuild},
-    text::{pluralize, shell_quote},
 };
 
 pub(super) fn plan(

@@ -1,11 +1,10 @@
 //! The warnings of a transfer, and the reasons why one can't be planned.
 
+use skep_base::text::format_bytes;
+use skep_cluster::volumes::{Copies, StaleCopy, Staleness};
+
 use super::SecondFile;
-use crate::{
-    action::plan::{Risk, Severity, warning::message::unpin_advice},
-    cluster::volumes::{Copies, StaleCopy, Staleness},
-    text::format_bytes,
-};
+use crate::plan::{Risk, Severity, warning::message::unpin_advice};
 
 /// The reason why a transfer can't be planned.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

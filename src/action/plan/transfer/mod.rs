@@ -15,6 +15,11 @@ mod output;
 mod relocate;
 
 use serde_json::Value;
+use skep_cluster::{
+    StatePart, Store, Timestamp,
+    hosts::NodeQuery,
+    spec::{TEMPORARY_PIN_LABEL, TRANSFER_LABEL},
+};
 
 use self::draft::Draft;
 pub(super) use self::hold::is_pin;
@@ -27,11 +32,6 @@ pub use self::{
         Restore, Site, Transfer, TransferRequest,
     },
     output::{ArchiveInfo, Protection, Recovery, SecondFile},
-};
-use crate::cluster::{
-    StatePart, Store, Timestamp,
-    hosts::NodeQuery,
-    spec::{TEMPORARY_PIN_LABEL, TRANSFER_LABEL},
 };
 
 /// A transfer, or the reason why the state of the nodes prevents it.

@@ -2,11 +2,12 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
-use super::{ArchiveInfo, Hold, output::RESTORED_FILE_LABEL};
-use crate::cluster::{
+use skep_cluster::{
     NodeId, Timestamp,
     volumes::{ImageBuild, Lineage},
 };
+
+use super::{ArchiveInfo, Hold, output::RESTORED_FILE_LABEL};
 
 /// A transfer as the user requested it. A path of `None` stands for a standard stream.
 #[derive(Clone, Debug, PartialEq, Eq)]

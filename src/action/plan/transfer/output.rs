@@ -6,14 +6,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{Backup, Site};
-use crate::{
-    cluster::{
-        Timestamp,
-        volumes::{Lineage, Source},
-    },
-    text::{name_list, shell_quote, truncate_message},
+use skep_base::text::{name_list, shell_quote, truncate_message};
+use skep_cluster::{
+    Timestamp,
+    volumes::{Lineage, Source},
 };
+
+use super::{Backup, Site};
 
 /// The volume label that identifies the restored archive, if that archive records no source.
 pub(super) const RESTORED_FILE_LABEL: &str = "skep.origin.file";

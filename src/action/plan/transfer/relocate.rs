@@ -2,23 +2,22 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use skep_base::text::{format_duration, shell_quote};
+use skep_cluster::{
+    Availability, Mode, Node, NodeId, Service, Store,
+    scheduling::{supports_platform, unmet_constraint},
+    spec::STOPPED_LABEL,
+    volumes::{DataLocation, Staleness, VolumeUse, locate_data},
+};
+
 use super::{
     Destination, Existing, Move, MovedVolume, Site, Transfer, TransferRefusal, TransferWarning,
     draft::{Draft, Planned, reject_foreign_containers, require_plain, site_names, with_size},
     hold::is_pin,
 };
-use crate::{
-    action::plan::{
-        Risk, Starts,
-        effects::{Turnover, running_tasks, volumes::pin_constraint},
-    },
-    cluster::{
-        Availability, Mode, Node, NodeId, Service, Store,
-        scheduling::{supports_platform, unmet_constraint},
-        spec::STOPPED_LABEL,
-        volumes::{DataLocation, Staleness, VolumeUse, locate_data},
-    },
-    text::{format_duration, shell_quote},
+use crate::plan::{
+    Risk, Starts,
+    effects::{Turnover, running_tasks, volumes::pin_constraint},
 };
 
 /// The assumed copy rate for estimating the downtime, in bytes per second.

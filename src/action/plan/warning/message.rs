@@ -2,11 +2,10 @@
 
 use std::fmt;
 
-use crate::{
-    action::plan::{OverlapCause, Starts, command::quote_arg},
-    cluster::{RegistryError, UpdateState},
-    text::{format_bytes, format_duration_exact, name_list, pluralize},
-};
+use skep_base::text::{format_bytes, format_duration_exact, name_list, pluralize};
+use skep_cluster::{RegistryError, UpdateState};
+
+use crate::plan::{OverlapCause, Starts, command::quote_arg};
 
 use super::{Impact, OnFailure, Risk, SHORT_DIGEST_LEN, Warning};
 
@@ -441,7 +440,7 @@ impl Impact {
 }
 
 /// Returns the clause that follows the advice to copy an image. A copy has no digest.
-pub(in crate::action::plan) fn unpin_advice(service: &str, tag: &str, has_digest: bool) -> String {
+pub(in crate::plan) fn unpin_advice(service: &str, tag: &str, has_digest: bool) -> String {
     if has_digest {
         format!(
             ", and unpin the digest with 'skep service update {service} --no-resolve-image --image \

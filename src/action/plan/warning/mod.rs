@@ -13,18 +13,17 @@ use std::{
     time::Duration,
 };
 
+use skep_cluster::{
+    NodeState, RegistryError, UpdateState,
+    scheduling::{NoRestart, StartFirstConflict},
+    spec::SpecFault,
+    wiring::Affected,
+};
+
 pub use self::consequence::Consequence;
 pub(super) use self::notices::notices;
 use super::{NewFault, OverlapCause, Shortage, Starts};
-use crate::{
-    action::spec::{Adjustment, VolumeChange},
-    cluster::{
-        NodeState, RegistryError, UpdateState,
-        scheduling::{NoRestart, StartFirstConflict},
-        spec::SpecFault,
-        wiring::Affected,
-    },
-};
+use crate::spec::{Adjustment, VolumeChange};
 
 /// The length of `sha256:` plus the 12 digits that Docker shows of a digest.
 pub(super) const SHORT_DIGEST_LEN: usize = 19;

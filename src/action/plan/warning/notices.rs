@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use skep_base::text::name_list;
+
 use super::{Risk, Severity, Warning};
-use crate::text::name_list;
 
 /// Returns the text of the warnings that the verdict does not stand in for.
-pub(in crate::action::plan) fn notices(
+pub(in crate::plan) fn notices(
     warnings: impl IntoIterator<Item = Warning>,
 ) -> Vec<(Severity, String)> {
     let mut groups: Vec<Vec<Warning>> = Vec::new();

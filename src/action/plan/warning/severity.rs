@@ -1,7 +1,7 @@
 //! Decides how much attention each risk needs.
 
 use super::{Impact, Risk, Severity};
-use crate::action::plan::{OverlapCause, Starts};
+use crate::plan::{OverlapCause, Starts};
 
 impl Risk {
     #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]

@@ -11,12 +11,10 @@
 
 use serde_json::{Map, Value};
 use similar::DiffTag;
+use skep_cluster::spec::{Field, Kind, Unit, child_path, field_names, items};
 
 use super::{DiffLine, Mark, all_lines, edits};
-use crate::{
-    action::spec::yaml::to_yaml,
-    cluster::spec::{Field, Kind, Unit, child_path, field_names, items},
-};
+use crate::spec::yaml::to_yaml;
 
 /// Returns the diff of two specs whose secrets are already masked.
 pub(super) fn diff(mut before: Value, mut after: Value) -> Vec<DiffLine> {

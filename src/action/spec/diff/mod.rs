@@ -10,12 +10,12 @@ use similar::{
     algorithms::{Capture, Compact, Replace, myers},
     group_diff_ops,
 };
+use skep_cluster::{SECRET_PLACEHOLDER, spec::items};
 
 use super::{
     mask::{collect_secrets, mask_document, mask_known_in_document},
     yaml::to_yaml,
 };
-use crate::cluster::{SECRET_PLACEHOLDER, spec::items};
 
 /// The number of unchanged lines shown around a change in a text.
 const CONTEXT_LINES: usize = 2;

@@ -11,6 +11,7 @@ mod template;
 use std::net::IpAddr;
 
 use serde_json::Value;
+use skep_cluster::{StatePart, Store, spec::select};
 
 pub use self::{
     rejection::{ApiVersion, Rejection},
@@ -19,7 +20,6 @@ pub use self::{
 };
 pub use self::{service::check_service, stored::adjust};
 use super::StackObject;
-use crate::cluster::{StatePart, Store, spec::select};
 
 pub const SECRET_LIMIT: usize = 500 * 1024;
 pub const CONFIG_LIMIT: usize = 1000 * 1024;

@@ -1,7 +1,9 @@
 //! The reasons for which the engine rejects a spec.
 
+use skep_cluster::spec::Quantity;
+
 use super::TemplateError;
-use crate::{action::spec::ImageError, cluster::spec::Quantity};
+use crate::spec::ImageError;
 
 /// A reason for which the engine would reject a spec, or would store it unsafely.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

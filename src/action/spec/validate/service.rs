@@ -3,17 +3,15 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use skep_cluster::{
+    Store,
+    scheduling::Constraint,
+    spec::{Field, Kind, Quantity},
+    wiring::{PROBE_LABEL, Probe},
+};
 
 use super::{ApiVersion, Rejection, network_targets, select, strings, template};
-use crate::{
-    action::spec::image::{self, image_of},
-    cluster::{
-        Store,
-        scheduling::Constraint,
-        spec::{Field, Kind, Quantity},
-        wiring::{PROBE_LABEL, Probe},
-    },
-};
+use crate::spec::image::{self, image_of};
 
 /// The size limit of a Raft proposal, which holds a service's new and previous specs.
 const PROPOSAL_LIMIT: usize = 1536 * 1024;

@@ -6,9 +6,9 @@
 use std::fmt;
 
 use serde_json::Value;
+use skep_cluster::spec::{Case, Field, Kind, Support, select, select_mut};
 
 use super::{ApiVersion, Rejection};
-use crate::cluster::spec::{Case, Field, Kind, Support, select, select_mut};
 
 /// A field that the engine accepts but does not store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

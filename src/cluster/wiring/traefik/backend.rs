@@ -3,16 +3,15 @@
 
 use std::collections::BTreeMap;
 
+use skep_base::sort::SharedSort;
+
 use super::{
     LabelError, Protocol, Proxy,
     labels::{Kind, Labels, Object, PORT, URL, is_inside, traefik_name},
 };
 use crate::{
-    cluster::{
-        PublishMode, Service,
-        wiring::{Effect, Fault, FaultKind, Topology},
-    },
-    sort::SharedSort,
+    PublishMode, Service,
+    wiring::{Effect, Fault, FaultKind, Topology},
 };
 
 /// The version that renamed `traefik.docker.*` to `traefik.swarm.*`.

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use skep_base::sort::SharedSort;
+
 use super::{
     Configuration, Protocol, ProxyFiles, RouteSource, Router,
     files::{AUTH_ADDRESS, FALLBACK, MEMBERS},
@@ -9,14 +11,11 @@ use super::{
     router_check::redirects_to_https,
 };
 use crate::{
-    cluster::{
-        Service,
-        wiring::{
-            Effect, Entrance, Fault, FaultKind, HostReference, Origin, Route,
-            find_config_references, names::Names,
-        },
+    Service,
+    wiring::{
+        Effect, Entrance, Fault, FaultKind, HostReference, Origin, Route, find_config_references,
+        names::Names,
     },
-    sort::SharedSort,
 };
 
 /// The middlewares that a router's requests pass, including the members of chains.

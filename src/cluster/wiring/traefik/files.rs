@@ -7,13 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 use serde_norway::Value;
+use skep_base::sort::SharedSort;
 
 use super::{
     Protocol, Proxy,
     labels::{Kind, Object, URL},
     logging::ACCESS_LOGS,
 };
-use crate::sort::SharedSort;
 
 pub const MAX_PROXY_FILES: usize = 500;
 pub const MAX_PROXY_FILE_BYTES: usize = 256 << 10;

@@ -208,7 +208,7 @@ pub fn traefik_name(service: &str) -> String {
     Vec::from_iter(words).join("-")
 }
 
-pub(in crate::cluster::wiring) fn is_label(key: &str) -> bool {
+pub(in crate::wiring) fn is_label(key: &str) -> bool {
     key.get(..PREFIX.len()).is_some_and(|prefix| prefix.eq_ignore_ascii_case(PREFIX))
 }
 

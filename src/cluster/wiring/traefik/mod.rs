@@ -19,6 +19,7 @@ mod shadowing;
 use std::{cmp::Reverse, sync::Arc};
 
 use hashbrown::HashMap;
+use skep_base::sort::SharedSort;
 
 pub(super) use self::labels::is_label;
 use self::{
@@ -36,7 +37,7 @@ pub use self::{
     rule::RuleError,
 };
 use super::{Effect, Entrance, Fault, FaultKind, Route, Topology, names::Names};
-use crate::{cluster::Service, sort::SharedSort};
+use crate::Service;
 
 /// Returns true if the labels define a router or a service, and don't turn Traefik off.
 pub(super) fn has_routes(labels: &[(Arc<str>, Arc<str>)]) -> bool {

@@ -8,7 +8,7 @@ use super::{
     logging::ACCESS_LOGS,
     rule::Syntax,
 };
-use crate::cluster::{
+use crate::{
     ClusterInfo, Node, Service,
     object::image_parts,
     wiring::{Effect, Fault, FaultKind},

@@ -6,7 +6,7 @@ use super::{
     labels::{Kind, Object, parse_bool},
     logging::ACCESS_LOGS,
 };
-use crate::cluster::{ServiceId, wiring::HostReference};
+use crate::{ServiceId, wiring::HostReference};
 
 const HOST_FUNCTIONS: [&str; 3] = ["host", "hostheader", "hostsni"];
 
@@ -128,11 +128,7 @@ impl Router {
     }
 
     /// Returns the router of a proxy whose configuration is unknown.
-    pub(in crate::cluster::wiring) fn for_host(
-        source: RouteSource,
-        host: &str,
-        path: Option<&str>,
-    ) -> Self {
+    pub(in crate::wiring) fn for_host(source: RouteSource, host: &str, path: Option<&str>) -> Self {
         let prefix = path.map(|path| format!(" && PathPrefix(`{path}`)")).unwrap_or_default();
         let options = [("rule".to_owned(), format!("Host(`{host}`){prefix}").into())].into();
         let object =

@@ -9,7 +9,7 @@ use super::{
     labels::{self, Kind, Object, PORT},
     rule::{self, Syntax},
 };
-use crate::cluster::wiring::{Effect, Fault, FaultKind, MiddlewareError};
+use crate::wiring::{Effect, Fault, FaultKind, MiddlewareError};
 
 /// Collects the faults of one router.
 pub(super) struct RouterCheck<'c, 'a> {

@@ -3,7 +3,7 @@
 use hashbrown::{HashMap, HashSet};
 
 use super::{EntryPoint, Protocol, Router, backend::Backend};
-use crate::cluster::wiring::{Effect, FaultKind, Route};
+use crate::wiring::{Effect, FaultKind, Route};
 
 /// Adds the faults to `routes`, each of which comes with the service that defines its router.
 pub(super) fn add_faults(routes: &mut [(&Backend<'_>, Route)]) {

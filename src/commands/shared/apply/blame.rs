@@ -2,18 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use crate::{
-    cluster::{ServiceId, Store},
-    commands::shared::read_swarms::read_swarms,
-    connect::ClusterTarget,
-    state::History,
-    triage::{
-        Context, Thresholds,
-        evidence::{Depth, Scope},
-        explain::why::{Explanation, LineStyle, Target},
-        release::has_outside_cause,
-    },
+use skep_cluster::{ServiceId, Store};
+use skep_engine::connect::ClusterTarget;
+use skep_state::History;
+use skep_triage::{
+    Context, Thresholds,
+    evidence::{Depth, Scope},
+    explain::why::{Explanation, LineStyle, Target},
+    release::has_outside_cause,
 };
+
+use crate::shared::read_swarms::read_swarms;
 
 /// What `skep why` finds about a failed release.
 #[derive(Default)]

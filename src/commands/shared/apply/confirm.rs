@@ -4,21 +4,21 @@ use std::io::{BufRead, IsTerminal, Write};
 
 use anyhow::{Context, Result, anyhow};
 use rustix::termios::{QueueSelector, tcflush};
+use skep_action::plan::{ApprovalError, ConfirmMode, Confirmation, PlanOutline, Severity};
+use skep_base::text::clean;
+use skep_cluster::grant::Grant;
+use skep_config::FailOn;
+use skep_engine::connect::ClusterTarget;
 
 use super::{NOT_APPLIED, plan_text, print_plan};
 use crate::{
-    action::plan::{ApprovalError, ConfirmMode, Confirmation, PlanOutline, Severity},
     cli::ConfirmArgs,
-    commands::shared::error::{FAILED, WithExitCode},
-    config::FailOn,
-    connect::ClusterTarget,
-    grant::Grant,
-    text::clean,
+    shared::error::{FAILED, WithExitCode},
 };
 
 /// Where a plan is printed.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(in crate::commands) enum PlanOutput {
+pub(crate) enum PlanOutput {
     Stdout,
     /// Standard output belongs to a command or to a report.
     Stderr,
@@ -28,7 +28,7 @@ pub(in crate::commands) enum PlanOutput {
 
 /// Shows plans and obtains their confirmation. Every command that writes goes through it.
 #[derive(Clone)]
-pub(in crate::commands) struct Reviewer {
+pub(crate) struct Reviewer {
     /// Skips the prompt.
     pub yes: bool,
     pub fail_on: FailOn,

@@ -3,17 +3,15 @@
 use std::time::Duration;
 
 use futures_util::StreamExt;
-
-use crate::{
-    cluster::{
-        Delta, NodeId, SpecSecrets, Store, Task,
-        evidence::{LogTail, Reading},
-    },
-    commands::shared::{output::print_notices, read_swarms::first_manager},
-    connect::{ClusterTarget, evidence_deadline},
-    session::{Collector, LogAccess},
-    triage::{HealthFailure, evidence::EvidenceRequest},
+use skep_cluster::{
+    Delta, NodeId, SpecSecrets, Store, Task,
+    evidence::{LogTail, Reading},
 };
+use skep_engine::connect::{ClusterTarget, evidence_deadline};
+use skep_session::{Collector, LogAccess};
+use skep_triage::{HealthFailure, evidence::EvidenceRequest};
+
+use crate::shared::{output::print_notices, read_swarms::first_manager};
 
 const TIME_LIMIT: Duration = Duration::from_secs(8);
 

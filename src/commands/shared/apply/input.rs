@@ -4,22 +4,19 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
+use skep_action::{
+    plan::{CanaryError, Change, Document, Plan, ResolvedImage, Target},
+    spec::image::{drops_only_digest, image_of},
+};
+use skep_cluster::{RegistryError, grant::ClusterNo};
+use skep_engine::connect::{ClusterTarget, CredentialStore, registry_of};
+use skep_session::{read_login, resolve_image};
 
 use super::{NOT_APPLIED, look_up, read_documents};
-use crate::{
-    action::{
-        plan::{CanaryError, Change, Document, Plan, ResolvedImage, Target},
-        spec::image::{drops_only_digest, image_of},
-    },
-    cluster::RegistryError,
-    commands::shared::{output::print_notices, read_swarms::LoadedCluster},
-    connect::{ClusterTarget, CredentialStore, registry_of},
-    grant::ClusterNo,
-    session::{read_login, resolve_image},
-};
+use crate::shared::{output::print_notices, read_swarms::LoadedCluster};
 
 /// A change and the objects that it applies to.
-pub(in crate::commands) struct PlanInput {
+pub(crate) struct PlanInput {
     pub documents: Vec<Document>,
     pub change: Change,
     /// The lookups for the service's image, or `None` to write the image as it is, without a login.
@@ -29,7 +26,7 @@ pub(in crate::commands) struct PlanInput {
 }
 
 /// How an update uses the registry of the service's image.
-pub(in crate::commands) struct RegistryOptions {
+pub(crate) struct RegistryOptions {
     pub credentials: CredentialStore,
     /// Pin the image to the digest that its tag points to.
     pub resolves_tag: bool,

@@ -1,22 +1,19 @@
 //! Confirms and follows the operations on nodes: drains, activations and rebalances.
 
 use anyhow::{Result, anyhow, bail};
+use skep_action::{
+    follow::{ActionTracker, MaintenanceTracker},
+    plan::{
+        Outcome, Step,
+        maintenance::{Failure, Maintenance, MaintenancePlan},
+    },
+};
+use skep_base::text::{format_duration_exact, shell_quote};
+use skep_cluster::Store;
+use skep_session::{Command, Event, job::JobOutcome};
 
 use super::{ApplyOutcome, PlanApplier, look_up, progress::ProgressLog, session::Session};
-use crate::{
-    action::{
-        follow::{ActionTracker, MaintenanceTracker},
-        plan::{
-            Outcome, Step,
-            maintenance::{Failure, Maintenance, MaintenancePlan},
-        },
-    },
-    cluster::Store,
-    commands::shared::{output::print_notices, read_swarms::LoadedCluster},
-    job::JobOutcome,
-    session::{Command, Event},
-    text::{format_duration_exact, shell_quote},
-};
+use crate::shared::{output::print_notices, read_swarms::LoadedCluster};
 
 impl PlanApplier {
     /// Prints `plan`, confirms it and applies it. The first Ctrl-C undoes the operation, and the
@@ -151,7 +148,7 @@ async fn advance(
 }
 
 /// Names the commands that finish and undo `operation`.
-pub(in crate::commands) fn recovery_hint(operation: &Maintenance, store: &Store) -> String {
+pub(crate) fn recovery_hint(operation: &Maintenance, store: &Store) -> String {
     let (finish, undo) = match operation {
         Maintenance::Drain(id) => {
             let node = store.node(id).filter(|node| !store.has_duplicate_hostname(node));
@@ -164,7 +161,7 @@ pub(in crate::commands) fn recovery_hint(operation: &Maintenance, store: &Store)
 }
 
 /// Mentions the unfinished operations other than `current`.
-pub(in crate::commands) fn report_unfinished(current: &Maintenance, store: &Store) {
+pub(crate) fn report_unfinished(current: &Maintenance, store: &Store) {
     for other in Maintenance::unfinished(store).iter().filter(|other| *other != current) {
         let hint = recovery_hint(other, store);
         print_notices(&[format!("Unfinished: {}. {hint}", other.title(store))]);

@@ -5,7 +5,7 @@ mod blame;
 mod confirm;
 mod failures;
 mod input;
-pub(in crate::commands) mod maintenance;
+pub(crate) mod maintenance;
 mod progress;
 mod runner;
 mod session;
@@ -14,10 +14,34 @@ mod verify;
 mod verify_report;
 
 use anyhow::{Context, Error, Result, bail};
+use skep_action::{
+    execute::read,
+    plan::{
+        ApprovalError, Change, Confirmation, Document, Plan, PlanOutline, Refusal, Skipped,
+        StackPlan, Step, Target,
+    },
+};
+use skep_base::text::parse_ago;
+use skep_cluster::{
+    Delta, NodeId, Service, Store,
+    grant::{ClusterNo, Grant, WriteGrant},
+    hosts::NodeQuery,
+};
+use skep_config::FailOn;
+use skep_engine::{
+    Engine,
+    connect::{ClusterSelection, ClusterTarget, Connector, CredentialStore},
+};
+use skep_session::{
+    Budget, Command, SessionConfig, StackRequest,
+    access::{NodeEngines, nodes::sockets::read_sockets, read_node_facts},
+    terminal::ExitSignals,
+};
+use skep_state::History;
 
 use self::failures::print_failures;
 pub use self::text::{plan_text, print_plan};
-pub(in crate::commands) use self::{
+pub(crate) use self::{
     confirm::{PlanOutput, Reviewer},
     input::{PlanInput, RegistryOptions},
     maintenance::recovery_hint,
@@ -25,44 +49,25 @@ pub(in crate::commands) use self::{
     verify::Verifier,
 };
 use crate::{
-    access::{NodeEngines, nodes::sockets::read_sockets, read_node_facts},
-    action::{
-        execute::read,
-        plan::{
-            ApprovalError, Change, Confirmation, Document, Plan, PlanOutline, Refusal, Skipped,
-            StackPlan, Step, Target,
-        },
-    },
     cli::{ApplyArgs, ConfirmArgs},
-    cluster::{Delta, NodeId, Service, Store, hosts::NodeQuery},
-    commands::{
-        shared::{
-            error::{READ_ONLY, USAGE, WithExitCode},
-            output::print_notices,
-            read_swarms::{LoadedCluster, first_manager, load_cluster, now, single_cluster},
-            target,
-            user::whoami,
-        },
-        write_grant,
+    shared::{
+        error::{READ_ONLY, USAGE, WithExitCode},
+        output::print_notices,
+        read_swarms::{LoadedCluster, first_manager, load_cluster, now, single_cluster},
+        target,
+        user::whoami,
     },
-    config::FailOn,
-    connect::{ClusterSelection, ClusterTarget, Connector, CredentialStore},
-    engine::Engine,
-    grant::{ClusterNo, Grant, WriteGrant},
-    session::{Budget, Command, SessionConfig, StackRequest},
-    state::History,
-    terminal::ExitSignals,
-    text::parse_ago,
+    write_grant,
 };
 
 /// The start of the error message for a plan that is not applied.
-pub(in crate::commands) const NOT_APPLIED: &str = "nothing was applied";
+pub(crate) const NOT_APPLIED: &str = "nothing was applied";
 
 /// Confirms, applies and follows the plans of one command.
 ///
 /// [`Self::apply_change`] does all of this for a [`Change`]. Other kinds of plans use
 /// [`Self::review`] and [`Runner::run`].
-pub(in crate::commands) struct PlanApplier {
+pub(crate) struct PlanApplier {
     pub cluster: ClusterTarget,
     /// Tracks the plan that was sent last.
     pub runner: Runner,
@@ -356,7 +361,7 @@ impl PlanApplier {
 ///
 /// # Errors
 /// Fails with [`READ_ONLY`] if the cluster is read-only and this is not a dry run.
-pub(in crate::commands) fn grant_for<K>(
+pub(crate) fn grant_for<K>(
     cluster: &ClusterTarget,
     args: ConfirmArgs,
     mint: fn(ClusterNo, bool, bool) -> Option<Grant<K>>,
@@ -373,7 +378,7 @@ pub(in crate::commands) fn grant_for<K>(
 
 /// Runs a plan's lookups on the nodes and stores the results. Returns true if there were any, in
 /// which case the plan must be built again.
-pub(in crate::commands) async fn look_up(
+pub(crate) async fn look_up(
     cluster: &ClusterTarget,
     loaded: &mut LoadedCluster,
     query: &NodeQuery,
@@ -389,7 +394,7 @@ pub(in crate::commands) async fn look_up(
 }
 
 /// Loads the state of `cluster` from its best manager.
-pub(in crate::commands) async fn load(cluster: &ClusterTarget) -> Result<LoadedCluster> {
+pub(crate) async fn load(cluster: &ClusterTarget) -> Result<LoadedCluster> {
     let (mut loaded, ()) =
         load_cluster(cluster, async |_: &Engine| ()).await.map_err(Error::msg)?;
     loaded.add_file_routes(cluster).await;
@@ -397,10 +402,7 @@ pub(in crate::commands) async fn load(cluster: &ClusterTarget) -> Result<LoadedC
 }
 
 /// Reads the current documents of `targets` for planning.
-pub(in crate::commands) async fn read_documents(
-    engine: &Engine,
-    targets: &[Target],
-) -> Result<Vec<Document>> {
+pub(crate) async fn read_documents(engine: &Engine, targets: &[Target]) -> Result<Vec<Document>> {
     let mut documents = Vec::with_capacity(targets.len());
     for target in targets {
         documents.push(read(engine, target).await?);

@@ -5,14 +5,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::{
-    action::{
-        follow::{ActionTracker, Phase, PlanEvent, PlanStatus, PlanTracker, Rollout, StopCause},
-        plan::Dependency,
-    },
-    commands::shared::output::{print, print_error, print_notices},
-    text::{clean, format_elapsed},
+use skep_action::{
+    follow::{ActionTracker, Phase, PlanEvent, PlanStatus, PlanTracker, Rollout, StopCause},
+    plan::Dependency,
 };
+use skep_base::text::{clean, format_elapsed};
+
+use crate::shared::output::{print, print_error, print_notices};
 
 /// How long to wait for the reason of a failure before printing the failure without one.
 const REASON_TIMEOUT: Duration = Duration::from_secs(3);
@@ -203,12 +202,10 @@ pub(super) fn retry_message(delay: Duration) -> String {
 #[cfg(test)]
 mod tests {
     use serde_json::Value;
+    use skep_action::plan::{Change, Step, Target};
+    use skep_cluster::Timestamp;
 
     use super::*;
-    use crate::{
-        action::plan::{Change, Step, Target},
-        cluster::Timestamp,
-    };
 
     fn failed_service() -> ActionTracker {
         let step = Step {

@@ -3,23 +3,22 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use skep_action::{
+    follow::{ActionTracker, PlanStatus, PlanTracker, StopCause},
+    plan::{Dependency, Step},
+};
+use skep_base::text::format_duration_exact;
+use skep_cluster::{Store, TaskState};
+use skep_session::{
+    Command, Event, SessionConfig, SessionEvent, start_deploy, terminal::ExitSignals,
+};
 
 use super::{
     failures::FailedTask,
     progress::{ProgressLog, describe_unconverged},
     session::Session,
 };
-use crate::{
-    action::{
-        follow::{ActionTracker, PlanStatus, PlanTracker, StopCause},
-        plan::{Dependency, Step},
-    },
-    cluster::{Store, TaskState},
-    commands::shared::{error::FAILED, output::print_notices, read_swarms::now},
-    session::{Command, Event, SessionConfig, SessionEvent, start_deploy},
-    terminal::ExitSignals,
-    text::format_duration_exact,
-};
+use crate::shared::{error::FAILED, output::print_notices, read_swarms::now};
 
 /// How long a rollback after a failure has to converge, regardless of `--timeout`.
 const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(15 * 60);
@@ -28,7 +27,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The result of applying a plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::commands) enum ApplyOutcome {
+pub(crate) enum ApplyOutcome {
     /// There was nothing to write.
     NoChanges,
     /// All writes succeeded and all services converged.
@@ -54,7 +53,7 @@ impl ApplyOutcome {
 
 /// How to wait for services after the last write.
 #[derive(Clone, Copy, Default)]
-pub(in crate::commands) struct WaitOptions {
+pub(crate) struct WaitOptions {
     /// Time for all services to converge.
     pub timeout: Duration,
     /// Additional time for each task of the largest service, because a canary rollout pauses after
@@ -74,7 +73,7 @@ impl WaitOptions {
 }
 
 /// Runs the plans of one operation. There are several if conflicts force replanning.
-pub(in crate::commands) struct Runner {
+pub(crate) struct Runner {
     pub options: WaitOptions,
     /// Tracks the latest plan, along with the writes and services of the earlier ones.
     pub tracker: PlanTracker,

@@ -3,16 +3,15 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use skep_base::sort::SharedSort;
+use skep_cluster::{Delta, ServiceId, Store, Timestamp, grant::ClusterNo};
+use skep_session::{
+    Command, ConnectionStatus, Driver, Event, SessionConfig, SessionEvent, Sessions,
+};
 use tokio::sync::mpsc;
 
 use super::progress::retry_message;
-use crate::{
-    cluster::{Delta, ServiceId, Store, Timestamp},
-    commands::shared::{output::print_notices, read_swarms::now},
-    grant::ClusterNo,
-    session::{Command, ConnectionStatus, Driver, Event, SessionConfig, SessionEvent, Sessions},
-    sort::SharedSort,
-};
+use crate::shared::{output::print_notices, read_swarms::now};
 
 /// The interval between checks of the tracked services while no event arrives.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

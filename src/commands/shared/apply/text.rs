@@ -1,16 +1,14 @@
 //! Formats the outline of any plan as human-readable text.
 
 use anstyle::{AnsiColor, Style};
-
-use crate::{
-    action::{
-        plan::{Level, OutlineLine, PlanOutline, Severity, table_lines},
-        spec::{DiffLine, Mark},
-    },
-    commands::shared::output::print_styled,
-    config::ColorDepth,
-    text::clean,
+use skep_action::{
+    plan::{Level, OutlineLine, PlanOutline, Severity, table_lines},
+    spec::{DiffLine, Mark},
 };
+use skep_base::text::clean;
+use skep_config::ColorDepth;
+
+use crate::shared::output::print_styled;
 
 /// The width of the table. The details below it have the full text.
 const TABLE_WIDTH: usize = 80;

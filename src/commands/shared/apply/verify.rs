@@ -3,31 +3,29 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use skep_action::plan::Step;
+use skep_cluster::{Service, ServiceId, StatePart, Store, Timestamp};
+use skep_engine::connect::{ClusterTarget, read_timeout};
+use skep_session::{Command, Driver, Event, SessionConfig, Token};
+use skep_state::History;
+use skep_triage::{
+    Thresholds,
+    evidence::{Depth, Investigation, Situation},
+    release::{READ_TIMEOUT, ReleaseRead, Verification},
+};
 
 use super::{
     ApplyOutcome, NOT_APPLIED, blame,
     session::Session,
     verify_report::{VerifyReport, unverified},
 };
-use crate::{
-    action::plan::Step,
-    cluster::{Service, ServiceId, StatePart, Store, Timestamp},
-    commands::shared::output::print_notices,
-    connect::{ClusterTarget, read_timeout},
-    session::{Command, Driver, Event, SessionConfig, Token},
-    state::History,
-    triage::{
-        Thresholds,
-        evidence::{Depth, Investigation, Situation},
-        release::{READ_TIMEOUT, ReleaseRead, Verification},
-    },
-};
+use crate::shared::output::print_notices;
 
 /// Marks the queries for access logs, to tell their results from those for new errors.
 const ACCESS_LOGS: Token = Token(1);
 
 /// Verifies the services of one command.
-pub(in crate::commands) struct Verifier {
+pub(crate) struct Verifier {
     verification: Verification,
     thresholds: Thresholds,
     pub(super) report: VerifyReport,

@@ -2,18 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use super::{ApplyOutcome, failures::FailedTask, progress::ProgressLog};
-use crate::{
-    cluster::{ServiceId, Store, Timestamp},
-    commands::shared::output::print_notices,
-    text::{format_duration_exact, name_list, pluralize},
-    triage::{
-        facts::errors::Trigger,
-        release::{
-            Comparisons, Doubt, ReleaseCheck, ReleaseFault, RequestFault, Verdict, Verification,
-        },
+use skep_base::text::{format_duration_exact, name_list, pluralize};
+use skep_cluster::{ServiceId, Store, Timestamp};
+use skep_triage::{
+    facts::errors::Trigger,
+    release::{
+        Comparisons, Doubt, ReleaseCheck, ReleaseFault, RequestFault, Verdict, Verification,
     },
 };
+
+use super::{ApplyOutcome, failures::FailedTask, progress::ProgressLog};
+use crate::shared::output::print_notices;
 
 /// The maximum number of faults, and of passing errors, that are printed for a service.
 const MAX_PRINTED: usize = 5;

@@ -2,7 +2,9 @@
 
 use std::{io, time::Instant};
 
-use crate::{connect::SshTarget, text::shell_quote};
+use skep_base::text::shell_quote;
+
+use crate::connect::SshTarget;
 
 /// What an [`SshError`] means for the next attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,6 +7,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use skep_base::{sort::SharedSort, text::shell_quote};
+
 use super::{
     attempts::Attempts,
     borrowed::{self, MasterState},
@@ -14,11 +16,7 @@ use super::{
     error::LoginAdvice,
     master::{Master, SshOutput, SshPrompts},
 };
-use crate::{
-    connect::{SshError, SshErrorKind, SshTarget},
-    sort::SharedSort,
-    text::shell_quote,
-};
+use crate::connect::{SshError, SshErrorKind, SshTarget};
 
 static HOSTS: LazyLock<Mutex<HashMap<Destination, Arc<Host>>>> = LazyLock::new(Mutex::default);
 

@@ -16,6 +16,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use skep_base::{
+    background,
+    text::{clean, format_duration_exact, shell_quote},
+};
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     process::{Child, ChildStderr, ChildStdin, Command},
@@ -30,14 +34,10 @@ use super::{
     login::lock,
     tunnel,
 };
-use crate::{
-    background,
-    connect::{
-        Process, SshError, SshErrorKind,
-        endpoint::{DEFAULT_SOCKET, SshTarget},
-        socket_dir::current_executable,
-    },
-    text::{clean, format_duration_exact, shell_quote},
+use crate::connect::{
+    Process, SshError, SshErrorKind,
+    endpoint::{DEFAULT_SOCKET, SshTarget},
+    socket_dir::current_executable,
 };
 
 /// Timeout for a non-interactive login.

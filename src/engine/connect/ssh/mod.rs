@@ -18,6 +18,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use skep_base::{background, text::format_duration_exact};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::UnixStream,
@@ -27,12 +28,13 @@ use tokio::{
 
 use crate::connect::{
     Process, SessionUse, SshError, SshSessions, Stream, Transport,
-    ssh::error::{engine_error, ssh_error},
-    ssh::login::{Destination, Host, lock},
-    ssh::master::{Master, SshPrompts},
-    ssh::sessions::{SessionBudget, count_sessions},
+    ssh::{
+        error::{engine_error, ssh_error},
+        login::{Destination, Host, lock},
+        master::{Master, SshPrompts},
+        sessions::{SessionBudget, count_sessions},
+    },
 };
-use crate::{background, text::format_duration_exact};
 
 /// Timeout for the engine's first response on a new channel.
 const PING_TIMEOUT: Duration = Duration::from_secs(5);

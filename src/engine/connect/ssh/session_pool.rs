@@ -16,10 +16,13 @@ use hyper::{
     header::{HOST, HeaderValue},
 };
 use hyper_util::rt::TokioIo;
+use skep_base::background;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
-use crate::background;
-use crate::connect::{SshError, Stream, ssh::error::ssh_error, ssh::master::Master};
+use crate::connect::{
+    SshError, Stream,
+    ssh::{error::ssh_error, master::Master},
+};
 
 /// Idle connections are given up before a proxy closes them. HAProxy's keep-alive is typically 10s.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(8);

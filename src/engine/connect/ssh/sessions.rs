@@ -8,19 +8,22 @@ use std::{
 };
 
 use futures_util::future::{join_all, select_all};
+use skep_base::background;
 use tokio::{
     sync::{Mutex, OwnedSemaphorePermit, Semaphore},
     time::timeout,
 };
 
-use crate::background;
 use crate::connect::{
     EngineSession, Process, SshError, SshErrorKind,
-    ssh::error::ssh_error,
-    ssh::login::Host,
-    ssh::master::{Master, SshPrompts},
-    ssh::session_pool::SessionPool,
-    ssh::{HEARTBEAT, Route, ping_process, read_output},
+    ssh::{
+        HEARTBEAT, Route,
+        error::ssh_error,
+        login::Host,
+        master::{Master, SshPrompts},
+        ping_process, read_output,
+        session_pool::SessionPool,
+    },
 };
 
 /// The maximum number of further connections to one host.

@@ -7,18 +7,16 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream};
+use skep_cluster::{
+    NodeId, RegistryError,
+    hosts::{NodeContents, NodeFacts, NodeQuery, Pull, is_image_id},
+    usage::Metric,
+};
+use skep_engine::Engine;
 use tokio::time::{Instant, timeout_at};
 
 use super::{
     NodeEngines, sockets::read_sockets, storage::MAX_CONCURRENT_NODES, survey::survey_nodes,
-};
-use crate::{
-    cluster::{
-        NodeId, RegistryError,
-        hosts::{NodeContents, NodeFacts, NodeQuery, Pull, is_image_id},
-        usage::Metric,
-    },
-    engine::Engine,
 };
 
 /// The time allowed for reading the nodes, and again for the registry lookups.

@@ -2,20 +2,20 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::{sync::Semaphore, time::sleep};
-
-use super::{NodeAccess, NodeAccessError, node_entry::NodeConnection};
-use crate::{
-    access::{clock::wall_clock, nodes::pool::EngineAndNode},
-    cluster::{Node, NodeId},
+use skep_base::text::truncate_message;
+use skep_cluster::{Node, NodeId};
+use skep_engine::{
+    Engine, NodeInfo,
     connect::{
         Connector, Endpoint, NodeAddress, NodeRoute, NodeSettings, RouteError, SshError,
         SshErrorKind, node_route,
         prompts::{PendingLogin, ui_login_hint},
     },
-    engine::{Engine, NodeInfo},
-    text::truncate_message,
 };
+use tokio::{sync::Semaphore, time::sleep};
+
+use super::{NodeAccess, NodeAccessError, node_entry::NodeConnection};
+use crate::access::{clock::wall_clock, nodes::pool::EngineAndNode};
 
 /// Limits concurrent logins across the process, because sshd rejects bursts of connections.
 static LOGIN_PERMITS: Semaphore = Semaphore::const_new(8);

@@ -14,19 +14,18 @@ pub mod survey;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use tokio::sync::{mpsc, oneshot};
-
-use self::pool::{NodePool, NodeRequest, PoolTimings};
-use crate::{
-    background,
-    cluster::{NodeId, hosts::Machine},
+use skep_base::{background, sort::SharedSort};
+use skep_cluster::{NodeId, hosts::Machine};
+use skep_engine::{
+    Engine, TaskExit,
     connect::{
         NodeSettings, Transport,
         prompts::{PendingLogin, can_prompt, request_logins},
     },
-    engine::{Engine, TaskExit},
-    sort::SharedSort,
 };
+use tokio::sync::{mpsc, oneshot};
+
+use self::pool::{NodePool, NodeRequest, PoolTimings};
 
 /// The reason that a node's engine can't be used.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,15 +2,12 @@
 
 use std::sync::Arc;
 
+use skep_cluster::hosts::Machine;
+use skep_engine::{Engine, NodeInfo, connect::prompts::PendingLogin};
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{NodeAccess, NodeAccessError, NodeAccessStatus};
-use crate::{
-    access::{backoff::Backoff, exit_feed::ExitFeed},
-    cluster::hosts::Machine,
-    connect::prompts::PendingLogin,
-    engine::{Engine, NodeInfo},
-};
+use crate::access::{backoff::Backoff, exit_feed::ExitFeed};
 
 /// A connection to a node's engine whose identity has been verified.
 #[derive(Clone, Debug)]

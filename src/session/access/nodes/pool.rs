@@ -2,6 +2,9 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
+use skep_base::sort::SharedSort;
+use skep_cluster::{NodeId, hosts::Machine};
+use skep_engine::{Engine, EngineError, TaskExit, connect::prompts::PendingLogin};
 use tokio::{
     sync::{mpsc, oneshot},
     task::JoinSet,
@@ -12,13 +15,7 @@ use super::{
     NodeAccess, NodeAccessError, NodeAccessStatus, NodeAccessUpdate,
     node_entry::{ConnectionState, NodeConnection, NodeEntry, Waiter},
 };
-use crate::{
-    access::{backoff::Backoff, exit_feed::ExitFeed, panics::catch_panic},
-    cluster::{NodeId, hosts::Machine},
-    connect::prompts::PendingLogin,
-    engine::{Engine, EngineError, TaskExit},
-    sort::SharedSort,
-};
+use crate::access::{backoff::Backoff, exit_feed::ExitFeed, panics::catch_panic};
 
 /// The pool's timeouts and intervals.
 #[derive(Clone, Copy, Debug)]
@@ -428,11 +425,12 @@ where
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-    use super::{super::NodeEngines, *};
-    use crate::{
+    use skep_engine::{
+        NodeInfo,
         connect::{Connector, Endpoint},
-        engine::NodeInfo,
     };
+
+    use super::{super::NodeEngines, *};
 
     /// Returns an engine whose socket does not exist.
     fn engine() -> Engine {

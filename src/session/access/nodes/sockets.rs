@@ -4,17 +4,15 @@
 use std::{net::SocketAddr, time::Duration};
 
 use futures_util::{StreamExt, stream};
+use skep_action::plan::host_listeners_command;
+use skep_cluster::{
+    overlay::ProbeOutput,
+    wiring::{SocketCheck, SocketQuery},
+};
+use skep_engine::connect::read_timeout;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::{
-    access::nodes::{NodeEngines, storage::MAX_CONCURRENT_NODES},
-    action::plan::host_listeners_command,
-    cluster::{
-        overlay::ProbeOutput,
-        wiring::{SocketCheck, SocketQuery},
-    },
-    connect::read_timeout,
-};
+use crate::access::nodes::{NodeEngines, storage::MAX_CONCURRENT_NODES};
 
 /// The time allowed for one task, including the connection to its node.
 const TIMEOUT: Duration = Duration::from_secs(6);

@@ -2,19 +2,17 @@
 
 use std::sync::Arc;
 
+use skep_action::plan::cleanup::RetainedImages;
+use skep_cluster::{
+    NodeId, ServiceId,
+    hosts::{DiskScope, DiskUsage, ImageInUse, StoredImage, StoredVolume},
+};
+use skep_engine::{Engine, EngineError};
+use skep_state::SpecHistory;
 use tokio::{sync::Semaphore, task::JoinSet};
 
 use super::NodeEngines;
-use crate::{
-    access::{clock::wall_clock, panics::catch_panic},
-    action::plan::cleanup::RetainedImages,
-    cluster::{
-        NodeId, ServiceId,
-        hosts::{DiskScope, DiskUsage, ImageInUse, StoredImage, StoredVolume},
-    },
-    engine::{Engine, EngineError},
-    state::SpecHistory,
-};
+use crate::access::{clock::wall_clock, panics::catch_panic};
 
 /// The maximum number of nodes that one read or cleanup works on at a time.
 pub const MAX_CONCURRENT_NODES: usize = 16;

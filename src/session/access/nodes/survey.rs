@@ -3,13 +3,13 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::{StreamExt, stream};
-use tokio::time::timeout;
-
-use super::{NodeEngines, storage::MAX_CONCURRENT_NODES};
-use crate::cluster::{
+use skep_cluster::{
     NodeId,
     volumes::{NodeSurvey, SurveyQuery},
 };
+use tokio::time::timeout;
+
+use super::{NodeEngines, storage::MAX_CONCURRENT_NODES};
 
 /// How long a node may take to measure its volumes. Their sizes are unknown after that.
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(20);

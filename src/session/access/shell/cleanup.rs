@@ -3,13 +3,12 @@
 
 use std::time::Duration;
 
+use skep_cluster::grant::ShellGrant;
+use skep_engine::{Engine, EngineError, ExecSpec, Process, process_tree};
+use skep_state::{LockedShell, StoredShell};
+
 use super::open_shells::{ShellReporter, ShellWarningKind, TrackedShell};
-use crate::{
-    access::nodes::NodeEngines,
-    engine::{Engine, EngineError, ExecSpec, Process, process_tree},
-    grant::ShellGrant,
-    state::{LockedShell, StoredShell},
-};
+use crate::access::nodes::NodeEngines;
 
 /// The timeout for one cleanup attempt.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(15);

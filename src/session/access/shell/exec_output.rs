@@ -1,9 +1,9 @@
 //! Separates exec output from OCI start errors sent on the same stream.
 
 use bytes::Bytes;
+use skep_engine::{EngineError, Output, ShellReader};
 
 use super::start_error::OCI_ERROR_PREFIX;
-use crate::engine::{EngineError, Output, ShellReader};
 
 /// Output of this many bytes or more can't be an OCI start error.
 const MAX_START_ERROR_LEN: usize = 8 << 10;

@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, watch};
 pub use self::open_shells::{OpenShells, ShellWarning, ShellWarningKind};
 pub use self::start::ShellStarter;
 
-use crate::engine::{Output, TerminalSize};
+use skep_engine::{Output, TerminalSize};
 
 /// The local terminal or pipes that a command is attached to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

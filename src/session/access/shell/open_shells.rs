@@ -2,14 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use skep_base::text::pluralize;
+use skep_cluster::grant::ClusterNo;
+use skep_engine::Process;
+use skep_state::{LockedShell, RETENTION_DAYS, StoredShell};
 use tokio::sync::{mpsc, watch};
-
-use crate::{
-    engine::Process,
-    grant::ClusterNo,
-    state::{LockedShell, RETENTION_DAYS, StoredShell},
-    text::pluralize,
-};
 
 /// The maximum number of processes to list in a message.
 const MAX_LISTED_PROCESSES: usize = 4;

@@ -2,6 +2,15 @@
 
 use std::time::Duration;
 
+use skep_action::{
+    audit::{Audit, ShellRecord},
+    plan::ShellPlan,
+};
+use skep_base::background;
+use skep_cluster::AuditResult;
+use skep_engine::{
+    DebugContainer, Engine, EngineError, Exec, ExecState, ShellWriter, TerminalSize,
+};
 use tokio::sync::{mpsc, watch};
 
 use super::{
@@ -10,15 +19,6 @@ use super::{
     exec_output::ExecOutput,
     open_shells::{ShellWarningKind, TrackedShell},
     start_error::describe_start_error,
-};
-use crate::cluster::AuditResult;
-use crate::{
-    action::{
-        audit::{Audit, ShellRecord},
-        plan::ShellPlan,
-    },
-    background,
-    engine::{DebugContainer, Engine, EngineError, Exec, ExecState, ShellWriter, TerminalSize},
 };
 
 /// The number of chunks to buffer for a slow terminal or a slow command.

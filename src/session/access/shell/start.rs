@@ -2,6 +2,17 @@
 
 use std::time::Duration;
 
+use skep_action::{
+    audit::{Audit, ShellRecord},
+    plan::{ApprovalError, ApprovedShell, ShellPlan},
+};
+use skep_base::background;
+use skep_cluster::{AuditResult, NodeId, grant::ShellGrant};
+use skep_engine::{
+    Engine, EngineError, Exec, ExecSpec, Image, ShellStream, ShellWriter, TerminalSize,
+};
+use skep_state::{LockedShell, ShellStore, StoredShell};
+
 use super::{
     OpenShells, ShellError, ShellHandle, ShellIo, ShellWarningKind,
     cleanup::{MARKER_ENV_VAR, ShellCleaner, new_marker},
@@ -10,18 +21,7 @@ use super::{
     run::{ExecTarget, RunningCommand},
     start_error::{describe_start_error, from_engine_error, is_missing_executable},
 };
-use crate::{
-    access::nodes::NodeEngines,
-    action::{
-        audit::{Audit, ShellRecord},
-        plan::{ApprovalError, ApprovedShell, ShellPlan},
-    },
-    background,
-    cluster::{AuditResult, NodeId},
-    engine::{Engine, EngineError, Exec, ExecSpec, Image, ShellStream, ShellWriter, TerminalSize},
-    grant::ShellGrant,
-    state::{LockedShell, ShellStore, StoredShell},
-};
+use crate::access::nodes::NodeEngines;
 
 /// How long to wait for a shell's first output. A start error arrives immediately, so a shell that
 /// stays silent is assumed to be running.

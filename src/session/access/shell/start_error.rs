@@ -1,7 +1,10 @@
 //! Turns the engine's exec start errors into readable messages.
 
+use skep_action::plan::ShellPlan;
+use skep_base::text::truncate_message;
+use skep_engine::EngineError;
+
 use super::ShellError;
-use crate::{action::plan::ShellPlan, engine::EngineError, text::truncate_message};
 
 /// The prefix of a start error that the engine writes to the output stream.
 pub(super) const OCI_ERROR_PREFIX: &str = "OCI runtime exec failed";

@@ -7,12 +7,9 @@ use std::{
 };
 
 use anyhow::Result;
+use skep_action::plan::task::{FileCopy, MountPoints, RemotePath, TaskRefusal};
+use skep_engine::{ArchiveStream, Engine, EngineError};
 use tar::{Archive, Entry};
-
-use crate::{
-    action::plan::task::{FileCopy, MountPoints, RemotePath, TaskRefusal},
-    engine::{ArchiveStream, Engine, EngineError},
-};
 
 /// How much of a directory's archive is read for owners. The remaining paths are read one by one.
 const MAX_DIRECTORY_BYTES: usize = 8 << 20;

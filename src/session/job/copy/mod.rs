@@ -15,6 +15,10 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail};
+use skep_action::plan::task::{CopyDirection, FileCopy, RemotePath};
+use skep_base::text::{format_bytes, pluralize};
+use skep_cluster::AuditResult;
+use skep_engine::{ArchiveStream, Engine, EngineError};
 use tokio::{sync::mpsc, task::spawn_blocking};
 
 use self::{
@@ -23,14 +27,7 @@ use self::{
     unpack::{ChunkReader, Staging},
 };
 use super::context::JobContext;
-use crate::{
-    action::plan::task::{CopyDirection, FileCopy, RemotePath},
-    cluster::AuditResult,
-    engine::{ArchiveStream, Engine, EngineError},
-    job::CopyProgress,
-    job::JobOutcome,
-    text::{format_bytes, pluralize},
-};
+use crate::job::{CopyProgress, JobOutcome};
 
 /// The number of chunks that are buffered between the disk and the network.
 const CHANNEL_CAPACITY: usize = 8;

@@ -9,9 +9,9 @@ use std::{
 };
 
 use ring::digest::{Context, SHA256, digest};
+use skep_action::plan::transfer::ArchiveInfo;
+use skep_cluster::volumes::Lineage;
 use tar::{EntryType, Header};
-
-use crate::{action::plan::transfer::ArchiveInfo, cluster::volumes::Lineage};
 
 const BLOCK_LEN: usize = 512;
 const BUFFER_LEN: usize = 128 << 10;
@@ -123,7 +123,7 @@ fn invalid(message: impl Into<String>) -> io::Error {
 
 fn invalid_entry(path: &[u8], problem: &str) -> io::Error {
     let path = String::from_utf8_lossy(if path.is_empty() { b"." } else { path });
-    invalid(format!("{} {problem}", crate::text::truncate_message(&path)))
+    invalid(format!("{} {problem}", skep_base::text::truncate_message(&path)))
 }
 
 fn shorten(hash: &[u8]) -> Hash {

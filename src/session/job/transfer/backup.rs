@@ -14,6 +14,11 @@ use rustix::{
     fs::{FlockOperation, flock},
     io::Errno,
 };
+use skep_action::plan::{
+    task::{TaskPlan, TaskWarning},
+    transfer::{ArchiveInfo, Backup, SecondFile, TransferWarning, backup_command},
+};
+use skep_base::text::{format_bytes, pluralize};
 use tempfile::NamedTempFile;
 use tokio::task::spawn_blocking;
 
@@ -22,13 +27,6 @@ use super::{
     archive::{Manifest, Root},
     restore::read_file_info,
     stream::{CHUNK_LEN, HELPER_ROOT, Pipes},
-};
-use crate::{
-    action::plan::{
-        task::{TaskPlan, TaskWarning},
-        transfer::{ArchiveInfo, Backup, SecondFile, TransferWarning, backup_command},
-    },
-    text::{format_bytes, pluralize},
 };
 
 const PARTIAL_PREFIX: &str = ".skep-";

@@ -4,27 +4,24 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
+use skep_action::{
+    audit::AuditRecord,
+    execute::read,
+    plan::{Document, Target, transfer::Hold},
+};
+use skep_base::text::{format_duration_exact, shell_quote};
+use skep_cluster::{
+    NodeId, Task,
+    spec::{
+        TRANSFER_LABEL, TRANSFER_OWNER_LABEL, is_stopped_spec, items, remove_temporary_pin,
+        same_spec, start_pin,
+    },
+    volumes::Staleness,
+};
+use skep_engine::{EngineError, TaskExitStream, connect::prompts::prompt_for_manager};
 
 use super::{Run, owner::Owner, volume::Helper};
-use crate::{
-    action::{
-        audit::AuditRecord,
-        execute::read,
-        plan::{Document, Target, transfer::Hold},
-    },
-    cluster::{
-        NodeId, Task,
-        spec::{
-            TRANSFER_LABEL, TRANSFER_OWNER_LABEL, is_stopped_spec, items, remove_temporary_pin,
-            same_spec, start_pin,
-        },
-        volumes::Staleness,
-    },
-    connect::prompts::prompt_for_manager,
-    engine::{EngineError, TaskExitStream},
-    job::stability::Start,
-    text::{format_duration_exact, shell_quote},
-};
+use crate::job::stability::Start;
 
 /// How long a task may take to stop after its grace period.
 const STOP_TIMEOUT: Duration = Duration::from_secs(120);

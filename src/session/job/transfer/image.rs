@@ -6,17 +6,15 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
+use skep_action::{
+    audit::AuditRecord,
+    plan::transfer::{ImageCopy, Site},
+};
+use skep_base::text::name_list;
 use tokio::sync::mpsc;
 
 use super::{Run, on_site, stream::CHANNEL_CAPACITY};
-use crate::{
-    action::{
-        audit::AuditRecord,
-        plan::transfer::{ImageCopy, Site},
-    },
-    job::copy::{Interrupted, monitor},
-    text::name_list,
-};
+use crate::job::copy::{Interrupted, monitor};
 
 /// How long a node may take to unpack an image that it has received.
 const UNPACK_TIMEOUT: Duration = Duration::from_secs(15 * 60);

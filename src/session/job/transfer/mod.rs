@@ -21,21 +21,19 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use futures_util::FutureExt;
+use skep_action::{
+    audit::AuditRecord,
+    plan::transfer::{Site, Transfer, TransferPlan},
+};
+use skep_cluster::AuditResult;
+use skep_engine::{Engine, EngineError};
 
 pub use self::{backup::review_output, restore::archive_source};
 use super::{
     context::{JobContext, JobEvent},
     copy::Interrupted,
 };
-use crate::{
-    action::{
-        audit::AuditRecord,
-        plan::transfer::{Site, Transfer, TransferPlan},
-    },
-    cluster::AuditResult,
-    engine::{Engine, EngineError},
-    job::JobOutcome,
-};
+use crate::job::JobOutcome;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The number of attempts to reach a node, and the time between them.

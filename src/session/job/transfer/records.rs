@@ -3,12 +3,10 @@
 use anyhow::{Context, Result};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::json;
+use skep_action::{audit::AuditRecord, plan::transfer::Site};
+use skep_cluster::volumes::{StaleCopy, Staleness};
 
 use super::{Run, on_site};
-use crate::{
-    action::{audit::AuditRecord, plan::transfer::Site},
-    cluster::volumes::{StaleCopy, Staleness},
-};
 
 impl Run<'_> {
     pub(super) async fn records(self) -> Result<Vec<StaleCopy>> {

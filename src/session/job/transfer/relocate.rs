@@ -6,17 +6,15 @@
 use std::sync::Arc;
 
 use anyhow::{Context, Result, anyhow};
+use skep_action::plan::{
+    Document,
+    transfer::{Existing, Hold, Move, MovedVolume},
+};
+use skep_base::text::name_list;
+use skep_cluster::{spec::TRANSFER_TARGET_LABEL, volumes::Staleness};
 
 use super::{Run, archive::Manifest, hold::subscribe_to_exits, volume::Helper};
-use crate::{
-    action::plan::{
-        Document,
-        transfer::{Existing, Hold, Move, MovedVolume},
-    },
-    cluster::{spec::TRANSFER_TARGET_LABEL, volumes::Staleness},
-    job::stability::StartError,
-    text::name_list,
-};
+use crate::job::stability::StartError;
 
 /// The verified copy of one volume on the target.
 struct Copied {

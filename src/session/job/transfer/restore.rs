@@ -10,6 +10,14 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use flate2::bufread::MultiGzDecoder;
+use skep_action::plan::transfer::{
+    ArchiveInfo, Destination, Existing, Restore, TransferRefusal, TransferWarning,
+};
+use skep_base::text::{clean, name_list, truncate_message};
+use skep_cluster::{
+    Timestamp,
+    volumes::{StaleCopy, Staleness},
+};
 use tokio::task::spawn_blocking;
 
 use super::{
@@ -17,16 +25,6 @@ use super::{
     archive::{Manifest, Root, VolumeRoot, read_info},
     backup::describe,
     stream::{CHUNK_LEN, HELPER_ROOT, Pipes},
-};
-use crate::{
-    action::plan::transfer::{
-        ArchiveInfo, Destination, Existing, Restore, TransferRefusal, TransferWarning,
-    },
-    cluster::{
-        Timestamp,
-        volumes::{StaleCopy, Staleness},
-    },
-    text::{clean, name_list, truncate_message},
 };
 
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];

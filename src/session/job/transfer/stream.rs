@@ -12,6 +12,8 @@ use std::{
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use futures_util::FutureExt;
+use skep_base::text::clean;
+use skep_engine::HELPER_MOUNT;
 use tokio::{sync::mpsc, task::spawn_blocking};
 
 use super::{
@@ -19,11 +21,7 @@ use super::{
     archive::{Manifest, Root},
     volume::{Helper, find_volume},
 };
-use crate::{
-    engine::HELPER_MOUNT,
-    job::copy::{monitor, unpack::ChunkReader},
-    text::clean,
-};
+use crate::job::copy::{monitor, unpack::ChunkReader};
 
 /// The layout of the archives that a helper container sends and accepts.
 pub(super) const HELPER_ROOT: Root = Root(HELPER_MOUNT);

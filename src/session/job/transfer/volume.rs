@@ -6,16 +6,14 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
+use skep_action::{
+    audit::AuditRecord,
+    plan::transfer::{Destination, Existing, Site},
+};
+use skep_cluster::volumes::{Staleness, VolumeCopy, VolumeUser};
+use skep_engine::{Engine, EngineError, HELPER_MOUNT};
 
 use super::{Run, on_site, owner::Owner};
-use crate::{
-    action::{
-        audit::AuditRecord,
-        plan::transfer::{Destination, Existing, Site},
-    },
-    cluster::volumes::{Staleness, VolumeCopy, VolumeUser},
-    engine::{Engine, EngineError, HELPER_MOUNT},
-};
 
 /// The label of a safety volume, which stores the data of a replaced volume. The label's value is
 /// the name of the replaced volume.

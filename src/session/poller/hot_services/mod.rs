@@ -6,11 +6,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use skep_base::sort::SharedSort;
+use skep_cluster::{Node, NodeId, Service, ServiceId};
+
 use super::lists::{RECENT_FAILURE_WINDOW, ServiceTaskCounts, TaskListSummary};
-use crate::{
-    cluster::{Node, NodeId, Service, ServiceId},
-    sort::SharedSort,
-};
 
 /// How long a service stays hot after a change.
 const HOT_DURATION: Duration = Duration::from_secs(15);
@@ -48,7 +47,7 @@ const FLAPPING_THRESHOLD: u32 = 3;
 /// A change that recurs on its own, such as a crash loop, is less surprising each time. Otherwise
 /// it would keep skep polling at the fastest rate indefinitely.
 #[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
-pub(in crate::session) struct Surprise(pub f64);
+pub(crate) struct Surprise(pub f64);
 
 impl Surprise {
     pub const NONE: Self = Self(0.0);
@@ -61,7 +60,7 @@ impl Surprise {
 
 /// Tracks the state of each service to decide whose tasks to poll.
 #[derive(Debug, Default)]
-pub(in crate::session) struct HotServices {
+pub(crate) struct HotServices {
     known: HashMap<ServiceId, TrackedService>,
     polled: Vec<ServiceId>,
     batch_offset: usize,

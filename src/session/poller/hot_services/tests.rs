@@ -23,7 +23,7 @@ fn list(version: u64, running: u64) -> Vec<Arc<Service>> {
     let json = format!(
         r#"[{{"ID":"web","Version":{{"Index":{version}}},"Spec":{{"Name":"web"}},"ServiceStatus":{{"RunningTasks":{running},"DesiredTasks":2}}}}]"#
     );
-    crate::engine::ServiceReader::default().read(json.as_bytes()).unwrap().items
+    skep_engine::ServiceReader::default().read(json.as_bytes()).unwrap().items
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn service_list(converged: usize, unconverged: usize) -> Vec<Arc<Service>> {
     let all =
         (0..converged).map(|i| (i, 1)).chain((converged..converged + unconverged).map(|i| (i, 0)));
     let json = format!("[{}]", all.map(service_json).collect::<Vec<_>>().join(","));
-    crate::engine::ServiceReader::default().read(json.as_bytes()).unwrap().items
+    skep_engine::ServiceReader::default().read(json.as_bytes()).unwrap().items
 }
 
 fn service_ids(names: &[&str]) -> Vec<ServiceId> {
@@ -196,7 +196,7 @@ fn many_hot_services_are_polled_round_robin() {
 fn updating_service_is_hot_and_completed_job_is_not() {
     let single_service = |fields: &str| {
         let json = format!(r#"[{{"ID":"web","Version":{{"Index":1}},{fields}}}]"#);
-        crate::engine::ServiceReader::default().read(json.as_bytes()).unwrap().items
+        skep_engine::ServiceReader::default().read(json.as_bytes()).unwrap().items
     };
     let mut services = HotServices::default();
     let start = Instant::now();
@@ -338,7 +338,7 @@ fn large_pending_service_is_polled_rarely_until_a_task_starts() {
         let json = format!(
             r#"[{{"ID":"web","Version":{{"Index":1}},"Spec":{{"Name":"web"}},"ServiceStatus":{{"RunningTasks":{running},"DesiredTasks":25000}}}}]"#
         );
-        crate::engine::ServiceReader::default().read(json.as_bytes()).unwrap().items
+        skep_engine::ServiceReader::default().read(json.as_bytes()).unwrap().items
     };
     let mut services = HotServices { is_user_active: true, ..HotServices::default() };
     let start = Instant::now();

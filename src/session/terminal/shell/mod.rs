@@ -13,8 +13,8 @@ pub use self::raw_mode::RawModeGuard;
 use self::{escape::Escape, input_buffer::InputBuffer, output_writer::OutputWriter};
 use super::stdin_reader::StdinReader;
 use crate::{
+    TerminalSize,
     access::{ShellHandle, ShellInput, ShellIo, ShellOutcome, ShellOutput},
-    session::TerminalSize,
     terminal::signals::JobSignal,
 };
 

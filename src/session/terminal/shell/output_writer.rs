@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::session::Output;
+use crate::Output;
 
 /// The maximum number of chunks queued for the terminal.
 const CHANNEL_CAPACITY: usize = 4;

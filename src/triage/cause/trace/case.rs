@@ -2,25 +2,24 @@
 
 use std::{sync::Arc, time::Duration};
 
+use skep_cluster::{
+    NetworkId, NodeId, Service, ServiceId, Store, Task, Timestamp,
+    evidence::{ReachedLimit, Slowdown},
+    logs::{ErrorKind, is_about_exhausted_pool},
+    wiring::{ListenFault, Origin},
+};
+
 pub(super) use super::errors::{OnsetError, Peer};
 use super::symptom::{Symptom, onset_in_logs};
 use crate::{
-    cluster::{
-        NetworkId, NodeId, Service, ServiceId, Store, Task, Timestamp,
-        evidence::{ReachedLimit, Slowdown},
-        wiring::{ListenFault, Origin},
+    facts::{
+        observations::{failing_replica, loaded_at},
+        onset_window::{ChangeKind, OnsetWindow, SpecChange},
+        periods::{RECENT_PERIOD, RECOVERY_TIME},
+        sites::signals::slow_requests,
+        suspects::{Suspect, connections_of, socket_tables, suspects_of},
     },
-    logs::{ErrorKind, is_about_exhausted_pool},
-    triage::{
-        facts::{
-            observations::{failing_replica, loaded_at},
-            onset_window::{ChangeKind, OnsetWindow, SpecChange},
-            periods::{RECENT_PERIOD, RECOVERY_TIME},
-            sites::signals::slow_requests,
-            suspects::{Suspect, connections_of, socket_tables, suspects_of},
-        },
-        problem::{Problem, RuleId},
-    },
+    problem::{Problem, RuleId},
 };
 
 /// If the onset is unknown, a stopped server counts only if it stopped within this period. A spec

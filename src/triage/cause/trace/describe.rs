@@ -1,25 +1,23 @@
 //! Turns a verdict into the hops of a chain, and into a finding with the steps that follow from it.
 
+use skep_base::text::{name_list, pluralize};
+use skep_cluster::{
+    Service, ServiceId, Subject, Timestamp, evidence::ReachedLimit, logs::ErrorKind,
+};
+
 use super::{
     case::{Case, OnsetError, Peer, Sign},
     judge::Verdict,
 };
 use crate::{
-    cluster::{Service, ServiceId, Subject, Timestamp, evidence::ReachedLimit},
-    logs::ErrorKind,
-    text::{name_list, pluralize},
-    triage::{
-        facts::{
-            onset_window::{ChangeKind, SpecChange},
-            periods::RECOVERY_TIME,
-            suspects::{connections_of, socket_tables},
-            upstream::neighbors,
-        },
-        problem::{
-            Evidence, Fix, Hop, Lead, Onset, OutsideCause, Remedy, Setting, wording::predicate,
-        },
-        rules::{finding::Finding, limits::with_remedy_for},
+    facts::{
+        onset_window::{ChangeKind, SpecChange},
+        periods::RECOVERY_TIME,
+        suspects::{connections_of, socket_tables},
+        upstream::neighbors,
     },
+    problem::{Evidence, Fix, Hop, Lead, Onset, OutsideCause, Remedy, Setting, wording::predicate},
+    rules::{finding::Finding, limits::with_remedy_for},
 };
 
 impl Case<'_> {

@@ -2,16 +2,18 @@
 
 use std::{cmp::Reverse, net::IpAddr, sync::Arc, time::Duration};
 
-use super::{case::Case, symptom::onset_of_error};
-use crate::{
-    cluster::{Service, TaskId, Timestamp, evidence::RunningError},
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    Service, TaskId, Timestamp,
+    evidence::RunningError,
     logs::{ErrorKind, Recurrence, StatedError, is_about_dropped_connection},
-    sort::SharedSort,
-    triage::facts::{
-        onset_window::{began_with_release, has_worked_without},
-        periods::QUIET_PERIOD,
-        upstream::services_at,
-    },
+};
+
+use super::{case::Case, symptom::onset_of_error};
+use crate::facts::{
+    onset_window::{began_with_release, has_worked_without},
+    periods::QUIET_PERIOD,
+    upstream::services_at,
 };
 
 /// An error that was logged this close to skep's failing request may belong to that request.

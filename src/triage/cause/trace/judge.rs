@@ -3,8 +3,10 @@
 
 use std::mem::discriminant;
 
+use skep_base::sort::SharedSort;
+use skep_cluster::{evidence::ReachedLimit, logs::ErrorKind};
+
 use super::case::{Connection, MIN_WAITING, OnsetError, Peer, Sign, SuspectFacts};
-use crate::{cluster::evidence::ReachedLimit, logs::ErrorKind, sort::SharedSort};
 
 const MAX_LEADS: usize = 3;
 

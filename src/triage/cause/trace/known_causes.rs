@@ -4,14 +4,13 @@
 
 use std::{collections::HashMap, time::Duration};
 
+use skep_cluster::{ServiceId, Timestamp};
+
 use super::{
     case::{Case, Sign},
     judge::Verdict,
 };
-use crate::{
-    cluster::{ServiceId, Timestamp},
-    triage::facts::onset_window::SpecChange,
-};
+use crate::facts::onset_window::SpecChange;
 
 /// The time in which the UI completes a new round of readings. A reading after that shows that a
 /// whole round has failed to confirm the cause.

@@ -15,6 +15,11 @@ pub(crate) mod symptom;
 
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    Service, ServiceId, Store, Subject, Timestamp, evidence::ReachedLimit, logs::StatedError,
+};
+
 pub(crate) use self::known_causes::KnownCauses;
 use self::{
     case::{Case, Sign},
@@ -27,13 +32,8 @@ use super::{
     grouping::{compare_by_impact, problem},
 };
 use crate::{
-    cluster::{Service, ServiceId, Store, Subject, Timestamp, evidence::ReachedLimit},
-    logs::StatedError,
-    sort::SharedSort,
-    triage::{
-        facts::suspects::MAX_TRACES,
-        problem::{Family, Onset, Problem, Remedy, RuleId, Trace, TraceEnd},
-    },
+    facts::suspects::MAX_TRACES,
+    problem::{Family, Onset, Problem, Remedy, RuleId, Trace, TraceEnd},
 };
 
 /// The result of one trace.

@@ -3,12 +3,13 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use super::case::{Case, OnsetError, Peer, Sign};
-use crate::{
-    cluster::{Service, Subject, Task, Timestamp},
+use skep_cluster::{
+    Service, Subject, Task, Timestamp,
     logs::{ErrorKind, StatedError},
-    triage::facts::{suspects::socket_tables, upstream::services_at},
 };
+
+use super::case::{Case, OnsetError, Peer, Sign};
+use crate::facts::{suspects::socket_tables, upstream::services_at};
 
 impl Case<'_> {
     pub fn outside_signs(

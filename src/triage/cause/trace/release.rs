@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
+use skep_cluster::Service;
+
 use super::case::{Case, OnsetError};
-use crate::{
-    cluster::Service,
-    triage::facts::{
-        onset_window::{ChangeKind, OnsetWindow, SpecChange},
-        preceding_change::last_change_kept_tasks,
-    },
+use crate::facts::{
+    onset_window::{ChangeKind, OnsetWindow, SpecChange},
+    preceding_change::last_change_kept_tasks,
 };
 
 /// How long the new tasks must have served the failing requests to prove their release harmless.

@@ -2,31 +2,30 @@
 
 use std::{sync::Arc, time::Duration};
 
-use crate::{
-    cluster::{
-        Service, Store, Timestamp,
-        evidence::RunningError,
-        sites::{RequestError, SiteCheck},
-        wiring::Site,
-    },
+use skep_cluster::{
+    Service, Store, Timestamp,
+    evidence::RunningError,
     logs::{ErrorKind, StatedError},
-    triage::{
-        facts::{
-            onset_window::OnsetWindow,
-            periods::{QUIET_PERIOD, RECENT_PERIOD},
-            suspects::Suspect,
-            upstream::services_at,
-        },
-        problem::{CauseEdge, Problem, Remedy, RuleId, ServerFault, Severity},
-        rules::health::HealthFailure,
+    sites::{RequestError, SiteCheck},
+    wiring::Site,
+};
+
+use crate::{
+    facts::{
+        onset_window::OnsetWindow,
+        periods::{QUIET_PERIOD, RECENT_PERIOD},
+        suspects::Suspect,
+        upstream::services_at,
     },
+    problem::{CauseEdge, Problem, Remedy, RuleId, ServerFault, Severity},
+    rules::health::HealthFailure,
 };
 
 /// A site that takes this long to respond is slow.
-pub(in crate::triage) const SLOW_RESPONSE: Duration = Duration::from_secs(2);
+pub(crate) const SLOW_RESPONSE: Duration = Duration::from_secs(2);
 
 /// A problem whose cause may lie in another service.
-pub(in crate::triage) struct Symptom<'a> {
+pub(crate) struct Symptom<'a> {
     pub service: &'a Service,
     pub onset: Option<OnsetWindow>,
     /// True if requests hang or time out instead of failing at once.
@@ -102,7 +101,7 @@ fn is_timeout_status(status: u16) -> bool {
     matches!(status, 499 | 504)
 }
 
-pub(in crate::triage) fn is_slow(check: &SiteCheck) -> bool {
+pub(crate) fn is_slow(check: &SiteCheck) -> bool {
     match &check.result {
         Ok(response) => response.duration >= SLOW_RESPONSE || is_timeout_status(response.status),
         Err(error) => *error == RequestError::TimedOut,

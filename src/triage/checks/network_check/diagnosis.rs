@@ -5,14 +5,13 @@ use std::{
     net::IpAddr,
 };
 
+use skep_base::text::name_list;
+use skep_cluster::{Network, NodeId, Store};
+
 use super::{
     describe_wrong_address,
     issue::{IssueKind, NetworkIssue},
     paths::{PathState, Paths},
-};
-use crate::{
-    cluster::{Network, NodeId, Store},
-    text::name_list,
 };
 
 /// The diagnosis of one network while it is being built.

@@ -119,7 +119,7 @@ pub struct NetworkIssue {
     pub message: String,
 }
 
-/// Describes the result of [`crate::cluster::Node::wrong_address`] in a clause.
+/// Describes the result of [`skep_cluster::Node::wrong_address`] in a clause.
 pub fn describe_wrong_address(node: &str, address: std::net::IpAddr) -> String {
     let fault =
         if address.is_loopback() { "no other node can reach" } else { "its host does not have" };

@@ -13,6 +13,12 @@ use std::{
     net::IpAddr,
 };
 
+use skep_base::{sort::SharedSort, text::name_list};
+use skep_cluster::{
+    Network, NetworkId, NodeId, Store,
+    overlay::{NetworkView, PortRun, ProbeRun},
+};
+
 use self::{diagnosis::Diagnosis, paths::Paths};
 pub use self::{
     issue::{IssueKind, NetworkIssue, describe_wrong_address},
@@ -20,14 +26,6 @@ pub use self::{
     ports::{PortResult, PortState},
     report::{LineStyle, NetworkReport, NetworkResult, NetworkStatus},
     views::Discrepancy,
-};
-use crate::{
-    cluster::{
-        Network, NetworkId, NodeId, Store,
-        overlay::{NetworkView, PortRun, ProbeRun},
-    },
-    sort::SharedSort,
-    text::name_list,
 };
 
 /// A node's views of its networks, or the reason that they can't be read.

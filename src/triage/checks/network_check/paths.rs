@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::cluster::NodeId;
+use skep_cluster::NodeId;
 
 /// What is known about the path from one node to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,17 +2,16 @@
 
 use std::net::SocketAddr;
 
+use skep_base::text::pluralize;
+use skep_cluster::{
+    NodeId,
+    overlay::{ConnectResult, PortRun, PublishedPort},
+    wiring::{ListenFault, listen_fault},
+};
+
 use super::{
     diagnosis::Diagnosis,
     issue::{IssueKind, NetworkIssue},
-};
-use crate::{
-    cluster::{
-        NodeId,
-        overlay::{ConnectResult, PortRun, PublishedPort},
-        wiring::{ListenFault, listen_fault},
-    },
-    text::pluralize,
 };
 
 /// The state of a published port on one node.

@@ -3,18 +3,16 @@
 
 use std::{collections::BTreeSet, net::IpAddr};
 
-use super::{diagnosis::Diagnosis, issue::IssueKind, paths::PathState};
-use crate::{
-    cluster::{
-        EndpointMode, NodeId, Service, TaskId,
-        overlay::{
-            PingResult, ProbeOutput, ProbeRun, ProbeTargets, ServiceTarget, StandaloneContainer,
-            VipResult,
-        },
+use skep_base::{sort::SharedSort, text::pluralize};
+use skep_cluster::{
+    EndpointMode, NodeId, Service, TaskId,
+    overlay::{
+        PingResult, ProbeOutput, ProbeRun, ProbeTargets, ServiceTarget, StandaloneContainer,
+        VipResult,
     },
-    sort::SharedSort,
-    text::pluralize,
 };
+
+use super::{diagnosis::Diagnosis, issue::IssueKind, paths::PathState};
 
 /// The most addresses that are certain to fit in one DNS response. Longer answers may be truncated.
 const MAX_COMPLETE_ANSWER: usize = 16;

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use skep_base::text::{clean, pluralize};
+use skep_cluster::NetworkId;
+
 use super::{issue::NetworkIssue, paths::PathState, ports::PortResult};
-use crate::{
-    cluster::NetworkId,
-    text::{clean, pluralize},
-};
 
 /// The matrix is left out of the text for networks with more nodes than this.
 const MAX_MATRIX_NODES: usize = 32;

@@ -2,14 +2,13 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use super::{diagnosis::Diagnosis, issue::IssueKind, paths::PathState};
-use crate::{
-    cluster::{
-        Network, NetworkId, Node, NodeId, Store, TaskId,
-        overlay::{NetworkView, ServiceEntry},
-    },
-    sort::SharedSort,
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    Network, NetworkId, Node, NodeId, Store, TaskId,
+    overlay::{NetworkView, ServiceEntry},
 };
+
+use super::{diagnosis::Diagnosis, issue::IssueKind, paths::PathState};
 
 /// One difference between a node's view and the manager's state.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

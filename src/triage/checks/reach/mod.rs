@@ -7,20 +7,19 @@ mod query;
 mod service;
 mod url;
 
+use skep_base::text::pluralize;
+use skep_cluster::{
+    Service, Store,
+    evidence::FailingRequests,
+    wiring::{Fault, FaultStage, ListenFault, SocketCheck, StandaloneProxy},
+};
+
 pub use self::{
     query::{QueryError, ReachQuery, TargetUrl},
     service::{ConnectionTest, ServiceTrace},
     url::{Destination, Exchange, UrlTrace},
 };
-pub use crate::cluster::sites::{RequestError, Response};
-use crate::{
-    cluster::{
-        Service, Store,
-        evidence::FailingRequests,
-        wiring::{Fault, FaultStage, ListenFault, SocketCheck, StandaloneProxy},
-    },
-    text::pluralize,
-};
+pub use skep_cluster::sites::{RequestError, Response};
 
 /// The fault of a step that quotes the proxy's own error about the request's router.
 pub const PROXY_ERROR: &str = "proxy-error";

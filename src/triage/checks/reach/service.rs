@@ -2,18 +2,16 @@
 
 use std::net::IpAddr;
 
-use super::{ReachReport, Step, StepKind, StepState, Verdict};
-use crate::{
-    cluster::{
-        Service, Store, Task,
-        history::are_all_tasks_crashing,
-        overlay::{ConnectResult, ProbeOutput},
-        wiring::{FaultStage, HostReference, Origin, SocketCheck, Topology},
-    },
-    sort::SharedSort,
-    text::name_list,
-    triage::checks::network_check::IssueKind,
+use skep_base::{sort::SharedSort, text::name_list};
+use skep_cluster::{
+    Service, Store, Task,
+    history::are_all_tasks_crashing,
+    overlay::{ConnectResult, ProbeOutput},
+    wiring::{FaultStage, HostReference, Origin, SocketCheck, Topology},
 };
+
+use super::{ReachReport, Step, StepKind, StepState, Verdict};
+use crate::checks::network_check::IssueKind;
 
 /// The maximum number of the server's tasks that a test connects to directly.
 const MAX_TASKS: usize = 8;

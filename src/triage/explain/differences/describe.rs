@@ -1,16 +1,15 @@
 //! Formats an observation as the text that follows its time and the name of its object.
 
-use crate::{
-    cluster::{
-        Service, Store, Task, TaskId,
-        evidence::{Confinement, Fact, Observation},
-    },
+use skep_base::text::{pluralize, truncate_end};
+use skep_cluster::{
+    Service, Store, Task, TaskId,
+    evidence::{Confinement, Fact, Observation},
     logs::{LogLevel, shorten},
-    text::{pluralize, truncate_end},
-    triage::{
-        facts::{observations::task_of, upstream::services_at},
-        problem::wording::format_optional,
-    },
+};
+
+use crate::{
+    facts::{observations::task_of, upstream::services_at},
+    problem::wording::format_optional,
 };
 
 const MAX_CHANGE_CHARS: usize = 120;

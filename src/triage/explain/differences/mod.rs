@@ -10,19 +10,18 @@ mod rank;
 
 use std::{cmp::Reverse, collections::BTreeSet, sync::Arc, time::Duration};
 
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    Period, Service, ServiceId, Since, Store, Subject, Timestamp,
+    evidence::{Fact, Observation},
+    logs::Quote,
+};
+
 use super::why::Chain;
 use crate::{
-    cluster::{
-        Period, Service, ServiceId, Since, Store, Subject, Timestamp,
-        evidence::{Fact, Observation},
-    },
-    logs::Quote,
-    sort::SharedSort,
-    triage::{
-        evidence::{Scope, focus::Focus},
-        facts::{observations, periods::QUIET_PERIOD},
-        problem::{Certainty, RuleId},
-    },
+    evidence::{Scope, focus::Focus},
+    facts::{observations, periods::QUIET_PERIOD},
+    problem::{Certainty, RuleId},
 };
 
 const MAX_ROWS: usize = 20;

@@ -2,19 +2,18 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use skep_cluster::{
+    EntryCategory, NodeId, Service, Store, Subject, Timestamp,
+    evidence::{Fact, Observation},
+};
+
 use super::Difference;
 use crate::{
-    cluster::{
-        EntryCategory, NodeId, Service, Store, Subject, Timestamp,
-        evidence::{Fact, Observation},
-    },
-    triage::{
-        explain::why::last_change,
-        facts::{
-            observations::{crashes, in_logs, task_at, tasks_of},
-            onset_window::SpecChange,
-            suspects::connections_of,
-        },
+    explain::why::last_change,
+    facts::{
+        observations::{crashes, in_logs, task_at, tasks_of},
+        onset_window::SpecChange,
+        suspects::connections_of,
     },
 };
 

@@ -2,16 +2,15 @@
 
 use std::{cmp::Reverse, collections::HashMap, mem::discriminant, time::Duration};
 
-use super::{Difference, distance};
-use crate::{
-    cluster::{
-        Service, Store, Timestamp,
-        evidence::{Fact, Observation},
-    },
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    Service, Store, Timestamp,
+    evidence::{Fact, Observation},
     logs::{LogLevel, variant_key},
-    sort::SharedSort,
-    triage::evidence::focus::{Focus, INCIDENT_SPREAD},
 };
+
+use super::{Difference, distance};
+use crate::evidence::focus::{Focus, INCIDENT_SPREAD};
 
 /// The rows beyond this number are not compared with each other.
 const MAX_COMPARED_ROWS: usize = 300;

@@ -2,25 +2,23 @@
 
 use std::sync::Arc;
 
+use skep_base::text::pluralize;
+use skep_cluster::{
+    Availability, EntryCategory, Node, ServiceId, Subject, evidence::FailingRequests, wiring::Route,
+};
+
 use super::{Target, target::serves_host};
 use crate::{
-    cluster::{
-        Availability, EntryCategory, Node, ServiceId, Subject, evidence::FailingRequests,
-        wiring::Route,
+    explain::next_steps::{NextStep, next_steps},
+    facts::{
+        context::Context, observations::is_sampled, preceding_change::attribution,
+        sites::site_state,
     },
-    text::pluralize,
-    triage::{
-        explain::next_steps::{NextStep, next_steps},
-        facts::{
-            context::Context, observations::is_sampled, preceding_change::attribution,
-            sites::site_state,
-        },
-        problem::{
-            CauseEdge, ChainText, Family, Fix, Hop, Link, Onset, Problem, Remedy, RuleId, Trace,
-            TraceEnd, wording::format_optional,
-        },
-        rules::sites::{failing_requests, failure_quote, outages},
+    problem::{
+        CauseEdge, ChainText, Family, Fix, Hop, Link, Onset, Problem, Remedy, RuleId, Trace,
+        TraceEnd, wording::format_optional,
     },
+    rules::sites::{failing_requests, failure_quote, outages},
 };
 
 /// One problem, with the objects through which it reaches the target.
@@ -38,7 +36,7 @@ pub struct Chain {
 }
 
 impl ChainText {
-    pub(in crate::triage) fn new(cx: &Context<'_>, root: &Problem, target: &Target) -> Self {
+    pub(crate) fn new(cx: &Context<'_>, root: &Problem, target: &Target) -> Self {
         let mut links =
             traced_links(cx, root, target).unwrap_or_else(|| grouped_links(cx, root, target));
         links.extend(root.outside_cause.as_ref().map(|cause| Link {
@@ -49,7 +47,7 @@ impl ChainText {
             root.trace.as_ref().map_or(!root.is_about_requests(), |t| t.end != TraceEnd::Unknown);
         let headline = match links.as_slice() {
             // A summary of similar advice is not the cause of its members.
-            _ if root.severity == crate::triage::problem::Severity::Advice
+            _ if root.severity == crate::problem::Severity::Advice
                 && root.subject == Subject::Other =>
             {
                 format!("{}.", root.summary())

@@ -2,15 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use skep_base::text::name_list;
+use skep_cluster::{
+    Node, NodeId, Service, Store, Timestamp, evidence::EVIDENCE_VALIDITY, hosts::HostReading,
+};
+
 use crate::{
-    cluster::{
-        Node, NodeId, Service, Store, Timestamp, evidence::EVIDENCE_VALIDITY, hosts::HostReading,
-    },
-    text::name_list,
-    triage::{
-        evidence::{Scope, has_tcp_route, running_services},
-        facts::{context::Context, sites::site_state},
-    },
+    evidence::{Scope, has_tcp_route, running_services},
+    facts::{context::Context, sites::site_state},
 };
 
 #[derive(Clone, Debug, PartialEq, Eq)]

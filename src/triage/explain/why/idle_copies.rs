@@ -3,15 +3,14 @@
 
 use std::sync::Arc;
 
-use super::{Chain, Target};
-use crate::{
-    cluster::{
-        Service, Store, Timestamp,
-        scheduling::may_run,
-        volumes::{Repin, idle_copies, listed_lineage, locate_data},
-    },
-    sort::SharedSort,
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    Service, Store, Timestamp,
+    scheduling::may_run,
+    volumes::{Repin, idle_copies, listed_lineage, locate_data},
 };
+
+use super::{Chain, Target};
 
 /// A copy of a local volume that its service doesn't use.
 #[derive(Clone, Debug, PartialEq, Eq)]

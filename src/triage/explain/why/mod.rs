@@ -11,6 +11,11 @@ mod untested;
 
 use std::{cmp::Reverse, collections::BTreeSet, sync::Arc};
 
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    Service, Store, Subject, Timestamp, evidence::RunningError, sites::SiteTally, wiring::Site,
+};
+
 pub use self::{
     chain::Chain,
     coverage::Coverage,
@@ -20,21 +25,15 @@ pub use self::{
     untested::UntestedSite,
 };
 use super::{differences::Differences, next_steps::NextStep};
-pub use crate::triage::problem::{ChainText, Link};
+pub use crate::problem::{ChainText, Link};
 use crate::{
-    cluster::{
-        Service, Store, Subject, Timestamp, evidence::RunningError, sites::SiteTally, wiring::Site,
+    checks::reach::{PROXY_ERROR, ReachReport, StepKind, Verdict},
+    evidence::Scope,
+    facts::{
+        context::Context, periods::QUIET_PERIOD, preceding_change::attribution, sites::site_state,
+        suspects::suspects_of, wiring_fixes::lost_route_fix,
     },
-    sort::SharedSort,
-    triage::{
-        checks::reach::{PROXY_ERROR, ReachReport, StepKind, Verdict},
-        evidence::Scope,
-        facts::{
-            context::Context, periods::QUIET_PERIOD, preceding_change::attribution,
-            sites::site_state, suspects::suspects_of, wiring_fixes::lost_route_fix,
-        },
-        problem::{Fix, Problem, RuleId, Severity, TraceEnd, urgency::rank},
-    },
+    problem::{Fix, Problem, RuleId, Severity, TraceEnd, urgency::rank},
 };
 
 const MAX_LISTED: usize = 3;

@@ -1,16 +1,13 @@
 //! Lays out a chain, its steps and the list of what happened, for the command and the UI alike.
 
+use skep_base::text::{clean, name_list, truncate_end, wrap_options};
+use skep_cluster::{Timestamp, logs::shorten};
 use unicode_width::UnicodeWidthStr;
 
 use super::Chain;
 use crate::{
-    cluster::Timestamp,
-    logs::shorten,
-    text::{clean, name_list, truncate_end, wrap_options},
-    triage::{
-        explain::{differences::Difference, next_steps::NextStep},
-        problem::Severity,
-    },
+    explain::{differences::Difference, next_steps::NextStep},
+    problem::Severity,
 };
 
 const MAX_LABEL_WIDTH: usize = 24;

@@ -2,13 +2,12 @@
 
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
+use skep_cluster::{Availability, NodeId, ServiceId, Since, Store, Subject, wiring::Route};
+
 use crate::{
-    cluster::{Availability, NodeId, ServiceId, Since, Store, Subject, wiring::Route},
-    triage::{
-        checks::reach::{QueryError, ReachQuery, TargetUrl, UrlTrace},
-        evidence::Scope,
-        problem::{CauseEdge, Family, Problem, RuleId, Severity},
-    },
+    checks::reach::{QueryError, ReachQuery, TargetUrl, UrlTrace},
+    evidence::Scope,
+    problem::{CauseEdge, Family, Problem, RuleId, Severity},
 };
 
 const MAX_NAME_BYTES: usize = 2_048;

@@ -1,14 +1,12 @@
 //! Decides which parts of an explanation go on a page, and in which order.
 
+use skep_base::text::{name_list, pluralize};
+use skep_cluster::{Period, Timestamp, evidence::Fact, logs::LogLevel};
+
 use super::{Explanation, LineStyle, Page};
 use crate::{
-    cluster::{Period, Timestamp, evidence::Fact},
-    logs::LogLevel,
-    text::{name_list, pluralize},
-    triage::{
-        checks::reach::Verdict,
-        problem::{Certainty, Severity},
-    },
+    checks::reach::Verdict,
+    problem::{Certainty, Severity},
 };
 
 /// The maximum number of problems that are described. The JSON output has all of them.

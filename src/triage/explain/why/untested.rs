@@ -2,17 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use skep_base::text::name_list;
+use skep_cluster::{
+    Store,
+    sites::{Response, SiteState},
+    wiring::{ProxyFiles, Route, Router, Site},
+};
+
 use crate::{
-    cluster::{
-        Store,
-        sites::{Response, SiteState},
-        wiring::{ProxyFiles, Route, Router, Site},
-    },
-    text::name_list,
-    triage::{
-        facts::{context::Context, sites::site_state},
-        problem::SiteRequests,
-    },
+    facts::{context::Context, sites::site_state},
+    problem::SiteRequests,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq)]

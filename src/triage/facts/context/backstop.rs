@@ -3,11 +3,12 @@
 
 use std::time::Duration;
 
-use super::{ServiceContext, expected_delays::has_disk_full_error};
-use crate::cluster::{
+use skep_cluster::{
     Task, TaskHealthCheck, TaskState,
     history::{exited_prematurely, running_since},
 };
+
+use super::{ServiceContext, expected_delays::has_disk_full_error};
 
 /// The number of short-lived tasks in a row that fills a slot's history by default. Swarm prunes
 /// the older ones, so such a series never looks old.

@@ -4,17 +4,15 @@
 use std::time::Duration;
 
 use hashbrown::HashMap;
+use skep_cluster::{
+    Availability, Node, NodeId, NodeState, Service, ServiceProgress, SlotKey, Store, Task,
+    TaskHealthCheck, TaskState, Timestamp,
+    history::{IdleState, TaskHistory},
+    scheduling::{supports_platform, unmet_constraint},
+};
 
 use super::{Context, ServiceContext};
-use crate::{
-    cluster::{
-        Availability, Node, NodeId, NodeState, Service, ServiceProgress, SlotKey, Store, Task,
-        TaskHealthCheck, TaskState, Timestamp,
-        history::{IdleState, TaskHistory},
-        scheduling::{supports_platform, unmet_constraint},
-    },
-    triage::facts::error_class::{ErrorClass, classify},
-};
+use crate::facts::error_class::{ErrorClass, classify};
 
 /// How long to wait before reporting a task that no node can run. A user may be moving a label
 /// from one node to another.

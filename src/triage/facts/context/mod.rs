@@ -7,23 +7,20 @@ pub(crate) mod expected_delays;
 use std::{cell::OnceCell, time::Duration};
 
 use hashbrown::{HashMap, HashSet};
+use skep_base::{sort::SharedSort, text::name_list};
+use skep_cluster::{
+    Clock, Node, NodeId, Service, ServiceProgress, SlotKey, Store, Task, TaskState, Timestamp,
+    UpdateState, UpdateStatus,
+    history::{CrashLoop, IdleState, ServiceHistory, SlotHistory},
+};
 
 use self::expected_delays::{counts_and_idle_slots, has_disk_full_error, has_space_again};
 use super::{
     error_class::{ErrorClass, classify},
     placement_diagnosis::PlacementDiagnosis,
 };
-pub use crate::cluster::history::RECENT_WINDOW;
-use crate::{
-    cluster::{
-        Clock, Node, NodeId, Service, ServiceProgress, SlotKey, Store, Task, TaskState, Timestamp,
-        UpdateState, UpdateStatus,
-        history::{CrashLoop, IdleState, ServiceHistory, SlotHistory},
-    },
-    sort::SharedSort,
-    text::name_list,
-    triage::problem::{Onset, Thresholds},
-};
+use crate::problem::{Onset, Thresholds};
+pub use skep_cluster::history::RECENT_WINDOW;
 
 /// The model at one point in time.
 pub struct Context<'a> {
@@ -52,8 +49,8 @@ impl<'a> Context<'a> {
     /// Returns the nodes that are ready and active.
     pub fn schedulable_nodes(&self) -> impl Iterator<Item = &'a Node> {
         self.store.nodes().filter(|n| {
-            n.state == crate::cluster::NodeState::Ready
-                && n.availability == crate::cluster::Availability::Active
+            n.state == skep_cluster::NodeState::Ready
+                && n.availability == skep_cluster::Availability::Active
         })
     }
 

@@ -5,12 +5,13 @@ use std::{
     fmt,
 };
 
-use super::{LogScan, TaskLog};
-use crate::{
-    cluster::Timestamp,
+use skep_cluster::{
+    Timestamp,
     logs::{MAX_GROUPS, MIN_WORDS_WITH_VARIABLE, NameId, Recurrence, VARIABLE_WORD},
-    triage::facts::sites::Traffic,
 };
+
+use super::{LogScan, TaskLog};
+use crate::facts::sites::Traffic;
 
 /// The number of different words at one position that show the position to be a variable.
 const MIN_WORDS_AT_VARIABLE: usize = 3;

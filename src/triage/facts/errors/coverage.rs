@@ -2,12 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use skep_base::text::{name_list, pluralize};
+use skep_cluster::{StatePart, Store, Timestamp, logs::MAX_GROUPS};
+
 use super::{BaselineGap, ServiceErrors};
-use crate::{
-    cluster::{StatePart, Store, Timestamp},
-    logs::MAX_GROUPS,
-    text::{name_list, pluralize},
-};
 
 /// What the errors of several services are based on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -2,16 +2,15 @@
 
 use std::{cmp::Reverse, collections::HashMap, time::Duration};
 
-use super::{Baseline, LogScan, LoggedError, Novelty, ServiceErrors, TaskLog, Trigger};
-use crate::{
-    cluster::{
-        Timestamp,
-        evidence::{Fact, Observation, QuotedLine},
-    },
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    Timestamp,
+    evidence::{Fact, Observation, QuotedLine},
     logs::{GroupKind, LogLevel, Recurrence, Run, host_in, variant_key},
-    sort::SharedSort,
-    triage::facts::periods::QUIET_PERIOD,
 };
+
+use super::{Baseline, LogScan, LoggedError, Novelty, ServiceErrors, TaskLog, Trigger};
+use crate::facts::periods::QUIET_PERIOD;
 
 const MAX_NEW_LINES: usize = 60;
 const MAX_STOPPED_LINES: usize = 10;

@@ -7,15 +7,14 @@ use std::{
     time::Duration,
 };
 
-use super::{Baseline, BaselineGap, baseline::Requirement};
-use crate::{
-    cluster::{
-        NodeId, Service, ServiceId, Since, SpecSecrets, Store, Task, TaskId, Timestamp,
-        history::running_since,
-        wiring::{Site, StandaloneProxy},
-    },
+use skep_cluster::{
+    NodeId, Service, ServiceId, Since, SpecSecrets, Store, Task, TaskId, Timestamp,
+    history::running_since,
     logs::{ErrorGroup, ErrorGroups},
+    wiring::{Site, StandaloneProxy},
 };
+
+use super::{Baseline, BaselineGap, baseline::Requirement};
 
 /// How long after its start a task may log errors that it never logs again.
 const STARTUP: Duration = Duration::from_secs(60);
@@ -46,10 +45,10 @@ pub struct TaskLog {
     pub(crate) template: u64,
     pub(crate) is_running: bool,
     pub(crate) started_at: Timestamp,
-    pub(in crate::triage) created_at: Timestamp,
-    pub(in crate::triage) ended_at: Option<Timestamp>,
+    pub(crate) created_at: Timestamp,
+    pub(crate) ended_at: Option<Timestamp>,
     /// How far the node's clock is known to be ahead of the leader's, in nanoseconds.
-    pub(in crate::triage) clock_lead: i64,
+    pub(crate) clock_lead: i64,
     /// What a baseline needs from this log, or `None` if it can do without the log.
     pub(crate) requirement: Option<Requirement>,
 }
@@ -94,7 +93,7 @@ pub struct ErrorQuery {
     pub(crate) name: Arc<str>,
     pub(crate) secrets: SpecSecrets,
     /// The paths that the health checks of Swarm and of Traefik request.
-    pub(in crate::triage) health_paths: Vec<String>,
+    pub(crate) health_paths: Vec<String>,
     pub(crate) template: u64,
     pub(crate) release: String,
     pub(crate) released_at: Option<Timestamp>,
@@ -151,7 +150,7 @@ impl ErrorQuery {
         self.baseline_logs.iter().any(|old| std::ptr::eq(old, log))
     }
 
-    /// Returns true if the query belongs to a [`crate::triage::release::ReleaseWatch`].
+    /// Returns true if the query belongs to a [`crate::release::ReleaseWatch`].
     pub fn is_about_release(&self) -> bool {
         self.is_for_baseline || self.is_for_release
     }

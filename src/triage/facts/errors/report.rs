@@ -2,19 +2,18 @@
 
 use std::{cmp::Reverse, collections::BTreeSet, ops::RangeInclusive, sync::Arc};
 
-use super::{Baseline, BaselineGap, Novelty, Trigger, line_changes::LogReach};
-use crate::{
-    cluster::{
-        ServiceId, TaskId, Timestamp,
-        evidence::{RecentErrors, RunningError},
-    },
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    ServiceId, TaskId, Timestamp,
+    evidence::{RecentErrors, RunningError},
     logs::{
         GroupKind, LabeledObject, ProxyError, Quote, Recurrence, StatedError, TREND_CELLS, host_in,
         package_in,
     },
-    sort::SharedSort,
-    triage::facts::sites::{Traffic, traffic::RATE_LIMITED},
 };
+
+use super::{Baseline, BaselineGap, Novelty, Trigger, line_changes::LogReach};
+use crate::facts::sites::{Traffic, traffic::RATE_LIMITED};
 
 /// The number of occurrences from which an error can count as recurring.
 pub(crate) const MIN_RECURRENCES: u64 = 3;

@@ -1,11 +1,12 @@
 //! Presents the errors of services as the rows of a table.
 
-use super::{LoggedError, ServiceErrors};
-use crate::{
-    logs::{GroupKind, Histogram, TREND_CELLS, shorten},
+use skep_base::{
     sort::SharedSort,
     text::{sparkline, truncate_end},
 };
+use skep_cluster::logs::{GroupKind, Histogram, TREND_CELLS, shorten};
+
+use super::{LoggedError, ServiceErrors};
 
 /// The width that a message needs to show its reason. With less, it gets a line of its own.
 pub const MIN_MESSAGE_COLUMNS: usize = 60;

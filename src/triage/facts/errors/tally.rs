@@ -2,16 +2,18 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    ServiceId, TaskId, Timestamp,
+    logs::{ErrorGroup, Group, GroupKind, GroupTable, RequestLog, mask_credentials},
+    sites::OwnRequest,
+};
+
 use super::{
     Baseline, ErrorQuery, LogScan, LoggedError, Novelty, ServiceErrors, TaskLog, Trigger,
     UnreadLog, line_changes::LogReach,
 };
-use crate::{
-    cluster::{ServiceId, TaskId, Timestamp, sites::OwnRequest},
-    logs::{ErrorGroup, Group, GroupKind, GroupTable, RequestLog, mask_credentials},
-    sort::SharedSort,
-    triage::facts::sites::{Traffic, request_changes::Replica, traffic::OwnSeries},
-};
+use crate::facts::sites::{Traffic, request_changes::Replica, traffic::OwnSeries};
 
 /// An error is attributed to a node if the odds that it spared the others by chance are lower.
 const MAX_COINCIDENCE: f64 = 0.05;

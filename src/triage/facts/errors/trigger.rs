@@ -1,10 +1,9 @@
 //! Recognizes the errors that skep, a scanner or a bot causes. They don't show that users are
 //! harmed.
 
-use crate::{
-    logs::{ErrorGroup, LoggedRequest},
-    triage::facts::sites::{Traffic, traffic::OwnSeries},
-};
+use skep_cluster::logs::{ErrorGroup, LoggedRequest};
+
+use crate::facts::sites::{Traffic, traffic::OwnSeries};
 
 /// The longest time between an error and the start or end of skep's request, in nanoseconds.
 const OWN_REQUEST_TOLERANCE: u64 = 400_000_000;

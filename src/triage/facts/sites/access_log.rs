@@ -6,18 +6,17 @@ use std::{
     time::Duration,
 };
 
-use super::{Traffic, forwarded::group_of};
-use crate::{
-    cluster::{
-        Period, Service, Since, Store, Timestamp,
-        sites::{AccessLog, LogPosition, OwnRequest, RequestGroup},
-    },
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    Period, Service, Since, Store, Timestamp,
     logs::{LoggedRequest, MAX_REQUESTS, RequestLog},
-    sort::SharedSort,
-    triage::facts::{
-        errors::{ErrorQuery, LogScan, TaskLog},
-        periods::RECENT_PERIOD,
-    },
+    sites::{AccessLog, LogPosition, OwnRequest, RequestGroup},
+};
+
+use super::{Traffic, forwarded::group_of};
+use crate::facts::{
+    errors::{ErrorQuery, LogScan, TaskLog},
+    periods::RECENT_PERIOD,
 };
 
 /// The maximum number of lines in an observer's reading of one service.

@@ -6,18 +6,16 @@ use std::{
     time::Duration,
 };
 
-use crate::{
-    cluster::{
-        EntryCategory, Period, ServiceId, Since, Store, Subject, TaskId, Timestamp,
-        evidence::Confinement,
-        sites::{AccessLog, RequestGroup},
-        wiring::Route,
-    },
+use skep_base::{sort::SharedSort, text::format_age};
+use skep_cluster::{
+    EntryCategory, Period, ServiceId, Since, Store, Subject, TaskId, Timestamp,
+    evidence::Confinement,
     logs::{LoggedRequest, NameId, RequestLog, mask_credentials, streamed_paths},
-    sort::SharedSort,
-    text::format_age,
-    triage::facts::{observations::task_of, suspects::suspects_of},
+    sites::{AccessLog, RequestGroup},
+    wiring::Route,
 };
+
+use crate::facts::{observations::task_of, suspects::suspects_of};
 
 pub const CHART_CELLS: usize = 15;
 /// The period that the figures cover by default.

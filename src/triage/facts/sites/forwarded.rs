@@ -5,18 +5,17 @@ use std::{
     collections::{BTreeMap, HashSet},
 };
 
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    Timestamp,
+    evidence::FailingRequests,
+    logs::{LoggedRequest, NameId},
+    sites::{ForwardedRequests, RequestGroup},
+};
+
 use super::{
     Traffic,
     traffic::{RATE_LIMITED, has_failed, has_succeeded, most_frequent},
-};
-use crate::{
-    cluster::{
-        Timestamp,
-        evidence::FailingRequests,
-        sites::{ForwardedRequests, RequestGroup},
-    },
-    logs::{LoggedRequest, NameId},
-    sort::SharedSort,
 };
 
 const MAX_GROUPS: usize = 500;

@@ -11,7 +11,7 @@ pub(crate) mod request_changes;
 mod rows;
 pub(crate) mod signals;
 pub(crate) mod state;
-pub(in crate::triage) mod thresholds;
+pub(crate) mod thresholds;
 mod tracking;
 pub(crate) mod traffic;
 
@@ -20,14 +20,13 @@ use std::borrow::Cow;
 pub use access_log::AccessLogQuery;
 pub use figures::{CHART_CELLS, FIGURES_PERIOD, Figures, PartKind, SiteTraffic, TrafficPart};
 pub use rows::SiteRow;
-pub(crate) use tracking::advance_sites;
-pub use traffic::{RequestCounts, Traffic};
-
-use crate::cluster::{
+use skep_cluster::{
     ServiceId, Store, Timestamp,
     sites::{SiteState, SiteStatus, SiteTally},
     wiring::Site,
 };
+pub(crate) use tracking::advance_sites;
+pub use traffic::{RequestCounts, Traffic};
 
 /// Returns the status of `site`. A command has no history, so its status follows from the current
 /// evidence alone.

@@ -5,18 +5,17 @@ use std::{
     time::Duration,
 };
 
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    TaskId, Timestamp,
+    evidence::{Confinement, Fact, Observation},
+    logs::{LoggedRequest, NameId, Recurrence, mask_credentials},
+};
+
 use super::{
     Traffic,
     thresholds::{MIN_FAILED_SHARE, MIN_FAILURES},
     traffic::{MAX_COINCIDENCE, has_failed, most_frequent, odds_of_series},
-};
-use crate::{
-    cluster::{
-        TaskId, Timestamp,
-        evidence::{Confinement, Fact, Observation},
-    },
-    logs::{LoggedRequest, NameId, Recurrence, mask_credentials},
-    sort::SharedSort,
 };
 
 /// How many times more frequent a status, or longer a duration, must be than before.
@@ -30,7 +29,7 @@ const REPLICA_PERIOD: i64 = 300_000_000_000;
 
 /// The task that has written a log.
 #[derive(Clone, Debug)]
-pub(in crate::triage) struct Replica {
+pub(crate) struct Replica {
     pub task: TaskId,
     pub node: String,
     pub is_current: bool,
@@ -53,7 +52,7 @@ impl Episode<'_> {
 
 impl Traffic {
     /// Returns the differences in these requests, which are a part or all of those in `log`.
-    pub(in crate::triage) fn changes(&self, log: &Self, now: Timestamp) -> Vec<Observation> {
+    pub(crate) fn changes(&self, log: &Self, now: Timestamp) -> Vec<Observation> {
         let usual =
             Vec::from_iter(self.requests.iter().filter(|request| self.is_usual(request)).copied());
         let mut found = Vec::from_iter(log.odd_replica(&usual, now));

@@ -2,16 +2,17 @@
 
 use std::{cmp::Reverse, time::Duration};
 
-use super::{CHART_CELLS, Figures, SiteTraffic, figures::format_latency, site_state, site_status};
-use crate::{
-    cluster::{
-        Store, Timestamp,
-        sites::{LogGap, SiteState},
-        wiring::{RouteState, RouteStatus, Site},
-    },
+use skep_base::{
     sort::SharedSort,
     text::{format_age, sparkline},
 };
+use skep_cluster::{
+    Store, Timestamp,
+    sites::{LogGap, SiteState},
+    wiring::{RouteState, RouteStatus, Site},
+};
+
+use super::{CHART_CELLS, Figures, SiteTraffic, figures::format_latency, site_state, site_status};
 
 #[derive(Clone, Debug)]
 pub struct SiteRow {
@@ -20,7 +21,7 @@ pub struct SiteRow {
     pub site_state: Option<SiteState>,
     /// Describes that site's response to skep's request.
     pub response: Option<String>,
-    /// See [`crate::cluster::sites::SiteOutage::traffic`].
+    /// See [`skep_cluster::sites::SiteOutage::traffic`].
     failing_traffic: usize,
     /// `None` if no log shows the requests.
     pub traffic: Option<SiteTraffic>,

@@ -2,16 +2,15 @@
 
 use std::time::Duration;
 
-use super::{FIGURES_PERIOD, thresholds::MIN_SLOW_TIME};
-use crate::{
-    cluster::{
-        ServiceId, Store, Timestamp,
-        evidence::{EVIDENCE_VALIDITY, Fact, FailingRequests, Observation, RecentErrors, Slowdown},
-        sites::{RequestError, Response, SiteCheck},
-        wiring::{Logging, Route, Site},
-    },
+use skep_cluster::{
+    ServiceId, Store, Timestamp,
+    evidence::{EVIDENCE_VALIDITY, Fact, FailingRequests, Observation, RecentErrors, Slowdown},
     logs::ABANDONED,
+    sites::{RequestError, Response, SiteCheck},
+    wiring::{Logging, Route, Site},
 };
+
+use super::{FIGURES_PERIOD, thresholds::MIN_SLOW_TIME};
 
 /// The time after the first failure by which a proxy's log has enough failures to detect.
 const DETECTION_TIME: Duration = Duration::from_secs(15);
@@ -193,11 +192,7 @@ impl LogSignal {
 }
 
 /// If skep's own request succeeds, 4xx responses are meant for particular clients.
-pub(in crate::triage) fn affect_everyone(
-    store: &Store,
-    site: &Site,
-    failures: &FailingRequests,
-) -> bool {
+pub(crate) fn affect_everyone(store: &Store, site: &Site, failures: &FailingRequests) -> bool {
     failures.status >= ABANDONED
         || store.site_check(site).is_none_or(|check| check.worked_at <= Some(failures.first))
 }
@@ -206,10 +201,7 @@ pub(in crate::triage) fn affect_everyone(
 type LoggedSlowdown = (Slowdown, Timestamp, Timestamp);
 
 /// Returns the slowdown of a service's requests, in its own log or in that of a proxy.
-pub(in crate::triage) fn slow_requests(
-    store: &Store,
-    service: &ServiceId,
-) -> Option<LoggedSlowdown> {
+pub(crate) fn slow_requests(store: &Store, service: &ServiceId) -> Option<LoggedSlowdown> {
     own_slowdown(store, service).or_else(|| {
         store.wiring().routes_to(service).find_map(|route| route_slowdown(store, route))
     })

@@ -5,19 +5,20 @@
 
 use std::time::Duration;
 
-use super::{
-    FIGURES_PERIOD,
-    signals::{LogSignal, RequestOutcome, Signals},
-    thresholds::{DOWN_SHARE, MAX_SERVING_PAUSE, RELAPSE_WINDOW, STILL_DOWN_SHARE},
-};
-use crate::cluster::{
+use skep_cluster::{
     Timestamp,
     evidence::EVIDENCE_VALIDITY,
     sites::{SiteOutage, SiteState, SiteStatus},
 };
 
+use super::{
+    FIGURES_PERIOD,
+    signals::{LogSignal, RequestOutcome, Signals},
+    thresholds::{DOWN_SHARE, MAX_SERVING_PAUSE, RELAPSE_WINDOW, STILL_DOWN_SHARE},
+};
+
 /// The longest time between the last success and the first failure for which a start is exact.
-pub(in crate::triage) const MAX_EXACT_ONSET: Duration = Duration::from_secs(90);
+pub(crate) const MAX_EXACT_ONSET: Duration = Duration::from_secs(90);
 /// How long an outage waits for the next reading of its access log.
 const MAX_LOG_WAIT: Duration = Duration::from_secs(45);
 /// How long a success in the access log shows that a site works.

@@ -3,26 +3,26 @@
 use std::time::Duration;
 
 /// The number of failed requests from which an access log counts as failing.
-pub(in crate::triage) const MIN_FAILURES: usize = 5;
+pub(crate) const MIN_FAILURES: usize = 5;
 
 /// The share of failed requests from which an access log counts as failing.
-pub(in crate::triage) const MIN_FAILED_SHARE: f64 = 0.1;
+pub(crate) const MIN_FAILED_SHARE: f64 = 0.1;
 
 /// A 4xx status is often the right response, so it only counts if nearly every request gets one.
-pub(in crate::triage) const MIN_REJECTED_SHARE: f64 = 0.8;
+pub(crate) const MIN_REJECTED_SHARE: f64 = 0.8;
 
 /// The share of failed requests from which a site is down.
-pub(in crate::triage) const DOWN_SHARE: f64 = 0.8;
+pub(crate) const DOWN_SHARE: f64 = 0.8;
 
 /// The share of failed requests from which a site stays down. The gap to [`DOWN_SHARE`] keeps the
 /// state from changing with every reading.
-pub(in crate::triage) const STILL_DOWN_SHARE: f64 = 0.6;
+pub(crate) const STILL_DOWN_SHARE: f64 = 0.6;
 
 /// A site that has served no request for this long before a reading has stopped serving.
-pub(in crate::triage) const MAX_SERVING_PAUSE: Duration = Duration::from_secs(15);
+pub(crate) const MAX_SERVING_PAUSE: Duration = Duration::from_secs(15);
 
 /// A failure within this time after a recovery continues the same outage.
-pub(in crate::triage) const RELAPSE_WINDOW: Duration = Duration::from_secs(30);
+pub(crate) const RELAPSE_WINDOW: Duration = Duration::from_secs(30);
 
 /// How long requests must be slow to count. New tasks are often slow for a moment.
-pub(in crate::triage) const MIN_SLOW_TIME: Duration = Duration::from_secs(15);
+pub(crate) const MIN_SLOW_TIME: Duration = Duration::from_secs(15);

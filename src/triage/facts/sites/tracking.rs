@@ -2,15 +2,14 @@
 
 use std::sync::Arc;
 
-use super::{signals::Signals, state::advance, thresholds::RELAPSE_WINDOW};
-use crate::{
-    cluster::{
-        ServiceId, Store, Timestamp,
-        sites::{SiteEvent, SiteStatus},
-        wiring::Site,
-    },
-    triage::problem::{Problem, Severity},
+use skep_cluster::{
+    ServiceId, Store, Timestamp,
+    sites::{SiteEvent, SiteStatus},
+    wiring::Site,
 };
+
+use super::{signals::Signals, state::advance, thresholds::RELAPSE_WINDOW};
+use crate::problem::{Problem, Severity};
 
 /// Advances the state of every site. `problems` are those of the last evaluation.
 pub(crate) fn advance_sites(store: &mut Store, problems: &[Arc<Problem>], now: Timestamp) {

@@ -6,48 +6,47 @@ use std::{
     ops::RangeInclusive,
 };
 
-use super::{
-    request_changes::Replica,
-    thresholds::{MIN_FAILED_SHARE, MIN_FAILURES, MIN_REJECTED_SHARE},
-};
-use crate::{
-    cluster::{
-        ServiceId, Timestamp,
-        evidence::{FailingRequests, RecentErrors},
-    },
+use skep_cluster::{
+    ServiceId, Timestamp,
+    evidence::{FailingRequests, RecentErrors},
     logs::{
         LoggedRequest, NameId, Names, Quote, Recurrence, RequestLog, mask_credentials,
         streamed_paths,
     },
 };
 
+use super::{
+    request_changes::Replica,
+    thresholds::{MIN_FAILED_SHARE, MIN_FAILURES, MIN_REJECTED_SHARE},
+};
+
 /// A run of successes ends an episode of failures if its probability is below this value.
-pub(in crate::triage) const MAX_COINCIDENCE: f64 = 0.01;
+pub(crate) const MAX_COINCIDENCE: f64 = 0.01;
 /// The longest pause between two bursts of failures in one episode, in nanoseconds.
 const MAX_PAUSE_NANOS: i64 = 10_000_000_000;
 /// How long a rate limiter may let a new client's requests pass, in nanoseconds.
 const MAX_BURST_NANOS: i64 = 10_000_000_000;
 /// The status with which nginx and HAProxy limit a client's rate.
-pub(in crate::triage) const RATE_LIMITED: u16 = 503;
+pub(crate) const RATE_LIMITED: u16 = 503;
 
 /// The start and the end of each request that skep has sent to one service, in nanoseconds.
-pub(in crate::triage) type OwnSeries = Vec<[i64; 2]>;
+pub(crate) type OwnSeries = Vec<[i64; 2]>;
 
 /// The requests of a service's users, in their order.
 #[derive(Clone, Debug, Default)]
 pub struct Traffic {
-    pub(in crate::triage) requests: Vec<LoggedRequest>,
+    pub(crate) requests: Vec<LoggedRequest>,
     /// The paths that have succeeded, and the sections with slugs. Scanners and bots ask for the
     /// others.
-    pub(in crate::triage) usual_paths: HashSet<NameId>,
+    pub(crate) usual_paths: HashSet<NameId>,
     /// skep's own requests, according to the access log and to skep's records.
-    pub(in crate::triage) own_requests: Vec<OwnSeries>,
+    pub(crate) own_requests: Vec<OwnSeries>,
     is_truncated: bool,
-    pub(in crate::triage) names: Names,
+    pub(crate) names: Names,
     /// The task behind each value of [`LoggedRequest::log`].
-    pub(in crate::triage) replicas: Vec<Replica>,
+    pub(crate) replicas: Vec<Replica>,
     /// See [`RequestLog::failed_upstreams`].
-    pub(in crate::triage) failed_upstreams: HashMap<NameId, (NameId, usize)>,
+    pub(crate) failed_upstreams: HashMap<NameId, (NameId, usize)>,
 }
 
 /// The number of requests, and of those that got a 5xx status.
@@ -64,17 +63,17 @@ impl fmt::Display for RequestCounts {
 }
 
 /// Returns the value that occurs most often. The greatest value wins a tie.
-pub(in crate::triage) fn most_frequent<T: Ord>(values: impl Iterator<Item = T>) -> Option<T> {
+pub(crate) fn most_frequent<T: Ord>(values: impl Iterator<Item = T>) -> Option<T> {
     let mut counts = std::collections::BTreeMap::new();
     values.for_each(|value| *counts.entry(value).or_insert(0) += 1);
     counts.into_iter().max_by_key(|(_, count)| *count).map(|(value, _)| value)
 }
 
-pub(in crate::triage) fn has_succeeded(request: &LoggedRequest) -> bool {
+pub(crate) fn has_succeeded(request: &LoggedRequest) -> bool {
     request.status < 400
 }
 
-pub(in crate::triage) fn has_failed(request: &LoggedRequest) -> bool {
+pub(crate) fn has_failed(request: &LoggedRequest) -> bool {
     request.status >= 500
 }
 
@@ -84,7 +83,7 @@ fn was_rejected(request: &LoggedRequest) -> bool {
 }
 
 impl Traffic {
-    pub(in crate::triage) fn new(log: RequestLog) -> Self {
+    pub(crate) fn new(log: RequestLog) -> Self {
         Self {
             own_requests: vec![log.own.into_iter().map(|at| [at; 2]).collect()],
             is_truncated: log.is_truncated,
@@ -94,7 +93,7 @@ impl Traffic {
         }
     }
 
-    pub(in crate::triage) fn of_requests(requests: Vec<LoggedRequest>) -> Self {
+    pub(crate) fn of_requests(requests: Vec<LoggedRequest>) -> Self {
         Self {
             usual_paths: usual_paths(&requests)
                 .into_iter()
@@ -106,7 +105,7 @@ impl Traffic {
     }
 
     /// Returns what the requests alone show about `service`.
-    pub(in crate::triage) fn to_evidence(
+    pub(crate) fn to_evidence(
         &self,
         service: ServiceId,
         period: &RangeInclusive<Timestamp>,
@@ -138,14 +137,14 @@ impl Traffic {
         ))
     }
 
-    pub(in crate::triage) fn is_usual(&self, request: &LoggedRequest) -> bool {
+    pub(crate) fn is_usual(&self, request: &LoggedRequest) -> bool {
         // Scanners and bots ask for unknown slugs too, but they are turned away.
         let is_turned_away = matches!(request.status, 400..500 | RATE_LIMITED);
         self.usual_paths.contains(&request.path)
             || !is_turned_away && request.section.is_some_and(|id| self.usual_paths.contains(&id))
     }
 
-    pub(in crate::triage) fn since(&self, at: i64) -> &[LoggedRequest] {
+    pub(crate) fn since(&self, at: i64) -> &[LoggedRequest] {
         &self.requests[self.requests.partition_point(|request| request.at < at)..]
     }
 
@@ -174,19 +173,19 @@ impl Traffic {
     }
 
     /// Counts the requests for the paths that have succeeded in `other`.
-    pub(in crate::triage) fn counts(&self, other: &Self) -> RequestCounts {
+    pub(crate) fn counts(&self, other: &Self) -> RequestCounts {
         let failed = self.usual_requests(other).filter(|request| has_failed(request)).count();
         RequestCounts { failed, total: self.usual_requests(other).count() }
     }
 
     /// Returns the path with the most failures, among the paths that have succeeded in `other`.
-    pub(in crate::triage) fn most_failing_path(&self, other: &Self) -> Option<Quote> {
+    pub(crate) fn most_failing_path(&self, other: &Self) -> Option<Quote> {
         let failures = self.usual_requests(other).filter(|request| has_failed(request));
         self.names.get(most_frequent(failures.map(|request| request.path))?).map(mask_credentials)
     }
 
     /// Counts the failures that [`Self::counts`] leaves out.
-    pub(in crate::triage) fn unusual_failures(&self, other: &Self) -> usize {
+    pub(crate) fn unusual_failures(&self, other: &Self) -> usize {
         self.requests
             .iter()
             .filter(|request| has_failed(request) && !other.is_usual(request))
@@ -195,7 +194,7 @@ impl Traffic {
 
     /// Returns the counts of `earlier` and of this log, if clearly more requests fail from `start`
     /// on.
-    pub(in crate::triage) fn rise_over(
+    pub(crate) fn rise_over(
         &self,
         earlier: &Self,
         start: Timestamp,
@@ -254,7 +253,7 @@ impl Traffic {
 
     /// Returns true if the usual paths have been served since `at`, or shortly before if no client
     /// has requested them since.
-    pub(in crate::triage) fn works_since(&self, at: i64) -> bool {
+    pub(crate) fn works_since(&self, at: i64) -> bool {
         let last = self.requests.iter().rfind(|request| self.is_usual(request));
         let is_last_recent =
             last.is_some_and(|last| has_succeeded(last) && at - last.at < 6 * MAX_BURST_NANOS);
@@ -391,7 +390,7 @@ fn last_episode(
 
 /// Returns the odds that `length` requests in a row don't fail, if requests fail as often as those
 /// at the positions `failures`.
-pub(in crate::triage) fn odds_of_series(length: usize, failures: &[usize]) -> f64 {
+pub(crate) fn odds_of_series(length: usize, failures: &[usize]) -> f64 {
     let span = failures.last().zip(failures.first()).map_or(0, |(last, first)| last - first + 1);
     // Adding 2 keeps the estimated failure rate below 100%, even if every request failed.
     let share = failures.len() as f64 / (span + 2) as f64;

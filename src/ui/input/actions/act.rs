@@ -1,7 +1,7 @@
 //! Identifiers for the actions in the action table.
 
 use super::SortKey;
-use crate::ui::screen::kinds::View;
+use crate::screen::kinds::View;
 
 /// An action that can be bound to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -1,21 +1,21 @@
 //! The action table. It is the single source for the keymap, footer, help, palette, README and
 //! read-only test, which keeps them in sync.
 
-pub(in crate::ui) mod act;
-pub(in crate::ui) mod context;
+pub(crate) mod act;
+pub(crate) mod context;
 mod plan;
-pub(in crate::ui) mod row;
+pub(crate) mod row;
 mod sort;
 
 use std::sync::LazyLock;
 
-pub use crate::ui::input::actions::{
+pub use crate::input::actions::{
     act::ActionKind,
     context::{KeyContext, Requirement},
     row::{Action, canonical_id},
     sort::SortKey,
 };
-use crate::ui::{
+use crate::{
     input::actions::row::{
         added_in, fixed, in_footer, mutating, open_view, overridable, row, with_context_keys,
     },

@@ -1,6 +1,6 @@
 //! The entry type of the action table and helpers for building entries.
 
-use crate::ui::{
+use crate::{
     input::actions::{ActionKind, KeyContext, Requirement, SCREENS, SCREENS_AND_PAGES, VIEWS},
     screen::kinds::View,
 };
@@ -75,7 +75,7 @@ impl Action {
     }
 }
 
-pub(in crate::ui) const fn row(
+pub(crate) const fn row(
     kind: ActionKind,
     id: &'static str,
     keys: &'static [&'static str],
@@ -100,34 +100,34 @@ pub(in crate::ui) const fn row(
     }
 }
 
-pub(in crate::ui) const fn in_footer(mut action: Action, label: &'static str) -> Action {
+pub(crate) const fn in_footer(mut action: Action, label: &'static str) -> Action {
     action.label = label;
     action.footer = true;
     action
 }
 
-pub(in crate::ui) const fn mutating(mut action: Action) -> Action {
+pub(crate) const fn mutating(mut action: Action) -> Action {
     action.writes = true;
     action
 }
 
-pub(in crate::ui) const fn overridable(mut action: Action) -> Action {
+pub(crate) const fn overridable(mut action: Action) -> Action {
     action.overridable = true;
     action
 }
 
-pub(in crate::ui) const fn added_in(contexts: &'static [KeyContext], mut action: Action) -> Action {
+pub(crate) const fn added_in(contexts: &'static [KeyContext], mut action: Action) -> Action {
     action.added_in = contexts;
     action
 }
 
-pub(in crate::ui) const fn fixed(mut action: Action, contexts: &'static [KeyContext]) -> Action {
+pub(crate) const fn fixed(mut action: Action, contexts: &'static [KeyContext]) -> Action {
     action.fixed = contexts;
     action
 }
 
 /// Overrides an action's default keys in specific contexts.
-pub(in crate::ui) const fn with_context_keys(
+pub(crate) const fn with_context_keys(
     mut action: Action,
     keys: &'static [(KeyContext, &'static [&'static str])],
 ) -> Action {
@@ -136,7 +136,7 @@ pub(in crate::ui) const fn with_context_keys(
 }
 
 /// Returns the action that opens `view`.
-pub(in crate::ui) fn open_view(view: View) -> Action {
+pub(crate) fn open_view(view: View) -> Action {
     let kind = view.kind();
     // The problem strip stays visible above pages, so its key must work there too.
     let contexts = if view == View::Problems { SCREENS_AND_PAGES } else { SCREENS };

@@ -16,7 +16,7 @@ pub enum SortKey {
 impl SortKey {
     /// Returns the titles of the columns that hold this value, best match first. The health column
     /// has no title.
-    pub(in crate::ui) fn titles(self) -> &'static [&'static str] {
+    pub(crate) fn titles(self) -> &'static [&'static str] {
         match self {
             Self::Name => &["NAME", "TASK", "SERVICE", "STACK", "IMAGE"],
             Self::Status => &["STATUS", "STATE", ""],

@@ -2,6 +2,7 @@
 
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::{Frame, layout::Rect};
+use skep_session::Token;
 
 use super::{
     draw,
@@ -9,18 +10,15 @@ use super::{
     purpose::Purpose,
 };
 use crate::{
-    session::Token,
-    ui::{
-        input::line_editor::LineEditor,
-        popup::behavior::{Host, PopupBehavior, Reaction},
-        screen::screen_state::ScreenState,
-    },
+    input::line_editor::LineEditor,
+    popup::behavior::{Host, PopupBehavior, Reaction},
+    screen::screen_state::ScreenState,
 };
 
 /// The form of a backup, a restore, a move, an image copy, a deploy or an export.
 #[derive(Debug)]
 pub struct ArgumentForm {
-    pub(in crate::ui) purpose: Purpose,
+    pub(crate) purpose: Purpose,
     pub(super) title: String,
     /// The rows. There is always at least one.
     pub(super) fields: Vec<Field>,

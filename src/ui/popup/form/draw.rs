@@ -6,23 +6,21 @@ use ratatui::{
     text::{Line, Span},
     widgets::{Block, Borders},
 };
+use skep_action::plan::{FORM_SECTIONS, FormRow};
+use skep_base::text::{name_list, pluralize};
+use skep_cluster::{Availability, Node, NodeState, Subject, Task, usage::Metric};
+use skep_config::Slot;
 
 use super::{ArgumentForm, Purpose, ServiceForm};
 use crate::{
-    action::plan::{FORM_SECTIONS, FormRow},
-    cluster::{Availability, Node, NodeState, Subject, Task, usage::Metric},
-    config::Slot,
-    text::{name_list, pluralize},
-    ui::{
-        app::cluster::Cluster,
-        chrome::{clear, draw_border, popup},
-        input::{
-            actions::{ActionKind, KeyContext},
-            line_editor::LineEditor,
-        },
-        popup::behavior::{draw_lines, input_spans, key_hints, title},
-        widget::{diff, text},
+    app::cluster::Cluster,
+    chrome::{clear, draw_border, popup},
+    input::{
+        actions::{ActionKind, KeyContext},
+        line_editor::LineEditor,
     },
+    popup::behavior::{draw_lines, input_spans, key_hints, title},
+    widget::{diff, text},
 };
 
 const SIDEBAR_WIDTH: u16 = 19;

@@ -2,7 +2,7 @@
 
 use crossterm::event::{KeyCode, KeyEvent};
 
-use crate::ui::input::{
+use crate::input::{
     deploy_args::{common_prefix, completions},
     line_editor::LineEditor,
 };

@@ -8,23 +8,21 @@ mod purpose;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ratatui::{Frame, layout::Rect};
+use skep_action::{
+    plan::{Change, Document, Draft, FORM_SECTIONS, FormRow},
+    spec::DiffLine,
+};
+use skep_cluster::{Store, Subject};
 
-pub(in crate::ui) use self::{arguments::ArgumentForm, purpose::Purpose};
+pub(crate) use self::{arguments::ArgumentForm, purpose::Purpose};
 use crate::{
-    action::{
-        plan::{Change, Document, Draft, FORM_SECTIONS, FormRow},
-        spec::DiffLine,
+    app::settings::FormPurpose,
+    input::{
+        actions::{ActionKind, KeyContext},
+        line_editor::LineEditor,
     },
-    cluster::{Store, Subject},
-    ui::{
-        app::settings::FormPurpose,
-        input::{
-            actions::{ActionKind, KeyContext},
-            line_editor::LineEditor,
-        },
-        popup::behavior::{Placement, PopupBehavior, Reaction, is_ctrl_c, is_unmodified},
-        screen::screen_state::ScreenState,
-    },
+    popup::behavior::{Placement, PopupBehavior, Reaction, is_ctrl_c, is_unmodified},
+    screen::screen_state::ScreenState,
 };
 
 /// The state of the service form.
@@ -49,7 +47,7 @@ pub struct ServiceForm {
 }
 
 impl ServiceForm {
-    pub(in crate::ui) fn new(draft: Draft) -> Self {
+    pub(crate) fn new(draft: Draft) -> Self {
         let row = draft.rows(&FORM_SECTIONS[0])[0];
         let input = LineEditor::prefilled(&draft.text(row));
         let choice = None;
@@ -69,7 +67,7 @@ impl ServiceForm {
     }
 
     /// Opens the form on a service that has just been read.
-    pub(in crate::ui) fn open(document: Document, purpose: FormPurpose, store: &Store) -> Self {
+    pub(crate) fn open(document: Document, purpose: FormPurpose, store: &Store) -> Self {
         let FormPurpose::Edit { typed_image } = purpose else {
             let notice = format!(
                 "Copied from {}, without its ports, network aliases and stack labels.",
@@ -87,7 +85,7 @@ impl ServiceForm {
     }
 
     /// Returns the service that is being edited, or `None` for a new service.
-    pub(in crate::ui) fn subject(&self) -> Option<Subject> {
+    pub(crate) fn subject(&self) -> Option<Subject> {
         self.draft.existing().map(|document| document.target.subject())
     }
 

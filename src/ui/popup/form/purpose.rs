@@ -1,23 +1,21 @@
 //! The rows and the defaults of each argument form, and the request that its values stand for.
 
+use skep_action::plan::{
+    task::TaskRequest,
+    transfer::{BackupMode, CopyChoice, TransferRequest},
+};
+use skep_base::{sort::SharedSort, text::shell_quote};
+use skep_cluster::{Availability, Node, Service, Store, Timestamp, scheduling::Constraint};
+
 use super::{
     ArgumentForm,
     field::{Field, Name, YES},
 };
 use crate::{
-    action::plan::{
-        task::TaskRequest,
-        transfer::{BackupMode, CopyChoice, TransferRequest},
-    },
-    cluster::{Availability, Node, Service, Store, Timestamp, scheduling::Constraint},
-    sort::SharedSort,
-    text::shell_quote,
-    ui::{
-        app::{Effect, cluster::Cluster, settings::StackPlanOptions},
-        input::deploy_args::DeployArgs,
-        popup::{behavior::Reaction, review::TaskReview},
-        terminal::external_editor::EditorText,
-    },
+    app::{Effect, cluster::Cluster, settings::StackPlanOptions},
+    input::deploy_args::DeployArgs,
+    popup::{behavior::Reaction, review::TaskReview},
+    terminal::external_editor::EditorText,
 };
 
 const ARCHIVE_SUFFIX: &str = ".tar.gz";
@@ -29,7 +27,7 @@ const RESOLVE_ALWAYS: &str = "always";
 
 /// The operation that a form is for.
 #[derive(Debug)]
-pub(in crate::ui) enum Purpose {
+pub(crate) enum Purpose {
     Backup {
         volume: String,
     },
@@ -53,7 +51,7 @@ pub(in crate::ui) enum Purpose {
 }
 
 impl Purpose {
-    pub(in crate::ui) fn is_transfer(&self) -> bool {
+    pub(crate) fn is_transfer(&self) -> bool {
         !matches!(self, Self::Deploy { .. } | Self::Export { .. })
     }
 
@@ -157,7 +155,7 @@ fn deploy_fields(args: &DeployArgs, asks_for_stack: bool) -> Vec<Field> {
 }
 
 impl ArgumentForm {
-    pub(in crate::ui) fn backup(volume: &str, store: &Store, now: Timestamp) -> Self {
+    pub(crate) fn backup(volume: &str, store: &Store, now: Timestamp) -> Self {
         let time: String = now.to_string().chars().take(19).collect();
         let file = format!("{volume}-{}{ARCHIVE_SUFFIX}", time.replace([':', '-'], ""));
         let live = "No stops the volume's services during the backup. Yes keeps them running, so \
@@ -170,7 +168,7 @@ impl ArgumentForm {
         Self::new(Purpose::Backup { volume: volume.into() }, format!("Back up {volume}"), fields)
     }
 
-    pub(in crate::ui) fn restore(volume: &str, store: &Store) -> Self {
+    pub(crate) fn restore(volume: &str, store: &Store) -> Self {
         let replace = "Replaces an existing volume, and keeps its data in a new volume.";
         let strip = "The number of leading directories to remove from each path";
         let mut fields = vec![
@@ -183,7 +181,7 @@ impl ArgumentForm {
         Self::new(Purpose::Restore { volume: volume.into() }, format!("Restore {volume}"), fields)
     }
 
-    pub(in crate::ui) fn relocate(service: &Service, store: &Store) -> Self {
+    pub(crate) fn relocate(service: &Service, store: &Store) -> Self {
         let targets = move_targets(service, store);
         let to = Field::new(Name::To, "to", "The node that gets the service and its volumes");
         let from = "Leave it empty for the node with the current data.";
@@ -199,7 +197,7 @@ impl ArgumentForm {
         Self::new(Purpose::Move { service: service.name.to_string() }, title, fields)
     }
 
-    pub(in crate::ui) fn copy_image(image: &str, store: &Store) -> Self {
+    pub(crate) fn copy_image(image: &str, store: &Store) -> Self {
         let to = "One or more nodes. Leave it empty for all that lack the image.";
         let fields = vec![
             node_field(Name::To, "to", to, store),
@@ -209,14 +207,14 @@ impl ArgumentForm {
         Self::new(Purpose::CopyImage, "Copy an image to other nodes".into(), fields)
     }
 
-    pub(in crate::ui) fn deploy(stack: Option<&str>, can_apply: bool, args: &DeployArgs) -> Self {
+    pub(crate) fn deploy(stack: Option<&str>, can_apply: bool, args: &DeployArgs) -> Self {
         let verb = if can_apply { "Deploy" } else { "Plan a deploy of" };
         let title = format!("{verb} {}", stack.unwrap_or("a stack"));
         let purpose = Purpose::Deploy { stack: stack.map(str::to_owned), can_apply };
         Self::new(purpose, title, deploy_fields(args, stack.is_none()))
     }
 
-    pub(in crate::ui) fn export(stack: &str, [masked, revealed]: [String; 2]) -> Self {
+    pub(crate) fn export(stack: &str, [masked, revealed]: [String; 2]) -> Self {
         let file = Field::new(Name::File, "file", "A new file, which only you can read");
         let mask = "Yes hides passwords and tokens, so the file can be shared but not deployed.";
         let fields = vec![

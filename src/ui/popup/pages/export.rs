@@ -3,17 +3,15 @@
 use std::sync::Arc;
 
 use ratatui::text::Line;
+use skep_action::compose::{ConfigStyle, StackDiff, StackSource};
+use skep_config::Slot;
+use skep_session::{Command, Token};
 
 use super::page::{Page, PageKind, yaml_line};
 use crate::{
-    action::compose::{ConfigStyle, StackDiff, StackSource},
-    config::Slot,
-    session::{Command, Token},
-    ui::{
-        app::{cluster::Cluster, workspace::Workspace},
-        popup::{ArgumentForm, Popup, Reaction},
-        widget::{diff, text},
-    },
+    app::{cluster::Cluster, workspace::Workspace},
+    popup::{ArgumentForm, Popup, Reaction},
+    widget::{diff, text},
 };
 
 /// Maximum number of lines to show. They are laid out on every frame.
@@ -36,12 +34,12 @@ enum Content {
 }
 
 impl ExportPage {
-    pub(in crate::ui) fn has_file(&self) -> bool {
+    pub(crate) fn has_file(&self) -> bool {
         matches!(self.content, Content::File { .. })
     }
 
     /// Copies the Compose file as it is shown.
-    pub(in crate::ui) fn copy(&self, reveal: bool) -> Reaction {
+    pub(crate) fn copy(&self, reveal: bool) -> Reaction {
         let Content::File { texts, .. } = &self.content else { return Reaction::Stay };
         let text = texts[usize::from(reveal)].clone();
         let note = if text == texts[1] { "" } else { "Sensitive values are masked." };
@@ -51,13 +49,13 @@ impl ExportPage {
     }
 
     /// Opens the form that saves the Compose file.
-    pub(in crate::ui) fn save(&self) -> Reaction {
+    pub(crate) fn save(&self) -> Reaction {
         let Content::File { stack, texts } = &self.content else { return Reaction::Stay };
         let form = Box::new(ArgumentForm::export(stack, texts.clone()));
         Reaction::stay_and(|host| host.operator().popups.push(Popup::Arguments(form)))
     }
 
-    pub(in crate::ui) fn lines(
+    pub(crate) fn lines(
         &self,
         cluster: &Cluster,
         reveal: bool,
@@ -108,7 +106,7 @@ impl ExportPage {
 
 impl Workspace<'_> {
     /// Opens the Compose file of one stack, or the difference between two stacks.
-    pub(in crate::ui) fn open_export(&mut self, stacks: &[Arc<str>]) {
+    pub(crate) fn open_export(&mut self, stacks: &[Arc<str>]) {
         let title = match stacks {
             _ if stacks.iter().any(|name| name.is_empty()) => {
                 return self.cluster.show_toast("these services don't belong to a stack");
@@ -123,11 +121,7 @@ impl Workspace<'_> {
         self.cluster.send_command(Command::ReadStacks(token, names));
     }
 
-    pub(in crate::ui) fn handle_stacks(
-        &mut self,
-        token: Token,
-        result: Result<Vec<StackSource>, String>,
-    ) {
+    pub(crate) fn handle_stacks(&mut self, token: Token, result: Result<Vec<StackSource>, String>) {
         let page = self.popups.iter_mut().find_map(|popup| match popup {
             Popup::Page(Page { kind: PageKind::Export(page), .. }) if page.token == token => {
                 Some(page)

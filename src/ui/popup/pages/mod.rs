@@ -4,5 +4,5 @@ pub(crate) mod describe;
 pub(crate) mod export;
 pub(crate) mod page;
 pub(crate) mod plugin_output;
-pub(in crate::ui) mod search;
+pub(crate) mod search;
 pub(crate) mod stats;

@@ -6,42 +6,40 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
+use skep_action::{
+    compose::DriftOverride,
+    spec::{mask_document, to_yaml},
+};
+use skep_cluster::{Drift, NodeId, Subject};
+use skep_config::Slot;
+use skep_session::Token;
+use skep_triage::checks::reach::ReachReport;
 
 use crate::{
-    action::{
-        compose::DriftOverride,
-        spec::{mask_document, to_yaml},
+    app::cluster::Cluster,
+    chrome::{clear, draw_border},
+    input::{
+        actions::{ACTIONS, Action, ActionKind, KeyContext, Requirement},
+        availability::{has_stopped_service, is_rotation},
     },
-    cluster::{Drift, NodeId, Subject},
-    config::Slot,
-    session::Token,
-    triage::checks::reach::ReachReport,
-    ui::{
-        app::cluster::Cluster,
-        chrome::{clear, draw_border},
-        input::{
-            actions::{ACTIONS, Action, ActionKind, KeyContext, Requirement},
-            availability::{has_stopped_service, is_rotation},
-        },
-        popup::{
-            Help, LinePrompt, Popup,
-            behavior::{Placement, PopupBehavior, Reaction, redraw, title},
-            pages::{
-                describe::{
-                    self,
-                    compare::{self, Comparison},
-                },
-                export::ExportPage,
-                plugin_output::PluginOutput,
-                search::PageSearch,
-                stats,
+    popup::{
+        Help, LinePrompt, Popup,
+        behavior::{Placement, PopupBehavior, Reaction, redraw, title},
+        pages::{
+            describe::{
+                self,
+                compare::{self, Comparison},
             },
-            scroll::{Scroll, scroll_keys},
+            export::ExportPage,
+            plugin_output::PluginOutput,
+            search::PageSearch,
+            stats,
         },
-        screen::screen_state::ScreenState,
-        table::rows::Navigable,
-        widget::text,
+        scroll::{Scroll, scroll_keys},
     },
+    screen::screen_state::ScreenState,
+    table::rows::Navigable,
+    widget::text,
 };
 
 /// An object's API representation, or the error from fetching it.

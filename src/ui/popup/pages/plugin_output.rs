@@ -1,15 +1,13 @@
 //! The content of the page that shows a plugin's output.
 
 use ratatui::text::Line;
+use skep_base::text::clean;
+use skep_cluster::logs::ansi::strip_escapes;
+use skep_config::Slot;
+use skep_session::{PluginReport, Token};
 use tokio::sync::oneshot;
 
-use crate::{
-    config::Slot,
-    logs::ansi::strip_escapes,
-    session::{PluginReport, Token},
-    text::clean,
-    ui::{app::cluster::Cluster, widget::text},
-};
+use crate::{app::cluster::Cluster, widget::text};
 
 /// The maximum number of lines of output to keep.
 const MAX_LINES: usize = 10_000;

@@ -3,13 +3,11 @@
 use std::cell::Cell;
 
 use ratatui::{Frame, layout::Rect, style::Style, text::Line};
+use skep_base::text::filter::Filter;
 
 use crate::{
-    text::filter::Filter,
-    ui::{
-        popup::scroll::{Scroll, draw_scrolled},
-        widget::text,
-    },
+    popup::scroll::{Scroll, draw_scrolled},
+    widget::text,
 };
 
 /// A search. The lines of a page exist only while it is drawn, so they are matched then.

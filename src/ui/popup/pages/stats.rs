@@ -3,20 +3,17 @@
 use std::time::Duration;
 
 use ratatui::text::{Line, Span};
+use skep_base::text::{format_duration, format_elapsed, pluralize};
+use skep_config::Slot;
+use skep_session::Usage;
 
 use crate::{
-    config::Slot,
-    session::Usage,
-    text::pluralize,
-    text::{format_duration, format_elapsed},
-    ui::{
-        app::cluster::Cluster, screen::screen_state::ScreenState,
-        terminal::performance::Performance, widget::text,
-    },
+    app::cluster::Cluster, screen::screen_state::ScreenState, terminal::performance::Performance,
+    widget::text,
 };
 
 /// Builds the content of the stats page.
-pub(in crate::ui) fn lines(view_state: ScreenState<'_>) -> Vec<Line<'static>> {
+pub(crate) fn lines(view_state: ScreenState<'_>) -> Vec<Line<'static>> {
     let cluster = view_state.cluster;
     let mut lines = Vec::new();
     match &cluster.connection().usage {
@@ -36,7 +33,7 @@ pub(in crate::ui) fn lines(view_state: ScreenState<'_>) -> Vec<Line<'static>> {
 }
 
 /// Summarizes the load on the manager and its limit in one line. Also shown in the help.
-pub(in crate::ui) fn budget_summary(usage: &Usage) -> String {
+pub(crate) fn budget_summary(usage: &Usage) -> String {
     let rate_limit =
         usage.rate.map_or(String::new(), |r| format!(" and {}/s", text::format_bytes(r as u64)));
     let used = percent(usage.used_share());

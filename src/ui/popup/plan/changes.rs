@@ -1,16 +1,14 @@
 //! Renders the changes of a plan as lines of text.
 
 use ratatui::text::{Line, Span};
+use skep_action::{
+    plan::{ObjectChange, OutlineLine, StackAction},
+    spec::{DiffLine, StackObject},
+};
+use skep_config::Slot;
 
 use super::{PlanSheet, wrap};
-use crate::{
-    action::{
-        plan::{ObjectChange, OutlineLine, StackAction},
-        spec::{DiffLine, StackObject},
-    },
-    config::Slot,
-    ui::widget::{diff, text},
-};
+use crate::widget::{diff, text};
 
 /// The indentation of an object's detail lines.
 const INDENT: usize = 4;

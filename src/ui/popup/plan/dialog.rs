@@ -5,27 +5,25 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
+use skep_config::Slot;
 
 use super::{ConfirmPrompt, wrap};
 use crate::{
-    config::Slot,
-    ui::{
-        chrome::popup,
-        input::actions::KeyContext,
-        popup::{
-            behavior::title,
-            scroll::{Scroll, draw_scrolled, scroll_keys},
-        },
-        screen::screen_state::ScreenState,
-        widget::text,
+    chrome::popup,
+    input::actions::KeyContext,
+    popup::{
+        behavior::title,
+        scroll::{Scroll, draw_scrolled, scroll_keys},
     },
+    screen::screen_state::ScreenState,
+    widget::text,
 };
 
 /// The rows taken by the border, the key hints and the prompt.
 const CHROME_ROWS: u16 = 4;
 
 /// A dialog that shows content and asks for confirmation.
-pub(in crate::ui) struct ConfirmDialog<'a> {
+pub(crate) struct ConfirmDialog<'a> {
     pub title: String,
     pub width: u16,
     /// The scrolling content.

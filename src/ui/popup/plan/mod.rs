@@ -9,25 +9,23 @@ mod versions;
 
 use crossterm::event::KeyEvent;
 use ratatui::{Frame, layout::Rect};
+use skep_action::plan::{ConfirmMode, PlanOutline, Suggestion};
+use skep_config::Slot;
 
-pub(in crate::ui) use self::{
+pub(crate) use self::{
     dialog::ConfirmDialog, prompt::ConfirmPrompt, recheck::RecheckTimer, sheet::PlanSheet,
     versions::VersionsPopup,
 };
 use crate::{
-    action::plan::{ConfirmMode, PlanOutline, Suggestion},
-    config::Slot,
-    ui::{
-        app::cluster::Cluster,
-        input::actions::{ActionKind, KeyContext},
-        popup::{
-            behavior::{PopupBehavior, Reaction, redraw},
-            review::{Response, Review},
-            scroll::Scroll,
-        },
-        screen::screen_state::ScreenState,
-        widget::text,
+    app::cluster::Cluster,
+    input::actions::{ActionKind, KeyContext},
+    popup::{
+        behavior::{PopupBehavior, Reaction, redraw},
+        review::{Response, Review},
+        scroll::Scroll,
     },
+    screen::screen_state::ScreenState,
+    widget::text,
 };
 
 const MAX_WIDTH: u16 = 110;
@@ -50,11 +48,7 @@ pub struct PlanPopup {
 }
 
 impl PlanPopup {
-    pub(in crate::ui) fn new(
-        review: Box<dyn Review>,
-        notice: Option<String>,
-        cluster: &Cluster,
-    ) -> Self {
+    pub(crate) fn new(review: Box<dyn Review>, notice: Option<String>, cluster: &Cluster) -> Self {
         let outline = review.outline(cluster);
         let prompt = prompt_for(&outline, ConfirmMode::Yes, cluster);
         // Any key that changes the plan may lead to a typed confirmation.
@@ -184,7 +178,7 @@ impl PopupBehavior for PlanPopup {
 
 /// Wraps text at spaces and indents continuation lines. A word longer than a line is split, and its
 /// remainder is not indented, which shows that it is the same word.
-pub(in crate::ui) fn wrap(content: &str, width: usize) -> Vec<String> {
+pub(crate) fn wrap(content: &str, width: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     let mut used = 0;
     for word in content.split(' ') {

@@ -4,25 +4,23 @@ use std::time::Duration;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyEventKind};
 use ratatui::text::{Line, Span};
+use skep_action::plan::{ApprovalError, ConfirmMode, Confirmation};
+use skep_cluster::Timestamp;
+use skep_config::Slot;
 
 use crate::{
-    action::plan::{ApprovalError, ConfirmMode, Confirmation},
-    cluster::Timestamp,
-    config::Slot,
-    ui::{
-        app::cluster::Cluster,
-        input::{
-            actions::{ActionKind, KeyContext},
-            line_editor::LineEditor,
-        },
-        popup::{
-            behavior::{Reaction, is_unmodified, visible_input},
-            scroll::Scroll,
-        },
-        screen::screen_state::ScreenState,
-        table::rows::Navigable,
-        widget::text,
+    app::cluster::Cluster,
+    input::{
+        actions::{ActionKind, KeyContext},
+        line_editor::LineEditor,
     },
+    popup::{
+        behavior::{Reaction, is_unmodified, visible_input},
+        scroll::Scroll,
+    },
+    screen::screen_state::ScreenState,
+    table::rows::Navigable,
+    widget::text,
 };
 
 /// The state of a confirmation prompt.
@@ -125,7 +123,7 @@ impl ConfirmPrompt {
     }
 
     /// Shows why the plan was not approved. The popup stays open.
-    pub(in crate::ui) fn reject(&mut self, error: ApprovalError) -> Reaction {
+    pub(crate) fn reject(&mut self, error: ApprovalError) -> Reaction {
         match error {
             ApprovalError::NotConfirmed => {
                 self.error = Some(ConfirmError::Mismatch);

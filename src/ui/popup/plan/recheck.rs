@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use crate::{
-    cluster::{DataKind, NodeState, Timestamp},
-    ui::app::cluster::Cluster,
-};
+use skep_cluster::{DataKind, NodeState, Timestamp};
+
+use crate::app::cluster::Cluster;
 
 /// The minimum interval between checks. A large plan takes several milliseconds to build, and a
 /// busy Swarm changes constantly.
@@ -13,7 +12,7 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The time of a plan's last check and the store revision that it was checked against.
 #[derive(Clone, Copy, Debug, Default)]
-pub(in crate::ui) struct RecheckTimer(Option<(Timestamp, u64)>);
+pub(crate) struct RecheckTimer(Option<(Timestamp, u64)>);
 
 impl RecheckTimer {
     /// Returns true, and records the check, if objects of `kinds` have changed and the last check

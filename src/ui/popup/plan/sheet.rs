@@ -5,21 +5,21 @@ use ratatui::{
     style::Modifier,
     text::{Line, Span},
 };
+use skep_action::plan::{
+    Level, OutlineLine, PlanOutline, ServiceRow, Severity, TableLine, table_lines,
+};
+use skep_base::text::pluralize;
+use skep_config::Slot;
 
 use super::{changes::ChangeList, wrap};
-use crate::{
-    action::plan::{Level, OutlineLine, PlanOutline, ServiceRow, Severity, TableLine, table_lines},
-    config::Slot,
-    text::pluralize,
-    ui::{app::cluster::Cluster, widget::text},
-};
+use crate::{app::cluster::Cluster, widget::text};
 
 /// The number of warnings above the changes, so that both fit on a small screen. Dangers are always
 /// above the changes.
 const MAX_LEADING_WARNINGS: usize = 3;
 
 /// Builds the scrolling part of a plan.
-pub(in crate::ui) struct PlanSheet<'c> {
+pub(crate) struct PlanSheet<'c> {
     pub cluster: &'c Cluster,
     pub width: usize,
     pub lines: Vec<Line<'static>>,

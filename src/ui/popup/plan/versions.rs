@@ -6,26 +6,24 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
+use skep_action::plan::{Change, Document, PastDeploy, RollbackTarget};
+use skep_base::text::{format_age, pluralize};
+use skep_cluster::{
+    Store, Timestamp, failures_after,
+    spec::{SpecVersion, Topic},
+};
+use skep_config::Slot;
+use skep_session::StackRequest;
 
 use crate::{
-    action::plan::{Change, Document, PastDeploy, RollbackTarget},
-    cluster::{
-        Store, Timestamp, failures_after,
-        spec::{SpecVersion, Topic},
+    app::{cluster::Cluster, settings::StackPlanOptions},
+    chrome::popup,
+    popup::{
+        behavior::{PopupBehavior, Reaction, draw_lines, move_cursor, title},
+        plan::wrap,
     },
-    config::Slot,
-    session::StackRequest,
-    text::{format_age, pluralize},
-    ui::{
-        app::{cluster::Cluster, settings::StackPlanOptions},
-        chrome::popup,
-        popup::{
-            behavior::{PopupBehavior, Reaction, draw_lines, move_cursor, title},
-            plan::wrap,
-        },
-        screen::screen_state::ScreenState,
-        widget::{cursor, text},
-    },
+    screen::screen_state::ScreenState,
+    widget::{cursor, text},
 };
 
 /// The height of the details of the selected version, including a blank separator line.

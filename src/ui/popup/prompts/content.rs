@@ -7,28 +7,26 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
+use skep_action::plan::{Content, ContentAction, ContentKind, ContentRequest, ContentSource};
+use skep_config::Slot;
+use skep_session::{StackRequest, Token};
 
 use crate::{
-    action::plan::{Content, ContentAction, ContentKind, ContentRequest, ContentSource},
-    config::Slot,
-    session::{StackRequest, Token},
-    ui::{
-        app::{cluster::Cluster, settings::StackPlanOptions},
-        chrome::popup,
-        input::{
-            deploy_args::{common_prefix, completions},
-            line_editor::LineEditor,
-        },
-        popup::{
-            behavior::{
-                Host, PopupBehavior, Reaction, draw_lines, input_spans, open_external_editor, title,
-            },
-            plan::wrap,
-        },
-        screen::screen_state::ScreenState,
-        terminal::external_editor::{EditRequest, EditResult, EditorText},
-        widget::text,
+    app::{cluster::Cluster, settings::StackPlanOptions},
+    chrome::popup,
+    input::{
+        deploy_args::{common_prefix, completions},
+        line_editor::LineEditor,
     },
+    popup::{
+        behavior::{
+            Host, PopupBehavior, Reaction, draw_lines, input_spans, open_external_editor, title,
+        },
+        plan::wrap,
+    },
+    screen::screen_state::ScreenState,
+    terminal::external_editor::{EditRequest, EditResult, EditorText},
+    widget::text,
 };
 
 const WIDTH: u16 = 76;

@@ -2,19 +2,17 @@
 
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::{Frame, layout::Rect};
+use skep_action::plan::{ForwardPlan, ForwardRefusal, ForwardTarget};
+use skep_session::Token;
 
 use crate::{
-    action::plan::{ForwardPlan, ForwardRefusal, ForwardTarget},
-    session::Token,
-    ui::{
-        app::cluster::Cluster,
-        input::line_editor::LineEditor,
-        popup::{
-            behavior::{PopupBehavior, Reaction},
-            prompts::text_prompt::TextPrompt,
-        },
-        screen::screen_state::ScreenState,
+    app::cluster::Cluster,
+    input::line_editor::LineEditor,
+    popup::{
+        behavior::{PopupBehavior, Reaction},
+        prompts::text_prompt::TextPrompt,
     },
+    screen::screen_state::ScreenState,
 };
 
 /// The lowest port that a user without privileges can listen on.

@@ -6,15 +6,13 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
+use skep_config::Slot;
 
 use crate::{
-    config::Slot,
-    ui::{
-        chrome::clear,
-        input::{actions::ActionKind, line_editor::LineEditor},
-        popup::behavior::{Host, Placement, PopupBehavior, Reaction, input_spans},
-        screen::screen_state::ScreenState,
-    },
+    chrome::clear,
+    input::{actions::ActionKind, line_editor::LineEditor},
+    popup::behavior::{Host, Placement, PopupBehavior, Reaction, input_spans},
+    screen::screen_state::ScreenState,
 };
 
 /// A single-line prompt whose value takes effect as the user types.

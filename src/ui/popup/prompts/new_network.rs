@@ -2,19 +2,17 @@
 
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::{Frame, layout::Rect};
+use skep_action::plan::{NewNetwork, Plan};
 
 use crate::{
-    action::plan::{NewNetwork, Plan},
-    ui::{
-        app::cluster::Cluster,
-        input::line_editor::LineEditor,
-        operate::join_reasons,
-        popup::{
-            behavior::{PopupBehavior, Reaction},
-            prompts::text_prompt::TextPrompt,
-        },
-        screen::screen_state::ScreenState,
+    app::cluster::Cluster,
+    input::line_editor::LineEditor,
+    operate::join_reasons,
+    popup::{
+        behavior::{PopupBehavior, Reaction},
+        prompts::text_prompt::TextPrompt,
     },
+    screen::screen_state::ScreenState,
 };
 
 const SYNTAX: &str = "NAME [SUBNET] [attachable] [encrypted] [internal]";

@@ -2,17 +2,15 @@
 
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::{Frame, layout::Rect, text::Line};
+use skep_cluster::ServiceId;
+use skep_config::Slot;
 
 use crate::{
-    cluster::ServiceId,
-    config::Slot,
-    ui::{
-        app::settings::FormPurpose,
-        chrome::popup,
-        popup::behavior::{PopupBehavior, Reaction, draw_lines, key_hints, move_cursor, title},
-        screen::screen_state::ScreenState,
-        widget::text,
-    },
+    app::settings::FormPurpose,
+    chrome::popup,
+    popup::behavior::{PopupBehavior, Reaction, draw_lines, key_hints, move_cursor, title},
+    screen::screen_state::ScreenState,
+    widget::text,
 };
 
 /// The choice between an empty service and a copy.
@@ -23,7 +21,7 @@ pub struct NewServiceMenu {
 }
 
 impl NewServiceMenu {
-    pub(in crate::ui) fn new(source: ServiceId) -> Self {
+    pub(crate) fn new(source: ServiceId) -> Self {
         Self { source, copies: false }
     }
 }

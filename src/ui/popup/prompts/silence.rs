@@ -6,20 +6,18 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
+use skep_action::plan::{SilenceError, SilenceRequest};
+use skep_base::text::parse_duration;
+use skep_cluster::SilenceScope;
+use skep_config::Slot;
 
 use crate::{
-    action::plan::{SilenceError, SilenceRequest},
-    cluster::SilenceScope,
-    config::Slot,
-    text::parse_duration,
-    ui::{
-        app::cluster::Cluster,
-        chrome::popup,
-        input::line_editor::LineEditor,
-        popup::behavior::{PopupBehavior, Reaction, draw_lines, input_spans, key_hints, title},
-        screen::screen_state::ScreenState,
-        widget::text,
-    },
+    app::cluster::Cluster,
+    chrome::popup,
+    input::line_editor::LineEditor,
+    popup::behavior::{PopupBehavior, Reaction, draw_lines, input_spans, key_hints, title},
+    screen::screen_state::ScreenState,
+    widget::text,
 };
 
 const WIDTH: u16 = 72;

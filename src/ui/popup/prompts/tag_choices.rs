@@ -3,19 +3,16 @@
 use std::cmp::Reverse;
 
 use ratatui::text::{Line, Span};
+use skep_action::spec::image::image_of;
+use skep_base::{sort::SharedSort, text::pluralize};
+use skep_cluster::{Service, Store, TagError, TagList, image_parts};
+use skep_config::Slot;
+use skep_session::Token;
 
 use super::tag_order::order;
 use crate::{
-    action::spec::image::image_of,
-    cluster::{Service, Store, TagError, TagList, image_parts},
-    config::Slot,
-    session::Token,
-    sort::SharedSort,
-    text::pluralize,
-    ui::{
-        app::cluster::Cluster,
-        widget::{cursor, text},
-    },
+    app::cluster::Cluster,
+    widget::{cursor, text},
 };
 
 /// The number of tags that are visible at a time.
@@ -132,7 +129,7 @@ impl TagChoices {
 
     /// Returns the rows of tags and a status, in at most `max_height` lines. Their number doesn't
     /// depend on the filter, so that the field stays in place while the user types.
-    pub(in crate::ui) fn lines(
+    pub(crate) fn lines(
         &self,
         cluster: &Cluster,
         width: usize,

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use crate::sort::SharedSort;
+use skep_base::sort::SharedSort;
 
 /// The length of an abbreviated commit in Git.
 const MIN_COMMIT_LEN: usize = 7;

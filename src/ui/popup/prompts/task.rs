@@ -8,20 +8,18 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
+use skep_action::plan::task::TaskRequest;
+use skep_config::Slot;
 
 use crate::{
-    action::plan::task::TaskRequest,
-    config::Slot,
-    ui::{
-        chrome::popup,
-        input::line_editor::LineEditor,
-        popup::{
-            behavior::{PopupBehavior, Reaction, draw_lines, input_spans, title},
-            review::TaskReview,
-        },
-        screen::screen_state::ScreenState,
-        widget::text,
+    chrome::popup,
+    input::line_editor::LineEditor,
+    popup::{
+        behavior::{PopupBehavior, Reaction, draw_lines, input_spans, title},
+        review::TaskReview,
     },
+    screen::screen_state::ScreenState,
+    widget::text,
 };
 
 const PROMPT_WIDTH: u16 = 72;

@@ -4,16 +4,14 @@ use ratatui::{
     Frame,
     text::{Line, Span},
 };
+use skep_config::Slot;
 
 use crate::{
-    config::Slot,
-    ui::{
-        app::cluster::Cluster,
-        chrome::popup,
-        input::line_editor::LineEditor,
-        popup::behavior::{draw_lines, input_spans, key_hints, title},
-        widget::text,
-    },
+    app::cluster::Cluster,
+    chrome::popup,
+    input::line_editor::LineEditor,
+    popup::behavior::{draw_lines, input_spans, key_hints, title},
+    widget::text,
 };
 
 const WIDTH: u16 = 72;

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::action::plan::transfer::{BackupMode, CopyChoice, TransferRequest};
+use skep_action::plan::transfer::{BackupMode, CopyChoice, TransferRequest};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransferKind {

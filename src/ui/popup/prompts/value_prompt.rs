@@ -8,30 +8,28 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
+use skep_action::{
+    plan::{Change, NodeChange, ScaleTo, Target, diff_labels, parse_labels},
+    spec::{image::tagged_name, strip_stale_digest},
+};
+use skep_cluster::{Mode, Service, Store, Subject, image_parts};
+use skep_config::Slot;
+use skep_session::Token;
 
 use super::tag_choices::TagChoices;
 use crate::{
-    action::{
-        plan::{Change, NodeChange, ScaleTo, Target, diff_labels, parse_labels},
-        spec::{image::tagged_name, strip_stale_digest},
+    app::{cluster::Cluster, settings::FormPurpose},
+    chrome::popup,
+    input::{
+        actions::{ActionKind, KeyContext},
+        line_editor::LineEditor,
     },
-    cluster::{Mode, Service, Store, Subject, image_parts},
-    config::Slot,
-    session::Token,
-    ui::{
-        app::{cluster::Cluster, settings::FormPurpose},
-        chrome::popup,
-        input::{
-            actions::{ActionKind, KeyContext},
-            line_editor::LineEditor,
-        },
-        popup::{
-            behavior::{Host, PopupBehavior, Reaction, draw_lines, input_spans, key_hints, title},
-            plan::wrap,
-        },
-        screen::screen_state::ScreenState,
-        widget::text,
+    popup::{
+        behavior::{Host, PopupBehavior, Reaction, draw_lines, input_spans, key_hints, title},
+        plan::wrap,
     },
+    screen::screen_state::ScreenState,
+    widget::text,
 };
 
 /// The kind of value that a prompt asks for.
@@ -127,7 +125,7 @@ impl ValuePrompt {
 }
 
 /// Returns the value to prefill a prompt with, or an empty string if the services disagree.
-pub(in crate::ui) fn current_value<'s>(
+pub(crate) fn current_value<'s>(
     kind: PromptKind,
     services: impl Iterator<Item = &'s Service>,
 ) -> String {

@@ -1,16 +1,15 @@
 //! The review of a change to services, nodes or other objects.
 
+use skep_action::plan::{Change, Confirmation, NodeChange, Plan, PlanOutline};
+use skep_cluster::{DataKind, NodeId, hosts::NodeQuery};
+
 use super::{
     ConfirmResult, OUTDATED_NOTICE, Response, Review, canary_key, fix_for, fix_keys, required,
 };
 use crate::{
-    action::plan::{Change, Confirmation, NodeChange, Plan, PlanOutline},
-    cluster::{DataKind, NodeId, hosts::NodeQuery},
-    ui::{
-        app::cluster::Cluster,
-        input::actions::ActionKind,
-        popup::{Popup, VersionsPopup, behavior::Reaction, plan::RecheckTimer},
-    },
+    app::cluster::Cluster,
+    input::actions::ActionKind,
+    popup::{Popup, VersionsPopup, behavior::Reaction, plan::RecheckTimer},
 };
 
 /// The notice for a plan that can no longer be applied.
@@ -18,7 +17,7 @@ const IMPOSSIBLE_NOTICE: &str = "The Swarm has changed and this plan no longer a
     was sent.";
 
 #[derive(Debug)]
-pub(in crate::ui) struct ChangeReview {
+pub(crate) struct ChangeReview {
     plan: Plan,
     recheck: RecheckTimer,
     /// The other versions, if the plan is the usual rollback of a service with a history.

@@ -1,17 +1,16 @@
 //! The review of a graceful drain or a rebalance.
 
-use super::{ConfirmResult, Response, Review, required};
-use crate::{
-    action::plan::{
-        Change, Confirmation, NodeChange, PlanOutline,
-        maintenance::{Direction, Maintenance, MaintenancePlan},
-    },
-    cluster::{Availability, hosts::NodeQuery},
-    ui::{app::cluster::Cluster, input::actions::ActionKind, popup::behavior::Reaction},
+use skep_action::plan::{
+    Change, Confirmation, NodeChange, PlanOutline,
+    maintenance::{Direction, Maintenance, MaintenancePlan},
 };
+use skep_cluster::{Availability, hosts::NodeQuery};
+
+use super::{ConfirmResult, Response, Review, required};
+use crate::{app::cluster::Cluster, input::actions::ActionKind, popup::behavior::Reaction};
 
 #[derive(Debug)]
-pub(in crate::ui) struct MaintenanceReview {
+pub(crate) struct MaintenanceReview {
     pub plan: MaintenancePlan,
     /// For an unfinished operation, the plan for the opposite direction.
     pub alternative: Option<MaintenancePlan>,

@@ -9,19 +9,18 @@ mod stack;
 
 use std::fmt::Debug;
 
-pub(in crate::ui) use self::{
+use skep_action::plan::{ApprovalError, Confirmation, Fix, PlanOutline};
+use skep_base::text::format_duration_exact;
+use skep_cluster::hosts::NodeQuery;
+
+pub(crate) use self::{
     change::ChangeReview,
     maintenance::MaintenanceReview,
     prune::PruneReview,
     simple::{CleanupReview, PluginReview, ProbeReview, TaskReview},
     stack::StackReview,
 };
-use crate::{
-    action::plan::{ApprovalError, Confirmation, Fix, PlanOutline},
-    cluster::hosts::NodeQuery,
-    text::format_duration_exact,
-    ui::{app::cluster::Cluster, input::actions::ActionKind, popup::behavior::Reaction},
-};
+use crate::{app::cluster::Cluster, input::actions::ActionKind, popup::behavior::Reaction};
 
 /// The notice for a plan that has become riskier since it was shown.
 const OUTDATED_NOTICE: &str = "The Swarm has changed since this was planned. Nothing was sent. New \
@@ -35,7 +34,7 @@ const FIXES: [(Fix, ActionKind, &str); 3] = [
 ];
 
 /// A plan that the user is reviewing.
-pub(in crate::ui) trait Review: Debug + Send {
+pub(crate) trait Review: Debug + Send {
     fn outline(&self, cluster: &Cluster) -> PlanOutline;
 
     /// Approves the plan and starts it.
@@ -69,7 +68,7 @@ pub(in crate::ui) trait Review: Debug + Send {
 }
 
 /// What the popup does after a plan has handled a key.
-pub(in crate::ui) enum Response {
+pub(crate) enum Response {
     /// Shows the plan again, which must be confirmed from scratch. A notice replaces the old one.
     Replanned(Option<&'static str>),
     /// Explains why the plan did not change.
@@ -77,7 +76,7 @@ pub(in crate::ui) enum Response {
     React(Reaction),
 }
 
-pub(in crate::ui) type ConfirmResult = Result<Response, ApprovalError>;
+pub(crate) type ConfirmResult = Result<Response, ApprovalError>;
 
 /// Returns the grant, which is missing if the cluster has turned out to be read-only.
 fn required<G>(grant: Option<&G>) -> Result<&G, ApprovalError> {

@@ -2,22 +2,21 @@
 
 use std::time::Duration;
 
-use super::{CleanupReview, ConfirmResult, Response, Review};
-use crate::{
-    action::plan::{
-        Confirmation, PlanOutline,
-        cleanup::{CleanupPlan, MissingSpecs, PruneOptions},
-    },
-    cluster::NodeId,
-    text::format_duration_exact,
-    ui::{app::cluster::Cluster, input::actions::ActionKind, popup::behavior::Reaction},
+use skep_action::plan::{
+    Confirmation, PlanOutline,
+    cleanup::{CleanupPlan, MissingSpecs, PruneOptions},
 };
+use skep_base::text::format_duration_exact;
+use skep_cluster::NodeId;
+
+use super::{CleanupReview, ConfirmResult, Response, Review};
+use crate::{app::cluster::Cluster, input::actions::ActionKind, popup::behavior::Reaction};
 
 /// The values of `older_than` that the user can cycle through, in hours.
 const AGES: [u64; 5] = [7 * 24, 24, 1, 0, 30 * 24];
 
 #[derive(Debug)]
-pub(in crate::ui) struct PruneReview {
+pub(crate) struct PruneReview {
     nodes: Vec<NodeId>,
     options: PruneOptions,
     cleanup: CleanupReview,

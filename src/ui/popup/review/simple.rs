@@ -2,21 +2,20 @@
 
 use std::collections::BTreeSet;
 
+use skep_action::plan::{
+    ApprovedForward, Change, Confirmation, ForwardPlan, PlanOutline, PluginPlan, PluginRefusal,
+    ProbePlan, Severity, ShellPlan, TokenRotation, Verdict,
+    cleanup::CleanupPlan,
+    task::{TaskOperation, TaskPlan, TaskRequest},
+};
+use skep_cluster::{Subject, hosts::NodeQuery};
+use skep_config::PluginMode;
+
 use super::{ConfirmResult, Response, Review, required};
 use crate::{
-    action::plan::{
-        ApprovedForward, Change, Confirmation, ForwardPlan, PlanOutline, PluginPlan, PluginRefusal,
-        ProbePlan, Severity, ShellPlan, TokenRotation, Verdict,
-        cleanup::CleanupPlan,
-        task::{TaskOperation, TaskPlan, TaskRequest},
-    },
-    cluster::{Subject, hosts::NodeQuery},
-    config::PluginMode,
-    ui::{
-        app::cluster::Cluster,
-        input::actions::ActionKind,
-        popup::behavior::{Host, Reaction},
-    },
+    app::cluster::Cluster,
+    input::actions::ActionKind,
+    popup::behavior::{Host, Reaction},
 };
 
 /// Closes the popup and runs `start`.
@@ -84,7 +83,7 @@ impl Review for ApprovedForward {
 
 /// A restart, a command or a file copy.
 #[derive(Debug)]
-pub(in crate::ui) struct TaskReview {
+pub(crate) struct TaskReview {
     request: TaskRequest,
     plan: TaskPlan,
     /// One sentence for each of the plan's nodes that can't be reached.
@@ -169,7 +168,7 @@ impl Review for TaskReview {
 
 /// Alternative cleanup plans, such as one for each node that has a volume. The first is shown.
 #[derive(Debug)]
-pub(in crate::ui) struct CleanupReview {
+pub(crate) struct CleanupReview {
     pub plan: CleanupPlan,
     pub alternatives: Vec<CleanupPlan>,
 }
@@ -202,7 +201,7 @@ impl Review for CleanupReview {
 }
 
 #[derive(Debug)]
-pub(in crate::ui) struct PluginReview {
+pub(crate) struct PluginReview {
     pub plan: PluginPlan,
     pub mode: PluginMode,
 }
@@ -224,7 +223,7 @@ impl Review for PluginReview {
 
 /// The probe of the network whose check is open below the plan.
 #[derive(Debug)]
-pub(in crate::ui) struct ProbeReview {
+pub(crate) struct ProbeReview {
     pub plan: ProbePlan,
     pub network: String,
 }

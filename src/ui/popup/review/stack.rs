@@ -1,21 +1,20 @@
 //! The review of a stack plan.
 
+use skep_action::plan::{Confirmation, PlanOutline, Recording, StackPlan};
+use skep_cluster::{DataKind, hosts::NodeQuery};
+use skep_session::StackRequest;
+
 use super::{
     ConfirmResult, OUTDATED_NOTICE, Response, Review, canary_key, fix_for, fix_keys, required,
 };
 use crate::{
-    action::plan::{Confirmation, PlanOutline, Recording, StackPlan},
-    cluster::{DataKind, hosts::NodeQuery},
-    session::StackRequest,
-    ui::{
-        app::{cluster::Cluster, settings::StackPlanOptions},
-        input::actions::{ActionKind, KeyContext},
-        popup::{behavior::Reaction, plan::RecheckTimer},
-    },
+    app::{cluster::Cluster, settings::StackPlanOptions},
+    input::actions::{ActionKind, KeyContext},
+    popup::{behavior::Reaction, plan::RecheckTimer},
 };
 
 #[derive(Debug)]
-pub(in crate::ui) struct StackReview {
+pub(crate) struct StackReview {
     pub plan: StackPlan,
     /// The recording that the plan was built from, which is reused when the options change.
     recording: Recording,

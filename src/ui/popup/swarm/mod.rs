@@ -6,26 +6,24 @@ mod unlock;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ratatui::{Frame, layout::Rect};
+use skep_action::plan::{ApprovedSwarmChange, SwarmChange, TokenRotation};
+use skep_cluster::{JoinRole, SwarmSettings};
+use skep_config::Slot;
 
 use self::{
     page::{PageContent, join_command},
     unlock::{UnlockDialog, locked_managers},
 };
 use crate::{
-    action::plan::{ApprovedSwarmChange, SwarmChange, TokenRotation},
-    cluster::{JoinRole, SwarmSettings},
-    config::Slot,
-    ui::{
-        app::cluster::Cluster,
-        input::actions::{ActionKind, KeyContext},
-        popup::{
-            behavior::{PopupBehavior, Reaction, redraw},
-            plan::ConfirmDialog,
-            scroll::Scroll,
-        },
-        screen::screen_state::ScreenState,
-        table::rows::Navigable,
+    app::cluster::Cluster,
+    input::actions::{ActionKind, KeyContext},
+    popup::{
+        behavior::{PopupBehavior, Reaction, redraw},
+        plan::ConfirmDialog,
+        scroll::Scroll,
     },
+    screen::screen_state::ScreenState,
+    table::rows::Navigable,
 };
 
 const MAX_WIDTH: u16 = 140;
@@ -105,7 +103,7 @@ impl SwarmPopup {
     }
 
     /// Shows that `approved` is being applied.
-    pub(in crate::ui) fn show_progress(&mut self, approved: &ApprovedSwarmChange) {
+    pub(crate) fn show_progress(&mut self, approved: &ApprovedSwarmChange) {
         let progress = match approved.change() {
             SwarmChange::RotateToken { .. } => {
                 // The old token must not be copied while it is being replaced.

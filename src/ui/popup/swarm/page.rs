@@ -4,13 +4,11 @@ use std::time::Duration;
 
 use ratatui::text::{Line, Span};
 use serde_json::Value;
+use skep_base::text::{clean, format_duration_exact, name_list, shell_quote};
+use skep_cluster::{JoinRole, NodeId, SECRET_PLACEHOLDER, SwarmSettings};
+use skep_config::Slot;
 
-use crate::{
-    cluster::{JoinRole, NodeId, SECRET_PLACEHOLDER, SwarmSettings},
-    config::Slot,
-    text::{clean, format_duration_exact, name_list, shell_quote},
-    ui::{app::cluster::Cluster, popup::plan::PlanSheet, widget::text},
-};
+use crate::{app::cluster::Cluster, popup::plan::PlanSheet, widget::text};
 
 const LABEL_WIDTH: usize = 19;
 

@@ -3,20 +3,18 @@
 use std::fmt;
 
 use crossterm::event::{KeyCode, KeyEvent};
+use skep_action::plan::{ApprovedSwarmChange, OutlineLine, PlanOutline, Severity, SwarmChange};
+use skep_base::text::pluralize;
+use skep_cluster::{InvalidUnlockKey, UnlockKey};
+use skep_config::Slot;
+use skep_session::{ManagerStatus, Reachability};
 
 use crate::{
-    action::plan::{ApprovedSwarmChange, OutlineLine, PlanOutline, Severity, SwarmChange},
-    cluster::{InvalidUnlockKey, UnlockKey},
-    config::Slot,
-    session::{ManagerStatus, Reachability},
-    text::pluralize,
-    ui::{
-        app::cluster::Cluster,
-        input::line_editor::LineEditor,
-        popup::{
-            plan::{ConfirmDialog, PlanSheet},
-            scroll::Scroll,
-        },
+    app::cluster::Cluster,
+    input::line_editor::LineEditor,
+    popup::{
+        plan::{ConfirmDialog, PlanSheet},
+        scroll::Scroll,
     },
 };
 

@@ -5,26 +5,23 @@ use ratatui::{
     layout::{Constraint, Layout, Rect},
     text::{Line, Span},
 };
+use skep_cluster::EntryLevel;
+use skep_config::Slot;
+use skep_session::{Transport, observer::ClusterHealth};
 
 use crate::{
-    cluster::EntryLevel,
-    config::Slot,
-    observer::ClusterHealth,
-    session::Transport,
-    ui::{
-        app::cluster::Cluster,
-        chrome::{draw_border, draw_rows_with_staleness, paused_badge},
-        screen::{
-            clusters::{
-                Clusters, ClustersPane,
-                rows::{ClusterEvent, ClusterProblem, ClusterRow, ManagerRow, age},
-            },
-            problems::format,
+    app::cluster::Cluster,
+    chrome::{draw_border, draw_rows_with_staleness, paused_badge},
+    screen::{
+        clusters::{
+            Clusters, ClustersPane,
+            rows::{ClusterEvent, ClusterProblem, ClusterRow, ManagerRow, age},
         },
-        table::{
-            Row, Table,
-            columns::{Cell, Column, Key},
-        },
+        problems::format,
+    },
+    table::{
+        Row, Table,
+        columns::{Cell, Column, Key},
     },
 };
 
@@ -55,7 +52,7 @@ const fn column<R>(
     (min, max): (usize, usize),
     drop_priority: u8,
     align_right: bool,
-    cell: for<'a> fn(&'a R, &'a crate::ui::Model) -> Cell<'a>,
+    cell: for<'a> fn(&'a R, &'a crate::Model) -> Cell<'a>,
 ) -> Column<R> {
     // These tables can't be sorted, so the sort key is a constant.
     Column { title, min, max, drop_priority, align_right, cell, key: |_, _| Key::Number(0) }
@@ -144,7 +141,7 @@ const EVENTS: &[Column<ClusterEvent>] = &[
     }),
 ];
 
-pub(in crate::ui) fn draw(screen: &Clusters, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
+pub(crate) fn draw(screen: &Clusters, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
     let clusters = screen.clusters.rows().len() as u16 + 3;
     let managers = screen.managers.rows().len() as u16 + 3;
     let [top, middle, bottom] = Layout::vertical([
@@ -166,7 +163,7 @@ pub(in crate::ui) fn draw(screen: &Clusters, cluster: &Cluster, frame: &mut Fram
     let selected_name = screen.clusters.current().map_or("", |r| &r.name);
     let title = title_with_count(
         cluster,
-        &format!("Managers of {}", crate::ui::widget::text::clean(selected_name)),
+        &format!("Managers of {}", crate::widget::text::clean(selected_name)),
         screen.managers.rows().len(),
     );
     draw_pane(

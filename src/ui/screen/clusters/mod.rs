@@ -1,27 +1,24 @@
 //! The Clusters screen. It shows one row per cluster, the managers of the selected cluster, and the
 //! problems and events of all clusters.
 
-pub(in crate::ui) mod draw;
-pub(in crate::ui) mod rows;
+pub(crate) mod draw;
+pub(crate) mod rows;
 
 use ratatui::{Frame, layout::Rect};
+use skep_base::sort::SharedSort;
+use skep_cluster::{Subject, Timestamp, grant::ClusterNo};
+use skep_session::observer::ClusterHealth;
+use skep_triage::Severity;
 
 use self::rows::{
     ClusterEvent, ClusterProblem, ClusterRow, ManagerRow, cluster_row, manager_rows, newest_events,
     problem_rows,
 };
 use crate::{
-    cluster::{Subject, Timestamp},
-    grant::ClusterNo,
-    observer::ClusterHealth,
-    sort::SharedSort,
-    triage::Severity,
-    ui::{
-        app::{Effect, cluster::Cluster},
-        input::actions::{ActionKind, KeyContext},
-        screen::{Cx, FollowUp, Handled, Screen},
-        table::{Row, Table, rows::Rows},
-    },
+    app::{Effect, cluster::Cluster},
+    input::actions::{ActionKind, KeyContext},
+    screen::{Cx, FollowUp, Handled, Screen},
+    table::{Row, Table, rows::Rows},
 };
 
 /// The refresh interval when there is no user input. With fifty clusters, updates never stop.
@@ -47,12 +44,12 @@ pub enum ClustersPane {
 }
 
 impl ClustersPane {
-    pub(in crate::ui) const ALL: [Self; 4] =
+    pub(crate) const ALL: [Self; 4] =
         [Self::Clusters, Self::Managers, Self::Problems, Self::Events];
 }
 
 /// The state of the Clusters screen.
-pub(in crate::ui) struct Clusters {
+pub(crate) struct Clusters {
     pub pane: ClustersPane,
     pub clusters: Table<ClusterRow>,
     pub managers: Table<ManagerRow>,

@@ -1,20 +1,19 @@
 //! Builds the cluster, manager, problem, and event rows of the Clusters screen.
 
-use crate::{
-    cluster::{Entry, EntryLevel, NodeId, Subject, Timestamp},
-    config::Slot,
-    grant::ClusterNo,
+use skep_base::{sort::SharedSort, text::format_elapsed};
+use skep_cluster::{Entry, EntryLevel, NodeId, Subject, Timestamp, grant::ClusterNo};
+use skep_config::Slot;
+use skep_session::{
+    Reachability, Transport,
     observer::{ClusterHealth, ConnectionState},
-    session::{Reachability, Transport},
-    sort::SharedSort,
-    text::format_elapsed,
-    triage::{RuleId, Severity, Urgency},
-    ui::{
-        app::cluster::Cluster,
-        screen::problems::format,
-        table::{Row, order::natural_cmp},
-        widget::text,
-    },
+};
+use skep_triage::{RuleId, Severity, Urgency};
+
+use crate::{
+    app::cluster::Cluster,
+    screen::problems::format,
+    table::{Row, order::natural_cmp},
+    widget::text,
 };
 
 /// Maximum number of events shown across all clusters.
@@ -238,7 +237,7 @@ pub(super) fn manager_rows(cluster: &Cluster) -> Vec<ManagerRow> {
 }
 
 pub(super) fn problem_rows(cluster: &Cluster) -> Vec<ClusterProblem> {
-    let row = |p: &crate::triage::Problem| ClusterProblem {
+    let row = |p: &skep_triage::Problem| ClusterProblem {
         cluster: cluster.no,
         name: cluster.settings.name.clone(),
         severity: p.severity,
@@ -302,6 +301,6 @@ pub(super) fn newest_events<'c>(clusters: impl Iterator<Item = &'c Cluster>) -> 
 }
 
 /// Formats an age for a table cell. `None` becomes an empty string.
-pub(in crate::ui) fn age(age: Option<std::time::Duration>) -> String {
+pub(crate) fn age(age: Option<std::time::Duration>) -> String {
     age.map_or(String::new(), text::format_age)
 }

@@ -2,10 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use crate::{
-    cluster::{Entry, EntryLevel, Subject, Timestamp},
-    text::format_age,
-};
+use skep_base::text::format_age;
+use skep_cluster::{Entry, EntryLevel, Subject, Timestamp};
 
 /// The minimum severity of the events to show.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -19,7 +17,7 @@ pub enum MinSeverity {
 }
 
 /// The selectable time periods in seconds, shortest first. An index past the end means no limit.
-pub(in crate::ui) const PERIODS: [u64; 4] = [600, 3_600, 6 * 3_600, 24 * 3_600];
+pub(crate) const PERIODS: [u64; 4] = [600, 3_600, 6 * 3_600, 24 * 3_600];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EventFilter {

@@ -1,6 +1,6 @@
 //! The Events screen, which shows engine events and the task transitions that skep derives.
 
-pub(in crate::ui) mod filter;
+pub(crate) mod filter;
 
 use std::{
     collections::{HashMap, HashSet},
@@ -12,29 +12,27 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
+use skep_cluster::{
+    Consequence, Entry, EntryLevel, Period, Store, Subject, TaskState, Timestamp, failures,
+    task_reason,
+};
+use skep_config::Slot;
 
 use crate::{
-    cluster::{
-        Consequence, Entry, EntryLevel, Period, Store, Subject, TaskState, Timestamp, failures,
-        task_reason,
+    app::{cluster::Cluster, trend},
+    chrome::{draw_border, draw_empty, draw_rows, paused_badge, title},
+    input::actions::{ActionKind, KeyContext},
+    names::Names,
+    screen::{
+        Count, Cx, Handled, Screen,
+        events::filter::{EventFilter, MinSeverity},
     },
-    config::Slot,
-    ui::{
-        app::{cluster::Cluster, trend},
-        chrome::{draw_border, draw_empty, draw_rows, paused_badge, title},
-        input::actions::{ActionKind, KeyContext},
-        names::Names,
-        screen::{
-            Count, Cx, Handled, Screen,
-            events::filter::{EventFilter, MinSeverity},
-        },
-        table::{
-            Row, Table,
-            columns::{Cell, Column, Key},
-            rows::Rows,
-        },
-        widget::{sparkline, text},
+    table::{
+        Row, Table,
+        columns::{Cell, Column, Key},
+        rows::Rows,
     },
+    widget::{sparkline, text},
 };
 
 fn slot(entry: &Entry) -> Slot {
@@ -176,7 +174,7 @@ impl Row for EventRow {
 
 /// The state of the Events screen.
 pub struct Events {
-    pub(in crate::ui) table: Table<EventRow>,
+    pub(crate) table: Table<EventRow>,
     filter: EventFilter,
     /// The rows that stand for several consecutive gaps, by sequence number.
     joined_gaps: HashMap<u64, Entry>,
@@ -406,7 +404,7 @@ fn trend_spans(cluster: &Cluster, width: u16) -> Vec<Span<'static>> {
     if running.len() > 1 && width >= 100 {
         spans.push(Span::styled("running ", dim));
         spans.push(Span::styled(
-            format!("{} ", crate::text::sparkline(running, SPARKLINE_MINUTES)),
+            format!("{} ", skep_base::text::sparkline(running, SPARKLINE_MINUTES)),
             dim,
         ));
     }
@@ -445,7 +443,7 @@ impl Events {
                 failures(journal, now.add_nanos(-nanos), now, bucket_count).into_iter().max();
             let rate = f64::from(max_per_bucket.unwrap_or(0)) * bucket_count as f64 / minutes;
             let rate = if rate >= 10.0 { format!("{rate:.0}") } else { format!("{rate:.1}") };
-            let failures = crate::text::pluralize(total, "failure", "failures");
+            let failures = skep_base::text::pluralize(total, "failure", "failures");
             format!(" {failures} in the last {period_label}, peak {rate}/min")
         };
         let slot = if total == 0 { Slot::Dim } else { Slot::Warn };

@@ -1,28 +1,26 @@
 //! A generic screen that lists the objects of one kind in a table.
 
-pub(in crate::ui) mod secrets_and_configs;
+pub(crate) mod secrets_and_configs;
 
 use std::{borrow::Cow, collections::HashSet, time::Duration};
 
 use ratatui::{Frame, layout::Rect, text::Line};
+use skep_cluster::{DataKind, StatePart, Store, Subject, Timestamp};
+use skep_config::Slot;
 
 use crate::{
-    cluster::{DataKind, StatePart, Store, Subject, Timestamp},
-    config::Slot,
-    ui::{
-        app::{cluster::Cluster, model::Model},
-        chrome::{draw_border, draw_empty, draw_notes, title, unavailable_message},
-        input::actions::ActionKind,
-        screen::{
-            Count, Cx, Handled, Screen,
-            usage::columns::{draw_rows_with_usage, sampled_rows},
-        },
-        table::{
-            Row, Sorting, Table,
-            columns::{Cell, Column},
-            order::sort,
-            rows::Rows,
-        },
+    app::{cluster::Cluster, model::Model},
+    chrome::{draw_border, draw_empty, draw_notes, title, unavailable_message},
+    input::actions::ActionKind,
+    screen::{
+        Count, Cx, Handled, Screen,
+        usage::columns::{draw_rows_with_usage, sampled_rows},
+    },
+    table::{
+        Row, Sorting, Table,
+        columns::{Cell, Column},
+        order::sort,
+        rows::Rows,
     },
 };
 
@@ -31,7 +29,7 @@ use crate::{
 const MIN_REBUILD_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Describes how to list one kind of object.
-pub(in crate::ui) trait ListKind {
+pub(crate) trait ListKind {
     /// A table row: the object and the values computed for it.
     type Row: Row + 'static;
 
@@ -93,7 +91,7 @@ pub(in crate::ui) trait ListKind {
 }
 
 /// A screen that lists the objects described by `K`.
-pub(in crate::ui) struct List<K: ListKind> {
+pub(crate) struct List<K: ListKind> {
     pub table: Table<K::Row>,
     /// The model version and the time of the last rebuild.
     last_build: Option<(u64, Timestamp)>,
@@ -218,7 +216,7 @@ impl<K: ListKind> Screen for List<K> {
 }
 
 /// Returns a cell with the number of services that use an object, highlighting unused objects.
-pub(in crate::ui) fn usage_cell(count: usize, store: &Store) -> Cell<'static> {
+pub(crate) fn usage_cell(count: usize, store: &Store) -> Cell<'static> {
     match count {
         0 if store.services_known() => Cell::new("unused", Slot::Info),
         0 => Cell::dim("?"),
@@ -227,13 +225,13 @@ pub(in crate::ui) fn usage_cell(count: usize, store: &Store) -> Cell<'static> {
 }
 
 /// A shorthand constructor for [`Column`].
-pub(in crate::ui) const fn column<R>(
+pub(crate) const fn column<R>(
     title: &'static str,
     (min, max): (usize, usize),
     drop_priority: u8,
     align_right: bool,
     cell: for<'a> fn(&'a R, &'a Model) -> Cell<'a>,
-    key: for<'a> fn(&'a R, &'a Model) -> crate::ui::table::columns::Key<'a>,
+    key: for<'a> fn(&'a R, &'a Model) -> crate::table::columns::Key<'a>,
 ) -> Column<R> {
     Column { title, min, max, drop_priority, align_right, cell, key }
 }

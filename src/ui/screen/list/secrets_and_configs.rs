@@ -3,31 +3,30 @@
 
 use std::{borrow::Cow, collections::HashMap, sync::Arc};
 
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    Config, Secret, Store, Subject, Timestamp, rotation::FAMILY_LABEL, rotation_base_name,
+};
+use skep_config::Slot;
+
 use crate::{
-    cluster::{
-        Config, Secret, Store, Subject, Timestamp, rotation::FAMILY_LABEL, rotation_base_name,
+    app::model::Model,
+    screen::{
+        list::{column, usage_cell},
+        networks::pairs,
     },
-    config::Slot,
-    sort::SharedSort,
-    ui::{
-        app::model::Model,
-        screen::{
-            list::{column, usage_cell},
-            networks::pairs,
-        },
-        table::{
-            Row,
-            columns::{Cell, Column, Key},
-            layout::label_value,
-            order::natural_cmp,
-        },
-        widget::text::format_bytes,
+    table::{
+        Row,
+        columns::{Cell, Column, Key},
+        layout::label_value,
+        order::natural_cmp,
     },
+    widget::text::format_bytes,
 };
 
 /// A row of the Secrets or Configs screen.
 #[derive(Clone, Debug)]
-pub(in crate::ui) struct SecretOrConfig {
+pub(crate) struct SecretOrConfig {
     subject: Subject,
     id: String,
     name: Arc<str>,
@@ -95,9 +94,9 @@ impl From<&Config> for SecretOrConfig {
 }
 
 /// The searchable fields, as listed when a filter matches nothing.
-pub(in crate::ui) const SEARCH_FIELDS: &str = "name, ID, labels, services, unused";
+pub(crate) const SEARCH_FIELDS: &str = "name, ID, labels, services, unused";
 
-pub(in crate::ui) const NAME: Column<SecretOrConfig> = column(
+pub(crate) const NAME: Column<SecretOrConfig> = column(
     "NAME",
     (32, 48),
     0,
@@ -106,7 +105,7 @@ pub(in crate::ui) const NAME: Column<SecretOrConfig> = column(
     |_, _| Key::Position,
 );
 
-pub(in crate::ui) const SERVICES: Column<SecretOrConfig> = column(
+pub(crate) const SERVICES: Column<SecretOrConfig> = column(
     "SERVICES",
     (8, 9),
     0,
@@ -115,7 +114,7 @@ pub(in crate::ui) const SERVICES: Column<SecretOrConfig> = column(
     |r, _| Key::Number(-(r.services as i64)),
 );
 
-pub(in crate::ui) const SIZE: Column<SecretOrConfig> = column(
+pub(crate) const SIZE: Column<SecretOrConfig> = column(
     "SIZE",
     (4, 9),
     1,
@@ -124,7 +123,7 @@ pub(in crate::ui) const SIZE: Column<SecretOrConfig> = column(
     |r, _| Key::Number(-(r.size as i64)),
 );
 
-pub(in crate::ui) const AGE: Column<SecretOrConfig> = column(
+pub(crate) const AGE: Column<SecretOrConfig> = column(
     "AGE",
     (3, 4),
     0,
@@ -133,7 +132,7 @@ pub(in crate::ui) const AGE: Column<SecretOrConfig> = column(
     |r, _| Key::newest_first(r.created),
 );
 
-pub(in crate::ui) const FAMILY: Column<SecretOrConfig> = column(
+pub(crate) const FAMILY: Column<SecretOrConfig> = column(
     "VERSIONS",
     (6, 24),
     3,
@@ -145,7 +144,7 @@ pub(in crate::ui) const FAMILY: Column<SecretOrConfig> = column(
     |r, _| Key::text(r.base_name()),
 );
 
-pub(in crate::ui) const STACK: Column<SecretOrConfig> = column(
+pub(crate) const STACK: Column<SecretOrConfig> = column(
     "STACK",
     (5, 20),
     5,
@@ -154,7 +153,7 @@ pub(in crate::ui) const STACK: Column<SecretOrConfig> = column(
     |r, _| Key::text(r.stack.as_deref().unwrap_or_default()),
 );
 
-pub(in crate::ui) const LABELS: Column<SecretOrConfig> = column(
+pub(crate) const LABELS: Column<SecretOrConfig> = column(
     "LABELS",
     (16, 60),
     4,
@@ -171,7 +170,7 @@ fn user_labels(row: &SecretOrConfig) -> String {
 }
 
 /// Fills in the service and version counts, and returns the rows sorted by name.
-pub(in crate::ui) fn rows(
+pub(crate) fn rows(
     store: &Store,
     objects: impl Iterator<Item = SecretOrConfig>,
 ) -> Vec<SecretOrConfig> {
@@ -189,10 +188,7 @@ pub(in crate::ui) fn rows(
 }
 
 /// Returns the strings that a filter is matched against.
-pub(in crate::ui) fn search_texts<'r>(
-    row: &'r SecretOrConfig,
-    model: &'r Model,
-) -> Vec<Cow<'r, str>> {
+pub(crate) fn search_texts<'r>(row: &'r SecretOrConfig, model: &'r Model) -> Vec<Cow<'r, str>> {
     let mut texts: Vec<Cow<'_, str>> = vec![(&*row.name).into(), (&*row.id).into()];
     if row.services == 0 && model.store().services_known() {
         texts.push("unused".into());
@@ -204,6 +200,6 @@ pub(in crate::ui) fn search_texts<'r>(
 }
 
 /// Returns the object that a row represents.
-pub(in crate::ui) fn subject(row: &SecretOrConfig) -> Subject {
+pub(crate) fn subject(row: &SecretOrConfig) -> Subject {
     row.subject.clone()
 }

@@ -2,29 +2,28 @@
 
 use std::collections::BTreeSet;
 
+use skep_base::{sort::SharedSort, text::parse_ago};
+use skep_cluster::{
+    NodeId, ServiceId, Since, Subject, Task, Timestamp, display_zone, logs::LogLevel,
+};
+use skep_session::JournalKind;
+use skep_triage::{Family, RuleId};
+
 use crate::{
-    cluster::{NodeId, ServiceId, Since, Subject, Task, Timestamp, display_zone},
-    logs::LogLevel,
-    session::JournalKind,
-    sort::SharedSort,
-    text::parse_ago,
-    triage::{Family, RuleId},
-    ui::{
-        app::{Effect, workspace::Workspace},
-        input::{actions::ActionKind, commands::find_service_or_stack},
-        screen::{
-            kinds::View,
-            logs::{LogPane, LogSource, pane::time_of},
-            screen_state::services_in,
-            sites::RequestLines,
-        },
-        table::filter::Filter,
+    app::{Effect, workspace::Workspace},
+    input::{actions::ActionKind, commands::find_service_or_stack},
+    screen::{
+        kinds::View,
+        logs::{LogPane, LogSource, pane::time_of},
+        screen_state::services_in,
+        sites::RequestLines,
     },
+    table::filter::Filter,
 };
 
 impl Workspace<'_> {
     /// Opens an access log at the given `lines`. If some have failed, it starts with those alone.
-    pub(in crate::ui) fn open_requests(&mut self, lines: RequestLines) {
+    pub(crate) fn open_requests(&mut self, lines: RequestLines) {
         self.open_logs_for(lines.log);
         let Some(log) = self.screens.logs.log.as_mut().filter(|_| self.screens.view == View::Logs)
         else {
@@ -42,14 +41,14 @@ impl Workspace<'_> {
         }
     }
     /// Sets the text to highlight in the log.
-    pub(in crate::ui) fn set_highlight(&mut self, text: &str) {
+    pub(crate) fn set_highlight(&mut self, text: &str) {
         if let Some(log) = &mut self.screens.logs.log {
             log.highlight = Filter::new(text);
         }
     }
 
     /// Opens the logs of the whole stack that the object under the cursor belongs to.
-    pub(in crate::ui) fn open_stack_logs_for_selection(&mut self) {
+    pub(crate) fn open_stack_logs_for_selection(&mut self) {
         if let Some(Subject::Stack(name)) = self.view_state().subject() {
             let result = self.open_stack_logs(&name);
             return self.show_if_error(result);
@@ -72,7 +71,7 @@ impl Workspace<'_> {
 
     /// Opens the log of the task that the selected task replaced. For a service, this is the task
     /// that ended most recently.
-    pub(in crate::ui) fn open_previous_log(&mut self) {
+    pub(crate) fn open_previous_log(&mut self) {
         let store = self.cluster.model.store();
         let has_log = |task: &&Task| task.state.is_terminal() && task.container.is_some();
         let previous = match self.view_state().subject() {
@@ -98,7 +97,7 @@ impl Workspace<'_> {
     }
 
     /// Opens the engine's log of the selected node. In that log, switches to the kernel's and back.
-    pub(in crate::ui) fn open_selected_node_logs(&mut self) {
+    pub(crate) fn open_selected_node_logs(&mut self) {
         let store = self.cluster.model.store();
         let node = match self.view_state().subject() {
             Some(Subject::Node(id) | Subject::Container(id, _)) => Some(id),
@@ -136,15 +135,15 @@ impl Workspace<'_> {
         }
     }
 
-    pub(in crate::ui) fn open_node_logs(&mut self, node: NodeId, kind: JournalKind) {
+    pub(crate) fn open_node_logs(&mut self, node: NodeId, kind: JournalKind) {
         let title = self.cluster.model.store().hostname(&node).to_owned();
-        self.cluster.send_command(crate::session::Command::LogIn(node.clone()));
+        self.cluster.send_command(skep_session::Command::LogIn(node.clone()));
         self.follow_log(LogSource::Journal(node, kind), title);
         self.go_to(View::Logs);
     }
 
     /// Opens the Errors screen for the services of the open log, and for its period if it has one.
-    pub(in crate::ui) fn open_errors_of_log(&mut self) {
+    pub(crate) fn open_errors_of_log(&mut self) {
         let Some(log) = &self.screens.logs.log else { return };
         let store = self.cluster.model.store();
         let tasks = log.tasks.iter().filter_map(|log| store.task(log.source.task()?));
@@ -183,7 +182,7 @@ impl Workspace<'_> {
         Ok(())
     }
 
-    pub(in crate::ui) fn open_problem_logs(&mut self) {
+    pub(crate) fn open_problem_logs(&mut self) {
         let mut ids: Vec<ServiceId> = self
             .cluster
             .active_problems()
@@ -202,7 +201,7 @@ impl Workspace<'_> {
         self.screens.go(View::Logs, self.cluster);
     }
 
-    pub(in crate::ui) fn open_stack_logs(&mut self, stack: &str) -> Result<(), String> {
+    pub(crate) fn open_stack_logs(&mut self, stack: &str) -> Result<(), String> {
         let services = self.cluster.model.store().services();
         let mut ids: Vec<ServiceId> =
             services.filter(|s| s.stack.as_deref() == Some(stack)).map(|s| s.id.clone()).collect();
@@ -237,7 +236,7 @@ impl Workspace<'_> {
 
     /// Runs `logs NAME…`, `stack NAME`, `errors NAME`, `goto TIME`, `since TIME`, `until TIME`,
     /// `keys a,b`, `save FILE`, or `tee FILE`. Returns `None` for any other command.
-    pub(in crate::ui) fn log_command(
+    pub(crate) fn log_command(
         &mut self,
         verb: &str,
         argument: Option<&str>,

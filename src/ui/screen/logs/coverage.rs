@@ -3,19 +3,16 @@
 use std::collections::BTreeSet;
 
 use ratatui::text::{Line as Row, Span};
+use skep_base::text::{clean, format_age, name_list, pluralize, sparkline};
+use skep_cluster::{EntryCategory, StatePart, Subject, Timestamp, logs::Histogram};
+use skep_config::Slot;
+use skep_session::LogSourceId;
 
 use super::{
     LogPane,
     search::{Matches, Scan, Search},
 };
-use crate::{
-    cluster::{EntryCategory, StatePart, Subject, Timestamp},
-    config::Slot,
-    logs::Histogram,
-    session::LogSourceId,
-    text::{clean, format_age, name_list, pluralize, sparkline},
-    ui::app::cluster::Cluster,
-};
+use crate::app::cluster::Cluster;
 
 /// Formats a time as the pane's timestamps do, or as an age if it is on another day.
 pub(super) fn clock(cluster: &Cluster, log: &LogPane, at: i64) -> String {

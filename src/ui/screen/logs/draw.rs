@@ -6,30 +6,26 @@ use ratatui::{
     style::Style,
     text::{Line as Row, Span},
 };
+use skep_base::{sort::SharedSort, text::pluralize};
+use skep_cluster::{Mode, Timestamp, logs::SourceError};
+use skep_config::Slot;
+use skep_session::LogSourceId;
 
 use super::{
     LogPane, LogSource, TimestampFormat, coverage, line::LineRenderer, pane::reason_for_no_log,
     window::Window,
 };
 use crate::{
-    cluster::{Mode, Timestamp},
-    config::Slot,
-    logs::SourceError,
-    session::LogSourceId,
-    sort::SharedSort,
-    text::pluralize,
-    ui::{
-        app::cluster::Cluster,
-        chrome::{draw_border, paused_badge},
-        input::actions::ActionKind,
-        screen::Cx,
-        widget::{cursor, text},
-    },
+    app::cluster::Cluster,
+    chrome::{draw_border, paused_badge},
+    input::actions::ActionKind,
+    screen::Cx,
+    widget::{cursor, text},
 };
 
 const MIN_HEIGHT_FOR_HISTOGRAM: u16 = 4;
 
-pub(in crate::ui) fn draw(log: Option<&LogPane>, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
+pub(crate) fn draw(log: Option<&LogPane>, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
     let cluster = cx.cluster;
     let focused = cx.focused;
     let Some(log) = log else {
@@ -59,7 +55,7 @@ pub(in crate::ui) fn draw(log: Option<&LogPane>, cx: Cx<'_>, frame: &mut Frame<'
 }
 
 /// Draws the lines, and below them the tasks whose logs can't be read.
-pub(in crate::ui) fn draw_body(
+pub(crate) fn draw_body(
     cluster: &Cluster,
     log: &LogPane,
     focused: bool,
@@ -196,7 +192,7 @@ fn title_line<'a>(cluster: &Cluster, log: &LogPane) -> Row<'a> {
     let clock = |at: Timestamp| coverage::clock(cluster, log, at.nanos());
     match (log.filter.span.filter(|_| log.filter.until.is_none()), log.filter.since) {
         (Some(span), _) => {
-            push(format!(" last {}", crate::text::format_duration_exact(span)), Slot::Info)
+            push(format!(" last {}", skep_base::text::format_duration_exact(span)), Slot::Info)
         }
         (None, Some(since)) => push(format!(" since {}", clock(since)), Slot::Info),
         (None, None) => {}

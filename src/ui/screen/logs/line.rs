@@ -7,23 +7,23 @@ use ratatui::{
     style::{Color, Modifier, Style},
     text::{Line as Row, Span},
 };
-
-use super::{LogPane, TimestampFormat, pane::time_of};
-use crate::{
-    cluster::{Day, display_zone},
-    config::{ColorDepth, Slot, nearest_ansi256},
+use skep_base::text::{clean, filter::Filter};
+use skep_cluster::{
+    Day, display_zone,
     logs::{
         Line, LineKind, LogLevel, ParsedLine,
         ansi::{self, AnsiColor, TextStyle},
         compact, expand, leading_timestamp_len, stated_exception,
     },
-    session::LogSourceId,
-    text::{clean, filter::Filter},
-    ui::{
-        app::cluster::Cluster,
-        names::{NameKind, Names, without_prefix},
-        widget::text,
-    },
+};
+use skep_config::{ColorDepth, Slot, nearest_ansi256};
+use skep_session::LogSourceId;
+
+use super::{LogPane, TimestampFormat, pane::time_of};
+use crate::{
+    app::cluster::Cluster,
+    names::{NameKind, Names, without_prefix},
+    widget::text,
 };
 
 const LABEL_COLORS: [Slot; 5] = [Slot::Info, Slot::Ok, Slot::Title, Slot::Busy, Slot::Marked];

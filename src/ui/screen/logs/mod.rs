@@ -1,9 +1,9 @@
 //! The Logs screen, which merges the lines of several tasks by time and has pager-style keys.
 
-pub(in crate::ui) mod commands;
+pub(crate) mod commands;
 mod coverage;
-pub(in crate::ui) mod draw;
-pub(in crate::ui) mod line;
+pub(crate) mod draw;
+pub(crate) mod line;
 mod pane;
 mod sample;
 mod search;
@@ -11,21 +11,21 @@ mod target;
 mod window;
 
 use ratatui::{Frame, layout::Rect};
+use skep_base::text::clean;
+use skep_cluster::{
+    ServiceId, Subject, TaskId,
+    logs::{LineKind, LogLevel, ansi, passes_as_shown},
+};
+use skep_session::{Command, Token};
 
 use crate::{
-    cluster::{ServiceId, Subject, TaskId},
-    logs::{LineKind, LogLevel, ansi, passes_as_shown},
-    session::{Command, Token},
-    text::clean,
-    ui::{
-        app::cluster::Cluster,
-        input::actions::{ActionKind, KeyContext},
-        screen::{Cx, FollowUp, Handled, Screen},
-        table::rows::Rows,
-    },
+    app::cluster::Cluster,
+    input::actions::{ActionKind, KeyContext},
+    screen::{Cx, FollowUp, Handled, Screen},
+    table::rows::Rows,
 };
 
-pub(in crate::ui) use pane::{LogFilter, LogPane, LogSource, LoggedContainer, TimestampFormat};
+pub(crate) use pane::{LogFilter, LogPane, LogSource, LoggedContainer, TimestampFormat};
 
 /// The state of the Logs screen.
 #[derive(Default)]
@@ -57,7 +57,7 @@ impl Logs {
 
     /// Has the session follow and search the logs that the pane needs. `is_typing` is true while
     /// the filter prompt is open.
-    pub(in crate::ui) fn update_requests(&mut self, cluster: &mut Cluster, is_typing: bool) {
+    pub(crate) fn update_requests(&mut self, cluster: &mut Cluster, is_typing: bool) {
         let Some(log) = &mut self.log else { return };
         log.run_pending_work();
         if !self.is_suspended && log.update_tasks(cluster.model.live(), cluster.manager_now()) {
@@ -73,7 +73,7 @@ impl Logs {
     }
 
     /// Closes or reopens the streams of the log.
-    pub(in crate::ui) fn set_suspended(&mut self, suspend: bool, cluster: &mut Cluster) {
+    pub(crate) fn set_suspended(&mut self, suspend: bool, cluster: &mut Cluster) {
         let Some(log) = &self.log else { return };
         if std::mem::replace(&mut self.is_suspended, suspend) != suspend {
             cluster.send_command(Command::Logs(
@@ -93,14 +93,14 @@ impl Logs {
     }
 
     /// Requests older lines if the user has tried to scroll past the oldest one.
-    pub(in crate::ui) fn load_older_if_requested(&mut self, cluster: &mut Cluster) {
+    pub(crate) fn load_older_if_requested(&mut self, cluster: &mut Cluster) {
         if self.log.as_mut().is_some_and(LogPane::take_older_request) {
             self.load_older(cluster);
         }
     }
 
     /// Scrolls horizontally by `delta` columns.
-    pub(in crate::ui) fn scroll_horizontally(&mut self, delta: isize) {
+    pub(crate) fn scroll_horizontally(&mut self, delta: isize) {
         if let Some(log) = &mut self.log {
             log.scroll_x = log.scroll_x.saturating_add_signed(delta);
         }
@@ -354,7 +354,7 @@ impl Logs {
 
     fn find_error(&mut self, forward: bool, cluster: &mut Cluster) {
         let Some(log) = self.require_log(cluster) else { return };
-        if !log.find(forward, crate::logs::Line::starts_error) {
+        if !log.find(forward, skep_cluster::logs::Line::starts_error) {
             let direction = if forward { "later" } else { "earlier" };
             cluster.show_toast(format!("The loaded lines have no {direction} error."));
         }
@@ -370,7 +370,7 @@ impl Logs {
             return cluster
                 .show_toast("Nothing to search for. Press & to highlight or / to filter.");
         };
-        let is_match = |line: &crate::logs::Line<_>| {
+        let is_match = |line: &skep_cluster::logs::Line<_>| {
             line.kind != LineKind::Ruler
                 && passes_as_shown(&pattern, &ansi::strip_escapes(&line.text))
         };

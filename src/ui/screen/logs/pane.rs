@@ -9,30 +9,30 @@ use std::{
 };
 
 use jiff::tz::TimeZone;
+use skep_base::{
+    sort::SharedSort,
+    text::{clean, sanitize_multiline},
+};
+use skep_cluster::{
+    ContainerId, NamedServices, NodeId, ServiceId, Since, Store, Task, TaskId, Timestamp,
+    display_zone,
+    logs::{
+        Buffer, Criteria, Line, LineKind, LogLevel, RawLine, ansi, mask_credentials,
+        passes_as_shown,
+    },
+};
+use skep_session::{FollowedLog, JournalKind, LogFrame, LogSourceId, Token};
+use skep_triage::facts::error_class::{ErrorClass, classify};
 
 use super::{
     sample::keep_sample,
     search::{Excerpt, Matches},
 };
 use crate::{
-    cluster::{
-        ContainerId, NamedServices, NodeId, ServiceId, Since, Store, Task, TaskId, Timestamp,
-        display_zone,
-    },
-    logs::{
-        Buffer, Criteria, Line, LineKind, LogLevel, RawLine, ansi, mask_credentials,
-        passes_as_shown,
-    },
-    session::{FollowedLog, JournalKind, LogFrame, LogSourceId, Token},
-    sort::SharedSort,
-    text::{clean, sanitize_multiline},
-    triage::facts::error_class::{ErrorClass, classify},
-    ui::{
-        screen::events::filter::PERIODS,
-        table::{
-            filter::Filter,
-            rows::{Navigable, Rows},
-        },
+    screen::events::filter::PERIODS,
+    table::{
+        filter::Filter,
+        rows::{Navigable, Rows},
     },
 };
 
@@ -293,7 +293,7 @@ impl LogWriter {
 
 /// A position to jump to once the relevant lines have loaded.
 #[derive(Clone, Debug)]
-pub(in crate::ui) enum Seek {
+pub(crate) enum Seek {
     Time(Timestamp),
     End(LogSourceId),
 }
@@ -326,9 +326,9 @@ pub struct LogPane {
     /// The sequence number of the line under the cursor, or `None` when following.
     pub cursor: Option<u64>,
     /// The sequence number of the last visible line when not following.
-    pub(in crate::ui) bottom: Cell<Option<u64>>,
+    pub(crate) bottom: Cell<Option<u64>>,
     /// The total line count at the time the pane stopped following.
-    pub(in crate::ui) total_at_pause: u64,
+    pub(crate) total_at_pause: u64,
     /// Whether long lines are wrapped.
     pub wrap: bool,
     pub timestamp_format: TimestampFormat,
@@ -345,12 +345,12 @@ pub struct LogPane {
     /// A file to which new lines are appended if they pass the filter.
     pub tee: Option<PathBuf>,
     /// The tasks whose older lines are loading.
-    pub(in crate::ui) loading_older: HashSet<LogSourceId>,
+    pub(crate) loading_older: HashSet<LogSourceId>,
     /// Whether the engine has no older lines.
-    pub(in crate::ui) exhausted: bool,
+    pub(crate) exhausted: bool,
     /// Whether the user has tried to scroll past the oldest line.
-    pub(in crate::ui) older_requested: bool,
-    pub(in crate::ui) seek: Option<Seek>,
+    pub(crate) older_requested: bool,
+    pub(crate) seek: Option<Seek>,
     /// The store revision that `tasks` was computed from.
     store_revision: Option<u64>,
     /// Whether the pane follows only a sample of the tasks, with throttled streams.
@@ -700,7 +700,7 @@ impl LogPane {
         self.seek = None;
     }
 
-    pub(in crate::ui) fn stop_at(&mut self, seq: u64) {
+    pub(crate) fn stop_at(&mut self, seq: u64) {
         if self.cursor.is_none() {
             self.total_at_pause = self.followed.total();
         }

@@ -2,7 +2,8 @@
 
 use std::{cmp::Reverse, collections::HashMap};
 
-use crate::{cluster::Task, sort::SharedSort};
+use skep_base::sort::SharedSort;
+use skep_cluster::Task;
 
 const MAX_LIVE_TASKS: usize = 8;
 /// The last lines of a task that has just ended often explain why it did.

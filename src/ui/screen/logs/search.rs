@@ -6,16 +6,17 @@ use std::{
     hash::{DefaultHasher, Hash, Hasher},
 };
 
-use super::pane::{LogPane, Seek, reason_for_no_log};
-use crate::{
-    cluster::{Store, Timestamp},
+use skep_base::text::truncate_middle;
+use skep_cluster::{
+    Store, Timestamp,
     logs::{
         Buffer, Criteria, Histogram, Line, LineKind, LogLevel, MAX_LINE_BYTES, RawLine,
         SelectedLine,
     },
-    session::{INITIAL_TAIL, LogSearch, LogSourceId, SearchUpdate, SearchedLog, Token},
-    text::truncate_middle,
 };
+use skep_session::{INITIAL_TAIL, LogSearch, LogSourceId, SearchUpdate, SearchedLog, Token};
+
+use super::pane::{LogPane, Seek, reason_for_no_log};
 
 /// The number of lines that an excerpt has on each side of its time, for each log.
 const EXCERPT_LINES: usize = 300;

@@ -2,15 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use skep_cluster::{ServiceId, Store, Subject};
+use skep_session::LogSourceId;
+
 use super::{LogPane, LogSource};
 use crate::{
-    cluster::{ServiceId, Store, Subject},
-    session::LogSourceId,
-    ui::{
-        app::workspace::Workspace,
-        input::actions::{ActionKind, KeyContext, Requirement, action},
-        popup::{Popup, service_menu::ServiceMenu},
-    },
+    app::workspace::Workspace,
+    input::actions::{ActionKind, KeyContext, Requirement, action},
+    popup::{Popup, service_menu::ServiceMenu},
 };
 
 impl LogPane {
@@ -47,7 +46,7 @@ impl Workspace<'_> {
     /// Performs an action on the selection. In a log, that is the task or the service of the
     /// selected line. If the log has several services and no selected line, the user is asked for
     /// one.
-    pub(in crate::ui) fn act_on_selection(&mut self, act: ActionKind) {
+    pub(crate) fn act_on_selection(&mut self, act: ActionKind) {
         let state = self.view_state();
         let store = self.cluster.model.store();
         let targets = state.action_targets();

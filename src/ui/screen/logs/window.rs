@@ -2,14 +2,15 @@
 
 use std::collections::HashMap;
 
+use skep_cluster::{
+    Day,
+    logs::{LineKind, LogLevel},
+};
+
 use super::{
     TimestampFormat,
     line::{LineRenderer, MAX_ROWS_PER_LINE, is_stack_frame},
     pane::time_of,
-};
-use crate::{
-    cluster::Day,
-    logs::{LineKind, LogLevel},
 };
 
 /// The number of rows that the latest error may take in the preview.

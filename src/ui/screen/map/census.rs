@@ -2,15 +2,14 @@
 
 use std::time::Duration;
 
+use skep_base::sort::SharedSort;
+use skep_cluster::{Node, NodeId, Store, Task, TaskState, Timestamp};
+use skep_config::Slot;
+
 use crate::{
-    cluster::{Node, NodeId, Store, Task, TaskState, Timestamp},
-    config::Slot,
-    sort::SharedSort,
-    ui::{
-        app::model::Model,
-        screen::tasks,
-        table::{Row, order::natural_cmp},
-    },
+    app::model::Model,
+    screen::tasks,
+    table::{Row, order::natural_cmp},
 };
 
 /// How long a failed task stays on the map after it has been replaced.
@@ -18,7 +17,7 @@ const FAILURE_WINDOW: Duration = Duration::from_secs(300);
 
 /// The state that a cell shows, from worst to best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(in crate::ui) enum CellState {
+pub(crate) enum CellState {
     /// The task failed recently, or its node is down.
     Failed,
     /// The task can't start.
@@ -69,7 +68,7 @@ fn is_fixed(task: &Task, store: &Store) -> bool {
 
 /// The tasks on one node.
 #[derive(Clone, Debug)]
-pub(in crate::ui) struct NodeCensus {
+pub(crate) struct NodeCensus {
     pub id: NodeId,
     /// The number of tasks in each state, in the order of [`CellState::ALL`].
     counts: [usize; 4],
@@ -101,7 +100,7 @@ impl NodeCensus {
 
 /// Counts the tasks on the nodes that pass `filter`. Nodes that are down come first, then those
 /// with failures, and then the rest by name.
-pub(in crate::ui) fn take_census(model: &Model, filter: impl Fn(&Node) -> bool) -> Vec<NodeCensus> {
+pub(crate) fn take_census(model: &Model, filter: impl Fn(&Node) -> bool) -> Vec<NodeCensus> {
     let store = model.store();
     let mut nodes: Vec<&Node> = store.nodes().filter(|node| filter(node)).collect();
     nodes

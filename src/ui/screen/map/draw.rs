@@ -8,6 +8,8 @@ use ratatui::{
     style::{Modifier, Style},
     text::{Line, Span},
 };
+use skep_cluster::{Availability, Node, NodeId, NodeState, StatePart, Task, TaskId};
+use skep_config::Slot;
 
 use super::{
     census::{CellState, NodeCensus},
@@ -16,15 +18,11 @@ use super::{
     meters,
 };
 use crate::{
-    cluster::{Availability, Node, NodeId, NodeState, StatePart, Task, TaskId},
-    config::Slot,
-    ui::{
-        app::cluster::Cluster,
-        chrome::{draw_border, unavailable_message},
-        names::NameKind,
-        screen::nodes,
-        widget::{cursor, text},
-    },
+    app::cluster::Cluster,
+    chrome::{draw_border, unavailable_message},
+    names::NameKind,
+    screen::nodes,
+    widget::{cursor, text},
 };
 
 /// The columns and rows that a cell can take up, including its gaps, from largest to smallest.
@@ -39,14 +37,14 @@ const MAX_NAMED_TASKS: usize = 200;
 const MAX_PENDING_ROWS: u16 = 4;
 
 /// The result of drawing a page.
-pub(in crate::ui) struct DrawnPage {
+pub(crate) struct DrawnPage {
     pub legend: Line<'static>,
     /// The area of each task name.
     pub labels: Vec<(Rect, TaskId)>,
 }
 
 /// One page of the map.
-pub(in crate::ui) struct MapView<'a> {
+pub(crate) struct MapView<'a> {
     pub cluster: &'a Cluster,
     pub grid: Grid,
     /// All nodes, so that cells have the same scale on every page.
@@ -62,7 +60,7 @@ pub(in crate::ui) struct MapView<'a> {
 }
 
 /// Returns the reason that the tasks can't be drawn, if there is one.
-pub(in crate::ui) fn missing_data(cluster: &Cluster) -> Option<String> {
+pub(crate) fn missing_data(cluster: &Cluster) -> Option<String> {
     let store = cluster.model.store();
     let unavailable = |part| unavailable_message(cluster, part);
     unavailable(StatePart::Nodes)
@@ -71,7 +69,7 @@ pub(in crate::ui) fn missing_data(cluster: &Cluster) -> Option<String> {
 }
 
 /// Returns a node's state or availability if the node can't take tasks.
-pub(in crate::ui) fn condition(node: &Node) -> Option<&str> {
+pub(crate) fn condition(node: &Node) -> Option<&str> {
     match (&node.state, &node.availability) {
         (NodeState::Ready, Availability::Active) => None,
         (NodeState::Ready, availability) => Some(availability.as_str()),
@@ -80,7 +78,7 @@ pub(in crate::ui) fn condition(node: &Node) -> Option<&str> {
 }
 
 /// Divides `area` between the nodes and the box of pending tasks, which may be empty.
-pub(in crate::ui) fn split_pending(pending: &Pending, area: Rect) -> [Rect; 2] {
+pub(crate) fn split_pending(pending: &Pending, area: Rect) -> [Rect; 2] {
     let rows = (area.height / 8).min(MAX_PENDING_ROWS).min(pending.labels.len().min(255) as u16);
     let height = if rows > 0 { rows + 2 } else { 0 };
     let nodes = Rect { height: area.height - height, ..area };
@@ -88,7 +86,7 @@ pub(in crate::ui) fn split_pending(pending: &Pending, area: Rect) -> [Rect; 2] {
 }
 
 /// Draws the box of the tasks that have no node. Returns the area of each name.
-pub(in crate::ui) fn draw_pending(
+pub(crate) fn draw_pending(
     cluster: &Cluster,
     pending: &Pending,
     selected: Option<&Task>,

@@ -10,7 +10,7 @@ const MIN_LINE_WIDTH: u16 = 5;
 /// The positions of the nodes on one page. They fill the first column, then the second, and so on,
 /// so that the down key moves down.
 #[derive(Clone, Copy, Debug, Default)]
-pub(in crate::ui) struct Grid {
+pub(crate) struct Grid {
     area: Rect,
     columns: u16,
     pub rows: u16,

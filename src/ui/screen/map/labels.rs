@@ -7,19 +7,17 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
+use skep_base::sort::SharedSort;
+use skep_cluster::{NodeId, ServiceId, Subject, Task, TaskId, usage::Metric};
+use skep_config::Slot;
 
 use super::census::CellState;
 use crate::{
-    cluster::{NodeId, ServiceId, Subject, Task, TaskId, usage::Metric},
-    config::Slot,
-    sort::SharedSort,
-    ui::{
-        app::{cluster::Cluster, model::Model},
-        names::NameKind,
-        screen::usage::columns::color,
-        table::order::natural_cmp,
-        widget::{cursor, text},
-    },
+    app::{cluster::Cluster, model::Model},
+    names::NameKind,
+    screen::usage::columns::color,
+    table::order::natural_cmp,
+    widget::{cursor, text},
 };
 
 /// Marks the tasks of the selected service.
@@ -45,7 +43,7 @@ pub(super) enum Grouping {
 
 /// One or more tasks of a service that are in the same state.
 #[derive(Clone, Debug)]
-pub(in crate::ui) struct Label {
+pub(crate) struct Label {
     /// The newest of the tasks.
     pub task: TaskId,
     service: ServiceId,
@@ -112,7 +110,7 @@ pub(super) fn on_node(node: &NodeId, grouping: Grouping, model: &Model) -> Vec<L
 
 /// The tasks that are waiting for a node.
 #[derive(Debug, Default)]
-pub(in crate::ui) struct Pending {
+pub(crate) struct Pending {
     pub count: usize,
     pub labels: Vec<Label>,
 }

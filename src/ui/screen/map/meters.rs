@@ -5,17 +5,15 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
+use skep_cluster::{
+    Node, Subject,
+    usage::{Measurement, Metric},
+};
+use skep_config::Slot;
 
 use crate::{
-    cluster::{
-        Node, Subject,
-        usage::{Measurement, Metric},
-    },
-    config::Slot,
-    ui::{
-        app::{cluster::Cluster, model::Model},
-        widget::bar::{level_color, meter},
-    },
+    app::{cluster::Cluster, model::Model},
+    widget::bar::{level_color, meter},
 };
 
 /// The smallest box, without its border, that has room for all meters in one row.

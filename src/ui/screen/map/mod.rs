@@ -1,9 +1,9 @@
 //! The Map screen, which shows each node as a box with its meters and its tasks.
 
-pub(in crate::ui) mod census;
-pub(in crate::ui) mod draw;
-pub(in crate::ui) mod grid;
-pub(in crate::ui) mod labels;
+pub(crate) mod census;
+pub(crate) mod draw;
+pub(crate) mod grid;
+pub(crate) mod labels;
 mod meters;
 
 use std::{
@@ -17,6 +17,9 @@ use ratatui::{
     layout::{Position, Rect},
     text::{Line, Span},
 };
+use skep_base::text::pluralize;
+use skep_cluster::{DataKind, NodeId, Subject, Task, TaskId, Timestamp, usage::MAX_SAMPLED_NODES};
+use skep_config::Slot;
 
 use self::{
     census::{CellState, NodeCensus, take_census},
@@ -25,23 +28,18 @@ use self::{
     labels::{Grouping, Label, Pending},
 };
 use crate::{
-    cluster::{DataKind, NodeId, Subject, Task, TaskId, Timestamp, usage::MAX_SAMPLED_NODES},
-    config::Slot,
-    text::pluralize,
-    ui::{
-        app::{cluster::Cluster, model::Model},
-        chrome::{draw_border, draw_empty, title},
-        input::actions::{ActionKind, KeyContext, Requirement, action},
-        screen::{
-            Count, Cx, Handled, Screen, nodes,
-            usage::{charts, columns::draw_notice},
-        },
-        table::{
-            Sorting, Table,
-            rows::{Navigable, Rows},
-        },
-        widget::text,
+    app::{cluster::Cluster, model::Model},
+    chrome::{draw_border, draw_empty, title},
+    input::actions::{ActionKind, KeyContext, Requirement, action},
+    screen::{
+        Count, Cx, Handled, Screen, nodes,
+        usage::{charts, columns::draw_notice},
     },
+    table::{
+        Sorting, Table,
+        rows::{Navigable, Rows},
+    },
+    widget::text,
 };
 
 /// With more tasks than this, counting them is slow enough to be throttled.
@@ -54,7 +52,7 @@ const CHARTS_HEIGHT: u16 = 10;
 const MIN_BOX_HEIGHT_WITH_CHARTS: u16 = 11;
 
 /// The state of the Map screen.
-pub(in crate::ui) struct Map {
+pub(crate) struct Map {
     table: Table<NodeCensus>,
     pending: Pending,
     /// The selected task. Without one, the node under the table's cursor is selected.

@@ -5,22 +5,20 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span, Text},
 };
+use skep_cluster::Subject;
+use skep_config::Slot;
+use skep_triage::Problem;
 
 use crate::{
-    cluster::Subject,
-    config::Slot,
-    triage::Problem,
-    ui::{
-        app::{cluster::Cluster, sampling::is_small_swarm},
-        chrome::draw_border,
-        input::actions::ActionKind,
-        screen::{
-            kinds::View,
-            problems::format,
-            usage::{charts, columns::draw_notice},
-        },
-        widget::text,
+    app::{cluster::Cluster, sampling::is_small_swarm},
+    chrome::draw_border,
+    input::actions::ActionKind,
+    screen::{
+        kinds::View,
+        problems::format,
+        usage::{charts, columns::draw_notice},
     },
+    widget::text,
 };
 
 /// The maximum number of lines of one problem's message.

@@ -7,26 +7,23 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
+use skep_cluster::{
+    Service, ServiceId, Store, Subject, Timestamp,
+    usage::{Metric, USAGE_HISTORY_LEN, USAGE_HISTORY_STEP},
+};
+use skep_config::Slot;
+use skep_triage::facts::sites::{Figures, SiteTraffic};
 
 use super::rollout::FIGURES_PERIOD;
 use crate::{
-    cluster::{
-        Service, ServiceId, Store, Subject, Timestamp,
-        usage::{Metric, USAGE_HISTORY_LEN, USAGE_HISTORY_STEP},
-    },
-    config::Slot,
-    triage::facts::sites::{Figures, SiteTraffic},
-    ui::{
-        app::cluster::Cluster,
-        chrome::draw_notes,
-        screen::usage::charts::{draw_time_axis, marks, steps_to_show},
-        widget::usage_chart,
-    },
+    app::cluster::Cluster,
+    chrome::draw_notes,
+    screen::usage::charts::{draw_time_axis, marks, steps_to_show},
+    widget::usage_chart,
 };
 
 /// The time that the charts can cover.
-pub(in crate::ui) const PERIOD: Duration =
-    USAGE_HISTORY_STEP.saturating_mul(USAGE_HISTORY_LEN as u32);
+pub(crate) const PERIOD: Duration = USAGE_HISTORY_STEP.saturating_mul(USAGE_HISTORY_LEN as u32);
 /// The width of a chart's name and its current value.
 const LABEL_WIDTH: u16 = 17;
 
@@ -138,7 +135,7 @@ fn traffic_hint(
 }
 
 /// Draws the charts that have data. Returns the legend of the time axis.
-pub(in crate::ui) fn draw(
+pub(crate) fn draw(
     cluster: &Cluster,
     service: &Service,
     traffic: Option<&SiteTraffic>,

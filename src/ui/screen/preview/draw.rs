@@ -5,20 +5,18 @@ use ratatui::{
     layout::{Margin, Rect},
     text::{Line, Span},
 };
+use skep_base::text::pluralize;
+use skep_cluster::Subject;
+use skep_config::Slot;
 
 use super::{Preview, Tab, charts, layout::Role, log::PreviewLog};
 use crate::{
-    cluster::Subject,
-    config::Slot,
-    text::pluralize,
-    ui::{
-        app::cluster::Cluster,
-        chrome::{draw_border, pane::dim, paused_badge},
-        input::actions::ActionKind,
-        popup::{behavior::draw_lines, pages::describe::brief},
-        screen::logs,
-        widget::text,
-    },
+    app::cluster::Cluster,
+    chrome::{draw_border, pane::dim, paused_badge},
+    input::actions::ActionKind,
+    popup::{behavior::draw_lines, pages::describe::brief},
+    screen::logs,
+    widget::text,
 };
 
 /// The width of the borders and of all tabs in the title.
@@ -29,13 +27,7 @@ const MIN_NAME_WIDTH: usize = 16;
 const SKIP_NOTICE_TIME: std::time::Duration = std::time::Duration::from_secs(30);
 
 impl Preview {
-    pub(in crate::ui) fn draw(
-        &self,
-        cluster: &Cluster,
-        role: Role,
-        frame: &mut Frame<'_>,
-        area: Rect,
-    ) {
+    pub(crate) fn draw(&self, cluster: &Cluster, role: Role, frame: &mut Frame<'_>, area: Rect) {
         let title = self.title(cluster, role, area);
         let title_width = title.width() as u16;
         let mut inner = draw_border(cluster, frame, area, title, self.is_zoomed);

@@ -1,14 +1,12 @@
 //! Decides which list has the preview, and how the two share their area.
 
 use ratatui::layout::Rect;
+use skep_cluster::Subject;
 
 use super::Preview;
 use crate::{
-    cluster::Subject,
-    ui::{
-        app::cluster::Cluster,
-        screen::{kinds::View, registry::Screens},
-    },
+    app::cluster::Cluster,
+    screen::{kinds::View, registry::Screens},
 };
 
 /// The rows of a list's borders and column headings.

@@ -2,17 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use crate::{
-    cluster::{SECRET_PLACEHOLDER, SpecSecrets, Subject, Timestamp},
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    SECRET_PLACEHOLDER, SpecSecrets, Subject, Timestamp,
     logs::{ansi, mask_credentials},
-    session::{Command, LogFrame, LogSourceId},
-    sort::SharedSort,
-    ui::{
-        app::cluster::Cluster,
-        screen::{
-            logs::{LogPane, LogSource},
-            screen_state::services_in,
-        },
+};
+use skep_session::{Command, LogFrame, LogSourceId};
+
+use crate::{
+    app::cluster::Cluster,
+    screen::{
+        logs::{LogPane, LogSource},
+        screen_state::services_in,
     },
 };
 

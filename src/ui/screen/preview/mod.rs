@@ -12,30 +12,27 @@ mod rollout;
 use std::{cell::Cell, time::Duration};
 
 use ratatui::layout::Rect;
+use skep_base::sort::SharedSort;
+use skep_cluster::{Service, Subject, Timestamp, logs::SourceError, spec::SpecVersion};
+use skep_session::{Command, Event, Token};
+use skep_triage::{
+    facts::sites::SiteTraffic,
+    release::{has_recent_rollout, has_versions_to_compare},
+};
 
 use self::{log::PreviewLog, rollout::Rollout};
 use crate::{
-    cluster::{Service, Subject, Timestamp, spec::SpecVersion},
-    logs::SourceError,
-    session::{Command, Event, Token},
-    sort::SharedSort,
-    triage::{
-        facts::sites::SiteTraffic,
-        release::{has_recent_rollout, has_versions_to_compare},
-    },
-    ui::{
-        app::cluster::Cluster,
-        popup::{pages::search::PageSearch, scroll::Scroll},
-        screen::{errors::Errors, screen_state::services_in},
-        table::rows::Navigable,
-    },
+    app::cluster::Cluster,
+    popup::{pages::search::PageSearch, scroll::Scroll},
+    screen::{errors::Errors, screen_state::services_in},
+    table::rows::Navigable,
 };
 
 /// How long the cursor must rest before anything is read. A held key repeats faster than this.
 const SETTLE_TIME: Duration = Duration::from_millis(120);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(in crate::ui) enum Tab {
+pub(crate) enum Tab {
     #[default]
     Logs,
     Errors,
@@ -60,7 +57,7 @@ impl Tab {
 
 /// The state of the preview.
 #[derive(Default)]
-pub(in crate::ui) struct Preview {
+pub(crate) struct Preview {
     pub is_hidden: bool,
     /// Whether the preview covers its list. The navigation keys then scroll the preview.
     pub is_zoomed: bool,

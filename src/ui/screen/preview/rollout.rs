@@ -3,21 +3,23 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use ratatui::text::{Line, Span};
+use skep_base::text::pluralize;
+use skep_cluster::{
+    Period, Service, ServiceId, Since, Store, Timestamp,
+    logs::{LineKind, ParsedLine, RequestLog, ansi},
+};
+use skep_config::Slot;
+use skep_session::{Command, LogSourceId, Token};
+use skep_triage::{
+    facts::{
+        errors::health_paths,
+        sites::{Figures, SiteTraffic},
+    },
+    release::{Version, VersionComparison},
+};
 
 use crate::{
-    cluster::{Period, Service, ServiceId, Since, Store, Timestamp},
-    config::Slot,
-    logs::{LineKind, ParsedLine, RequestLog, ansi},
-    session::{Command, LogSourceId, Token},
-    text::pluralize,
-    triage::{
-        facts::{
-            errors::health_paths,
-            sites::{Figures, SiteTraffic},
-        },
-        release::{Version, VersionComparison},
-    },
-    ui::{app::cluster::Cluster, names::image::short_version, screen::logs::LogPane, widget::text},
+    app::cluster::Cluster, names::image::short_version, screen::logs::LogPane, widget::text,
 };
 
 /// The period that the request figures cover. It is short, so that they follow each step.

@@ -2,23 +2,22 @@
 
 use std::sync::Arc;
 
-use crate::{
-    cluster::{Subject, Timestamp},
-    session::Token,
-    triage::{
-        Context, NextStep, Problem, Severity,
-        checks::reach::ReachReport,
-        evidence::Scope,
-        explain::{
-            differences::Difference,
-            why::{Chain, Explanation, Target},
-        },
+use skep_cluster::{Subject, Timestamp};
+use skep_session::Token;
+use skep_triage::{
+    Context, NextStep, Problem, Severity,
+    checks::reach::ReachReport,
+    evidence::Scope,
+    explain::{
+        differences::Difference,
+        why::{Chain, Explanation, Target},
     },
-    ui::app::cluster::Cluster,
 };
 
+use crate::app::cluster::Cluster;
+
 /// What the user has asked with `:why`.
-pub(in crate::ui) struct Question {
+pub(crate) struct Question {
     pub target: Target,
     /// The value of `--at`.
     pub at: Option<Timestamp>,
@@ -31,7 +30,7 @@ pub(in crate::ui) struct Question {
 
 /// A selectable part of an answer, ordered from top to bottom.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::ui) enum Item {
+pub(crate) enum Item {
     Link(usize),
     Step(usize),
     Difference(usize),
@@ -44,7 +43,7 @@ impl Default for Item {
 }
 
 #[derive(Debug, Default)]
-pub(in crate::ui) struct Answer {
+pub(crate) struct Answer {
     pub chain: Option<Chain>,
     pub steps: Vec<NextStep>,
     /// The rest of the answer: the traced request, the differences, and what was read.

@@ -2,32 +2,30 @@
 
 use std::{cell::Cell, ops::Range};
 
+use skep_base::text::truncate_middle;
+use skep_cluster::{
+    TaskId, Timestamp,
+    evidence::{LogTail, TaskOutput},
+};
+use skep_config::Slot;
+use skep_triage::{
+    Evidence, Family, NextStep, Onset, Problem, Quiet, Remedy, Severity, describe_inexact_onset,
+    evidence::evidence_task,
+    explain::why::{Chain, LineStyle, Page},
+};
+
 use crate::{
-    cluster::{
-        TaskId, Timestamp,
-        evidence::{LogTail, TaskOutput},
-    },
-    config::Slot,
-    text::truncate_middle,
-    triage::{
-        Evidence, Family, NextStep, Onset, Problem, Quiet, Remedy, Severity,
-        describe_inexact_onset,
-        evidence::evidence_task,
-        explain::why::{Chain, LineStyle, Page},
-    },
-    ui::{
-        app::cluster::Cluster,
-        input::actions::{ActionKind, KeyContext, action},
-        screen::{
-            kinds::View,
-            problems::{
-                answer::{Answer, Item},
-                format,
-            },
+    app::cluster::Cluster,
+    input::actions::{ActionKind, KeyContext, action},
+    screen::{
+        kinds::View,
+        problems::{
+            answer::{Answer, Item},
+            format,
         },
-        table::rows::Navigable,
-        widget::{cursor, text},
     },
+    table::rows::Navigable,
+    widget::{cursor, text},
 };
 
 use ratatui::{
@@ -37,7 +35,7 @@ use ratatui::{
 
 /// The state of the detail pane. Tab focuses the pane, and `z` zooms it.
 #[derive(Debug, Default)]
-pub(in crate::ui) struct Detail {
+pub(crate) struct Detail {
     /// The task whose last log lines were requested.
     pub requested_task: Option<TaskId>,
     pub focused: bool,
@@ -55,19 +53,19 @@ pub(in crate::ui) struct Detail {
 
 impl Detail {
     /// Returns true if the navigation keys scroll the detail pane instead of the list.
-    pub(in crate::ui) fn has_focus(&self) -> bool {
+    pub(crate) fn has_focus(&self) -> bool {
         self.focused || self.zoomed
     }
 
     /// Moves the focus between the detail pane and the list.
-    pub(in crate::ui) fn toggle_focus(&mut self) {
+    pub(crate) fn toggle_focus(&mut self) {
         self.focused = !self.has_focus();
         self.zoomed = false;
         self.select_first_step();
     }
 
     /// Toggles whether the detail pane fills the screen.
-    pub(in crate::ui) fn toggle_zoom(&mut self) {
+    pub(crate) fn toggle_zoom(&mut self) {
         self.zoomed = !self.zoomed;
         self.focused = self.zoomed;
         self.select_first_step();
@@ -79,7 +77,7 @@ impl Detail {
     }
 
     /// Returns the link or step under the cursor, if the pane has the focus.
-    pub(in crate::ui) fn selected(&self) -> Option<Item> {
+    pub(crate) fn selected(&self) -> Option<Item> {
         let items = || self.answer.items().filter(|_| self.has_focus() && self.lines_past == 0);
         items().take_while(|item| *item <= self.cursor).last().or_else(|| items().next())
     }
@@ -100,7 +98,7 @@ impl Detail {
     }
 
     /// Returns the focus to the list. Returns false if the list already had it.
-    pub(in crate::ui) fn unfocus(&mut self) -> bool {
+    pub(crate) fn unfocus(&mut self) -> bool {
         let had_focus = self.has_focus();
         self.focused = false;
         self.zoomed = false;
@@ -109,7 +107,7 @@ impl Detail {
     }
 
     /// Switches to the problem with the given key, scrolling to the top if the problem changed.
-    pub(in crate::ui) fn show(&mut self, key: Option<&str>) {
+    pub(crate) fn show(&mut self, key: Option<&str>) {
         if self.problem_key.as_deref() != key {
             self.problem_key = key.map(str::to_owned);
             self.select_first_step();
@@ -142,7 +140,7 @@ impl Navigable for Detail {
 }
 
 /// Returns a hint with the number of hidden lines and the keys that reveal them.
-pub(in crate::ui) fn overflow_hint(cluster: &Cluster, hidden: usize) -> String {
+pub(crate) fn overflow_hint(cluster: &Cluster, hidden: usize) -> String {
     let key = |action| cluster.settings.keymap.first_key(action, KeyContext::Problems);
     let lines = if hidden == 1 { "line" } else { "lines" };
     match (key(ActionKind::NextPane), key(ActionKind::Zoom)) {
@@ -465,7 +463,7 @@ fn step_keys(cluster: &Cluster, answer: &Answer, cursor: Option<Item>) -> Vec<St
 }
 
 /// Returns the action that applies a remedy from the Problems screen.
-pub(in crate::ui) fn action_for(remedy: Remedy) -> Option<ActionKind> {
+pub(crate) fn action_for(remedy: Remedy) -> Option<ActionKind> {
     Some(match remedy {
         Remedy::Logs => ActionKind::OpenLogs,
         Remedy::Rollback => ActionKind::Rollback,

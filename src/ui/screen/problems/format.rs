@@ -1,17 +1,16 @@
 //! Problem formatting shared by all screens: glyphs, colors, and messages shortened to fit.
 
+use skep_cluster::{Subject, Timestamp};
+use skep_config::Slot;
+use skep_triage::{Problem, Quiet, RuleId, Severity};
+
 use crate::{
-    cluster::{Subject, Timestamp},
-    config::Slot,
-    triage::{Problem, Quiet, RuleId, Severity},
-    ui::{
-        app::cluster::Cluster,
-        names::{NameKind, Names},
-        widget::text,
-    },
+    app::cluster::Cluster,
+    names::{NameKind, Names},
+    widget::text,
 };
 
-pub(in crate::ui) fn glyph(severity: Severity) -> &'static str {
+pub(crate) fn glyph(severity: Severity) -> &'static str {
     match severity {
         Severity::Critical => "✗",
         Severity::Warning => "!",
@@ -19,7 +18,7 @@ pub(in crate::ui) fn glyph(severity: Severity) -> &'static str {
     }
 }
 
-pub(in crate::ui) fn slot(severity: Severity) -> Slot {
+pub(crate) fn slot(severity: Severity) -> Slot {
     match severity {
         Severity::Critical => Slot::Critical,
         Severity::Warning => Slot::Warn,
@@ -31,7 +30,7 @@ pub(in crate::ui) fn slot(severity: Severity) -> Slot {
 ///
 /// This is the color of the worst problem among the counted objects. If they have no problems,
 /// returns `fallback`, because a normal update also stops tasks and shouldn't look like an alarm.
-pub(in crate::ui) fn shortfall_color(
+pub(crate) fn shortfall_color(
     cluster: &Cluster,
     is_counted: fn(&Subject) -> bool,
     fallback: Slot,
@@ -44,23 +43,23 @@ pub(in crate::ui) fn shortfall_color(
 }
 
 /// Returns the color for a service count that is below its target.
-pub(in crate::ui) fn service_count_color(cluster: &Cluster) -> Slot {
+pub(crate) fn service_count_color(cluster: &Cluster) -> Slot {
     shortfall_color(cluster, |s| matches!(s, Subject::Service(_) | Subject::Task(..)), Slot::Busy)
 }
 
 /// Returns the color for a node or manager count that is below its target.
-pub(in crate::ui) fn node_count_color(cluster: &Cluster) -> Slot {
+pub(crate) fn node_count_color(cluster: &Cluster) -> Slot {
     shortfall_color(cluster, |s| matches!(s, Subject::Node(_) | Subject::Other), Slot::Warn)
 }
 
 /// Formats the age of a problem, prefixed with "new" if it is recent.
-pub(in crate::ui) fn since(problem: &Problem, now: Timestamp) -> String {
+pub(crate) fn since(problem: &Problem, now: Timestamp) -> String {
     let since = problem.since.format_age(now);
     if problem.is_new(now) { format!("new {since}").trim_end().to_owned() } else { since }
 }
 
 /// The searchable fields, as listed when a filter matches nothing.
-pub(in crate::ui) const SEARCH_FIELDS: &str = "state, severity, rule, cause, object, message, \
+pub(crate) const SEARCH_FIELDS: &str = "state, severity, rule, cause, object, message, \
     evidence, recent change, actions";
 
 /// Returns the strings that a filter is matched against.
@@ -96,19 +95,19 @@ pub(super) fn recurrence(problem: &Problem) -> &'static str {
 }
 
 /// Sanitizes a text about `problem`, and shortens the names of nodes and images in it.
-pub(in crate::ui) fn with_short_names(problem: &Problem, message: &str, names: &Names) -> String {
+pub(crate) fn with_short_names(problem: &Problem, message: &str, names: &Names) -> String {
     let message = text::clean(message);
     // A site can have the same name as a node, and must keep its domain.
     if problem.is_about_requests() { message.into_owned() } else { names.in_message(&message) }
 }
 
 /// Returns a problem's whole message.
-pub(in crate::ui) fn message(problem: &Problem, names: &Names) -> String {
+pub(crate) fn message(problem: &Problem, names: &Names) -> String {
     with_short_names(problem, &problem.message, names)
 }
 
 /// Returns the short form of a problem, with a prefix if it has come back.
-pub(in crate::ui) fn short_message(problem: &Problem, names: &Names, width: usize) -> String {
+pub(crate) fn short_message(problem: &Problem, names: &Names, width: usize) -> String {
     let times = recurrence(problem);
     format!("{times}{}", summary(problem, names, width.saturating_sub(text::width(times))))
 }
@@ -124,7 +123,7 @@ fn summary(problem: &Problem, names: &Names, width: usize) -> String {
 
 /// Joins an object's name and a summary. The name gives up its stack's prefix if both don't fit in
 /// `width` columns, but the rest of it only if it would take most of the line.
-pub(in crate::ui) fn join_name_and_summary(
+pub(crate) fn join_name_and_summary(
     object: &str,
     brief: &str,
     names: &Names,
@@ -138,7 +137,7 @@ pub(in crate::ui) fn join_name_and_summary(
 }
 
 /// Returns a problem's whole message if it fits in `width` columns, and its summary otherwise.
-pub(in crate::ui) fn fit_message(problem: &Problem, names: &Names, width: usize) -> String {
+pub(crate) fn fit_message(problem: &Problem, names: &Names, width: usize) -> String {
     let message = message(problem, names);
     if text::width(&message) <= width { message } else { summary(problem, names, width) }
 }

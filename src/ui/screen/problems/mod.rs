@@ -1,8 +1,8 @@
 //! The Problems screen, which lists problems worst first above a detail pane for the selected one.
 
-pub(in crate::ui) mod answer;
-pub(in crate::ui) mod detail;
-pub(in crate::ui) mod format;
+pub(crate) mod answer;
+pub(crate) mod detail;
+pub(crate) mod format;
 
 use std::borrow::Cow;
 
@@ -11,33 +11,31 @@ use ratatui::{
     layout::{Constraint, Layout, Rect},
     text::{Line, Span},
 };
+use skep_cluster::{Subject, TaskId, Timestamp};
+use skep_config::Slot;
+use skep_triage::{
+    Fix, NextStep, Onset, Problem, Quiet, Severity,
+    evidence::{Scope, evidence_task},
+};
 
 use crate::{
-    cluster::{Subject, TaskId, Timestamp},
-    config::Slot,
-    triage::{
-        Fix, NextStep, Onset, Problem, Quiet, Severity,
-        evidence::{Scope, evidence_task},
-    },
-    ui::{
-        app::cluster::Cluster,
-        chrome::{draw_border, draw_empty, draw_rows, title},
-        input::actions::{ActionKind, KeyContext},
-        screen::{
-            Count, Cx, FollowUp, Handled, Screen,
-            kinds::View,
-            problems::{
-                answer::{Answer, Item, Question},
-                detail::Detail,
-            },
+    app::cluster::Cluster,
+    chrome::{draw_border, draw_empty, draw_rows, title},
+    input::actions::{ActionKind, KeyContext},
+    screen::{
+        Count, Cx, FollowUp, Handled, Screen,
+        kinds::View,
+        problems::{
+            answer::{Answer, Item, Question},
+            detail::Detail,
         },
-        table::{
-            Row, Sorting, Table,
-            columns::{Cell, Column, Key},
-            rows::{Navigable, Rows},
-        },
-        widget::text,
     },
+    table::{
+        Row, Sorting, Table,
+        columns::{Cell, Column, Key},
+        rows::{Navigable, Rows},
+    },
+    widget::text,
 };
 
 const HOUR: i64 = 3_600 * 1_000_000_000;
@@ -118,11 +116,11 @@ impl Row for ProblemRow {
 /// The state of the Problems screen.
 pub struct Problems {
     table: Table<ProblemRow>,
-    pub(in crate::ui) detail: Detail,
+    pub(crate) detail: Detail,
     /// The key of the last unresolved problem under the cursor.
     last_unresolved: Option<String>,
     /// The question of `:why`, which limits the list.
-    pub(in crate::ui) question: Option<Question>,
+    pub(crate) question: Option<Question>,
     /// The index of the problem whose row stands for all advice, and what that row shows.
     collapsed_advice: Option<(usize, Problem)>,
 }
@@ -142,7 +140,7 @@ impl Default for Problems {
 
 impl Problems {
     /// Returns the problem under the cursor.
-    pub(in crate::ui) fn problem<'c>(&self, cluster: &'c Cluster) -> Option<&'c Problem> {
+    pub(crate) fn problem<'c>(&self, cluster: &'c Cluster) -> Option<&'c Problem> {
         cluster.problems().get(self.table.current()?.0).map(|p| &**p)
     }
 
@@ -194,7 +192,7 @@ impl Problems {
     }
 
     /// Updates the detail pane. Call this after starting an investigation, whose progress it shows.
-    pub(in crate::ui) fn refresh_answer(&mut self, cluster: &Cluster) {
+    pub(crate) fn refresh_answer(&mut self, cluster: &Cluster) {
         let selected = self.table.current().and_then(|row| cluster.problems().get(row.0));
         self.detail.answer = Answer::new(cluster, selected, self.question.as_ref());
     }
@@ -288,7 +286,7 @@ impl Problems {
     }
 
     /// Returns the task whose last log lines are the evidence for the selected problem.
-    pub(in crate::ui) fn evidence_task(&self, cluster: &Cluster) -> Option<TaskId> {
+    pub(crate) fn evidence_task(&self, cluster: &Cluster) -> Option<TaskId> {
         evidence_task(cluster.model.store(), self.problem(cluster)?).map(|task| task.id.clone())
     }
 
@@ -440,7 +438,7 @@ impl Screen for Problems {
 }
 
 /// The height that the list and the detail pane need together.
-pub(in crate::ui) const MIN_SPLIT_HEIGHT: u16 = 14;
+pub(crate) const MIN_SPLIT_HEIGHT: u16 = 14;
 /// The height that a long list leaves for the detail pane.
 const DETAIL_HEIGHT: u16 = 24;
 

@@ -3,11 +3,9 @@
 use std::{cmp::Reverse, sync::Arc};
 
 use hashbrown::HashMap;
+use skep_cluster::{ServiceId, Task, TaskRef, TaskState};
 
-use crate::{
-    cluster::{ServiceId, Task, TaskRef, TaskState},
-    ui::table::order::NameOrder,
-};
+use crate::table::order::NameOrder;
 
 /// A sorted task with the indexes needed to filter it without fetching it.
 #[derive(Debug)]

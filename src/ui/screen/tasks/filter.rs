@@ -4,24 +4,22 @@
 use std::fmt::Write;
 
 use hashbrown::HashMap;
+use skep_cluster::{NodeId, ServiceId, Store, Task, TaskRef, TaskState};
+use skep_config::Slot;
 
 use crate::{
-    cluster::{NodeId, ServiceId, Store, Task, TaskRef, TaskState},
-    config::Slot,
-    ui::{
-        screen::tasks::{
-            entry::{SharedFields, TaskEntry},
-            slot,
-        },
-        table::{
-            filter::{Filter, MIN_ID_PREFIX_LEN},
-            order::NameOrder,
-        },
+    screen::tasks::{
+        entry::{SharedFields, TaskEntry},
+        slot,
+    },
+    table::{
+        filter::{Filter, MIN_ID_PREFIX_LEN},
+        order::NameOrder,
     },
 };
 
 /// The state shown for a running task whose node is down.
-pub(in crate::ui) const NODE_DOWN_LABEL: &str = "running? node down";
+pub(crate) const NODE_DOWN_LABEL: &str = "running? node down";
 
 /// Returns true if the task's container ID starts with `id`.
 fn has_container_prefix(task: &Task, id: &str) -> bool {

@@ -1,38 +1,34 @@
 //! The Tasks screen. Each slot's history is folded under its current task.
 
 mod entry;
-pub(in crate::ui) mod filter;
-pub(in crate::ui) mod rows;
+pub(crate) mod filter;
+pub(crate) mod rows;
 
 use std::time::Duration;
 
 use hashbrown::HashSet;
 use ratatui::{Frame, layout::Rect, text::Line};
+use skep_cluster::{
+    DataKind, NodeId, ServiceId, StatePart, Store, Subject, Task, TaskRef, TaskState,
+    history::running_since, usage::MAX_SAMPLED_TASKS,
+};
+use skep_config::Slot;
 
 use crate::{
-    cluster::{
-        DataKind, NodeId, ServiceId, StatePart, Store, Subject, Task, TaskRef, TaskState,
-        history::running_since, usage::MAX_SAMPLED_TASKS,
+    app::{cluster::Cluster, model::Model},
+    chrome::{draw_border, draw_empty, title, unavailable_message},
+    screen::{
+        Count, Cx, Screen,
+        tasks::rows::{RowsByService, SortBudget},
+        usage::columns::{HasUsage, cpu_column, draw_rows_with_usage, memory_column, sampled_rows},
     },
-    config::Slot,
-    ui::{
-        app::{cluster::Cluster, model::Model},
-        chrome::{draw_border, draw_empty, title, unavailable_message},
-        screen::{
-            Count, Cx, Screen,
-            tasks::rows::{RowsByService, SortBudget},
-            usage::columns::{
-                HasUsage, cpu_column, draw_rows_with_usage, memory_column, sampled_rows,
-            },
-        },
-        table::{
-            Row, Sorting, Table,
-            columns::{Cell, Column, Key},
-            order::sort,
-            rows::Rows,
-        },
-        widget::text,
+    table::{
+        Row, Sorting, Table,
+        columns::{Cell, Column, Key},
+        order::sort,
+        rows::Rows,
     },
+    widget::text,
 };
 
 /// Returns the color for a task's state.

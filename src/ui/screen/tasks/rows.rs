@@ -5,19 +5,17 @@
 //! When many services change at once, the off-screen ones are updated over the following frames.
 
 use hashbrown::{HashMap, HashSet};
+use skep_base::sort::SharedSort;
+use skep_cluster::{ServiceId, TaskRef};
 
 use crate::{
-    cluster::{ServiceId, TaskRef},
-    sort::SharedSort,
-    ui::{
-        app::model::Model,
-        screen::tasks::{
-            TaskRow, TaskScope,
-            entry::{TaskEntry, sort_tasks},
-            filter::TaskFilter,
-        },
-        table::filter::Filter,
+    app::model::Model,
+    screen::tasks::{
+        TaskRow, TaskScope,
+        entry::{TaskEntry, sort_tasks},
+        filter::TaskFilter,
     },
+    table::filter::Filter,
 };
 
 /// A per-service cache of task rows.
@@ -257,16 +255,14 @@ mod tests {
     use std::collections::BTreeSet;
 
     use fastrand::Rng;
+    use skep_cluster::{Delta, ListId, ListScope, NodeId, Store, Task, TaskState, Timestamp};
+    use skep_config::Slot;
+    use skep_engine::{ServiceReader, TaskReader, decode_nodes};
 
     use super::*;
     use crate::{
-        cluster::{Delta, ListId, ListScope, NodeId, Store, Task, TaskState, Timestamp},
-        config::Slot,
-        engine::{ServiceReader, TaskReader, decode_nodes},
-        ui::{
-            screen::tasks::{filter::NODE_DOWN_LABEL, slot},
-            table::filter::MIN_ID_PREFIX_LEN,
-        },
+        screen::tasks::{filter::NODE_DOWN_LABEL, slot},
+        table::filter::MIN_ID_PREFIX_LEN,
     };
 
     const WORDS: &[&str] = &["web", "api.7", "a1", "7", "db"];

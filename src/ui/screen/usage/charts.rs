@@ -5,24 +5,22 @@ use ratatui::{
     layout::{Constraint, Layout, Rect},
     text::{Line, Span},
 };
+use skep_base::text::format_age;
+use skep_cluster::{
+    EntryCategory, RestartCondition, Store, Subject, Task, TaskState, Timestamp,
+    usage::{Measurement, Metric, USAGE_HISTORY_LEN, USAGE_HISTORY_STEP, UsageTotal},
+};
+use skep_config::Slot;
 
 use super::columns::color;
 use crate::{
-    cluster::{
-        EntryCategory, RestartCondition, Store, Subject, Task, TaskState, Timestamp,
-        usage::{Measurement, Metric, USAGE_HISTORY_LEN, USAGE_HISTORY_STEP, UsageTotal},
-    },
-    config::Slot,
-    text::format_age,
-    ui::{
-        app::cluster::Cluster,
-        chrome::draw_border,
-        widget::{bar::level_color, text, usage_chart},
-    },
+    app::cluster::Cluster,
+    chrome::draw_border,
+    widget::{bar::level_color, text, usage_chart},
 };
 
 /// The height of the smallest useful chart, including its border and its time axis.
-pub(in crate::ui) const MIN_HEIGHT: u16 = 6;
+pub(crate) const MIN_HEIGHT: u16 = 6;
 /// The smallest area that also has room for charts of network and disk I/O.
 const MIN_SIZE_WITH_IO: (u16, u16) = (120, 20);
 /// In a narrower or a very tall area, the CPU chart is above the memory chart.
@@ -34,7 +32,7 @@ const AXIS_WIDTH: u16 = 7;
 
 /// An event that is marked on the time axis.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(in crate::ui) enum Mark {
+pub(crate) enum Mark {
     Restart,
     Deploy,
 }
@@ -61,7 +59,7 @@ fn causes_restart(task: &Task) -> bool {
 }
 
 /// Returns the restarts of the subject's tasks, followed by the spec changes of its services.
-pub(in crate::ui) fn marks(store: &Store, subject: &Subject) -> Vec<(Timestamp, Mark)> {
+pub(crate) fn marks(store: &Store, subject: &Subject) -> Vec<(Timestamp, Mark)> {
     let restarts = store.usage_tasks(subject).filter(|task| causes_restart(task));
     let mut marks: Vec<_> = restarts.filter_map(|t| Some((t.since?, Mark::Restart))).collect();
     let services = match subject {
@@ -77,7 +75,7 @@ pub(in crate::ui) fn marks(store: &Store, subject: &Subject) -> Vec<(Timestamp, 
 }
 
 /// Draws the charts of a task, service, stack or node, or of the Swarm for [`Subject::Other`].
-pub(in crate::ui) fn draw(cluster: &Cluster, subject: &Subject, frame: &mut Frame<'_>, area: Rect) {
+pub(crate) fn draw(cluster: &Cluster, subject: &Subject, frame: &mut Frame<'_>, area: Rect) {
     let store = cluster.model.store();
     let now = cluster.model.now;
     let history =
@@ -106,7 +104,7 @@ pub(in crate::ui) fn draw(cluster: &Cluster, subject: &Subject, frame: &mut Fram
 }
 
 /// Returns the shortest period that has all values of `history`, in steps.
-pub(in crate::ui) fn steps_to_show(history: &[Option<f64>]) -> usize {
+pub(crate) fn steps_to_show(history: &[Option<f64>]) -> usize {
     let sampled_steps = history.iter().skip_while(|value| value.is_none()).count();
     PERIODS.into_iter().find(|steps| *steps >= sampled_steps).unwrap_or(USAGE_HISTORY_LEN)
 }
@@ -246,7 +244,7 @@ impl Chart<'_> {
 }
 
 /// Draws a time axis of `steps` steps with its marks, and returns their legend.
-pub(in crate::ui) fn draw_time_axis(
+pub(crate) fn draw_time_axis(
     cluster: &Cluster,
     marks: &[(Timestamp, Mark)],
     steps: usize,

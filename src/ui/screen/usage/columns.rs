@@ -1,23 +1,21 @@
 //! The CPU and memory columns that the lists of services, tasks, nodes and stacks share.
 
 use ratatui::{Frame, layout::Rect, text::Line};
+use skep_cluster::{
+    Subject,
+    usage::{Measurement, Metric, UsageTotal},
+};
+use skep_config::Slot;
 
 use crate::{
-    cluster::{
-        Subject,
-        usage::{Measurement, Metric, UsageTotal},
+    app::{cluster::Cluster, model::Model, sampling::Notice},
+    chrome,
+    screen::Cx,
+    table::{
+        Row, Table,
+        columns::{Cell, Column, Key},
     },
-    config::Slot,
-    ui::{
-        app::{cluster::Cluster, model::Model, sampling::Notice},
-        chrome,
-        screen::Cx,
-        table::{
-            Row, Table,
-            columns::{Cell, Column, Key},
-        },
-        widget::{bar::level_color, text, usage_chart},
-    },
+    widget::{bar::level_color, text, usage_chart},
 };
 
 const CPU: &str = "CPU";
@@ -33,16 +31,16 @@ const MAX_SCALED_ROWS: usize = 100;
 const MIN_SPARKLINE_STEPS: usize = 3;
 
 /// A table row whose tasks can be sampled.
-pub(in crate::ui) trait HasUsage {
+pub(crate) trait HasUsage {
     fn usage_subject(&self, model: &Model) -> Subject;
 }
 
 /// Returns the CPU column. At 80 columns, most tables have room only for memory.
-pub(in crate::ui) const fn cpu_column<R: HasUsage>() -> Column<R> {
+pub(crate) const fn cpu_column<R: HasUsage>() -> Column<R> {
     usage_column(CPU, 5, |r, m| cell(r, m, Metric::Cpu), |r, m| key(r, m, Metric::Cpu))
 }
 
-pub(in crate::ui) const fn memory_column<R: HasUsage>() -> Column<R> {
+pub(crate) const fn memory_column<R: HasUsage>() -> Column<R> {
     usage_column(MEMORY, 2, |r, m| cell(r, m, Metric::Memory), |r, m| key(r, m, Metric::Memory))
 }
 
@@ -64,7 +62,7 @@ pub(super) fn key(row: &impl HasUsage, model: &Model, metric: Metric) -> Key<'st
 }
 
 /// Returns the color for a value, which depends on the task that is closest to its limit.
-pub(in crate::ui) fn color(total: &UsageTotal) -> Slot {
+pub(crate) fn color(total: &UsageTotal) -> Slot {
     match (total.measurement.current(), level_color(total.max_limit_ratio.unwrap_or(0.0))) {
         (None, _) => Slot::Dim,
         (_, Slot::Ok) => Slot::Text,
@@ -74,7 +72,7 @@ pub(in crate::ui) fn color(total: &UsageTotal) -> Slot {
 
 /// The values at the top of the CPU and memory sparklines, which all rows of a column share.
 #[derive(Default)]
-pub(in crate::ui) struct SparklineScales {
+pub(crate) struct SparklineScales {
     cpu: f64,
     memory: f64,
 }
@@ -149,7 +147,7 @@ fn shows_usage<T: Row, R>(cx: Cx<'_>, table: &Table<T>, columns: &[Column<R>]) -
 
 /// Returns the rows to sample: the visible ones, followed by all others if the table is sorted by
 /// usage.
-pub(in crate::ui) fn sampled_rows<'t, T: Row, R>(
+pub(crate) fn sampled_rows<'t, T: Row, R>(
     cx: Cx<'_>,
     table: &'t Table<T>,
     columns: &[Column<R>],
@@ -161,7 +159,7 @@ pub(in crate::ui) fn sampled_rows<'t, T: Row, R>(
 
 /// Draws a table that may have usage columns. They are left out while they would be mostly unknown.
 /// The reason for missing samples is drawn on the border below `inner`.
-pub(in crate::ui) fn draw_rows_with_usage<'a, T: Row, R: 'a>(
+pub(crate) fn draw_rows_with_usage<'a, T: Row, R: 'a>(
     cx: Cx<'a>,
     frame: &mut Frame<'_>,
     inner: Rect,
@@ -186,7 +184,7 @@ pub(in crate::ui) fn draw_rows_with_usage<'a, T: Row, R: 'a>(
 }
 
 /// Draws the reason for missing data, if there is one, on the border below `inner`.
-pub(in crate::ui) fn draw_notice(
+pub(crate) fn draw_notice(
     cluster: &Cluster,
     frame: &mut Frame<'_>,
     inner: Rect,

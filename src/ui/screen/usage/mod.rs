@@ -1,29 +1,27 @@
 //! The Usage screen, which lists the services that use the most memory above charts of the
 //! selected one.
 
-pub(in crate::ui) mod charts;
-pub(in crate::ui) mod columns;
+pub(crate) mod charts;
+pub(crate) mod columns;
 
 use std::{borrow::Cow, sync::Arc};
 
 use ratatui::{Frame, layout::Rect};
+use skep_cluster::{DataKind, ServiceId, StatePart, Store, Subject, usage::Metric};
+use skep_config::Slot;
 
 use self::columns::{HasUsage, cpu_column, key, memory_column, total};
 use crate::{
-    cluster::{DataKind, ServiceId, StatePart, Store, Subject, usage::Metric},
-    config::Slot,
-    ui::{
-        app::{cluster::Cluster, model::Model},
-        screen::{
-            Cx,
-            list::{List, ListKind, column},
-        },
-        table::{
-            Row, Table,
-            columns::{Cell, Column, Key},
-        },
-        widget::bar::{level_color, share_bar},
+    app::{cluster::Cluster, model::Model},
+    screen::{
+        Cx,
+        list::{List, ListKind, column},
     },
+    table::{
+        Row, Table,
+        columns::{Cell, Column, Key},
+    },
+    widget::bar::{level_color, share_bar},
 };
 
 /// The width of a meter in the table.
@@ -32,11 +30,11 @@ const MIN_METER_WIDTH: usize = 4;
 /// The rows that the table's borders and column headings take up.
 const TABLE_CHROME_HEIGHT: u16 = 3;
 
-pub(in crate::ui) type Usage = List<UsageKind>;
+pub(crate) type Usage = List<UsageKind>;
 
 /// A service that has running tasks or recent samples.
 #[derive(Clone, Debug)]
-pub(in crate::ui) struct UsageRow {
+pub(crate) struct UsageRow {
     id: ServiceId,
     name: Arc<str>,
 }
@@ -114,7 +112,7 @@ macro_rules! metric_column {
     };
 }
 
-pub(in crate::ui) struct UsageKind;
+pub(crate) struct UsageKind;
 
 impl ListKind for UsageKind {
     type Row = UsageRow;

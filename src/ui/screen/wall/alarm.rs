@@ -6,16 +6,14 @@ use std::{
     time::Duration,
 };
 
+use skep_cluster::{Timestamp, grant::ClusterNo, spec::without_variable_values};
+use skep_session::observer::ConnectionState;
+use skep_triage::{Problem, RuleId, Severity};
+
 use crate::{
-    cluster::{Timestamp, spec::without_variable_values},
-    grant::ClusterNo,
-    observer::ConnectionState,
-    triage::{Problem, RuleId, Severity},
-    ui::{
-        app::{Effect, cluster::Cluster},
-        screen::wall::WallSettings,
-        widget::text,
-    },
+    app::{Effect, cluster::Cluster},
+    screen::wall::WallSettings,
+    widget::text,
 };
 
 /// Minimum interval between alerts, unless the new finding is worse than the previous one.

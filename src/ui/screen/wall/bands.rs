@@ -6,12 +6,10 @@
 use std::cmp::Reverse;
 
 use ratatui::{buffer::Buffer, layout::Rect};
+use skep_base::sort::SharedSort;
 
 use super::tiles::{Grid, Group, Tile};
-use crate::{
-    sort::SharedSort,
-    ui::{names::without_prefix, widget::text},
-};
+use crate::{names::without_prefix, widget::text};
 
 /// The width of the labels at the left, including their gap. The names of stacks can widen it.
 pub(super) const LABEL_WIDTH: u16 = 10;

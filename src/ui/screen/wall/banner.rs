@@ -3,23 +3,21 @@
 use std::cmp::Reverse;
 
 use ratatui::{buffer::Buffer, layout::Rect, style::Modifier, text::Line, widgets::Widget};
+use skep_base::sort::SharedSort;
+use skep_cluster::spec::without_variable_values;
+use skep_config::Slot;
+use skep_session::observer::ConnectionState;
+use skep_triage::{Problem, RuleId};
 
 use super::{
     draw::{cluster_name, draw_lines},
     status::{Assessment, Level, Status},
 };
 use crate::{
-    cluster::spec::without_variable_values,
-    config::Slot,
-    observer::ConnectionState,
-    sort::SharedSort,
-    triage::{Problem, RuleId},
-    ui::{
-        app::cluster::Cluster,
-        names::Names,
-        screen::problems::format,
-        widget::{big_text::BigText, text},
-    },
+    app::cluster::Cluster,
+    names::Names,
+    screen::problems::format,
+    widget::{big_text::BigText, text},
 };
 
 /// The width of a problem's glyph and age, including the gaps.

@@ -8,6 +8,9 @@ use ratatui::{
     text::{Line, Span},
     widgets::Widget,
 };
+use skep_config::{Slot, WallPage};
+use skep_session::observer::ConnectionState;
+use skep_triage::facts::sites::site_tally;
 
 use super::{
     Wall, banner, map, section,
@@ -16,15 +19,10 @@ use super::{
     usage,
 };
 use crate::{
-    config::{Slot, WallPage},
-    observer::ConnectionState,
-    triage::facts::sites::site_tally,
-    ui::{
-        app::cluster::Cluster,
-        chrome::{draw_tiny, nodes_ready, services_healthy, tasks_running},
-        screen::Cx,
-        widget::text,
-    },
+    app::cluster::Cluster,
+    chrome::{draw_tiny, nodes_ready, services_healthy, tasks_running},
+    screen::Cx,
+    widget::text,
 };
 
 /// The smallest section of a cluster that shares the board, including its heading.

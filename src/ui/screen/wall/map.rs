@@ -1,17 +1,15 @@
 //! The wall's map page, which shows the tasks on each node.
 
 use ratatui::{Frame, layout::Rect, text::Line};
+use skep_config::Slot;
 
 use crate::{
-    config::Slot,
-    ui::{
-        app::cluster::Cluster,
-        screen::map::{
-            census::take_census,
-            draw::{MapView, draw_pending, missing_data, split_pending},
-            grid::Grid,
-            labels::Pending,
-        },
+    app::cluster::Cluster,
+    screen::map::{
+        census::take_census,
+        draw::{MapView, draw_pending, missing_data, split_pending},
+        grid::Grid,
+        labels::Pending,
     },
 };
 

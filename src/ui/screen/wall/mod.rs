@@ -16,17 +16,14 @@ pub use settings::WallSettings;
 use std::cell::Cell;
 
 use ratatui::{Frame, layout::Rect};
+use skep_cluster::{Subject, Timestamp, grant::ClusterNo, usage::MAX_SAMPLED_NODES};
+use skep_config::WallPage;
 
 use crate::{
-    cluster::{Subject, Timestamp, usage::MAX_SAMPLED_NODES},
-    config::WallPage,
-    grant::ClusterNo,
-    ui::{
-        app::{Effect, cluster::Cluster},
-        input::actions::{ActionKind, KeyContext},
-        screen::{Cx, Handled, Screen, wall::alarm::Alarms},
-        table::rows::Rows,
-    },
+    app::{Effect, cluster::Cluster},
+    input::actions::{ActionKind, KeyContext},
+    screen::{Cx, Handled, Screen, wall::alarm::Alarms},
+    table::rows::Rows,
 };
 
 /// The number of page intervals for which a new critical finding stays on screen.
@@ -42,7 +39,7 @@ type Page = (WallPage, ClusterNo);
 
 /// The state of the wall.
 #[derive(Debug)]
-pub(in crate::ui) struct Wall {
+pub(crate) struct Wall {
     pub settings: WallSettings,
     page: Page,
     /// The available pages as of the last refresh.

@@ -8,6 +8,16 @@ use ratatui::{
     text::{Line, Span},
     widgets::Widget,
 };
+use skep_base::{sort::SharedSort, text::pluralize};
+use skep_cluster::{
+    Entry, EntryCategory, Node, Period, Service, StatePart, Store, Subject, Timestamp, failures,
+    sites::SiteState, spec::without_variable_values, usage::Metric, wiring::Site,
+};
+use skep_config::Slot;
+use skep_triage::{
+    explain::why::{LastChange, last_change},
+    facts::sites::Figures,
+};
 
 use super::{
     bands::{Bands, LABEL_WIDTH, Stack, Tiles},
@@ -15,24 +25,11 @@ use super::{
     tiles::{Grid, Group, Tile},
 };
 use crate::{
-    cluster::{
-        Entry, EntryCategory, Node, Period, Service, StatePart, Store, Subject, Timestamp,
-        failures, sites::SiteState, spec::without_variable_values, usage::Metric, wiring::Site,
-    },
-    config::Slot,
-    sort::SharedSort,
-    text::pluralize,
-    triage::{
-        explain::why::{LastChange, last_change},
-        facts::sites::Figures,
-    },
-    ui::{
-        app::cluster::Cluster,
-        chrome::unavailable_message,
-        screen::{map::draw::condition, services},
-        table::order::natural_cmp,
-        widget::{bar::share_bar, text},
-    },
+    app::cluster::Cluster,
+    chrome::unavailable_message,
+    screen::{map::draw::condition, services},
+    table::order::natural_cmp,
+    widget::{bar::share_bar, text},
 };
 
 const HOUR_NANOS: i64 = 3_600_000_000_000;

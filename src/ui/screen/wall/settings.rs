@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::config::WallPage;
+use skep_config::WallPage;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WallSettings {

@@ -6,17 +6,17 @@ use std::{
 };
 
 use ratatui::style::{Color, Modifier, Style};
-
-use crate::{
-    cluster::{Availability, Node, NodeState, Service, Subject, sites::SiteState, wiring::Site},
-    config::{Slot, Theme},
-    sort::SharedSort,
-    triage::{
-        Certainty, Problem, RuleId, Severity,
-        facts::sites::{responsible_services, site_state},
-    },
-    ui::app::cluster::Cluster,
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    Availability, Node, NodeState, Service, Subject, sites::SiteState, wiring::Site,
 };
+use skep_config::{Slot, Theme};
+use skep_triage::{
+    Certainty, Problem, RuleId, Severity,
+    facts::sites::{responsible_services, site_state},
+};
+
+use crate::app::cluster::Cluster;
 
 /// How much attention a status needs, from least to most. It determines the color.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

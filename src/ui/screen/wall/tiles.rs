@@ -10,16 +10,14 @@ use ratatui::{
     text::Line,
     widgets::{Block, Widget},
 };
+use skep_base::sort::SharedSort;
+use skep_config::Slot;
 
 use super::status::{Level, Status};
 use crate::{
-    config::Slot,
-    sort::SharedSort,
-    ui::{
-        app::Appearance,
-        names::{NameKind, Names},
-        widget::{big_text::BigText, text},
-    },
+    app::Appearance,
+    names::{NameKind, Names},
+    widget::{big_text::BigText, text},
 };
 
 /// The minimum width of a tile that has its name and its state on one line, including its gap.

@@ -6,17 +6,15 @@ use ratatui::{
     style::Modifier,
     text::{Line, Span},
 };
+use skep_base::sort::SharedSort;
+use skep_cluster::{
+    Subject,
+    usage::{Measurement, Metric, UsageTotal},
+};
+use skep_config::Slot;
 
 use super::draw::draw_lines;
-use crate::{
-    cluster::{
-        Subject,
-        usage::{Measurement, Metric, UsageTotal},
-    },
-    config::Slot,
-    sort::SharedSort,
-    ui::{app::cluster::Cluster, names::NameKind, screen::usage::columns::color, widget::text},
-};
+use crate::{app::cluster::Cluster, names::NameKind, screen::usage::columns::color, widget::text};
 
 const ONE_CORE_PERCENT: f64 = 100.0;
 const VALUE_WIDTH: usize = 7;

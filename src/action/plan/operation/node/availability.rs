@@ -1,19 +1,17 @@
 //! Drains, pauses or activates a node.
 
 use serde_json::Value;
+use skep_cluster::{Availability, Node, NodeState, Store, Task};
 
 use super::{NodeChangeState, NodeOperation};
-use crate::{
-    action::plan::{
-        Refusal, Risk,
-        document::set_field,
-        effects::{
-            Prediction,
-            node::{count_live_tasks, eviction_summary, predict_constraints, predict_evictions},
-        },
-        operation::{Names, Profile, Request, RolloutRole, Targets},
+use crate::plan::{
+    Refusal, Risk,
+    document::set_field,
+    effects::{
+        Prediction,
+        node::{count_live_tasks, eviction_summary, predict_constraints, predict_evictions},
     },
-    cluster::{Availability, Node, NodeState, Store, Task},
+    operation::{Names, Profile, Request, RolloutRole, Targets},
 };
 
 pub(super) struct SetAvailability<'a>(pub &'a Availability);
@@ -77,7 +75,7 @@ impl NodeOperation for SetAvailability<'_> {
 }
 
 /// Predicts a drain that stops the tasks that match `stops`.
-pub(in crate::action::plan) fn predict_drain(
+pub(in crate::plan) fn predict_drain(
     node: &Node,
     stops: impl Fn(&Task) -> bool,
     store: &Store,

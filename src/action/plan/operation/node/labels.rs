@@ -3,17 +3,15 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
+use skep_cluster::{Node, Store};
 
 use super::{NodeChangeState, NodeOperation};
-use crate::{
-    action::plan::{
-        Refusal,
-        command::quote_arg,
-        document::set_field,
-        effects::{Prediction, node::predict_constraints},
-        operation::{Names, Profile, Request, RolloutRole, Targets},
-    },
-    cluster::{Node, Store},
+use crate::plan::{
+    Refusal,
+    command::quote_arg,
+    document::set_field,
+    effects::{Prediction, node::predict_constraints},
+    operation::{Names, Profile, Request, RolloutRole, Targets},
 };
 
 /// Sets labels, or removes those whose value is `None`.

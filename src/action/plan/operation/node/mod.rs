@@ -8,17 +8,15 @@ mod role;
 use std::collections::BTreeMap;
 
 use serde_json::Value;
+use skep_cluster::{Availability, Delta, Node, Role, Store, Timestamp};
 
 use super::{Operation, Profile};
-use crate::{
-    action::plan::{
-        Document, Refusal,
-        command::quote_arg,
-        effects::{Prediction, SpecUpdate},
-    },
-    cluster::{Availability, Delta, Node, Role, Store, Timestamp},
+use crate::plan::{
+    Document, Refusal,
+    command::quote_arg,
+    effects::{Prediction, SpecUpdate},
 };
-pub(in crate::action::plan) use availability::predict_drain;
+pub(in crate::plan) use availability::predict_drain;
 pub use labels::{LabelError, diff_labels, format_labels, parse_labels};
 
 /// A change to a node.

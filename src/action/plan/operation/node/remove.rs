@@ -1,16 +1,14 @@
 //! Removes a node from the Swarm.
 
 use serde_json::Value;
+use skep_base::text::pluralize;
+use skep_cluster::{Node, NodeState, Store};
 
 use super::{NodeChangeState, NodeOperation};
-use crate::{
-    action::plan::{
-        Refusal, Risk,
-        effects::{Prediction, interrupted_update_risks, node::count_live_tasks},
-        operation::{Names, Profile, Request, RolloutRole, Targets},
-    },
-    cluster::{Node, NodeState, Store},
-    text::pluralize,
+use crate::plan::{
+    Refusal, Risk,
+    effects::{Prediction, interrupted_update_risks, node::count_live_tasks},
+    operation::{Names, Profile, Request, RolloutRole, Targets},
 };
 
 pub(super) struct Remove;

@@ -3,16 +3,14 @@
 use std::sync::Arc;
 
 use serde_json::Value;
+use skep_cluster::{Manager, Node, Reachability, Role, Store, needed};
 
 use super::{NodeChangeState, NodeOperation};
-use crate::{
-    action::plan::{
-        Refusal, Risk,
-        document::set_field,
-        effects::{Prediction, node::predict_constraints},
-        operation::{Names, Profile, Request, RolloutRole, Targets},
-    },
-    cluster::{Manager, Node, Reachability, Role, Store, needed},
+use crate::plan::{
+    Refusal, Risk,
+    document::set_field,
+    effects::{Prediction, node::predict_constraints},
+    operation::{Names, Profile, Request, RolloutRole, Targets},
 };
 
 pub(super) struct Promote;

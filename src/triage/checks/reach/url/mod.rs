@@ -5,19 +5,17 @@ mod response;
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
+use skep_base::{sort::SharedSort, text::name_list};
+use skep_cluster::{
+    Node, Port, PublishMode, Service, Store,
+    wiring::{
+        Effect, Entrance, EntryPoint, Fault, FaultKind, Protocol, Proxy, Request, Route, Router,
+        RuleError, SocketCheck, Topology,
+    },
+};
+
 pub use self::response::Exchange;
 use super::{Step, StepKind, StepState, TargetUrl};
-use crate::{
-    cluster::{
-        Node, Port, PublishMode, Service, Store,
-        wiring::{
-            Effect, Entrance, EntryPoint, Fault, FaultKind, Protocol, Proxy, Request, Route,
-            Router, RuleError, SocketCheck, Topology,
-        },
-    },
-    sort::SharedSort,
-    text::name_list,
-};
 
 /// The maximum number of hosts that are listed if none matches.
 const MAX_HOSTS: usize = 12;

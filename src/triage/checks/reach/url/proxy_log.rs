@@ -1,11 +1,11 @@
 //! Looks in Traefik's own log for the cause of a failure that the specs don't explain.
 
-use super::UrlTrace;
-use crate::{
-    cluster::{Node, Service, Timestamp, sites::RequestError, wiring::traefik_name},
-    logs::ProxyError,
-    triage::checks::reach::{PROXY_ERROR, Step, StepKind, StepState},
+use skep_cluster::{
+    Node, Service, Timestamp, logs::ProxyError, sites::RequestError, wiring::traefik_name,
 };
+
+use super::UrlTrace;
+use crate::checks::reach::{PROXY_ERROR, Step, StepKind, StepState};
 
 const MAX_UNATTRIBUTED_ERRORS: usize = 3;
 

@@ -1,17 +1,16 @@
 //! Interprets the response to a request, and looks for the cause of an error.
 
+use skep_cluster::{
+    Service,
+    overlay::ProbeOutput,
+    sites::{RequestError, Response},
+    wiring::FaultStage,
+};
+
 use super::{Destination, UrlTrace};
-use crate::{
-    cluster::{
-        Service,
-        overlay::ProbeOutput,
-        sites::{RequestError, Response},
-        wiring::FaultStage,
-    },
-    triage::checks::{
-        network_check::IssueKind,
-        reach::{ConnectionTest, ReachReport, Step, StepKind, StepState, TargetUrl, Verdict},
-    },
+use crate::checks::{
+    network_check::IssueKind,
+    reach::{ConnectionTest, ReachReport, Step, StepKind, StepState, TargetUrl, Verdict},
 };
 
 /// The result of one GET request.
@@ -107,7 +106,7 @@ impl<'s> UrlTrace<'s> {
             .store
             .wiring()
             .dependencies_of(&client.id)
-            .filter(|d| d.reference.origin != crate::cluster::wiring::Origin::ForwardAuth);
+            .filter(|d| d.reference.origin != skep_cluster::wiring::Origin::ForwardAuth);
         let mut hosts: Vec<&str> =
             dependencies.map(|dependency| &*dependency.reference.host).collect();
         for host in client.wiring.references.iter().map(|reference| &*reference.host) {

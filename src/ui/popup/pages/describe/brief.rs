@@ -2,26 +2,20 @@
 
 use ratatui::text::Line;
 use serde_json::{Value, json};
+use skep_cluster::{
+    Service, Subject,
+    logs::mask_credentials,
+    spec::{SpecVersion, describe_differences},
+};
 
 use super::{PageBuilder, join_strings, service::resources};
-use crate::{
-    cluster::{
-        Service, Subject,
-        spec::{SpecVersion, describe_differences},
-    },
-    logs::mask_credentials,
-    ui::{app::cluster::Cluster, screen::services},
-};
+use crate::{app::cluster::Cluster, screen::services};
 
 /// The number of specs that are listed above the events.
 const MAX_SPECS: usize = 5;
 
 /// Returns the service's image, ports, limits, environment, mounts, secrets and configs.
-pub(in crate::ui) fn settings(
-    cluster: &Cluster,
-    service: &Service,
-    width: usize,
-) -> Vec<Line<'static>> {
+pub(crate) fn settings(cluster: &Cluster, service: &Service, width: usize) -> Vec<Line<'static>> {
     let document =
         &json!({ "Spec": serde_json::from_str::<Value>(&service.spec).unwrap_or_default() });
     let container = &document["Spec"]["TaskTemplate"]["ContainerSpec"];
@@ -43,7 +37,7 @@ pub(in crate::ui) fn settings(
 
 /// Returns what each of the stored `specs` changed, and the service's events. Both are newest
 /// first.
-pub(in crate::ui) fn changes(
+pub(crate) fn changes(
     cluster: &Cluster,
     service: &Service,
     specs: &[SpecVersion],

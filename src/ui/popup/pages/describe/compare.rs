@@ -5,19 +5,17 @@ use std::{cmp::Ordering, time::Duration};
 use base64::Engine as _;
 use ratatui::text::Line;
 use serde_json::Value;
+use skep_action::spec::{DiffLine, Mark, text_diff};
+use skep_base::text::{clean, format_bytes, pluralize};
+use skep_cluster::{Config, ConfigId, Store, rotation_base_name};
+use skep_config::Slot;
+use skep_session::Token;
 
 use crate::{
-    action::spec::{DiffLine, Mark, text_diff},
-    cluster::{Config, ConfigId, Store, rotation_base_name},
-    config::Slot,
-    session::Token,
-    text::{clean, format_bytes, pluralize},
-    ui::{
-        app::cluster::Cluster,
-        popup::pages::page::DocumentResult,
-        table::order::natural_cmp,
-        widget::{diff, text},
-    },
+    app::cluster::Cluster,
+    popup::pages::page::DocumentResult,
+    table::order::natural_cmp,
+    widget::{diff, text},
 };
 
 /// Time limit for finding a minimal diff. After that, a larger diff is accepted.
@@ -129,7 +127,7 @@ fn abbreviate(full_diff: &[DiffLine]) -> Vec<DiffLine> {
 }
 
 /// Sorts two configs oldest first, so that added lines come from the newer one.
-pub(in crate::ui) fn sort_by_age(store: &Store, mut pair: [ConfigId; 2]) -> [ConfigId; 2] {
+pub(crate) fn sort_by_age(store: &Store, mut pair: [ConfigId; 2]) -> [ConfigId; 2] {
     if let [Some(first), Some(second)] = pair.each_ref().map(|id| store.config(id.as_str()))
         && compare_by_age(first, second).is_gt()
     {
@@ -139,7 +137,7 @@ pub(in crate::ui) fn sort_by_age(store: &Store, mut pair: [ConfigId; 2]) -> [Con
 }
 
 /// Returns the previous version of a rotated config.
-pub(in crate::ui) fn predecessor<'s>(store: &'s Store, config: &Config) -> Option<&'s Config> {
+pub(crate) fn predecessor<'s>(store: &'s Store, config: &Config) -> Option<&'s Config> {
     let earlier = store.configs().filter(|candidate| {
         candidate.id != config.id
             && rotation_base_name(&candidate.name, &candidate.labels)
@@ -150,7 +148,7 @@ pub(in crate::ui) fn predecessor<'s>(store: &'s Store, config: &Config) -> Optio
 }
 
 /// Builds the comparison page. Contents may include passwords, so they require `reveal`.
-pub(in crate::ui) fn lines(
+pub(crate) fn lines(
     cluster: &Cluster,
     comparison: &Comparison,
     reveal: bool,

@@ -4,19 +4,17 @@ use std::collections::BTreeSet;
 
 use ratatui::text::Line;
 use serde_json::Value;
+use skep_cluster::{Service, wiring::Topology};
+use skep_config::Slot;
+use skep_triage::checks::reach::{ReachReport, StepState, Verdict};
 
 use crate::{
-    cluster::{Service, wiring::Topology},
-    config::Slot,
-    triage::checks::reach::{ReachReport, StepState, Verdict},
-    ui::{
-        app::cluster::Cluster, popup::pages::describe::PageBuilder, screen::sites::state_slot,
-        widget::text,
-    },
+    app::cluster::Cluster, popup::pages::describe::PageBuilder, screen::sites::state_slot,
+    widget::text,
 };
 
 /// Builds the page for the result of `reach`, which is `None` while the trace runs.
-pub(in crate::ui) fn reach_lines(
+pub(crate) fn reach_lines(
     cluster: &Cluster,
     result: Option<&Result<ReachReport, String>>,
     width: usize,

@@ -1,23 +1,21 @@
 //! Describes a container using its node's container list and its inspect output.
 
 use serde_json::Value;
+use skep_base::text::{format_bytes, format_cpus, pluralize, shell_quote};
+use skep_cluster::{Container, ContainerId, Membership, NodeId, Subject, Timestamp};
+use skep_config::Slot;
 
 use crate::{
-    cluster::{Container, ContainerId, Membership, NodeId, Subject, Timestamp},
-    config::Slot,
-    text::{format_bytes, format_cpus, pluralize, shell_quote},
-    ui::{
-        popup::pages::describe::{PageBuilder, join_strings, json_duration, json_str},
-        screen::containers::Condition,
-        widget::text,
-    },
+    popup::pages::describe::{PageBuilder, join_strings, json_duration, json_str},
+    screen::containers::Condition,
+    widget::text,
 };
 
 /// Maximum number of health check results to show.
 const MAX_HEALTH_RESULTS: usize = 3;
 
 impl PageBuilder<'_> {
-    pub(in crate::ui) fn container(&mut self, node: &NodeId, id: &ContainerId) {
+    pub(crate) fn container(&mut self, node: &NodeId, id: &ContainerId) {
         let model = &self.cluster.model;
         let summary = model.container(node, id).cloned();
         let is_known =
@@ -155,7 +153,7 @@ impl PageBuilder<'_> {
         for check in log.iter().rev().take(MAX_HEALTH_RESULTS) {
             let code = check["ExitCode"].as_i64().unwrap_or(0);
             let at = Timestamp::parse(json_str(&check["End"]));
-            let output = crate::text::truncate_middle(json_str(&check["Output"]), 2_000);
+            let output = skep_base::text::truncate_middle(json_str(&check["Output"]), 2_000);
             let output = output.split_whitespace().collect::<Vec<_>>().join(" ");
             let slot = if code == 0 { Slot::Dim } else { Slot::Warn };
             let at =

@@ -2,11 +2,9 @@
 //! DNS servers and fields from newer engines.
 
 use serde_json::{Map, Value};
+use skep_cluster::spec::field_label;
 
-use crate::{
-    cluster::spec::field_label,
-    ui::popup::pages::describe::{PageBuilder, json_str},
-};
+use crate::popup::pages::describe::{PageBuilder, json_str};
 
 /// Fields that are shown elsewhere on the page or are not useful.
 const SKIPPED_FIELDS: [&str; 14] = [

@@ -1,14 +1,13 @@
 //! Describes a node's host: how skep connects to it, and its versions and metrics.
 
+use skep_base::text::bar;
+use skep_cluster::{Node, hosts::Machine};
+use skep_config::Slot;
+use skep_session::access::NodeAccess;
+
 use crate::{
-    access::NodeAccess,
-    cluster::{Node, hosts::Machine},
-    config::Slot,
-    text::bar,
-    ui::{
-        app::storage::DiskMeasurement, input::actions::ActionKind,
-        popup::pages::describe::PageBuilder, screen::nodes::usage_color, widget::text,
-    },
+    app::storage::DiskMeasurement, input::actions::ActionKind, popup::pages::describe::PageBuilder,
+    screen::nodes::usage_color, widget::text,
 };
 
 /// The number of logs that are listed below their total.
@@ -98,7 +97,7 @@ impl PageBuilder<'_> {
             self.field("", "Windows node");
         }
         let unknown = || "?".to_owned();
-        self.field("uptime", machine.uptime.map_or_else(unknown, crate::text::format_duration));
+        self.field("uptime", machine.uptime.map_or_else(unknown, skep_base::text::format_duration));
         let cpus = machine.cpus.map_or(String::new(), |node| format!(" on {node} CPUs"));
         let load_text = machine.load.map_or_else(unknown, |[one, five, fifteen]| {
             format!("{one:.2}, {five:.2}, {fifteen:.2} (1, 5, 15 min){cpus}")

@@ -1,44 +1,41 @@
 //! The describe page, which shows all details of an object. Fields from the model appear at once
 //! and stay up to date. The remaining fields appear once the full object has been fetched.
 
-pub(in crate::ui) mod brief;
-pub(in crate::ui) mod compare;
-pub(in crate::ui) mod connectivity;
+pub(crate) mod brief;
+pub(crate) mod compare;
+pub(crate) mod connectivity;
 mod container;
 mod extra_fields;
 mod machine;
-pub(in crate::ui) mod node;
-pub(in crate::ui) mod objects;
-pub(in crate::ui) mod service;
-pub(in crate::ui) mod task;
+pub(crate) mod node;
+pub(crate) mod objects;
+pub(crate) mod service;
+pub(crate) mod task;
 mod usage;
-pub(in crate::ui) mod versions;
+pub(crate) mod versions;
 
 use std::time::Duration;
 
 use ratatui::text::{Line, Span};
 
 use serde_json::Value;
+use skep_action::{plan::assess_node_loss, spec::mask_text};
+use skep_base::{sort::SharedSort, text::format_duration_exact};
+use skep_cluster::{NodeId, StatePart, Subject, Task, Timestamp};
+use skep_config::Slot;
 
 use crate::{
-    action::{plan::assess_node_loss, spec::mask_text},
-    cluster::{NodeId, StatePart, Subject, Task, Timestamp},
-    config::Slot,
-    sort::SharedSort,
-    text::format_duration_exact,
-    ui::{
-        app::cluster::Cluster,
-        chrome::unavailable_message,
-        input::actions::{ActionKind, KeyContext},
-        popup,
-        screen::tasks,
-        widget::text,
-    },
+    app::cluster::Cluster,
+    chrome::unavailable_message,
+    input::actions::{ActionKind, KeyContext},
+    popup,
+    screen::tasks,
+    widget::text,
 };
 
 /// Builds the describe page for `subject`. `fetched` is the fetched object, or `None` while it is
 /// loading. Sensitive values are masked unless `reveal` is true.
-pub(in crate::ui) fn lines(
+pub(crate) fn lines(
     cluster: &Cluster,
     subject: &Subject,
     fetched: Option<&popup::DocumentResult>,
@@ -118,7 +115,7 @@ pub(in crate::ui) fn lines(
 }
 
 /// Builds the blast radius page for a node: a summary, then the impact on each service.
-pub(in crate::ui) fn blast_radius_lines(
+pub(crate) fn blast_radius_lines(
     cluster: &Cluster,
     id: &NodeId,
     width: usize,
@@ -130,7 +127,7 @@ pub(in crate::ui) fn blast_radius_lines(
         page.note("This node no longer exists.");
         return page.lines;
     };
-    let blast = crate::triage::blast_radius(store, node);
+    let blast = skep_triage::blast_radius(store, node);
     for message in blast.describe() {
         page.field("", message);
     }
@@ -229,8 +226,8 @@ impl PageBuilder<'_> {
 
     /// Formats an environment variable or label as `key=value`, masking sensitive values.
     fn format_pair(&self, key: &str, value: &str) -> String {
-        let secret = !self.reveal && crate::cluster::looks_secret(key, value);
-        format!("{key}={}", if secret { crate::cluster::SECRET_PLACEHOLDER } else { value })
+        let secret = !self.reveal && skep_cluster::looks_secret(key, value);
+        format!("{key}={}", if secret { skep_cluster::SECRET_PLACEHOLDER } else { value })
     }
 
     /// Masks sensitive values in a command line unless they have been revealed.
@@ -257,8 +254,8 @@ impl PageBuilder<'_> {
         problems.retain(|p| subjects.contains(&p.subject));
         problems.shared_sort_by_key(|problem| std::cmp::Reverse(problem.severity));
         for problem in problems {
-            let slot = crate::ui::screen::problems::format::slot(problem.severity);
-            let is_advice = problem.severity == crate::triage::Severity::Advice;
+            let slot = crate::screen::problems::format::slot(problem.severity);
+            let is_advice = problem.severity == skep_triage::Severity::Advice;
             self.styled_field(
                 if is_advice { "advice" } else { "problem" },
                 problem.message_with_log_line(),
@@ -314,7 +311,7 @@ impl PageBuilder<'_> {
         if !entries.is_empty() {
             self.heading("Recent events");
             for (at, description) in entries {
-                self.field(&at, &*crate::logs::mask_credentials(&description));
+                self.field(&at, &*skep_cluster::logs::mask_credentials(&description));
             }
         }
     }

@@ -2,20 +2,18 @@
 
 use std::collections::BTreeMap;
 
+use skep_base::{sort::SharedSort, text::bar};
+use skep_cluster::{Node, NodeId, Resource, StatePart, Subject, Task};
+use skep_config::Slot;
+
 use crate::{
-    cluster::{Node, NodeId, Resource, StatePart, Subject, Task},
-    config::Slot,
-    sort::SharedSort,
-    text::bar,
-    ui::{
-        chrome::unavailable_message,
-        popup::pages::describe::{PageBuilder, json_str},
-        widget::text,
-    },
+    chrome::unavailable_message,
+    popup::pages::describe::{PageBuilder, json_str},
+    widget::text,
 };
 
 impl PageBuilder<'_> {
-    pub(in crate::ui) fn node(&mut self, id: &NodeId, node: &Node) {
+    pub(crate) fn node(&mut self, id: &NodeId, node: &Node) {
         let store = self.cluster.model.store();
         self.field("hostname", &node.hostname);
         self.field("id", id.as_str());
@@ -88,7 +86,7 @@ impl PageBuilder<'_> {
         // If the node is already down, its findings describe the impact.
         if node.is_up() {
             self.heading("If this node fails");
-            for summary in crate::triage::blast_radius(store, node).describe() {
+            for summary in skep_triage::blast_radius(store, node).describe() {
                 self.field("", summary);
             }
         }

@@ -3,30 +3,30 @@
 use std::sync::Arc;
 
 use base64::Engine as _;
-
-use crate::{
-    action::compose::DriftOverride,
-    cluster::{
-        Config, EndpointMode, Network, Secret, Service, ServiceId, Stack, StatePart, Subject,
-        Timestamp, Volume, rotation_base_name, scheduling::is_eligible,
-    },
-    config::Slot,
+use skep_action::compose::DriftOverride;
+use skep_base::{
     sort::SharedSort,
     text::{format_bytes, pluralize},
-    ui::{
-        chrome::unavailable_message,
-        input::actions::ActionKind,
-        popup::pages::{
-            describe::{PageBuilder, json_str},
-            page::yaml_line,
-        },
-        screen::{
-            networks::{addresses, flags},
-            services,
-            volumes::storage_label,
-        },
-        widget::text,
+};
+use skep_cluster::{
+    Config, EndpointMode, Network, Secret, Service, ServiceId, Stack, StatePart, Subject,
+    Timestamp, Volume, rotation_base_name, scheduling::is_eligible,
+};
+use skep_config::Slot;
+
+use crate::{
+    chrome::unavailable_message,
+    input::actions::ActionKind,
+    popup::pages::{
+        describe::{PageBuilder, json_str},
+        page::yaml_line,
     },
+    screen::{
+        networks::{addresses, flags},
+        services,
+        volumes::storage_label,
+    },
+    widget::text,
 };
 
 /// Maximum number of task addresses to list per service.
@@ -36,7 +36,7 @@ const MAX_CONTENT_LINES: usize = 500;
 
 impl PageBuilder<'_> {
     /// Explains why an object is missing: it is unavailable, still loading, or deleted.
-    pub(in crate::ui) fn missing_object(&mut self, part: StatePart, kind: &str) {
+    pub(crate) fn missing_object(&mut self, part: StatePart, kind: &str) {
         let reason = unavailable_message(self.cluster, part);
         let is_loading = !self.cluster.model.store().has_list(part);
         let message = match reason {
@@ -47,7 +47,7 @@ impl PageBuilder<'_> {
         self.note(&message);
     }
 
-    pub(in crate::ui) fn network(&mut self, network: &Network) {
+    pub(crate) fn network(&mut self, network: &Network) {
         let store = self.cluster.model.store();
         let subject = Subject::Network(network.id.clone());
         self.field("name", &network.name);
@@ -131,7 +131,7 @@ impl PageBuilder<'_> {
                     .collect::<Vec<_>>()
             })
             .collect();
-        task_addresses.shared_sort_by(|a, b| crate::ui::table::order::natural_cmp(&a.0, &b.0));
+        task_addresses.shared_sort_by(|a, b| crate::table::order::natural_cmp(&a.0, &b.0));
         let more = task_addresses.len().saturating_sub(MAX_TASKS);
         for (name, at) in task_addresses.into_iter().take(MAX_TASKS) {
             self.styled_field("", format!("{name}  {at}"), Slot::Dim);
@@ -141,7 +141,7 @@ impl PageBuilder<'_> {
         }
     }
 
-    pub(in crate::ui) fn secret(&mut self, secret: &Secret) {
+    pub(crate) fn secret(&mut self, secret: &Secret) {
         let store = self.cluster.model.store();
         let subject = Subject::Secret(secret.id.clone());
         self.field("name", &secret.name);
@@ -160,7 +160,7 @@ impl PageBuilder<'_> {
         self.users("Used by", &users);
     }
 
-    pub(in crate::ui) fn config(&mut self, config: &Config) {
+    pub(crate) fn config(&mut self, config: &Config) {
         let store = self.cluster.model.store();
         let subject = Subject::Config(config.id.clone());
         self.field("name", &config.name);
@@ -213,7 +213,7 @@ impl PageBuilder<'_> {
         }
     }
 
-    pub(in crate::ui) fn volume(&mut self, volume: &Volume) {
+    pub(crate) fn volume(&mut self, volume: &Volume) {
         let store = self.cluster.model.store();
         self.field("name", &volume.name);
         self.field("driver", &volume.driver);
@@ -227,14 +227,14 @@ impl PageBuilder<'_> {
         for node in nodes {
             let tasks = volume.services.iter().flat_map(|id| store.tasks_of(id));
             let local = tasks.filter(|t| t.node.as_ref() == Some(node) && store.is_running(t));
-            let local: Vec<&crate::cluster::Task> = local.collect();
+            let local: Vec<&skep_cluster::Task> = local.collect();
             // Tasks of a global service are never rescheduled onto another node.
             let can_move = |service: &Service| {
                 let mut others = store.nodes().filter(|other| other.id != *node);
                 !service.mode.is_global() && others.any(|other| is_eligible(service, other))
             };
             let moves = local.iter().any(|t| store.service(&t.service).is_some_and(can_move));
-            let up = store.node(node).is_some_and(crate::cluster::Node::is_up);
+            let up = store.node(node).is_some_and(skep_cluster::Node::is_up);
             let mut message = match local.len() {
                 0 => "No running tasks.".to_owned(),
                 n => format!("{} running.", pluralize(n, "task", "tasks")),
@@ -263,7 +263,7 @@ impl PageBuilder<'_> {
         self.users("Mounted by", &users);
     }
 
-    pub(in crate::ui) fn stack(&mut self, stack: &Stack) {
+    pub(crate) fn stack(&mut self, stack: &Stack) {
         let store = self.cluster.model.store();
         let progress = store.progress(stack);
         self.field("name", if stack.name.is_empty() { "(no stack)" } else { &stack.name });
@@ -361,7 +361,7 @@ impl PageBuilder<'_> {
         let store = self.cluster.model.store();
         let changes = store.journal().iter().rev();
         let mut stack_changes = changes.filter(|e| {
-            e.meaning == crate::cluster::EntryCategory::Change
+            e.meaning == skep_cluster::EntryCategory::Change
                 && e.subject.service().is_some_and(|id| stack.services.contains(id))
         });
         stack_changes.next().map(|e| (e.at, format!("{} {}", e.name, e.description())))
@@ -376,7 +376,7 @@ impl PageBuilder<'_> {
 
     /// Adds the other versions of a secret or config. Rotation gives each version a new name.
     fn other_versions(&mut self, mut names: Vec<&str>) {
-        names.shared_sort_by(|a, b| crate::ui::table::order::natural_cmp(a, b));
+        names.shared_sort_by(|a, b| crate::table::order::natural_cmp(a, b));
         self.field("other versions", names.join(", "));
     }
 

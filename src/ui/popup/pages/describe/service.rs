@@ -4,31 +4,31 @@
 use std::collections::{HashMap, HashSet};
 
 use serde_json::Value;
-
-use crate::{
-    action::spec::{Mark, diff_specs},
-    cluster::{
-        Mode, PublishMode, Service, ServiceId, SlotKey, StatePart, Store, Subject, Task,
-        TaskHealthCheck, TaskState,
-        scheduling::worst_node_loss,
-        spec::{changes, same_spec},
-    },
-    config::Slot,
+use skep_action::spec::{Mark, diff_specs};
+use skep_base::{
     sort::SharedSort,
     text::{format_bytes, format_duration_exact, pluralize},
-    ui::{
-        chrome::unavailable_message,
-        input::actions::ActionKind,
-        popup::pages::describe::{PageBuilder, join_strings, json_duration, json_str},
-        screen::services,
-        widget::text,
-    },
+};
+use skep_cluster::{
+    Mode, PublishMode, Service, ServiceId, SlotKey, StatePart, Store, Subject, Task,
+    TaskHealthCheck, TaskState,
+    scheduling::worst_node_loss,
+    spec::{changes, same_spec},
+};
+use skep_config::Slot;
+
+use crate::{
+    chrome::unavailable_message,
+    input::actions::ActionKind,
+    popup::pages::describe::{PageBuilder, join_strings, json_duration, json_str},
+    screen::services,
+    widget::text,
 };
 
 /// Maximum number of spec diff lines to show.
 const MAX_DIFF_LINES: usize = 60;
 impl PageBuilder<'_> {
-    pub(in crate::ui) fn service(&mut self, id: &ServiceId, s: &Service) {
+    pub(crate) fn service(&mut self, id: &ServiceId, s: &Service) {
         let subject = Subject::Service(id.clone());
         let store = self.cluster.model.store();
         let progress = store.service_progress(s);
@@ -66,7 +66,7 @@ impl PageBuilder<'_> {
         if let Some(loss) = worst_node_loss(store, s) {
             let node = store.hostname(&loss.node);
             let can_move = store.nodes().any(|other| {
-                other.id != loss.node && crate::cluster::scheduling::is_eligible(s, other)
+                other.id != loss.node && skep_cluster::scheduling::is_eligible(s, other)
             });
             let remaining = pluralize(loss.remaining, "task is", "tasks are");
             let until = if can_move { "Swarm starts replacements" } else { "that node returns" };
@@ -421,7 +421,7 @@ impl PageBuilder<'_> {
             .collect::<Vec<_>>()
             .join(", ");
         self.field("spread over", spread);
-        let eligible = store.nodes().filter(|n| crate::cluster::scheduling::may_run(s, n)).count();
+        let eligible = store.nodes().filter(|n| skep_cluster::scheduling::may_run(s, n)).count();
         let slot = if eligible == 0 && store.nodes_known() { Slot::Critical } else { Slot::Text };
         let nodes = unavailable_message(self.cluster, StatePart::Nodes)
             .unwrap_or_else(|| format!("{eligible} of {} nodes", store.nodes().len()));
@@ -514,7 +514,7 @@ impl PageBuilder<'_> {
     }
 }
 
-pub(super) fn resources(r: &crate::cluster::Resources) -> String {
+pub(super) fn resources(r: &skep_cluster::Resources) -> String {
     let mut parts = Vec::new();
     if r.nano_cpus > 0 {
         parts.push(format!("{} CPU", text::format_cpus(r.nano_cpus)));

@@ -1,21 +1,18 @@
 //! Describes a task: its timeline, its placement, and Docker commands for inspecting it.
 
 use serde_json::Value;
+use skep_base::{sort::SharedSort, text::shell_quote};
+use skep_cluster::{Subject, Task, TaskId, Timestamp};
+use skep_config::Slot;
 
 use crate::{
-    cluster::{Subject, Task, TaskId, Timestamp},
-    config::Slot,
-    sort::SharedSort,
-    text::shell_quote,
-    ui::{
-        popup::pages::describe::{PageBuilder, json_str},
-        screen::tasks,
-        widget::text,
-    },
+    popup::pages::describe::{PageBuilder, json_str},
+    screen::tasks,
+    widget::text,
 };
 
 impl PageBuilder<'_> {
-    pub(in crate::ui) fn task(&mut self, id: &TaskId, t: &Task) {
+    pub(crate) fn task(&mut self, id: &TaskId, t: &Task) {
         let store = self.cluster.model.store();
         self.field("name", store.task_name(t));
         self.field("id", id.as_str());

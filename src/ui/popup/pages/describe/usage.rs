@@ -1,19 +1,15 @@
 //! The usage section of the describe page, with a chart of each metric.
 
 use ratatui::text::{Line, Span};
+use skep_base::text::format_duration;
+use skep_cluster::{
+    Subject,
+    usage::{Measurement, Metric, SampleSource, USAGE_HISTORY_LEN, USAGE_HISTORY_STEP, UsageTotal},
+};
+use skep_config::Slot;
 
 use super::{LABEL_WIDTH, PageBuilder};
-use crate::{
-    cluster::{
-        Subject,
-        usage::{
-            Measurement, Metric, SampleSource, USAGE_HISTORY_LEN, USAGE_HISTORY_STEP, UsageTotal,
-        },
-    },
-    config::Slot,
-    text::format_duration,
-    ui::{screen::usage::columns::color, widget::usage_chart},
-};
+use crate::{screen::usage::columns::color, widget::usage_chart};
 
 /// The height in lines of the CPU and memory charts.
 const CHART_HEIGHT: usize = 2;

@@ -2,26 +2,23 @@
 
 use ratatui::text::{Line, Span};
 use serde_json::Value;
+use skep_base::{sort::SharedSort, text::pluralize};
+use skep_cluster::{
+    StatePart,
+    hosts::{VERSION_HEADINGS, version_matrix, version_widths},
+};
+use skep_config::Slot;
 
 use crate::{
-    cluster::{
-        StatePart,
-        hosts::{VERSION_HEADINGS, version_matrix, version_widths},
-    },
-    config::Slot,
-    sort::SharedSort,
-    text::pluralize,
-    ui::{
-        app::cluster::Cluster, chrome::unavailable_message, input::actions::ActionKind,
-        popup::pages::describe::PageBuilder, table::order::natural_cmp, widget::text,
-    },
+    app::cluster::Cluster, chrome::unavailable_message, input::actions::ActionKind,
+    popup::pages::describe::PageBuilder, table::order::natural_cmp, widget::text,
 };
 
 /// Indentation of the node names under each row.
 const INDENT: usize = 3;
 
 /// Builds the version comparison page.
-pub(in crate::ui) fn lines(cluster: &Cluster, width: usize) -> Vec<Line<'static>> {
+pub(crate) fn lines(cluster: &Cluster, width: usize) -> Vec<Line<'static>> {
     let document = &Value::Null;
     let mut page = PageBuilder { cluster, document, reveal: false, lines: Vec::new(), width };
     page.versions();

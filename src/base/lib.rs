@@ -1,0 +1,9 @@
+//! The helpers that every crate of skep may use. They know nothing about Docker.
+//!
+//! This crate is internal to skep and has no stable API.
+
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
+
+pub mod background;
+pub mod sort;
+pub mod text;
