@@ -101,7 +101,8 @@ impl HostCommand {
         if self.partial.len() - end > MAX_LINE_BYTES {
             return Err(host_error("the node sent a line that is longer than 8 MiB"));
         }
-        Ok(HostOutput::Lines(self.partial.drain(..end).collect()))
+        let rest = self.partial.split_off(end);
+        Ok(HostOutput::Lines(std::mem::replace(&mut self.partial, rest)))
     }
 }
 

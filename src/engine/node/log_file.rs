@@ -154,6 +154,12 @@ impl FileSearch {
                 return Err(host_error(format!("cannot search the log files: {reason}")));
             }
         };
+        Ok(Some(self.decode(&lines)))
+    }
+
+    /// Decodes whole lines of a log file. This loop is hot, and the body of an `async fn` would be
+    /// compiled in the crate that awaits it, which may be optimized for size.
+    fn decode(&mut self, lines: &[u8]) -> Vec<LogFrame> {
         let mut frames = Vec::new();
         for line in lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
             if line == END {
@@ -167,7 +173,7 @@ impl FileSearch {
                 self.first_damage.get_or_insert(self.entries);
             }
         }
-        Ok(Some(frames))
+        frames
     }
 }
 
