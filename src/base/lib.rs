@@ -4,6 +4,5 @@
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
-pub mod background;
 pub mod sort;
 pub mod text;

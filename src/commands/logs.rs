@@ -8,10 +8,7 @@ use std::{
 
 use anyhow::{Result, anyhow};
 use serde_json::json;
-use skep_base::{
-    background,
-    text::{clean, filter::Filter, sanitize_json, sanitize_multiline},
-};
+use skep_base::text::{clean, filter::Filter, sanitize_json, sanitize_multiline};
 use skep_cluster::{
     TaskId, Timestamp,
     logs::{Criteria, LineKind, LogLevel, SelectedLine, ansi},
@@ -103,7 +100,7 @@ pub async fn run(choice: ClusterSelection, args: &LogsArgs) -> Result<u8> {
         let connector = Connector::new(endpoints.remove(index));
         let nodes = node_settings.remove(index);
         let read = read_logs(connector, all_managers.clone(), nodes.clone(), query.clone(), event);
-        let reader = background::spawn(read);
+        let reader = tokio::spawn(read);
         let mut out = std::io::BufWriter::new(std::io::stdout().lock());
         let started_at = now();
         // When following, buffer lines briefly so that different tasks can be sorted by time.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use futures_util::FutureExt;
-use skep_base::{background, text::truncate_message};
+use skep_base::text::truncate_message;
 use skep_cluster::{
     ContainerId, TaskId, Timestamp,
     logs::{LineKind, RawLine},
@@ -157,7 +157,7 @@ impl Engine {
             return Ok(LogStream(Source::Api(Box::new(stream))));
         }
         let (sender, batches) = mpsc::channel(1);
-        background::spawn(async move {
+        tokio::spawn(async move {
             tokio::select! {
                 () = sender.closed() => {}
                 () = stream.send_batches(&sender) => {}

@@ -18,7 +18,7 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Empty, Full};
 use hyper::{Request, Response, body::Incoming, service::service_fn};
 use hyper_util::rt::TokioIo;
-use skep_base::{background, text::truncate_message};
+use skep_base::text::truncate_message;
 
 use super::{
     client::Engine,
@@ -120,7 +120,7 @@ async fn into_incoming(body: Bytes) -> hyper::Result<Response<Incoming>> {
     let server =
         hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(server), respond);
     let (mut sender, client) = hyper::client::conn::http1::handshake(TokioIo::new(client)).await?;
-    background::spawn(futures_util::future::join(server, client));
+    tokio::spawn(futures_util::future::join(server, client));
     sender.send_request(Request::new(Empty::<Bytes>::new())).await
 }
 

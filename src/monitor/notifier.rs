@@ -2,10 +2,7 @@
 
 use futures_util::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use serde::{Deserialize, Serialize};
-use skep_base::{
-    background,
-    text::{format_duration, pluralize},
-};
+use skep_base::text::{format_duration, pluralize};
 use skep_cluster::Timestamp;
 use skep_config::TargetKind;
 use skep_state::{DISK, History};
@@ -131,7 +128,7 @@ impl Notifier {
             let cluster = self.clusters[route.cluster].clone();
             let message = Message { cluster, notices, sent_at: now };
             let title = message.title();
-            let task = background::spawn(route.target.clone().send(message));
+            let task = tokio::spawn(route.target.clone().send(message));
             self.deliveries.push(Box::pin(async move {
                 let result =
                     task.await.unwrap_or_else(|error| Err(DeliveryError::temporary(error)));

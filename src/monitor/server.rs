@@ -9,7 +9,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
-use skep_base::{background, text::clean};
+use skep_base::text::clean;
 use tokio::{
     net::TcpListener,
     sync::{mpsc, oneshot},
@@ -32,7 +32,7 @@ pub(super) fn start(listener: TcpListener) -> mpsc::Receiver<Request> {
         .route("/metrics", get(metrics))
         .route("/healthz", get(health))
         .with_state(monitor);
-    background::spawn(axum::serve(listener, router).into_future());
+    tokio::spawn(axum::serve(listener, router).into_future());
     requests
 }
 

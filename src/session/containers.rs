@@ -2,7 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use skep_base::background;
 use skep_cluster::{ContainerId, NodeId};
 use tokio::task::AbortHandle;
 
@@ -50,7 +49,7 @@ impl ContainerPoller {
         self.stop();
         self.running = node.map(|node| {
             let poll = list(node.clone(), engines.clone(), budget, out.clone());
-            (node, background::spawn(poll).abort_handle())
+            (node, tokio::spawn(poll).abort_handle())
         });
     }
 
@@ -122,7 +121,7 @@ pub(crate) fn inspect_container(
 ) {
     let engines = engines.clone();
     let out = out.clone();
-    background::spawn(async move {
+    tokio::spawn(async move {
         let result = async {
             let engine = engines.engine(&node).await.map_err(|error| error.reason)?;
             let body = engine.inspect_container(&id).await.map_err(|e| e.to_string())?;

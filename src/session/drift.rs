@@ -10,7 +10,7 @@ use std::{
 };
 
 use skep_action::plan::{SpecHistorySource, detect_drift};
-use skep_base::{background, sort::SharedSort};
+use skep_base::sort::SharedSort;
 use skep_cluster::{
     Delta, Drift, Service, ServiceId, Stack, Store, Timestamp, UnfinishedDeploy, spec::SpecVersion,
 };
@@ -43,11 +43,11 @@ impl DriftTask {
     pub fn start(versions: &SpecHistory, out: &EventSender) -> Self {
         if !versions.is_enabled() {
             let out = out.clone();
-            background::spawn(async move { drop(out.send(Event::Drifts(Vec::new())).await) });
+            tokio::spawn(async move { drop(out.send(Event::Drifts(Vec::new())).await) });
             return Self(None);
         }
         let (sender, receiver) = watch::channel(ServicesSnapshot::default());
-        background::spawn(run_checks(receiver, DriftDetector::new(versions.clone()), out.clone()));
+        tokio::spawn(run_checks(receiver, DriftDetector::new(versions.clone()), out.clone()));
         Self(Some(sender))
     }
 

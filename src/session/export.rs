@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use futures_util::{StreamExt, stream};
 use serde_json::Value;
 use skep_action::{compose::StackSource, plan::name_of, spec::StackObject};
-use skep_base::background;
 use skep_cluster::{STACK_LABEL, spec::select};
 use skep_engine::Engine;
 
@@ -65,7 +64,7 @@ async fn read_each(
 pub(super) fn fetch_stacks(engine: &Engine, out: &EventSender, token: Token, stacks: Vec<String>) {
     let engine = engine.clone();
     let out = out.clone();
-    background::spawn(async move {
+    tokio::spawn(async move {
         let read = async {
             let mut sources = Vec::new();
             for stack in &stacks {

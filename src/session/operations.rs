@@ -14,7 +14,6 @@ use skep_action::{
     execute::{self, Executor, Outcome, StepEvent},
     plan::{self, ApprovedPlan, ApprovedStack, ReadBack, ServiceHistory, Step, Target},
 };
-use skep_base::background;
 use skep_cluster::{Delta, Service, ServiceId, Store};
 use skep_engine::Engine;
 use skep_state::{History, SpecHistory};
@@ -37,7 +36,7 @@ pub(super) fn fetch_documents(
 ) {
     let engine = engine.clone();
     let out = out.clone();
-    background::spawn(async move {
+    tokio::spawn(async move {
         let result = async {
             let mut documents = Vec::with_capacity(targets.len());
             for target in &targets {
@@ -68,7 +67,7 @@ pub(super) fn versions(
 ) {
     let engine = engine.clone();
     let out = out.clone();
-    background::spawn(async move {
+    tokio::spawn(async move {
         let target = Target::Service(service.clone());
         let stored = tokio::task::spawn_blocking(move || {
             if spec_store.is_enabled() {
@@ -101,7 +100,7 @@ pub(super) fn past_deploys(
     (spec_store, swarm): (SpecHistory, String),
 ) {
     let out = out.clone();
-    background::spawn(async move {
+    tokio::spawn(async move {
         let result = tokio::task::spawn_blocking(move || {
             if !spec_store.is_enabled() {
                 return Err(SPEC_HISTORY_DISABLED.to_owned());
@@ -121,7 +120,7 @@ pub(super) fn past_deploys(
 pub(super) fn read_back(engine: &Engine, out: &EventSender, token: Token, targets: Vec<Target>) {
     let engine = engine.clone();
     let out = out.clone();
-    background::spawn(async move {
+    tokio::spawn(async move {
         let endpoint = engine.endpoint().to_string();
         let mut results = Vec::with_capacity(targets.len());
         for target in targets {
@@ -143,7 +142,7 @@ pub(super) fn fetch_raw_document(
 ) {
     let engine = engine.clone();
     let out = out.clone();
-    background::spawn(async move {
+    tokio::spawn(async move {
         let result = engine.inspect_raw(kind.path(), &id);
         let result =
             catch_panic(&engine.endpoint().to_string(), result).await.and_then(|result| result);
@@ -198,7 +197,7 @@ impl PlanRunner {
     pub fn resolve_pending_writes(&self, history: History, swarm: String) {
         let executor = Arc::clone(&self.executor);
         let out = self.out.clone();
-        background::spawn(async move {
+        tokio::spawn(async move {
             let started_at = wall_clock();
             let load_pending = async || {
                 let history = history.clone();
@@ -259,7 +258,7 @@ impl PlanRunner {
                 outcome = Outcome::Rejected(format!("nothing was sent: {error}"));
             }
         };
-        background::spawn(async move {
+        tokio::spawn(async move {
             let forward = async {
                 while let Some((target, step_event)) = receiver.recv().await {
                     let event = match step_event {

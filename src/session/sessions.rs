@@ -6,7 +6,6 @@ use std::{
 };
 
 use skep_action::plan::ApprovedPlugin;
-use skep_base::background;
 use skep_cluster::grant::ClusterNo;
 use skep_engine::connect::prompts::{LoginRequest, prompt_in_ui};
 use tokio::sync::mpsc;
@@ -75,10 +74,10 @@ impl Sessions {
             if is_spare {
                 spares.push(actor.join_sender());
             }
-            background::spawn(actor.run());
+            tokio::spawn(actor.run());
         }
         sessions.initial_count = sessions.commands.len() - spares.len();
-        background::spawn(SwarmClaims::serve(requests, spares));
+        tokio::spawn(SwarmClaims::serve(requests, spares));
         sessions
     }
 
@@ -108,7 +107,7 @@ impl Sessions {
     /// Starts a deferred session for the user, with prompts if necessary.
     pub fn open(&mut self, cluster_no: ClusterNo) {
         if let Some(config) = self.deferred.remove(&cluster_no) {
-            background::spawn(self.actor(cluster_no, config).run());
+            tokio::spawn(self.actor(cluster_no, config).run());
             self.send(cluster_no, Command::Reconnect);
         }
     }
@@ -118,7 +117,7 @@ impl Sessions {
         let Some(config) = self.deferred.get(&cluster_no) else { return };
         let out = self.out.clone();
         let managers = config.managers.clone();
-        background::spawn(async move {
+        tokio::spawn(async move {
             let mut result = Err("no endpoints configured".to_owned());
             // Stop at the first manager that responds.
             for connector in managers {
@@ -137,7 +136,7 @@ impl Sessions {
         let Some(commands) = self.commands.get(&cluster_no) else { return };
         if let Err(mpsc::error::TrySendError::Full(command)) = commands.try_send(command) {
             let commands = commands.clone();
-            background::spawn(async move { commands.send(command).await });
+            tokio::spawn(async move { commands.send(command).await });
         }
     }
 

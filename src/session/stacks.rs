@@ -11,7 +11,7 @@ use skep_action::{
     recorder::{CliError, DeployOptions, record},
     spec::StackObject,
 };
-use skep_base::{background, sort::SharedSort, text::shell_quote};
+use skep_base::{sort::SharedSort, text::shell_quote};
 use skep_cluster::STACK_LABEL;
 use skep_engine::{Engine, EngineError};
 use skep_state::{DeployedFiles, SpecHistory};
@@ -282,7 +282,7 @@ const MAX_DIR_ENTRIES: usize = 10_000;
 /// Lists a local directory in the background and sends the names as an event.
 pub(super) fn list_dir(out: &EventSender, token: Token, dir: PathBuf) {
     let out = out.clone();
-    background::spawn(async move {
+    tokio::spawn(async move {
         let listed = tokio::task::spawn_blocking(move || {
             let files =
                 std::fs::read_dir(dir).into_iter().flatten().flatten().take(MAX_DIR_ENTRIES);

@@ -10,10 +10,7 @@ use std::{
 };
 
 use rustix::process::{Pid, Signal, kill_process_group};
-use skep_base::{
-    background,
-    text::{clean, format_duration_exact, shell_quote, truncate_message},
-};
+use skep_base::text::{clean, format_duration_exact, shell_quote, truncate_message};
 use tokio::{
     io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader},
     process::{Child, Command},
@@ -135,7 +132,7 @@ impl DeployOptions {
         let mut child = command.spawn().map_err(|error| CliError::Missing(error.to_string()))?;
         let group = ProcessGroup::led_by(&child);
         if let (Some(mut pipe), Some(input)) = (child.stdin.take(), stdin) {
-            background::spawn(async move {
+            tokio::spawn(async move {
                 // The CLI may exit before it has read everything.
                 let _ = pipe.write_all(&input).await;
             });

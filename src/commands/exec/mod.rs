@@ -9,7 +9,6 @@ use skep_action::{
     audit::Audit,
     plan::{ShellPlan, task::find_task},
 };
-use skep_base::background;
 use skep_cluster::{
     NodeId,
     grant::{ClusterNo, ShellGrant},
@@ -120,7 +119,7 @@ async fn exec_in_cluster(
     let starter = shell_starter(&cluster, engine, &probe, grant, history, open_shells);
     // In the background, terminate any commands that an earlier run left behind.
     let cleaner = starter.clone();
-    let cleanup = background::spawn(async move { cleaner.clean_up().await });
+    let cleanup = tokio::spawn(async move { cleaner.clean_up().await });
     let planned = find_task(&store, options.task).map_err(Error::new).and_then(|task| {
         ShellPlan::new(&starter.grant, task, options.command.to_vec(), &store).map_err(Error::from)
     });

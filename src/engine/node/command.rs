@@ -1,6 +1,5 @@
 //! Streams the output of a shell script that runs on a node's host.
 
-use skep_base::background;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     process::ChildStderr,
@@ -82,7 +81,7 @@ impl HostCommand {
         // shells would not fork for the subshell.
         let input = format!("{reads}{PRELUDE} ( {script} {WAIT} ); exit\n{values}");
         stdin.write_all(input.as_bytes()).await.map_err(start_error)?;
-        let stderr = background::spawn(read_stderr(stderr));
+        let stderr = tokio::spawn(read_stderr(stderr));
         let _connector = connector.clone();
         Ok(Self { shell, stderr, partial: Vec::new(), _connector })
     }

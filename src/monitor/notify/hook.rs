@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use skep_base::{background, text::truncate_middle};
+use skep_base::text::truncate_middle;
 use tokio::{io::AsyncWriteExt, process::Command};
 
 /// How long the command may run before it is killed.
@@ -28,7 +28,7 @@ pub enum HookError {
 
 /// Runs `command` in the background. Failures are only logged.
 pub fn spawn(command: Vec<String>, env: Vec<(&'static str, String)>) {
-    background::spawn(async move {
+    tokio::spawn(async move {
         if let Err(error) = run(&command, &env, &[]).await {
             tracing::warn!(program = ?command.first(), %error, "on_critical failed");
         }

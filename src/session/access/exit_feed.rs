@@ -8,7 +8,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use skep_base::background;
 use skep_engine::{Engine, EngineError, TaskExit};
 use tokio::{sync::mpsc, task::AbortHandle};
 
@@ -28,7 +27,7 @@ pub struct ExitFeed(AbortHandle);
 impl ExitFeed {
     /// Starts sending the exits on `engine` to `exits`.
     pub fn start(engine: Engine, exits: mpsc::Sender<TaskExit>) -> Self {
-        Self(background::spawn(follow(engine, exits)).abort_handle())
+        Self(tokio::spawn(follow(engine, exits)).abort_handle())
     }
 }
 

@@ -3,7 +3,6 @@
 use std::slice::from_ref;
 
 use skep_action::{audit::Audit, follow::ResolvedOutcome, plan::ReadBack};
-use skep_base::background;
 use skep_cluster::{NodeId, TagError};
 use skep_engine::Engine;
 use skep_state::Record;
@@ -67,7 +66,7 @@ impl Actor {
             Command::Usage => {
                 let out = self.out.clone();
                 let usage = Box::new(poller.usage());
-                background::spawn(async move { out.send(Event::Usage(usage)).await });
+                tokio::spawn(async move { out.send(Event::Usage(usage)).await });
             }
             Command::Documents(token, ids) => {
                 operations::fetch_documents(engine, &self.out, token, ids)
@@ -96,7 +95,7 @@ impl Actor {
                     Some(writes) => writes.apply(approved),
                     None => {
                         let out = self.out.clone();
-                        background::spawn(async move {
+                        tokio::spawn(async move {
                             let reason = "this cluster is read-only";
                             operations::reject_steps(&out, &approved.plan().steps, reason).await
                         });
@@ -107,7 +106,7 @@ impl Actor {
                 Some(writes) => writes.deploy(*approved),
                 None => {
                     let out = self.out.clone();
-                    background::spawn(async move {
+                    tokio::spawn(async move {
                         let reason = "this cluster is read-only";
                         operations::reject_steps(&out, &approved.steps(), reason).await
                     });
@@ -140,7 +139,7 @@ impl Actor {
             Command::Shell(token, approved, means) => {
                 let starter = starter.filter(|_| self.config.shell.is_some()).cloned();
                 let out = self.out.clone();
-                background::spawn(async move {
+                tokio::spawn(async move {
                     let started = match &starter {
                         Some(starter) => {
                             starter.nodes.log_in(from_ref(&approved.plan().node)).await;
@@ -183,7 +182,7 @@ impl Actor {
         let audit = Audit::new(self.config.history.audit.clone(), self.config.user.clone());
         let out = self.out.clone();
         let cluster = self.swarm.clone().unwrap_or_default();
-        background::spawn(async move {
+        tokio::spawn(async move {
             let target = outcome.step.target.clone();
             let append = move || {
                 let ResolvedOutcome { step, result, detail, .. } = &outcome;

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use skep_action::plan::{ApprovalError, ApprovedForward};
-use skep_base::background;
 use skep_cluster::NodeId;
 
 use super::Actor;
@@ -50,7 +49,7 @@ impl Actor {
     pub(super) fn read_exposed_ports(&self, token: Token, node: NodeId, container: Arc<str>) {
         let nodes = self.nodes.clone();
         let out = self.out.clone();
-        background::spawn(async move {
+        tokio::spawn(async move {
             let engine = nodes.engine(&node).await.ok()?;
             let network = engine.container_network(&container).await.ok()??;
             out.send(Event::ExposedPorts(token, network.exposed_ports)).await.ok()

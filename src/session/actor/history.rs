@@ -1,6 +1,5 @@
 //! Loads and stores the history that persists across runs.
 
-use skep_base::background;
 use skep_cluster::{Period, Timestamp};
 use skep_engine::Engine;
 use skep_state::{Record, SpecHistory};
@@ -22,7 +21,7 @@ impl Actor {
         let Some(swarm) = self.swarm.clone() else { return };
         let engine = engine.clone();
         let retention = history.retention;
-        background::spawn(async move {
+        tokio::spawn(async move {
             let load = tokio::task::spawn_blocking(move || {
                 (
                     history.load(&swarm, wall_clock()),
@@ -51,7 +50,7 @@ impl Actor {
         let history = self.config.history.clone();
         let out = self.out.clone();
         let Some(swarm) = self.swarm.clone() else { return };
-        background::spawn(async move {
+        tokio::spawn(async move {
             let read = tokio::task::spawn_blocking(move || history.deployed_files(&swarm)).await;
             if let Ok(Ok(files)) = read
                 && !files.is_empty()

@@ -1,7 +1,6 @@
 //! Handles the UI's requests to run jobs.
 
 use skep_action::plan::task::ApprovedTaskPlan;
-use skep_base::background;
 use skep_engine::Engine;
 use tokio::sync::watch;
 
@@ -29,7 +28,7 @@ impl Actor {
         });
         let out = self.out.clone();
         let nodes = self.nodes.clone();
-        background::spawn(async move {
+        tokio::spawn(async move {
             let Some(job) = job else {
                 let outcome = JobOutcome::NotStarted("this cluster is read-only".into());
                 return out.send(Event::Job(token, JobEvent::Finished(outcome))).await;

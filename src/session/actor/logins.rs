@@ -1,6 +1,5 @@
 //! Starts the SSH logins that may prompt.
 
-use skep_base::background;
 use skep_cluster::NodeId;
 use skep_engine::connect::{
     Connector,
@@ -17,7 +16,7 @@ impl Actor {
         reset_login_backoff();
         let managers = self.manager_connectors();
         let nodes = self.nodes.pending_logins();
-        background::spawn(async move {
+        tokio::spawn(async move {
             let (mut logins, is_disconnected) = try_logins(&managers).await;
             if !is_disconnected {
                 logins.extend(nodes.await.unwrap_or_default());
@@ -28,7 +27,7 @@ impl Actor {
 
     pub(super) fn log_in_to_node(&self, node: NodeId) {
         let nodes = self.nodes.clone();
-        background::spawn(async move { nodes.log_in(&[node]).await });
+        tokio::spawn(async move { nodes.log_in(&[node]).await });
     }
 
     /// Lets a command that has lost all its managers prompt for one. The UI waits for a key

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use skep_base::background;
 use skep_engine::Engine;
 use skep_triage::{evidence::EvidenceRequest, facts::errors::ErrorQuery};
 use tokio::time::Instant;
@@ -37,7 +36,7 @@ impl Actor {
 
     pub(super) fn read_errors(&mut self, token: Token, queries: Vec<ErrorQuery>) {
         let (Some(access), out) = (self.last_log_access.clone(), self.out.clone()) else { return };
-        let reader = background::spawn(async move {
+        let reader = tokio::spawn(async move {
             let mut results = std::pin::pin!(read_errors(access, queries));
             while let Some(result) = results.next().await {
                 let Ok(()) = out.send(Event::Errors(token, result.into())).await else { return };
@@ -66,7 +65,7 @@ impl Actor {
         let skipped = Vec::from_iter(skipped.map(|request| (request.key(), None)));
         let searches_logs = requests.iter().any(is_search);
         let collector = Collector::new(access, Default::default(), started_at + time_limit);
-        background::spawn(async move {
+        tokio::spawn(async move {
             let mut responses = stream::iter(skipped).chain(collector.collect(requests));
             while let Some(response) = responses.next().await {
                 let Ok(()) = out.send(Event::Evidence(response.into())).await else { return };

@@ -21,7 +21,6 @@ use std::{
 };
 
 use skep_action::{audit::Audit, execute::Executor};
-use skep_base::background;
 use skep_cluster::{
     Leaderless, NodeId, ServiceId,
     grant::{ClusterNo, ShellGrant, WriteGrant},
@@ -203,7 +202,7 @@ impl Actor {
         let node_settings = Arc::new(config.nodes.clone());
         let (nodes, updates) = NodeEngines::start(std::mem::take(&mut config.nodes));
         let sampler = Sampler::new(SampleSources { nodes: nodes.clone(), prometheus }, out.clone());
-        background::spawn(forward_node_updates(updates, out.clone()));
+        tokio::spawn(forward_node_updates(updates, out.clone()));
         let (exit_sender, exits) = mpsc::channel(MAX_QUEUED_EXITS);
         nodes.report_exits(exit_sender.clone());
         let history_writer = HistoryWriter::new(config.history.clone(), move |reason| {
@@ -384,7 +383,7 @@ impl Actor {
         let Some(starter) = starter.filter(|_| !self.shells_cleaned_up).cloned() else { return };
         self.shells_cleaned_up = true;
         let out = self.out.clone();
-        background::spawn(async move {
+        tokio::spawn(async move {
             let messages = starter.clean_up().await;
             if !messages.is_empty() {
                 let _ = out.send(Event::OrphanedShells(messages)).await;

@@ -1,7 +1,6 @@
 //! Handles the UI's requests for a network check, a trace, and the sockets of tasks.
 
 use skep_action::plan::ApprovedProbes;
-use skep_base::background;
 use skep_cluster::{NetworkId, wiring::SocketQuery};
 use skep_engine::Engine;
 use skep_triage::{checks::reach::ReachQuery, evidence::Depth};
@@ -48,7 +47,7 @@ impl Actor {
                 .trace(&query)
                 .await
         };
-        background::spawn(async move {
+        tokio::spawn(async move {
             let result = catch_panic(&endpoint, trace).await;
             out.send(Event::Reached(token, result.unwrap_or_else(|error| Err(error.to_string()))))
                 .await
@@ -58,7 +57,7 @@ impl Actor {
     pub(super) fn read_sockets(&self, token: Token, queries: Vec<SocketQuery>, waits: bool) {
         let out = self.out.clone();
         let checks = read_sockets(self.nodes.clone(), queries, waits);
-        background::spawn(async move { out.send(Event::Sockets(token, checks.await)).await });
+        tokio::spawn(async move { out.send(Event::Sockets(token, checks.await)).await });
     }
 
     /// Checks `network` in the background, after running the probes if there are any.
@@ -84,7 +83,7 @@ impl Actor {
             let report = check_networks(manager, &nodes, &[network], runs).await;
             report.map(Box::new).map_err(|error| error.to_string())
         };
-        background::spawn(async move {
+        tokio::spawn(async move {
             let result = catch_panic(&endpoint, check).await;
             let result = result.unwrap_or_else(|error| Err(error.to_string()));
             out.send(Event::NetworkChecked(token, result)).await

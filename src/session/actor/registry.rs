@@ -1,7 +1,6 @@
 //! Handles the UI's requests that need a registry.
 
 use skep_action::plan::{ImageQuery, ResolvedImage};
-use skep_base::background;
 use skep_cluster::RegistryError;
 use skep_engine::Engine;
 
@@ -19,7 +18,7 @@ impl Actor {
         let engine = engine.clone();
         let out = self.out.clone();
         let credentials = self.config.credentials.clone();
-        background::spawn(async move {
+        tokio::spawn(async move {
             let resolve = resolve_image(&engine, &credentials, image.clone());
             let event = match catch_panic(&engine.endpoint().to_string(), resolve).await {
                 Ok(resolved) => Event::ImageResolved(token, Box::new(resolved)),
@@ -35,7 +34,7 @@ impl Actor {
         let source = self.config.tag_source;
         let credentials = self.config.credentials.clone();
         let out = self.out.clone();
-        background::spawn(async move {
+        tokio::spawn(async move {
             let tags = list_tags(source, &manager, &credentials, &repository).await;
             out.send(Event::TagsListed(token, tags)).await
         });
@@ -47,7 +46,7 @@ impl Actor {
         let nodes = self.nodes.clone();
         let out = self.out.clone();
         let credentials = self.config.credentials.clone();
-        background::spawn(async move {
+        tokio::spawn(async move {
             let read = read_image_facts(&engine, &nodes, &credentials, query);
             let facts = catch_panic(&engine.endpoint().to_string(), read).await;
             let facts = facts.map(Box::new).map_err(|error| error.to_string());

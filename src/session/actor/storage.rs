@@ -5,7 +5,6 @@ use skep_action::{
     cleanup::CleanupExecutor,
     plan::cleanup::{ApprovedCleanup, RemovalOutcome, RemovalReport},
 };
-use skep_base::background;
 use skep_cluster::{NodeId, hosts::DiskScope};
 use skep_engine::Engine;
 
@@ -37,7 +36,7 @@ impl Actor {
                 let engines = self.nodes.clone();
                 let (history, swarm) = self.spec_history();
                 let load = load_retained_images(history, swarm, services, self.debug_image.clone());
-                background::spawn(async move {
+                tokio::spawn(async move {
                     // Only a prune measures the disk, and it can't skip its only node.
                     if disk.is_some() && nodes.len() == 1 {
                         engines.log_in(&nodes).await;
@@ -57,17 +56,11 @@ impl Actor {
                 });
             }
             StorageRequest::DiskUsage(node) => {
-                background::spawn(measure(
-                    self.nodes.clone(),
-                    vec![node],
-                    DiskScope::Full,
-                    out,
-                    token,
-                ));
+                tokio::spawn(measure(self.nodes.clone(), vec![node], DiskScope::Full, out, token));
             }
             StorageRequest::Volumes { nodes, with_sizes } => {
                 let mut reads = read_volumes(&self.nodes, nodes, with_sizes);
-                background::spawn(async move {
+                tokio::spawn(async move {
                     while let Some(read) = reads.join_next().await {
                         let Ok((node, volumes)) = read else { continue };
                         send(&out, token, StorageEvent::Volumes(node, volumes)).await?;
@@ -77,9 +70,9 @@ impl Actor {
             }
             StorageRequest::Facts(query) => {
                 let facts = read_node_facts(self.nodes.clone(), query);
-                background::spawn(async move {
-                    send(&out, token, StorageEvent::Facts(facts.await)).await
-                });
+                tokio::spawn(
+                    async move { send(&out, token, StorageEvent::Facts(facts.await)).await },
+                );
             }
             StorageRequest::Apply(approved) => match manager {
                 // Another configured cluster may have turned out to be the same Swarm and
@@ -99,7 +92,7 @@ impl Actor {
         let executor = CleanupExecutor::new(approved, audit, swarm);
         let mut reports = start_cleanup(executor, manager.clone(), self.nodes.clone());
         let out = self.out.clone();
-        background::spawn(async move {
+        tokio::spawn(async move {
             while let Some(report) = reports.recv().await {
                 send(&out, token, StorageEvent::Removal(report)).await?;
             }
@@ -127,7 +120,7 @@ async fn measure(
 /// Reports that none of the plan's removals was sent.
 fn reject(out: EventSender, token: Token, approved: &ApprovedCleanup, reason: &'static str) {
     let count = approved.plan().removals.len();
-    background::spawn(async move {
+    tokio::spawn(async move {
         for index in 0..count {
             let outcome = RemovalOutcome::Rejected(format!("not sent: {reason}"));
             let report = RemovalReport { index, outcome, audit_error: None };

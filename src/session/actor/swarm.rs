@@ -5,7 +5,6 @@ use skep_action::{
     plan::{ApprovedSwarmChange, Outcome, SwarmChange, SwarmReport},
     swarm::{apply, read_settings},
 };
-use skep_base::background;
 use skep_engine::{Engine, EngineError};
 
 use super::Actor;
@@ -20,7 +19,7 @@ impl Actor {
         let engine = engine.clone();
         let out = self.out.clone();
         let is_read_only = self.config.grant.is_none();
-        background::spawn(async move {
+        tokio::spawn(async move {
             let read = catch_panic(&engine.endpoint().to_string(), read_settings(&engine)).await;
             let mut settings = read.and_then(|read| read).map_err(|error| error.brief());
             if is_read_only && let Ok(settings) = &mut settings {
@@ -36,7 +35,7 @@ impl Actor {
         let audit = Audit::new(self.config.history.audit.clone(), self.config.user.clone());
         let swarm = self.swarm.clone();
         let out = self.out.clone();
-        background::spawn(async move {
+        tokio::spawn(async move {
             let change = approved.change().clone();
             let result = match engine {
                 Ok(engine) => {

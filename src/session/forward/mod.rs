@@ -17,7 +17,6 @@ use std::{
 
 use futures_util::{StreamExt, future::select_all, stream::FuturesUnordered};
 use skep_action::plan::{ApprovalError, ApprovedForward, ForwardPlan, PortMapping};
-use skep_base::background;
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::{Mutex, mpsc},
@@ -124,7 +123,7 @@ pub fn start_forward(
     let (events, receiver) = mpsc::channel(EVENT_CAPACITY);
     let plan = approved.plan().clone();
     let approved = approved.clone();
-    background::spawn(async move {
+    tokio::spawn(async move {
         let mut forward = Forward {
             starter,
             plan,

@@ -6,7 +6,6 @@ use skep_action::{
     cleanup::CleanupExecutor,
     plan::cleanup::{NeededImages, RemovalOutcome, RemovalReport, StoredObject},
 };
-use skep_base::background;
 use skep_cluster::NodeId;
 use skep_engine::{Engine, ServiceReader};
 use tokio::sync::{Semaphore, mpsc};
@@ -25,7 +24,7 @@ pub fn start_cleanup(
     engines: NodeEngines,
 ) -> mpsc::UnboundedReceiver<RemovalReport> {
     let (reports, receiver) = mpsc::unbounded_channel();
-    background::spawn(async move {
+    tokio::spawn(async move {
         let needed = catch_panic("manager", read_needed_images(&manager)).await;
         let needed = needed.unwrap_or_else(|error| Err(error.to_string()));
         let batches = batches(&executor);
@@ -34,7 +33,7 @@ pub fn start_cleanup(
         for (node, indexes) in batches {
             let run = Arc::clone(&run);
             let permits = Arc::clone(&permits);
-            background::spawn(async move {
+            tokio::spawn(async move {
                 let _permit = permits.acquire_owned().await;
                 run.clean_node(node, indexes).await;
             });

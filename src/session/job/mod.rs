@@ -23,7 +23,6 @@ use skep_action::plan::{
     ApprovalError,
     task::{ApprovedTaskPlan, TaskOperation, TaskPlan},
 };
-use skep_base::background;
 use tokio::sync::{RwLock, mpsc, watch};
 
 use self::context::JobContext;
@@ -69,7 +68,7 @@ impl Job {
     pub fn start(self, canceled: watch::Receiver<bool>) -> mpsc::Receiver<JobEvent> {
         let (sender, events) = mpsc::channel(CHANNEL_CAPACITY);
         let Self { services, approved } = self;
-        background::spawn(async move {
+        tokio::spawn(async move {
             let _running = RUNNING.read().await;
             let command = approved.plan().command.clone();
             let context = JobContext::new(services, command, sender, canceled);

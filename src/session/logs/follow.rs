@@ -12,7 +12,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use skep_base::background;
 use skep_cluster::{
     Timestamp,
     logs::{LineKind, SelectedLine, SourceError},
@@ -222,7 +221,7 @@ impl Tails {
                     is_throttled: self.is_throttled,
                     state,
                 };
-                background::spawn(tail.follow()).abort_handle()
+                tokio::spawn(tail.follow()).abort_handle()
             });
         }
     }
@@ -251,7 +250,7 @@ pub(crate) fn load_older_lines(
     for (source, before, loaded_count) in logs {
         let access = access.clone();
         let out = out.clone();
-        background::spawn(async move {
+        tokio::spawn(async move {
             let request = LogRequest {
                 follow: false,
                 tail: Some(loaded_count + INITIAL_TAIL * 2),

@@ -6,7 +6,6 @@ use std::{
     time::Duration,
 };
 
-use skep_base::background;
 use skep_cluster::{TaskId, Timestamp};
 use skep_engine::{
     Engine,
@@ -68,7 +67,7 @@ impl ScriptedEngine {
         let listener = tokio::net::UnixListener::from_std(listener).expect("register listener");
         let requests: Arc<Mutex<Vec<String>>> = Arc::default();
         let log = Arc::clone(&requests);
-        background::spawn(async move {
+        tokio::spawn(async move {
             let mut responses = responses.into_iter();
             let mut open = Vec::new();
             while let Ok((mut stream, _)) = listener.accept().await {

@@ -10,7 +10,6 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream};
-use skep_base::background;
 use skep_cluster::{
     ContainerId, NodeId, Store, Task, Timestamp,
     logs::{Criteria, RawLine, SelectedLine, Selector},
@@ -144,7 +143,7 @@ impl Searches {
     pub fn set(&mut self, access: &LogAccess, out: &EventSender, desired: Vec<(Token, LogSearch)>) {
         let mut previous = Self(std::mem::take(&mut self.0));
         for (token, search) in desired {
-            let start = || background::spawn(run(access.clone(), out.clone(), token, search));
+            let start = || tokio::spawn(run(access.clone(), out.clone(), token, search));
             let handle = previous.0.remove(&token).unwrap_or_else(|| start().abort_handle());
             self.0.insert(token, handle);
         }

@@ -11,7 +11,6 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use skep_base::background;
 use skep_cluster::{
     TaskId,
     usage::{
@@ -162,8 +161,7 @@ impl Sampler {
             self.pollers.entry(source.clone()).or_insert_with(|| {
                 let (targets, receiver) = watch::channel(Vec::new());
                 let reader = self.sources.reader(source);
-                let task =
-                    background::spawn(poll(source.clone(), reader, receiver, self.out.clone()));
+                let task = tokio::spawn(poll(source.clone(), reader, receiver, self.out.clone()));
                 Poller { targets, task, last_used: Instant::now() }
             });
         }

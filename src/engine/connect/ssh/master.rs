@@ -16,10 +16,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use skep_base::{
-    background,
-    text::{clean, format_duration_exact, shell_quote},
-};
+use skep_base::text::{clean, format_duration_exact, shell_quote};
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     process::{Child, ChildStderr, ChildStdin, Command},
@@ -167,7 +164,7 @@ impl Master {
             return Err(ssh_error("cannot open pipes to ssh"));
         };
         output.is_echoed.store(was_prompted, Ordering::Relaxed);
-        let capture = background::spawn(Arc::clone(&output).capture(stderr));
+        let capture = tokio::spawn(Arc::clone(&output).capture(stderr));
         let limit = if was_prompted { PROMPT_TIMEOUT } else { LOGIN_TIMEOUT };
         let login = timeout(limit, read_socket_dir(stdout)).await;
         if let Ok(Some(dir)) = login {

@@ -18,7 +18,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use skep_base::{background, text::format_duration_exact};
+use skep_base::text::format_duration_exact;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::UnixStream,
@@ -89,7 +89,7 @@ impl Ssh {
         }
         // The attempt finishes even if this caller gives up, so that every rejection is counted.
         let ssh = self.clone();
-        let login = background::spawn(async move { ssh.log_in(SshPrompts::Never).await });
+        let login = tokio::spawn(async move { ssh.log_in(SshPrompts::Never).await });
         login.await.map_err(|error| ssh_error(error.to_string()))?
     }
 
@@ -169,7 +169,7 @@ impl Ssh {
         let check = async {
             tokio::time::sleep(LATE_RESPONSE).await;
             if let Some(master) = self.last_master() {
-                background::spawn(master.close_if_dead());
+                tokio::spawn(master.close_if_dead());
             }
             std::future::pending().await
         };

@@ -16,7 +16,6 @@ use hyper::{
     header::{HOST, HeaderValue},
 };
 use hyper_util::rt::TokioIo;
-use skep_base::background;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use crate::connect::{
@@ -87,7 +86,7 @@ impl SessionPool {
         let stream = Stream::Process(Box::new(master.dial_stdio()?.holding((permit, running))));
         let handshake = http1::handshake(TokioIo::new(stream)).await;
         let (sender, connection) = handshake.map_err(|error| ssh_error(error.to_string()))?;
-        background::spawn(async { drop(connection.with_upgrades().await) });
+        tokio::spawn(async { drop(connection.with_upgrades().await) });
         Ok(EngineSession { sender, ended, pool: self.idle_sender.clone(), permit: None })
     }
 }
@@ -105,7 +104,7 @@ impl EngineSession {
         *request.uri_mut() = path.map(Into::into).unwrap_or_default();
         request.headers_mut().insert(HOST, HeaderValue::from_static("docker"));
         let response = self.sender.send_request(request).await?;
-        background::spawn(async move {
+        tokio::spawn(async move {
             let _permit = self.permit.take();
             match self.sender.ready().await {
                 Ok(()) => drop(self.pool.clone().try_send((self, Instant::now()))),

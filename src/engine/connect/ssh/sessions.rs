@@ -8,7 +8,6 @@ use std::{
 };
 
 use futures_util::future::{join_all, select_all};
-use skep_base::background;
 use tokio::{
     sync::{Mutex, OwnedSemaphorePermit, Semaphore},
     time::timeout,
@@ -166,7 +165,7 @@ impl SshSessions {
             }
             SessionUse::Events | SessionUse::Operation | SessionUse::Log => {
                 // A further login finishes even if this caller gives up.
-                let admission = background::spawn(self.clone().admit_stream(usage));
+                let admission = tokio::spawn(self.clone().admit_stream(usage));
                 admission.await.map_err(|error| ssh_error(error.to_string()))?
             }
         }

@@ -14,7 +14,7 @@ pub mod survey;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use skep_base::{background, sort::SharedSort};
+use skep_base::sort::SharedSort;
 use skep_cluster::{NodeId, hosts::Machine};
 use skep_engine::{
     Engine, TaskExit,
@@ -126,7 +126,7 @@ impl NodeEngines {
         let (update_tx, update_rx) = mpsc::unbounded_channel();
         let settings = Arc::new(settings);
         let login = move |manager, node| login::log_in(Arc::clone(&settings), manager, node);
-        background::spawn(NodePool::new(login, update_tx, PoolTimings::default()).run(request_rx));
+        tokio::spawn(NodePool::new(login, update_tx, PoolTimings::default()).run(request_rx));
         (Self(requests), update_rx)
     }
 

@@ -6,7 +6,6 @@ use skep_action::{
     audit::{Audit, ShellRecord},
     plan::ShellPlan,
 };
-use skep_base::background;
 use skep_cluster::AuditResult;
 use skep_engine::{
     DebugContainer, Engine, EngineError, Exec, ExecState, ShellWriter, TerminalSize,
@@ -75,7 +74,7 @@ impl RunningCommand {
         let (output_tx, output) = mpsc::channel(CHANNEL_CAPACITY);
         let (resize, sizes) = watch::channel(size);
         let name = self.shell.name.clone();
-        background::spawn(self.run(input_rx, output_tx, sizes));
+        tokio::spawn(self.run(input_rx, output_tx, sizes));
         ShellHandle { input, output, size: resize, name }
     }
 

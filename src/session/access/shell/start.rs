@@ -6,7 +6,6 @@ use skep_action::{
     audit::{Audit, ShellRecord},
     plan::{ApprovalError, ApprovedShell, ShellPlan},
 };
-use skep_base::background;
 use skep_cluster::{AuditResult, NodeId, grant::ShellGrant};
 use skep_engine::{
     Engine, EngineError, Exec, ExecSpec, Image, ShellStream, ShellWriter, TerminalSize,
@@ -69,8 +68,7 @@ impl ShellStarter {
             self.open_shells.open(shell.cluster(), &shell.name).ok_or_else(shutting_down)?;
         let starter = self.clone();
         let shell = shell.clone();
-        let startup =
-            background::spawn(async move { starter.launch(engine, shell, io, guard).await });
+        let startup = tokio::spawn(async move { starter.launch(engine, shell, io, guard).await });
         startup.await.unwrap_or_else(|_| Err(shutting_down()))
     }
 
@@ -122,9 +120,7 @@ impl ShellStarter {
         let end_record = ShellRecord { result, exit: None, detail: shell_error.to_string() };
         record(Some(&end_record)).unwrap_or_else(report_audit_error);
         if let Some(shell_record) = leftover {
-            background::spawn(
-                self.cleaner().clean_up(TrackedShell { record: shell_record, guard }),
-            );
+            tokio::spawn(self.cleaner().clean_up(TrackedShell { record: shell_record, guard }));
         }
         Err(shell_error)
     }
@@ -154,7 +150,7 @@ impl ShellStarter {
         let message = format!(
             "a shell from an earlier skep session may still be running in {task}: {reason}"
         );
-        background::spawn(self.cleaner().retry_until_done(shell_record, reporter));
+        tokio::spawn(self.cleaner().retry_until_done(shell_record, reporter));
         Some(message)
     }
 
