@@ -156,10 +156,14 @@ pub(super) async fn run(
     let mut endpoints = choice.clusters.iter().flat_map(|cluster| &cluster.endpoints);
     let is_local_only = endpoints.all(|endpoint| matches!(endpoint, Endpoint::Unix(_)));
     let mut notices = choice.notices;
+    let mut clusters = choice.clusters;
+    notices.extend(clusters.iter_mut().filter_map(ClusterTarget::adopt_protection));
     let mut open_clusters = Vec::new();
     let mut sessions = Vec::new();
     let mut spares = Vec::new();
-    let mut prepare = |index: usize, cluster: ClusterTarget| {
+    let mut prepare = |index: usize, mut cluster: ClusterTarget| {
+        // A Docker context that is opened later may also lead to a protected cluster.
+        cluster.adopt_protection();
         let color = cluster.color.as_deref().map(|c| badge_style(c, depth)).transpose();
         let color = color.unwrap_or_else(|reason| {
             notices.push(format!("config: {reason}"));
@@ -192,7 +196,7 @@ pub(super) async fn run(
         };
         (config, open)
     };
-    for (index, cluster) in choice.clusters.into_iter().enumerate() {
+    for (index, cluster) in clusters.into_iter().enumerate() {
         let spare_count = cluster.endpoints.len() - 1;
         let read_only = cluster.read_only;
         let spare_count = if cluster.may_span_clusters { spare_count } else { 0 };

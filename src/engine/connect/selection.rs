@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use skep_config::{ClusterConfig, ConfigFile, FailOn};
 
-use super::{Endpoint, EndpointError, NodeSettings, context::DockerDir, tls::TlsFiles};
+use super::{Endpoint, EndpointError, NodeSettings, Protection, context::DockerDir, tls::TlsFiles};
 
 /// A cluster to open, with its manager endpoints and settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,6 +22,8 @@ pub struct ClusterTarget {
     pub fail_on: FailOn,
     /// Shows a banner and requires typed confirmation for every plan.
     pub production: bool,
+    /// The protections that a configured cluster with the same endpoint has, and this one lacks.
+    pub protection: Option<Protection>,
     /// The color of the cluster's badge.
     pub color: Option<String>,
     /// Node access settings.
@@ -84,8 +86,22 @@ pub fn choose(
     env: impl Fn(&str) -> Option<String>,
 ) -> Result<ClusterSelection, EndpointError> {
     let mut selection = select_clusters(hosts, contexts, config, docker, env)?;
-    selection.clusters.iter_mut().for_each(|cluster| cluster.inherit_node_settings(config));
+    let configured = configured_clusters(config, docker);
+    for cluster in &mut selection.clusters {
+        cluster.inherit_node_settings(config);
+        cluster.find_protection(&configured);
+    }
     Ok(selection)
+}
+
+/// Returns each cluster of the config file with all of its valid endpoints.
+fn configured_clusters(config: &ConfigFile, docker: &DockerDir) -> Vec<ClusterTarget> {
+    let resolve = |cluster| {
+        let mut found = ClusterSelection::default();
+        add_configured_cluster(cluster, docker, &mut found);
+        found.clusters.pop()
+    };
+    config.clusters.iter().filter_map(resolve).collect()
 }
 
 fn select_clusters(
@@ -166,10 +182,12 @@ pub fn unopened_clusters(
     config: &ConfigFile,
     docker: &DockerDir,
 ) -> Vec<UnopenedCluster> {
+    let configured = configured_clusters(config, docker);
     let mut all = Vec::new();
     let mut add = |name: &str, source, mut target: Result<ClusterTarget, String>| {
         if let Ok(target) = &mut target {
             target.inherit_node_settings(config);
+            target.find_protection(&configured);
         }
         // Compare endpoints, because the cluster may be open under another name.
         let is_open = |endpoint: &Endpoint| {
@@ -257,6 +275,7 @@ fn add_configured_cluster(
         read_only: cluster.read_only,
         fail_on: FailOn::default(),
         production: cluster.production,
+        protection: None,
         color: cluster.colour.clone(),
         nodes: NodeSettings {
             config: cluster.nodes.clone(),
