@@ -27,6 +27,9 @@ use crate::spec::StackObject;
 /// How long to wait for the tasks on a network to stop. This exceeds most stop grace periods.
 const TASK_STOP_TIMEOUT: Duration = Duration::from_secs(90);
 
+/// How often the wait for those tasks checks that no service has joined the network.
+const SERVICE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
 /// How long a removed object may remain listed.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -336,9 +339,17 @@ impl Executor {
     /// Removes a network, retrying for up to `timeout` while stopping tasks still use it.
     async fn remove_network(&self, id: &str, timeout: Duration) -> Result<(), EngineError> {
         let started_at = Instant::now();
+        let mut services_read_at: Option<Instant> = None;
         loop {
             match self.engine.remove("networks", id).await {
-                Err(EngineError::Api { .. }) if started_at.elapsed() < timeout => {
+                Err(error @ EngineError::Api { .. }) if started_at.elapsed() < timeout => {
+                    // A service that this plan did not remove keeps its tasks on the network.
+                    if services_read_at.is_none_or(|at| at.elapsed() >= SERVICE_CHECK_INTERVAL) {
+                        services_read_at = Some(Instant::now());
+                        if self.engine.is_network_used_by_service(id).await.unwrap_or_default() {
+                            return Err(error);
+                        }
+                    }
                     // Tasks exit by themselves, but a standalone container does not, so don't wait
                     // for one.
                     if let Ok(Some(in_use)) = self.engine.network_in_use(id).await {

@@ -29,6 +29,7 @@ mod secret_detection;
 mod silence;
 pub mod sites;
 pub mod spec;
+mod stack_remains;
 mod store;
 mod swarm;
 mod task_error;
@@ -68,6 +69,7 @@ pub use secret_detection::{SECRET_PLACEHOLDER, SpecSecrets, looks_secret};
 pub use silence::{
     MAX_SILENCE_DURATION, MAX_SILENCE_FIELD_BYTES, SILENCE_LABEL, Silence, SilenceScope,
 };
+pub use stack_remains::{RemainingTask, StackRemains};
 pub use store::{
     Absence, DataKind, DirtySet, PeerList, ServiceProgress, StackProgress, Store, SwarmHealth,
     Tally, TaskRef,

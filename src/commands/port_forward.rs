@@ -24,11 +24,11 @@ use crate::{
     shared::{
         apply::{PlanOutput, Reviewer, load},
         error::{READ_ONLY, USAGE, WithExitCode},
+        grants::command_grant,
         output::{print, print_notices},
         read_swarms::{LoadedCluster, first_manager, now, single_cluster},
         target,
     },
-    shell_grant,
 };
 
 /// The interval between attempts to find a manager after the current one has failed.
@@ -42,7 +42,7 @@ pub async fn run(
 ) -> Result<u8> {
     print_notices(&choice.notices);
     let cluster = single_cluster(choice.clusters, "port-forward")?;
-    let grant = shell_grant(ClusterNo(0), cluster.read_only, cluster.production)
+    let grant = command_grant(&cluster, args.yes)
         .context("port forwarding is disabled in read-only mode")
         .exit_code(READ_ONLY)?;
     target::warn_about_ignored_variables(&cluster);

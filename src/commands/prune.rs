@@ -27,7 +27,6 @@ use crate::{
     shared::{
         apply::{PlanOutput, Reviewer, grant_for},
         error::{FAILED, UNKNOWN, USAGE, WithExitCode},
-        grants::cleanup_grant,
         output::{print, print_notices},
         read_swarms::{LoadedCluster, single_cluster},
         table::json_text,
@@ -47,7 +46,7 @@ pub async fn run(choice: ClusterSelection, history: History, args: &PruneArgs) -
             format!("invalid --older-than value '{}'. Examples: 0s, 12h, 30d", args.older_than)
         })
         .exit_code(USAGE)?;
-    let grant = grant_for(&cluster, args.confirm, cleanup_grant)?;
+    let grant = grant_for(&cluster, args.confirm)?;
     let options = PruneOptions {
         older_than,
         include_local: args.include_local,

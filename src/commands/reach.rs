@@ -3,7 +3,6 @@
 use anyhow::{Error, Result};
 use serde_json::{Value, json};
 use skep_base::text::clean;
-use skep_cluster::grant::ClusterNo;
 use skep_engine::connect::{ClusterSelection, ClusterTarget};
 use skep_session::{OwnRequests, Tracer, terminal::ExitSignals};
 use skep_state::History;
@@ -14,7 +13,7 @@ use skep_triage::{
 
 use crate::shared::{
     error::{UNKNOWN, USAGE, WithExitCode},
-    grants::shell_grant,
+    grants::command_grant,
     node_session::NodeSession,
     output::{print, print_notices},
     read_swarms::single_cluster,
@@ -55,7 +54,7 @@ pub(super) async fn trace(
         session = session.with_evidence(depth).await;
         print_notices(&session.loaded.store.skipped_route_files());
     }
-    let grant = shell_grant(ClusterNo(0), cluster.read_only, cluster.production);
+    let grant = command_grant(cluster, false);
     let shells = grant.map(|grant| session.shells(grant, cluster, history));
     let tracer = Tracer {
         store: &session.loaded.store,

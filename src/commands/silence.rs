@@ -2,11 +2,9 @@
 
 use anyhow::{Context, Error, Result, anyhow};
 use serde_json::{Value, json};
-use skep_action::plan::{SilenceError, SilenceRequest, StackPlan};
+use skep_action::plan::{SilenceError, SilenceRequest};
 use skep_base::text::{clean, format_duration, parse_duration};
-use skep_cluster::{
-    MAX_SILENCE_DURATION, Silence, SilenceScope, StatePart, Store, Timestamp, grant::ClusterNo,
-};
+use skep_cluster::{MAX_SILENCE_DURATION, Silence, SilenceScope, StatePart, Store, Timestamp};
 use skep_config::CONNECTION_RULE;
 use skep_engine::connect::ClusterSelection;
 use skep_session::StackRequest;
@@ -16,10 +14,10 @@ use skep_triage::rule;
 use crate::{
     cli::{ApplyArgs, SilenceArgs, SilenceCommand},
     shared::{
-        apply::{ApplyOutcome, PlanApplier},
+        apply::PlanApplier,
         error::{USAGE, WithExitCode},
         output::{print, print_notices},
-        read_swarms::{load_cluster, single_cluster},
+        read_swarms::{LoadedCluster, load_cluster, single_cluster},
         table::{format_columns, json_text},
         user::whoami,
     },
@@ -74,15 +72,10 @@ async fn apply(
     request: impl FnOnce(&Store, Timestamp) -> Result<SilenceRequest, SilenceError>,
 ) -> Result<u8> {
     let mut applier = PlanApplier::new(choice, "silence", history, options)?;
-    let cluster = &applier.cluster;
-    let make_plan = async {
-        let (loaded, ()) = load_cluster(cluster, async |_| ()).await.map_err(Error::msg)?;
-        let request = StackRequest::Silence(Box::new(request(&loaded.store, loaded.at)?));
-        let recording = request.record(&loaded.engine).await?;
-        anyhow::Ok((StackPlan::new(ClusterNo(0), &recording, &loaded.store), request))
+    let make_request = |loaded: &LoadedCluster| {
+        Ok(StackRequest::Silence(Box::new(request(&loaded.store, loaded.at)?)).into())
     };
-    let (plan, request) = applier.signals.or_exit(make_plan).await??;
-    Ok(applier.apply_objects(&request, plan).await?.map_or(0, ApplyOutcome::code))
+    Ok(applier.run(make_request).await?.code())
 }
 
 /// Prints the silences that are in effect, and names the malformed ones.

@@ -31,7 +31,6 @@ use crate::{
     shared::{
         apply::{Reviewer, grant_for, load},
         error::{FAILED, UNKNOWN, USAGE, WithExitCode},
-        grants::cleanup_grant,
         node_names::select_nodes,
         output::{print, print_notices},
         read_swarms::{LoadedCluster, single_cluster},
@@ -199,7 +198,7 @@ pub async fn remove(
 ) -> Result<u8> {
     print_notices(&choice.notices);
     let target = single_cluster(choice.clusters, "volume rm")?;
-    let grant = grant_for(&target, confirm, cleanup_grant)?;
+    let grant = grant_for(&target, confirm)?;
     let (cluster, engines) = connect(&target).await?;
     let [id] = &select_nodes(&cluster.store, &[node.to_owned()])?[..] else {
         bail!("several nodes are named {node}. Use an ID");

@@ -1,7 +1,7 @@
 //! Queries for a stack's objects, including those that remain after the stack is removed.
 
 use serde_json::Value;
-use skep_cluster::STACK_LABEL;
+use skep_cluster::{RemainingTask, STACK_LABEL, StackRemains, spec::items};
 
 use super::{client::Engine, error::Result};
 
@@ -42,26 +42,57 @@ impl Engine {
         Ok(services.is_empty())
     }
 
-    /// Counts the stack's tasks that have not stopped yet. Returns the number that can still report
-    /// their state, and the number on nodes that are down.
+    /// Lists the stack's services, and its tasks that have not stopped yet.
+    ///
+    /// # Errors
+    /// Returns an error if the services, tasks or nodes cannot be listed.
+    pub async fn stack_remains(&self, stack: &str) -> Result<StackRemains> {
+        let services = self.list_by_label("services", &format!("{STACK_LABEL}={stack}")).await?;
+        let describe = |service: &Value| {
+            (text(&service["ID"]).into(), text(&service["Spec"]["Name"]).to_owned())
+        };
+        let services = services.iter().map(describe).collect();
+        Ok(StackRemains { services, tasks: self.remaining_tasks(stack).await? })
+    }
+
+    /// Lists the stack's tasks that have not stopped yet.
     ///
     /// # Errors
     /// Returns an error if the tasks or nodes cannot be listed.
-    pub async fn count_remaining_tasks(&self, stack: &str) -> Result<(usize, usize)> {
-        let tasks = self.list_by_label("tasks", &format!("{STACK_LABEL}={stack}")).await?;
-        let is_terminal = |task: &&Value| {
-            let state = task["Status"]["State"].as_str().unwrap_or_default();
-            TERMINAL_STATES.contains(&state)
-        };
-        let mut remaining: Vec<&Value> = tasks.iter().filter(|task| !is_terminal(task)).collect();
-        let total = remaining.len();
-        if total > 0 {
-            let (nodes, _) = self.nodes().await?;
-            let is_up =
-                |id: &str| nodes.items.iter().any(|node| node.id.as_str() == id && node.is_up());
-            remaining
-                .retain(|task| task["NodeID"].as_str().is_none_or(|id| id.is_empty() || is_up(id)));
+    pub async fn remaining_tasks(&self, stack: &str) -> Result<Vec<RemainingTask>> {
+        let mut tasks = self.list_by_label("tasks", &format!("{STACK_LABEL}={stack}")).await?;
+        tasks.retain(|task| !TERMINAL_STATES.contains(&text(&task["Status"]["State"])));
+        if tasks.is_empty() {
+            return Ok(Vec::new());
         }
-        Ok((remaining.len(), total - remaining.len()))
+
+        let (nodes, _) = self.nodes().await?;
+        let down_node = |id: &str| match nodes.items.iter().find(|node| node.id.as_str() == id) {
+            Some(node) => (!node.is_up()).then(|| node.hostname.to_string()),
+            // A task has no node until it is scheduled.
+            None => (!id.is_empty()).then(|| id.to_owned()),
+        };
+        let describe = |task: &Value| RemainingTask {
+            service: text(&task["ServiceID"]).into(),
+            down_node: down_node(text(&task["NodeID"])),
+        };
+        Ok(tasks.iter().map(describe).collect())
     }
+
+    /// Returns true if the spec of any service joins the network with this ID.
+    ///
+    /// # Errors
+    /// Returns an error if the services cannot be listed.
+    pub async fn is_network_used_by_service(&self, id: &str) -> Result<bool> {
+        let joins = |service: &Value| {
+            let spec = &service["Spec"];
+            let lists = [&spec["TaskTemplate"]["Networks"], &spec["Networks"]];
+            lists.into_iter().flat_map(items).any(|network| network["Target"] == id)
+        };
+        Ok(self.list_json("services").await?.iter().any(joins))
+    }
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
 }

@@ -12,9 +12,10 @@ use std::{
 use skep_action::plan::{SpecHistorySource, detect_drift};
 use skep_base::sort::SharedSort;
 use skep_cluster::{
-    Delta, Drift, Service, ServiceId, Stack, Store, Timestamp, UnfinishedDeploy, spec::SpecVersion,
+    Delta, Drift, Service, ServiceId, Stack, Store, Subject, Timestamp, UnfinishedDeploy,
+    spec::{CurrentSpec, SpecVersion},
 };
-use skep_state::SpecHistory;
+use skep_state::{DISK, SpecHistory};
 use tokio::sync::watch;
 
 use super::{outbox::EventSender, protocol::Event};
@@ -93,19 +94,52 @@ async fn run_checks(
     }
 }
 
+/// Compares `stacks` with their last deploys in the Swarm with the ID `swarm`. Returns the
+/// differences, and an error message for each service whose stored specs are unreadable.
+///
+/// This blocks on disk I/O. It first stores the current specs, so that the result includes a change
+/// that nothing has recorded yet.
+pub fn compare_with_deploys<'s>(
+    store: &'s Store,
+    stacks: impl Iterator<Item = &'s Stack>,
+    (versions, swarm): (&SpecHistory, &str),
+    now: Timestamp,
+) -> (Vec<Drift>, Vec<String>) {
+    let current: Vec<CurrentSpec> =
+        store.services().filter(|service| !service.is_unreadable).map(Into::into).collect();
+    let history = versions.clone();
+    let id = swarm.to_owned();
+    if let Err(error) = DISK.run(move || history.add(&id, &current, now), drop) {
+        tracing::error!(%error, "cannot store service specs");
+    }
+
+    let mut specs = SwarmSpecs::new(versions, swarm, store);
+    let drifts = stacks.map(|stack| detect_drift(store, stack, &mut specs)).collect();
+    (drifts, specs.read_errors)
+}
+
 /// Reads the stored specs of a Swarm's services from disk. An unreadable file yields no specs.
 pub(super) struct SwarmSpecs<'s> {
-    pub versions: &'s SpecHistory,
+    versions: &'s SpecHistory,
     /// ID of the Swarm.
-    pub swarm: &'s str,
+    swarm: &'s str,
     /// The services that currently exist.
-    pub store: &'s Store,
+    store: &'s Store,
+    read_errors: Vec<String>,
+}
+
+impl<'s> SwarmSpecs<'s> {
+    pub fn new(versions: &'s SpecHistory, swarm: &'s str, store: &'s Store) -> Self {
+        Self { versions, swarm, store, read_errors: Vec::new() }
+    }
 }
 
 impl SpecHistorySource for SwarmSpecs<'_> {
     fn versions_of(&mut self, service: &ServiceId) -> Vec<SpecVersion> {
         self.versions.load(self.swarm, service).unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot read the stored specs of a service");
+            let name = self.store.name_of(&Subject::Service(service.clone()));
+            self.read_errors.push(format!("cannot read the spec history of {name}: {error}"));
             Vec::new()
         })
     }
@@ -184,7 +218,7 @@ impl DriftDetector {
         store.apply(Delta::Services(snapshot.services.clone()), wall_clock());
         let mut previous = std::mem::take(&mut self.stacks);
         let versions = self.versions.clone();
-        let mut specs = SwarmSpecs { versions: &versions, swarm: &snapshot.swarm, store: &store };
+        let mut specs = SwarmSpecs::new(&versions, &snapshot.swarm, &store);
         let stacks = store.relations().stacks().iter().filter(|stack| !stack.name.is_empty());
         for stack in stacks {
             let stamp = self.stamp(snapshot, &store, stack);
@@ -223,7 +257,7 @@ impl DriftDetector {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use skep_cluster::{StackDeploy, spec::CurrentSpec};
+    use skep_cluster::StackDeploy;
 
     use super::*;
 

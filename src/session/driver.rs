@@ -6,10 +6,9 @@
 
 use skep_action::{
     follow::{ActionTracker, MaintenanceTracker, PlanTracker},
-    plan::{ApprovedStack, StackPlan},
+    plan::NodeChange,
 };
-use skep_cluster::{ServiceId, StackDeploy, Store, Timestamp};
-use skep_state::Record;
+use skep_cluster::{ServiceId, Store, Timestamp};
 
 use super::{Command, Token};
 
@@ -31,23 +30,6 @@ impl Token {
     pub const MAINTENANCE: Self = Self(u64::MAX);
 }
 
-/// Hands `approved` to its tracker, and returns the command for the writes that need not wait.
-pub fn start_deploy(tracker: &mut PlanTracker, approved: ApprovedStack) -> Option<Command> {
-    if !approved.plan().is_sequential() {
-        return Some(Command::Deploy(Box::new(approved)));
-    }
-    tracker.send_in_turn(approved);
-    tracker.take_due_step().map(|stage| Command::Deploy(Box::new(stage)))
-}
-
-/// Returns the history records of a plan without changes, which still counts as a deploy. `now` is
-/// the local time, like that of every other deploy in the history.
-pub fn unchanged_records(plan: &StackPlan, user: &str, now: Timestamp) -> Vec<Record> {
-    let specs = plan.unchanged_services(&StackDeploy { at: now, who: Some(user.into()) });
-    let specs = (!specs.is_empty()).then_some(Record::Specs(specs));
-    plan.undone.clone().map(Record::Undone).into_iter().chain(specs).collect()
-}
-
 impl Driver for ActionTracker {
     fn advance(&mut self, store: Option<&Store>, now: Timestamp) -> Option<Command> {
         match store {
@@ -57,8 +39,17 @@ impl Driver for ActionTracker {
         None
     }
 
-    fn polled(&self, _: &Store) -> Vec<ServiceId> {
-        self.services().filter(|_| !self.is_finished()).cloned().collect()
+    fn polled(&self, store: &Store) -> Vec<ServiceId> {
+        if self.is_finished() {
+            return Vec::new();
+        }
+
+        // A drain also waits for a task that has reached its node after the plan was made.
+        let is_drain = self.step().change.node().is_some_and(NodeChange::evicts_all_tasks);
+        let drained = self.target.node().filter(|_| is_drain);
+        let remaining = drained.into_iter().flat_map(|node| store.tasks_on(node));
+        let remaining = remaining.filter(|task| !task.state.is_terminal());
+        self.services().chain(remaining.map(|task| &task.service)).cloned().collect()
     }
 
     fn needs_polling(&self, now: Timestamp) -> bool {
@@ -73,7 +64,8 @@ impl Driver for PlanTracker {
             return None;
         };
         self.update(store, now);
-        self.take_due_step().map(|stage| Command::Deploy(Box::new(stage)))
+        let stage = self.take_due_step().map(|stage| Command::Deploy(Box::new(stage)));
+        stage.or_else(|| self.take_due_read(now).map(Command::StackRemains))
     }
 
     fn polled(&self, store: &Store) -> Vec<ServiceId> {

@@ -21,6 +21,7 @@ pub mod forward;
 pub mod https;
 mod investigate;
 pub mod job;
+pub mod lifecycle;
 mod load;
 mod logs;
 mod network;
@@ -55,7 +56,8 @@ pub use connection::{
     selector::{Loader, Manager, Rating, Selected, SwarmScope},
 };
 pub use content::read_content;
-pub use driver::{Driver, start_deploy, unchanged_records};
+pub use drift::compare_with_deploys;
+pub use driver::Driver;
 pub use evidence::{Collected, Collector};
 pub use export::read_stack;
 pub use investigate::add_route_evidence;
@@ -71,6 +73,7 @@ pub use network::{
     NetworkCheckError, ProbeResults, add_peer_lists, add_standalone_containers, check_networks,
     missing_lists, run_probes,
 };
+pub use operations::read_history;
 pub use own_requests::OwnRequests;
 pub use plugins::{PluginOutcome, PluginProcess, PluginReport};
 pub use poller::{
@@ -87,7 +90,7 @@ pub use registry::{read_image_facts, read_login, resolve_image};
 pub use sampler::SampleSources;
 pub use sessions::Sessions;
 pub use skep_state::Record;
-pub use stacks::{StackRequest, with_sent_credentials};
+pub use stacks::StackRequest;
 pub use tags::{TagSource, list_tags};
 
 /// One-off snapshots of a Swarm, for non-interactive commands.

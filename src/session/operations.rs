@@ -15,7 +15,7 @@ use skep_action::{
     plan::{self, ApprovedPlan, ApprovedStack, ReadBack, ServiceHistory, Step, Target},
 };
 use skep_cluster::{Delta, Service, ServiceId, Store};
-use skep_engine::Engine;
+use skep_engine::{Engine, EngineError};
 use skep_state::{History, SpecHistory};
 use tokio::sync::{mpsc, watch};
 
@@ -57,7 +57,34 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 const SPEC_HISTORY_DISABLED: &str = "spec history is disabled: [history] specs is false in the \
     config file";
 
-/// Fetches a service and loads its earlier specs.
+/// Fetches a service, and loads its earlier specs in the Swarm with the ID `swarm`.
+///
+/// # Errors
+/// Fails if the service can't be read. Unreadable specs only make the history incomplete.
+pub async fn read_history(
+    engine: &Engine,
+    service: ServiceId,
+    spec_store: SpecHistory,
+    swarm: String,
+) -> Result<ServiceHistory, EngineError> {
+    let target = Target::Service(service.clone());
+    let stored = tokio::task::spawn_blocking(move || {
+        if spec_store.is_enabled() {
+            spec_store.load(&swarm, &service).map_err(|error| error.to_string())
+        } else {
+            Err(SPEC_HISTORY_DISABLED.into())
+        }
+    });
+    let document = execute::read(engine, &target).await?;
+
+    let stored = stored.await.map_err(|error| error.to_string()).and_then(|stored| stored);
+    let incomplete_reason = stored.as_ref().err().cloned();
+    let mut versions = stored.unwrap_or_default();
+    versions.reverse();
+    Ok(ServiceHistory { document, versions, incomplete_reason })
+}
+
+/// Reports the result of [`read_history`] as an event.
 pub(super) fn versions(
     engine: &Engine,
     out: &EventSender,
@@ -68,26 +95,9 @@ pub(super) fn versions(
     let engine = engine.clone();
     let out = out.clone();
     tokio::spawn(async move {
-        let target = Target::Service(service.clone());
-        let stored = tokio::task::spawn_blocking(move || {
-            if spec_store.is_enabled() {
-                spec_store.load(&swarm, &service).map_err(|error| error.to_string())
-            } else {
-                Err(SPEC_HISTORY_DISABLED.into())
-            }
-        });
-        let document = execute::read(&engine, &target);
-        let document = catch_panic(&engine.endpoint().to_string(), document).await;
-        let past = document.and_then(|stored| stored).map_err(|error| error.to_string());
-        let stored = stored.await.map_err(|error| error.to_string()).and_then(|stored| stored);
-        let past = past.map(|document| {
-            let (mut versions, missing) = match stored {
-                Ok(versions) => (versions, None),
-                Err(reason) => (Vec::new(), Some(reason)),
-            };
-            versions.reverse();
-            Box::new(ServiceHistory { document, versions, incomplete_reason: missing })
-        });
+        let history = read_history(&engine, service, spec_store, swarm);
+        let history = catch_panic(&engine.endpoint().to_string(), history).await;
+        let past = history.and_then(|read| read).map(Box::new).map_err(|error| error.to_string());
         let _ = out.send(Event::Versions(token, past)).await;
     });
 }
@@ -107,7 +117,7 @@ pub(super) fn past_deploys(
             }
             let mut store = Store::default();
             store.apply(Delta::Services(services), wall_clock());
-            let mut specs = SwarmSpecs { versions: &spec_store, swarm: &swarm, store: &store };
+            let mut specs = SwarmSpecs::new(&spec_store, &swarm, &store);
             let stacks = store.relations().stacks().iter();
             Ok(stacks.flat_map(|stack| plan::past_deploys(&store, stack, &mut specs)).collect())
         });

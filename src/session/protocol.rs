@@ -17,7 +17,8 @@ use skep_action::{
 };
 use skep_cluster::{
     Container, ContainerId, Delta, Drift, EngineEvent, Entry, Leaderless, NetworkId, NodeId,
-    Period, ProblemOnset, Service, ServiceId, SwarmSettings, TagError, TagList, TaskId, Timestamp,
+    Period, ProblemOnset, Service, ServiceId, StackRemains, SwarmSettings, TagError, TagList,
+    TaskId, Timestamp,
     grant::ClusterNo,
     hosts::{DiskScope, DiskUsage, NodeFacts, NodeQuery, StoredImage, StoredVolume},
     logs::SourceError,
@@ -201,6 +202,8 @@ pub enum Command {
     Deploy(Box<ApprovedStack>),
     /// Records the input for a stack plan. Only one recording runs at a time.
     RecordStack(Token, StackRequest),
+    /// Reads what is left of the stack with this name after its removal.
+    StackRemains(String),
     /// Cancels the current recording.
     StopRecording,
     /// Lists a directory for path completion.
@@ -416,6 +419,8 @@ pub enum Event {
     PastDeploys(Token, Result<Vec<PastDeploy>, String>),
     /// The recording for a stack plan, or the Docker CLI's error message.
     StackRecorded(Token, Result<Box<Recording>, String>),
+    /// The response to [`Command::StackRemains`], with the name of the stack.
+    StackRemains(String, Result<StackRemains, String>),
     /// The entries of a directory, with a slash after subdirectories. Empty if it is unreadable.
     Directory(Token, Vec<String>),
     /// The stored list of files that each stack was last deployed from.

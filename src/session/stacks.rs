@@ -12,14 +12,15 @@ use skep_action::{
     spec::StackObject,
 };
 use skep_base::{sort::SharedSort, text::shell_quote};
-use skep_cluster::STACK_LABEL;
-use skep_engine::{Engine, EngineError};
+use skep_cluster::{Delta, Drift, STACK_LABEL, Store};
+use skep_engine::{Engine, EngineError, ServiceReader};
 use skep_state::{DeployedFiles, SpecHistory};
 use tokio::task::{JoinError, JoinSet};
 
 use crate::{
-    access::panics::catch_panic,
+    access::{clock::wall_clock, panics::catch_panic},
     content::{RecordContentError, record_content},
+    drift::compare_with_deploys,
     outbox::EventSender,
     protocol::{Event, Token},
 };
@@ -152,6 +153,46 @@ impl StackRequest {
         })
     }
 
+    /// Records the operation, and adds what skep's history knows about the stack in the Swarm with
+    /// the ID `swarm`: its drift, and the services that already have the registry credentials.
+    ///
+    /// # Errors
+    /// Fails if the Docker CLI rejects the files or an object can't be read.
+    pub async fn record_with_history(
+        &self,
+        engine: &Engine,
+        versions: SpecHistory,
+        swarm: String,
+    ) -> Result<Recording, RecordError> {
+        let mut recording = self.record(engine).await?;
+        if recording.is_standalone {
+            return Ok(recording);
+        }
+
+        // The front end's own list may lack a change that is only seconds old.
+        let mut store = Store::default();
+        if versions.is_enabled() {
+            let (services, _) = engine.services(&mut ServiceReader::default(), false).await?;
+            store.apply(Delta::Services(services.items), wall_clock());
+        }
+
+        let add_history = move || {
+            if let Some(stack) = store.relations().stack(&recording.stack) {
+                let history = (&versions, swarm.as_str());
+                let (drifts, errors) =
+                    compare_with_deploys(&store, std::iter::once(stack), history, wall_clock());
+                recording.drift = drifts.into_iter().find(Drift::has_drifted);
+                recording.history_errors = errors;
+            }
+            if recording.writes.iter().any(|write| write.credentials.is_some()) {
+                let fingerprints = versions.credential_fingerprints(&swarm);
+                recording.mark_current_credentials(&swarm, &fingerprints);
+            }
+            recording
+        };
+        Ok(tokio::task::spawn_blocking(add_history).await?)
+    }
+
     /// Records the writes that the operation would send, without changing anything.
     ///
     /// # Errors
@@ -232,25 +273,6 @@ async fn record_removal(engine: &Engine, stack: &str) -> Result<Recording, Recor
     Ok(recording)
 }
 
-/// Marks the services that already have the recorded registry credentials.
-///
-/// # Errors
-/// Fails if the blocking task panics.
-pub async fn with_sent_credentials(
-    mut recording: Recording,
-    versions: SpecHistory,
-    swarm: String,
-) -> Result<Recording, RecordError> {
-    if recording.writes.iter().all(|write| write.credentials.is_none()) {
-        return Ok(recording);
-    }
-    let compare = move || {
-        recording.mark_current_credentials(&swarm, &versions.credential_fingerprints(&swarm));
-        recording
-    };
-    Ok(tokio::task::spawn_blocking(compare).await?)
-}
-
 async fn read_all(engine: &Engine, targets: Vec<Target>) -> Result<Vec<ReadBack>, RecordError> {
     let mut found = Vec::new();
     for target in targets {
@@ -274,6 +296,17 @@ async fn record_policy_restore(
         _ => None,
     });
     Ok(Recording::restore_policies(stack, existing.collect()))
+}
+
+/// Reads what is left of a removed stack in the background, and sends the result as an event.
+pub(super) fn read_remains(engine: &Engine, out: &EventSender, stack: String) {
+    let engine = engine.clone();
+    let out = out.clone();
+    tokio::spawn(async move {
+        let read = catch_panic(&engine.endpoint().to_string(), engine.stack_remains(&stack)).await;
+        let remains = read.and_then(|read| read).map_err(|error| error.to_string());
+        let _ = out.send(Event::StackRemains(stack, remains)).await;
+    });
 }
 
 /// Maximum number of directory entries to offer as completions.
@@ -318,9 +351,7 @@ impl StackRecorder {
         let out = out.clone();
         self.0.spawn(async move {
             let endpoint = engine.endpoint().to_string();
-            let record = async {
-                with_sent_credentials(request.record(&engine).await?, versions, swarm).await
-            };
+            let record = request.record_with_history(&engine, versions, swarm);
             let recorded =
                 catch_panic(&endpoint, record).await.unwrap_or_else(|panic| Err(panic.into()));
             let recorded = recorded.map(Box::new).map_err(|error| error.to_string());

@@ -113,7 +113,7 @@ fn document(image: &str, version: u64) -> Document {
 fn roll_out(new_log: &Log) -> Driver {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("2/shop_api<enter>u<c-u>shop/api:1.9<enter>");
-    driver.respond_with_documents(vec![document("shop/api:1.8", 7)]);
+    driver.respond_with_documents(vec![document("shop/api:1.8", 42)]);
     driver.keys("y");
     let old_log = [startup(), repeated(USUAL, 3, 10), repeated("GET / 200 3ms", 60, 10)].concat();
     assert_eq!(respond(&mut driver, |_| Some(old_log.clone())), 2, "errors and requests");
@@ -123,7 +123,7 @@ fn roll_out(new_log: &Log) -> Driver {
     let mut c = released(shop(), -1).update(UpdateState::Completed, "update completed");
     c.last().update.as_mut().unwrap().completed = Some(ago(-6));
     c.last().spec = document("shop/api:1.9", 100).spec.to_string().into();
-    c.last().previous = Some(document("shop/api:1.8", 7).spec.to_string().into());
+    c.last().previous = Some(document("shop/api:1.8", 42).spec.to_string().into());
     driver.advance_secs(8);
     driver.send_deltas(c.deltas(2));
     let logs = |log: &TaskLog| Some(if is_new_task(&c, log) { new_log } else { &old_log }.clone());

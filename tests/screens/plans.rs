@@ -16,7 +16,7 @@ use crate::{
 
 fn document(name: &str) -> Document {
     Document::from_service(&json!({
-        "ID": format!("id-of-{name}"), "Version": { "Index": 7 },
+        "ID": format!("id-of-{name}"), "Version": { "Index": 42 },
         "Spec": { "Name": name, "TaskTemplate": { "ContainerSpec": { "Image": "api:1.8" } },
             "Mode": { "Replicated": { "Replicas": 3 } } },
     }))
@@ -311,7 +311,9 @@ fn selection_stays_on_the_acted_on_row_when_another_row_sorts_above_it() {
 fn many_rejections_are_summarized_in_one_line() {
     let mut driver = Driver::new(&three_services(), false);
     driver.keys("2<home><space><space><space>r");
-    driver.respond_with_documents(vec![document("api"), document("db"), document("web")]);
+    for name in ["api", "db", "web"] {
+        driver.respond_with_history(document(name), Vec::new());
+    }
     let screen = driver.screen(120, 40);
     assert!(screen.contains("api: ") || screen.contains("api has"), "{screen}");
     assert!(screen.contains("; and 1 more"), "{screen}");

@@ -40,7 +40,7 @@ fn spec(name: &str, image: &str, replicas: u64) -> Value {
 }
 
 fn object_json(name: &str, spec: Value) -> Value {
-    json!({ "ID": format!("id-of-{name}"), "Version": { "Index": 7 }, "Spec": spec })
+    json!({ "ID": format!("id-of-{name}"), "Version": { "Index": 42 }, "Spec": spec })
 }
 
 fn known_objects() -> KnownObjects {

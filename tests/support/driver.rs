@@ -8,8 +8,8 @@ use ratatui::{
     Terminal, TerminalOptions, Viewport, backend::TestBackend, buffer::Buffer, layout::Rect,
 };
 use skep::{
-    action::plan::{Document, ReadBack, ResolvedImage},
-    cluster::{Delta, RegistryError, Timestamp, hosts::NodeFacts},
+    action::plan::{Document, ReadBack, ResolvedImage, ServiceHistory},
+    cluster::{Delta, RegistryError, Timestamp, hosts::NodeFacts, spec::SpecVersion},
     commands::{cleanup_grant, shell_grant, write_grant},
     grant::ClusterNo,
     session::{
@@ -205,6 +205,17 @@ impl Driver {
     pub fn respond_with_documents(&mut self, documents: Vec<Document>) {
         let token = self.documents_request().expect("documents should have been requested");
         self.send(Event::Documents(token, Ok(documents)));
+    }
+
+    /// Responds to the most recent request for a service's history. `versions` are newest first.
+    pub fn respond_with_history(&mut self, document: Document, versions: Vec<SpecVersion>) {
+        let token = self.effects.iter().rev().find_map(|effect| match effect {
+            Effect::Session(_, Command::Versions(token, _)) => Some(*token),
+            _ => None,
+        });
+        let history = ServiceHistory { document, versions, incomplete_reason: None };
+        let token = token.expect("a history should have been requested");
+        self.send(Event::Versions(token, Ok(Box::new(history))));
     }
 
     /// Responds to the most recent read-back request with a single document.

@@ -14,7 +14,7 @@ use crate::{SOURCES, module_of, root, source_files};
 const LAYERS: &[(&str, &[&str])] = &[
     ("cluster", &["logs", ""]),
     ("engine", &["connect", ""]),
-    ("session", &["https", "access", "job", "forward", "", "observer", "terminal"]),
+    ("session", &["https", "access", "job", "forward", "", "lifecycle", "observer", "terminal"]),
     ("monitor", &["notify", ""]),
     ("commands", &["help", "cli", ""]),
 ];
@@ -27,6 +27,20 @@ const RESTRICTED_IMPORTS: &[(&str, &[&str])] = &[
     ("action::plan", &["base", "cluster", "action::spec", "action::compose"]),
     // The pure logic that tracks an applied plan. The UI uses it to show progress.
     ("action::follow", &["base", "cluster", "action::spec", "action::plan"]),
+    // The life cycle of an operation is pure. It names the commands to send, and sends none.
+    (
+        "session::lifecycle",
+        &[
+            "base",
+            "cluster",
+            "state",
+            "engine::connect",
+            "action::spec",
+            "action::plan",
+            "action::follow",
+            "session",
+        ],
+    ),
     ("session::observer", &["base", "cluster", "triage", "session"]),
     (
         "ui",
@@ -56,8 +70,6 @@ const SESSION_PROTOCOL_TYPES: &[&str] = &[
     "Event",
     "Sessions",
     "Driver",
-    "start_deploy",
-    "unchanged_records",
     "Record",
     "DeployOptions",
     "DeployedFiles",
@@ -305,7 +317,7 @@ fn clients_of_a_session_import_only_its_protocol() {
 
         let name = match path[0].as_str() {
             // These modules reach no cluster.
-            "https" | "observer" | "terminal" => return true,
+            "https" | "lifecycle" | "observer" | "terminal" => return true,
             "access" | "job" | "forward" => path.get(1),
             _ => path.first(),
         };

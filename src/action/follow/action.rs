@@ -11,7 +11,7 @@ use super::{
     unknown_outcome::{NOT_APPLIED_DETAIL, Resolution},
 };
 use crate::{
-    plan::{Change, Document, NodeChange, ReadBack, Step, Target, overrides_original},
+    plan::{Change, Document, NodeChange, Outcome, ReadBack, Step, Target, overrides_original},
     spec::StackObject,
 };
 
@@ -102,6 +102,24 @@ impl ActionTracker {
             && let Some(inherited) = earlier.canary_undo().and_then(|undo| undo.after(&self.step))
         {
             *canary_undo = Some(inherited);
+        }
+    }
+
+    /// Records the outcome of the write.
+    pub fn record_outcome(&mut self, outcome: &Outcome) {
+        self.phase = match outcome {
+            Outcome::Applied { version, .. } => return self.mark_applied(*version),
+            Outcome::Rejected(reason) => Phase::Failed(reason.clone()),
+            Outcome::Unknown(reason) => Phase::unknown(reason),
+            Outcome::Outdated(reason) => Phase::Conflicting(reason.clone()),
+            Outcome::Conflict(_) => Phase::Conflicting("changed since it was read".into()),
+        };
+
+        // A write that was not applied has started no canary to undo or to promote.
+        if let (Phase::Conflicting(_), Progress::Service { canary_undo, .. }) =
+            (&self.phase, &mut self.progress)
+        {
+            *canary_undo = None;
         }
     }
 
@@ -284,6 +302,12 @@ impl ActionTracker {
             Progress::Node(node) => node.note.as_deref(),
             Progress::Immediate => None,
         }
+    }
+
+    /// Names the services that a change to a node has left with too few tasks. The change is then
+    /// in effect, but is no success.
+    pub fn shortfall(&self) -> Option<&str> {
+        self.note().filter(|_| matches!(self.progress, Progress::Node(_)))
     }
 
     /// Returns the reason why an activated node accepts no tasks yet.

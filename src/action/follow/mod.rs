@@ -7,6 +7,7 @@
 mod action;
 mod canary;
 mod diagnosis;
+mod goal;
 mod maintenance;
 mod node;
 mod phase;
@@ -19,6 +20,7 @@ mod verify;
 
 pub use action::ActionTracker;
 pub use canary::{CanaryStatus, NextStep};
+pub use goal::Removal;
 pub use maintenance::{MaintenanceStatus, MaintenanceTracker};
 pub use node::Unready;
 pub use phase::Phase;

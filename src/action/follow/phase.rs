@@ -17,6 +17,8 @@ pub enum Phase {
     Done,
     /// The action failed with this message.
     Failed(String),
+    /// The write was not applied, because someone else had changed or removed the object.
+    Conflicting(String),
     /// A later write replaced the change before it could succeed or fail.
     Superseded(String),
     /// The write may or may not have been applied.
@@ -32,14 +34,16 @@ impl Phase {
     /// Returns the reason why the action ended without success, if it did.
     pub fn failure(&self) -> Option<&str> {
         match self {
-            Self::Failed(reason) | Self::Superseded(reason) => Some(reason),
+            Self::Failed(reason) | Self::Conflicting(reason) | Self::Superseded(reason) => {
+                Some(reason)
+            }
             _ => None,
         }
     }
 
     /// Returns true if the action has ended, successfully or not.
     pub fn is_finished(&self) -> bool {
-        matches!(self, Self::Done | Self::Failed(_) | Self::Superseded(_))
+        *self == Self::Done || self.failure().is_some()
     }
 }
 

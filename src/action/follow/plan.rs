@@ -11,18 +11,21 @@ use std::time::Duration;
 
 use serde_json::Value;
 use skep_cluster::{
-    AuditResult, Service, Store, TaskState, Timestamp, history::confirmed_crash_loop,
+    AuditResult, Service, StackRemains, Store, TaskState, Timestamp, history::confirmed_crash_loop,
 };
 
 use super::{
     ActionTracker, Phase, ResolvedOutcome,
     action::LISTING_TIMEOUT,
+    goal::{Removal, RemovalState, deviation},
     is_intact,
     sequence::{Sequence, Services},
     unknown_outcome::{LATE_WRITE_WINDOW, NOT_APPLIED_DETAIL},
 };
 use crate::{
-    plan::{ApprovedStack, Dependency, Document, Gate, Outcome, Step, Target, WrittenObjects},
+    plan::{
+        ApprovedStack, Dependency, Document, Gate, Outcome, StackGoal, Step, Target, WrittenObjects,
+    },
     spec::StackObject,
 };
 
@@ -88,7 +91,7 @@ pub enum StopCause {
     },
     /// The write was applied, but its response was lost.
     ResponseLost,
-    /// In a sequential plan, a service that the next stage waits for has failed.
+    /// A service that the next stage waits for has failed, or a removed stack has services again.
     NotConverged,
 }
 
@@ -114,6 +117,10 @@ pub struct PlanTracker {
     pub has_new_errors: bool,
     /// A tracker for each written service whose new version has reached the store.
     pub services: Vec<ActionTracker>,
+    /// The progress of a stack's removal after its last write.
+    pub removal: Removal,
+    /// The state that has yet to be observed.
+    goal: Option<StackGoal>,
     steps: Vec<Step>,
     /// Number of steps that have an outcome.
     finished_steps: usize,
@@ -138,6 +145,8 @@ impl PlanTracker {
             audit_error: None,
             has_new_errors: false,
             services: Vec::new(),
+            removal: Removal::default(),
+            goal: None,
             is_canary: steps.iter().any(|step| step.change.is_canary()),
             steps,
             finished_steps: 0,
@@ -155,6 +164,64 @@ impl PlanTracker {
     pub fn waiting_for(mut self, steps: Vec<Step>) -> Self {
         self.awaited.extend(steps);
         self
+    }
+
+    /// Reports success only once `goal` has been observed.
+    #[must_use]
+    pub fn with_goal(self, goal: Option<StackGoal>) -> Self {
+        Self { goal, ..self }
+    }
+
+    /// Returns the goal if nothing else keeps the plan from being done.
+    fn due_goal(&self) -> Option<&StackGoal> {
+        let has_converged = self.stop.is_none()
+            && self.all_steps_finished()
+            && self.awaited.is_empty()
+            && self.unconverged().next().is_none();
+        self.goal.as_ref().filter(|_| has_converged)
+    }
+
+    /// Fails each service of a deploy that someone else has changed or removed in the meantime.
+    fn check_deployed_specs(&mut self, store: &Store) {
+        let is_due = matches!(self.due_goal(), Some(StackGoal::Deployed(_)));
+        let goal = self.goal.take_if(|_| is_due && store.services_known());
+        let Some(StackGoal::Deployed(steps)) = goal else { return };
+
+        for step in steps {
+            let Some(reason) = deviation(&step, find_service(&step, store)) else { continue };
+            let mut tracker = ActionTracker::new(&step, self.started_at);
+            tracker.phase = Phase::Superseded(reason);
+            self.services.retain(|service| service.name != step.name);
+            self.services.push(tracker);
+        }
+    }
+
+    /// Returns the name of a removed stack if its remains must be read now. The caller passes the
+    /// result to [`Self::record_remains`].
+    pub fn take_due_read(&mut self, now: Timestamp) -> Option<String> {
+        let stack = self.removed_stack()?.to_owned();
+        self.removal.take_due_read(now).then_some(stack)
+    }
+
+    /// Returns the name of the stack whose removal has been written, and is not yet observed.
+    pub fn removed_stack(&self) -> Option<&str> {
+        let StackGoal::Removed(stack) = self.due_goal()? else { return None };
+        Some(stack)
+    }
+
+    /// Records what remains of the removed stack.
+    pub fn record_remains(&mut self, reading: Result<StackRemains, String>) {
+        let Some(title) = self.removed_stack().map(|stack| format!("remove stack {stack}")) else {
+            return;
+        };
+        match self.removal.record(reading, &self.steps) {
+            RemovalState::InProgress => {}
+            RemovalState::Done => self.goal = None,
+            RemovalState::Failed(reason) => {
+                let index = self.steps.len();
+                self.stop = Some(Stop { title, reason, cause: StopCause::NotConverged, index });
+            }
+        }
     }
 
     /// Takes over a sequential plan. The caller sends whatever [`Self::take_due_step`] returns.
@@ -356,6 +423,7 @@ impl PlanTracker {
         }
         self.stall = if is_progressing { None } else { Some(self.extend_stall(store, now)) };
         self.check_gate(store);
+        self.check_deployed_specs(store);
     }
 
     /// Starts a tracker for each awaited service that the store lists in its written version.
@@ -428,6 +496,7 @@ impl PlanTracker {
         let gives_up = self.has_failed_service() || self.stall.is_some_and(|s| s.is_hopeless);
         self.all_steps_finished()
             && self.awaited.is_empty()
+            && self.due_goal().is_none()
             && self.unfinished().all(|service| gives_up && service.is_stalled())
     }
 
@@ -529,6 +598,14 @@ impl PlanTracker {
         let is_undoable = self.all_steps_finished()
             && (self.is_canary || self.has_new_errors || self.has_failures_or_failing_tasks());
         (is_undoable && !self.written.is_empty()).then_some(&self.written)
+    }
+
+    /// Returns the names of the healthy services that the plan has created. An undo removes them.
+    pub fn healthy_new_services(&self) -> Vec<&str> {
+        let healthy = (self.services.iter())
+            .filter(|service| matches!(service.phase, Phase::Done | Phase::Verifying(_)));
+        let names = healthy.map(|service| service.name.as_str());
+        names.filter(|name| self.written.created_service(name)).collect()
     }
 
     /// Returns true if this is or was a canary rollout.

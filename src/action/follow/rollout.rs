@@ -8,7 +8,7 @@ use skep_cluster::{
     Clock, RestartCondition, Service, Store, Task, TaskId, TaskState, Timestamp, UpdateState,
     UpdateStatus,
     history::{CrashLimits, ServiceHistory, confirmed_crash_loop, exited_prematurely},
-    spec::same_spec,
+    spec::{same_spec, without_scale},
 };
 
 use super::{
@@ -450,7 +450,10 @@ fn difference_from_plan(step: &Step, service: &Service) -> Option<String> {
     // Every spec has a name, so a missing name means that the spec was not reported.
     current.get("Name")?;
     let previous = service.previous.as_deref().and_then(|spec| serde_json::from_str(spec).ok());
+    // A deploy leaves it to others, such as an autoscaler, to change the replica count later.
     let has_change = is_only_write(step, previous.as_ref())
-        || contains_change(&step.before, &step.after, &current);
+        || contains_change(&step.before, &step.after, &current)
+        || step.change.is_deploy()
+            && contains_change(&step.before, &without_scale(&step.after), &current);
     (!has_change).then(|| describe_difference(&step.after, &current))
 }

@@ -44,7 +44,7 @@ use skep_cluster::{
     spec::same_spec,
 };
 
-use crate::spec::{Adjustment, DiffLine, StackObject, VolumeChange, diff, rebase::rebase};
+use crate::spec::{Adjustment, DiffLine, StackObject, VolumeChange, diff};
 pub use document::{Document, DocumentError, ReadBack};
 pub use editable::{from_editable, locate_refusal, to_editable};
 pub(crate) use effects::placement::explain_shortage;
@@ -64,6 +64,7 @@ pub use operation::{
     Request, RolloutRole, ScaleError, ScaleTo, Targets, diff_labels, format_labels, parse_labels,
 };
 pub use outcome::Outcome;
+use outdated::{Churn, TaskImpact};
 pub use outline::{
     Level, ObjectChange, OutlineLine, PlanOutline, ServiceRow, Suggestion, TableLine, Verdict,
     table_lines,
@@ -88,9 +89,9 @@ pub use stack::{
     ContentRequest, ContentSource, CreatedIds, CredentialHasher, Credentials, Dependency,
     DependencyFailure, DotEnv, ForeignNetwork, Gate, KnownObjects, Readiness, RecordedWrite,
     Recording, Rotation, SilenceError, SilenceRequest, SkipReason, StackAction, StackChange,
-    StackPlan, StackWarning, Stage, UnsetVariables, WriteTarget, WrittenObjects, config_in_use,
-    container_names, id_of, ignored_key_warnings, matches_write, name_of, separate_harmless_keys,
-    unused_networks,
+    StackGoal, StackPlan, StackWarning, Stage, UnsetVariables, WriteTarget, WrittenObjects,
+    config_in_use, container_names, id_of, ignored_key_warnings, matches_write, name_of,
+    separate_harmless_keys, unused_networks,
 };
 pub use swarm::{ApprovedSwarmChange, SwarmChange, SwarmReport, TokenRotation};
 pub use tag_check::{
@@ -100,7 +101,10 @@ pub use target::Target;
 use target::TargetNames;
 pub use warning::{Consequence, Impact, OnFailure, Risk, Severity, Warning, WarningKey};
 
-use std::{cmp::Reverse, collections::HashSet};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, HashSet},
+};
 
 use serde_json::Value;
 
@@ -171,14 +175,6 @@ impl Step {
         is_same_version || same_spec(&current.spec, &self.before)
     }
 
-    /// Returns the change to plan after someone else has modified the object. An edited spec is
-    /// rebased so that only the user's edits are applied.
-    pub fn rebased_change(&self, current: &Document) -> Change {
-        let Some(edited) = self.change.edited_spec() else { return self.change.clone() };
-        let rebased = Change::Spec(Box::new(rebase(&self.before, edited, &current.spec)));
-        rebased.with_modifiers_of(&self.change)
-    }
-
     /// Returns true if the step may change the ports that a service opens or is expected to open.
     pub fn may_change_ports(&self) -> bool {
         let parts = ["TaskTemplate", "EndpointSpec", "Labels"];
@@ -200,6 +196,13 @@ impl Step {
         } else {
             Change::Undo(Box::new(self.after.clone()), Box::new(self.before.clone()))
         }
+    }
+
+    /// Like [`Self::reverting_change`], with the previous spec that `store` has for the service.
+    pub fn reverting_change_in(&self, store: &Store) -> Change {
+        let service = self.target.service().and_then(|id| store.service(id));
+        let previous = service.and_then(|service| service.previous.as_deref());
+        self.reverting_change(previous.and_then(|spec| serde_json::from_str(spec).ok()).as_ref())
     }
 
     /// Returns a short description of the step, such as `scale web 3 → 5`.
@@ -268,9 +271,11 @@ pub enum Confirmation {
 /// The reason that a plan was not approved.
 #[derive(Clone, Copy, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum ApprovalError {
-    /// The plan is empty, or the confirmation does not match.
     #[error("the confirmation does not match")]
     NotConfirmed,
+    /// The plan is empty or blocked.
+    #[error("the plan can't be applied")]
+    NotApplicable,
     /// The grant belongs to a different cluster.
     #[error("the plan is for a different cluster")]
     WrongCluster,
@@ -286,10 +291,11 @@ pub struct Plan {
     documents: Vec<Document>,
     /// The uptime and the number of stopped or replaced tasks for each step.
     effects: Vec<(Uptime, u64)>,
-    /// The number of running tasks that stop without a replacement.
-    stopped_tasks: u64,
-    /// The number of running tasks that are replaced or stopped.
-    restarted_tasks: u64,
+    /// The effect on the tasks of each service, by the service's name.
+    task_impacts: BTreeMap<String, TaskImpact>,
+    churn: Churn,
+    is_all_or_nothing: bool,
+    verb: &'static str,
     /// For a demotion, the number of reachable managers that remain.
     remaining_managers: Option<usize>,
     /// Warnings that the operator has seen in earlier versions of this plan.
@@ -320,25 +326,29 @@ impl ApprovedPlan {
     }
 }
 
-/// Returns the spec that `change` gives `document`, and the fields that the engine will store
-/// differently. `batch` holds all objects of the plan.
+/// Returns what `change` means for `document`, the spec that results, and the fields that the engine
+/// will store differently. `batch` holds all objects of the plan.
 fn checked_spec(
     change: &Change,
     document: &Document,
     batch: &[Document],
     store: &Store,
-) -> Result<(Value, Vec<Adjustment>), Refusal> {
+) -> Result<(Change, Value, Vec<Adjustment>), Refusal> {
     let service = document.target.service().and_then(|id| store.service(id));
     if service.is_some_and(Service::is_one_off) && !change.is_removal() {
         return Err(Refusal::OneOff);
     }
+
+    let change = change.for_object(document, store)?;
     let operation = change.operation();
     operation.check(document, store)?;
     let mut after = change.apply(document)?;
     let adjustments = operation.validate(document, &mut after, store)?;
     check_ports_available(document, batch, &after, store)?;
     transfer::check_stale_use(&document.spec, &after, store)?;
-    Ok((after, adjustments))
+
+    drop(operation);
+    Ok((change, after, adjustments))
 }
 
 impl Plan {
@@ -348,8 +358,10 @@ impl Plan {
             cluster,
             documents: Vec::new(),
             effects: Vec::new(),
-            stopped_tasks: 0,
-            restarted_tasks: 0,
+            task_impacts: BTreeMap::new(),
+            churn: Churn::default(),
+            verb: change.verb(),
+            is_all_or_nothing: change.is_all_or_nothing(),
             remaining_managers: None,
             seen_warnings: HashSet::new(),
             title: String::new(),
@@ -374,18 +386,20 @@ impl Plan {
         for document in documents {
             let store = simulated.as_ref().map_or(store, |(_, simulated)| simulated);
             let names = TargetNames::new(document, store);
-            let (after, adjustments) = match checked_spec(change, document, documents, store) {
-                Ok(checked) => checked,
-                Err(reason) => {
-                    let name = names.display;
-                    plan.skipped.push(Skipped { name, reason, is_carried_over: false });
-                    continue;
-                }
-            };
+            let (change, after, adjustments) =
+                match checked_spec(change, document, documents, store) {
+                    Ok(checked) => checked,
+                    Err(reason) => {
+                        let target = document.target.clone();
+                        plan.skipped.push(Skipped { target, name: names.display, reason });
+                        continue;
+                    }
+                };
             let prediction = change.predict(document, &after, store);
             if prediction.is_dangerous() {
                 plan.confirm = ConfirmMode::Type(names.confirmation.clone());
             }
+            plan.record_task_impact(&names.display, &prediction, store);
             let object = is_batch.then(|| names.display.clone());
             let volumes = VolumeChange::find(&after, &[&document.spec]);
             let risks = (prediction.risks.into_iter())
@@ -402,8 +416,6 @@ impl Plan {
             plan.query.merge(prediction.query);
             quorum_risk = prediction.quorum_risk;
             plan.remaining_managers = prediction.remaining_managers.or(plan.remaining_managers);
-            plan.stopped_tasks += prediction.stops;
-            plan.restarted_tasks += prediction.restarts;
             plan.effects.push((prediction.uptime, prediction.restarts.max(prediction.stops)));
             plan.documents.push(document.clone());
             plan.steps.push(Step {
@@ -411,10 +423,10 @@ impl Plan {
                 name: names.display,
                 confirm_name: names.confirmation,
                 version: document.version,
-                change: change.clone(),
                 diff: diff::specs(&document.spec, &after),
                 task_summary: prediction.summary,
                 command: change.command(document, &names.argument, &after),
+                change,
                 before: document.spec.clone(),
                 after,
                 evictions: prediction.leaving,
@@ -425,6 +437,7 @@ impl Plan {
                 change.simulate(std::slice::from_ref(document), simulated);
             }
         }
+        plan.churn = Churn::observe(plan.task_impacts.keys().map(String::as_str), store);
         plan.warnings.extend(quorum_risk.map(Warning::from));
         let services =
             plan.steps.iter().filter(|step| step.target.kind() == StackObject::Service.as_str());
@@ -454,7 +467,7 @@ impl Plan {
             _ => {
                 let count = plan.confirm_name();
                 if plan.confirm != ConfirmMode::Yes
-                    || plan.restarted_tasks + plan.stopped_tasks > 0
+                    || plan.task_impacts.values().any(TaskImpact::stops_tasks)
                     || change.is_removal()
                 {
                     plan.confirm = ConfirmMode::Type(count.clone());
@@ -482,9 +495,36 @@ impl Plan {
         self.warnings.shared_sort_by_key(|warning| Reverse(warning.severity()));
     }
 
+    /// Returns the phrase that precedes an object's name in a title, such as `update image of`.
+    pub fn verb(&self) -> &'static str {
+        self.verb
+    }
+
     /// Returns true if there is nothing to apply.
     pub fn is_empty(&self) -> bool {
         self.steps.is_empty()
+    }
+
+    /// Marks the objects as the members of a stack, which the user has not named one by one. Those
+    /// that the change does not apply to are then skipped.
+    #[must_use]
+    pub fn for_members_of_stack(self) -> Self {
+        Self { is_all_or_nothing: false, ..self }
+    }
+
+    /// Returns the refused objects that keep the plan from being applied to the others.
+    pub fn blockers(&self) -> impl Iterator<Item = &Skipped> {
+        self.skipped.iter().filter(|skipped| match skipped.reason {
+            Refusal::NoEffect(_) => false,
+            // The rest of an application must not start without its database.
+            Refusal::DataNodeUnavailable(_) => true,
+            _ => self.is_all_or_nothing,
+        })
+    }
+
+    /// Returns true if the plan has something to write, and nothing blocks that.
+    pub fn can_be_applied(&self) -> bool {
+        !self.is_empty() && self.blockers().next().is_none()
     }
 
     /// Returns the stack that has the targets of all steps, if there is one.
@@ -506,7 +546,8 @@ impl Plan {
     /// Approves the plan for execution.
     ///
     /// # Errors
-    /// Fails if the grant is for another cluster, the confirmation is wrong, or the plan is empty.
+    /// Fails if the grant is for another cluster, the confirmation is wrong, or the plan is empty
+    /// or blocked.
     pub fn approve(
         self,
         grant: &WriteGrant,
@@ -517,10 +558,9 @@ impl Plan {
             grant,
             confirmation,
         )?;
-        if self.is_empty() {
-            Err(ApprovalError::NotConfirmed)
-        } else {
-            Ok(ApprovedPlan { plan: Box::new(self) })
+        if !self.can_be_applied() {
+            return Err(ApprovalError::NotApplicable);
         }
+        Ok(ApprovedPlan { plan: Box::new(self) })
     }
 }

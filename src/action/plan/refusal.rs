@@ -4,7 +4,7 @@ use std::fmt;
 
 use skep_cluster::volumes::Copies;
 
-use super::{DocumentError, transfer::StaleUse};
+use super::{DocumentError, Target, transfer::StaleUse};
 use crate::spec::{Adjustment, ImageError, Rejection};
 
 /// The reason why a change can't be planned for an object.
@@ -71,6 +71,9 @@ pub enum Refusal {
          its engine"
     )]
     NodeIsReady,
+    /// Holds the commands that finish and undo the drain.
+    #[error("a graceful drain of this node is unfinished. {0}")]
+    UnfinishedDrain(String),
     #[error(transparent)]
     StaleVolume(#[from] StaleUse),
     #[error(transparent)]
@@ -79,6 +82,18 @@ pub enum Refusal {
     InvalidSpec(#[from] Rejection),
     #[error(transparent)]
     Malformed(#[from] DocumentError),
+}
+
+impl Refusal {
+    /// Returns true if the object needs no write, which is a success.
+    pub fn is_already_so(&self) -> bool {
+        matches!(self, Self::NoEffect(_))
+    }
+
+    /// Returns true if a stop leaves the service alone on purpose, which is no failure.
+    pub fn is_exemption(&self) -> bool {
+        matches!(self, Self::StartWouldRerunJob | Self::StartWouldRerunTask)
+    }
 }
 
 /// The reason why a stopped service can't start next to its data.
@@ -121,6 +136,10 @@ pub enum NoPreviousSpec {
     NotStored,
     #[error("a drain or a rebalance has replaced it with a temporary spec")]
     Temporary,
+    #[error("it is a temporary one, and skep has no earlier spec on record. Use an update instead")]
+    TemporaryAndUnrecorded,
+    #[error("it is identical, as it is after renewing a login. Use an update instead")]
+    Identical,
     #[error("a drain or a rebalance of the service is unfinished")]
     Moving,
 }
@@ -128,16 +147,14 @@ pub enum NoPreviousSpec {
 /// An object that was left out of a plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Skipped {
+    pub target: Target,
     /// The object's display name.
     pub name: String,
     pub reason: Refusal,
-    /// True if an earlier version of the plan skipped the object, and it was not read again.
-    pub is_carried_over: bool,
 }
 
 impl fmt::Display for Skipped {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let suffix = if self.is_carried_over { " (when first planned)" } else { "" };
-        write!(f, "{}: {}{suffix}", self.name, self.reason)
+        write!(f, "{}: {}", self.name, self.reason)
     }
 }

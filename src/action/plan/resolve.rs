@@ -3,9 +3,7 @@
 //! Planning performs no I/O, so a plan that sets an image is built twice. The first plan names the
 //! image to resolve, and the second includes the result.
 
-use skep_cluster::Store;
-
-use super::{Change, Document, Plan, Refusal, ResolvedImage, RolloutRole, Step, Target};
+use super::{Change, Document, Plan, Refusal, RolloutRole, Step, Target};
 use crate::spec::image::image_of;
 
 impl Change {
@@ -42,16 +40,5 @@ impl Plan {
     pub fn unresolved_image(&self) -> Option<&str> {
         let unresolved = self.steps.iter().filter(|step| step.change.resolved_image().is_none());
         unresolved.filter_map(Step::new_image).next()
-    }
-
-    /// Plans the same change again with the result of resolving [`Plan::unresolved_image`].
-    #[must_use]
-    pub fn with_resolved_image(self, resolved: ResolvedImage, store: &Store) -> Self {
-        let Some((documents, change)) = self.inputs() else { return self };
-        let (inner, canary) = change.split_canary();
-        let change = Change::Resolved(Box::new(inner.clone()), Box::new(resolved));
-        let mut plan = Self::new(self.cluster, documents, &change.with_canary(canary), store);
-        plan.skipped.splice(0..0, self.skipped);
-        plan
     }
 }

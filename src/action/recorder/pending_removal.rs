@@ -64,9 +64,10 @@ async fn wait_for_networks(engine: &Engine, stack: &str, networks: &[String]) ->
     let started_at = Instant::now();
     let mut last_task_seen = None;
     while !networks.is_empty() && started_at.elapsed() < REMOVAL_TIMEOUT {
-        match engine.count_remaining_tasks(stack).await {
-            Ok((1.., _)) => last_task_seen = Some(Instant::now()),
-            Ok((0, _)) if last_task_seen.is_some_and(|at| at.elapsed() < NETWORK_GRACE_PERIOD) => {
+        let remaining = engine.remaining_tasks(stack).await;
+        match remaining.map(|tasks| tasks.iter().any(|task| task.down_node.is_none())) {
+            Ok(true) => last_task_seen = Some(Instant::now()),
+            Ok(false) if last_task_seen.is_some_and(|at| at.elapsed() < NETWORK_GRACE_PERIOD) => {
                 if !any_network_exists(engine, networks).await.unwrap_or(true) {
                     break;
                 }

@@ -9,10 +9,7 @@ use skep_action::{
     audit::Audit,
     plan::{ShellPlan, task::find_task},
 };
-use skep_cluster::{
-    NodeId,
-    grant::{ClusterNo, ShellGrant},
-};
+use skep_cluster::{NodeId, grant::ShellGrant};
 use skep_config::FailOn;
 use skep_engine::{
     Engine, Probe,
@@ -30,16 +27,14 @@ use tokio::sync::mpsc;
 
 use self::shell_cleanup::print_shell_events;
 pub use self::shell_cleanup::terminate_shells;
-use crate::{
-    shared::{
-        apply::{PlanOutput, Reviewer},
-        error::{NOT_STARTED, READ_ONLY, UNREACHABLE, WithExitCode},
-        output::print_notices,
-        read_swarms::{LoadedCluster, load_cluster, single_cluster},
-        target::warn_about_ignored_variables,
-        user::whoami,
-    },
-    shell_grant,
+use crate::shared::{
+    apply::{PlanOutput, Reviewer},
+    error::{NOT_STARTED, READ_ONLY, UNREACHABLE, WithExitCode},
+    grants::command_grant,
+    output::print_notices,
+    read_swarms::{LoadedCluster, load_cluster, single_cluster},
+    target::warn_about_ignored_variables,
+    user::whoami,
 };
 
 /// How long to wait on exit for processes in the container to be terminated.
@@ -67,7 +62,7 @@ pub async fn run(
 ) -> Result<u8> {
     print_notices(&choice.notices);
     let cluster = single_cluster(choice.clusters, "exec")?;
-    let grant = shell_grant(ClusterNo(0), cluster.read_only, cluster.production);
+    let grant = command_grant(&cluster, options.yes);
     let grant =
         grant.context("can't run commands in containers in read-only mode").exit_code(READ_ONLY)?;
     // The target is not announced, because stderr belongs to the command.

@@ -3,10 +3,7 @@
 use anyhow::{Context, Result, anyhow, bail};
 use serde_json::{Value, json};
 use skep_action::plan::{ApprovedProbes, ProbePlan};
-use skep_cluster::{
-    Network, NetworkId, Store,
-    grant::{ClusterNo, ShellGrant},
-};
+use skep_cluster::{Network, NetworkId, Store, grant::ShellGrant};
 use skep_engine::connect::{ClusterSelection, ClusterTarget};
 use skep_session::{
     ProbeResults, access::ShellStarter, add_standalone_containers, check_networks, run_probes,
@@ -20,7 +17,7 @@ use crate::{
     shared::{
         apply::{PlanOutput, Reviewer},
         error::{READ_ONLY, UNKNOWN, USAGE, WithExitCode},
-        grants::shell_grant,
+        grants::command_grant,
         node_session::NodeSession,
         output::{print, print_notices, print_wrapped},
         read_swarms::single_cluster,
@@ -42,7 +39,7 @@ pub async fn run(
 ) -> Result<u8> {
     print_notices(&choice.notices);
     let cluster = single_cluster(choice.clusters, "network check")?;
-    let grant = shell_grant(ClusterNo(0), cluster.read_only, cluster.production);
+    let grant = args.probe.then(|| command_grant(&cluster, args.yes)).flatten();
     if args.probe && grant.is_none() {
         let error = anyhow!("read-only: probes run commands in containers. Omit --probe.");
         return Err(error).exit_code(READ_ONLY);

@@ -13,15 +13,16 @@ use skep_action::{
 use skep_base::{sort::SharedSort, text::clean};
 use skep_cluster::{Network, StatePart, Store};
 use skep_engine::connect::ClusterSelection;
+use skep_session::lifecycle::{ChangeRequest, Scope};
 use skep_state::History;
 
 use super::service::list::{FilterKey, has_label, id_lines, json_lines, parse_filters};
 use crate::{
     cli::{ApplyArgs, ListArgs, NetworkCreateArgs},
     shared::{
-        apply::{PlanApplier, PlanInput, load},
+        apply::{PlanApplier, load},
         output::{print, print_notices},
-        read_swarms::{LoadedCluster, single_cluster},
+        read_swarms::single_cluster,
         table::{format_columns, json_text},
     },
     snapshot::{network_json, time_json},
@@ -82,8 +83,8 @@ pub async fn create(
     };
     let (document, change) = network.into_change();
     let mut applier = PlanApplier::new(choice, "network create", history, &args.options)?;
-    let input = async |_: &LoadedCluster| Ok(PlanInput::new(document, change));
-    Ok(applier.plan_and_apply(input).await?.code())
+    let request = ChangeRequest::new(Scope::Document(document.into()), change);
+    Ok(applier.run(|_| Ok(request.into())).await?.code())
 }
 
 fn to_map(entries: &[String]) -> BTreeMap<String, String> {
@@ -112,6 +113,5 @@ pub async fn remove(
         Ok(targets)
     };
     let mut applier = PlanApplier::new(choice, "network rm", history, options)?;
-    applier.is_all_or_nothing = true;
-    Ok(applier.apply_change(find, &Change::Remove).await?.code())
+    Ok(applier.apply_change(find, Change::Remove).await?.code())
 }

@@ -2,26 +2,25 @@
 
 pub(super) mod logs;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use skep_action::{
     execute::read,
     plan::{
-        Change, NodeChange, Plan, Step,
-        maintenance::{Maintenance, MaintenanceError, MaintenancePlan},
+        Change, NodeChange, Step, Target,
+        maintenance::{Maintenance, MaintenancePlan, MaintenanceRequest},
     },
 };
 use skep_base::text::pluralize;
 use skep_cluster::{Availability, NodeId, Store, grant::ClusterNo};
 use skep_engine::connect::ClusterSelection;
+use skep_session::lifecycle::Request;
 use skep_state::History;
 
 use super::shared::apply::maintenance::report_unfinished;
 use crate::{
     cli::AvailabilityCommand,
     shared::{
-        apply::{
-            ApplyOutcome, NOT_APPLIED, PlanApplier, load, look_up, read_documents, recovery_hint,
-        },
+        apply::{ApplyOutcome, PlanApplier, load},
         error::{USAGE, WithExitCode},
         node_names::select_nodes,
         output::print_notices,
@@ -38,15 +37,13 @@ pub async fn run(
     let (AvailabilityCommand::Drain { name, apply, .. }
     | AvailabilityCommand::Activate { name, apply, .. }) = command;
     let mut applier = PlanApplier::new(choice, "node", history, apply)?;
-    let mut loaded = applier.signals.or_exit(load(&applier.cluster)).await??;
-    let node = find_node(&loaded.store, name)?;
     let outcome = match command {
         AvailabilityCommand::Drain { graceful: true, .. } => {
-            drain_gracefully(&mut applier, &mut loaded, node).await?
+            drain_gracefully(&mut applier, name).await?
         }
-        AvailabilityCommand::Drain { .. } => drain(&mut applier, &mut loaded, node).await?,
+        AvailabilityCommand::Drain { .. } => drain(&mut applier, name).await?,
         AvailabilityCommand::Activate { detach, .. } => {
-            activate(&mut applier, &mut loaded, node, !detach && !apply.confirm.dry_run).await?
+            activate(&mut applier, name, !detach && !apply.confirm.dry_run).await?
         }
     };
     Ok(outcome.code())
@@ -70,69 +67,42 @@ fn availability(to: Availability) -> Change {
     Change::Node(NodeChange::Availability(to))
 }
 
-async fn drain(
-    applier: &mut PlanApplier,
-    loaded: &mut LoadedCluster,
-    node: NodeId,
-) -> Result<ApplyOutcome> {
-    let store = &loaded.store;
-    if is_unfinished(&node, store) {
-        let hint = recovery_hint(&Maintenance::Drain(node), store);
-        bail!("{NOT_APPLIED}: a graceful drain of this node is unfinished. {hint}");
-    }
-    let documents = read_documents(&loaded.engine, &[node.into()]).await?;
-    let make_plan = |store: &Store| {
-        Plan::new(ClusterNo(0), &documents, &availability(Availability::Drain), store)
-    };
-    let query = make_plan(store).query;
-    applier.signals.or_exit(look_up(&applier.cluster, loaded, &query)).await?;
-    let plan = make_plan(&loaded.store);
-    let step = plan.steps.first().cloned();
-    match (applier.apply(plan, &loaded.store).await?, step) {
-        (ApplyOutcome::Converged, Some(step)) => {
+async fn drain(applier: &mut PlanApplier, name: &str) -> Result<ApplyOutcome> {
+    let find = |store: &Store| Ok(vec![Target::from(find_node(store, name)?)]);
+    let outcome = applier.apply_change(find, availability(Availability::Drain)).await?;
+    match applier.runner.tracker.steps().first().cloned() {
+        Some(step) if outcome == ApplyOutcome::Converged => {
             applier.follow_node(&step, step.version + 1, "all tasks have left").await
         }
-        (outcome, _) => Ok(outcome),
+        _ => Ok(outcome),
     }
 }
 
-async fn drain_gracefully(
-    applier: &mut PlanApplier,
-    loaded: &mut LoadedCluster,
-    node: NodeId,
-) -> Result<ApplyOutcome> {
-    let store = &loaded.store;
-    let plan = match MaintenancePlan::drain(ClusterNo(0), &node, store) {
-        Err(reason @ MaintenanceError::AlreadyDrained(_)) => {
-            print_notices(&[reason.to_string()]);
-            return Ok(ApplyOutcome::NoChanges);
-        }
-        plan => plan.context(NOT_APPLIED)?,
+async fn drain_gracefully(applier: &mut PlanApplier, name: &str) -> Result<ApplyOutcome> {
+    let request = |loaded: &LoadedCluster| {
+        let node = find_node(&loaded.store, name)?;
+        report_unfinished(&Maintenance::Drain(node.clone()), &loaded.store);
+        Ok(Request::Maintenance(MaintenanceRequest::Drain(node)))
     };
-    report_unfinished(&plan.goal.operation, store);
-    applier.apply_maintenance(plan, loaded).await
+    applier.run(request).await
 }
 
 /// Undoes an unfinished drain of the node, and then activates the node. If `waits` is set, also
 /// waits for a node that was already active, so that a script can run the command again.
-async fn activate(
-    applier: &mut PlanApplier,
-    loaded: &mut LoadedCluster,
-    node: NodeId,
-    waits: bool,
-) -> Result<ApplyOutcome> {
-    let store = &loaded.store;
-    if is_unfinished(&node, store) {
-        let operation = Maintenance::Drain(node.clone());
-        let plan = MaintenancePlan::undo(ClusterNo(0), operation, store).context(NOT_APPLIED)?;
-        let outcome = applier.apply_maintenance(plan, loaded).await?;
+async fn activate(applier: &mut PlanApplier, name: &str, waits: bool) -> Result<ApplyOutcome> {
+    let mut loaded = applier.signals.or_exit(load(&applier.cluster)).await??;
+    let node = find_node(&loaded.store, name)?;
+    if is_unfinished(&node, &loaded.store) {
+        let undo = MaintenanceRequest::Undo(Maintenance::Drain(node.clone()));
+        let outcome = applier.run(|_| Ok(Request::Maintenance(undo))).await?;
         if outcome != ApplyOutcome::Converged || loaded.store.node(&node).is_none() {
             return Ok(outcome);
         }
     }
     let change = availability(Availability::Active);
-    let outcome = applier.apply_change(|_| Ok(vec![node.clone().into()]), &change).await?;
+    let outcome = applier.apply_change(|_| Ok(vec![node.clone().into()]), change.clone()).await?;
     if waits && matches!(outcome, ApplyOutcome::Converged | ApplyOutcome::NoChanges) {
+        loaded.engine.restart_overall_timeout();
         let document = read(&loaded.engine, &node.into()).await?;
         let step = Step { change, ..Step::unchanged(&document) };
         applier.follow_node(&step, document.version, "ready").await?;

@@ -72,8 +72,7 @@ pub async fn run(
         ServiceCommand::Start { names, options, .. } => (Change::StartUnpinned, names, options),
     };
     let mut applier = PlanApplier::for_cluster(cluster(choice)?, history, options)?;
-    applier.is_all_or_nothing = change.is_removal();
-    Ok(applier.apply_change(|store| find_services(names, store), &change).await?.code())
+    Ok(applier.apply_change(|store| find_services(names, store), change).await?.code())
 }
 
 /// Looks up a service by name, by ID or by short ID.

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use skep_action::plan::{Content, ContentAction, ContentKind, ContentRequest, ContentSource};
 use skep_engine::connect::ClusterSelection;
 use skep_session::{StackRequest, read_content};
@@ -14,11 +14,7 @@ use skep_state::History;
 
 use crate::{
     cli::ContentCommand,
-    shared::{
-        apply::{ApplyOutcome, PlanApplier},
-        output::print_notices,
-    },
-    stack::plan_without_files,
+    shared::{apply::PlanApplier, output::print_notices},
 };
 
 /// Creates or rotates a secret or config, and returns the exit code.
@@ -33,24 +29,13 @@ pub async fn run(
         ContentCommand::Rotate(args) => (ContentAction::Rotate, args),
     };
     let mut applier = PlanApplier::new(choice, kind.object().as_str(), history, &args.options)?;
-    let cluster = &applier.cluster;
-    let make_plan = async {
-        let source = ContentSource::Inline(read(args.file.clone(), kind).await?);
-        let request = ContentRequest { action, kind, name: args.name.clone(), source };
-        let request = StackRequest::Content(request);
-        anyhow::Ok((plan_without_files(cluster, &request).await?, request))
-    };
-    let (plan, request) = applier.signals.or_exit(make_plan).await??;
-    let is_unconverged = !plan.unconverged().is_empty() && !applier.is_dry_run();
-    let outcome = match applier.apply_objects(&request, plan).await.transpose() {
-        Some(outcome) => outcome,
-        None if is_unconverged => {
-            bail!("every service has the new version in its spec, but not all have converged")
-        }
-        None => return Ok(0),
-    };
+    let content = applier.signals.or_exit(read(args.file.clone(), kind)).await??;
+    let source = ContentSource::Inline(content);
+    let request = ContentRequest { action, kind, name: args.name.clone(), source };
+    let outcome = applier.run(|_| Ok(StackRequest::Content(request).into())).await;
+
     let has_written = !applier.runner.tracker.written_objects().is_empty();
-    let is_incomplete = outcome.as_ref().map_or(has_written, |o| *o != ApplyOutcome::Converged);
+    let is_incomplete = outcome.as_ref().map_or(has_written, |outcome| outcome.code() != 0);
     if action == ContentAction::Rotate && is_incomplete {
         print_notices(&[format!(
             "the rotation is incomplete, and the old {kind} still exists. To continue, fix or roll \

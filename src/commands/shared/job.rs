@@ -9,10 +9,11 @@ use skep_action::plan::{
 };
 use skep_cluster::{Store, grant::ClusterNo};
 use skep_config::FailOn;
-use skep_engine::connect::{ClusterSelection, CredentialStore};
+use skep_engine::connect::{ClusterSelection, ClusterTarget, CredentialStore};
 use skep_session::{
     access::OpenShells,
     job::{Job, JobOutcome, JobServices, archive_source, inspect_archive, review_output},
+    lifecycle::{MAX_PLANS, OperationError, Revision},
     terminal::{ExitSignals, relay_job},
 };
 use skep_state::History;
@@ -24,11 +25,11 @@ use crate::{
     shared::{
         apply::{PlanOutput, Reviewer, look_up},
         error::{FAILED, NOT_STARTED, READ_ONLY, UNREACHABLE, USAGE, WithExitCode},
+        grants::command_grants,
         output::print_notices,
         read_swarms::{LoadedCluster, load_cluster, now, single_cluster},
         target,
     },
-    shell_grant, write_grant,
 };
 
 /// How long to wait on exit for processes in containers to be terminated.
@@ -61,9 +62,7 @@ pub async fn run(
     };
     print_notices(&choice.notices);
     let cluster = single_cluster(choice.clusters, name)?;
-    let grants = write_grant(ClusterNo(0), cluster.read_only, cluster.production)
-        .zip(shell_grant(ClusterNo(0), cluster.read_only, cluster.production))
-        .filter(|_| !args.dry_run);
+    let grants = if args.dry_run { None } else { command_grants(&cluster, args.yes) };
     if grants.is_none() && !args.dry_run {
         let error = anyhow!("'skep {name}' is disabled in read-only mode");
         return Err(error).exit_code(READ_ONLY);
@@ -72,8 +71,7 @@ pub async fn run(
     let (mut loaded, ()) = loaded.map_err(Error::msg).exit_code(codes.unknown)?;
     let query = plan(&request, &loaded.store, codes)?.query(&loaded.store);
     look_up(&cluster, &mut loaded, &query).await;
-    let LoadedCluster { engine, probe, store, .. } = loaded;
-    let mut plan = plan(&request, &store, codes)?;
+    let mut plan = plan(&request, &loaded.store, codes)?;
     let input = UnreadInput::check(&mut plan);
     check_files(&mut plan, args).await?;
 
@@ -97,16 +95,36 @@ pub async fn run(
             reviewer.output = PlanOutput::Stderr;
         }
     }
-    let outline = plan.outline(&store);
     let grant = grants.as_ref().map(|(grant, _)| grant);
-    let doubt = defer_doubt(&mut reviewer, &plan, &store);
-    let approved = reviewer
-        .review(&outline, grant, |grant, answer| plan.clone().approve(grant, answer))
-        .await?;
+    let fail_on = reviewer.fail_on;
+    let mut plans = 0;
+    let (approved, doubt) = loop {
+        reviewer.fail_on = fail_on;
+        let doubt = defer_doubt(&mut reviewer, &plan, &loaded.store);
+        let approve = |grant: &_, answer: &_| plan.clone().approve(grant, answer);
+        let approved = reviewer.review(&plan.outline(&loaded.store), grant, approve).await?;
+        // Nobody has seen a hidden plan, so there is nothing that it could contradict.
+        if approved.is_none() || reviewer.output == PlanOutput::Hidden {
+            break (approved, doubt);
+        }
+
+        let Some(current) = check_again(&cluster, &mut loaded, &plan, &request, codes).await?
+        else {
+            break (approved, doubt);
+        };
+        plans += 1;
+        if args.yes && plans >= MAX_PLANS {
+            return Err(OperationError::TooManyPlans).exit_code(codes.not_started);
+        }
+        print_notices(&[format!("{} New plan:", Revision::Outdated)]);
+        plan = current;
+        check_files(&mut plan, args).await?;
+    };
     let Some((approved, (grant, shell_grant))) = approved.zip(grants) else {
         return doubt.map(|()| 0);
     };
 
+    let LoadedCluster { engine, probe, .. } = loaded;
     let (open_shells, shell_warnings) = OpenShells::new();
     let shells =
         shell_starter(&cluster, engine.clone(), &probe, shell_grant, &history, open_shells.clone());
@@ -135,6 +153,26 @@ pub async fn run(
         (JobOutcome::Canceled, Some(error)) => Err(error).context("can't write the output"),
         (JobOutcome::Canceled, None) => Ok(signal_code.unwrap_or(EXIT_BROKEN_PIPE)),
     }
+}
+
+/// Loads the cluster again, and returns the new plan if the confirmation of `shown` doesn't cover it.
+async fn check_again(
+    cluster: &ClusterTarget,
+    loaded: &mut LoadedCluster,
+    shown: &TaskPlan,
+    request: &TaskRequest,
+    codes: FailureCodes,
+) -> Result<Option<TaskPlan>> {
+    let reloaded = load_cluster(cluster, async |_| ()).await;
+    let (mut current, ()) = reloaded.map_err(Error::msg).exit_code(codes.unknown)?;
+    current.keep_node_facts_of(loaded);
+    *loaded = current;
+
+    let checked = shown.check_again(request, &loaded.store, now());
+    let Some(later) = checked.exit_code(codes.not_started)? else { return Ok(None) };
+    let query = later.query(&loaded.store);
+    look_up(cluster, loaded, &query).await;
+    plan(request, &loaded.store, codes).map(Some)
 }
 
 fn plan(request: &TaskRequest, store: &Store, codes: FailureCodes) -> Result<TaskPlan> {

@@ -65,6 +65,12 @@ pub struct LoadedCluster {
 }
 
 impl LoadedCluster {
+    /// Takes over the results of the lookups on the nodes that ran for an earlier state.
+    pub fn keep_node_facts_of(&mut self, earlier: &Self) {
+        let facts = earlier.store.node_facts().clone();
+        self.store.apply(Delta::NodeFacts(facts.into()), earlier.at);
+    }
+
     /// Reads the routes in Traefik's files, so that a plan can name the sites that it would break.
     pub async fn add_file_routes(&mut self, cluster: &ClusterTarget) {
         if self.store.may_have_standalone_proxy()

@@ -2,17 +2,12 @@
 
 use anyhow::Result;
 use serde_json::{Value, json};
-use skep_action::{
-    compose::DriftOverride,
-    plan::{SpecHistorySource, detect_drift},
-};
+use skep_action::compose::DriftOverride;
 use skep_base::text::{clean, format_age, pluralize};
-use skep_cluster::{
-    Drift, ServiceDrift, ServiceId, Stack, Store, Subject, Timestamp, UnfinishedDeploy,
-    spec::{CurrentSpec, SpecVersion},
-};
+use skep_cluster::{Drift, ServiceDrift, Timestamp, UnfinishedDeploy};
 use skep_engine::connect::ClusterTarget;
-use skep_state::{DISK, SpecHistory};
+use skep_session::compare_with_deploys;
+use skep_state::SpecHistory;
 
 use super::{
     CLEAR_TEXT_NOTICE, EXIT_CHANGES,
@@ -42,7 +37,8 @@ pub(super) async fn run(
     if let (Some(name), []) = (name, stacks.as_slice()) {
         return Err(stack_not_found(name, &store));
     }
-    let (drifts, read_errors) = drifts(&store, stacks.into_iter(), history, now);
+    let (drifts, read_errors) =
+        compare_with_deploys(&store, stacks.into_iter(), (history, &store.info().id), now);
     let text = match (json, drifts.as_slice()) {
         (_, [drift]) if yaml => {
             let DriftOverride { text, manual_edits } = DriftOverride::new(drift, &store, true);
@@ -72,58 +68,6 @@ pub(super) async fn run(
     } else {
         code
     })
-}
-
-/// Compares `stacks` with their last deploys. Returns the differences and an error message for each
-/// service whose stored specs are unreadable.
-///
-/// Also stores the current specs as a baseline for later comparisons.
-pub(super) fn drifts<'s>(
-    store: &'s Store,
-    stacks: impl Iterator<Item = &'s Stack>,
-    history: &SpecHistory,
-    now: Timestamp,
-) -> (Vec<Drift>, Vec<String>) {
-    let current_specs: Vec<CurrentSpec> =
-        store.services().filter(|s| !s.is_unreadable).map(Into::into).collect();
-    let versions = history.clone();
-    let swarm = store.info().id.clone();
-    if let Err(error) = DISK.run(move || versions.add(&swarm, &current_specs, now), drop) {
-        tracing::error!(%error, "cannot store service specs");
-    }
-    let mut specs = SpecReader { store, history, read_errors: Vec::new() };
-    let drifts = stacks.map(|stack| detect_drift(store, stack, &mut specs)).collect();
-    (drifts, specs.read_errors)
-}
-
-/// Reads stored specs and collects the errors.
-struct SpecReader<'s> {
-    store: &'s Store,
-    history: &'s SpecHistory,
-    read_errors: Vec<String>,
-}
-
-impl SpecHistorySource for SpecReader<'_> {
-    fn versions_of(&mut self, service: &ServiceId) -> Vec<SpecVersion> {
-        let result = self.history.load(&self.store.info().id, service);
-        result.unwrap_or_else(|error| {
-            let name = self.store.name_of(&Subject::Service(service.clone()));
-            self.read_errors.push(format!("cannot read the spec history of {name}: {error}"));
-            Vec::new()
-        })
-    }
-
-    fn removed_services(&mut self, since: Timestamp) -> Vec<Vec<SpecVersion>> {
-        self.history.load_removed(
-            &self.store.info().id,
-            |id| self.store.service(id).is_some(),
-            since,
-        )
-    }
-
-    fn unfinished(&mut self, stack: &str) -> Option<UnfinishedDeploy> {
-        self.history.unfinished_deploy(&self.store.info().id, stack)
-    }
 }
 
 /// Returns the drift as JSON, in the same format as the changes of `skep stack plan --json`.

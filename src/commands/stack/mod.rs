@@ -6,7 +6,6 @@ mod export;
 mod json;
 pub(super) mod list;
 mod passthrough;
-mod removal;
 mod rollback;
 mod stop;
 
@@ -17,27 +16,28 @@ pub use self::{
     drift::{drift_json, drift_text},
     json::stack_plan_json,
 };
-use anyhow::{Error, Result, anyhow};
+use anyhow::{Result, anyhow, bail};
 use skep_action::{
-    plan::{Change, Recording, Rotation, StackPlan},
+    plan::{Change, PlanOutline, Rotation, StackPlan},
     recorder::DeployOptions,
 };
-use skep_cluster::{Delta, grant::ClusterNo};
-use skep_engine::{
-    Engine,
-    connect::{ClusterSelection, ClusterTarget},
+use skep_cluster::grant::ClusterNo;
+use skep_engine::connect::ClusterSelection;
+use skep_session::{
+    StackRequest,
+    lifecycle::{Attendance, Operation, Proposal, Request, StackOptions, State},
+    terminal::ExitSignals,
 };
-use skep_session::{StackRequest, terminal::ExitSignals, with_sent_credentials};
-use skep_state::{History, SpecHistory};
+use skep_state::History;
 use skep_triage::Thresholds;
 
-use super::shared::apply::{Reviewer, look_up, print_plan};
+use super::shared::apply::{ROTATE_HINT, Reader, Reviewer, Sources, print_plan};
 use crate::{
     cli::{ConfirmArgs, StackCommand, StackFiles},
     shared::{
         error::{FAILED, USAGE, WithExitCode},
         output::{print, print_notices},
-        read_swarms::{LoadedCluster, load_cluster, single_cluster},
+        read_swarms::single_cluster,
         table::json_text,
     },
 };
@@ -47,9 +47,6 @@ pub(super) const EXIT_CHANGES: u8 = 2;
 /// The notice for a Compose file that has values which skep masks elsewhere.
 const CLEAR_TEXT_NOTICE: &str = "The output has passwords or tokens in clear text. Check it before \
     you commit or share it.";
-
-/// How to get past a config whose content has changed.
-const ROTATE_HINT: &str = "Use --rotate to create a new version, or rename it.";
 
 /// Runs a subcommand and returns its exit code. With `--canary`, each new task is monitored for
 /// `canary_duration`.
@@ -65,13 +62,9 @@ pub(super) async fn run(
     match command {
         StackCommand::Plan { files, fail_on, json } => {
             let mut signals = ExitSignals::new()?;
-            let plan_future = async {
-                let request = request(files).await?;
-                let canary = files.canary.then_some(canary_duration);
-                let plan = plan(&cluster, &request, canary, &history.versions).await?;
-                anyhow::Ok((request.outline(&plan, ROTATE_HINT), plan))
-            };
-            let (outline, plan) = signals.or_exit(plan_future).await??;
+            let canary = files.canary.then_some(canary_duration);
+            let sources = Sources::new(&cluster, &history.versions);
+            let (outline, plan) = signals.or_exit(plan(files, canary, sources)).await??;
             if *json {
                 print(&json_text(&stack_plan_json(&plan)))?;
             } else {
@@ -139,55 +132,24 @@ pub(super) async fn run(
     }
 }
 
-/// Records and plans a deploy.
+/// Plans a deploy, and stops before its confirmation.
 async fn plan(
-    cluster: &ClusterTarget,
-    request: &StackRequest,
-    canary_duration: Option<Duration>,
-    versions: &SpecHistory,
-) -> Result<StackPlan> {
-    let record = async |engine: &Engine| request.record(engine).await;
-    let (mut loaded, recording) = load_cluster(cluster, record).await.map_err(Error::msg)?;
-    let store = &mut loaded.store;
-    let now = loaded.at;
-    let recording = recording?;
-    let swarm = store.info().id.to_string();
-    let mut recording = with_sent_credentials(recording, versions.clone(), swarm).await?;
-    if versions.is_enabled() {
-        let (drifts, read_errors) = {
-            let stack = store.relations().stack(request.stack());
-            drift::drifts(store, stack.into_iter(), versions, now)
-        };
-        print_notices(&read_errors);
-        store.apply(Delta::Drifts(drifts), now);
-    }
-    recording.watch = canary_duration;
-    Ok(checked_plan(cluster, loaded, &recording).await)
-}
+    files: &StackFiles,
+    canary: Option<Duration>,
+    sources: Sources,
+) -> Result<(PlanOutline, StackPlan)> {
+    let request = Request::Stack(StackOptions { canary, ..request(files).await?.into() });
+    let mut reader = Reader::connect(sources).await?;
+    let store = &reader.loaded.store;
+    let mut operation = Operation::new(ClusterNo(0), request, Attendance::Unattended, store.into());
+    reader.serve(&mut operation).await;
 
-/// Plans `recording`, with the results of its lookups on the nodes.
-async fn checked_plan(
-    cluster: &ClusterTarget,
-    mut loaded: LoadedCluster,
-    recording: &Recording,
-) -> StackPlan {
-    loaded.add_file_routes(cluster).await;
-    let plan = StackPlan::new(ClusterNo(0), recording, &loaded.store);
-    if look_up(cluster, &mut loaded, &plan.query).await {
-        StackPlan::new(ClusterNo(0), recording, &loaded.store)
-    } else {
-        plan
+    let outline = operation.outline(&reader.loaded.store, ROTATE_HINT);
+    match (operation.state(), outline, operation.proposal()) {
+        (State::Failed(error), ..) => Err(error.clone().into()),
+        (_, Some(outline), Some(Proposal::Stack(plan))) => Ok((outline, (**plan).clone())),
+        _ => bail!("the deploy could not be planned"),
     }
-}
-
-/// Plans a request that involves no Compose files, such as a removal.
-pub(super) async fn plan_without_files(
-    cluster: &ClusterTarget,
-    request: &StackRequest,
-) -> Result<StackPlan> {
-    let record = async |engine: &Engine| request.record(engine).await;
-    let (loaded, recording) = load_cluster(cluster, record).await.map_err(Error::msg)?;
-    Ok(checked_plan(cluster, loaded, &recording?).await)
 }
 
 /// Converts the command line into a request, reading any pipes that it names.

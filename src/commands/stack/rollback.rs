@@ -8,16 +8,14 @@ use std::{
 use anyhow::{Error, Result, bail};
 use skep_action::{
     execute::find,
-    follow::{Phase, PlanTracker},
-    plan::{ReadBack, StackPlan, WrittenObjects},
+    plan::{ReadBack, WrittenObjects},
 };
 use skep_base::text::{clean, shell_quote};
 use skep_engine::{Engine, connect::ClusterTarget};
 use skep_session::{StackRequest, terminal::Interrupted};
 
-use super::{deploy::Deployer, plan_without_files};
 use crate::shared::{
-    apply::ApplyOutcome,
+    apply::{ApplyOutcome, PlanApplier},
     error::FAILED,
     output::{print_error, print_notices},
     read_swarms::first_manager,
@@ -25,30 +23,31 @@ use crate::shared::{
 
 /// How long a manager may keep listing a network after its removal.
 const STALE_LISTING_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long to retry planning. A Swarm that has lost its leader needs time to elect a new one.
-const PLAN_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Rolls back a failed deploy if `--rollback-on-failure` is set, or offers to if the session is
 /// interactive. Returns the exit code, which reports a failure even if the rollback succeeds.
 pub(super) async fn offer_rollback(
-    deployer: Deployer,
+    mut applier: PlanApplier,
     stack: &str,
     is_automatic: bool,
 ) -> Result<u8> {
-    let applier = &deployer.applier;
     if !is_automatic && (applier.reviewer.yes || !std::io::stdin().is_terminal()) {
         return Ok(FAILED);
     }
     let cluster = &applier.cluster.clone();
     let written = applier.runner.tracker.written_objects().clone();
-    let healthy = healthy_new_services(&applier.runner.tracker);
+    let healthy = applier.runner.tracker.healthy_new_services();
     let is_all_new = written.is_all_new() && !is_automatic;
     print_notices(&[rollback_heading(is_all_new, &healthy, stack)?]);
-    let mut rollback = deployer.into_rollback(is_automatic);
+
+    applier.prepare_rollback(is_automatic);
+    applier.verb = "rolled back";
+    applier.sources.is_persistent = true;
     let request = StackRequest::Undo(stack.into(), written.clone());
-    let outcome = rollback.apply(&request, async || plan(cluster, &request).await).await;
-    let rolled_back = rollback.applier.runner.tracker.written_objects();
+    let outcome = applier.run(|_| Ok(request.into())).await;
+
+    let rolled_back = applier.runner.tracker.written_objects();
     let has_converged = match outcome {
         // The rollback was declined or is impossible, so the result printed earlier still holds.
         Err(error) if rolled_back.is_empty() || error.is::<Interrupted>() => return Err(error),
@@ -71,16 +70,6 @@ pub(super) async fn offer_rollback(
     Ok(FAILED)
 }
 
-/// Returns the healthy services that the deploy created. A rollback would remove them.
-fn healthy_new_services(deploy: &PlanTracker) -> Vec<&str> {
-    let services = deploy.services.iter();
-    services
-        .filter(|service| matches!(service.phase, Phase::Done | Phase::Verifying(_)))
-        .map(|service| service.name.as_str())
-        .filter(|name| deploy.written_objects().created_service(name))
-        .collect()
-}
-
 /// Returns the heading of the rollback plan, which names any healthy services that it removes.
 ///
 /// # Errors
@@ -98,19 +87,6 @@ fn rollback_heading(is_all_new: bool, healthy: &[&str], stack: &str) -> Result<S
         )
     } else {
         Ok(format!("rollback plan (removes healthy new services: {names}):"))
-    }
-}
-
-/// Plans the rollback, retrying on errors for up to [`PLAN_TIMEOUT`].
-async fn plan(cluster: &ClusterTarget, request: &StackRequest) -> Result<StackPlan> {
-    let started_at = Instant::now();
-    loop {
-        match plan_without_files(cluster, request).await {
-            Err(_) if started_at.elapsed() < PLAN_TIMEOUT => {
-                tokio::time::sleep(RETRY_INTERVAL).await
-            }
-            result => return result,
-        }
     }
 }
 

@@ -1,9 +1,9 @@
 //! `skep stack stop` and `skep stack start`.
 
-use anyhow::{Context, Result};
-use skep_action::plan::{Change, Target};
-use skep_cluster::Store;
+use anyhow::{Result, ensure};
+use skep_action::plan::Change;
 use skep_engine::connect::ClusterTarget;
+use skep_session::lifecycle::{ChangeRequest, Scope};
 use skep_state::History;
 
 use crate::{cli::ApplyArgs, shared::apply::PlanApplier};
@@ -16,12 +16,10 @@ pub(super) async fn run(
     change: Change,
     options: &ApplyArgs,
 ) -> Result<u8> {
-    let find_targets = |store: &Store| -> Result<Vec<Target>> {
-        // The empty name stands for the services that belong to no stack.
-        let stack = store.relations().stack(name).filter(|_| !name.is_empty());
-        let stack = stack.with_context(|| format!("no such stack: {name}"))?;
-        Ok(stack.services.iter().cloned().map(Target::from).collect())
-    };
+    // The empty name stands for the services that belong to no stack.
+    ensure!(!name.is_empty(), "no such stack: {name}");
+
     let mut applier = PlanApplier::for_cluster(cluster, history, options)?;
-    Ok(applier.apply_change(find_targets, &change).await?.code())
+    let request = ChangeRequest::new(Scope::Stacks(vec![name.to_owned()]), change);
+    Ok(applier.run(|_| Ok(request.into())).await?.code())
 }

@@ -19,7 +19,7 @@ use crate::{
     outbox::UiClosed,
     poller::Poller,
     protocol::{Command, Event},
-    stacks::list_dir,
+    stacks::{list_dir, read_remains},
 };
 
 impl Actor {
@@ -117,6 +117,7 @@ impl Actor {
                     (self.config.history.versions.clone(), self.swarm.clone().unwrap_or_default());
                 self.recorder.start(engine, history, &self.out, token, request);
             }
+            Command::StackRemains(stack) => read_remains(engine, &self.out, stack),
             Command::StopRecording => self.recorder.stop(),
             Command::DeployedFiles => self.read_deployed_files(),
             Command::ListDirectory(token, folder) => list_dir(&self.out, token, folder),
@@ -235,6 +236,9 @@ impl Actor {
                     Command::Usage | Command::UserActive | Command::LogIn(_) => {}
                     Command::RecordStack(token, _) => {
                         self.out.send(Event::StackRecorded(token, Err(reason.to_owned()))).await?;
+                    }
+                    Command::StackRemains(stack) => {
+                        self.out.send(Event::StackRemains(stack, Err(reason.to_owned()))).await?;
                     }
                     Command::StopRecording => self.recorder.stop(),
                     Command::DeployedFiles => self.read_deployed_files(),

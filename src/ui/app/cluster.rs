@@ -286,6 +286,7 @@ impl Cluster {
     pub(crate) fn has_finished_actions(&self) -> bool {
         let operations = &self.operations;
         operations.follows.iter().any(ActionTracker::is_finished)
+            || !operations.unwritten.is_empty()
             || operations.jobs.iter().any(|job| job.is_finished())
             || operations.maintenance.as_ref().is_some_and(|tracker| tracker.is_finished())
             || operations.stacks.iter().any(|deploy| deploy.follow.is_finished())

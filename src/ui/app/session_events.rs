@@ -1,7 +1,7 @@
 //! Applies session events to the UI state.
 
 use skep_cluster::Timestamp;
-use skep_session::{Event, Token, access::NodeAccess, observer::Notification};
+use skep_session::{Event, Token, access::NodeAccess, lifecycle::Reading, observer::Notification};
 
 use crate::{
     app::{Effect, demo_history, storage::Storage, workspace::Workspace},
@@ -75,7 +75,7 @@ impl Workspace<'_> {
             }
             Event::Documents(token, result) => self.operator().handle_documents(token, result),
             Event::ImageResolved(token, image) => {
-                self.operator().handle_resolved_image(token, *image)
+                self.operator().handle_reading(token, Reading::Image(image))
             }
             Event::TagsListed(token, tags) => self.operator().handle_tags(token, tags),
             Event::TagsChecked(token, facts) => self.operator().handle_image_facts(token, facts),
@@ -86,6 +86,7 @@ impl Workspace<'_> {
             Event::StackRecorded(token, recorded) => {
                 self.operator().stack_recorded(token, recorded)
             }
+            Event::StackRemains(stack, remains) => self.cluster.record_remains(&stack, remains),
             Event::Directory(token, names) => match self.popups.last_mut() {
                 Some(Popup::Arguments(form)) => form.handle_listing(token, &names),
                 Some(Popup::Content(prompt)) => prompt.complete(token, &names),

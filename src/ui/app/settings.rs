@@ -9,7 +9,6 @@ use skep_cluster::{
     grant::{CleanupGrant, ClusterNo, ShellGrant, WriteGrant},
 };
 use skep_config::Theme;
-use skep_session::StackRequest;
 use skep_triage::Thresholds;
 
 use crate::{
@@ -85,26 +84,6 @@ impl Settings {
     /// Returns the base directories for resolving paths that the user types.
     pub(crate) fn base_dirs(&self) -> BaseDirs<'_> {
         BaseDirs { working_dir: &self.working_dir, home: self.home.as_deref() }
-    }
-}
-
-/// A request for a stack plan, with options for how to present it.
-#[derive(Clone, Debug)]
-pub(crate) struct StackPlanOptions {
-    /// The deploy, removal or rollback to plan.
-    pub request: StackRequest,
-    /// False if the plan is only a preview and cannot be applied.
-    pub can_apply: bool,
-    /// Explains why the plan was reopened automatically after a conflict.
-    pub notice: Option<String>,
-    /// Whether to preselect a canary rollout, for example to keep that choice after a conflict.
-    pub is_canary: bool,
-}
-
-impl StackPlanOptions {
-    /// Creates a request for a plan that can be applied.
-    pub fn new(request: StackRequest) -> Self {
-        Self { request, can_apply: true, notice: None, is_canary: false }
     }
 }
 

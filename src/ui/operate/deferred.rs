@@ -1,6 +1,8 @@
 //! Defers an operation until the task list has loaded. The services appear first, so a key can
 //! arrive while the store has no tasks yet.
 
+use skep_session::lifecycle::Reading;
+
 use super::{
     Operator,
     operations::{Deferred, DeferredAction, PendingOperation},
@@ -22,6 +24,9 @@ impl Operator<'_> {
             self.cluster.dirty = true;
             match operation {
                 Deferred::Action(action) => return Some(action),
+                Deferred::Operation(review) => {
+                    self.provide(*review, Reading::Cluster);
+                }
                 Deferred::Review(mut review, notice) => {
                     review.replan(self.cluster);
                     self.look_up_and_show(review, notice);

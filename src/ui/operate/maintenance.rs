@@ -7,19 +7,19 @@ use skep_action::{
     plan::{
         Document, Target,
         maintenance::{
-            ApprovedMaintenance, Direction, Failure, Maintenance, MaintenanceError, MaintenancePlan,
+            ApprovedMaintenance, Direction, Failure, Maintenance, MaintenancePlan,
+            MaintenanceRequest,
         },
     },
 };
 use skep_base::text::pluralize;
 use skep_cluster::{NodeId, Subject};
-use skep_session::{Command, Outcome};
+use skep_session::{Command, Outcome, lifecycle::Request};
 
 use super::Operator;
 use crate::{
     app::cluster::Cluster,
     input::actions::{ActionKind, KeyContext},
-    popup::review::MaintenanceReview,
 };
 
 /// How long a step may take before the operation is undone.
@@ -27,16 +27,12 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 impl Operator<'_> {
     pub(crate) fn plan_graceful_drain(&mut self, node: NodeId) {
-        let plan = MaintenancePlan::drain(self.cluster.no, &node, self.cluster.model.live());
-        self.open_maintenance_plan(plan);
+        self.plan_maintenance(MaintenanceRequest::Drain(node));
     }
 
     /// Plans a rebalance of the selected services, or of all services if none is selected.
     pub(crate) fn plan_rebalance(&mut self, selection: &[Subject]) {
-        let services = self.services(selection);
-        let plan =
-            MaintenancePlan::rebalance(self.cluster.no, &services, self.cluster.model.live());
-        self.open_maintenance_plan(plan);
+        self.plan_maintenance(MaintenanceRequest::Rebalance(self.services(selection)));
     }
 
     /// Offers to undo the operation in progress, or to finish or undo an unfinished one. A running
@@ -65,30 +61,22 @@ impl Operator<'_> {
     }
 
     fn plan_recovery(&mut self, operation: Maintenance, direction: Direction) {
-        let cluster = self.cluster.no;
-        let store = self.cluster.model.live();
         let may_finish = direction == Direction::Finish
             && self.cluster.operations.running_maintenance().is_none();
-        let finish = may_finish.then(|| self.finish_plan(&operation)).flatten();
-        let plan = finish.map_or_else(|| MaintenancePlan::undo(cluster, operation, store), Ok);
-        self.open_maintenance_plan(plan);
+        let finish = may_finish.then(|| self.finish_request(&operation)).flatten();
+        self.plan_maintenance(finish.unwrap_or(MaintenanceRequest::Undo(operation)));
     }
 
-    fn finish_plan(&self, operation: &Maintenance) -> Option<MaintenancePlan> {
-        let cluster = self.cluster.no;
+    /// Returns the request that finishes `operation`, if that is still possible.
+    fn finish_request(&self, operation: &Maintenance) -> Option<MaintenanceRequest> {
         let store = self.cluster.model.live();
-        match operation {
-            Maintenance::Drain(node) => MaintenancePlan::drain(cluster, node, store).ok(),
-            Maintenance::Rebalance => {
-                let marked = operation.marked_services(store).into_iter();
-                let services: Vec<_> = marked.map(|(service, _)| service.id.clone()).collect();
-                MaintenancePlan::rebalance(cluster, &services, store).ok()
-            }
-        }
+        let request = MaintenanceRequest::finish(operation, store);
+        request.plan(self.cluster.no, store).is_ok().then_some(request)
     }
 
-    fn open_maintenance_plan(&mut self, plan: Result<MaintenancePlan, MaintenanceError>) {
-        let plan = match plan {
+    /// Shows the plan of `request`, unless this process is running another drain or rebalance.
+    pub(crate) fn plan_maintenance(&mut self, request: MaintenanceRequest) {
+        let plan = match request.plan(self.cluster.no, self.cluster.model.live()) {
             Ok(plan) => plan,
             Err(reason) => return self.cluster.show_sticky_toast(reason.to_string()),
         };
@@ -106,15 +94,15 @@ impl Operator<'_> {
         if plan.is_empty() && plan.services.is_empty() {
             return self.cluster.show_toast(plan.summary());
         }
-        let store = self.cluster.model.live();
+
         let alternative = match direction {
             _ if !plan.is_resumed || running.is_some() => None,
-            Direction::Finish => {
-                MaintenancePlan::undo(self.cluster.no, operation.clone(), store).ok()
-            }
-            Direction::Undo => self.finish_plan(operation),
+            Direction::Finish => Some(MaintenanceRequest::Undo(operation.clone())),
+            Direction::Undo => self.finish_request(operation),
         };
-        self.review(MaintenanceReview { plan, alternative }, None);
+        let mut review = self.cluster.new_operation(Request::Maintenance(request));
+        review.alternative = alternative;
+        self.resume(review);
     }
 
     /// Starts an approved operation, or cancels the one in progress if the plan undoes it.

@@ -1,24 +1,9 @@
-//! Actions that change the cluster, from the key press to the API request.
+//! Actions that change the cluster, from the key press to the Actions panel.
 //!
-//! An action passes through these modules, in order:
-//!
-//! 1. [`terminal::event_loop`](crate::terminal::event_loop) receives the key. At the end of
-//!    each iteration it runs effects and sends commands to [`Sessions`](skep_session::Sessions).
-//! 2. [`app`](crate::app): [`App::update`](crate::App::update) borrows the active cluster.
-//! 3. [`input::dispatch`](crate::input::dispatch) routes the key to the top popup or an action.
-//! 4. [`Operator`] resolves the targets, opens the prompt, requests the documents, builds the plan
-//!    and sends the command that applies it.
-//! 5. [`popup::value_prompt`](crate::popup::prompts::value_prompt) prompts for a value.
-//! 6. `session::actor::commands` receives the command in the cluster's session.
-//! 7. `session::operations` reads the documents, and later applies the approved plan.
-//! 8. [`app::session_events`](crate::app::session_events) handles the responses.
-//! 9. [`popup::plan`](crate::popup::plan) shows the plan and asks for confirmation, after
-//!    [`Operator::review`] has looked up what the plan needs to know about the nodes.
-//! 10. [`action::execute`](skep_action::execute) sends one write per step and never repeats it.
-//! 11. `engine::writes` makes the API requests.
-//!
-//! In addition, [`skep_action::plan`] builds plans from documents, [`outcome`] handles the
-//! results of the requests, and [`progress`] displays them.
+//! [`Operator`] turns a key and the selected objects into a request, with a prompt if it needs a
+//! value. For services, stacks and nodes, [`skep_session::lifecycle::Operation`] then decides every
+//! step, and [`lifecycle`] performs it. [`popup::plan`](crate::popup::plan) shows the plan,
+//! [`outcome`] handles the results of the writes, and [`progress`] displays them.
 
 mod card;
 pub(crate) mod cleanup;
@@ -28,6 +13,7 @@ mod deferred;
 mod form;
 pub(crate) mod forward;
 pub(crate) mod job;
+mod lifecycle;
 mod maintenance;
 mod maintenance_card;
 pub(crate) mod network_check;
@@ -47,16 +33,23 @@ pub(crate) mod suggestion;
 mod swarm;
 pub(crate) mod task;
 mod transfer;
+mod unwritten;
 
 use skep_action::{
     follow::{ActionTracker, Phase},
     plan::{
-        ApprovedPlan, Change, Document, NodeChange, Plan, Refusal, Risk, Skipped, Target, Targets,
-        format_labels, maintenance::Direction,
+        Change, Document, NodeChange, Refusal, Target, Targets, format_labels,
+        maintenance::Direction,
     },
 };
-use skep_cluster::{Availability, DataKind, Delta, ServiceId, Subject, hosts::NodeFacts};
-use skep_session::{Command, StorageRequest, Token};
+use skep_cluster::{
+    Availability, DataKind, Delta, ServiceId, Subject,
+    hosts::{NodeFacts, NodeQuery},
+};
+use skep_session::{
+    Command, StorageRequest, Token,
+    lifecycle::{ChangeRequest, Intent, Reading, Scope},
+};
 
 use self::operations::{Deferred, PendingOperation};
 use crate::{
@@ -64,8 +57,7 @@ use crate::{
     input::line_editor::LineEditor,
     popup::{
         Editor, PlanPopup, Popup, PromptKind, ValuePrompt, Waiting,
-        prompts::value_prompt::current_value,
-        review::{ChangeReview, Review},
+        prompts::value_prompt::current_value, review::Review,
     },
     screen::screen_state::services_in,
 };
@@ -120,16 +112,30 @@ impl Operator<'_> {
                 return;
             }
         }
-        if let Some(targets) = self.targets(selection, change.profile().targets) {
-            self.read_and_plan(targets, change);
+        if let Some(scope) = self.scope(selection, change.profile().targets) {
+            self.start(ChangeRequest::new(scope, change));
         }
     }
 
-    /// Fetches the current specs of `targets`, then shows the plan for `change`.
-    pub fn read_and_plan(&mut self, targets: Vec<Target>, change: Change) {
-        let description = format!("{} {}", change.verb(), self.cluster.targets_label(&targets));
-        let token = self.wait("Reading", description, PendingOperation::Plan(change));
-        self.cluster.send_command(Command::Documents(token, targets));
+    /// Returns the objects in `selection` that a change to the given kind of targets applies to.
+    fn scope(&mut self, selection: &[Subject], kind: Targets) -> Option<Scope> {
+        let targets = self.targets(selection, kind)?;
+        let stack_name = |subject: &Subject| match subject {
+            Subject::Stack(name) if kind == Targets::Services => Some(name.to_string()),
+            _ => None,
+        };
+        let stacks: Option<Vec<String>> = selection.iter().map(stack_name).collect();
+        Some(stacks.map_or(Scope::Targets(targets), Scope::Stacks))
+    }
+
+    /// Fetches the current specs of `targets`, then shows the plan for `intent`.
+    pub fn read_and_plan(&mut self, targets: Vec<Target>, intent: impl Into<Intent>) {
+        self.start(ChangeRequest::new(Scope::Targets(targets), intent));
+    }
+
+    /// Shows the plan for a change to an object that has already been read.
+    pub fn plan_document(&mut self, document: Document, change: Change) {
+        self.start(ChangeRequest::new(Scope::Document(document.into()), change));
     }
 
     /// Prompts for the replica count of the selected services.
@@ -158,11 +164,12 @@ impl Operator<'_> {
     }
 
     fn prompt_for_services(&mut self, kind: PromptKind, verb: &str, selection: &[Subject]) {
-        let Some(targets) = self.targets(selection, Targets::Services) else { return };
+        let Some(scope) = self.scope(selection, Targets::Services) else { return };
+        let targets = Vec::from_iter(self.services(selection).into_iter().map(Target::from));
         let store = self.cluster.model.live();
         let services = targets.iter().filter_map(|target| store.service(target.service()?));
         let input = LineEditor::prefilled(&current_value(kind, services));
-        self.open_prompt(kind, verb, targets, input);
+        self.open_prompt(kind, verb, (scope, targets), input);
     }
 
     /// Prompts for the labels of the selected node.
@@ -176,19 +183,26 @@ impl Operator<'_> {
         let Some(node) = self.cluster.model.live().node(id) else { return };
         let labels = format_labels(node.labels.iter().map(|(k, v)| (&**k, &**v)));
         // Typing should edit the existing labels instead of replacing them.
-        self.open_prompt(PromptKind::Labels, "Labels of", targets, LineEditor::with_text(&labels));
+        let scope = Scope::Targets(targets.clone());
+        self.open_prompt(
+            PromptKind::Labels,
+            "Labels of",
+            (scope, targets),
+            LineEditor::with_text(&labels),
+        );
     }
 
     fn open_prompt(
         &mut self,
         kind: PromptKind,
         verb: &str,
-        targets: Vec<Target>,
+        (scope, targets): (Scope, Vec<Target>),
         input: LineEditor,
     ) {
         self.popups.push(Popup::ValuePrompt(ValuePrompt {
             kind,
             title: format!("{verb} {}", self.cluster.targets_label(&targets)),
+            scope,
             targets,
             initial_value: input.text().to_owned(),
             input,
@@ -217,12 +231,7 @@ impl Operator<'_> {
     /// Shows that a request is pending, and returns the token to send with that request.
     fn wait(&mut self, verb: &'static str, description: String, next: PendingOperation) -> Token {
         let token = self.cluster.new_token();
-        match (self.popups.last_mut(), &next) {
-            (Some(Popup::ValuePrompt(prompt)), PendingOperation::Plan(_)) => {
-                prompt.pending_request = Some(token);
-            }
-            _ => self.popups.push(Popup::Waiting(Waiting { token, description, verb })),
-        }
+        self.popups.push(Popup::Waiting(Waiting { token, description, verb }));
         self.cluster.operations.pending = Some((token, next));
         token
     }
@@ -246,29 +255,20 @@ impl Operator<'_> {
             return self.cluster.handle_maintenance_document(document);
         }
         let Some(next) = self.finish_waiting(token) else { return };
-        // A prompt stays open below the plan so that Esc returns to it.
         if let Some(Popup::ValuePrompt(prompt)) = self.popups.last_mut() {
             prompt.pending_request = None;
-            prompt.error = result.as_ref().err().cloned();
-        } else if let Err(error) = &result {
-            self.cluster.show_sticky_toast(error.clone());
+            prompt.error = None;
         }
-        let Ok(mut documents) = result else { return };
+        let (next, mut documents) = match (next, result) {
+            (PendingOperation::Operation(review), result) => {
+                self.provide(*review, result.map(Reading::Documents).into());
+                return;
+            }
+            (_, Err(error)) => return self.show_error(error, true),
+            (next, Ok(documents)) => (next, documents),
+        };
+
         match next {
-            PendingOperation::Plan(change) => {
-                let plan = self.cluster.plan(&documents, &change);
-                self.open_plan(plan, None);
-            }
-            PendingOperation::Update(flags) => {
-                match documents.first().map(|d| flags.change(d, self.cluster.model.live())) {
-                    Some(Ok(change)) => {
-                        let plan = self.cluster.plan(&documents, &change);
-                        self.open_plan(plan, None);
-                    }
-                    Some(Err(error)) => self.cluster.show_sticky_toast(error.to_string()),
-                    None => {}
-                }
-            }
             PendingOperation::Edit => {
                 let store = self.cluster.model.live();
                 let editor = documents.pop().map(|document| Box::new(Editor::new(document, store)));
@@ -285,7 +285,7 @@ impl Operator<'_> {
             // These wait for other responses.
             PendingOperation::Rollback
             | PendingOperation::Review(..)
-            | PendingOperation::ResolveImage(..)
+            | PendingOperation::Operation(_)
             | PendingOperation::CheckTags
             | PendingOperation::Deferred(_)
             | PendingOperation::Shell(_)
@@ -294,25 +294,7 @@ impl Operator<'_> {
         }
     }
 
-    /// Shows a plan for confirmation, or explains why it is empty. A new image is resolved first.
-    pub fn open_plan(&mut self, plan: Plan, notice: Option<String>) {
-        if let Some(image) = plan.unresolved_image().map(str::to_owned) {
-            return self.resolve_image(image, plan, notice);
-        }
-        if plan.is_empty() {
-            let reason = join_reasons(&plan.skipped);
-            match self.popups.last_mut() {
-                Some(Popup::ValuePrompt(prompt)) => prompt.error = Some(reason),
-                Some(Popup::Editor(editor)) => editor.show_error(reason),
-                Some(Popup::Form(form)) => form.error = Some(reason),
-                _ => self.cluster.show_toast(reason),
-            }
-            return;
-        }
-        self.review(ChangeReview::new(plan), notice);
-    }
-
-    /// Shows any kind of plan for confirmation, once its lookups on the nodes have finished.
+    /// Shows a plan that edits no spec for confirmation, once its lookups on the nodes have finished.
     pub fn review(&mut self, review: impl Review + 'static, notice: Option<String>) {
         if self.cluster.model.live().is_loaded() {
             self.look_up_and_show(Box::new(review), notice)
@@ -327,57 +309,35 @@ impl Operator<'_> {
         if query.is_empty() {
             return self.show_review(review, notice);
         }
-        let description = if query.required.is_empty() {
-            "the images and volumes on the nodes"
-        } else {
-            "the access to the nodes"
-        }
-        .to_owned();
         let next = PendingOperation::Review(review, notice);
-        let token = self.wait("Checking", description, next);
+        let token = self.wait("Checking", describe_lookups(&query), next);
         self.cluster.send_command(Command::Storage(token, StorageRequest::Facts(query)));
     }
 
     fn handle_node_facts(&mut self, token: Token, facts: NodeFacts) {
         let now = self.cluster.manager_now();
         self.cluster.model.live_mut().apply(Delta::NodeFacts(facts.into()), now);
-        if let Some(PendingOperation::Review(mut review, notice)) = self.finish_waiting(token) {
-            review.replan(self.cluster);
-            self.show_review(review, notice);
+        match self.finish_waiting(token) {
+            Some(PendingOperation::Operation(review)) => {
+                self.provide(*review, Reading::NodeFacts);
+            }
+            Some(PendingOperation::Review(mut review, notice)) => {
+                review.replan(self.cluster);
+                self.show_review(review, notice);
+            }
+            _ => {}
         }
     }
 
     fn show_review(&mut self, review: Box<dyn Review>, notice: Option<String>) {
         self.popups.push(Popup::Plan(Box::new(PlanPopup::new(review, notice, self.cluster))));
     }
-
-    /// Sends an approved plan and tracks each of its steps. Returns false if a deploy in progress
-    /// prevents that.
-    pub fn apply_plan(&mut self, approved: ApprovedPlan) -> bool {
-        let targets = approved.plan().steps.iter().map(|step| &step.target);
-        if let Some(reason) = self.cluster.deploy_conflict(targets) {
-            self.cluster.show_warning(reason);
-            return false;
-        }
-        let started_at = self.cluster.manager_now();
-        for step in &approved.plan().steps {
-            let mut follow = ActionTracker::new(step, started_at);
-            follow.expects_shortage = approved.plan().warnings.iter().any(|warning| {
-                matches!(warning.risk, Risk::Unschedulable(_))
-                    && warning.object.as_ref().is_none_or(|name| *name == step.name)
-            });
-            self.cluster.follow(follow);
-        }
-        self.popups.clear();
-        self.cluster.watch_releases(&approved.plan().steps, false);
-        self.cluster.send_command(Command::Apply(approved));
-        true
-    }
 }
 
 impl Cluster {
     /// Starts tracking an action, replacing any earlier action on the same object.
     fn follow(&mut self, mut follow: ActionTracker) {
+        self.operations.unwritten.retain(|unwritten| unwritten.outcome.target != follow.target);
         let follows = &mut self.operations.follows;
         if let Some(index) = follows.iter().position(|f| f.target == follow.target) {
             follow.continue_from(&follows.remove(index));
@@ -408,40 +368,16 @@ impl Cluster {
             self.follow(follow);
         }
     }
-
-    /// Rebuilds the plan `reviewed` from the current state. Returns the new plan only if it is
-    /// riskier.
-    pub(crate) fn replan_if_riskier(&self, reviewed: &Plan) -> Option<Plan> {
-        let (documents, change) = reviewed.inputs()?;
-        let mut current = self.plan(documents, change);
-        if !reviewed.is_outdated_by(&current) {
-            return None;
-        }
-        current.inherit_skipped(reviewed);
-        current.inherit_seen_warnings(reviewed);
-        Some(current)
-    }
-
-    /// Plans a change, including its effect on skep's own connection.
-    pub(crate) fn plan(&self, documents: &[Document], change: &Change) -> Plan {
-        let store = self.model.live();
-        let mut plan = Plan::new(self.no, documents, change, store);
-        if change.node().is_some_and(NodeChange::demotes) {
-            self.warn_if_demoting_connected_manager(&mut plan);
-        }
-        plan
-    }
 }
 
-/// The maximum number of reasons to show in full. The rest are counted.
-const MAX_REASONS: usize = 2;
+/// The maximum number of reasons for refused objects to show in full. The rest are counted.
+pub(crate) const MAX_REASONS: usize = 2;
 
-/// Joins the reasons why objects were skipped into one line.
-pub(crate) fn join_reasons(reasons: &[Skipped]) -> String {
-    let shown: Vec<String> = reasons.iter().take(MAX_REASONS).map(Skipped::to_string).collect();
-    let mut message = shown.join("; ");
-    if reasons.len() > MAX_REASONS {
-        message += &format!("; and {} more", reasons.len() - MAX_REASONS);
-    }
-    message
+fn describe_lookups(query: &NodeQuery) -> String {
+    let subject = if query.required.is_empty() {
+        "the images and volumes on the nodes"
+    } else {
+        "the access to the nodes"
+    };
+    subject.to_owned()
 }

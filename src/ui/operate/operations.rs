@@ -5,31 +5,33 @@ use std::sync::Arc;
 use skep_action::{
     follow::{ActionTracker, MaintenanceTracker, PlanTracker},
     plan::{
-        Change, OriginalPolicy, Plan, ShellPlan, UpdateFlags,
+        OriginalPolicy, ShellPlan,
         cleanup::{CleanupProgress, PruneOptions},
         maintenance::Maintenance,
         overrides_original,
     },
 };
 use skep_cluster::{DataKind, NodeId, Store, Subject, Timestamp};
-use skep_session::{Driver, StackRequest, Token};
+use skep_session::{Driver, StackRequest, Token, lifecycle::Operation};
 
 use crate::{
-    app::settings::{FormPurpose, StackPlanOptions},
+    app::settings::FormPurpose,
     input::actions::ActionKind,
     operate::{
         job::BackgroundJob,
         releases::{Release, ReleaseRequests},
         successes::Successes,
+        unwritten::UnwrittenTarget,
     },
-    popup::review::Review,
+    popup::review::{OperationReview, Review},
 };
 
 /// A deploy, removal or rollback of a stack, with the request that it was planned from.
 pub(crate) struct StackOperation {
     pub follow: PlanTracker,
-    /// Used to plan again after a conflict.
     pub request: StackRequest,
+    /// Plans again if the tracked plan stops at a conflict.
+    pub operation: Operation,
     /// The original update policies of the services in a canary rollout.
     pub policies: Vec<OriginalPolicy>,
 }
@@ -71,6 +73,7 @@ pub(crate) struct CleanupOperation {
 pub(crate) enum Deferred {
     /// Builds a plan again and shows it, with the given notice.
     Review(Box<dyn Review>, Option<String>),
+    Operation(Box<OperationReview>),
     Action(DeferredAction),
 }
 
@@ -85,14 +88,10 @@ pub(crate) struct DeferredAction {
 /// The operation to continue with once the session responds.
 #[derive(Debug)]
 pub(crate) enum PendingOperation {
-    /// Plans the given change.
-    Plan(Change),
-    /// Plans the change that these flags make to a service.
-    Update(UpdateFlags),
+    /// Continues an operation on services, stacks or nodes with the result of its read.
+    Operation(Box<OperationReview>),
     /// Shows the plan, with the given notice, once its lookups on the nodes have finished.
     Review(Box<dyn Review>, Option<String>),
-    /// Shows the plan, with the given notice, once its image has been resolved.
-    ResolveImage(Box<Plan>, Option<String>),
     /// Lists the services whose images are outdated.
     CheckTags,
     /// Starts this operation once the tasks have loaded.
@@ -118,6 +117,10 @@ pub(crate) enum PendingOperation {
 pub(crate) struct Operations {
     /// The tracked actions on individual objects.
     pub follows: Vec<ActionTracker>,
+    /// The changes to individual objects that have writes without an outcome.
+    pub writing: Vec<Operation>,
+    /// The targets of changes that were not written.
+    pub unwritten: Vec<UnwrittenTarget>,
     /// The revision of the services that was last searched for canary rollouts.
     pub searched_revision: u64,
     /// The tracked actions on stacks.
@@ -138,7 +141,7 @@ pub(crate) struct Operations {
     /// The latest cleanup. Only one runs at a time.
     pub cleanup: Option<CleanupOperation>,
     /// The stack plan that is waiting for its recording.
-    pub stack_plan: Option<(Token, StackPlanOptions)>,
+    pub stack_plan: Option<(Token, OperationReview)>,
     /// The request that the user is waiting for, and its purpose.
     pub pending: Option<(Token, PendingOperation)>,
     /// The pending request that determines whether a write was applied.
@@ -152,6 +155,7 @@ impl Operations {
     /// Returns true if there are no actions to show.
     pub fn is_empty(&self) -> bool {
         self.follows.is_empty()
+            && self.unwritten.is_empty()
             && self.stacks.is_empty()
             && self.jobs.is_empty()
             && self.maintenance.is_none()

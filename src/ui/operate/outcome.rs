@@ -6,7 +6,7 @@ use skep_action::{
 };
 use skep_base::text::truncate_message;
 use skep_cluster::Timestamp;
-use skep_session::{Command, Outcome, Token, observer::ConnectionState};
+use skep_session::{Command, Outcome, Token, lifecycle::State, observer::ConnectionState};
 
 use super::Operator;
 use crate::app::cluster::Cluster;
@@ -94,52 +94,48 @@ impl Operator<'_> {
         if self.cluster.handle_maintenance_outcome(target, &outcome) {
             return;
         }
-        let Some(index) = self.cluster.sending_index(target) else {
-            return self.stack_outcome(target, outcome);
-        };
+        match self.cluster.sending_index(target) {
+            Some(index) => self.record_action_outcome(index, &outcome),
+            None => self.stack_outcome(target, &outcome),
+        }
+        self.advance_writing_operation(target, &outcome);
+    }
+
+    fn record_action_outcome(&mut self, index: usize, outcome: &Outcome) {
         let follow = &self.cluster.operations.follows[index];
         let started_at = follow.started_at;
         let step = follow.step().clone();
-        self.cluster.record_outcome(started_at, &step, &outcome);
+        self.cluster.record_outcome(started_at, &step, outcome);
+        self.cluster.operations.follows[index].record_outcome(outcome);
+
         match outcome {
-            Outcome::Applied { version, warnings } => {
-                self.cluster.operations.follows[index].mark_applied(version);
-                if !warnings.is_empty() {
-                    self.cluster.show_sticky_toast(warnings.join("; "));
-                }
+            Outcome::Applied { warnings, .. } if !warnings.is_empty() => {
+                self.cluster.show_sticky_toast(warnings.join("; "));
             }
-            Outcome::Rejected(reason) | Outcome::Outdated(reason) => {
-                self.cluster.operations.follows[index].phase = Phase::Failed(reason);
+            // The connection may have been restored before the write timed out.
+            Outcome::Unknown(_)
+                if matches!(self.cluster.connection().state, ConnectionState::Live { .. }) =>
+            {
+                self.cluster.read_back();
             }
-            Outcome::Unknown(reason) => {
-                self.cluster.operations.follows[index].phase = Phase::unknown(reason);
-                // The connection may have been restored before the write timed out.
-                if matches!(self.cluster.connection().state, ConnectionState::Live { .. }) {
-                    self.cluster.read_back();
-                }
-            }
-            Outcome::Conflict(document) => {
-                let follow = self.cluster.operations.follows.remove(index);
-                let change = follow.step().rebased_change(&document);
-                let plan = self.cluster.plan(std::slice::from_ref(&document), &change);
-                let notice = format!(
-                    "{} has changed since it was read, so nothing was applied. New plan:",
-                    follow.name
-                );
-                if plan.is_empty() {
-                    self.cluster.show_sticky_toast(format!(
-                        "{}: changed since it was read, and nothing is left to do ({}).",
-                        follow.name,
-                        super::join_reasons(&plan.skipped)
-                    ));
-                } else {
-                    // Reopen the editor below the plan so that the user does not have to retype
-                    // the edit.
-                    if let Some(edited) = change.edited_spec().filter(|_| !change.is_canary()) {
-                        self.resume_in_editor(*document, edited.clone());
-                    }
-                    self.open_plan(plan, Some(notice));
-                }
+            _ => {}
+        }
+    }
+
+    /// Passes the outcome to the operation that has sent the write, which may then have another plan.
+    fn advance_writing_operation(&mut self, target: &Target, outcome: &Outcome) {
+        let writing = &mut self.cluster.operations.writing;
+        let Some(index) = writing.iter().position(|operation| operation.expects(target)) else {
+            return;
+        };
+
+        writing[index].record_outcome(target, outcome);
+        match writing[index].state() {
+            State::Writing => {}
+            State::Finished => drop(writing.remove(index)),
+            _ => {
+                let operation = writing.remove(index);
+                self.resume(operation.into());
             }
         }
     }

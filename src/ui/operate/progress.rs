@@ -7,7 +7,6 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
-use serde_json::Value;
 use skep_action::{
     follow::{ActionTracker, CanaryStatus, NextStep, Phase, PlanTracker, Rollout},
     plan::Change,
@@ -22,7 +21,7 @@ use skep_session::StackRequest;
 
 use super::{Operator, card::Card};
 use crate::{
-    app::{Effect, cluster::Cluster, settings::StackPlanOptions},
+    app::{Effect, cluster::Cluster},
     chrome::{clear, draw_border},
     input::actions::ActionKind,
     operate::{maintenance_card, stack_card},
@@ -158,6 +157,10 @@ fn cards(
         let card = || action_card(cluster, follow, width, max_lines);
         add(follow.is_finished(), follow.started_at, &follow.title, &card);
     }
+    for target in &operations.unwritten {
+        let card = || target.card().lines(cluster, width, max_lines);
+        add(true, target.at, &target.outcome.title, &card);
+    }
     for job in operations.jobs.iter().rev() {
         let card = || job.card(cluster.manager_now()).lines(cluster, width, max_lines);
         add(job.is_finished(), job.started_at, &job.title, &card);
@@ -165,7 +168,14 @@ fn cards(
     let abandoned = || maintenance_card::unfinished_lines(cluster, width, max_lines);
     add(false, cluster.manager_now(), "", &abandoned);
     cards.retain(|card| !card.lines.is_empty());
-    cards.shared_sort_by_key(|card| (card.is_finished, Reverse(card.started_at)));
+    // Among the targets of one operation, those that need attention come first.
+    cards.shared_sort_by_key(|card| {
+        (
+            card.is_finished,
+            Reverse(card.started_at),
+            cluster.is_success(card.started_at, card.title),
+        )
+    });
     cards
 }
 
@@ -306,9 +316,11 @@ fn action_card(
         Phase::Done if cluster.operations.has_new_errors(follow) => {
             ("!", Slot::Critical, "converged, new errors".into())
         }
+        Phase::Done if follow.shortfall().is_some() => ("!", Slot::Warn, done_label(follow).into()),
         Phase::Done => ("✓", Slot::Ok, done_label(follow).into()),
         Phase::Superseded(_) => ("!", Slot::Warn, "superseded".into()),
         Phase::Failed(_) => ("✗", Slot::Critical, "failed".into()),
+        Phase::Conflicting(_) => ("✗", Slot::Critical, "not applied".into()),
         Phase::Unknown { .. } => ("?", Slot::Critical, "outcome unknown".into()),
     };
     let age = text::format_age(follow.started_at.age(cluster.manager_now()));
@@ -328,7 +340,7 @@ fn action_card(
         Phase::Unknown { reason, readings } if readings.unchanged_since.is_some() => {
             push_detail(&format!("not applied yet ({reason})"), Slot::Critical);
         }
-        Phase::Failed(reason) | Phase::Unknown { reason, .. } => {
+        Phase::Failed(reason) | Phase::Conflicting(reason) | Phase::Unknown { reason, .. } => {
             push_detail(reason, Slot::Critical)
         }
         _ => {}
@@ -487,8 +499,7 @@ impl Cluster {
         self.operations.follows.iter().rev().filter(|f| f.can_be_undone()).find_map(|f| {
             let service = self.model.live().service(f.target.service()?)?;
             let has_failed = f.failing().is_some() || self.operations.has_new_errors(f);
-            let previous = || serde_json::from_str::<Value>(service.previous.as_ref()?).ok();
-            let failed = has_failed.then(|| f.step().reverting_change(previous().as_ref()));
+            let failed = has_failed.then(|| f.step().reverting_change_in(self.model.live()));
             let change = f.undo_change().or(failed).filter(|_| !service.was_auto_rolled_back())?;
             Some((service.id.clone(), change))
         })
@@ -533,7 +544,7 @@ impl Operator<'_> {
             None => match self.cluster.operations.last_removed_service(self.cluster.model.live()) {
                 Some(removal) => {
                     let request = StackRequest::RecreateService(Box::new(removal.step().clone()));
-                    self.plan_stack(StackPlanOptions::new(request));
+                    self.start(request);
                 }
                 None => self.cluster.show_toast("No action has failed."),
             },
@@ -547,7 +558,7 @@ impl Operator<'_> {
             let stack = operation.request.stack().to_owned();
             let is_promotion = !operation.follow.is_finished();
             let request = StackRequest::RestorePolicies { stack, policies, is_promotion };
-            return self.plan_stack(StackPlanOptions::new(request));
+            return self.start(request);
         }
         match self.cluster.policy_to_restore() {
             Some((service, change)) => self.read_and_plan(vec![service.into()], change),
@@ -564,6 +575,7 @@ impl Operator<'_> {
             self.cluster.show_sticky_toast(message);
         }
         self.cluster.operations.follows.retain(|f| !f.is_finished());
+        self.cluster.operations.unwritten.clear();
         self.cluster.operations.jobs.retain(|job| !job.is_finished());
         self.cluster.operations.maintenance.take_if(|tracker| tracker.is_finished());
         self.cluster.operations.stacks.retain(|operation| !operation.follow.is_finished());

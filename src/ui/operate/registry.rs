@@ -1,10 +1,6 @@
-//! Lists the tags to choose from, resolves the image of a plan before it is shown, and checks the
-//! services for newer images.
+//! Lists the tags to choose from, and checks the services for newer images.
 
-use skep_action::{
-    plan::{ImageFacts, ImageQuery, Plan, ResolvedImage, TagCheck},
-    spec::registry_name,
-};
+use skep_action::plan::{ImageFacts, ImageQuery, TagCheck};
 use skep_base::text::pluralize;
 use skep_cluster::{TagError, TagList, hosts::is_image_id, image_parts};
 use skep_session::{Command, Token};
@@ -39,21 +35,6 @@ impl Operator<'_> {
             && let Some(service) = service
         {
             tags.set_result(result, service, store);
-        }
-    }
-
-    /// Requests the digest of `image`, and then shows `plan` with the result.
-    pub(super) fn resolve_image(&mut self, image: String, plan: Plan, notice: Option<String>) {
-        let description = format!("the image in {}", registry_name(&image));
-        let next = PendingOperation::ResolveImage(Box::new(plan), notice);
-        let token = self.wait("Resolving", description, next);
-        self.cluster.send_command(Command::ResolveImage(token, image));
-    }
-
-    pub(crate) fn handle_resolved_image(&mut self, token: Token, resolved: ResolvedImage) {
-        if let Some(PendingOperation::ResolveImage(plan, notice)) = self.finish_waiting(token) {
-            let plan = plan.with_resolved_image(resolved, self.cluster.model.live());
-            self.open_plan(plan, notice);
         }
     }
 

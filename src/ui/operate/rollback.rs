@@ -1,13 +1,16 @@
 //! Rolls back to an earlier spec, using either the engine's rollback or a spec that skep stored.
 
-use skep_action::plan::{Change, PastDeploy, ServiceHistory};
+use skep_action::plan::{Change, PastDeploy, Plan, ServiceHistory, Targets};
 use skep_cluster::Subject;
-use skep_session::{Command, Token};
+use skep_session::{
+    Command, Token,
+    lifecycle::{ChangeRequest, Intent, Reading, Scope, join_reasons},
+};
 use skep_triage::Problem;
 
-use super::{ChangeReview, Operator};
+use super::{MAX_REASONS, Operator};
 use crate::{
-    operate::{join_reasons, operations::PendingOperation},
+    operate::operations::PendingOperation,
     popup::{Popup, VersionsPopup},
 };
 
@@ -25,7 +28,11 @@ impl Operator<'_> {
                 let token = self.wait_for_history(&self.cluster.service_name(id));
                 self.cluster.send_command(Command::Versions(token, id.clone()));
             }
-            _ => self.plan(selection, Change::Rollback),
+            _ => {
+                if let Some(scope) = self.scope(selection, Targets::Services) {
+                    self.start(ChangeRequest::new(scope, Intent::RollBack));
+                }
+            }
         }
     }
 
@@ -67,16 +74,22 @@ impl Operator<'_> {
                 result.ok().and_then(|history| history.versions.into_iter().next());
             return;
         }
-        if self.finish_waiting(token).is_none() {
-            return;
+        match (self.finish_waiting(token), result) {
+            (Some(PendingOperation::Operation(review)), result) => {
+                self.provide(*review, result.map(Reading::History).into());
+            }
+            (Some(_), Ok(history)) => self.offer_versions(*history),
+            (Some(_), Err(reason)) => self.cluster.show_sticky_toast(reason),
+            (None, _) => {}
         }
-        let history = match result {
-            Ok(history) => *history,
-            Err(reason) => return self.cluster.show_sticky_toast(reason),
-        };
+    }
+
+    /// Shows the plan for the previous spec if that is the obvious choice, or else all versions.
+    fn offer_versions(&mut self, history: ServiceHistory) {
         let options = history.rollback_targets(self.cluster.model.live());
+        let documents = std::slice::from_ref(&history.document);
         let engine_rollback =
-            self.cluster.plan(std::slice::from_ref(&history.document), &Change::Rollback);
+            Plan::new(self.cluster.no, documents, &Change::Rollback, self.cluster.model.live());
         if options.iter().all(|option| option.change.is_engine_rollback()) {
             if engine_rollback.is_empty() {
                 let history_note = history
@@ -84,10 +97,10 @@ impl Operator<'_> {
                     .unwrap_or_else(|| "skep has no earlier spec on record".into());
                 return self.cluster.show_toast(format!(
                     "{}; {history_note}",
-                    join_reasons(&engine_rollback.skipped)
+                    join_reasons(&engine_rollback.skipped, MAX_REASONS)
                 ));
             }
-            return self.open_plan(engine_rollback, None);
+            return self.plan_document(history.document, Change::Rollback);
         }
         let notes = engine_rollback
             .skipped
@@ -102,7 +115,11 @@ impl Operator<'_> {
                 p.needs_older_spec && p.subject.service() == history.document.target.service()
             });
         if versions.recommends_previous_spec() && !needs_older_spec && !engine_rollback.is_empty() {
-            self.review(ChangeReview::new(engine_rollback).with_versions(versions), None)
+            let request =
+                ChangeRequest::new(Scope::Document(history.document.into()), Change::Rollback);
+            let mut review = self.cluster.new_operation(request);
+            review.versions = Some(versions.into());
+            self.resume(review);
         } else {
             self.popups.push(Popup::Versions(versions.into()))
         }

@@ -5,10 +5,7 @@ use skep_session::StackRequest;
 use skep_triage::{Problem, Severity};
 
 use super::Operator;
-use crate::{
-    app::settings::StackPlanOptions,
-    popup::{Popup, prompts::silence::SilencePrompt},
-};
+use crate::popup::{Popup, prompts::silence::SilencePrompt};
 
 impl Operator<'_> {
     /// Prompts for a silence that covers `problem`, or plans the removal of the one that does.
@@ -28,6 +25,6 @@ impl Operator<'_> {
     }
 
     pub(crate) fn plan_silence(&mut self, request: SilenceRequest) {
-        self.plan_stack(StackPlanOptions::new(StackRequest::Silence(Box::new(request))));
+        self.start(StackRequest::Silence(Box::new(request)));
     }
 }

@@ -45,6 +45,11 @@ pub(super) fn lines_with_limit(
             ("✗", Slot::Critical, format!("stopped, {written} of {total} applied"))
         }
         PlanStatus::Writing => ("◌", Slot::Busy, format!("{written} of {total} applied")),
+        PlanStatus::Converging if plan.removed_stack().is_some() => {
+            let stopping =
+                pluralize(plan.removal.stopping, "task is stopping", "tasks are stopping");
+            ("◐", Slot::Busy, if plan.removal.stopping > 0 { stopping } else { "checking".into() })
+        }
         PlanStatus::Converging if !plan.has_failed() => ("◐", Slot::Busy, progress),
         PlanStatus::Converging | PlanStatus::Failed => ("✗", Slot::Critical, progress),
         PlanStatus::Converged if plan.has_new_errors => {
@@ -116,8 +121,8 @@ pub(super) fn lines_with_limit(
             push_detail(&format!("{}: {error}", service.name), slot, max_lines);
         }
     }
-    if let Some(reason) = &plan.audit_error {
-        push_detail(reason, Slot::Warn, max_lines);
+    for warning in plan.removal.note.iter().chain(&plan.audit_error) {
+        push_detail(warning, Slot::Warn, max_lines);
     }
     lines
 }

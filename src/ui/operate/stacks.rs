@@ -4,20 +4,21 @@
 use std::path::PathBuf;
 
 use skep_action::{
-    follow::{Phase, PlanEvent, PlanTracker, Stop, StopCause},
-    plan::{ApprovedStack, Change, NodeChange, Recording, Target},
+    follow::{Phase, PlanEvent},
+    plan::{Change, NodeChange, Recording, Target},
 };
-use skep_cluster::Subject;
+use skep_cluster::{StackRemains, Subject};
 use skep_session::{
-    Command, DeployedFiles, Outcome, Record, StackRequest, Token, start_deploy, unchanged_records,
+    Command, DeployedFiles, Outcome, StackRequest, Token,
+    lifecycle::{Operation, Reading, Request, StackOptions, Writes},
 };
 
 use super::Operator;
 use crate::{
-    app::{cluster::Cluster, settings::StackPlanOptions},
+    app::cluster::Cluster,
     input::deploy_args::DeployArgs,
     operate::operations::StackOperation,
-    popup::{ArgumentForm, Popup, Waiting, form::Purpose, review::StackReview},
+    popup::{ArgumentForm, Popup, Waiting, form::Purpose, review::OperationReview},
 };
 
 const SINGLE_STACK_HINT: &str = "Select a single stack. Esc clears the marks.";
@@ -56,8 +57,7 @@ impl Operator<'_> {
     }
 
     fn remove_stack(&mut self, name: String) {
-        let request = StackRequest::Removal(name);
-        self.plan_stack(StackPlanOptions::new(request));
+        self.start(StackRequest::Removal(name));
     }
 
     /// Plans the rollback of the most recent deploy that can be rolled back.
@@ -71,8 +71,7 @@ impl Operator<'_> {
         }) else {
             return;
         };
-        let request = StackRequest::Undo(stack, written);
-        self.plan_stack(StackPlanOptions::new(request));
+        self.start(StackRequest::Undo(stack, written));
     }
 
     /// Runs a `stack` palette command. Returns `None` if `rest` does not start with a known verb.
@@ -124,89 +123,71 @@ impl Operator<'_> {
         form.is_from_command = request.is_some();
         self.popups.push(Popup::Arguments(Box::new(form)));
         if let Some(request) = request {
-            let is_canary = line.canary;
-            self.plan_stack(StackPlanOptions {
-                can_apply,
-                is_canary,
-                ..StackPlanOptions::new(request)
-            });
+            self.plan_deploy(request, line.canary, can_apply);
         }
         Some(Ok(()))
     }
 
-    /// Handles a finished recording and shows the plan built from it.
+    /// Plans a deploy. Without `can_apply`, the plan is only shown.
+    pub(crate) fn plan_deploy(&mut self, request: StackRequest, is_canary: bool, can_apply: bool) {
+        let canary = is_canary.then_some(self.cluster.settings.canary_duration);
+        let options = StackOptions { canary, ..request.into() };
+        let mut review = self.cluster.new_operation(Request::Stack(options));
+        review.is_preview = !can_apply;
+        self.resume(review);
+    }
+
+    /// Passes a finished recording to the operation that waits for it.
     pub(crate) fn stack_recorded(
         &mut self,
         token: Token,
         recorded: Result<Box<Recording>, String>,
     ) {
         let pending = self.cluster.operations.stack_plan.take_if(|(t, _)| *t == token);
-        let Some((_, options)) = pending else { return };
+        let Some((_, review)) = pending else { return };
         self.close_waiting_popup(token);
-        if let Some(Popup::Content(prompt)) = self.popups.last_mut()
-            && prompt.waiting.take().is_some()
-            && let Err(reason) = &recorded
-        {
-            prompt.error = Some(reason.clone());
-            return;
-        }
-        let prompt = match self.popups.last_mut() {
-            Some(Popup::Arguments(prompt)) if prompt.waiting == Some(token) => Some(prompt),
-            _ => None,
-        };
-        match (recorded, prompt) {
-            (Err(reason), Some(prompt)) => {
-                prompt.waiting = None;
-                prompt.error = Some(reason);
-                prompt.is_from_command = false;
-            }
-            (Err(reason), None) => self.cluster.show_warning(reason),
-            (Ok(recording), prompt) => {
-                // If the user typed in the prompt, it stays below the plan so that Esc returns to
-                // it.
-                match prompt {
-                    Some(prompt) if prompt.is_from_command => drop(self.popups.pop()),
-                    Some(prompt) => prompt.waiting = None,
-                    None => {}
+
+        match self.popups.last_mut() {
+            Some(Popup::Content(prompt)) => prompt.waiting = None,
+            // A form that the user has typed in stays below the plan, so that Esc returns to it.
+            Some(Popup::Arguments(form)) if form.waiting == Some(token) => {
+                form.waiting = None;
+                if std::mem::take(&mut form.is_from_command) && recorded.is_ok() {
+                    self.popups.pop();
                 }
-                let can_apply = options.can_apply;
-                let notice = options.notice.clone();
-                let review = StackReview::new(self.cluster, *recording, options);
-                if can_apply && !review.plan.has_changes() && !self.cluster.is_read_only() {
-                    let user = &self.cluster.settings.user;
-                    let now = self.cluster.now();
-                    let records = unchanged_records(&review.plan, user, now);
-                    self.cluster.send_commands(records.into_iter().map(Command::Store));
-                }
-                self.review(review, notice);
             }
+            _ => {}
         }
+        self.provide(review, recorded.map(Reading::Recording).into());
     }
 
     /// Handles the outcome of one step of a stack plan.
-    pub(crate) fn stack_outcome(&mut self, target: &Target, outcome: Outcome) {
+    pub(crate) fn stack_outcome(&mut self, target: &Target, outcome: &Outcome) {
         let mut stacks = self.cluster.operations.stacks.iter_mut();
-        let Some(operation) = stacks.find(|operation| operation.follow.expects(target)) else {
-            return;
-        };
-        let started_at = operation.follow.started_at;
-        let step = operation.follow.next_step().cloned();
-        let event = operation.follow.record_outcome(target, outcome.clone());
-        let new_plan = match &event {
-            Some(PlanEvent::Stopped(stop)) => operation.replan_after(stop),
+        let Some(stack) = stacks.find(|stack| stack.follow.expects(target)) else { return };
+        let started_at = stack.follow.started_at;
+        let step = stack.follow.next_step().cloned();
+        let event = stack.follow.record_outcome(target, outcome.clone());
+        let replanned = match &event {
+            Some(PlanEvent::Stopped(stop)) if stack.operation.record_stop(stop, &stack.follow) => {
+                Some(stack.operation.clone())
+            }
             _ => None,
         };
+
         if let Some(step) = &step {
-            self.cluster.record_outcome(started_at, step, &outcome);
+            self.cluster.record_outcome(started_at, step, outcome);
         }
         if let Some(PlanEvent::Applied { warnings, .. }) = event
             && !warnings.is_empty()
         {
             self.cluster.show_sticky_toast(warnings.join("; "));
         }
+
         // Don't replace a plan that the user is waiting for.
-        if let Some(options) = new_plan.filter(|_| self.cluster.operations.stack_plan.is_none()) {
-            self.plan_stack(options);
+        if let Some(operation) = replanned.filter(|_| self.cluster.operations.stack_plan.is_none())
+        {
+            self.resume(operation.into());
         }
     }
 
@@ -218,26 +199,15 @@ impl Operator<'_> {
     }
 }
 
-impl StackOperation {
-    /// Returns the plan to offer next, if a new plan can get past `stop`.
-    fn replan_after(&self, stop: &Stop) -> Option<StackPlanOptions> {
-        let mut request = self.request.clone();
-        let reason = match (&stop.cause, &mut request) {
-            (StopCause::Outdated, _) => stop.reason.clone(),
-            (StopCause::ChangedSecret(name), StackRequest::Deploy(_, rotation)) => {
-                rotation.secrets.push(name.clone());
-                format!("The file for secret {name} has changed, so a new version is needed")
-            }
-            _ => return None,
-        };
-        let (applied, total) = self.follow.write_progress();
-        let notice = Some(format!("{reason}. Applied {applied} of {total} steps. New plan:"));
-        let is_canary = matches!(request, StackRequest::Deploy(..)) && self.follow.is_canary();
-        Some(StackPlanOptions { notice, is_canary, ..StackPlanOptions::new(request) })
-    }
-}
-
 impl Cluster {
+    /// Passes a reading of what is left of `stack` to the tracker of its removal.
+    pub(crate) fn record_remains(&mut self, stack: &str, remains: Result<StackRemains, String>) {
+        let mut trackers = self.operations.stacks.iter_mut().map(|stack| &mut stack.follow);
+        if let Some(tracker) = trackers.find(|tracker| tracker.removed_stack() == Some(stack)) {
+            tracker.record_remains(remains);
+        }
+    }
+
     /// Returns the deploy form, filled in with the arguments of the stack's last deploy.
     fn deploy_form(&self, stack: Option<&str>, can_apply: bool) -> Option<ArgumentForm> {
         let last = self.popup_memory.files.iter().find(|last| Some(&*last.stack) == stack)?;
@@ -274,26 +244,24 @@ impl Operator<'_> {
         }
     }
 
-    /// Records the inputs of a stack plan, then shows the plan.
-    pub(crate) fn plan_stack(&mut self, options: StackPlanOptions) {
+    /// Has the session record the inputs of a stack plan.
+    pub(super) fn record_stack(&mut self, request: StackRequest, review: OperationReview) {
         let token = self.cluster.new_token();
         match self.popups.last_mut() {
-            Some(Popup::Arguments(form)) if options.notice.is_none() => form.waiting = Some(token),
-            Some(Popup::Content(prompt)) if options.notice.is_none() => {
-                prompt.waiting = Some(token)
-            }
-            // An automatic replan must not take keyboard focus until the plan is ready.
-            _ if options.notice.is_some() => {}
+            // A plan that follows a conflict must not take keyboard focus until it is ready.
+            _ if review.operation.has_written() => {}
+            Some(Popup::Arguments(form)) => form.waiting = Some(token),
+            Some(Popup::Content(prompt)) => prompt.waiting = Some(token),
             _ => {
-                let description = match &options.request {
+                let description = match &request {
                     StackRequest::Silence(_) => "the silences".to_owned(),
                     request => format!("stack {}", request.stack()),
                 };
                 self.popups.push(Popup::Waiting(Waiting { token, description, verb: "Reading" }));
             }
         }
-        self.cluster.send_command(Command::RecordStack(token, options.request.clone()));
-        self.cluster.operations.stack_plan = Some((token, options));
+        self.cluster.send_command(Command::RecordStack(token, request));
+        self.cluster.operations.stack_plan = Some((token, review));
     }
 
     /// Requests a directory listing, for path completion or a default file.
@@ -314,15 +282,10 @@ impl Operator<'_> {
 
     /// Sends an approved stack plan and tracks it as a single action. Returns false if another
     /// write is still in flight.
-    pub(crate) fn apply_stack_plan(
-        &mut self,
-        approved: ApprovedStack,
-        request: StackRequest,
-    ) -> bool {
-        let started_at = self.cluster.manager_now();
-        let stack = approved.plan().stack.clone();
-        let steps = approved.plan().steps();
-        let targets: Vec<Target> = steps.iter().map(|step| step.target.clone()).collect();
+    pub(super) fn apply_stack_plan(&mut self, writes: Writes, operation: Operation) -> bool {
+        let Some(request) = operation.stack_request().cloned() else { return false };
+        let stack = request.stack().to_owned();
+        let targets: Vec<Target> = writes.steps.iter().map(|step| step.target.clone()).collect();
         let stacks = &self.cluster.operations.stacks;
         let is_sending = |operation: &&StackOperation| {
             operation.request.stack() == stack && !operation.follow.all_steps_finished()
@@ -335,34 +298,34 @@ impl Operator<'_> {
             self.cluster.show_warning(reason);
             return false;
         }
-        if let Some(deployed) = request.deployed_files(approved.plan().monitor().is_some()) {
+
+        if let Some(deployed) = &writes.deployed_files {
             let last_deploys = &mut self.cluster.popup_memory.files;
             last_deploys.retain(|files| files.stack != stack);
             last_deploys.insert(0, deployed.clone());
-            self.cluster.send_command(Command::Store(Record::DeployedFiles(deployed)));
         }
-        if !matches!(request, StackRequest::RestorePolicies { .. }) {
-            self.cluster.watch_releases(&steps, matches!(request, StackRequest::Undo(..)));
+        let restores_policies = matches!(request, StackRequest::RestorePolicies { .. });
+        if !restores_policies {
+            self.cluster.watch_releases(&writes.steps, matches!(request, StackRequest::Undo(..)));
         }
-        let title = request.title(approved.plan().monitor().is_some());
-        let mut follow =
-            PlanTracker::new(title, steps, started_at).waiting_for(approved.plan().unconverged());
-        let mut policies = approved.plan().original_policies();
+
+        // The panel tracks only the most recent action on each object. A plan that continues the
+        // one before it takes over its services, so that an undo covers both.
+        let started_at = self.cluster.manager_now();
         let operations = &mut self.cluster.operations;
-        if matches!(request, StackRequest::RestorePolicies { .. })
-            && let Some(earlier) =
-                operations.stacks.iter().find(|operation| operation.request.stack() == stack)
-        {
-            follow.continue_from(&earlier.follow);
-            policies.clone_from(&earlier.policies);
-        }
-        // Track only the most recent action on each object.
         operations.follows.retain(|follow| !targets.contains(&follow.target));
-        operations.stacks.retain(|operation| operation.request.stack() != stack);
-        let first = start_deploy(&mut follow, approved);
-        operations.stacks.push(StackOperation { follow, request, policies });
+        let index = operations.stacks.iter().position(|earlier| earlier.request.stack() == stack);
+        let earlier = index.map(|index| operations.stacks.remove(index));
+        let earlier = earlier.filter(|_| restores_policies || writes.follows_earlier_plan);
+
+        let policies = match &earlier {
+            Some(earlier) if restores_policies => earlier.policies.clone(),
+            _ => operation.original_policies().to_vec(),
+        };
+        let (follow, commands) = writes.track(earlier.as_ref().map(|e| &e.follow), started_at);
+        operations.stacks.push(StackOperation { follow, request, operation, policies });
         self.popups.clear();
-        self.cluster.send_commands(first);
+        self.cluster.send_commands(commands);
         true
     }
 }

@@ -20,6 +20,7 @@ impl Cluster {
         let operations = &self.operations;
         let follows = operations.follows.iter().filter(|follow| self.is_plain_success(follow));
         let stacks = operations.stacks.iter().map(|operation| &operation.follow);
+        let unwritten = operations.unwritten.iter().filter(|target| !target.outcome.is_failure());
         let jobs = operations.jobs.iter().filter(|job| job.is_plain_success());
         let maintenance = operations.maintenance.iter();
         let maintenance = maintenance.filter(|tracker| {
@@ -29,6 +30,7 @@ impl Cluster {
             .chain(
                 stacks.filter(|plan| is_plain_plan(plan)).map(|p| (p.started_at, p.title.clone())),
             )
+            .chain(unwritten.map(|target| (target.at, target.outcome.title.clone())))
             .chain(jobs.map(|job| (job.started_at, job.title.clone())))
             .chain(maintenance.map(|tracker| (tracker.started_at, tracker.title().to_owned())));
         let with_time = |action| {
@@ -66,6 +68,7 @@ impl Cluster {
 fn is_plain_plan(plan: &PlanTracker) -> bool {
     matches!(plan.status(), PlanStatus::Converged)
         && plan.audit_error.is_none()
+        && plan.removal.note.is_none()
         && !plan.has_new_errors
         && !plan.is_canary()
 }

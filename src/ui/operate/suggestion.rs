@@ -2,28 +2,26 @@
 
 use skep_action::plan::{Change, NodeChange, ScaleTo, Suggestion, UpdateFlags};
 use skep_cluster::{Availability, Subject};
-use skep_session::Command;
+use skep_session::lifecycle::Intent;
 use skep_triage::Fix;
 
-use super::{Operator, PendingOperation};
+use super::Operator;
 use crate::popup::prompts::transfer::TransferKind;
 
 impl Operator<'_> {
     /// Shows the plan of `fix`.
     pub(crate) fn plan_fix(&mut self, fix: &Fix) {
         let change = match fix {
-            Fix::Rollback(_) => Change::Rollback,
+            Fix::Rollback(id) => {
+                return self.read_and_plan(vec![id.clone().into()], Intent::RollBack);
+            }
             Fix::Restart(_) => Change::Force,
             Fix::Scale(_, replicas) => Change::Scale(ScaleTo::Exactly(*replicas)),
             Fix::Start(_) => Change::Start,
             Fix::Activate(_) => Change::Node(NodeChange::Availability(Availability::Active)),
             Fix::Update(id, setting) => {
-                let description = format!("the spec of {}", self.cluster.service_name(id));
-                let next = PendingOperation::Update(UpdateFlags::from_pairs(&setting.flags()));
-                let token = self.wait("Reading", description, next);
-                return self
-                    .cluster
-                    .send_command(Command::Documents(token, vec![id.clone().into()]));
+                let flags = UpdateFlags::from_pairs(&setting.flags());
+                return self.read_and_plan(vec![id.clone().into()], Intent::Flags(flags));
             }
         };
         self.plan(&[fix.subject()], change);

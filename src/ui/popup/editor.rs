@@ -105,10 +105,7 @@ impl Editor {
                 self.error = None;
                 let document = self.document.clone();
                 let change = Change::Spec(Box::new(spec));
-                Reaction::stay_and(move |host| {
-                    let plan = host.cluster_mut().plan(&[document], &change);
-                    host.operator().open_plan(plan, None);
-                })
+                Reaction::stay_and(|host| host.operator().plan_document(document, change))
             }
         }
     }

@@ -669,9 +669,9 @@ fn plan_warns_when_it_reverts_drift() {
     let warnings = |path: &str| {
         let mut body = sent_spec();
         body["Mode"]["Replicated"]["Replicas"] = 4.into();
-        let mut swarm = swarm();
-        swarm.drifts = vec![drift(path, ago(60))];
-        let plan = StackPlan::new(ClusterNo(0), &recording(body, stored()), &swarm.store());
+        let mut recording = recording(body, stored());
+        recording.drift = Some(drift(path, ago(60)));
+        let plan = StackPlan::new(ClusterNo(0), &recording, &swarm().store());
         let mut warnings = plan.changes[0].warnings.iter();
         warnings.find(|warning| matches!(warning, StackWarning::RevertsDrift { .. })).cloned()
     };

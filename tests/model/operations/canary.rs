@@ -82,11 +82,18 @@ fn canary_in_progress(age: i64) -> Cluster {
     c
 }
 
+/// Plans the only step of `normal` again, as a canary rollout.
+fn as_canary(normal: &Plan) -> Plan {
+    normal.check_canary(WATCH).unwrap();
+    let step = &normal.steps[0];
+    plan(&step.change.clone().with_canary(Some(WATCH)), document(&step.before, None), &swarm())
+}
+
 #[test]
 fn canary_plan_is_one_write_with_the_policy_in_its_diff() {
     let plan = update();
     assert_eq!(plan.watch(), None);
-    let canary_plan = plan.toggle_canary(WATCH, &swarm().store()).unwrap();
+    let canary_plan = as_canary(&plan);
     assert_eq!(canary_plan.watch(), Some(WATCH));
     assert_eq!(canary_plan.title, "update image of web (canary)");
     let [step] = &canary_plan.steps[..] else { panic!("{:?}", canary_plan.steps) };
@@ -104,9 +111,6 @@ fn canary_plan_is_one_write_with_the_policy_in_its_diff() {
         "{canary_plan:?}"
     );
     assert!(warns!(canary_plan, Risk::CanaryPolicyStays), "{canary_plan:?}");
-    // Toggling again restores the original plan.
-    let toggled_back = canary_plan.toggle_canary(WATCH, &swarm().store()).unwrap();
-    assert_eq!((toggled_back.watch(), &toggled_back.steps[0].after), (None, &plan.steps[0].after));
 }
 
 #[test]
@@ -114,7 +118,7 @@ fn canary_policy_is_removed_again_from_a_service_that_had_no_policy() {
     let mut before = spec("api:1", Value::Null);
     before.as_object_mut().unwrap().remove("UpdateConfig");
     let plan = plan(&Change::Force, document(&before, None), &swarm());
-    let canary_plan = plan.toggle_canary(WATCH, &swarm().store()).unwrap();
+    let canary_plan = as_canary(&plan);
     assert_eq!(canary_plan.steps[0].after["UpdateConfig"]["Delay"], 300_000_000_000_u64);
     assert!(canary_plan.steps[0].command.contains("--force"), "{}", canary_plan.steps[0].command);
     let current = document(&canary_plan.steps[0].after, None);
@@ -128,7 +132,7 @@ fn change_without_a_canary_option_explains_why() {
         let plan = plan(change, document(spec, Some(&self::spec("api:0", own_policy()))), &swarm());
         assert!(!plan.is_empty(), "{:?}", plan.skipped);
         assert!(!plan.can_toggle_canary(WATCH));
-        plan.toggle_canary(WATCH, &swarm().store()).unwrap_err().to_string()
+        plan.check_canary(WATCH).unwrap_err().to_string()
     };
     let mut job = spec("api:1", own_policy());
     job["Mode"] = json!({ "ReplicatedJob": { "TotalCompletions": 4 } });
@@ -155,7 +159,7 @@ fn older_spec_can_be_restored_with_a_canary_rollout() {
         document(&spec("api:1", own_policy()), None),
         &swarm(),
     );
-    let canary_plan = rollback.toggle_canary(WATCH, &swarm().store()).unwrap();
+    let canary_plan = as_canary(&rollback);
     assert_eq!(canary_plan.title, "roll back web (canary)");
     let after = &canary_plan.steps[0].after;
     assert_eq!(*after, spec("api:0", canary_policy()));
@@ -182,16 +186,13 @@ fn canary_plan_warns_about_a_single_replica() {
     let mut single_replica = spec("api:1", own_policy());
     single_replica["Mode"]["Replicated"]["Replicas"] = 1.into();
     let plan = plan(&Change::Force, document(&single_replica, None), &swarm());
-    let canary_plan = plan.toggle_canary(WATCH, &swarm().store()).unwrap();
+    let canary_plan = as_canary(&plan);
     assert!(warns!(canary_plan, Risk::CanaryHasOneTask { .. }), "{canary_plan:?}");
     assert!(!warns!(canary_plan, Risk::CanarySchedule { .. }), "{canary_plan:?}");
 }
 
 fn track_canary(c: &Cluster) -> ActionTracker {
-    let mut tracker = ActionTracker::new(
-        &update().toggle_canary(WATCH, &swarm().store()).unwrap().steps[0],
-        ago(130),
-    );
+    let mut tracker = ActionTracker::new(&as_canary(&update()).steps[0], ago(130));
     tracker.mark_applied(8);
     tracker.update(&c.store_at(NOW), NOW);
     tracker

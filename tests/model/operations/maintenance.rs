@@ -307,7 +307,9 @@ impl Swarm {
     }
 
     fn undo(&mut self, operation: &Maintenance) -> MaintenanceStatus {
-        self.run(MaintenancePlan::undo(CLUSTER, operation.clone(), &self.store()).unwrap(), 100)
+        let plan = MaintenancePlan::undo(CLUSTER, operation.clone(), &self.store()).unwrap();
+        // An operation that has already removed its labels leaves nothing to approve.
+        if plan.is_empty() { MaintenanceStatus::Done } else { self.run(plan, 100) }
     }
 
     fn assert_intact(&self, hosts: &str, case: &str) {

@@ -4,6 +4,7 @@ pub mod canary;
 pub mod data_location;
 pub mod deploys;
 pub mod follow;
+pub mod lifecycle;
 pub mod maintenance;
 pub mod rotation;
 pub mod tasks;

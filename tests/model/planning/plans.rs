@@ -351,7 +351,7 @@ fn port_published_by_another_service_is_rejected() {
     };
     let edit = |port| plan_for(Change::Spec(Box::new(with_port(port).spec)));
     let reason = Refusal::PortsInUse(vec![("8081".into(), "web".into())]);
-    let expected = [Skipped { name: "p2".into(), reason, is_carried_over: false }];
+    let expected = [Skipped { target: current.target.clone(), name: "p2".into(), reason }];
     assert_eq!(edit(8081).skipped, expected);
     assert_eq!(plan_for(Change::Rollback).skipped, expected);
     assert_eq!(edit(8082).skipped, []);

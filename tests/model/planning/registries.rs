@@ -62,7 +62,8 @@ fn resolve(
     let image = plan.unresolved_image().expect("the plan should set an image").to_owned();
     let login = Ok(login.map(|login| Credentials(login.into())));
     let resolved = ResolvedImage { image, manifest: Some(manifest), login, renews_login: false };
-    let plan = plan.with_resolved_image(resolved, &store);
+    let change = Change::Resolved(Box::new(change.clone()), Box::new(resolved));
+    let plan = Plan::new(ClusterNo(0), &[document(current)], &change, &store);
     assert_eq!(plan.unresolved_image(), None);
     plan
 }
@@ -92,7 +93,8 @@ fn resolved_image_is_pinned_with_its_platforms_and_login() {
     assert_eq!(plan.steps[0].command, command);
     assert!(!warns!(plan, Risk::ImageNotPinned { .. }) && !format!("{plan:?}").contains(LOGIN));
 
-    let canary = plan.toggle_canary(Duration::from_secs(5), &swarm().store()).unwrap();
+    let canary = plan.steps[0].change.clone().with_canary(Some(Duration::from_secs(5)));
+    let canary = Plan::new(ClusterNo(0), &[document("api:1")], &canary, &swarm().store());
     assert_eq!(template(&canary), template(&plan));
     assert_eq!((canary.steps[0].credentials(), canary.unresolved_image()), (Some(LOGIN), None));
 }
@@ -110,7 +112,7 @@ fn edit_of_several_fields_is_pinned_even_after_a_conflict() {
 
     let mut current = document("api:1");
     current.spec["Labels"] = json!({ "team": "a" });
-    let rebased = plan.steps[0].rebased_change(&current);
+    let rebased = plan.steps[0].change.rebased(&plan.steps[0].before, &current.spec);
     let replanned = Plan::new(ClusterNo(0), &[current], &rebased, &swarm().store());
     assert_eq!(template(&replanned), template(&plan));
     assert_eq!(replanned.steps[0].after["Labels"]["team"], "a");

@@ -95,10 +95,12 @@ fn count_plans(read: Result<Document, DocumentError>, all: &[Change], store: &St
     let plans = all.iter().map(plan).inspect(|plan| {
         for step in &plan.steps {
             let _ = (step.title(), changes(&step.before.to_string(), &step.after.to_string()));
-            let _ = (
-                step.rebased_change(&document),
-                plan.toggle_canary(Duration::from_secs(60), store),
-            );
+            let _ = step.change.rebased(&step.before, &document.spec);
+            let watch = Duration::from_secs(60);
+            if plan.check_canary(watch).is_ok() {
+                let canary = step.change.clone().with_canary(Some(watch));
+                Plan::new(ClusterNo(0), std::slice::from_ref(&document), &canary, store);
+            }
         }
     });
     plans.filter(|plan| !plan.is_empty()).count()

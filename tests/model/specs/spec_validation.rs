@@ -201,9 +201,9 @@ fn changed_volume_options_are_shown_without_secrets() {
 #[test]
 fn own_aborted_deploy_does_not_outdate_the_next_plan() {
     let deploy = recording(with(sent_spec(), "Env", json!(["A=2"])), stored());
-    let mut swarm = swarm();
-    swarm.drifts = vec![unfinished(ago(1))];
-    let later = StackPlan::new(ClusterNo(0), &deploy, &swarm.store());
+    let mut recorded_later = deploy.clone();
+    recorded_later.drift = Some(unfinished(ago(1)));
+    let later = plan(&recorded_later);
     assert!(later.warnings.iter().any(|w| matches!(w, StackWarning::UnfinishedDeploy(_))));
     assert!(!plan(&deploy).is_outdated_by(&later));
 }

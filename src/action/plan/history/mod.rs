@@ -9,10 +9,11 @@ use std::time::Duration;
 use serde_json::Value;
 use skep_base::sort::SharedSort;
 use skep_cluster::{
-    STACK_LABEL, ServiceId, StackDeploy, Store, Timestamp, UnfinishedDeploy,
+    STACK_LABEL, Service, ServiceId, StackDeploy, Store, Timestamp, UnfinishedDeploy,
     spec::{
-        Difference, PIN_LABEL, SpecStart, SpecVersion, describe_differences, differences,
-        start_pin, without_scale, without_temporary_changes,
+        Difference, HANDOVER_LABEL, PIN_LABEL, SpecStart, SpecVersion, TEMPORARY_PIN_LABEL,
+        TRANSFER_LABEL, describe_differences, differences, start_pin, without_scale,
+        without_temporary_changes,
     },
 };
 
@@ -23,7 +24,7 @@ pub use self::{
     stack::{PastDeploy, PastService, past_deploys},
 };
 use super::{
-    Change, Document,
+    Change, Document, NoPreviousSpec, Refusal,
     document::missing_references,
     rollout::policy::{has_canary_policy, set_policy, update_policy},
 };
@@ -140,6 +141,12 @@ fn rollback_spec(current: &Value, deployed: &Value) -> Value {
     spec
 }
 
+/// Returns true if skep wrote `spec` for the duration of one of its operations.
+fn is_temporary(spec: &Value) -> bool {
+    let labels = [TRANSFER_LABEL, TEMPORARY_PIN_LABEL, HANDOVER_LABEL];
+    has_canary_policy(spec) || labels.iter().any(|label| spec["Labels"].get(label).is_some())
+}
+
 /// A spec that was replaced within this time may never have run.
 const MIN_RUN_TIME: Duration = Duration::from_secs(10);
 
@@ -190,9 +197,45 @@ impl ServiceHistory {
         targets
     }
 
-    /// Returns the change that undoes the last update that a user made. It skips the policy of a
-    /// canary rollout, and keeps the pin with which skep has tied the service to its data.
-    pub fn last_update_undo(&self, store: &Store) -> Option<Change> {
+    /// Returns the change that undoes the last update that a user made. After a canary rollout, a
+    /// drain or a backup, the engine's previous spec is a temporary one, so the spec before it
+    /// comes from skep's history.
+    pub(super) fn last_update_undo(&self, store: &Store) -> Result<Change, Refusal> {
+        let Document { spec, previous, .. } = &self.document;
+        if previous.as_ref() == Some(spec) {
+            return Err(Refusal::NoPreviousSpec(NoPreviousSpec::Identical));
+        }
+
+        // The previous spec is now the one that was rolled back, so a retry would bring that back.
+        if self.was_rolled_back(store) {
+            let message = "its last change was a rollback. To undo that, use 'skep service \
+                           update', or press r on it alone in the UI";
+            return Err(Refusal::NoEffect(message.into()));
+        }
+
+        // An operation that is still unfinished must be finished or undone first.
+        let is_finished = without_temporary_changes(spec) == *spec;
+        if !is_finished || !previous.as_ref().is_some_and(is_temporary) {
+            return Ok(Change::Rollback);
+        }
+        self.undo_from_history(store)
+            .ok_or(Refusal::NoPreviousSpec(NoPreviousSpec::TemporaryAndUnrecorded))
+    }
+
+    /// Returns true if the last change to the service was a rollback, by the engine or by skep.
+    fn was_rolled_back(&self, store: &Store) -> bool {
+        let service = self.document.target.service().and_then(|id| store.service(id));
+        let was_restored = self.versions.first().is_some_and(|latest| {
+            latest.action.as_deref() == Some(Change::Rollback.history_name())
+                && differences(&latest.spec, &self.document.spec).is_empty()
+        });
+        service.is_some_and(Service::was_rolled_back)
+            || was_restored && self.document.previous.is_some()
+    }
+
+    /// Returns the change to the newest stored spec that differs in more than the update policy. It
+    /// keeps the pin with which skep has tied the service to its data.
+    fn undo_from_history(&self, store: &Store) -> Option<Change> {
         let current = &self.document.spec;
         let mut targets = self.rollback_targets(store).into_iter();
         targets.find_map(|target| match (target.change, start_pin(current)) {

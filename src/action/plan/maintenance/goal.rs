@@ -5,7 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use skep_base::{sort::SharedSort, text::name_list};
+use skep_base::{
+    sort::SharedSort,
+    text::{name_list, shell_quote},
+};
 use skep_cluster::{
     Availability, Mode, Node, NodeId, Service, ServiceId, Store, Task, Timestamp, UpdateStatus,
     spec::{ForcedUpdate, HandoverMarker, HandoverSettings},
@@ -51,6 +54,19 @@ impl Maintenance {
             Self::Drain(node) => format!("drain {} gracefully", store.node_label(node)),
             Self::Rebalance => "rebalance".to_owned(),
         }
+    }
+
+    /// Names the commands that finish and undo the operation.
+    pub fn recovery_hint(&self, store: &Store) -> String {
+        let (finish, undo) = match self {
+            Self::Drain(id) => {
+                let node = store.node(id).filter(|node| !store.has_duplicate_hostname(node));
+                let name = shell_quote(node.map_or(id.as_str(), |node| &*node.hostname));
+                (format!("node drain --graceful {name}"), format!("node activate {name}"))
+            }
+            Self::Rebalance => ("rebalance".to_owned(), "rebalance --undo".to_owned()),
+        };
+        format!("Run 'skep {finish}' to finish it, or 'skep {undo}' to undo it.")
     }
 }
 

@@ -17,8 +17,8 @@ pub use self::{
     goal::{Direction, Failure, Goal, Maintenance, Next, PlannedHandover},
     obstacle::Obstacle,
     outline::{
-        ApprovedMaintenance, MaintenanceError, MaintenancePlan, ServiceOutline, StartFirst,
-        Treatment,
+        ApprovedMaintenance, MaintenanceError, MaintenancePlan, MaintenanceRequest, ServiceOutline,
+        StartFirst, Treatment,
     },
     service_state::ServiceState,
 };

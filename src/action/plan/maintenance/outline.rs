@@ -13,7 +13,9 @@ use skep_cluster::{
 use super::{Direction, Goal, Maintenance, Obstacle, PlannedHandover};
 use crate::plan::{
     ApprovalError, ApprovedPlan, Change, ConfirmMode, Confirmation, Document, MaintenanceWrite,
-    Plan, Risk, Severity, assess_handover, operation::predict_drain,
+    Plan, Risk, Severity, Warning, assess_handover,
+    operation::predict_drain,
+    outdated::{Churn, warning_keys},
 };
 
 /// The reason why an operation can't be planned.
@@ -27,6 +29,45 @@ pub enum MaintenanceError {
     AlreadyDrained(String),
     #[error("{0} is down, so its tasks are not running. Use a plain drain.")]
     NodeDown(String),
+}
+
+/// A graceful drain or a rebalance as the user requested it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MaintenanceRequest {
+    /// Drains the node gracefully, or finishes that.
+    Drain(NodeId),
+    /// Evens out these services, or all services if there are none.
+    Rebalance(Vec<ServiceId>),
+    Undo(Maintenance),
+}
+
+impl MaintenanceRequest {
+    /// Returns the request that finishes an interrupted operation, and starts nothing new.
+    pub fn finish(operation: &Maintenance, store: &Store) -> Self {
+        match operation {
+            Maintenance::Drain(node) => Self::Drain(node.clone()),
+            Maintenance::Rebalance => {
+                let marked = operation.marked_services(store).into_iter();
+                Self::Rebalance(marked.map(|(service, _)| service.id.clone()).collect())
+            }
+        }
+    }
+
+    /// Plans the request.
+    ///
+    /// # Errors
+    /// Fails if the cluster's state is incomplete, or if a node can't be drained gracefully.
+    pub fn plan(
+        &self,
+        cluster: ClusterNo,
+        store: &Store,
+    ) -> Result<MaintenancePlan, MaintenanceError> {
+        match self {
+            Self::Drain(node) => MaintenancePlan::drain(cluster, node, store),
+            Self::Rebalance(services) => MaintenancePlan::rebalance(cluster, services, store),
+            Self::Undo(operation) => MaintenancePlan::undo(cluster, operation.clone(), store),
+        }
+    }
 }
 
 /// What happens to the tasks of one service.
@@ -73,6 +114,7 @@ pub struct MaintenancePlan {
     pub(super) confirm_name: String,
     /// The services that a rebalance is limited to, or none for all.
     pub(super) selection: Vec<ServiceId>,
+    churn: Churn,
     pub title: String,
     pub goal: Goal,
     /// True if the operation has already left labels in the cluster.
@@ -118,6 +160,7 @@ impl MaintenancePlan {
             title: format!("{prefix}{}", operation.title(store)),
             is_resumed,
             selection: Vec::new(),
+            churn: Churn::default(),
             services: marked.map(|(s, _)| ServiceOutline::new(s, Treatment::Resumed)).collect(),
             goal: Goal { operation, direction, handovers: Vec::new(), evicted: Vec::new() },
             nodes: Vec::new(),
@@ -169,6 +212,7 @@ impl MaintenancePlan {
         plan.risks.extend(for_all_tasks.into_iter().filter(is_about_files));
         plan.query = prediction.query;
         plan.assess_handovers(id, store);
+        plan.churn = Churn::observe(plan.services.iter().map(|s| s.name.as_str()), store);
         Ok(plan)
     }
 
@@ -235,19 +279,37 @@ impl MaintenancePlan {
         Ok(plan)
     }
 
-    /// Plans the same handovers again, once the results of [`Self::query`] are in the store.
-    pub fn reassess(&mut self, store: &Store) {
-        let current = match (&self.goal.operation, self.goal.direction) {
-            (Maintenance::Drain(id), Direction::Finish) => Self::drain(self.cluster, id, store),
-            (Maintenance::Rebalance, Direction::Finish) => {
-                Self::rebalance(self.cluster, &self.selection, store)
-            }
-            _ => return,
-        };
-        // If planning fails now, so does the first step.
-        if let Ok(current) = current {
-            *self = current;
+    /// Returns true if a confirmation of this plan does not cover `later`, a newer plan for the
+    /// same request.
+    pub fn is_outdated_by(&self, later: &Self) -> bool {
+        // An undo only restores what the operation has changed, however far that has come.
+        if self.goal.direction == Direction::Undo {
+            return false;
         }
+
+        let excused = self.churn.excused(&later.churn);
+        let is_worse = |current: &ServiceOutline| {
+            let shown = self.services.iter().find(|shown| shown.id == current.id);
+            match (shown.map(|shown| &shown.treatment), &current.treatment) {
+                (None, Treatment::StartFirst(_) | Treatment::Evicted(..))
+                | (Some(Treatment::StartFirst(_)), Treatment::Evicted(..)) => {
+                    !excused.contains(&current.name)
+                }
+                // A rebalance moves only the services that were shown, and this one must now stay.
+                (Some(Treatment::Rebalanced(_)), Treatment::Skipped(_)) => {
+                    later.goal.handovers.iter().all(|planned| planned.service != current.id)
+                }
+                _ => false,
+            }
+        };
+        let seen = warning_keys(&self.risk_warnings()).collect();
+        later.services.iter().any(is_worse)
+            || excused.finds_stricter_confirmation(&self.confirm, &later.confirm)
+            || excused.finds_new_warning(&seen, &later.risk_warnings(), None)
+    }
+
+    fn risk_warnings(&self) -> Vec<Warning> {
+        self.risks.iter().cloned().map(Warning::from).collect()
     }
 
     /// Returns true if there is nothing to write.
@@ -269,7 +331,7 @@ impl MaintenancePlan {
     /// Approves the writes that finish the operation, and those that undo it after a failure.
     ///
     /// # Errors
-    /// Fails if the grant is for another cluster or the confirmation is wrong.
+    /// Fails if the grant is for another cluster, the confirmation is wrong, or the plan is empty.
     pub fn approve(
         self,
         grant: &WriteGrant,
@@ -280,6 +342,9 @@ impl MaintenancePlan {
             grant,
             confirmation,
         )?;
+        if self.is_empty() {
+            return Err(ApprovalError::NotApplicable);
+        }
         Ok(ApprovedMaintenance { cluster: self.cluster, title: self.title, goal: self.goal })
     }
 }

@@ -18,7 +18,7 @@ mod scale;
 mod stop;
 mod update_image;
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use serde_json::Value;
 
@@ -31,12 +31,12 @@ pub use scale::{ScaleError, ScaleTo};
 use skep_cluster::Store;
 
 use super::{
-    Credentials, Document, Refusal, ResolvedImage, Step, Target,
+    Credentials, Document, Refusal, ResolvedImage, ServiceHistory, Step, Target,
     command::update_command,
     effects::{Prediction, SpecUpdate, predict_update},
     rollout::policy::{canary_policy, set_policy, update_policy},
 };
-use crate::spec::Adjustment;
+use crate::spec::{Adjustment, rebase::rebase};
 
 /// A requested change to a service, node or other Swarm object.
 #[derive(Clone, Debug, PartialEq)]
@@ -57,6 +57,9 @@ pub enum Change {
     Force,
     /// Asks the engine to roll back to the previous spec.
     Rollback,
+    /// Undoes the last update that a user has made to each of these services. The engine's previous
+    /// spec is not always the one from before that update.
+    UndoLastUpdate(Arc<[ServiceHistory]>),
     /// Replaces the spec with an edited copy.
     Spec(Box<Value>),
     /// Creates a service with this spec.
@@ -136,17 +139,18 @@ pub(super) trait Operation {
 
 impl Change {
     /// Returns the operation that implements this change. A canary or a resolved image only
-    /// modifies its operation.
+    /// modifies its operation. A change that differs between objects needs [`Self::for_object`]
+    /// first, for anything but its profile.
     pub(super) fn operation(&self) -> Box<dyn Operation + '_> {
         match self {
             Self::Scale(to) => Box::new(*to),
-            Self::ScaleEach(counts) => Box::new(scale::ScaleEach(counts)),
+            Self::ScaleEach(_) => Box::new(ScaleTo::By(0)),
             Self::Stop => Box::new(stop::Stop),
             Self::Start => Box::new(stop::Start { pins: true }),
             Self::StartUnpinned => Box::new(stop::Start { pins: false }),
             Self::Image(image) => Box::new(update_image::UpdateImage(image)),
             Self::Force => Box::new(force::Force),
-            Self::Rollback => Box::new(rollback::Rollback),
+            Self::Rollback | Self::UndoLastUpdate(_) => Box::new(rollback::Rollback),
             Self::Spec(edited) => Box::new(edit::Edit(edited)),
             Self::Create(spec) => Box::new(create::Create(spec)),
             Self::CreateNetwork(network) => Box::new(&**network),
@@ -170,6 +174,38 @@ impl Change {
 
     pub fn profile(&self) -> Profile {
         self.operation().profile()
+    }
+
+    /// Returns what this change means for the object in `document`.
+    pub(super) fn for_object(&self, document: &Document, store: &Store) -> Result<Self, Refusal> {
+        let own = match self.unmodified() {
+            Self::ScaleEach(counts) => {
+                let count = counts.iter().find(|(target, _)| *target == document.target);
+                Self::Scale(count.map_or(ScaleTo::By(0), |(_, to)| *to))
+            }
+            Self::UndoLastUpdate(histories) => {
+                match histories.iter().find(|history| history.document.target == document.target) {
+                    Some(history) => history.last_update_undo(store)?,
+                    None => Self::Rollback,
+                }
+            }
+            _ => return Ok(self.clone()),
+        };
+        Ok(own.with_modifiers_of(self))
+    }
+
+    /// Returns true if an object that the user has named, and that is refused, blocks the others.
+    /// Half of a removal can't be undone, and replica counts are chosen to fit together.
+    pub(super) fn is_all_or_nothing(&self) -> bool {
+        self.is_removal() || matches!(self, Self::Scale(_) | Self::ScaleEach(_))
+    }
+
+    /// Returns the change to plan after someone else has changed the spec `before` to `current`. An
+    /// edited spec is rebased so that only the user's edits are applied.
+    #[must_use]
+    pub fn rebased(&self, before: &Value, current: &Value) -> Self {
+        let Some(edited) = self.edited_spec() else { return self.clone() };
+        Self::Spec(Box::new(rebase(before, edited, current))).with_modifiers_of(self)
     }
 
     /// Returns the spec that results from this change. Unrelated fields are preserved.

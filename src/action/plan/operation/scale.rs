@@ -5,7 +5,7 @@ use skep_cluster::spec::remove_transfer_labels;
 
 use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
 use crate::plan::{
-    Document, Refusal, Step, Target,
+    Document, Refusal, Step,
     command::quote_arg,
     document::{replicas, set_field},
 };
@@ -101,32 +101,5 @@ impl Operation for ScaleTo {
         let from = replicas(&step.before)?;
         let to = replicas(&step.after)?;
         Some(format!("scale {} {from} → {to}", step.name))
-    }
-}
-
-/// Scales each service to its own count. A service without one is left as it is.
-pub(super) struct ScaleEach<'a>(pub &'a [(Target, ScaleTo)]);
-
-impl ScaleEach<'_> {
-    fn count_for(&self, target: &Target) -> ScaleTo {
-        self.0.iter().find(|(other, _)| other == target).map_or(ScaleTo::By(0), |(_, to)| *to)
-    }
-}
-
-impl Operation for ScaleEach<'_> {
-    fn profile(&self) -> Profile {
-        ScaleTo::By(0).profile()
-    }
-
-    fn apply(&self, document: &Document) -> Result<Value, Refusal> {
-        self.count_for(&document.target).apply(document)
-    }
-
-    fn command(&self, document: &Document, name: &str, after: &Value) -> String {
-        self.count_for(&document.target).command(document, name, after)
-    }
-
-    fn title(&self, step: &Step) -> Option<String> {
-        self.count_for(&step.target).title(step)
     }
 }

@@ -18,11 +18,11 @@ impl Plan {
             suggestion: Suggestion::find(risks()),
             not_checked: self.query.describe_gaps(store),
             commands: self.steps.iter().map(|step| step.command.clone()).collect(),
-            confirm: (!self.is_empty()).then(|| self.confirm.clone()),
+            confirm: self.can_be_applied().then(|| self.confirm.clone()),
             confirm_name: Some(self.confirm_name()),
             ..PlanOutline::new(&self.title, "")
         };
-        if services.is_empty() && self.stopped_tasks > 0 {
+        if services.is_empty() && self.task_impacts.values().any(|impact| impact.stopped > 0) {
             outline.verdict = Verdict::neutral("Swarm stops tracking the node's tasks.");
         }
         match (self.steps.as_slice(), services.as_slice()) {
@@ -42,7 +42,7 @@ impl Plan {
             _ => outline.services = services,
         }
         for skipped in &self.skipped {
-            if self.is_empty() {
+            if self.is_empty() || self.blockers().any(|blocker| blocker == skipped) {
                 outline.blockers.push(skipped.to_string())
             } else {
                 outline.changes.push(OutlineLine::Skipped(skipped.to_string()))

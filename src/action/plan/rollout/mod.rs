@@ -6,7 +6,6 @@ mod stack;
 use std::time::Duration;
 
 use serde_json::Value;
-use skep_cluster::Store;
 
 use self::policy::{canary_policy, set_policy, update_policy};
 pub use self::stack::OriginalPolicy;
@@ -15,8 +14,6 @@ use super::{Change, Document, Plan, RolloutRole, effects::replaces_tasks};
 /// The reason why a change can't be a canary rollout.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CanaryError {
-    #[error("there is nothing to do")]
-    EmptyPlan,
     #[error("a rollback follows the service's rollback policy")]
     EngineRollback,
     #[error("a canary rollout requires an update that replaces tasks")]
@@ -83,26 +80,15 @@ impl Plan {
         self.watch().is_some() || self.check_canary(watch).is_ok()
     }
 
-    fn check_canary(&self, watch: Duration) -> Result<(), CanaryError> {
+    /// Checks that the plan, which follows each service's own update policy, can be a canary rollout
+    /// that monitors each task for `watch`.
+    ///
+    /// # Errors
+    /// Returns the reason why it can't.
+    pub fn check_canary(&self, watch: Duration) -> Result<(), CanaryError> {
         let mut steps = self.steps.iter().zip(&self.documents);
         steps.try_for_each(|(step, document)| {
             check_canary(&step.change, document, &step.after, watch)
         })
-    }
-
-    /// Returns the plan switched between a normal and a canary rollout. A canary rollout monitors
-    /// each task for `watch`, while a normal rollout follows the update policy of each service.
-    ///
-    /// # Errors
-    /// Returns the reason why the plan can't be a canary rollout.
-    pub fn toggle_canary(&self, watch: Duration, store: &Store) -> Result<Self, CanaryError> {
-        let change = match self.steps.first().ok_or(CanaryError::EmptyPlan)?.change.split_canary() {
-            (inner, Some(_)) => inner.clone(),
-            (inner, None) => {
-                self.check_canary(watch)?;
-                inner.clone().with_canary(Some(watch))
-            }
-        };
-        Ok(Self::new(self.cluster, &self.documents, &change, store))
     }
 }

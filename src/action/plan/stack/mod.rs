@@ -5,6 +5,7 @@ mod blocker;
 mod content;
 mod credentials;
 mod env_files;
+mod goal;
 mod ignored_keys;
 mod images;
 mod network;
@@ -27,6 +28,7 @@ pub use content::{
     Content, ContentAction, ContentError, ContentKind, ContentRequest, ContentSource, config_in_use,
 };
 pub use credentials::CredentialHasher;
+pub use goal::StackGoal;
 pub use ignored_keys::{
     container_names, ignored_key_warnings, separate_harmless_keys, unused_networks,
 };
@@ -59,6 +61,7 @@ use skep_cluster::{
 
 use super::{
     ConfirmMode, Risk, ServiceRow, Severity, Uptime, Verdict, document::missing_references,
+    outdated::Churn,
 };
 use crate::spec::{
     Adjustment, ApiVersion, DiffLine, StackObject, diff, fields::fields, validate::adjust,
@@ -180,6 +183,7 @@ pub struct StackPlan {
     pub undone: Option<RolledBackDeploy>,
     /// Warnings from earlier versions of this plan, each with the name of its object.
     pub(in crate::plan) seen_warnings: HashSet<(String, StackWarningKey)>,
+    pub(in crate::plan) churn: Churn,
 }
 
 impl StackPlan {
@@ -213,6 +217,7 @@ impl StackPlan {
                 RolledBackDeploy { changed: written, services }
             }),
             seen_warnings: HashSet::new(),
+            churn: Churn::default(),
         };
         let networks = network_names(recording, store);
         for write in &recording.writes {
@@ -276,7 +281,7 @@ impl StackPlan {
         plan.blockers.extend(blocker::names_taken(&plan.changes, recording, store));
         plan.blockers.extend(ports::conflict_blockers(&plan.changes, store));
         if !recording.is_rollback && plan.is_deploy {
-            let drift = store.drift(&recording.stack);
+            let drift = recording.drift.as_ref();
             for change in &mut plan.changes {
                 change.warnings.extend(plan_risks::undone_rotations(change, store));
                 let overwritten = drift.and_then(|drift| plan_risks::reverted_drift(change, drift));
@@ -300,7 +305,9 @@ impl StackPlan {
         if !plan.has_changes() {
             plan.warnings.retain(|warning| !warning.is_harmless_key());
         }
-        plan.rows = plan.service_rows(&networks, store);
+        let services = plan.changes.iter().filter(|change| change.kind == StackObject::Service);
+        plan.churn = Churn::observe(services.map(|change| change.name.as_str()), store);
+        plan.rows = plan.service_rows(&networks, recording.drift.as_ref());
         plan.verdict = Verdict::new(&plan.rows, plan.risks(), store);
         let has_danger = plan.all_warnings().any(|warning| warning.severity() == Severity::Danger);
         if has_danger || plan.changes.iter().any(|change| change.is_dangerous) {
@@ -328,6 +335,11 @@ impl StackPlan {
     /// Returns true if any object changes. Refreshing registry credentials is not a change.
     pub fn has_changes(&self) -> bool {
         self.changes.iter().any(StackChange::is_change)
+    }
+
+    /// Returns true if the plan has something to write, and nothing blocks that.
+    pub fn can_be_applied(&self) -> bool {
+        self.blockers.is_empty() && !self.steps().is_empty()
     }
 
     /// Returns true if the content of any config has changed, which requires a new config.

@@ -47,7 +47,7 @@ pub(super) fn add_plan_warnings(plan: &mut StackPlan, recording: &Recording, sto
     let is_in_stack = |service: &&Value| {
         service["Spec"]["Labels"]["com.docker.stack.namespace"] == recording.stack.as_str()
     };
-    let drift = store.drift(&recording.stack);
+    let drift = recording.drift.as_ref();
     let unfinished = drift.and_then(|drift| drift.unfinished.clone());
     plan.warnings.extend(unfinished.map(StackWarning::UnfinishedDeploy));
     if recording.is_rollback {

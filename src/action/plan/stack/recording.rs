@@ -8,7 +8,7 @@ use std::{
 
 use serde_json::Value;
 use skep_base::{sort::SharedSort, text::shell_quote};
-use skep_cluster::{STACK_LABEL, ServiceId};
+use skep_cluster::{Drift, STACK_LABEL, ServiceId};
 
 use super::{Blocker, Dependency, StackWarning};
 use crate::spec::StackObject;
@@ -136,6 +136,10 @@ pub struct Recording {
     pub env_file_users: BTreeMap<String, BTreeSet<String>>,
     /// The IDs of services that are known to have the recorded registry credentials already.
     pub current_credentials: HashSet<String>,
+    /// How the stack differed from its last deploy when it was read, if it did.
+    pub drift: Option<Drift>,
+    /// The stored specs that could not be read to find that drift.
+    pub history_errors: Vec<String>,
     /// The command that was recorded.
     pub command: String,
     /// Whether this restores earlier specs. Those came from the engine, so they are written

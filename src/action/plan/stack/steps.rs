@@ -38,14 +38,17 @@ impl StackPlan {
     /// Approves the plan so that an executor can apply it.
     ///
     /// # Errors
-    /// Fails if the grant is for another cluster or `confirmation` is not the required
-    /// confirmation.
+    /// Fails if the grant is for another cluster, the confirmation is wrong, or the plan is empty
+    /// or blocked.
     pub fn approve(
         self,
         grant: &WriteGrant,
         confirmation: &Confirmation,
     ) -> Result<ApprovedStack, ApprovalError> {
         self.confirm.for_grant(grant, &self.stack).check(self.cluster, grant, confirmation)?;
+        if !self.can_be_applied() {
+            return Err(ApprovalError::NotApplicable);
+        }
         Ok(ApprovedStack { plan: Arc::new(self), only_steps: None, held: Arc::default() })
     }
 
@@ -116,16 +119,15 @@ impl StackPlan {
     pub fn unconverged(&self) -> Vec<Step> {
         let pending =
             self.changes.iter().filter(|change| change.is_unconverged && !change.is_written());
-        pending
-            .filter_map(|change| {
-                let WriteTarget::Existing { id, version } = &change.write.target else {
-                    return None;
-                };
-                let specs = (change.before.clone(), change.after.clone());
-                let target = existing_target(change.kind, id);
-                Some(self.step(change, target, *version, Change::Deploy(None), specs))
-            })
-            .collect()
+        pending.filter_map(|change| self.unwritten_step(change)).collect()
+    }
+
+    /// Returns the step that stands for an existing object that needs no write.
+    pub(super) fn unwritten_step(&self, change: &StackChange) -> Option<Step> {
+        let WriteTarget::Existing { id, version } = &change.write.target else { return None };
+        let specs = (change.before.clone(), change.after.clone());
+        let target = existing_target(change.kind, id);
+        Some(self.step(change, target, *version, Change::Deploy(None), specs))
     }
 
     /// Returns the write that checks whether a secret matches its file. The engine accepts

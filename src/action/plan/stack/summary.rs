@@ -7,7 +7,7 @@ use skep_base::{
     text::{name_list, pluralize},
 };
 use skep_cluster::{
-    Store,
+    Drift,
     spec::{field_label, without_image_label},
 };
 
@@ -43,7 +43,6 @@ impl StackPlan {
             }
             _ => format!("{prefix}: {blocker}"),
         };
-        let can_apply = self.blockers.is_empty() && !self.steps().is_empty();
         let mut outline = PlanOutline {
             blockers: self.blockers.iter().map(blocker).collect(),
             warnings: self.notices(),
@@ -51,7 +50,7 @@ impl StackPlan {
             services: self.rows.clone(),
             suggestion: Suggestion::find(self.risks()),
             commands: if self.is_standalone() { self.commands() } else { Vec::new() },
-            confirm: can_apply.then(|| self.confirm.clone()),
+            confirm: self.can_be_applied().then(|| self.confirm.clone()),
             confirm_name: Some(self.stack.clone()),
             leads_with_changes: self.is_deploy,
             ..PlanOutline::new(&title, &self.summary())
@@ -94,10 +93,14 @@ impl StackPlan {
     }
 
     /// Returns a row for each service that changes, worst first. Edits come before reverted drift.
-    pub(super) fn service_rows(&self, networks: &[(&str, &str)], store: &Store) -> Vec<ServiceRow> {
+    pub(super) fn service_rows(
+        &self,
+        networks: &[(&str, &str)],
+        drift: Option<&Drift>,
+    ) -> Vec<ServiceRow> {
         let rotated = self.changes.iter().find(|change| change.kind != StackObject::Service);
         let rotated = rotated.filter(|_| self.is_one_at_a_time);
-        let drifted = store.drift(&self.stack).map_or(&[][..], |drift| &drift.services);
+        let drifted = drift.map_or(&[][..], |drift| &drift.services);
         let mut only_reverted = HashSet::new();
         let to_row = |change: &StackChange| {
             // The canary policy is the same for every service, and the notes describe it.

@@ -7,6 +7,7 @@ mod find;
 mod one_off;
 mod one_off_node;
 mod operation;
+mod outdated;
 mod outline;
 mod placeholders;
 mod restart;
@@ -136,7 +137,7 @@ impl TaskPlan {
         confirmation: &Confirmation,
     ) -> Result<ApprovedTaskPlan, ApprovalError> {
         if !self.is_applicable() {
-            return Err(ApprovalError::NotConfirmed);
+            return Err(ApprovalError::NotApplicable);
         }
         self.confirm.for_grant(grant, &self.confirm_name).check(
             self.cluster,

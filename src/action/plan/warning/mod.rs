@@ -54,6 +54,8 @@ pub struct WarningKey {
     object: Option<String>,
     kind: Discriminant<Risk>,
     severity: u8,
+    /// True if the harm outlasts the tasks that happen to be running.
+    is_lasting: bool,
     /// The affected service, if the risk names one.
     service: Option<String>,
 }
@@ -440,6 +442,15 @@ pub enum Risk {
     },
 }
 
+impl WarningKey {
+    /// Returns the service whose running tasks may be the only reason for the warning. `subject` is
+    /// the object of a warning that names none.
+    pub(super) fn depends_on_tasks_of<'k>(&'k self, subject: Option<&'k str>) -> Option<&'k str> {
+        let named = self.service.as_deref().or(self.object.as_deref());
+        named.or(subject).filter(|_| !self.is_lasting)
+    }
+}
+
 impl From<Risk> for Warning {
     fn from(risk: Risk) -> Self {
         Self { object: None, risk }
@@ -458,6 +469,10 @@ impl Warning {
             kind: discriminant(&self.risk),
             severity: self.severity() as u8,
             service: service.cloned(),
+            is_lasting: matches!(
+                self.risk.consequence(),
+                Some(Consequence::DataLoss | Consequence::BrokenRoute)
+            ),
         };
         match &self.risk {
             Risk::Evicted { services, .. }

@@ -1,34 +1,27 @@
-//! Confirms and follows the operations on nodes: drains, activations and rebalances.
+//! Follows the operations on nodes: drains, activations and rebalances.
 
 use anyhow::{Result, anyhow, bail};
 use skep_action::{
     follow::{ActionTracker, MaintenanceTracker},
     plan::{
         Outcome, Step,
-        maintenance::{Failure, Maintenance, MaintenancePlan},
+        maintenance::{ApprovedMaintenance, Failure, Maintenance},
     },
 };
-use skep_base::text::{format_duration_exact, shell_quote};
+use skep_base::text::format_duration_exact;
 use skep_cluster::Store;
 use skep_session::{Command, Event, job::JobOutcome};
 
-use super::{ApplyOutcome, PlanApplier, look_up, progress::ProgressLog, session::Session};
-use crate::shared::{output::print_notices, read_swarms::LoadedCluster};
+use super::{ApplyOutcome, PlanApplier, progress::ProgressLog, session::Session};
+use crate::shared::output::print_notices;
 
 impl PlanApplier {
-    /// Prints `plan`, confirms it and applies it. The first Ctrl-C undoes the operation, and the
-    /// second exits at once.
-    pub async fn apply_maintenance(
+    /// Runs an approved drain or rebalance. The first Ctrl-C undoes the operation, and the second
+    /// exits at once.
+    pub(super) async fn follow_maintenance(
         &mut self,
-        mut plan: MaintenancePlan,
-        loaded: &mut LoadedCluster,
+        approved: ApprovedMaintenance,
     ) -> Result<ApplyOutcome> {
-        if self.signals.or_exit(look_up(&self.cluster, loaded, &plan.query)).await? {
-            plan.reassess(&loaded.store);
-        }
-        let outline = plan.outline(&loaded.store);
-        let approved = self.review(&outline, |grant, answer| plan.approve(grant, answer)).await?;
-        let Some(approved) = approved else { return Ok(ApplyOutcome::NoChanges) };
         let mut session = self.signals.or_exit(Session::connect(self.session_config())).await??;
         let mut tracker =
             MaintenanceTracker::new(approved, self.runner.options.timeout, session.now());
@@ -60,7 +53,7 @@ impl PlanApplier {
             print_notices(&[format!("{title} {outcome}")]);
         }
         if matches!(outcome, JobOutcome::Unknown(_)) {
-            print_notices(&[recovery_hint(tracker.operation(), &session.store)]);
+            print_notices(&[tracker.operation().recovery_hint(&session.store)]);
         }
         match interruption {
             Some(signal) => Err(signal.into()),
@@ -104,7 +97,7 @@ impl PlanApplier {
             Some(state) => anyhow!("{name} is active, but it is {state} after {timeout}"),
             None => anyhow!("timed out after {timeout} waiting for {}", step.title()),
         })??;
-        if let Some(problem) = tracker.phase.failure().or(tracker.note()) {
+        if let Some(problem) = tracker.phase.failure().or(tracker.shortfall()) {
             bail!("{problem}");
         }
         log.print_line(&format!("✓ {name}: {result}"));
@@ -147,23 +140,10 @@ async fn advance(
     Ok(())
 }
 
-/// Names the commands that finish and undo `operation`.
-pub(crate) fn recovery_hint(operation: &Maintenance, store: &Store) -> String {
-    let (finish, undo) = match operation {
-        Maintenance::Drain(id) => {
-            let node = store.node(id).filter(|node| !store.has_duplicate_hostname(node));
-            let name = shell_quote(node.map_or(id.as_str(), |node| &*node.hostname));
-            (format!("node drain --graceful {name}"), format!("node activate {name}"))
-        }
-        Maintenance::Rebalance => ("rebalance".to_owned(), "rebalance --undo".to_owned()),
-    };
-    format!("Run 'skep {finish}' to finish it, or 'skep {undo}' to undo it.")
-}
-
 /// Mentions the unfinished operations other than `current`.
 pub(crate) fn report_unfinished(current: &Maintenance, store: &Store) {
     for other in Maintenance::unfinished(store).iter().filter(|other| *other != current) {
-        let hint = recovery_hint(other, store);
+        let hint = other.recovery_hint(store);
         print_notices(&[format!("Unfinished: {}. {hint}", other.title(store))]);
     }
 }

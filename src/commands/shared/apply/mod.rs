@@ -1,75 +1,71 @@
-//! The steps that the commands that write have in common: select one cluster, check that it is
-//! writable, print the plan, confirm it, apply it and follow it to the end.
+//! The command line's front end for an [`Operation`]: it selects one cluster, performs the reads,
+//! prints the plan, prompts for its confirmation, sends the writes and prints their progress.
 
 mod blame;
 mod confirm;
 mod failures;
-mod input;
 pub(crate) mod maintenance;
 mod progress;
+mod reader;
 mod runner;
 mod session;
 mod text;
 mod verify;
 mod verify_report;
 
-use anyhow::{Context, Error, Result, bail};
-use skep_action::{
-    execute::read,
-    plan::{
-        ApprovalError, Change, Confirmation, Document, Plan, PlanOutline, Refusal, Skipped,
-        StackPlan, Step, Target,
-    },
-};
+use anyhow::{Context, Error, Result, anyhow};
+use skep_action::plan::{Change, FlagError, Target, maintenance::MaintenanceError};
 use skep_base::text::parse_ago;
 use skep_cluster::{
-    Delta, NodeId, Service, Store,
+    NodeId, Service, Store,
     grant::{ClusterNo, Grant, WriteGrant},
-    hosts::NodeQuery,
 };
 use skep_config::FailOn;
-use skep_engine::{
-    Engine,
-    connect::{ClusterSelection, ClusterTarget, Connector, CredentialStore},
-};
+use skep_engine::connect::{ClusterSelection, ClusterTarget, Connector, CredentialStore};
 use skep_session::{
-    Budget, Command, SessionConfig, StackRequest,
-    access::{NodeEngines, nodes::sockets::read_sockets, read_node_facts},
+    Budget, SessionConfig,
+    access::{NodeEngines, nodes::sockets::read_sockets},
+    lifecycle::{
+        Approval, Attendance, ChangeRequest, Operation, OperationError, Proposal, Request, Scope,
+        State, TargetOutcome, Writes,
+    },
     terminal::ExitSignals,
 };
-use skep_state::History;
+use skep_state::{DISK, History};
 
 use self::failures::print_failures;
 pub use self::text::{plan_text, print_plan};
 pub(crate) use self::{
     confirm::{PlanOutput, Reviewer},
-    input::{PlanInput, RegistryOptions},
-    maintenance::recovery_hint,
+    reader::{Reader, Sources, load, look_up},
     runner::{ApplyOutcome, Runner, WaitOptions},
     verify::Verifier,
 };
 use crate::{
     cli::{ApplyArgs, ConfirmArgs},
     shared::{
-        error::{READ_ONLY, USAGE, WithExitCode},
+        error::{FAILED, READ_ONLY, USAGE, WithExitCode},
+        grants::command_grant,
         output::print_notices,
-        read_swarms::{LoadedCluster, first_manager, load_cluster, now, single_cluster},
+        read_swarms::{LoadedCluster, first_manager, now, single_cluster},
         target,
         user::whoami,
     },
-    write_grant,
 };
 
 /// The start of the error message for a plan that is not applied.
 pub(crate) const NOT_APPLIED: &str = "nothing was applied";
 
-/// Confirms, applies and follows the plans of one command.
-///
-/// [`Self::apply_change`] does all of this for a [`Change`]. Other kinds of plans use
-/// [`Self::review`] and [`Runner::run`].
+/// How to get past a config whose content has changed.
+pub(crate) const ROTATE_HINT: &str = "Use --rotate to create a new version, or rename it.";
+
+/// Runs the operations of one command.
 pub(crate) struct PlanApplier {
     pub cluster: ClusterTarget,
-    /// Tracks the plan that was sent last.
+    pub sources: Sources,
+    /// The operation that ran last, once its request was made.
+    pub operation: Option<Operation>,
+    /// Tracks the writes of that operation.
     pub runner: Runner,
     /// Catches Ctrl-C from the moment that the applier is created, so long waits must select on it.
     pub signals: ExitSignals,
@@ -77,9 +73,8 @@ pub(crate) struct PlanApplier {
     grant: Option<WriteGrant>,
     pub history: History,
     pub reviewer: Reviewer,
-    /// Whether a change fails if it can't be applied to one of its objects, or if a service that
-    /// needs no write does not converge.
-    pub is_all_or_nothing: bool,
+    /// The participle in `nothing was applied`.
+    pub verb: &'static str,
     /// Set by `--verify`, until [`Self::verify`] has run.
     pub verifier: Option<Verifier>,
 }
@@ -116,18 +111,20 @@ impl PlanApplier {
         args: ConfirmArgs,
         wait: WaitOptions,
     ) -> Result<Self> {
-        let grant = grant_for(&cluster, args, write_grant)?;
+        let grant = grant_for(&cluster, args)?;
         let reviewer = Reviewer::new(&cluster, args);
         let runner = Runner::new(wait);
         let signals = ExitSignals::new()?;
         Ok(Self {
+            sources: Sources::new(&cluster, &history.versions),
             cluster,
+            operation: None,
             runner,
             signals,
             grant,
             history,
             reviewer,
-            is_all_or_nothing: false,
+            verb: "applied",
             verifier: None,
         })
     }
@@ -136,125 +133,209 @@ impl PlanApplier {
         self.grant.is_none()
     }
 
-    /// Plans `change` for the objects that `find_targets` selects, and applies it.
+    /// Applies `change` to the objects that `find_targets` selects.
     pub async fn apply_change(
         &mut self,
         find_targets: impl FnOnce(&Store) -> Result<Vec<Target>>,
-        change: &Change,
+        change: Change,
     ) -> Result<ApplyOutcome> {
-        let input = async |loaded: &LoadedCluster| {
-            PlanInput::read(loaded, &find_targets(&loaded.store)?, change.clone()).await
-        };
-        self.plan_and_apply(input).await
+        self.run(|loaded| {
+            let scope = Scope::Targets(find_targets(&loaded.store)?);
+            Ok(ChangeRequest::new(scope, change).into())
+        })
+        .await
     }
 
-    /// Like [`Self::apply_change`], for a change that depends on the state of the cluster.
-    pub async fn plan_and_apply(
+    /// Runs the operation that `make_request` derives from the state of the cluster, to its end.
+    pub async fn run(
         &mut self,
-        input: impl AsyncFnOnce(&LoadedCluster) -> Result<PlanInput>,
+        make_request: impl FnOnce(&LoadedCluster) -> Result<Request>,
     ) -> Result<ApplyOutcome> {
-        let cluster = &self.cluster;
-        let make_plan = async {
-            let mut loaded = load(cluster).await?;
-            let input = input(&loaded).await?;
-            let plan = input.plan(cluster, &mut loaded).await?;
-            anyhow::Ok((plan, input.documents, loaded.store))
-        };
-        let (plan, documents, store) = self.signals.or_exit(make_plan).await??;
+        self.runner = Runner::new(self.runner.options);
+        let reader = self.signals.or_exit(Reader::connect(self.sources.clone())).await??;
+        let request = make_request(&reader.loaded)?;
+        self.run_request(request, reader).await
+    }
+
+    async fn run_request(&mut self, request: Request, mut reader: Reader) -> Result<ApplyOutcome> {
+        let attendance =
+            if self.reviewer.yes { Attendance::Unattended } else { Attendance::Attended };
+        let store = &reader.loaded.store;
+        let mut operation = Operation::new(ClusterNo(0), request, attendance, store.into());
+        let result = self.drive(&mut operation, &mut reader).await;
+
         // A script must not take a partial change for a success.
-        let is_refused = |skipped: &&Skipped| !matches!(skipped.reason, Refusal::NoEffect(_));
-        if let Some(skipped) =
-            plan.skipped.iter().find(is_refused).filter(|_| self.is_all_or_nothing)
-        {
-            bail!("{NOT_APPLIED}: {skipped}");
-        }
-        // Nor may the retry of a failed command succeed because its change is already in the spec.
-        let is_unconverged = |document: &&Document| {
-            let service = document.target.service().and_then(|id| store.service(id));
-            plan.steps.iter().all(|step| step.target != document.target)
-                && service.is_some_and(|service| !store.is_converged(service))
-        };
-        let waits = self.is_all_or_nothing && !self.is_dry_run() && !self.runner.options.detach;
-        let unconverged = documents.iter().filter(|_| waits).filter(is_unconverged);
-        let to_step = |document: &Document| {
-            let service = document.target.service().and_then(|id| store.service(id));
-            // A rollback that is still running leads to the requested spec, and is no failure.
-            if service.is_some_and(|service| service.was_rolled_back()) {
-                Step { change: Change::Rollback, ..Step::unchanged(document) }
-            } else {
-                Step::unchanged(document)
-            }
-        };
-        let unconverged = unconverged.map(to_step).collect();
-        self.apply_and_wait_for(plan, unconverged, &store).await
+        let failures = Vec::from_iter(operation.outcomes().iter().filter(|o| o.is_failure()));
+        let describe = |outcome: &&TargetOutcome| format!("not applied: {outcome}");
+        print_notices(&Vec::from_iter(failures.iter().filter(|o| !o.is_attempted).map(describe)));
+        let is_partial = !failures.is_empty();
+
+        self.operation = Some(operation);
+        result.map(
+            |outcome| {
+                if is_partial && outcome.code() == 0 { ApplyOutcome::Failed } else { outcome }
+            },
+        )
     }
 
-    /// Prints `plan`, confirms it, applies it and follows the services that it writes. An empty
-    /// plan is an error, unless one of its objects is already in the requested state.
-    pub async fn apply(&mut self, plan: Plan, store: &Store) -> Result<ApplyOutcome> {
-        self.apply_and_wait_for(plan, Vec::new(), store).await
-    }
-
-    /// Like [`Self::apply`], but also follows the services of `unconverged`, which are not written.
-    async fn apply_and_wait_for(
+    /// Does what each state of `operation` asks for, until the operation has ended.
+    async fn drive(
         &mut self,
-        plan: Plan,
-        unconverged: Vec<Step>,
+        operation: &mut Operation,
+        reader: &mut Reader,
+    ) -> Result<ApplyOutcome> {
+        loop {
+            let more = if self.runner.tracker.written_objects().is_empty() { "" } else { "more " };
+            self.reviewer.refusal = format!("nothing {more}was {}", self.verb);
+            print_notices(&operation.take_notices());
+
+            match operation.state().clone() {
+                State::Reading(_) => {
+                    let served = self.signals.or_exit(reader.serve(operation)).await;
+                    served.inspect_err(|_| self.report_interruption(operation))?;
+                }
+                State::Reviewing => {
+                    let reviewed = self.review(operation, &reader.loaded.store).await;
+                    let is_confirmed = reviewed.inspect_err(|_| self.runner.report_steps())?;
+                    if !is_confirmed {
+                        return self.finish_without_writes(operation, &reader.loaded.store).await;
+                    }
+                }
+                State::Approved => {
+                    let outcome = self.write(operation, &reader.loaded.store).await?;
+                    if matches!(operation.state(), State::Writing | State::Finished) {
+                        self.report_outdated_plan(outcome);
+                        return Ok(outcome);
+                    }
+                }
+                State::Writing | State::Finished => {
+                    let unneeded =
+                        operation.outcomes().iter().filter(|o| !o.is_attempted && !o.is_failure());
+                    print_notices(&Vec::from_iter(unneeded.map(ToString::to_string)));
+                    return self.finish_without_writes(operation, &reader.loaded.store).await;
+                }
+                State::Failed(error) => return self.report_failure(error),
+            }
+        }
+    }
+
+    /// Prints the plan and has it confirmed. Returns false if it has nothing to write, or if this is
+    /// a dry run.
+    async fn review(&mut self, operation: &mut Operation, store: &Store) -> Result<bool> {
+        if let Some(Proposal::Stack(plan)) = operation.proposal()
+            && plan.waits_for_dependencies()
+            && self.runner.options.detach
+        {
+            let reason = "--detach can't be used, because this deploy has to wait for depends_on";
+            return Err(anyhow!(reason)).exit_code(USAGE);
+        }
+        let Some(outline) = operation.outline(store, ROTATE_HINT) else { return Ok(false) };
+        if let Some(revision) = operation.revision() {
+            print_notices(&[format!("{revision} New plan:")]);
+        }
+
+        let confirm = |grant: &WriteGrant, answer: &_| operation.confirm(grant, answer);
+        let review = self.reviewer.review(&outline, self.grant.as_ref(), confirm);
+        if self.signals.or_exit(review).await??.is_none() {
+            return Ok(false);
+        }
+
+        // This takes a while, so it comes before the plan is checked again.
+        let steps = operation.proposal().map(Proposal::steps).unwrap_or_default();
+        let config = self.session_config();
+        if let Some(verifier) = &mut self.verifier {
+            self.signals.or_exit(verifier.read_baselines(config, &steps)).await??;
+        }
+        Ok(true)
+    }
+
+    /// Sends the approved plan, and follows it until it has converged or stopped.
+    async fn write(&mut self, operation: &mut Operation, store: &Store) -> Result<ApplyOutcome> {
+        match operation.take_writes(store) {
+            Some(Writes { approval: Some(Approval::Maintenance(approved)), .. }) => {
+                self.follow_maintenance(approved).await
+            }
+            Some(writes) => {
+                let config = self.session_config();
+                self.runner.run(config, writes, operation, &mut self.signals).await
+            }
+            None => Ok(ApplyOutcome::NoChanges),
+        }
+    }
+
+    /// Ends an operation whose last plan writes nothing. Its services may still have to converge.
+    async fn finish_without_writes(
+        &mut self,
+        operation: &mut Operation,
         store: &Store,
     ) -> Result<ApplyOutcome> {
-        // The rest of a stack must not start without its database.
-        let lacks_data =
-            |skipped: &&Skipped| matches!(skipped.reason, Refusal::DataNodeUnavailable { .. });
-        if let Some(skipped) = plan.skipped.iter().find(lacks_data) {
-            bail!("{NOT_APPLIED}: {skipped}");
+        if self.is_dry_run() {
+            return Ok(ApplyOutcome::NoChanges);
         }
-        if plan.is_empty() {
-            let reasons: Vec<String> = plan.skipped.iter().map(ToString::to_string).collect();
-            if !plan.skipped.iter().any(|skipped| matches!(skipped.reason, Refusal::NoEffect(_))) {
-                bail!("{NOT_APPLIED}: {}", reasons.join("; "));
+        self.record_unchanged_deploy(operation, store);
+
+        let has_written = operation.has_written();
+        let is_unfinished = |writes: &Writes| has_written || !writes.awaited.is_empty();
+        match operation.take_writes(store).filter(is_unfinished) {
+            Some(writes) if !self.runner.options.detach => {
+                let config = self.session_config();
+                self.runner.run(config, writes, operation, &mut self.signals).await
             }
-            print_notices(&reasons);
-            if unconverged.is_empty() {
+            _ => Ok(ApplyOutcome::NoChanges),
+        }
+    }
+
+    fn record_unchanged_deploy(&self, operation: &Operation, store: &Store) {
+        let Some(proposal) = operation.proposal() else { return };
+        let records = proposal.unchanged_records(&whoami(), now());
+        if records.is_empty() {
+            return;
+        }
+
+        let history = self.history.clone();
+        let swarm = store.info().id.clone();
+        let store_all = move || records.iter().try_for_each(|r| r.store(&history, &swarm, now()));
+        if let Err(error) = DISK.run(store_all, drop) {
+            tracing::error!(%error, "cannot store service specs");
+        }
+    }
+
+    fn report_interruption(&self, operation: &Operation) {
+        self.runner.report_steps();
+        if operation.proposal().is_some() {
+            print_notices(&["interrupted while connecting, so this plan was not sent".into()]);
+        }
+    }
+
+    fn report_outdated_plan(&self, outcome: ApplyOutcome) {
+        if outcome == ApplyOutcome::Outdated {
+            self.runner.report_steps();
+            print_notices(&["the plan is outdated. Run the command again.".into()]);
+        }
+    }
+
+    /// Turns the reason why an operation writes nothing more into the command's result.
+    fn report_failure(&self, error: OperationError) -> Result<ApplyOutcome> {
+        self.runner.report_steps();
+        let code = match &error {
+            OperationError::Maintenance(MaintenanceError::AlreadyDrained(_)) => {
+                print_notices(&[error.to_string()]);
                 return Ok(ApplyOutcome::NoChanges);
             }
-            let config = self.session_config();
-            let steps = (Vec::new(), unconverged);
-            return self.runner.run(config, steps, Vec::new(), &mut self.signals).await;
-        }
-        let outline = plan.outline(store);
-        let approved = self.review(&outline, |grant, answer| plan.approve(grant, answer)).await?;
-        let Some(approved) = approved else { return Ok(ApplyOutcome::NoChanges) };
-        let steps = approved.plan().steps.clone();
-        self.send((steps, unconverged), Command::Apply(approved)).await
-    }
-
-    /// Like [`Self::apply`], for a plan of secrets or configs. Returns `None` if nothing was sent.
-    pub async fn apply_objects(
-        &mut self,
-        request: &StackRequest,
-        plan: StackPlan,
-    ) -> Result<Option<ApplyOutcome>> {
-        let outline = request.outline(&plan, "");
-        let steps = (plan.steps(), plan.unconverged());
-        let approved = self.review(&outline, |grant, answer| plan.approve(grant, answer)).await?;
-        let Some(approved) = approved else { return Ok(None) };
-        self.send(steps, Command::Deploy(Box::new(approved))).await.map(Some)
-    }
-
-    /// Like [`Reviewer::review`], with this command's grant. A signal ends the wait for an answer.
-    pub async fn review<A>(
-        &mut self,
-        outline: &PlanOutline,
-        approve: impl FnOnce(&WriteGrant, &Confirmation) -> Result<A, ApprovalError>,
-    ) -> Result<Option<A>> {
-        self.signals.or_exit(self.reviewer.review(outline, self.grant.as_ref(), approve)).await?
-    }
-
-    /// Reads what `--verify` compares a release with. Call this before `steps` are sent.
-    pub async fn read_baselines(&mut self, steps: &[Step]) -> Result<()> {
-        let config = self.session_config();
-        let Some(verifier) = &mut self.verifier else { return Ok(()) };
-        self.signals.or_exit(verifier.read_baselines(config, steps)).await?
+            OperationError::TooManyPlans => {
+                print_notices(&[error.to_string()]);
+                return Ok(ApplyOutcome::Failed);
+            }
+            OperationError::Unreadable(_) | OperationError::NoSuchStack(_) => {
+                return Err(error.into());
+            }
+            OperationError::Flags(
+                FlagError::Refused(_) | FlagError::Malformed(_) | FlagError::NotReplicatedJob,
+            ) => FAILED,
+            OperationError::Flags(_) => USAGE,
+            _ => FAILED,
+        };
+        Err(Error::from(error).context(self.reviewer.refusal.clone())).exit_code(code)
     }
 
     /// Runs the verification, if one was requested and the plan has succeeded with `outcome`.
@@ -337,75 +418,19 @@ impl PlanApplier {
             nodes: self.cluster.nodes.clone(),
         }
     }
-
-    /// Sends `command`, which applies the first of `steps`. Then follows those, and the others,
-    /// which are not written, until they have converged or failed.
-    async fn send(
-        &mut self,
-        steps: (Vec<Step>, Vec<Step>),
-        command: Command,
-    ) -> Result<ApplyOutcome> {
-        self.read_baselines(&steps.0).await?;
-        let config = self.session_config();
-        self.runner = Runner::new(self.runner.options);
-        let outcome = self.runner.run(config, steps, vec![command], &mut self.signals).await?;
-        if outcome == ApplyOutcome::Outdated {
-            self.runner.report_steps();
-            print_notices(&["the plan is outdated. Run the command again.".into()]);
-        }
-        Ok(outcome)
-    }
 }
 
-/// Returns the grant that `mint` creates, and announces the cluster. A dry run gets no grant.
+/// Returns the grant for a command, and announces the cluster. A dry run gets no grant.
 ///
 /// # Errors
 /// Fails with [`READ_ONLY`] if the cluster is read-only and this is not a dry run.
-pub(crate) fn grant_for<K>(
-    cluster: &ClusterTarget,
-    args: ConfirmArgs,
-    mint: fn(ClusterNo, bool, bool) -> Option<Grant<K>>,
-) -> Result<Option<Grant<K>>> {
+pub(crate) fn grant_for<K>(cluster: &ClusterTarget, args: ConfirmArgs) -> Result<Option<Grant<K>>> {
     if args.dry_run {
         return Ok(None);
     }
-    let grant = mint(ClusterNo(0), cluster.read_only, cluster.production)
+    let grant = command_grant(cluster, args.yes)
         .context("read-only: changes are disabled. Use --dry-run to preview the change.")
         .exit_code(READ_ONLY)?;
     target::announce(cluster);
     Ok(Some(grant))
-}
-
-/// Runs a plan's lookups on the nodes and stores the results. Returns true if there were any, in
-/// which case the plan must be built again.
-pub(crate) async fn look_up(
-    cluster: &ClusterTarget,
-    loaded: &mut LoadedCluster,
-    query: &NodeQuery,
-) -> bool {
-    if query.is_empty() {
-        return false;
-    }
-    let (engines, _) = NodeEngines::start(cluster.nodes.clone());
-    engines.use_manager(loaded.engine.clone(), NodeId::from(&*loaded.store.info().manager_id));
-    let facts = read_node_facts(engines, query.clone()).await;
-    loaded.store.apply(Delta::NodeFacts(facts.into()), loaded.at);
-    true
-}
-
-/// Loads the state of `cluster` from its best manager.
-pub(crate) async fn load(cluster: &ClusterTarget) -> Result<LoadedCluster> {
-    let (mut loaded, ()) =
-        load_cluster(cluster, async |_: &Engine| ()).await.map_err(Error::msg)?;
-    loaded.add_file_routes(cluster).await;
-    Ok(loaded)
-}
-
-/// Reads the current documents of `targets` for planning.
-pub(crate) async fn read_documents(engine: &Engine, targets: &[Target]) -> Result<Vec<Document>> {
-    let mut documents = Vec::with_capacity(targets.len());
-    for target in targets {
-        documents.push(read(engine, target).await?);
-    }
-    Ok(documents)
 }

@@ -6,10 +6,12 @@ use std::{
 };
 
 use skep_action::{
-    follow::{ActionTracker, Phase, PlanEvent, PlanStatus, PlanTracker, Rollout, StopCause},
+    follow::{
+        ActionTracker, Phase, PlanEvent, PlanStatus, PlanTracker, Removal, Rollout, StopCause,
+    },
     plan::Dependency,
 };
-use skep_base::text::{clean, format_elapsed};
+use skep_base::text::{clean, format_elapsed, pluralize};
 
 use crate::shared::output::{print, print_error, print_notices};
 
@@ -28,6 +30,8 @@ pub(super) struct ProgressLog {
     services: HashMap<String, ServiceLog>,
     /// The dependencies that have been reported as pending.
     dependencies: Vec<Dependency>,
+    /// The number of stopping tasks that was printed last.
+    stopping: usize,
     /// True once a failure to print has been reported.
     has_print_failed: bool,
 }
@@ -77,6 +81,16 @@ impl ProgressLog {
                 self.dependencies.push(dependency.clone());
                 self.print_line(&format!("  waiting until {dependency}"));
             }
+        }
+    }
+
+    /// Prints how many tasks of a removed stack are still stopping, whenever that changes.
+    pub fn print_removal(&mut self, removal: &Removal) {
+        let has_changed =
+            std::mem::replace(&mut self.stopping, removal.stopping) != removal.stopping;
+        if has_changed && removal.stopping > 0 {
+            let tasks = pluralize(removal.stopping, "task is stopping", "tasks are stopping");
+            self.print_line(&format!("  {tasks}"));
         }
     }
 
@@ -173,7 +187,9 @@ fn progress_line(service: &ActionTracker) -> String {
             Some(label) => format!("✓ {name}: {label}"),
             None => format!("✓ {name}: converged, {tasks}"),
         },
-        Phase::Failed(reason) | Phase::Superseded(reason) => format!("✗ {name}: {reason}"),
+        Phase::Failed(reason) | Phase::Conflicting(reason) | Phase::Superseded(reason) => {
+            format!("✗ {name}: {reason}")
+        }
     };
     let detail = match service.phase {
         Phase::Done => service.note(),

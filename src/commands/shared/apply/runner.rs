@@ -5,12 +5,14 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use skep_action::{
     follow::{ActionTracker, PlanStatus, PlanTracker, StopCause},
-    plan::{Dependency, Step},
+    plan::Dependency,
 };
 use skep_base::text::format_duration_exact;
 use skep_cluster::{Store, TaskState};
 use skep_session::{
-    Command, Event, SessionConfig, SessionEvent, start_deploy, terminal::ExitSignals,
+    Event, SessionConfig, SessionEvent,
+    lifecycle::{Operation, Writes},
+    terminal::ExitSignals,
 };
 
 use super::{
@@ -97,40 +99,41 @@ impl Runner {
         }
     }
 
-    /// Sends `commands`, which apply `steps`. Then follows the written services and the services of
-    /// `unconverged` until the result is known.
+    /// Sends `writes`, and follows them until the result is known. `operation` receives their
+    /// outcomes, after which it may have another plan.
     pub async fn run(
         &mut self,
         config: SessionConfig,
-        (steps, unconverged): (Vec<Step>, Vec<Step>),
-        commands: Vec<Command>,
+        writes: Writes,
+        operation: &mut Operation,
         signals: &mut ExitSignals,
     ) -> Result<ApplyOutcome> {
         let mut session = signals.or_exit(Session::connect(config)).await.inspect_err(|_| {
             self.report_steps();
             print_notices(&["interrupted while connecting, so this plan was not sent".into()]);
         })??;
-        let mut tracker =
-            PlanTracker::new(String::new(), steps, session.now()).waiting_for(unconverged);
-        tracker.continue_from(&self.tracker);
-        tracker.on_disconnect();
+        let (tracker, commands) = writes.track(Some(&self.tracker), session.now());
         self.tracker = tracker;
-        let commands = commands.into_iter().filter_map(|command| match command {
-            Command::Deploy(approved) => start_deploy(&mut self.tracker, *approved),
-            command => Some(command),
-        });
-        commands.for_each(|command| session.send(command));
-        let outcome = match signals.or_exit(self.follow(&mut session)).await {
+        self.tracker.on_disconnect();
+        commands.into_iter().for_each(|command| session.send(command));
+        let outcome = match signals.or_exit(self.follow(&mut session, operation)).await {
             Ok(outcome) => outcome?,
             Err(signal) => {
                 self.shut_down(session, true).await;
                 self.report_steps();
-                let notice = "interrupted. Swarm continues any rollout that has started, but skep \
-                              won't check it or roll it back";
+                let notice = if self.tracker.removed_stack().is_some() {
+                    "the stack was removed, but some tasks may still be stopping"
+                } else {
+                    "interrupted. Swarm continues any rollout that has started, but skep won't \
+                     check it or roll it back"
+                };
                 print_notices(&[notice.into()]);
                 return Err(signal.into());
             }
         };
+        if let PlanStatus::Stopped(stop) = self.tracker.status() {
+            operation.record_stop(stop, &self.tracker);
+        }
         match outcome {
             ApplyOutcome::Failed => self.failed_tasks = self.find_failed_tasks(&session.store),
             ApplyOutcome::Converged => self.converged_store = Some(session.store),
@@ -157,10 +160,17 @@ impl Runner {
         self.log.print_summary(&self.tracker);
     }
 
-    async fn follow(&mut self, session: &mut Session) -> Result<ApplyOutcome> {
+    async fn follow(
+        &mut self,
+        session: &mut Session,
+        operation: &mut Operation,
+    ) -> Result<ApplyOutcome> {
         let mut writes_finished_at = None;
         loop {
             if let Some(event) = session.next_event(&self.tracker).await? {
+                if let Event::Outcome(target, outcome) = &event {
+                    operation.record_outcome(target, outcome);
+                }
                 self.handle_event(event);
             }
             if !self.options.detach {
@@ -168,6 +178,7 @@ impl Runner {
                 let dependencies = self.tracker.pending_dependencies();
                 self.log.print_dependencies(dependencies);
                 self.log.print_services(&self.tracker.services, dependencies);
+                self.log.print_removal(&self.tracker.removal);
             }
             if self.tracker.is_writing() {
                 writes_finished_at = None;
@@ -181,10 +192,13 @@ impl Runner {
     }
 
     fn handle_event(&mut self, event: Event) {
-        if let Event::Outcome(target, outcome) = event
-            && let Some(event) = self.tracker.record_outcome(&target, *outcome)
-        {
-            self.log.print_event(event);
+        match event {
+            Event::Outcome(target, outcome) => {
+                let event = self.tracker.record_outcome(&target, *outcome);
+                event.into_iter().for_each(|event| self.log.print_event(event));
+            }
+            Event::StackRemains(_, remains) => self.tracker.record_remains(remains),
+            _ => {}
         }
     }
 
@@ -214,7 +228,10 @@ impl Runner {
                 return Some(ApplyOutcome::Failed);
             }
             _ if self.options.detach => return Some(ApplyOutcome::Detached),
-            PlanStatus::Converged => return Some(ApplyOutcome::Converged),
+            PlanStatus::Converged => {
+                print_notices(tracker.removal.note.as_slice());
+                return Some(ApplyOutcome::Converged);
+            }
             PlanStatus::Failed if !self.log.is_holding_back() => {
                 let failed: Vec<String> = tracker.unconverged().map(describe_unconverged).collect();
                 let count = failed.len();

@@ -222,10 +222,9 @@ impl ServiceForm {
             Ok((document, change @ Change::Image(_))) => Reaction::stay_and(|host| {
                 host.operator().read_and_plan(vec![document.target], change)
             }),
-            Ok((document, change)) => Reaction::stay_and(move |host| {
-                let plan = host.cluster_mut().plan(&[document], &change);
-                host.operator().open_plan(plan, None);
-            }),
+            Ok((document, change)) => {
+                Reaction::stay_and(|host| host.operator().plan_document(document, change))
+            }
             Err(error) => {
                 self.error = Some(error.to_string());
                 Reaction::Stay

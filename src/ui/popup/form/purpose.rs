@@ -12,7 +12,7 @@ use super::{
     field::{Field, Name, YES},
 };
 use crate::{
-    app::{Effect, cluster::Cluster, settings::StackPlanOptions},
+    app::{Effect, cluster::Cluster},
     input::deploy_args::DeployArgs,
     popup::{behavior::Reaction, review::TaskReview},
     terminal::external_editor::EditorText,
@@ -272,15 +272,14 @@ impl ArgumentForm {
         let request = match &self.purpose {
             Purpose::Deploy { stack, can_apply } => {
                 let args = self.deploy_args(stack.is_some())?;
-                let options = StackPlanOptions {
-                    can_apply: *can_apply,
-                    is_canary: args.canary,
-                    ..StackPlanOptions::new(args.request(stack.as_deref(), dirs)?)
-                };
+                let request = args.request(stack.as_deref(), dirs)?;
+                let can_apply = *can_apply;
                 // Typed flags move to their rows, so that the form shows what was planned.
                 self.fields = deploy_fields(&args, stack.is_none());
                 self.is_edited = true;
-                return Ok(Reaction::stay_and(move |host| host.operator().plan_stack(options)));
+                return Ok(Reaction::stay_and(move |host| {
+                    host.operator().plan_deploy(request, args.canary, can_apply)
+                }));
             }
             Purpose::Export { masked, revealed } => {
                 let text = if self.is_on(Name::Mask) { masked } else { revealed }.0.clone();

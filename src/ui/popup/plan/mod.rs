@@ -76,7 +76,7 @@ impl PlanPopup {
             Response::React(reaction) => return reaction,
             Response::Refused(reason) => self.notice = Some(reason),
             Response::Replanned(notice) => {
-                self.notice = notice.map(str::to_owned).or(self.notice.take());
+                self.notice = notice.or(self.notice.take());
                 self.outline = self.review.outline(cluster);
                 // If nothing is left to confirm, a name being typed must not turn into shortcuts.
                 self.prompt = prompt_for(&self.outline, self.prompt.confirm.clone(), cluster);

@@ -129,7 +129,9 @@ impl ConfirmPrompt {
                 self.error = Some(ConfirmError::Mismatch);
                 Reaction::Stay
             }
-            ApprovalError::WrongCluster | ApprovalError::ReadOnly => {
+            ApprovalError::NotApplicable
+            | ApprovalError::WrongCluster
+            | ApprovalError::ReadOnly => {
                 let message = format!("nothing was sent: {error}");
                 Reaction::stay_and(move |host| host.cluster_mut().show_warning(message))
             }

@@ -16,7 +16,7 @@ pub(crate) struct RecheckTimer(Option<(Timestamp, u64)>);
 
 impl RecheckTimer {
     /// Returns true, and records the check, if objects of `kinds` have changed and the last check
-    /// is at least `BETWEEN` old.
+    /// is at least [`RECHECK_INTERVAL`] old.
     pub fn is_due(&mut self, cluster: &Cluster, kinds: &[DataKind]) -> bool {
         let store = cluster.model.live();
         let revision = store.revision_of_all(kinds);

@@ -16,7 +16,7 @@ use skep_config::Slot;
 use skep_session::StackRequest;
 
 use crate::{
-    app::{cluster::Cluster, settings::StackPlanOptions},
+    app::cluster::Cluster,
     chrome::popup,
     popup::{
         behavior::{PopupBehavior, Reaction, draw_lines, move_cursor, title},
@@ -35,7 +35,7 @@ const MIN_LIST_ROWS: usize = 2;
 const MAX_WIDTH: u16 = 120;
 
 /// A popup that lists the versions available for a rollback.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct VersionsPopup {
     title: String,
     /// The heading of the column that holds each row's `subject`.
@@ -51,7 +51,7 @@ pub struct VersionsPopup {
 const REVERTED_LABEL: &str = "reverted";
 
 /// One version in the list.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct VersionRow {
     /// When the version became current, and whether that time is exact.
     active_since: Option<(Timestamp, bool)>,
@@ -272,12 +272,10 @@ impl PopupBehavior for VersionsPopup {
                 let target = entry.target.clone();
                 return Reaction::stay_and(move |host| match target {
                     Selection::Spec(document, change) => {
-                        let plan = host.cluster_mut().plan(&[*document], &change);
-                        host.operator().open_plan(plan, None);
+                        host.operator().plan_document(*document, change);
                     }
                     Selection::Deploy(past) => {
-                        let request = StackRequest::PastDeploy(past);
-                        host.operator().plan_stack(StackPlanOptions::new(request));
+                        host.operator().start(StackRequest::PastDeploy(past))
                     }
                 });
             }

@@ -12,7 +12,7 @@ use skep_config::Slot;
 use skep_session::{StackRequest, Token};
 
 use crate::{
-    app::{cluster::Cluster, settings::StackPlanOptions},
+    app::cluster::Cluster,
     chrome::popup,
     input::{
         deploy_args::{common_prefix, completions},
@@ -145,8 +145,7 @@ impl ContentPrompt {
     fn plan(&self, source: ContentSource) -> Reaction {
         let name = self.name().to_owned();
         let request = ContentRequest { action: self.action, kind: self.kind, name, source };
-        let options = StackPlanOptions::new(StackRequest::Content(request));
-        Reaction::stay_and(move |host| host.operator().plan_stack(options))
+        Reaction::stay_and(|host| host.operator().start(StackRequest::Content(request)))
     }
 
     fn field_line(&self, cluster: &Cluster, field: Field, width: u16) -> Line<'static> {

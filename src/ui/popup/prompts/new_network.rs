@@ -2,12 +2,10 @@
 
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::{Frame, layout::Rect};
-use skep_action::plan::{NewNetwork, Plan};
+use skep_action::plan::NewNetwork;
 
 use crate::{
-    app::cluster::Cluster,
     input::line_editor::LineEditor,
-    operate::join_reasons,
     popup::{
         behavior::{PopupBehavior, Reaction},
         prompts::text_prompt::TextPrompt,
@@ -21,7 +19,7 @@ const SYNTAX: &str = "NAME [SUBNET] [attachable] [encrypted] [internal]";
 #[derive(Debug)]
 pub struct NetworkPrompt {
     input: LineEditor,
-    error: Option<String>,
+    pub error: Option<String>,
 }
 
 impl Default for NetworkPrompt {
@@ -31,7 +29,7 @@ impl Default for NetworkPrompt {
 }
 
 impl NetworkPrompt {
-    fn plan(&self, cluster: &Cluster) -> Result<Plan, String> {
+    fn parse(&self) -> Result<NewNetwork, String> {
         let mut words = self.input.text().split_whitespace();
         let name = words.next().ok_or("Enter a name.")?.to_owned();
         let mut network = NewNetwork { name, ..NewNetwork::default() };
@@ -46,19 +44,20 @@ impl NetworkPrompt {
             }
         }
         network.ipv6 = network.subnets.iter().any(|subnet| subnet.addr().is_ipv6());
-        let (document, change) = network.into_change();
-        let plan = cluster.plan(&[document], &change);
-        if plan.is_empty() { Err(join_reasons(&plan.skipped)) } else { Ok(plan) }
+        Ok(network)
     }
 }
 
 impl PopupBehavior for NetworkPrompt {
-    fn key(&mut self, key: &KeyEvent, below: ScreenState<'_>) -> Reaction {
+    fn key(&mut self, key: &KeyEvent, _: ScreenState<'_>) -> Reaction {
         match key.code {
             KeyCode::Esc => return Reaction::Cancel,
-            KeyCode::Enter => match self.plan(below.cluster) {
-                Ok(plan) => {
-                    return Reaction::stay_and(|host| host.operator().open_plan(plan, None));
+            KeyCode::Enter => match self.parse() {
+                Ok(network) => {
+                    let (document, change) = network.into_change();
+                    return Reaction::stay_and(|host| {
+                        host.operator().plan_document(document, change)
+                    });
                 }
                 Err(error) => self.error = Some(error),
             },

@@ -14,7 +14,10 @@ use skep_action::{
 };
 use skep_cluster::{Mode, Service, Store, Subject, image_parts};
 use skep_config::Slot;
-use skep_session::Token;
+use skep_session::{
+    Token,
+    lifecycle::{ChangeRequest, Scope},
+};
 
 use super::tag_choices::TagChoices;
 use crate::{
@@ -49,6 +52,8 @@ pub struct ValuePrompt {
     pub kind: PromptKind,
     /// The objects that the action applies to.
     pub targets: Vec<Target>,
+    /// How the user has selected the targets.
+    pub scope: Scope,
     pub title: String,
     /// The value that the prompt was prefilled with.
     pub initial_value: String,
@@ -197,10 +202,8 @@ impl PopupBehavior for ValuePrompt {
                 Err(error) => self.error = Some(error.to_string()),
                 Ok(change) => {
                     self.error = None;
-                    let targets = self.targets.clone();
-                    return Reaction::stay_and(move |host| {
-                        host.operator().read_and_plan(targets, change);
-                    });
+                    let request = ChangeRequest::new(self.scope.clone(), change);
+                    return Reaction::stay_and(|host| host.operator().start(request));
                 }
             },
             _ => {

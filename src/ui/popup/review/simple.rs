@@ -10,6 +10,7 @@ use skep_action::plan::{
 };
 use skep_cluster::{Subject, hosts::NodeQuery};
 use skep_config::PluginMode;
+use skep_session::lifecycle::Revision;
 
 use super::{ConfirmResult, Response, Review, required};
 use crate::{
@@ -145,7 +146,16 @@ impl Review for TaskReview {
     fn confirm(&mut self, confirmation: &Confirmation, cluster: &Cluster) -> ConfirmResult {
         let grant = required(cluster.settings.grant.as_ref())?;
         let approved = self.plan.clone().approve(grant, confirmation)?;
-        close_and(|host| host.operator().start_task(approved))
+
+        match self.plan.check_again(&self.request, cluster.model.live(), cluster.now()) {
+            Ok(None) => close_and(|host| host.operator().start_task(approved)),
+            Ok(Some(plan)) => {
+                let review = Self { request: self.request.clone(), plan, unreachable: Vec::new() };
+                let notice = format!("{} New plan:", Revision::Outdated);
+                close_and(|host| host.operator().review(review, Some(notice)))
+            }
+            Err(refusal) => Ok(Response::Refused(format!("Nothing was started: {refusal}"))),
+        }
     }
 
     fn query(&self, cluster: &Cluster) -> NodeQuery {

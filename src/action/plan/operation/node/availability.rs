@@ -11,6 +11,7 @@ use crate::plan::{
         Prediction,
         node::{count_live_tasks, eviction_summary, predict_constraints, predict_evictions},
     },
+    maintenance::Maintenance,
     operation::{Names, Profile, Request, RolloutRole, Targets},
 };
 
@@ -30,6 +31,15 @@ impl NodeOperation for SetAvailability<'_> {
             rollout: RolloutRole::None,
             done_label,
         }
+    }
+
+    fn check(&self, node: &Node, store: &Store) -> Result<(), Refusal> {
+        // A graceful drain sets the availability itself. Another change would stop its tasks.
+        let drain = Maintenance::Drain(node.id.clone());
+        if Maintenance::unfinished(store).contains(&drain) {
+            return Err(Refusal::UnfinishedDrain(drain.recovery_hint(store)));
+        }
+        Ok(())
     }
 
     fn apply(&self, spec: &mut Value) -> Result<(), Refusal> {

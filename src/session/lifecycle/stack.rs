@@ -1,0 +1,146 @@
+//! Turns a request for a deploy, a removal, a rotation or a rollback of a stack into a plan.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use skep_action::plan::{Fix, Recording, StackPlan};
+use skep_cluster::{STACK_LABEL, Store, grant::ClusterNo};
+
+use super::{Adjustment, OperationError, Read, StackOptions};
+use crate::StackRequest;
+
+/// The objects of a stack by their IDs. Each has its name, and a service also has its spec.
+type Members = BTreeMap<String, (Arc<str>, Option<Arc<str>>)>;
+
+#[derive(Clone, Debug)]
+pub(super) struct StackDraft {
+    pub options: StackOptions,
+    /// The fixes that the user has chosen. They also apply to a later recording.
+    fixes: Vec<Fix>,
+    recording: Option<Recording>,
+    /// The stack as the store had it just before it was recorded. A store that lagged then only
+    /// causes another recording.
+    members: Members,
+    pub notices: Vec<String>,
+}
+
+impl StackDraft {
+    pub fn new(options: StackOptions) -> Self {
+        Self {
+            options,
+            fixes: Vec::new(),
+            recording: None,
+            members: Members::new(),
+            notices: Vec::new(),
+        }
+    }
+
+    pub fn next_read(&mut self, store: &Store) -> Option<Read> {
+        if self.recording.is_some() {
+            return None;
+        }
+        self.members = self.members_in(store);
+        Some(Read::Recording(self.options.request.clone()))
+    }
+
+    pub fn accept(&mut self, mut recording: Recording) {
+        self.notices.append(&mut recording.history_errors);
+        self.recording = Some(recording);
+    }
+
+    pub fn build(&self, cluster: ClusterNo, store: &Store) -> StackPlan {
+        let mut recording = self.recording.clone().unwrap_or_default();
+        recording.watch = self.options.canary;
+
+        let mut plan = StackPlan::new(cluster, &recording, store);
+        for fix in &self.fixes {
+            recording.apply_fix(*fix, &plan);
+            plan = StackPlan::new(cluster, &recording, store);
+        }
+
+        if self.options.checks_secrets {
+            plan.check_secrets();
+        }
+        plan
+    }
+
+    pub fn adjust(
+        &mut self,
+        adjustment: Adjustment,
+        shown: &StackPlan,
+    ) -> Result<(), OperationError> {
+        match (adjustment, &mut self.options.request, &mut self.recording) {
+            (Adjustment::ToggleCanary(watch), StackRequest::Deploy(..), _)
+                if shown.supports_canary() =>
+            {
+                self.options.canary = self.options.canary.is_none().then_some(watch);
+            }
+            (Adjustment::ToggleCanary(_), ..) => return Err(OperationError::NothingToRollOut),
+            (Adjustment::Fix(fix), ..) if shown.fix_values(fix).next().is_some() => {
+                self.fixes.push(fix);
+            }
+            (Adjustment::RotateConfigs, StackRequest::Deploy(_, rotation), Some(recording))
+                if !rotation.configs && shown.changes_config_content() =>
+            {
+                rotation.configs = true;
+                recording.rotate_configs(true);
+            }
+            _ => return Err(OperationError::NotAdjustable),
+        }
+        Ok(())
+    }
+
+    /// Has a deploy create a new version of the secret `name`. Returns false for other requests.
+    pub fn rotate_secret(&mut self, name: &str) -> bool {
+        let StackRequest::Deploy(_, rotation) = &mut self.options.request else { return false };
+        rotation.secrets.push(name.to_owned());
+        true
+    }
+
+    /// Returns false for a request about one secret, config or silence.
+    pub fn is_about_whole_stack(&self) -> bool {
+        !matches!(self.options.request, StackRequest::Content(_) | StackRequest::Silence(_))
+    }
+
+    pub fn changed_inputs(&self, store: &Store) -> Vec<String> {
+        let current = self.members_in(store);
+        let differs = |id: &&String| self.members.get(*id) != current.get(*id);
+
+        let all = self.members.iter().chain(&current);
+        let changed = all.filter(|(id, _)| differs(id));
+        let mut names: Vec<String> = changed.map(|(_, (name, _))| name.to_string()).collect();
+        names.sort_unstable();
+        names.dedup();
+        names
+    }
+
+    pub fn forget_inputs(&mut self) {
+        self.recording = None;
+    }
+
+    /// Returns the objects that carry the stack's label. The other requests write only objects that
+    /// they name, and the engine rejects a write to one that has changed.
+    fn members_in(&self, store: &Store) -> Members {
+        let stack = match &self.options.request {
+            StackRequest::Deploy(..) | StackRequest::Removal(_) | StackRequest::PastDeploy(_) => {
+                self.options.request.stack()
+            }
+            _ => return Members::new(),
+        };
+
+        let mut members = Members::new();
+        for service in store.services_of(stack) {
+            let state = (service.name.clone(), Some(service.spec.clone()));
+            members.insert(service.id.to_string(), state);
+        }
+
+        let networks = store.networks().map(|n| (n.id.as_str(), &n.name, &n.labels));
+        let secrets = store.secrets().map(|s| (s.id.as_str(), &s.name, &s.labels));
+        let configs = store.configs().map(|c| (c.id.as_str(), &c.name, &c.labels));
+        for (id, name, labels) in networks.chain(secrets).chain(configs) {
+            if labels.iter().any(|(key, value)| **key == *STACK_LABEL && **value == *stack) {
+                members.insert(id.to_owned(), (name.clone(), None));
+            }
+        }
+        members
+    }
+}
