@@ -17,7 +17,7 @@ use super::{
     audit::Audit,
     follow::{contains_change, describe_difference, is_intact, is_only_write},
     plan::{
-        ApprovalError, ApprovedPlan, Document, ReadBack, Request, Step, Target, matches_write,
+        ApprovalError, Approved, Document, Plan, ReadBack, Request, Step, Target, matches_write,
         name_of, written_spec,
     },
     port_retry::retry_while_port_in_use,
@@ -111,7 +111,7 @@ impl Executor {
     /// and the remaining steps are not sent.
     pub async fn apply(
         &self,
-        approved: &ApprovedPlan,
+        approved: &Approved<Plan>,
         disconnected: impl Future<Output = ()>,
         mut on_event: impl FnMut(&Step, StepEvent),
     ) {

@@ -12,7 +12,7 @@ use std::{
 
 use skep_action::{
     execute::{self, Executor, Outcome, StepEvent},
-    plan::{self, ApprovedPlan, ApprovedStack, ReadBack, ServiceHistory, Step, Target},
+    plan::{self, Approved, ApprovedStack, Plan, ReadBack, ServiceHistory, Step, Target},
 };
 use skep_cluster::{Delta, Service, ServiceId, Store};
 use skep_engine::{Engine, EngineError};
@@ -185,7 +185,7 @@ impl PlanRunner {
     }
 
     /// Applies an approved plan and reports the outcome of each step.
-    pub fn apply(&self, approved: ApprovedPlan) {
+    pub fn apply(&self, approved: Approved<Plan>) {
         let executor = Arc::clone(&self.executor);
         let steps = approved.plan().steps.clone();
         self.spawn_and_report(steps, |disconnected, on_event| async move {

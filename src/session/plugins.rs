@@ -12,7 +12,7 @@ use std::{
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use skep_action::{
     audit::{Audit, ShellRecord},
-    plan::{ApprovedPlugin, PluginPlan},
+    plan::{Approved, PluginPlan},
 };
 use skep_cluster::{AuditResult, grant::ClusterNo};
 use skep_engine::connect::Endpoint;
@@ -92,7 +92,7 @@ impl PluginLauncher {
         self.endpoints.extend(config.managers.iter().map(|manager| manager.endpoint().clone()));
     }
 
-    pub fn prepare(&self, approved: &ApprovedPlugin) -> PluginProcess {
+    pub fn prepare(&self, approved: &Approved<PluginPlan>) -> PluginProcess {
         let plan = approved.plan().clone();
         let endpoint = self.endpoints.iter().find(|known| known.to_string() == plan.endpoint);
         let audit = self.audits.get(&plan.cluster).cloned();

@@ -8,9 +8,9 @@ use skep_action::{
     execute::Outcome,
     follow::ResolvedOutcome,
     plan::{
-        ApprovedForward, ApprovedPlan, ApprovedProbes, ApprovedShell, ApprovedStack,
-        ApprovedSwarmChange, Document, ImageFacts, ImageQuery, PastDeploy, ReadBack, Recording,
-        ResolvedImage, ServiceHistory, SwarmReport, Target,
+        Approved, ApprovedForward, ApprovedProbes, ApprovedStack, ApprovedSwarmChange, Document,
+        ImageFacts, ImageQuery, PastDeploy, Plan, ReadBack, Recording, ResolvedImage,
+        ServiceHistory, ShellPlan, SwarmReport, Target,
         cleanup::{ApprovedCleanup, RemovalReport, RetainedImages},
         task::ApprovedTaskPlan,
     },
@@ -197,7 +197,7 @@ pub enum Command {
     /// Records the actual outcome of a write whose outcome was unknown.
     RecordOutcome(Box<ResolvedOutcome>),
     /// Applies a plan.
-    Apply(ApprovedPlan),
+    Apply(Approved<Plan>),
     /// Applies a stack deploy.
     Deploy(Box<ApprovedStack>),
     /// Records the input for a stack plan. Only one recording runs at a time.
@@ -219,7 +219,7 @@ pub enum Command {
     /// Reads the listening sockets of tasks. With `waits`, a new task gets time to open its ports.
     ReadSockets { token: Token, queries: Vec<SocketQuery>, waits: bool },
     /// Starts an approved shell.
-    Shell(Token, Box<ApprovedShell>, ShellIo),
+    Shell(Token, Box<Approved<ShellPlan>>, ShellIo),
     /// Starts a port forward.
     Forward(Token, Box<ApprovedForward>),
     /// Stops a port forward and closes its connections.

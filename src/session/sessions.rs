@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use skep_action::plan::ApprovedPlugin;
+use skep_action::plan::{Approved, PluginPlan};
 use skep_cluster::grant::ClusterNo;
 use skep_engine::connect::prompts::{LoginRequest, prompt_in_ui};
 use tokio::sync::mpsc;
@@ -95,7 +95,7 @@ impl Sessions {
     }
 
     /// Prepares the process of a plugin without starting it.
-    pub fn plugin_process(&self, approved: &ApprovedPlugin) -> PluginProcess {
+    pub fn plugin_process(&self, approved: &Approved<PluginPlan>) -> PluginProcess {
         self.plugins.prepare(approved)
     }
 

@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
+    path::PathBuf,
 };
 
 use syn::visit::Visit;
@@ -329,27 +330,71 @@ fn clients_of_a_session_import_only_its_protocol() {
 const TRIAGE_STAGES: [&str; 9] =
     ["problem", "checks", "facts", "rules", "cause", "evidence", "release", "explain", "tracker"];
 
+/// The layers of `action::plan`, lowest first.
+const PLAN_LAYERS: [&str; 9] =
+    ["object", "risk", "effects", "review", "change", "input", "stack", "maintenance", "job"];
+
+/// The files of `action::plan::effects`, lowest first.
+const EFFECTS: [&str; 25] = [
+    "specified",
+    "scaling",
+    "reruns",
+    "update",
+    "cause",
+    "uptime",
+    "prediction",
+    "placement",
+    "volumes",
+    "turnover",
+    "mounts",
+    "startup",
+    "memory",
+    "overlap",
+    "moved_tag",
+    "failures",
+    "spec_risks",
+    "interrupted_updates",
+    "subnets",
+    "wiring",
+    "eviction",
+    "rollout",
+    "creation",
+    "service",
+    "node",
+];
+
+/// Asserts that every module inside `parent` belongs to one of `layers`, and imports only from its
+/// own layer and those before it.
+fn assert_layered(parent: &str, layers: &[&str]) {
+    assert_modules_exist(layers.iter().map(|layer| format!("{parent}::{layer}")));
+
+    let depth = parent.split("::").count();
+    let rank = |path: &[String]| {
+        layers.iter().position(|layer| path.get(depth).is_some_and(|own| own == layer))
+    };
+    let is_parent = |file: &&PathBuf| module_of(file).join("::") == parent;
+    let reexports = &SOURCES[SOURCES.keys().find(is_parent).unwrap()].paths.reexports;
+
+    assert_imports(|module, path| {
+        if module.len() <= depth || !is_within(module, parent) || !is_within(path, parent) {
+            return true;
+        }
+        let own_rank = rank(module).unwrap_or_else(|| panic!("{module:?} belongs to no layer"));
+        // A re-export of `parent` counts as its target.
+        let target = || rank(reexports.get(path.get(depth)?)?);
+        rank(path).or_else(target).is_some_and(|rank| rank <= own_rank)
+    });
+}
+
 #[test]
 fn triage_stages_import_only_lower_stages() {
-    let rank = |path: &[String]| {
-        let stage = path.get(1)?;
-        TRIAGE_STAGES.iter().position(|known| known == stage)
-    };
-    let mut violations = Vec::new();
-    for (file, source) in &*SOURCES {
-        let module = module_of(file);
-        if module.len() < 2 || module[0] != "triage" {
-            continue;
-        }
-        let own_rank = rank(&module).unwrap_or_else(|| panic!("{file:?} belongs to no stage"));
-        for path in source.paths.found.iter().filter(|path| path[0] == "triage") {
-            // A re-export of `triage` itself has no rank, and would hide the stage of its item.
-            if rank(path).is_none_or(|rank| rank > own_rank) {
-                violations.push(format!("{} imports {}", module.join("::"), path.join("::")));
-            }
-        }
-    }
-    assert_eq!(violations, Vec::<String>::new());
+    assert_layered("triage", &TRIAGE_STAGES);
+}
+
+#[test]
+fn plan_layers_import_only_lower_layers() {
+    assert_layered("action::plan", &PLAN_LAYERS);
+    assert_layered("action::plan::effects", &EFFECTS);
 }
 
 #[test]

@@ -87,7 +87,7 @@ fn external_json_is_not_modified_by_indexing() {
     assert_eq!(
         violations,
         Vec::<String>::new(),
-        "use action::plan::document::set, which returns an error instead"
+        "use action::plan::object::document::set, which returns an error instead"
     );
 }
 

@@ -17,7 +17,7 @@ use skep_cluster::{
 };
 
 use crate::plan::{
-    ApprovedPlan, Document, MaintenanceWrite, Outcome, Step, Target,
+    Approved, Document, MaintenanceWrite, Outcome, Plan, Step, Target,
     maintenance::{ApprovedMaintenance, Direction, Failure, Goal, Maintenance, Next, ServiceState},
 };
 
@@ -296,7 +296,7 @@ impl MaintenanceTracker {
         document: Option<Document>,
         store: &Store,
         now: Timestamp,
-    ) -> Option<ApprovedPlan> {
+    ) -> Option<Approved<Plan>> {
         self.pending.take_if(|pending| matches!(pending, Pending::Document))?;
         self.retry_at = now.saturating_add(RETRY_DELAY);
         let document = document.filter(|_| !self.is_finished())?;

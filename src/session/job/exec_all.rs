@@ -1,7 +1,7 @@
 //! Runs one command in several tasks, and splits each task's output into lines.
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use skep_action::plan::{ApprovedShell, ShellPlan};
+use skep_action::plan::{Approved, ShellPlan};
 use skep_engine::Output;
 use tokio::sync::Semaphore;
 
@@ -20,7 +20,7 @@ const UNREACHABLE: u8 = 125;
 /// The code of a command that could not be started.
 const NOT_STARTED: u8 = 126;
 
-pub(super) async fn run(context: &JobContext, shells: &[ApprovedShell]) -> JobOutcome {
+pub(super) async fn run(context: &JobContext, shells: &[Approved<ShellPlan>]) -> JobOutcome {
     let permits = Semaphore::new(MAX_CONCURRENT);
     let mut commands = FuturesUnordered::new();
     for shell in shells {
@@ -42,7 +42,7 @@ async fn run_in_task(
     context: &JobContext,
     starter: &ShellStarter,
     permits: &Semaphore,
-    shell: &ApprovedShell,
+    shell: &Approved<ShellPlan>,
 ) -> u8 {
     let _permit = permits.acquire().await;
     let ShellPlan { name, .. } = shell.plan();

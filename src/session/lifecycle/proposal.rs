@@ -1,7 +1,7 @@
 //! The three kinds of plans that an operation can propose, and their approvals.
 
 use skep_action::plan::{
-    ApprovalError, ApprovedPlan, ApprovedStack, Confirmation, Plan, StackPlan, Step,
+    ApprovalError, Approved, ApprovedStack, Confirmation, Plan, StackPlan, Step,
     maintenance::{ApprovedMaintenance, MaintenancePlan},
 };
 use skep_cluster::{grant::WriteGrant, hosts::NodeQuery};
@@ -15,7 +15,7 @@ pub enum Proposal {
 
 #[derive(Clone, Debug)]
 pub enum Approval {
-    Change(ApprovedPlan),
+    Change(Approved<Plan>),
     Stack(ApprovedStack),
     Maintenance(ApprovedMaintenance),
 }

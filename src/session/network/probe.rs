@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
-use skep_action::plan::{ApprovedProbes, ApprovedShell, ProbeId};
+use skep_action::plan::{Approved, ApprovedProbes, ProbeId, ShellPlan};
 use skep_base::text::format_duration;
 use skep_cluster::{
     NodeId,
@@ -111,7 +111,7 @@ async fn run_probe(
 /// Runs the script once. Returns `None` if the container lacks the programs that it needs.
 pub(crate) async fn run_script(
     starter: &ShellStarter,
-    shell: &ApprovedShell,
+    shell: &Approved<ShellPlan>,
 ) -> Result<Option<ProbeOutput>, String> {
     // A debug container always has a terminal.
     let size = shell.plan().debug_image.as_ref().map(|_| TerminalSize { columns: 80, rows: 24 });

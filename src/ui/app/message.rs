@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use crossterm::event::{KeyEvent, MouseEvent};
 use ratatui::layout::Rect;
-use skep_action::plan::{ApprovedPlugin, ApprovedShell};
+use skep_action::plan::{Approved, PluginPlan, ShellPlan};
 use skep_cluster::grant::ClusterNo;
 use skep_session::{
     Command, LoginRequest, PluginReport, SessionEvent, Token,
@@ -75,9 +75,9 @@ pub enum Effect {
     /// Probes the endpoint of a cluster that is not open.
     Probe(ClusterNo),
     /// Runs a plugin.
-    Plugin(Box<ApprovedPlugin>, PluginRun),
+    Plugin(Box<Approved<PluginPlan>>, PluginRun),
     /// Starts a shell sized to fit the terminal.
-    Shell(ClusterNo, Token, Box<ApprovedShell>),
+    Shell(ClusterNo, Token, Box<Approved<ShellPlan>>),
     /// Hands the terminal over to a shell until the shell exits.
     HandOver(ClusterNo, Box<ShellHandle>),
     /// Hands the terminal over to the user's editor until the editor exits.

@@ -1,6 +1,6 @@
 //! Runs plugins on the selected object and reports their results.
 
-use skep_action::plan::{ApprovedPlugin, PluginPlan, PluginRefusal};
+use skep_action::plan::{Approved, PluginPlan, PluginRefusal};
 use skep_cluster::Subject;
 use skep_config::{Placeholder, PluginMode};
 use skep_session::{PluginOutcome, PluginReport, Token};
@@ -77,7 +77,7 @@ impl Workspace<'_> {
         Ok(())
     }
 
-    pub(crate) fn launch_plugin(&mut self, approved: ApprovedPlugin, mode: PluginMode) {
+    pub(crate) fn launch_plugin(&mut self, approved: Approved<PluginPlan>, mode: PluginMode) {
         let plan = approved.plan();
         let run = match mode {
             PluginMode::Foreground => PluginRun::Foreground,

@@ -1,6 +1,6 @@
 //! Implements the operations that popups perform on the underlying workspace.
 
-use skep_action::plan::ApprovedPlugin;
+use skep_action::plan::{Approved, PluginPlan};
 use skep_cluster::{ConfigId, ServiceId, Subject};
 use skep_config::PluginMode;
 
@@ -88,7 +88,7 @@ impl Host for Workspace<'_> {
         }
     }
 
-    fn start_plugin(&mut self, approved: ApprovedPlugin, mode: PluginMode) {
+    fn start_plugin(&mut self, approved: Approved<PluginPlan>, mode: PluginMode) {
         self.launch_plugin(approved, mode);
     }
 

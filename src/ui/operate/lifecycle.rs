@@ -3,7 +3,7 @@
 
 use skep_action::{
     follow::ActionTracker,
-    plan::{ApprovedPlan, Risk, Step, Target},
+    plan::{Approved, Plan, Risk, Step, Target},
     spec::registry_name,
 };
 use skep_session::{
@@ -207,7 +207,7 @@ impl Operator<'_> {
 
     fn apply_change(
         &mut self,
-        approved: ApprovedPlan,
+        approved: Approved<Plan>,
         awaited: &[Step],
         operation: Operation,
     ) -> bool {

@@ -1,6 +1,6 @@
 //! Opens a shell in a task's container: hands over the terminal and reports the result.
 
-use skep_action::plan::{ApprovedShell, Confirmation, ShellPlan};
+use skep_action::plan::{Approved, Confirmation, ShellPlan};
 use skep_cluster::Subject;
 use skep_session::{
     Token,
@@ -38,7 +38,7 @@ impl Operator<'_> {
         }
     }
 
-    pub(crate) fn start_shell(&mut self, approved: ApprovedShell) {
+    pub(crate) fn start_shell(&mut self, approved: Approved<ShellPlan>) {
         let plan = approved.plan().clone();
         let description = format!("a shell in {} on {}", plan.name, plan.host);
         let token = self.wait("Starting", description, PendingOperation::Shell(Box::new(plan)));

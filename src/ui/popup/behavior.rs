@@ -6,7 +6,7 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
-use skep_action::plan::ApprovedPlugin;
+use skep_action::plan::{Approved, PluginPlan};
 use skep_cluster::{ConfigId, ServiceId, Subject};
 use skep_config::{PluginMode, Slot};
 
@@ -47,7 +47,7 @@ pub(crate) trait Host {
     fn preview(&mut self);
 
     /// Starts an approved plugin.
-    fn start_plugin(&mut self, approved: ApprovedPlugin, mode: PluginMode);
+    fn start_plugin(&mut self, approved: Approved<PluginPlan>, mode: PluginMode);
 
     /// Sets the filter of the focused list.
     fn set_filter(&mut self, text: &str);

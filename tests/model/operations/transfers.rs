@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use skep::{
     action::plan::{
-        self, Change, ConfirmMode, Document, NodeChange, Plan, Refusal, Risk, Target,
+        self, Change, ConfirmMode, Document, NodeChange, Plan, Refusal, Risk, StaleUse, Target,
         cleanup::{CleanupPlan, CleanupWarning},
         task::{TaskOperation, TaskPlan, TaskRefusal, TaskRequest, TaskWarning},
         transfer::{
-            ArchiveInfo, Backup, BackupMode, CopyChoice, Existing, Protection, Recovery, StaleUse,
-            Transfer, TransferRefusal, TransferRequest, TransferWarning,
+            ArchiveInfo, Backup, BackupMode, CopyChoice, Existing, Protection, Recovery, Transfer,
+            TransferRefusal, TransferRequest, TransferWarning,
         },
     },
     cluster::{

@@ -1,15 +1,17 @@
 //! Canary rollouts, which use the engine's update policy to replace and monitor one task at a time.
 
-pub(super) mod policy;
-mod stack;
-
 use std::time::Duration;
 
 use serde_json::Value;
 
-use self::policy::{canary_policy, set_policy, update_policy};
-pub use self::stack::OriginalPolicy;
-use super::{Change, Document, Plan, RolloutRole, effects::replaces_tasks};
+use super::{Change, Plan};
+use crate::plan::{
+    effects::replaces_tasks,
+    object::{
+        Document, RolloutRole,
+        policy::{canary_policy, set_policy, update_policy},
+    },
+};
 
 /// The reason why a change can't be a canary rollout.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -58,7 +60,7 @@ fn check_canary(
 ///
 /// # Errors
 /// Returns the reason why the service can't have a canary rollout.
-pub(super) fn with_canary_policy(
+pub(in crate::plan) fn with_canary_policy(
     document: &Document,
     after: &Value,
     watch: Duration,

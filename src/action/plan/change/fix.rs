@@ -1,15 +1,12 @@
 //! Edits that remove the cause of a warning, which a plan offers on a key.
 
 use serde_json::Value;
-use skep_cluster::spec::items;
 
-use super::{
-    Change, DocumentError, OverlapCause, Plan, Recording, Risk, RolloutRole, StackPlan,
-    StackWarning, document::set_field, name_of,
+use super::{Change, Plan};
+use crate::plan::{
+    object::{DocumentError, RolloutRole, constraints::add_constraint, document::set_field},
+    risk::{OverlapCause, Risk},
 };
-use crate::spec::StackObject;
-
-const CONSTRAINTS: [&str; 3] = ["TaskTemplate", "Placement", "Constraints"];
 
 /// A kind of edit that removes the cause of a warning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +21,7 @@ pub enum Fix {
 
 impl Fix {
     /// Returns the value that this fix writes for `risk`, or `None` if it does not help.
-    fn value_for(self, risk: &Risk) -> Option<&str> {
+    pub(in crate::plan) fn value_for(self, risk: &Risk) -> Option<&str> {
         match (self, risk) {
             (
                 Self::Pin,
@@ -42,7 +39,7 @@ impl Fix {
         }
     }
 
-    fn apply(self, spec: &mut Value, value: &str) -> Result<(), DocumentError> {
+    pub(in crate::plan) fn apply(self, spec: &mut Value, value: &str) -> Result<(), DocumentError> {
         match self {
             Self::Pin => add_constraint(spec, value),
             Self::StopFirst => {
@@ -57,13 +54,6 @@ impl Fix {
             }
         }
     }
-}
-
-/// Appends a placement constraint to a service's spec.
-pub(super) fn add_constraint(spec: &mut Value, constraint: &str) -> Result<(), DocumentError> {
-    let mut constraints = items(&spec["TaskTemplate"]["Placement"]["Constraints"]).to_vec();
-    constraints.push(constraint.into());
-    set_field(spec, &CONSTRAINTS, constraints)
 }
 
 impl Plan {
@@ -88,31 +78,5 @@ impl Plan {
             _ => Change::Spec(Box::new(spec)),
         };
         Some(change.with_modifiers_of(&step.change))
-    }
-}
-
-impl StackPlan {
-    /// Returns the name of each service that `fix` helps, with the value to write.
-    pub fn fix_values(&self, fix: Fix) -> impl Iterator<Item = (&str, &str)> {
-        self.changes.iter().filter_map(move |change| {
-            let value = change.warnings.iter().find_map(|warning| match warning {
-                StackWarning::Service(warning) => fix.value_for(&warning.risk),
-                _ => None,
-            });
-            Some((change.name.as_str(), value?))
-        })
-    }
-}
-
-impl Recording {
-    /// Applies `fix` to the services that it helps in `plan`, which was built from this recording.
-    pub fn apply_fix(&mut self, fix: Fix, plan: &StackPlan) {
-        for (service, value) in plan.fix_values(fix) {
-            let mut writes = self.writes.iter_mut().filter(|w| w.kind == StackObject::Service);
-            if let Some(write) = writes.find(|write| name_of(&write.body) == service) {
-                // The engine rejects a malformed spec anyway.
-                let _ = fix.apply(&mut write.body, value);
-            }
-        }
     }
 }

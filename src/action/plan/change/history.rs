@@ -1,15 +1,10 @@
 //! The spec history of a service and the rollback targets that it offers.
 
-mod deploys;
-mod drift;
-mod stack;
-
 use std::time::Duration;
 
 use serde_json::Value;
-use skep_base::sort::SharedSort;
 use skep_cluster::{
-    STACK_LABEL, Service, ServiceId, StackDeploy, Store, Timestamp, UnfinishedDeploy,
+    Service, Store,
     spec::{
         Difference, HANDOVER_LABEL, PIN_LABEL, SpecStart, SpecVersion, TEMPORARY_PIN_LABEL,
         TRANSFER_LABEL, describe_differences, differences, start_pin, without_scale,
@@ -17,19 +12,14 @@ use skep_cluster::{
     },
 };
 
-use self::deploys::DEPLOY_WINDOW;
-pub(super) use self::deploys::is_same_image;
-pub use self::{
-    drift::detect_drift,
-    stack::{PastDeploy, PastService, past_deploys},
-};
-use super::{
-    Change, Document, NoPreviousSpec, Refusal,
-    document::missing_references,
-    rollout::policy::{has_canary_policy, set_policy, update_policy},
-};
+use super::Change;
 use crate::{
-    plan::{document::set_field, fix::add_constraint},
+    plan::object::{
+        Document, NoPreviousSpec, Refusal,
+        constraints::add_constraint,
+        document::{missing_references, set_field},
+        policy::{has_canary_policy, set_policy, update_policy},
+    },
     spec::image::image_of,
 };
 
@@ -80,65 +70,11 @@ impl RollbackTarget {
     }
 }
 
-/// Provides the stored spec history of services.
-pub trait SpecHistorySource {
-    /// Returns the specs of a service, oldest first.
-    fn versions_of(&mut self, service: &ServiceId) -> Vec<SpecVersion>;
-
-    /// Returns the specs of each removed service that had a spec written since the given time.
-    fn removed_services(&mut self, since: Timestamp) -> Vec<Vec<SpecVersion>>;
-
-    /// Returns the last skep deploy of a stack, if it has not finished.
-    fn unfinished(&mut self, stack: &str) -> Option<UnfinishedDeploy>;
-}
-
-/// Returns the removed services that were part of `deploy`, each with its name and deployed spec.
-fn removed_since<'v>(
-    deploy: &StackDeploy,
-    stack: &str,
-    histories: &'v [Vec<SpecVersion>],
-) -> Vec<(&'v str, &'v Value)> {
-    let services = histories.iter().filter_map(|versions| {
-        let deployed = &versions.iter().rfind(|entry| produced_spec(deploy, entry))?.spec;
-        let last = &versions.last()?.spec;
-        (last["Labels"][STACK_LABEL] == *stack).then_some((last["Name"].as_str()?, deployed))
-    });
-    let mut services: Vec<(&str, &Value)> = services.collect();
-    services.shared_sort_by_key(|(name, _)| *name);
-    services
-}
-
-/// Returns true if `deploy` produced `version`. An external deploy is matched by time, because it
-/// writes all of its services at once, including the unchanged ones.
-fn produced_spec(deploy: &StackDeploy, version: &SpecVersion) -> bool {
-    if deploy.who.is_some() {
-        return version.deploys.contains(deploy);
-    }
-    let is_near_deploy = |at: Timestamp| at.age(deploy.at).max(deploy.at.age(at)) <= DEPLOY_WINDOW;
-    let external_deploys = version.deploys.iter().filter(|entry| entry.who.is_none());
-    let is_written = version.exactly && version.who.is_none() && !version.is_rollback();
-    is_written && is_near_deploy(version.at)
-        || external_deploys.map(|entry| entry.at).any(is_near_deploy)
-}
-
 /// Returns true if two specs are equal apart from their update policies.
-fn is_same_except_policy(spec: &Value, other: &Value) -> bool {
+pub(in crate::plan) fn is_same_except_policy(spec: &Value, other: &Value) -> bool {
     let mut spec = spec.clone();
     set_policy(&mut spec, update_policy(other));
     differences(&spec, other).is_empty()
-}
-
-/// Returns the spec to write when rolling a service back to `deployed`.
-///
-/// The canary policy is temporary. It is never restored, and removing it does not count as a change
-/// by itself.
-fn rollback_spec(current: &Value, deployed: &Value) -> Value {
-    let mut spec = with_force_update_of(current, deployed);
-    let is_left_over = has_canary_policy(current) && is_same_except_policy(&spec, current);
-    if is_left_over || has_canary_policy(&spec) {
-        set_policy(&mut spec, update_policy(current));
-    }
-    spec
 }
 
 /// Returns true if skep wrote `spec` for the duration of one of its operations.
@@ -200,7 +136,7 @@ impl ServiceHistory {
     /// Returns the change that undoes the last update that a user made. After a canary rollout, a
     /// drain or a backup, the engine's previous spec is a temporary one, so the spec before it
     /// comes from skep's history.
-    pub(super) fn last_update_undo(&self, store: &Store) -> Result<Change, Refusal> {
+    pub(in crate::plan) fn last_update_undo(&self, store: &Store) -> Result<Change, Refusal> {
         let Document { spec, previous, .. } = &self.document;
         if previous.as_ref() == Some(spec) {
             return Err(Refusal::NoPreviousSpec(NoPreviousSpec::Identical));
@@ -274,7 +210,9 @@ impl ServiceHistory {
 
 /// Returns the versions of the specs that were reverted every time they were applied, meaning that
 /// the next change restored the preceding spec. `versions` must be sorted oldest first.
-fn reverted_versions<'v>(versions: impl Iterator<Item = &'v SpecVersion>) -> Vec<u64> {
+pub(in crate::plan) fn reverted_versions<'v>(
+    versions: impl Iterator<Item = &'v SpecVersion>,
+) -> Vec<u64> {
     let versions: Vec<(u64, Value)> = versions
         .map(|entry| {
             let mut normalized = without_scale(&entry.spec);

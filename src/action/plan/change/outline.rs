@@ -2,9 +2,13 @@
 
 use skep_cluster::Store;
 
-use super::{OutlineLine, PlanOutline, ServiceRow, Suggestion, Verdict, sort_rows};
+use super::{Plan, Step};
 use crate::{
-    plan::{Plan, Step, Uptime, warning::notices},
+    plan::{
+        effects::Uptime,
+        review::{OutlineLine, PlanOutline, ServiceRow, Suggestion, Verdict, outline::sort_rows},
+        risk::notices,
+    },
     spec::StackObject,
 };
 

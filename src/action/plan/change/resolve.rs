@@ -3,8 +3,11 @@
 //! Planning performs no I/O, so a plan that sets an image is built twice. The first plan names the
 //! image to resolve, and the second includes the result.
 
-use super::{Change, Document, Plan, Refusal, RolloutRole, Step, Target};
-use crate::spec::image::image_of;
+use super::{Change, Plan, Step};
+use crate::{
+    plan::object::{Document, Refusal, RolloutRole, Target},
+    spec::image::image_of,
+};
 
 impl Change {
     /// Returns the image that the service in `document` has after this change, even if that is its

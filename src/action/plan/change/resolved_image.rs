@@ -3,8 +3,13 @@
 use serde_json::{Map, Value};
 use skep_cluster::{Manifest, Platform, RegistryError};
 
-use super::{Credentials, Refusal, Risk, document::set_field};
-use crate::spec::image::{drops_only_digest, image_of, registry_name, with_digest};
+use crate::{
+    plan::{
+        object::{Credentials, Refusal, document::set_field},
+        risk::Risk,
+    },
+    spec::image::{drops_only_digest, image_of, registry_name, with_digest},
+};
 
 const IMAGE_PATH: [&str; 3] = ["TaskTemplate", "ContainerSpec", "Image"];
 const PLATFORMS_PATH: [&str; 3] = ["TaskTemplate", "Placement", "Platforms"];
@@ -27,7 +32,7 @@ pub struct ResolvedImage {
 impl ResolvedImage {
     /// Completes the result of an operation on the spec `before`. An operation that has no effect
     /// by itself still needs a write if the tag names another build, or to renew the login.
-    pub(super) fn apply(
+    pub(in crate::plan) fn apply(
         &self,
         before: &Value,
         result: Result<Value, Refusal>,
@@ -50,7 +55,10 @@ impl ResolvedImage {
 
     /// Refuses to replace the pinned image in the spec `before` with its own tag, if the registry
     /// has no digest for that. The tag alone may name an older build that a node still has.
-    pub(super) fn require_digest_for_same_tag(&self, before: &Value) -> Result<(), Refusal> {
+    pub(in crate::plan) fn require_digest_for_same_tag(
+        &self,
+        before: &Value,
+    ) -> Result<(), Refusal> {
         let is_same_tag = image_of(before).is_some_and(|old| drops_only_digest(old, &self.image));
         match &self.manifest {
             Some(Err(error)) if is_same_tag => {
@@ -86,7 +94,7 @@ impl ResolvedImage {
 
     /// Returns the credentials to send to a service with the spec `before`, or `None` if it keeps
     /// its stored ones.
-    pub(super) fn credentials(&self, before: &Value) -> Option<&str> {
+    pub(in crate::plan) fn credentials(&self, before: &Value) -> Option<&str> {
         // Nodes would otherwise offer the old registry's credentials to the new one.
         let changes_registry =
             image_of(before).is_some_and(|old| registry_name(old) != registry_name(&self.image));
@@ -96,7 +104,7 @@ impl ResolvedImage {
 
     /// Returns the equivalent command for a write from `before` to `after`. `build` returns the
     /// command for a given new spec.
-    pub(super) fn command(
+    pub(in crate::plan) fn command(
         &self,
         before: &Value,
         after: &Value,
@@ -117,7 +125,7 @@ impl ResolvedImage {
         with_auth.filter(|_| self.credentials(before).is_some()).unwrap_or(command)
     }
 
-    pub(super) fn risks(&self) -> Vec<Risk> {
+    pub(in crate::plan) fn risks(&self) -> Vec<Risk> {
         let registry = || registry_name(&self.image).to_owned();
         let mut risks = Vec::new();
         if let Some(Err(error)) = &self.manifest {

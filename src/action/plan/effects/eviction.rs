@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use skep_cluster::{Service, scheduling::EvictionImpact};
 
 use super::Prediction;
-use crate::plan::{Impact, Risk};
+use crate::plan::risk::{Impact, Risk};
 
 pub(super) fn predict(service: &Service, leaving: &EvictionImpact) -> Prediction {
     let name = || service.name.to_string();

@@ -3,7 +3,7 @@
 use skep_cluster::{Service, Store, Task, history::current_spec_failure};
 
 use super::{cause::Cause, reruns::count_outdated_in_paused_update};
-use crate::plan::Risk;
+use crate::plan::risk::Risk;
 
 /// Returns the task's error, or its state if the engine gave no error.
 pub(super) fn error_of(task: &Task) -> String {

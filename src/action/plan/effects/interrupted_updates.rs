@@ -6,7 +6,7 @@ use serde_json::Value;
 use skep_cluster::{Node, Service, ServiceId, Store, Task, TaskState};
 
 use super::reruns::monitor_period;
-use crate::plan::{OnFailure, Risk};
+use crate::plan::risk::{OnFailure, Risk};
 
 /// A monitor period of at least this length will still be running after the operator reads the
 /// plan.

@@ -4,7 +4,7 @@ use skep_base::sort::SharedSort;
 use skep_cluster::{Service, Store};
 
 use super::{Prediction, SpecUpdate, running_tasks};
-use crate::plan::Risk;
+use crate::plan::risk::Risk;
 
 /// The number of tasks whose usage is read. An old engine needs a second for each.
 const MAX_SAMPLED_TASKS: usize = 4;

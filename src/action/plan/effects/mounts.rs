@@ -6,11 +6,10 @@ use skep_cluster::{
     Mode, Mount, Node, Service, Store,
     scheduling::{Overlap, may_run},
     spec::items,
-    volumes::Storage,
 };
 
-use super::{Prediction, running_tasks, volumes::pin_constraint};
-use crate::plan::Risk;
+use super::{Prediction, running_tasks, specified::mounts_of, volumes::pin_constraint};
+use crate::plan::risk::Risk;
 
 /// Predicts the effect of giving `updated` the mounts of the spec `after`. `current` is the service
 /// as it is now, unless it is new.
@@ -52,25 +51,6 @@ pub(super) fn predict_mounts(
         }
     }
     prediction
-}
-
-pub(super) fn mounts_of(spec: &Value) -> Vec<Mount> {
-    items(&spec["TaskTemplate"]["ContainerSpec"]["Mounts"]).iter().map(mount).collect()
-}
-
-fn mount(spec: &Value) -> Mount {
-    let text = |value: &Value| value.as_str().unwrap_or_default().into();
-    let driver = &spec["VolumeOptions"]["DriverConfig"];
-    let option = |key: &str| driver["Options"][key].as_str().unwrap_or_default();
-    Mount {
-        kind: text(&spec["Type"]),
-        source: text(&spec["Source"]),
-        target: text(&spec["Target"]),
-        read_only: spec["ReadOnly"] == true,
-        driver: text(&driver["Name"]),
-        filesystem: option("type").to_ascii_lowercase().into(),
-        device: Storage::device(option("device"), option("o")).into(),
-    }
 }
 
 /// A volume that exists keeps its options, so its name is enough to identify it.

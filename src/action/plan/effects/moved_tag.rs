@@ -11,7 +11,7 @@ use skep_cluster::{
 
 use super::Prediction;
 use crate::{
-    plan::{Risk, document::set_field},
+    plan::{object::document::set_field, risk::Risk},
     spec::image::image_of,
 };
 

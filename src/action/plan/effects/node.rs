@@ -8,9 +8,9 @@ use skep_cluster::{
 
 use super::{
     Prediction, assess_handover, cause::Cause, eviction::merge_impacts, interrupted_update_risks,
-    predict,
+    service::predict,
 };
-use crate::plan::{Risk, transfer::is_pin};
+use crate::plan::{object::constraints::is_pin, risk::Risk};
 
 /// Predicts the eviction of the tasks on `node` that match `stops`. The summary is left empty.
 pub(in crate::plan) fn predict_evictions(

@@ -7,22 +7,12 @@ use skep_cluster::{
     scheduling::{Overlap, may_run},
 };
 
-use super::{SpecUpdate, turnover::running_tasks, volumes::stays_mounted};
-use crate::plan::Risk;
+use super::{SpecUpdate, running_tasks, volumes::stays_mounted};
+use crate::plan::risk::{OverlapCause, Risk};
 
 /// How long Swarm waits for a task to stop before it starts the replacement anyway (swarmkit
 /// `orchestrator/restart`).
 const MAX_WAIT_FOR_STOP: Duration = Duration::from_secs(60);
-
-/// The reason why two copies of a service run at the same time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OverlapCause {
-    StartFirst,
-    /// The stop grace period is longer than Swarm waits.
-    SlowStop,
-    /// A one-replica service gets more replicas.
-    ScaleUp,
-}
 
 /// Returns a warning if `update` runs a second copy next to the only one. `updated` is `service`
 /// with the new placement and labels.

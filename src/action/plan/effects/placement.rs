@@ -1,9 +1,8 @@
 //! Predicts whether the scheduler can place the tasks of a new spec.
 
-use serde_json::Value;
 use skep_base::text::pluralize;
 use skep_cluster::{
-    EndpointMode, Mode, Platform, Port, PublishMode, Resources, Service, ServiceId, Store, Task,
+    Mode, Port, PublishMode, Service, Store, Task,
     scheduling::{
         OldTasks, PlacementCapacity, StartFirstConflict, placement_capacity, start_first_conflict,
         unmet_constraint,
@@ -11,15 +10,12 @@ use skep_cluster::{
 };
 
 use super::{
-    Prediction, SpecUpdate, Starts, Turnover,
+    SpecUpdate,
     reruns::count_outdated_in_unfinished_update,
-    scaling::{running, scale_up_summary},
-    turnover::running_tasks,
+    scaling::{running, running_tasks},
+    specified::with_placement_of,
 };
-use crate::{
-    plan::{Risk, document::replicas, shortage::shortages},
-    spec::image::image_of,
-};
+use crate::plan::risk::{Risk, shortage::shortages};
 
 /// How placement affects a rollout.
 #[derive(Default)]
@@ -97,7 +93,7 @@ pub(super) fn predict(
 }
 
 /// Counts the tasks of `service` that do not fit into `room`.
-fn unplaced(room: &PlacementCapacity, service: &Service) -> u64 {
+pub(super) fn unplaced(room: &PlacementCapacity, service: &Service) -> u64 {
     match service.mode {
         // A global service creates tasks only for eligible nodes.
         Mode::Global | Mode::GlobalJob if room.nodes == 0 => 0,
@@ -126,59 +122,6 @@ fn keep_running(tasks: u64, updated: &Service, store: &Store) -> String {
     }
 }
 
-/// Returns the service that `spec` creates, with the fields that decide where its tasks run.
-pub(super) fn new_service(spec: &Value, id: &str) -> Service {
-    let mut new =
-        Service::unreadable(id.into(), spec["Name"].as_str().unwrap_or_default().into(), None);
-    let mode = &spec["Mode"];
-    new.mode = if mode.get("Global").is_some() {
-        Mode::Global
-    } else if mode.get("GlobalJob").is_some() {
-        Mode::GlobalJob
-    } else if mode.get("ReplicatedJob").is_some() {
-        Mode::ReplicatedJob { concurrent: 1, total: 1 }
-    } else {
-        Mode::Replicated(1)
-    };
-    if spec["EndpointSpec"]["Mode"] == "dnsrr" {
-        new.endpoint_mode = EndpointMode::RoundRobin;
-    }
-    with_spec(&new, spec)
-}
-
-/// Predicts the placement of a service that will be created.
-///
-/// A service that is recreated passes the `id` of the old one. The services in `removed` free their
-/// resources first.
-pub(in crate::plan) fn predict_new_service(
-    spec: &Value,
-    id: &str,
-    removed: &[ServiceId],
-    store: &Store,
-) -> Prediction {
-    let new = new_service(spec, id);
-    let room = placement_capacity(&new, OldTasks::StopFirst, removed, store);
-    let risks = shortages(&room, &new).map(Risk::Unschedulable).collect();
-    let summary = match new.mode {
-        Mode::Replicated(replicas) => scale_up_summary(0, replicas, room.tasks),
-        _ if room.tasks == 0 => "no task starts".into(),
-        Mode::ReplicatedJob { total, .. } => pluralize(total, "task starts", "tasks start"),
-        _ => "a task starts on each eligible node".into(),
-    };
-    let mut prediction =
-        Prediction { unplaced: unplaced(&room, &new), summary, risks, ..Prediction::default() };
-    let recreated = store.service(&new.id);
-    prediction.absorb(super::mounts::predict_mounts(recreated, &new, spec, store));
-    prediction.absorb(super::startup::predict_startup(None, &new, spec, store));
-    let starts = (replicas(spec) != Some(0)).then_some(Starts::Additions);
-    prediction.uptime = starts.map_or(super::Uptime::Unaffected, |_| super::Uptime::Starts);
-    let is_image_resolved = new.image.contains('@');
-    prediction.absorb(
-        Turnover { is_image_resolved, ..Turnover::new(&new, Vec::new(), starts) }.assess(store),
-    );
-    prediction
-}
-
 /// Returns the room for the service's tasks under the new spec.
 pub(super) fn capacity_after(
     update: SpecUpdate<'_>,
@@ -191,81 +134,6 @@ pub(super) fn capacity_after(
     let is_replaced = update.replaces_tasks() && !keeps_tasks || service.mode.is_job();
     let old = if is_replaced { OldTasks::StopFirst } else { OldTasks::KeepRunning };
     placement_capacity(&with_placement_of(service, update.after), old, &[], store)
-}
-
-/// Returns `service` with the replica count and placement settings of the spec `after`.
-pub(super) fn with_placement_of(service: &Service, after: &Value) -> Service {
-    let template = &after["TaskTemplate"];
-    let placement = &template["Placement"];
-    let list = |list: &Value| list.as_array().cloned().unwrap_or_default();
-    let text = |value: &Value| value.as_str().unwrap_or_default().into();
-    let mut updated = service.clone();
-    if let (Mode::Replicated(n) | Mode::ReplicatedJob { total: n, .. }, Some(to)) =
-        (&mut updated.mode, replicas(after))
-    {
-        *n = to;
-    }
-    updated.constraints = list(&placement["Constraints"]).iter().map(text).collect();
-    let platform = |p: &Value| Platform { os: text(&p["OS"]), arch: text(&p["Architecture"]) };
-    updated.platforms = list(&placement["Platforms"]).iter().map(platform).collect();
-    updated.max_per_node = placement["MaxReplicas"].as_u64().unwrap_or(0);
-    updated.reserved = reserved(&template["Resources"]["Reservations"]);
-    let host =
-        list(&after["EndpointSpec"]["Ports"]).into_iter().filter(|p| p["PublishMode"] == "host");
-    let port = |p: Value| Port {
-        protocol: p["Protocol"].as_str().filter(|word| !word.is_empty()).unwrap_or("tcp").into(),
-        target: 0,
-        published: p["PublishedPort"].as_u64().and_then(|n| n.try_into().ok()).unwrap_or(0),
-        mode: PublishMode::Host,
-    };
-    if !keeps_allocated_ports(service, after) {
-        updated.ports = host.map(port).collect();
-    }
-    updated
-}
-
-/// Returns true if the spec only drops the numbers of host ports. Swarm doesn't allocate the ports
-/// again for that, so new tasks still get the old numbers.
-fn keeps_allocated_ports(service: &Service, after: &Value) -> bool {
-    let ports = skep_cluster::spec::items(&after["EndpointSpec"]["Ports"]);
-    ports.len() == service.ports.len()
-        && ports.iter().zip(&service.ports).all(|(new, old)| {
-            old.mode == PublishMode::Host
-                && new["PublishMode"] == "host"
-                && new["TargetPort"] == old.target
-                && new["PublishedPort"].as_u64().unwrap_or(0) == 0
-        })
-}
-
-/// Like [`with_placement_of`], but also takes the image and the labels from `after`.
-pub(in crate::plan) fn with_spec(service: &Service, after: &Value) -> Service {
-    let labels = after["Labels"].as_object().into_iter().flatten();
-    let label =
-        |(key, value): (&String, &Value)| Some((key.as_str().into(), value.as_str()?.into()));
-    Service {
-        image: image_of(after).unwrap_or_default().into(),
-        labels: labels.filter_map(label).collect(),
-        ..with_placement_of(service, after)
-    }
-}
-
-/// Reads the resources that a spec reserves for each task.
-fn reserved(spec: &Value) -> Resources {
-    let number = |key: &str| spec[key].as_u64().unwrap_or(0);
-    let mut reserved = Resources {
-        nano_cpus: number("NanoCPUs"),
-        memory: number("MemoryBytes"),
-        generic: Vec::new(),
-    };
-    // A service can reserve only a count of a generic resource, not a named unit (swarmkit
-    // `api/genericresource`).
-    for resource in spec["GenericResources"].as_array().into_iter().flatten() {
-        let resource = &resource["DiscreteResourceSpec"];
-        if let (Some(kind), Some(n)) = (resource["Kind"].as_str(), resource["Value"].as_u64()) {
-            reserved.add_generic(&kind.into(), n);
-        }
-    }
-    reserved
 }
 
 /// Returns the reason why a start-first update could never replace a task.

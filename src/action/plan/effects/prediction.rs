@@ -2,7 +2,8 @@
 
 use skep_cluster::{hosts::NodeQuery, scheduling::EvictionImpact};
 
-use crate::plan::{Risk, Severity, Uptime};
+use super::Uptime;
+use crate::plan::risk::{Risk, Severity};
 
 /// The predicted effect of a change on one object.
 #[derive(Debug, Default)]

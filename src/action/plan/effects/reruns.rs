@@ -7,7 +7,7 @@ use serde_json::Value;
 use skep_base::text::pluralize;
 use skep_cluster::{Mode, Service, Store, UpdateConfig, UpdateState, history::IdleState};
 
-use crate::plan::{OnFailure, Risk};
+use crate::plan::risk::{OnFailure, Risk};
 
 /// Tasks that start without replacing a running task.
 #[derive(Default)]

@@ -7,8 +7,8 @@ use skep_cluster::{
     scheduling::{stopped_by_scaling, unmet_constraint},
 };
 
-use super::{placement::with_placement_of, running_tasks};
-use crate::plan::{Document, document::replicas};
+use super::specified::with_placement_of;
+use crate::plan::object::{Document, document::replicas};
 
 /// Counts the running tasks that stop without a replacement, because the service scales down or
 /// because a global service no longer matches their nodes.
@@ -68,4 +68,9 @@ pub(in crate::plan) fn scale_up_summary(from: u64, to: u64, room: u64) -> String
 /// Counts the service's running tasks that are not being shut down.
 pub(in crate::plan) fn running(service: &Service, store: &Store) -> u64 {
     running_tasks(service, store).len() as u64
+}
+
+/// Returns the service's running tasks that are not being shut down.
+pub(in crate::plan) fn running_tasks<'s>(service: &Service, store: &'s Store) -> Vec<&'s Task> {
+    store.tasks_of(&service.id).filter(|task| store.is_running(task) && task.is_wanted()).collect()
 }

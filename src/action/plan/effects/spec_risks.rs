@@ -1,6 +1,8 @@
 //! Risks that come from the new spec itself or from the state of the service's last update: images,
 //! rollback targets and canary rollouts.
 
+use std::time::Duration;
+
 use skep_cluster::{
     Service, Store, Task, UpdateState, hosts::is_image_id, scheduling::task_predating_previous_spec,
 };
@@ -10,7 +12,10 @@ use super::{
     failures::{error_of, last_failure},
 };
 use crate::{
-    plan::{Request, Risk, RolloutRole, rollout::policy::canary_risks, warning::SHORT_DIGEST_LEN},
+    plan::{
+        object::{Request, RolloutRole, policy::canary_duration},
+        risk::{Risk, SHORT_DIGEST_LEN},
+    },
     spec::image::image_of,
 };
 
@@ -150,4 +155,14 @@ fn rollback_target(update: SpecUpdate<'_>, service: &Service, store: &Store) -> 
         risks.push(Risk::RollbackKeepsFailingTasks { service: service.name.to_string() });
     }
     risks
+}
+
+/// Returns the notes on a canary rollout of `tasks` tasks.
+fn canary_risks(tasks: u64, monitor: Duration) -> Vec<Risk> {
+    let schedule = match tasks {
+        0 => return Vec::new(),
+        1 => Risk::CanaryHasOneTask { monitor },
+        tasks => Risk::CanarySchedule { tasks, monitor, total: canary_duration(tasks, monitor) },
+    };
+    vec![schedule, Risk::CanaryPolicyStays]
 }

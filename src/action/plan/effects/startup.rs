@@ -10,9 +10,12 @@ use skep_cluster::{
     spec::{SpecFault, items},
 };
 
-use super::{Prediction, Starts, Turnover};
+use super::{Prediction, Turnover};
 use crate::{
-    plan::{Risk, document::replicas},
+    plan::{
+        object::document::replicas,
+        risk::{Risk, Starts},
+    },
     spec::image::image_of,
 };
 

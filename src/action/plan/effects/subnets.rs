@@ -10,8 +10,8 @@ use skep_cluster::{
     spec::{is_stopped_spec, items},
 };
 
-use super::placement::new_service;
-use crate::plan::Risk;
+use super::specified::new_service;
+use crate::plan::risk::Risk;
 
 pub(in crate::plan) fn overlaps(a: &IpNet, b: &IpNet) -> bool {
     a.contains(b) || b.contains(a)

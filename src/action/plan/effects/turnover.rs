@@ -9,8 +9,8 @@ use skep_cluster::{
     scheduling::{may_run, supports_platform},
 };
 
-use super::{Prediction, volumes::pin_constraint};
-use crate::plan::Risk;
+use super::{Prediction, running_tasks, volumes::pin_constraint};
+use crate::plan::risk::{Risk, Starts};
 
 /// The tasks of one service that stop and start.
 pub(in crate::plan) struct Turnover<'a> {
@@ -23,19 +23,6 @@ pub(in crate::plan) struct Turnover<'a> {
     pub vacated: Option<&'a NodeId>,
     /// True if the registry has just returned the image's digest, so that it needs no lookup.
     pub is_image_resolved: bool,
-}
-
-/// The purpose of the tasks that a change starts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Starts {
-    /// They take the place of running tasks.
-    Replacements,
-    /// They add to the running tasks, if there are any.
-    Additions,
-    /// They are the service's only tasks, and no node can run them.
-    Nowhere,
-    /// The service is stopped now, and needs new tasks when it is started again.
-    Later,
 }
 
 impl<'a> Turnover<'a> {
@@ -158,11 +145,6 @@ impl<'a> Turnover<'a> {
         };
         store.nodes().filter(is_candidate).collect()
     }
-}
-
-/// Returns the service's running tasks that are not being shut down.
-pub(in crate::plan) fn running_tasks<'s>(service: &Service, store: &'s Store) -> Vec<&'s Task> {
-    store.tasks_of(&service.id).filter(|task| store.is_running(task) && task.is_wanted()).collect()
 }
 
 /// Returns the risks of replacing the tasks of `service` on `node` with tasks on other nodes.

@@ -2,8 +2,7 @@
 
 use skep_cluster::{EndpointMode, PublishMode, Service, Store, scheduling::EvictionImpact};
 
-use super::{Prediction, SpecUpdate, placement::with_spec, scaling::running};
-use crate::plan::Risk;
+use super::scaling::running;
 
 /// What the clients of a service see during a change, worst first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -69,49 +68,14 @@ impl Uptime {
             }
         }
     }
-
-    /// Returns the uptime during `update`, whose task counts are in `prediction`.
-    pub(super) fn of_update(
-        update: SpecUpdate<'_>,
-        service: &Service,
-        prediction: &Prediction,
-        store: &Store,
-    ) -> Self {
-        let running = running(service, store);
-        let desired = update.desired_tasks(store);
-        let (from, to) = update.replicas();
-        let adds_tasks = desired > running && (update.replaces_tasks() || to > from);
-        if running == 0 || service.mode.is_job() {
-            return if adds_tasks { Self::Starts } else { Self::Unaffected };
-        }
-        let surviving = running.saturating_sub(prediction.stops);
-        if surviving == 0 || prediction.risks.contains(&Risk::UpdateCausesOutage) {
-            return Self::Down;
-        }
-        let replaced = prediction.restarts - prediction.stops;
-        let policy = update.policy();
-        let missing = match policy["Parallelism"].as_u64().unwrap_or(1) {
-            _ if policy["Order"] == "start-first" => 0,
-            0 => replaced,
-            batch => batch.min(replaced),
-        };
-        let test = &update.after["TaskTemplate"]["ContainerSpec"]["Healthcheck"]["Test"][0];
-        let has_health_check = test.as_str().is_some_and(|kind| kind != "NONE");
-        let are_new_tasks_ready = has_health_check || replaced == 0 && !adds_tasks;
-        // Clients know the old tasks, so the current endpoint and labels count too.
-        let gap = [service, &with_spec(service, update.after)].into_iter().find_map(|service| {
-            RequestGap::find(service, are_new_tasks_ready, prediction.restarts > 0)
-        });
-        match surviving.saturating_sub(missing) {
-            0 => Self::DownBriefly,
-            _ if prediction.restarts == 0 && !adds_tasks => Self::Unaffected,
-            up => Self::Up { up, running, gap },
-        }
-    }
 }
 
 impl RequestGap {
-    fn find(service: &Service, are_new_tasks_ready: bool, stops_tasks: bool) -> Option<Self> {
+    pub(super) fn find(
+        service: &Service,
+        are_new_tasks_ready: bool,
+        stops_tasks: bool,
+    ) -> Option<Self> {
         // Traefik reads the addresses of the tasks only every 15 seconds.
         let has_direct_clients = service.endpoint_mode == EndpointMode::RoundRobin
             || service.has_router_labels()

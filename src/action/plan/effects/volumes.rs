@@ -12,11 +12,11 @@ use skep_cluster::{
 
 use super::{
     SpecUpdate,
-    mounts::mounts_of,
-    placement::{capacity_after, new_service},
+    placement::capacity_after,
     scaling::running,
+    specified::{mounts_of, new_service},
 };
-use crate::plan::Risk;
+use crate::plan::risk::Risk;
 pub(in crate::plan) use skep_cluster::scheduling::pin_constraint;
 
 /// Returns the volumes whose data stays behind if a task of `service` moves.

@@ -6,7 +6,7 @@ use std::{
 };
 
 use serde_json::Value;
-use skep_base::{sort::SharedSort, text::name_list};
+use skep_base::sort::SharedSort;
 use skep_cluster::{
     Mode, NetworkId, Node, Port, PublishMode, STACK_LABEL, Service, ServiceId, Store, Timestamp,
     hosts::NodeQuery,
@@ -18,8 +18,11 @@ use skep_cluster::{
     },
 };
 
-use super::placement::with_spec;
-use crate::plan::{Risk, document::replicas};
+use super::specified::with_spec;
+use crate::plan::{
+    object::document::replicas,
+    risk::{NewFault, Risk},
+};
 
 /// The parts of a change that can affect routes and dependencies.
 #[derive(Default)]
@@ -34,35 +37,6 @@ pub(in crate::plan) struct WiringChange<'a> {
     pub host_network: Option<&'a str>,
     /// See [`Topology::container_names`].
     pub container_names: Vec<(&'a str, &'a str)>,
-}
-
-/// A fault that a change introduces.
-#[derive(Clone, Debug, PartialEq)]
-pub struct NewFault {
-    pub fault: Fault,
-    /// The addresses of the routes that have the fault. Empty for other faults.
-    pub sites: Vec<String>,
-    /// True if the fault breaks a route or a connection that works now.
-    pub is_regression: bool,
-}
-
-impl NewFault {
-    pub(in crate::plan) fn message(&self) -> String {
-        let Self { fault, sites, is_regression } = self;
-        let sites = name_list(sites.iter().map(String::as_str));
-        let consequence = match (fault.effect, fault.stage()) {
-            (_, FaultStage::Name) => "Connections may reach the wrong service".into(),
-            (Effect::Degraded, FaultStage::Proxy) if sites.is_empty() => {
-                "Routes may be lost".into()
-            }
-            (_, FaultStage::Proxy) if sites.is_empty() => "No route will work".into(),
-            _ if sites.is_empty() => "Connections will fail".into(),
-            (Effect::Down, _) if *is_regression => format!("Takes {sites} down"),
-            (Effect::Down, _) => format!("{sites} will not work"),
-            _ => format!("{sites} will be unreliable"),
-        };
-        format!("{consequence}: {}. {}", fault.cause(), fault.fix())
-    }
 }
 
 impl WiringChange<'_> {

@@ -18,8 +18,10 @@ use skep_cluster::{
     hosts::{ImageInUse, NodeListings, StoredImage, reference_key},
 };
 
-use super::{Change, command::quote_arg};
-use crate::spec::image::{tagged_name, with_digest};
+use crate::{
+    plan::{change::Change, object::command::quote_arg},
+    spec::image::{tagged_name, with_digest},
+};
 
 /// What a check needs to read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -16,9 +16,12 @@ use skep_cluster::{
 };
 
 use super::{
-    ApprovalError, ConfirmMode, Confirmation, OutlineLine, PlanOutline, Severity, ShellRefusal,
-    TaskContainer,
+    ShellRefusal, TaskContainer,
     task::{FindTaskError, find_task},
+};
+use crate::plan::{
+    review::{ApprovalError, ConfirmMode, Confirmation, OutlineLine, PlanOutline},
+    risk::Severity,
 };
 
 /// The maximum number of ports in one forward.

@@ -2,8 +2,10 @@
 
 use skep_cluster::grant::{ClusterNo, WriteGrant};
 
-use super::{ApprovalError, ConfirmMode, Confirmation, OutlineLine, PlanOutline};
-use crate::spec::mask::mask_command;
+use crate::{
+    plan::review::{ApprovalError, Approved, ConfirmMode, Confirmation, OutlineLine, PlanOutline},
+    spec::mask::mask_command,
+};
 
 /// A local program to run, with all of its placeholders filled in.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,18 +25,6 @@ pub struct PluginPlan {
     pub is_safe: bool,
     /// True if the plugin asks for confirmation on every cluster.
     pub always_confirms: bool,
-}
-
-/// A plugin that may run. Only [`PluginPlan::approve`] can create one.
-#[derive(Clone, Debug)]
-pub struct ApprovedPlugin {
-    plan: PluginPlan,
-}
-
-impl ApprovedPlugin {
-    pub fn plan(&self) -> &PluginPlan {
-        &self.plan
-    }
 }
 
 /// The reason that a plugin may not run.
@@ -75,7 +65,7 @@ impl PluginPlan {
         self,
         grant: Option<&WriteGrant>,
         confirmation: Option<&Confirmation>,
-    ) -> Result<ApprovedPlugin, PluginRefusal> {
+    ) -> Result<Approved<PluginPlan>, PluginRefusal> {
         let mode = self.confirm_mode(grant);
         let confirmation = match mode {
             Some(_) => confirmation.ok_or(ApprovalError::NotConfirmed)?,
@@ -85,7 +75,7 @@ impl PluginPlan {
             let grant = grant.ok_or(PluginRefusal::ReadOnly)?;
             mode.unwrap_or(ConfirmMode::Yes).check(self.cluster, grant, confirmation)?;
         }
-        Ok(ApprovedPlugin { plan: self })
+        Ok(Approved::new(self))
     }
 
     /// Formats the command for display and for the audit file, with secrets masked.

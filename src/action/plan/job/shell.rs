@@ -7,8 +7,13 @@ use skep_cluster::{
     grant::{ClusterNo, ShellGrant},
 };
 
-use super::{ApprovalError, ConfirmMode, Confirmation, OutlineLine, PlanOutline, Severity};
-use crate::spec::mask::mask_command;
+use crate::{
+    plan::{
+        review::{ApprovalError, Approved, ConfirmMode, Confirmation, OutlineLine, PlanOutline},
+        risk::Severity,
+    },
+    spec::mask::mask_command,
+};
 
 /// The default command, which runs bash if it is installed and sh otherwise.
 const DEFAULT_SHELL: [&str; 3] =
@@ -29,7 +34,7 @@ pub struct TaskContainer {
 }
 
 impl TaskContainer {
-    pub(super) fn locate(task: &Task, store: &Store) -> Result<Self, ShellRefusal> {
+    pub(in crate::plan) fn locate(task: &Task, store: &Store) -> Result<Self, ShellRefusal> {
         let name = store.task_name(task);
         if !store.is_running(task) {
             let node = task.node.as_ref().and_then(|id| store.node(id));
@@ -92,18 +97,6 @@ pub enum ShellRefusal {
     Windows { task: String, node: String, container: String },
 }
 
-/// A shell plan that the user has confirmed, by itself or as part of a task plan.
-#[derive(Clone, Debug)]
-pub struct ApprovedShell {
-    pub(super) plan: ShellPlan,
-}
-
-impl ApprovedShell {
-    pub fn plan(&self) -> &ShellPlan {
-        &self.plan
-    }
-}
-
 impl ShellPlan {
     /// Plans running `command` in a task's container. An empty command starts a shell.
     ///
@@ -123,7 +116,7 @@ impl ShellPlan {
     }
 
     /// Like [`Self::new`], for a plan that is confirmed as part of another one.
-    pub(super) fn for_task(
+    pub(in crate::plan) fn for_task(
         cluster: ClusterNo,
         task: &Task,
         command: Vec<String>,
@@ -230,9 +223,9 @@ impl ShellPlan {
         self,
         grant: &ShellGrant,
         confirmation: &Confirmation,
-    ) -> Result<ApprovedShell, ApprovalError> {
+    ) -> Result<Approved<ShellPlan>, ApprovalError> {
         self.confirm.check(self.cluster, grant, confirmation)?;
-        Ok(ApprovedShell { plan: self })
+        Ok(Approved::new(self))
     }
 }
 

@@ -7,7 +7,11 @@ use skep_cluster::{
     grant::{ClusterNo, WriteGrant},
 };
 
-use super::{ApprovalError, ConfirmMode, Confirmation, Outcome, PlanOutline, Severity};
+use crate::plan::{
+    object::Outcome,
+    review::{ApprovalError, ConfirmMode, Confirmation, PlanOutline},
+    risk::Severity,
+};
 
 /// A change to the Swarm itself.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use skep_cluster::{
 };
 
 use super::Failure;
-use crate::plan::MaintenanceWrite;
+use crate::plan::change::MaintenanceWrite;
 
 /// How long a replacement may wait for a node.
 const PENDING_TIMEOUT: Duration = Duration::from_secs(30);

@@ -13,8 +13,9 @@ use super::{
     Direction, Maintenance, MaintenancePlan, Obstacle, ServiceOutline, StartFirst, Treatment,
 };
 use crate::plan::{
-    OutlineLine, PlanOutline, ServiceRow, Severity, Suggestion, Uptime, Verdict, Warning,
-    outline::sort_rows, warning::notices,
+    effects::Uptime,
+    review::{OutlineLine, PlanOutline, ServiceRow, Suggestion, Verdict, outline::sort_rows},
+    risk::{Severity, Warning, notices},
 };
 
 impl MaintenancePlan {

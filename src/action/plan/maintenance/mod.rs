@@ -14,7 +14,7 @@ mod rebalance;
 mod service_state;
 
 pub use self::{
-    goal::{Direction, Failure, Goal, Maintenance, Next, PlannedHandover},
+    goal::{Direction, Failure, Goal, Next, PlannedHandover},
     obstacle::Obstacle,
     outline::{
         ApprovedMaintenance, MaintenanceError, MaintenancePlan, MaintenanceRequest, ServiceOutline,
@@ -22,3 +22,4 @@ pub use self::{
     },
     service_state::ServiceState,
 };
+pub use crate::plan::change::unfinished::Maintenance;

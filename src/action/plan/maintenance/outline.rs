@@ -12,10 +12,14 @@ use skep_cluster::{
 
 use super::{Direction, Goal, Maintenance, Obstacle, PlannedHandover};
 use crate::plan::{
-    ApprovalError, ApprovedPlan, Change, ConfirmMode, Confirmation, Document, MaintenanceWrite,
-    Plan, Risk, Severity, Warning, assess_handover,
-    operation::predict_drain,
-    outdated::{Churn, warning_keys},
+    change::{Change, MaintenanceWrite, Plan, operation::predict_drain},
+    effects::assess_handover,
+    object::Document,
+    review::{
+        ApprovalError, Approved, ConfirmMode, Confirmation,
+        churn::{Churn, warning_keys},
+    },
+    risk::{Risk, Severity, Warning},
 };
 
 /// The reason why an operation can't be planned.
@@ -372,8 +376,8 @@ impl ApprovedMaintenance {
         document: Document,
         write: MaintenanceWrite,
         store: &Store,
-    ) -> ApprovedPlan {
+    ) -> Approved<Plan> {
         let change = Change::Maintenance(write);
-        ApprovedPlan { plan: Box::new(Plan::new(self.cluster, &[document], &change, store)) }
+        Approved::new(Plan::new(self.cluster, &[document], &change, store))
     }
 }

@@ -7,7 +7,7 @@ use skep_cluster::{
 };
 
 use super::{MaintenancePlan, Obstacle, PlannedHandover, ServiceOutline, Treatment};
-use crate::plan::{Risk, assess_handover};
+use crate::plan::{effects::assess_handover, risk::Risk};
 
 type Move<'s> = (&'s Service, Rebalancing);
 

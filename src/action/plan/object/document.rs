@@ -4,7 +4,7 @@ use serde_json::{Map, Value};
 use skep_cluster::{NodeId, ServiceId, StackDeploy, StatePart, Store, spec::CurrentSpec};
 
 use self::DocumentError::Missing;
-use super::{Target, id_of, name_of};
+use super::Target;
 use crate::spec::StackObject;
 
 /// A freshly read object with its complete spec.
@@ -122,7 +122,7 @@ impl Document {
 }
 
 /// Like [`Document::replicas`], but takes a bare spec.
-pub(super) fn replicas(spec: &Value) -> Option<u64> {
+pub(in crate::plan) fn replicas(spec: &Value) -> Option<u64> {
     let mode = &spec["Mode"];
     if let Some(replicated) = mode.get("Replicated") {
         return Some(replicated["Replicas"].as_u64().unwrap_or(1));
@@ -167,7 +167,7 @@ fn extract_spec(raw: &Value) -> Result<Value, DocumentError> {
 ///
 /// # Errors
 /// Fails if a parent of the field is not a JSON object.
-pub(super) fn set_field(
+pub(in crate::plan) fn set_field(
     spec: &mut Value,
     path: &[&str],
     value: impl Into<Value>,
@@ -201,7 +201,7 @@ fn not_an_object_error(path: &[&str], found: &Value) -> DocumentError {
 }
 
 /// Returns a message for each network, secret or config in `spec` that no longer exists.
-pub(super) fn missing_references(spec: &Value, store: &Store) -> Vec<String> {
+pub(in crate::plan) fn missing_references(spec: &Value, store: &Store) -> Vec<String> {
     let template = &spec["TaskTemplate"];
     let container = &template["ContainerSpec"];
     let mut missing = Vec::new();
@@ -262,4 +262,14 @@ pub enum ReadBack {
     NotFound,
     /// The object can't be read right now. Holds the reason.
     Unreadable(String),
+}
+
+/// Returns the ID of an object in an engine response.
+pub fn id_of(object: &Value) -> &str {
+    object["ID"].as_str().or_else(|| object["Id"].as_str()).unwrap_or_default()
+}
+
+/// Returns the name of an object in an engine response.
+pub fn name_of(object: &Value) -> &str {
+    object["Spec"]["Name"].as_str().or_else(|| object["Name"].as_str()).unwrap_or_default()
 }

@@ -5,8 +5,6 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use skep_cluster::UpdateConfig;
 
-use crate::plan::Risk;
-
 /// The spec field that holds the update policy.
 const UPDATE_CONFIG: &str = "UpdateConfig";
 
@@ -60,14 +58,4 @@ pub fn canary_policy(original: &Value, monitor: Duration) -> Value {
 /// (measured).
 pub fn canary_duration(tasks: u64, monitor: Duration) -> Duration {
     monitor.saturating_mul(u32::try_from(tasks.saturating_add(1)).unwrap_or(u32::MAX))
-}
-
-/// Returns the notes on a canary rollout of `tasks` tasks.
-pub fn canary_risks(tasks: u64, monitor: Duration) -> Vec<Risk> {
-    let schedule = match tasks {
-        0 => return Vec::new(),
-        1 => Risk::CanaryHasOneTask { monitor },
-        tasks => Risk::CanarySchedule { tasks, monitor, total: canary_duration(tasks, monitor) },
-    };
-    vec![schedule, Risk::CanaryPolicyStays]
 }

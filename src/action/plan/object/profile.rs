@@ -24,7 +24,7 @@ pub struct Names {
 }
 
 impl Names {
-    pub(super) fn all(name: &'static str) -> Self {
+    pub(in crate::plan) fn all(name: &'static str) -> Self {
         Self { verb: name, audit: name, history: name }
     }
 }

@@ -9,7 +9,7 @@ use super::{Refusal, document::set_field};
 ///
 /// # Errors
 /// Fails if no secret or config has the new name.
-pub(super) fn resolve_edited_references(
+pub(in crate::plan) fn resolve_edited_references(
     before: &Value,
     after: &mut Value,
     store: &Store,
@@ -51,7 +51,7 @@ pub(super) fn resolve_edited_references(
 
 /// Points references to deleted secrets and configs at the current objects with the same names, so
 /// that the service can be recreated. Returns a label for each one, such as `config site`.
-pub(super) fn relink_references(spec: &mut Value, store: &Store) -> Vec<String> {
+pub(in crate::plan) fn relink_references(spec: &mut Value, store: &Store) -> Vec<String> {
     let mut relinked = Vec::new();
     for (kind, part) in [("Secret", StatePart::Secrets), ("Config", StatePart::Configs)] {
         let list = spec.pointer_mut(&format!("/TaskTemplate/ContainerSpec/{kind}s"));

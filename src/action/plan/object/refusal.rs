@@ -4,7 +4,7 @@ use std::fmt;
 
 use skep_cluster::volumes::Copies;
 
-use super::{DocumentError, Target, transfer::StaleUse};
+use super::{DocumentError, StaleUse, Target};
 use crate::spec::{Adjustment, ImageError, Rejection};
 
 /// The reason why a change can't be planned for an object.

@@ -91,7 +91,7 @@ impl From<NodeId> for Target {
 }
 
 /// Unambiguous names for an object. These differ from its plain name when nodes share a hostname.
-pub(super) struct TargetNames {
+pub(in crate::plan) struct TargetNames {
     /// The name shown on screen.
     pub display: String,
     /// The name that the user must type to confirm.

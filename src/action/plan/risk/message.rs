@@ -5,9 +5,8 @@ use std::fmt;
 use skep_base::text::{format_bytes, format_duration_exact, name_list, pluralize};
 use skep_cluster::{RegistryError, UpdateState};
 
-use crate::plan::{OverlapCause, Starts, command::quote_arg};
-
-use super::{Impact, OnFailure, Risk, SHORT_DIGEST_LEN, Warning};
+use super::{Impact, OnFailure, OverlapCause, Risk, SHORT_DIGEST_LEN, Starts, Warning};
+use crate::plan::object::command::quote_arg;
 
 impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

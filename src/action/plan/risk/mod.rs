@@ -3,10 +3,12 @@
 //! A warning is a typed value. Safety checks use its [`Severity`] and its [`WarningKey`], so the
 //! text in the `Display` implementations can change freely.
 
+mod causes;
 mod consequence;
 pub(super) mod message;
 mod notices;
 mod severity;
+pub(super) mod shortage;
 
 use std::{
     mem::{Discriminant, discriminant},
@@ -20,9 +22,12 @@ use skep_cluster::{
     wiring::Affected,
 };
 
-pub use self::consequence::Consequence;
 pub(super) use self::notices::notices;
-use super::{NewFault, OverlapCause, Shortage, Starts};
+pub use self::{
+    causes::{NewFault, OverlapCause, Starts},
+    consequence::Consequence,
+    shortage::Shortage,
+};
 use crate::spec::{Adjustment, VolumeChange};
 
 /// The length of `sha256:` plus the 12 digits that Docker shows of a digest.

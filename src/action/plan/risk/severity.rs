@@ -1,7 +1,6 @@
 //! Decides how much attention each risk needs.
 
-use super::{Impact, Risk, Severity};
-use crate::plan::{OverlapCause, Starts};
+use super::{Impact, OverlapCause, Risk, Severity, Starts};
 
 impl Risk {
     #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]

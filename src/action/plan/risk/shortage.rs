@@ -23,7 +23,7 @@ pub struct Shortage {
 }
 
 /// Returns one shortage for each limit in `room`.
-pub(super) fn shortages(
+pub(in crate::plan) fn shortages(
     room: &PlacementCapacity,
     service: &Service,
 ) -> impl Iterator<Item = Shortage> {
@@ -37,7 +37,7 @@ pub(super) fn shortages(
 }
 
 impl Shortage {
-    pub(super) fn consequence(&self) -> String {
+    pub(in crate::plan) fn consequence(&self) -> String {
         match self.fitting {
             0 if self.service.mode.is_global() && self.limit == CapacityLimit::Nodes => {
                 "The service will run nowhere".into()

@@ -5,10 +5,13 @@ use std::{collections::HashSet, fmt};
 use serde::{Serialize, Serializer};
 use skep_cluster::Store;
 
-use super::{DependencyFailure, Recording, StackAction, StackChange, id_of};
+use super::{DependencyFailure, Recording, StackChange};
 use crate::{
     compose::Unsupported,
-    plan::transfer::{StaleUse, check_stale_use},
+    plan::{
+        object::{StaleUse, id_of, stale_use::check_stale_use},
+        review::StackAction,
+    },
     spec::{
         StackObject,
         validate::{Rejection, check_object, is_local_network, network_targets},

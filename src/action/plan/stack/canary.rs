@@ -6,9 +6,9 @@ use std::time::Duration;
 use serde_json::Value;
 use skep_cluster::ServiceId;
 
-use super::policy::canary_duration;
+use super::{StackChange, StackPlan, StackWarning, WriteTarget};
 use crate::{
-    plan::{StackAction, StackChange, StackPlan, StackWarning, WriteTarget},
+    plan::{object::policy::canary_duration, review::StackAction},
     spec::StackObject,
 };
 

@@ -11,16 +11,21 @@ use skep_cluster::{
 };
 
 use super::{
-    KnownObjects, RecordedWrite, Recording, StackAction, StackChange, StackWarning, WriteTarget,
-    id_of, name_of,
+    KnownObjects, RecordedWrite, Recording, StackChange, StackWarning, WriteTarget,
     rotate::{
         existing_target, family_of, find_version, may_belong_to, referenced_ids,
         replace_references_in, set_family, version_name,
     },
 };
-use crate::spec::{
-    DiffLine, StackObject, mask_text, text_diff,
-    validate::{CONFIG_LIMIT, SECRET_LIMIT},
+use crate::{
+    plan::{
+        object::{id_of, name_of},
+        review::StackAction,
+    },
+    spec::{
+        DiffLine, StackObject, mask_text, text_diff,
+        validate::{CONFIG_LIMIT, SECRET_LIMIT},
+    },
 };
 
 /// The ID by which services refer to the new object until it exists.

@@ -14,9 +14,13 @@ use skep_cluster::{
     spec::{normalize_spec, same_spec},
 };
 
-use super::{Credentials, Recording, StackAction, StackPlan, StackWarning, WriteTarget};
+use super::{Recording, StackPlan, StackWarning, WriteTarget};
 use crate::{
-    plan::{Document, effects::reruns::count_outdated_in_unfinished_update},
+    plan::{
+        effects::reruns::count_outdated_in_unfinished_update,
+        object::{Credentials, Document},
+        review::StackAction,
+    },
     spec::StackObject,
 };
 

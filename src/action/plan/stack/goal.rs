@@ -1,7 +1,7 @@
 //! The state that must be observed before a stack plan counts as done.
 
 use super::{StackObject, StackPlan};
-use crate::plan::Step;
+use crate::plan::change::Step;
 
 /// What a stack plan is meant to achieve, beyond the success of each write.
 #[derive(Clone, Debug)]

@@ -6,8 +6,8 @@ use serde_json::Value;
 use skep_base::text::name_list;
 use skep_cluster::{NodeId, Store, hosts::Pull};
 
-use super::{StackAction, StackChange};
-use crate::spec::StackObject;
+use super::StackChange;
+use crate::{plan::review::StackAction, spec::StackObject};
 
 /// Returns one line per new image that says which reachable nodes have it, such as
 /// `api:2 is already on node1 and must be pulled on node2`.

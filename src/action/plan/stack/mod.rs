@@ -2,15 +2,18 @@
 //! removes or leaves unchanged.
 
 mod blocker;
+mod canary;
 mod content;
 mod credentials;
 mod env_files;
+mod fix;
 mod goal;
+mod history;
 mod ignored_keys;
 mod images;
 mod network;
-mod new_service;
 mod order;
+mod outdated;
 mod plan_risks;
 mod ports;
 mod recording;
@@ -24,28 +27,25 @@ mod unset_variables;
 mod warning;
 
 pub use blocker::Blocker;
+pub use canary::OriginalPolicy;
 pub use content::{
     Content, ContentAction, ContentError, ContentKind, ContentRequest, ContentSource, config_in_use,
 };
 pub use credentials::CredentialHasher;
 pub use goal::StackGoal;
+pub use history::{PastDeploy, PastService, SpecHistorySource, detect_drift, past_deploys};
 pub use ignored_keys::{
     container_names, ignored_key_warnings, separate_harmless_keys, unused_networks,
 };
-pub(in crate::plan) use new_service::describe as describe_new_service;
 pub use order::{Condition, Dependency, DependencyFailure, Gate, Readiness, Stage};
-pub(in crate::plan) use ports::check_ports_available;
-pub use recording::{
-    Credentials, ForeignNetwork, KnownObjects, RecordedWrite, Recording, WriteTarget, id_of,
-    name_of,
-};
+pub use recording::{ForeignNetwork, KnownObjects, RecordedWrite, Recording, WriteTarget};
 pub use rollback::WrittenObjects;
 pub use rotate::Rotation;
 pub use silence::{SilenceError, SilenceRequest};
 pub(crate) use steps::written_spec;
 pub use steps::{ApprovedStack, CreatedIds, matches_write};
 pub use unset_variables::{DotEnv, UnsetVariables};
-pub(in crate::plan) use warning::StackWarningKey;
+use warning::StackWarningKey;
 pub use warning::{SkipReason, StackWarning};
 
 use std::{cmp::Reverse, collections::HashSet, sync::Arc, time::Duration};
@@ -59,38 +59,15 @@ use skep_cluster::{
     spec::{FieldDiff, align_notation, changes, same_spec, without_image_label},
 };
 
-use super::{
-    ConfirmMode, Risk, ServiceRow, Severity, Uptime, Verdict, document::missing_references,
-    outdated::Churn,
+use crate::{
+    plan::{
+        effects::Uptime,
+        object::{document::missing_references, id_of, name_of},
+        review::{ConfirmMode, ServiceRow, StackAction, Verdict, churn::Churn},
+        risk::{Risk, Severity},
+    },
+    spec::{Adjustment, ApiVersion, DiffLine, StackObject, diff, fields::fields, validate::adjust},
 };
-use crate::spec::{
-    Adjustment, ApiVersion, DiffLine, StackObject, diff, fields::fields, validate::adjust,
-};
-
-/// What a deploy does to an object.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StackAction {
-    Create,
-    Update,
-    /// The object is removed and recreated because it can't be updated in place.
-    Replace,
-    Remove,
-    /// The object already matches the desired spec.
-    Unchanged,
-}
-
-impl StackAction {
-    /// Returns the name of the action as it appears in JSON output.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Create => "create",
-            Self::Update => "update",
-            Self::Replace => "replace",
-            Self::Remove => "remove",
-            Self::Unchanged => "unchanged",
-        }
-    }
-}
 
 /// The planned change to one object of a stack.
 #[derive(Clone, Debug)]

@@ -12,11 +12,13 @@ use skep_cluster::{
     scheduling::may_run,
 };
 
-use super::{
-    Blocker, Recording, StackAction, StackChange, StackPlan, StackWarning, rollback::is_unfinished,
-};
+use super::{Blocker, Recording, StackChange, StackPlan, StackWarning, rollback::is_unfinished};
 use crate::{
-    plan::{OutlineLine, Step, document::replicas},
+    plan::{
+        change::Step,
+        object::document::replicas,
+        review::{OutlineLine, StackAction},
+    },
     spec::StackObject,
 };
 

@@ -1,5 +1,6 @@
 //! Finds the risks of a deploy as a whole, including effects that Docker does not report.
 
+use crate::plan::object::id_of;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
@@ -10,15 +11,16 @@ use skep_cluster::{
 };
 
 use super::{
-    Content, Recording, StackAction, StackChange, StackPlan, StackWarning, name_of,
+    Content, Recording, StackChange, StackPlan, StackWarning,
+    history::is_same_image,
     rotate::{may_be_same_family, reference_fields},
 };
 use crate::{
     plan::{
-        Risk,
-        document::replicas,
         effects::{WiringChange, subnets, volumes::split_risks},
-        history::is_same_image,
+        object::{document::replicas, name_of},
+        review::StackAction,
+        risk::Risk,
     },
     spec::{StackObject, VolumeChange, image::image_of},
 };
@@ -66,8 +68,7 @@ pub(super) fn add_plan_warnings(plan: &mut StackPlan, recording: &Recording, sto
 
 /// Returns the routes and dependencies that the deploy breaks.
 fn wiring_risks(plan: &mut StackPlan, recording: &Recording, store: &Store) -> Vec<Risk> {
-    let host_network =
-        recording.known_objects.by_name(StackObject::Network, "host").map(super::recording::id_of);
+    let host_network = recording.known_objects.by_name(StackObject::Network, "host").map(id_of);
     let mut wiring = WiringChange { host_network, ..WiringChange::default() };
     for change in plan.changes.iter().filter(|change| change.action != StackAction::Unchanged) {
         match (change.kind, change.action) {

@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
-    fmt,
     time::Duration,
 };
 
@@ -11,17 +10,10 @@ use skep_base::{sort::SharedSort, text::shell_quote};
 use skep_cluster::{Drift, STACK_LABEL, ServiceId};
 
 use super::{Blocker, Dependency, StackWarning};
-use crate::spec::StackObject;
-
-/// Registry credentials as the CLI sends them to the engine. They are never displayed.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Credentials(pub String);
-
-impl fmt::Debug for Credentials {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Credentials(…)")
-    }
-}
+use crate::{
+    plan::object::{Credentials, id_of, name_of},
+    spec::StackObject,
+};
 
 /// The object that a recorded write applies to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,16 +78,6 @@ impl KnownObjects {
     pub fn by_name(&self, kind: StackObject, name: &str) -> Option<&Value> {
         self.of_kind(kind).find(|object| name_of(object) == name)
     }
-}
-
-/// Returns the ID of an object in an engine response.
-pub fn id_of(object: &Value) -> &str {
-    object["ID"].as_str().or_else(|| object["Id"].as_str()).unwrap_or_default()
-}
-
-/// Returns the name of an object in an engine response.
-pub fn name_of(object: &Value) -> &str {
-    object["Spec"]["Name"].as_str().or_else(|| object["Name"].as_str()).unwrap_or_default()
 }
 
 /// A network outside the stack that has the same name as a network that the deploy creates.

@@ -7,12 +7,14 @@ use skep_base::text::shell_quote;
 use skep_cluster::{RestartCondition, ServiceId, Store, TaskState, spec::same_spec};
 
 use super::{
-    RecordedWrite, Recording, SkipReason, StackWarning, WriteTarget, matches_write, name_of,
+    PastDeploy, RecordedWrite, Recording, SkipReason, StackWarning, WriteTarget, matches_write,
 };
 use crate::{
     plan::{
-        Change, Document, PastDeploy, ReadBack, Step, Target, history::with_force_update_of,
-        references::relink_references, rollout::policy::set_policy,
+        change::{Change, Step, history::with_force_update_of},
+        object::{
+            Document, ReadBack, Target, name_of, policy::set_policy, references::relink_references,
+        },
     },
     spec::StackObject,
 };

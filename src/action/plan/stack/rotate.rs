@@ -9,8 +9,11 @@ use skep_cluster::{
     spec::items,
 };
 
-use super::{KnownObjects, RecordedWrite, Recording, StackWarning, WriteTarget, id_of, name_of};
-use crate::spec::StackObject;
+use super::{KnownObjects, RecordedWrite, Recording, StackWarning, WriteTarget};
+use crate::{
+    plan::object::{id_of, name_of},
+    spec::StackObject,
+};
 
 /// The number of PBKDF2 rounds for the hash of a secret. Anyone can read the name of a secret, so
 /// guessing the content from the hash must be expensive.

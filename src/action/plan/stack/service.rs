@@ -4,20 +4,18 @@ use serde_json::{Value, json};
 use skep_base::text::pluralize;
 use skep_cluster::{IMAGE_LABEL, Store};
 
-use super::{
-    RecordedWrite, Recording, StackAction, StackChange, StackWarning, WriteTarget, id_of, name_of,
-    new_service,
-};
+use super::{RecordedWrite, Recording, StackChange, StackWarning, WriteTarget};
+use crate::plan::review::outline::new_service;
 use crate::{
     plan::{
-        CanaryError, Change, Document, Risk, Uptime,
-        document::set_field,
+        change::{CanaryError, Change, canary::with_canary_policy},
         effects::{
-            self, Prediction, assess_removal, placement::predict_new_service, predict_moved_tag,
+            self, Prediction, Uptime, assess_removal, predict_moved_tag, predict_new_service,
             reruns::count_outdated_in_unfinished_update,
         },
-        outline::named_differences,
-        rollout::{policy::update_policy, with_canary_policy},
+        object::{Document, document::set_field, id_of, name_of, policy::update_policy},
+        review::{StackAction, outline::named_differences},
+        risk::Risk,
     },
     spec::StackObject,
 };

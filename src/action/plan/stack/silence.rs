@@ -10,9 +10,13 @@ use skep_cluster::{
     Timestamp,
 };
 
-use super::{KnownObjects, RecordedWrite, Recording, StackChange, WriteTarget, id_of};
+use super::{KnownObjects, RecordedWrite, Recording, StackChange, WriteTarget};
 use crate::{
-    plan::{OutlineLine, PlanOutline, Severity, Verdict},
+    plan::{
+        object::id_of,
+        review::{OutlineLine, PlanOutline, Verdict},
+        risk::Severity,
+    },
     spec::StackObject,
 };
 

@@ -15,11 +15,15 @@ use skep_cluster::{
     spec::{CurrentSpec, same_spec},
 };
 
-use super::{StackAction, StackChange, StackPlan, WriteTarget};
+use super::{StackChange, StackPlan, WriteTarget};
 use crate::{
     plan::{
-        ApprovalError, Change, Confirmation, Document, Step, Target,
-        command::{quote_arg, update_command},
+        change::{Change, Step},
+        object::{
+            Document, Target,
+            command::{quote_arg, update_command},
+        },
+        review::{ApprovalError, Confirmation, StackAction},
     },
     spec::{StackObject, mask_text},
 };

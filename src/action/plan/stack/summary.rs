@@ -11,27 +11,18 @@ use skep_cluster::{
     spec::{field_label, without_image_label},
 };
 
-use super::{Blocker, StackAction, StackChange, StackPlan, StackWarning};
+use super::{Blocker, StackChange, StackPlan, StackWarning};
 use crate::{
     plan::{
-        Level, ObjectChange, OutlineLine, PlanOutline, Risk, ServiceRow, Severity, Suggestion,
-        Warning, outline::sort_rows, rollout::policy::set_policy, warning::notices,
+        object::policy::set_policy,
+        review::{
+            Level, ObjectChange, OutlineLine, PlanOutline, ServiceRow, StackAction, Suggestion,
+            outline::sort_rows,
+        },
+        risk::{Risk, Severity, Warning, notices},
     },
     spec::StackObject,
 };
-
-impl StackAction {
-    /// Returns the symbol that is shown before an object: `+`, `~`, `±`, `-` or `=`.
-    pub fn symbol(self) -> &'static str {
-        match self {
-            Self::Create => "+",
-            Self::Update => "~",
-            Self::Replace => "±",
-            Self::Remove => "-",
-            Self::Unchanged => "=",
-        }
-    }
-}
 
 impl StackPlan {
     /// Returns the outline. `rotate_hint` explains how to create a new version of a config.

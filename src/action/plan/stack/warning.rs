@@ -12,7 +12,7 @@ use skep_cluster::{UnfinishedDeploy, hosts::NetworkInUse, spec::QuotedVariables}
 
 use super::{UnsetVariables, ignored_keys::unsupported_key};
 use crate::{
-    plan::{Risk, Severity, Warning, WarningKey},
+    plan::risk::{Risk, Severity, Warning, WarningKey},
     spec::StackObject,
 };
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use skep_action::{
     audit::{Audit, ShellRecord},
-    plan::{ApprovalError, ApprovedShell, ShellPlan},
+    plan::{ApprovalError, Approved, ShellPlan},
 };
 use skep_cluster::{AuditResult, NodeId, grant::ShellGrant};
 use skep_engine::{
@@ -55,7 +55,7 @@ impl ShellStarter {
     /// Returns an error if the node is unreachable or the command fails to start.
     pub async fn start(
         &self,
-        approved: &ApprovedShell,
+        approved: &Approved<ShellPlan>,
         io: ShellIo,
     ) -> Result<ShellHandle, ShellError> {
         let shell = approved.plan();

@@ -3,12 +3,15 @@
 use serde_json::Value;
 use skep_cluster::{Store, Subject, spec::select};
 
-use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
+use super::Operation;
 use crate::{
     plan::{
-        Document, Refusal, Risk,
-        command::create_command,
-        effects::{Prediction, SpecUpdate, placement::predict_new_service, predict_update},
+        effects::{Prediction, SpecUpdate, predict_new_service, predict_update},
+        object::{
+            Document, Names, Profile, Refusal, Request, RolloutRole, Targets,
+            command::create_command,
+        },
+        risk::Risk,
     },
     spec::{
         Adjustment, StackObject,

@@ -6,14 +6,16 @@ use ipnet::IpNet;
 use serde_json::{Value, json};
 use skep_cluster::Store;
 
-use super::{Change, Names, Operation, Profile, Request, RolloutRole, Targets};
+use super::{Change, Operation};
 use crate::{
     plan::{
-        Document, Refusal, Target,
-        command::quote_arg,
         effects::{
             Prediction, SpecUpdate,
             subnets::{conflicts, overlaps},
+        },
+        object::{
+            Document, Names, Profile, Refusal, Request, RolloutRole, Target, Targets,
+            command::quote_arg,
         },
     },
     spec::{

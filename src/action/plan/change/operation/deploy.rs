@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
-use crate::plan::{Document, Refusal};
+use super::Operation;
+use crate::plan::object::{Document, Names, Profile, Refusal, Request, RolloutRole, Targets};
 
 /// One write of a stack plan, which builds the spec and the command itself.
 pub(super) struct Deploy(pub Names);

@@ -3,11 +3,11 @@
 use serde_json::Value;
 use skep_cluster::{Store, spec::same_spec};
 
-use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
+use super::Operation;
 use crate::{
-    plan::{
-        Document, Refusal, command::update_command, document::set_field,
-        references::resolve_edited_references,
+    plan::object::{
+        Document, Names, Profile, Refusal, Request, RolloutRole, Targets, command::update_command,
+        document::set_field, references::resolve_edited_references,
     },
     spec::{
         Adjustment,

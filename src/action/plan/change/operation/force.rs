@@ -2,8 +2,10 @@
 
 use serde_json::Value;
 
-use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
-use crate::plan::{Document, Refusal, command::quote_arg};
+use super::Operation;
+use crate::plan::object::{
+    Document, Names, Profile, Refusal, Request, RolloutRole, Targets, command::quote_arg,
+};
 
 pub(super) struct Force;
 

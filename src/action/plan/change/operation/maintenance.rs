@@ -6,12 +6,14 @@ use skep_cluster::{
     spec::{DRAIN_LABEL, ForcedUpdate, HandoverSettings, undo_handover, with_handover},
 };
 
-use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
+use super::Operation;
 use crate::plan::{
-    Document, Refusal,
-    command::{quote_arg, update_command},
-    document::set_field,
     effects::{Prediction, SpecUpdate},
+    object::{
+        Document, Names, Profile, Refusal, Request, RolloutRole, Targets,
+        command::{quote_arg, update_command},
+        document::set_field,
+    },
 };
 
 /// One write of a graceful drain or a rebalance.

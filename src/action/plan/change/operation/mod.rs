@@ -11,7 +11,6 @@ mod force;
 mod maintenance;
 mod node;
 mod policy;
-mod profile;
 mod remove;
 mod rollback;
 mod scale;
@@ -22,21 +21,24 @@ use std::{sync::Arc, time::Duration};
 
 use serde_json::Value;
 
+use super::{ResolvedImage, ServiceHistory, Step};
+use crate::{
+    plan::{
+        effects::{Prediction, SpecUpdate, predict_update},
+        object::{
+            Credentials, Document, Names, Profile, Refusal, Request, Target,
+            command::update_command,
+            policy::{canary_policy, set_policy, update_policy},
+        },
+    },
+    spec::{Adjustment, rebase::rebase},
+};
 pub use create_network::NewNetwork;
 pub use maintenance::MaintenanceWrite;
-pub(super) use node::predict_drain;
+pub(in crate::plan) use node::predict_drain;
 pub use node::{LabelError, NodeChange, NodeChangeState, diff_labels, format_labels, parse_labels};
-pub use profile::{Names, Profile, Request, RolloutRole, Targets};
 pub use scale::{ScaleError, ScaleTo};
 use skep_cluster::Store;
-
-use super::{
-    Credentials, Document, Refusal, ResolvedImage, ServiceHistory, Step, Target,
-    command::update_command,
-    effects::{Prediction, SpecUpdate, predict_update},
-    rollout::policy::{canary_policy, set_policy, update_policy},
-};
-use crate::spec::{Adjustment, rebase::rebase};
 
 /// A requested change to a service, node or other Swarm object.
 #[derive(Clone, Debug, PartialEq)]
@@ -95,7 +97,7 @@ pub enum Change {
 }
 
 /// The behavior of one kind of change.
-pub(super) trait Operation {
+pub(in crate::plan) trait Operation {
     fn profile(&self) -> Profile;
 
     /// Returns the spec that results from the operation. Unrelated fields are preserved.
@@ -141,7 +143,7 @@ impl Change {
     /// Returns the operation that implements this change. A canary or a resolved image only
     /// modifies its operation. A change that differs between objects needs [`Self::for_object`]
     /// first, for anything but its profile.
-    pub(super) fn operation(&self) -> Box<dyn Operation + '_> {
+    pub(in crate::plan) fn operation(&self) -> Box<dyn Operation + '_> {
         match self {
             Self::Scale(to) => Box::new(*to),
             Self::ScaleEach(_) => Box::new(ScaleTo::By(0)),
@@ -177,7 +179,11 @@ impl Change {
     }
 
     /// Returns what this change means for the object in `document`.
-    pub(super) fn for_object(&self, document: &Document, store: &Store) -> Result<Self, Refusal> {
+    pub(in crate::plan) fn for_object(
+        &self,
+        document: &Document,
+        store: &Store,
+    ) -> Result<Self, Refusal> {
         let own = match self.unmodified() {
             Self::ScaleEach(counts) => {
                 let count = counts.iter().find(|(target, _)| *target == document.target);
@@ -196,7 +202,7 @@ impl Change {
 
     /// Returns true if an object that the user has named, and that is refused, blocks the others.
     /// Half of a removal can't be undone, and replica counts are chosen to fit together.
-    pub(super) fn is_all_or_nothing(&self) -> bool {
+    pub(in crate::plan) fn is_all_or_nothing(&self) -> bool {
         self.is_removal() || matches!(self, Self::Scale(_) | Self::ScaleEach(_))
     }
 
@@ -229,14 +235,23 @@ impl Change {
     }
 
     /// Describes the write that gives the object in `document` the spec `after`.
-    pub(super) fn update<'a>(&self, document: &'a Document, after: &'a Value) -> SpecUpdate<'a> {
+    pub(in crate::plan) fn update<'a>(
+        &self,
+        document: &'a Document,
+        after: &'a Value,
+    ) -> SpecUpdate<'a> {
         let profile = self.profile();
         let canary = self.split_canary().1;
         SpecUpdate { document, after, profile, canary, typed_image: None }
     }
 
     /// Predicts the effect of this change, which gives the object in `document` the spec `after`.
-    pub(super) fn predict(&self, document: &Document, after: &Value, store: &Store) -> Prediction {
+    pub(in crate::plan) fn predict(
+        &self,
+        document: &Document,
+        after: &Value,
+        store: &Store,
+    ) -> Prediction {
         let operation = self.operation();
         let update =
             SpecUpdate { typed_image: operation.typed_image(), ..self.update(document, after) };
@@ -244,7 +259,12 @@ impl Change {
     }
 
     /// Returns the equivalent `docker` command.
-    pub(super) fn command(&self, document: &Document, name: &str, after: &Value) -> String {
+    pub(in crate::plan) fn command(
+        &self,
+        document: &Document,
+        name: &str,
+        after: &Value,
+    ) -> String {
         let renews_login = self.resolved_image().is_some_and(|resolved| resolved.renews_login);
         let build = |after: &Value| {
             if self.is_canary() || renews_login {
@@ -261,7 +281,7 @@ impl Change {
     }
 
     /// Returns a short description of `step`, such as `scale web 3 → 5`.
-    pub(super) fn title(&self, step: &Step) -> String {
+    pub(in crate::plan) fn title(&self, step: &Step) -> String {
         let verb = self.verb();
         let name = &step.name;
         self.operation().title(step).unwrap_or_else(|| match &step.target {
@@ -340,7 +360,7 @@ impl Change {
     }
 
     /// Returns this change with the canary rollout and the resolved image of `other`.
-    pub(super) fn with_modifiers_of(self, other: &Self) -> Self {
+    pub(in crate::plan) fn with_modifiers_of(self, other: &Self) -> Self {
         let change = match other.resolved_image() {
             Some(resolved) => Self::Resolved(Box::new(self), Box::new(resolved.clone())),
             None => self,

@@ -2,11 +2,11 @@
 
 use serde_json::Value;
 
-use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
-use crate::plan::{
-    Document, Refusal,
+use super::Operation;
+use crate::plan::object::{
+    Document, Names, Profile, Refusal, Request, RolloutRole, Targets,
     command::update_command,
-    rollout::policy::{set_policy, update_policy},
+    policy::{set_policy, update_policy},
 };
 
 pub(super) struct SetPolicy<'a> {

@@ -4,11 +4,12 @@ use serde_json::Value;
 use skep_base::text::{pluralize, shell_quote};
 use skep_cluster::{Service, Store, Subject};
 
-use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
+use super::Operation;
 use crate::{
     plan::{
-        Document, Refusal, Risk, Target,
         effects::{Prediction, SpecUpdate, assess_removal, scaling::running},
+        object::{Document, Names, Profile, Refusal, Request, RolloutRole, Target, Targets},
+        risk::Risk,
     },
     spec::StackObject,
 };

@@ -3,10 +3,10 @@
 use serde_json::Value;
 use skep_cluster::{Store, UpdateState, spec::HANDOVER_LABEL};
 
-use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
+use super::Operation;
 use crate::{
-    plan::{
-        Document, NoPreviousSpec, Refusal,
+    plan::object::{
+        Document, Names, NoPreviousSpec, Profile, Refusal, Request, RolloutRole, Targets,
         command::{quote_arg, update_command},
         document::missing_references,
     },

@@ -3,11 +3,14 @@
 use serde_json::Value;
 use skep_cluster::spec::remove_transfer_labels;
 
-use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
+use super::Operation;
 use crate::plan::{
-    Document, Refusal, Step,
-    command::quote_arg,
-    document::{replicas, set_field},
+    change::Step,
+    object::{
+        Document, Names, Profile, Refusal, Request, RolloutRole, Targets,
+        command::quote_arg,
+        document::{replicas, set_field},
+    },
 };
 
 /// The maximum replica count. Swarm has no limit, so this only guards against typos.

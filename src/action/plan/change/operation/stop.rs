@@ -12,18 +12,19 @@ use skep_cluster::{
     volumes::{DataLocation, SurveyQuery, VolumeUse, last_task_node, locate_data},
 };
 
-use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
+use super::Operation;
 use crate::{
     plan::{
-        Document, MissingData, Refusal, Risk,
-        command::update_command,
-        document::set_field,
         effects::{
-            Prediction, SpecUpdate, Starts, Turnover, predict_update, running_tasks,
+            Prediction, SpecUpdate, Turnover, predict_update, running_tasks,
             scaling::running,
             volumes::{allowed_nodes, movable_volumes, pin_constraint},
         },
-        fix::add_constraint,
+        object::{
+            Document, MissingData, Names, Profile, Refusal, Request, RolloutRole, Targets,
+            command::update_command, constraints::add_constraint, document::set_field,
+        },
+        risk::{Risk, Starts},
     },
     spec::Adjustment,
 };

@@ -2,10 +2,10 @@
 
 use serde_json::Value;
 
-use super::{Names, Operation, Profile, Request, RolloutRole, Targets};
+use super::Operation;
 use crate::{
-    plan::{
-        Document, Refusal,
+    plan::object::{
+        Document, Names, Profile, Refusal, Request, RolloutRole, Targets,
         command::{quote_arg, resolve_image_flag},
     },
     spec::image::{self, image_of},

@@ -10,7 +10,10 @@ use skep_cluster::{
 };
 
 use crate::{
-    plan::{Change, Document, Refusal, checked_spec},
+    plan::{
+        change::{Change, planner::checked_spec},
+        object::{Document, Refusal},
+    },
     spec::{
         schema::PathSegment,
         yaml::{EditError, find_line},

@@ -2,7 +2,7 @@
 //! place of IDs, and placeholders in place of secrets.
 
 mod locate;
-pub(super) mod names;
+pub(in crate::plan) mod names;
 mod units;
 
 use serde_json::Value;

@@ -7,7 +7,7 @@ use skep_cluster::{
 };
 
 use crate::{
-    plan::Refusal,
+    plan::object::Refusal,
     spec::{schema::PathSegment, validate::PREDEFINED_NETWORKS},
 };
 

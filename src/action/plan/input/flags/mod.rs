@@ -9,8 +9,10 @@ use skep_cluster::{
     spec::{Field, Kind, ParseElementError, ParseQuantityError, align_notation, items, select},
 };
 
-use super::{
-    Change, Document, DocumentError, Refusal, ScaleTo, document::set_field, editable::names,
+use super::editable::names;
+use crate::plan::{
+    change::{Change, ScaleTo},
+    object::{Document, DocumentError, Refusal, document::set_field},
 };
 
 const LOG_DRIVER: &str = "log-driver";

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use skep_cluster::spec::Element;
 
-use crate::plan::{DocumentError, document::set_field};
+use crate::plan::object::{DocumentError, document::set_field};
 
 /// The fields of a mount that apply to only one type of mount.
 const TYPE_OPTIONS: [&str; 4] = ["BindOptions", "VolumeOptions", "TmpfsOptions", "Consistency"];

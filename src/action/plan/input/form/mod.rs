@@ -16,12 +16,18 @@ pub use self::{
     layout::{FORM_SECTIONS, FormRow, FormSection, Setting},
     values::InputError,
 };
-use super::{Change, Document, Refusal, Target, document::set_field, editable::names};
-use crate::spec::{
-    DiffLine, StackObject, diff,
-    image::image_of,
-    mask::{mask_for_editing, unmask_edited},
-    validate::check_service,
+use super::editable::names;
+use crate::{
+    plan::{
+        change::Change,
+        object::{Document, Refusal, Target, document::set_field},
+    },
+    spec::{
+        DiffLine, StackObject, diff,
+        image::image_of,
+        mask::{mask_for_editing, unmask_edited},
+        validate::check_service,
+    },
 };
 
 /// A service's spec while it is being edited or written for the first time.

@@ -12,7 +12,7 @@ use super::{
     layout::{FormRow, HEALTH_TEST, MODE, Setting},
 };
 use crate::{
-    plan::{DocumentError, Refusal, document::set_field},
+    plan::object::{DocumentError, Refusal, document::set_field},
     spec::rebase::rebase_field,
 };
 

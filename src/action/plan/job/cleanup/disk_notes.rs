@@ -3,7 +3,10 @@
 use skep_base::text::{format_bytes, name_list};
 use skep_cluster::hosts::LogUsage;
 
-use crate::plan::{OutlineLine, PlanOutline, Severity};
+use crate::plan::{
+    review::{OutlineLine, PlanOutline},
+    risk::Severity,
+};
 
 /// The build cache and the logs that remain after a prune. Each entry starts with a node's name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

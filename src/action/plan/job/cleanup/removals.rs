@@ -17,7 +17,10 @@ use super::{
     disk_notes::DiskNotes,
     keep::{KeepReason, KeepRules, MissingSpecs},
 };
-use crate::plan::{ApprovalError, ConfirmMode, Confirmation, OutlineLine, PlanOutline, Severity};
+use crate::plan::{
+    review::{ApprovalError, ConfirmMode, Confirmation, OutlineLine, PlanOutline},
+    risk::Severity,
+};
 
 /// A plan with more removals lists them only in its details.
 const MAX_LISTED_REMOVALS: usize = 8;

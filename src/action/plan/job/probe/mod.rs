@@ -18,9 +18,10 @@ use skep_cluster::{
 };
 
 pub use self::single::{TaskProbe, host_connection_command, host_listeners_command};
-use super::{
-    ApprovalError, ApprovedShell, ConfirmMode, Confirmation, OutlineLine, PlanOutline, Severity,
-    ShellPlan,
+use super::ShellPlan;
+use crate::plan::{
+    review::{ApprovalError, Approved, ConfirmMode, Confirmation, OutlineLine, PlanOutline},
+    risk::Severity,
 };
 
 const SCRIPT: &str = concat!(include_str!("connect.sh"), include_str!("script.sh"));
@@ -233,7 +234,11 @@ impl ApprovedProbes {
     ///
     /// # Errors
     /// Returns the reason that the probe can't run.
-    pub fn shell(&self, id: ProbeId, debug_image: Option<String>) -> Result<ApprovedShell, String> {
+    pub fn shell(
+        &self,
+        id: ProbeId,
+        debug_image: Option<String>,
+    ) -> Result<Approved<ShellPlan>, String> {
         let shell = match id {
             ProbeId::Network(index) => self.plan.probes.get(index).map(|probe| probe.shell.clone()),
             ProbeId::Listeners(index) => self.plan.listeners.get(index).cloned().map(Ok),

@@ -6,7 +6,10 @@ use std::net::{IpAddr, SocketAddr};
 use skep_cluster::{Store, Task, grant::ShellGrant};
 
 use super::LISTENERS_SCRIPT;
-use crate::plan::{ApprovedShell, ShellPlan, ShellRefusal};
+use crate::plan::{
+    job::{ShellPlan, ShellRefusal},
+    review::Approved,
+};
 
 const CONNECTION_SCRIPT: &str = concat!(include_str!("connect.sh"), include_str!("connection.sh"));
 
@@ -50,9 +53,9 @@ impl TaskProbe {
         grant: &ShellGrant,
         task: &Task,
         store: &Store,
-    ) -> Result<ApprovedShell, ShellRefusal> {
+    ) -> Result<Approved<ShellPlan>, ShellRefusal> {
         let command = self.command();
-        Ok(ApprovedShell { plan: ShellPlan::for_task(grant.cluster(), task, command, store)? })
+        Ok(Approved::new(ShellPlan::for_task(grant.cluster(), task, command, store)?))
     }
 }
 

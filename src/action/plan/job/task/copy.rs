@@ -9,7 +9,7 @@ use super::{
     outline::{TaskPlan, container_details},
     warning::{TaskRefusal, TaskWarning},
 };
-use crate::plan::{ConfirmMode, shell::TaskContainer};
+use crate::plan::{job::shell::TaskContainer, review::ConfirmMode};
 
 /// The maximum length of a path in bytes, as on Linux.
 const MAX_PATH_LEN: usize = 4096;

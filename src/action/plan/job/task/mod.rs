@@ -35,11 +35,14 @@ pub use self::{
     outline::TaskPlan,
     warning::{TaskRefusal, TaskWarning},
 };
-use super::{
-    ApprovalError, ApprovedShell, ConfirmMode, Confirmation, Severity, ShellPlan,
-    transfer::TransferRequest,
+use super::{ShellPlan, transfer::TransferRequest};
+use crate::{
+    plan::{
+        review::{ApprovalError, Approved, ConfirmMode, Confirmation},
+        risk::Severity,
+    },
+    spec::mask::mask_command,
 };
-use crate::spec::mask::mask_command;
 
 /// An operation as the user requested it, before any name has been resolved.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,9 +67,9 @@ impl ApprovedTaskPlan {
     }
 
     /// Returns the commands that the plan runs in existing containers.
-    pub fn shells(&self) -> Vec<ApprovedShell> {
+    pub fn shells(&self) -> Vec<Approved<ShellPlan>> {
         let TaskOperation::ExecAll(shells) = &self.plan.operation else { return Vec::new() };
-        shells.iter().map(|shell| ApprovedShell { plan: shell.clone() }).collect()
+        shells.iter().map(|shell| Approved::new(shell.clone())).collect()
     }
 }
 

@@ -19,7 +19,7 @@ use super::{
     placeholders::Placeholders,
     warning::{TaskRefusal, TaskWarning},
 };
-use crate::{plan::ConfirmMode, spec::mask::mask_command};
+use crate::{plan::review::ConfirmMode, spec::mask::mask_command};
 
 /// The length of the service's name that fits into Swarm's limit of 63 along with the suffix.
 const MAX_NAME_PREFIX_LEN: usize = 50;

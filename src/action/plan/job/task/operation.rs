@@ -8,7 +8,7 @@ use std::{
 use serde_json::Value;
 use skep_cluster::{Mount, NodeId, ServiceId};
 
-use crate::plan::{
+use crate::plan::job::{
     shell::{ShellPlan, TaskContainer},
     transfer::TransferPlan,
 };

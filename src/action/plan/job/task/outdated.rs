@@ -6,9 +6,9 @@ use skep_cluster::{NodeId, ServiceId, Store, Timestamp};
 
 use super::{TaskOperation, TaskPlan, TaskRefusal, TaskRequest, TaskWarning};
 use crate::plan::{
-    Consequence, Risk, Severity,
-    outdated::is_restarting,
-    transfer::{Hold, Transfer, TransferWarning},
+    job::transfer::{Hold, Transfer, TransferWarning},
+    review::churn::is_restarting,
+    risk::{Consequence, Risk, Severity},
 };
 
 impl TaskPlan {

@@ -4,10 +4,13 @@ use skep_cluster::{Store, grant::ClusterNo};
 
 use super::{operation::TaskOperation, warning::TaskWarning};
 use crate::plan::{
-    ConfirmMode, OutlineLine, PlanOutline, RequestGap, Risk, ServiceRow, Severity, Suggestion,
-    Uptime, Verdict,
-    shell::TaskContainer,
-    transfer::{Transfer, TransferRefusal, TransferWarning},
+    effects::{RequestGap, Uptime},
+    job::{
+        shell::TaskContainer,
+        transfer::{Transfer, TransferRefusal, TransferWarning},
+    },
+    review::{ConfirmMode, OutlineLine, PlanOutline, ServiceRow, Suggestion, Verdict},
+    risk::{Risk, Severity},
 };
 
 /// An outline of an operation on tasks, awaiting confirmation.

@@ -14,9 +14,10 @@ use super::{
     warning::{TaskRefusal, TaskWarning},
 };
 use crate::plan::{
-    ConfirmMode,
-    effects::{Prediction, Starts, Turnover, volumes::bind_mount_risk},
-    shell::TaskContainer,
+    effects::{Prediction, Turnover, volumes::bind_mount_risk},
+    job::shell::TaskContainer,
+    review::ConfirmMode,
+    risk::Starts,
 };
 
 pub(super) fn plan(

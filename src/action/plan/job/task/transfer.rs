@@ -4,8 +4,8 @@ use skep_cluster::{Store, Timestamp, grant::ClusterNo};
 
 use super::{TaskOperation, TaskPlan, TaskRefusal, TaskWarning};
 use crate::plan::{
-    ConfirmMode,
-    transfer::{self, TransferRequest},
+    job::transfer::{self, TransferRequest},
+    review::ConfirmMode,
 };
 
 pub(super) fn plan(

@@ -6,8 +6,11 @@ use skep_cluster::scheduling::NoRestart;
 
 use super::find::FindTaskError;
 use crate::plan::{
-    Risk, Severity, ShellRefusal,
-    transfer::{TransferRefusal, TransferWarning},
+    job::{
+        ShellRefusal,
+        transfer::{TransferRefusal, TransferWarning},
+    },
+    risk::{Risk, Severity},
 };
 
 /// The reason why an operation on tasks can't be planned.

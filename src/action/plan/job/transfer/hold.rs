@@ -3,12 +3,13 @@
 //! The service is stopped as by `skep service stop`, so `skep service start` also works after a
 //! crash. Further labels name the transfer, the process that runs it and the target of a move.
 
+use crate::plan::object::constraints::is_pin;
 use std::{collections::BTreeSet, time::Duration};
 
 use serde_json::Value;
 use skep_cluster::{
     Mode, Mount, NodeId, Service, ServiceId,
-    scheduling::{Constraint, may_run},
+    scheduling::may_run,
     spec::{
         PIN_LABEL, STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, TEMPORARY_PIN_LABEL,
         TRANSFER_LABEL, TRANSFER_OWNER_LABEL, TRANSFER_STAYS_STOPPED_LABEL, TRANSFER_TARGET_LABEL,
@@ -22,13 +23,16 @@ use super::{
     draft::{Draft, Planned},
 };
 use crate::plan::{
-    DocumentError, Starts,
-    document::{replicas, set_field},
     effects::{
         Turnover, running_tasks,
         volumes::{allowed_nodes, may_stay_behind, pin_constraint},
     },
-    fix::add_constraint,
+    object::{
+        DocumentError,
+        constraints::add_constraint,
+        document::{replicas, set_field},
+    },
+    risk::Starts,
 };
 
 /// The engine's default for the time between SIGTERM and SIGKILL.
@@ -135,14 +139,6 @@ fn stop(spec: &mut Value, node: Option<&NodeId>) -> Result<(), DocumentError> {
             set_field(spec, &["Labels", STOPPED_LABEL], "global")
         }
     }
-}
-
-/// Returns true if `constraint` selects one node by its name or its ID.
-pub(in crate::plan) fn is_pin(constraint: &str) -> bool {
-    let is_identity = |key: &str| {
-        ["node.hostname", "node.id"].iter().any(|identity| key.eq_ignore_ascii_case(identity))
-    };
-    constraint.contains("==") && Constraint::parse(constraint).is_some_and(|c| is_identity(c.key))
 }
 
 impl Draft<'_> {

@@ -1,10 +1,10 @@
 //! The warnings of a transfer, and the reasons why one can't be planned.
 
 use skep_base::text::format_bytes;
-use skep_cluster::volumes::{Copies, StaleCopy, Staleness};
+use skep_cluster::volumes::{Copies, Staleness};
 
 use super::SecondFile;
-use crate::plan::{Risk, Severity, warning::message::unpin_advice};
+use crate::plan::risk::{Risk, Severity, message::unpin_advice};
 
 /// The reason why a transfer can't be planned.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -200,28 +200,6 @@ impl TransferWarning {
             | Self::AclsLost
             | Self::ImagePulled(_)
             | Self::SpaceUnknown(_) => Severity::Note,
-        }
-    }
-}
-
-/// The reason why a spec must not be written after a transfer.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum StaleUse {
-    #[error(
-        "a task could start on {host}, where the volume {} is {}. {}. To use that copy anyway, \
-         remove the config {}",
-        .copy.volume, .copy.staleness.as_str(), remedy(.copy.staleness), .copy.config
-    )]
-    Copy { copy: Box<StaleCopy>, host: String },
-    #[error("that spec only stopped or pinned the service for a backup, a restore or a move")]
-    TemporarySpec,
-}
-
-fn remedy(staleness: Staleness) -> &'static str {
-    match staleness {
-        Staleness::Incomplete => "Run the interrupted restore or move again",
-        Staleness::Superseded | Staleness::Unused => {
-            "Constrain the service to the node with its data"
         }
     }
 }

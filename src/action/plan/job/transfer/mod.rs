@@ -14,19 +14,13 @@ mod operation;
 mod output;
 mod relocate;
 
-use serde_json::Value;
-use skep_cluster::{
-    StatePart, Store, Timestamp,
-    hosts::NodeQuery,
-    spec::{TEMPORARY_PIN_LABEL, TRANSFER_LABEL},
-};
+use skep_cluster::{StatePart, Store, Timestamp, hosts::NodeQuery};
 
 use self::draft::Draft;
-pub(super) use self::hold::is_pin;
 pub use self::{
     archive::backup_command,
     hold::Hold,
-    message::{StaleUse, TransferRefusal, TransferWarning},
+    message::{TransferRefusal, TransferWarning},
     operation::{
         Backup, BackupMode, CopyChoice, Destination, Existing, ImageCopy, Move, MovedVolume,
         Restore, Site, Transfer, TransferRequest,
@@ -47,7 +41,7 @@ pub struct TransferPlan {
 ///
 /// # Errors
 /// Fails if the request is refused before any node has to be read.
-pub(super) fn plan<'s>(
+pub(in crate::plan) fn plan<'s>(
     request: &TransferRequest,
     store: &'s Store,
     now: Timestamp,
@@ -78,30 +72,5 @@ pub(super) fn plan<'s>(
             let plan = TransferPlan { id: draft.id.clone(), query: draft.query.clone(), transfer };
             Ok((plan, draft))
         }
-    }
-}
-
-/// Checks that changing a service's spec from `before` to `after` doesn't let its tasks start on a
-/// stale copy of a volume that they could not reach before.
-///
-/// # Errors
-/// Returns the first such copy.
-pub(super) fn check_stale_use(
-    before: &Value,
-    after: &Value,
-    store: &Store,
-) -> Result<(), StaleUse> {
-    let is_held = |spec: &Value| {
-        [TRANSFER_LABEL, TEMPORARY_PIN_LABEL]
-            .iter()
-            .any(|label| spec["Labels"].get(label).is_some())
-    };
-    if is_held(after) && !is_held(before) {
-        return Err(StaleUse::TemporarySpec);
-    }
-    let mut copies = store.stale_copies();
-    match copies.find(|c| c.is_reachable_by(after, store) && !c.is_reachable_by(before, store)) {
-        Some(copy) => Err(StaleUse::Copy { host: store.node_label(&copy.node), copy: copy.into() }),
-        None => Ok(()),
     }
 }

@@ -13,11 +13,11 @@ use skep_cluster::{
 use super::{
     Destination, Existing, Move, MovedVolume, Site, Transfer, TransferRefusal, TransferWarning,
     draft::{Draft, Planned, reject_foreign_containers, require_plain, site_names, with_size},
-    hold::is_pin,
 };
 use crate::plan::{
-    Risk, Starts,
     effects::{Turnover, running_tasks, volumes::pin_constraint},
+    object::constraints::is_pin,
+    risk::{Risk, Starts},
 };
 
 /// The assumed copy rate for estimating the downtime, in bytes per second.

@@ -3,8 +3,8 @@
 mod create;
 mod quote;
 
-pub(super) use create::create_command;
-pub(super) use quote::quote_arg;
+pub(in crate::plan) use create::create_command;
+pub(in crate::plan) use quote::quote_arg;
 use serde_json::Value;
 use skep_base::{
     sort::SharedSort,
@@ -23,7 +23,7 @@ use crate::spec::{
 
 /// Returns the `docker service update` command that turns the service's spec into `after`. Changes
 /// that have no flag are listed in a trailing comment. `name` identifies the service to Docker.
-pub(super) fn update_command(document: &Document, name: &str, after: &Value) -> String {
+pub(in crate::plan) fn update_command(document: &Document, name: &str, after: &Value) -> String {
     let before = &document.spec;
     let quoted_name = quote_arg(name);
     let mut flags = Flags { secrets: collect_secrets(before, after), ..Flags::default() };
@@ -46,7 +46,7 @@ pub(super) fn update_command(document: &Document, name: &str, after: &Value) -> 
 
 /// Returns `--no-resolve-image` unless the image has a digest. skep writes an image that it
 /// could not resolve as typed, whereas the Docker CLI would try the registry again.
-pub(super) fn resolve_image_flag(image: &str) -> &'static str {
+pub(in crate::plan) fn resolve_image_flag(image: &str) -> &'static str {
     if image.contains('@') { "" } else { "--no-resolve-image " }
 }
 

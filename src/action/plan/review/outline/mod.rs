@@ -1,19 +1,24 @@
 //! What the user reviews before a write. Every kind of plan produces a [`PlanOutline`], and the
 //! popup and the command line show nothing else.
 
-mod change;
+mod action;
+pub(in crate::plan) mod new_service;
 mod table;
 mod verdict;
 
 use skep_cluster::grant::Grant;
 
-pub(super) use self::table::{named_differences, sort_rows};
+pub(in crate::plan) use self::table::{named_differences, sort_rows};
 pub use self::{
+    action::StackAction,
     table::{ServiceRow, TableLine, table_lines},
     verdict::{Level, Verdict},
 };
-use super::{ConfirmMode, Risk, Severity, StackAction};
-use crate::spec::{DiffLine, StackObject};
+use super::ConfirmMode;
+use crate::{
+    plan::risk::{Risk, Severity},
+    spec::{DiffLine, StackObject},
+};
 
 /// A plan as the user sees it. Its text may come from the cluster and is not sanitized.
 #[derive(Clone, Debug, PartialEq)]
@@ -58,7 +63,7 @@ pub enum Suggestion {
 
 impl Suggestion {
     /// Returns the suggestion of the most severe risk that has one.
-    pub(super) fn find<'r>(risks: impl IntoIterator<Item = &'r Risk>) -> Option<Self> {
+    pub(in crate::plan) fn find<'r>(risks: impl IntoIterator<Item = &'r Risk>) -> Option<Self> {
         let suggest = |risk: &Risk| match risk {
             Risk::ImageUnavailable { image, .. } => Some(Self::CopyImage(image.clone())),
             Risk::MovableWithData { service } => Some(Self::Move(service.clone())),

@@ -11,9 +11,12 @@ use skep_cluster::{
     spec::{Difference, Topic, describe_differences},
 };
 
-use super::Level;
+use super::{Level, new_service::describe as describe_new_service};
 use crate::{
-    plan::{Consequence, Risk, Uptime, stack::describe_new_service},
+    plan::{
+        effects::Uptime,
+        risk::{Consequence, Risk},
+    },
     spec::{diff::masked, image::image_of},
 };
 

@@ -4,7 +4,10 @@ use skep_base::text::name_list;
 use skep_cluster::Store;
 
 use super::ServiceRow;
-use crate::plan::{Consequence, RequestGap, Risk, Severity, Uptime};
+use crate::plan::{
+    effects::{RequestGap, Uptime},
+    risk::{Consequence, Risk, Severity},
+};
 
 /// How much a plan disturbs users or endangers data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

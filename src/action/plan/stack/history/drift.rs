@@ -17,7 +17,7 @@ use super::{
     is_same_except_policy, removed_since, with_force_update_of,
 };
 use crate::{
-    plan::rollout::policy::{has_canary_policy, set_policy, update_policy},
+    plan::object::policy::{has_canary_policy, set_policy, update_policy},
     spec::fields::fields,
 };
 

@@ -16,7 +16,10 @@ use super::{
     is_same_except_policy, removed_since, reverted_versions, rollback_spec,
 };
 use crate::{
-    plan::{SkipReason, StackWarning, document::missing_references},
+    plan::{
+        object::document::missing_references,
+        stack::{SkipReason, StackWarning},
+    },
     spec::{StackObject, image::image_of},
 };
 

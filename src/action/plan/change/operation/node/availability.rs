@@ -5,14 +5,13 @@ use skep_cluster::{Availability, Node, NodeState, Store, Task};
 
 use super::{NodeChangeState, NodeOperation};
 use crate::plan::{
-    Refusal, Risk,
-    document::set_field,
+    change::unfinished::Maintenance,
     effects::{
         Prediction,
         node::{count_live_tasks, eviction_summary, predict_constraints, predict_evictions},
     },
-    maintenance::Maintenance,
-    operation::{Names, Profile, Request, RolloutRole, Targets},
+    object::{Names, Profile, Refusal, Request, RolloutRole, Targets, document::set_field},
+    risk::Risk,
 };
 
 pub(super) struct SetAvailability<'a>(pub &'a Availability);

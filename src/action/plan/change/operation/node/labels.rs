@@ -7,11 +7,11 @@ use skep_cluster::{Node, Store};
 
 use super::{NodeChangeState, NodeOperation};
 use crate::plan::{
-    Refusal,
-    command::quote_arg,
-    document::set_field,
     effects::{Prediction, node::predict_constraints},
-    operation::{Names, Profile, Request, RolloutRole, Targets},
+    object::{
+        Names, Profile, Refusal, Request, RolloutRole, Targets, command::quote_arg,
+        document::set_field,
+    },
 };
 
 /// Sets labels, or removes those whose value is `None`.

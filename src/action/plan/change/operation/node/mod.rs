@@ -10,11 +10,10 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use skep_cluster::{Availability, Delta, Node, Role, Store, Timestamp};
 
-use super::{Operation, Profile};
+use super::Operation;
 use crate::plan::{
-    Document, Refusal,
-    command::quote_arg,
     effects::{Prediction, SpecUpdate},
+    object::{Document, Profile, Refusal, command::quote_arg},
 };
 pub(in crate::plan) use availability::predict_drain;
 pub use labels::{LabelError, diff_labels, format_labels, parse_labels};

@@ -6,9 +6,9 @@ use skep_cluster::{Node, NodeState, Store};
 
 use super::{NodeChangeState, NodeOperation};
 use crate::plan::{
-    Refusal, Risk,
     effects::{Prediction, interrupted_update_risks, node::count_live_tasks},
-    operation::{Names, Profile, Request, RolloutRole, Targets},
+    object::{Names, Profile, Refusal, Request, RolloutRole, Targets},
+    risk::Risk,
 };
 
 pub(super) struct Remove;

@@ -7,10 +7,9 @@ use skep_cluster::{Manager, Node, Reachability, Role, Store, needed};
 
 use super::{NodeChangeState, NodeOperation};
 use crate::plan::{
-    Refusal, Risk,
-    document::set_field,
     effects::{Prediction, node::predict_constraints},
-    operation::{Names, Profile, Request, RolloutRole, Targets},
+    object::{Names, Profile, Refusal, Request, RolloutRole, Targets, document::set_field},
+    risk::Risk,
 };
 
 pub(super) struct Promote;

@@ -1,0 +1,50 @@
+//! Predicts the start of a service that doesn't exist yet.
+
+use serde_json::Value;
+use skep_base::text::pluralize;
+use skep_cluster::{
+    Mode, ServiceId, Store,
+    scheduling::{OldTasks, placement_capacity},
+};
+
+use super::{
+    Prediction, Turnover, Uptime, mounts::predict_mounts, placement::unplaced,
+    scaling::scale_up_summary, specified::new_service, startup::predict_startup,
+};
+use crate::plan::{
+    object::document::replicas,
+    risk::{Risk, Starts, shortage::shortages},
+};
+
+/// Predicts the placement of a service that will be created.
+///
+/// A service that is recreated passes the `id` of the old one. The services in `removed` free their
+/// resources first.
+pub(in crate::plan) fn predict_new_service(
+    spec: &Value,
+    id: &str,
+    removed: &[ServiceId],
+    store: &Store,
+) -> Prediction {
+    let new = new_service(spec, id);
+    let room = placement_capacity(&new, OldTasks::StopFirst, removed, store);
+    let risks = shortages(&room, &new).map(Risk::Unschedulable).collect();
+    let summary = match new.mode {
+        Mode::Replicated(replicas) => scale_up_summary(0, replicas, room.tasks),
+        _ if room.tasks == 0 => "no task starts".into(),
+        Mode::ReplicatedJob { total, .. } => pluralize(total, "task starts", "tasks start"),
+        _ => "a task starts on each eligible node".into(),
+    };
+    let mut prediction =
+        Prediction { unplaced: unplaced(&room, &new), summary, risks, ..Prediction::default() };
+    let recreated = store.service(&new.id);
+    prediction.absorb(predict_mounts(recreated, &new, spec, store));
+    prediction.absorb(predict_startup(None, &new, spec, store));
+    let starts = (replicas(spec) != Some(0)).then_some(Starts::Additions);
+    prediction.uptime = starts.map_or(Uptime::Unaffected, |_| Uptime::Starts);
+    let is_image_resolved = new.image.contains('@');
+    prediction.absorb(
+        Turnover { is_image_resolved, ..Turnover::new(&new, Vec::new(), starts) }.assess(store),
+    );
+    prediction
+}

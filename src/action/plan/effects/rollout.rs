@@ -1,0 +1,250 @@
+//! Predicts how the rollout of a new spec proceeds, and describes it.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use serde_json::Value;
+use skep_base::text::{format_duration_exact, pluralize};
+use skep_cluster::{Service, Store};
+
+use super::{
+    Prediction, RequestGap, SpecUpdate, Turnover, Uptime, placement,
+    reruns::{self, count_outdated_in_paused_update, count_outdated_in_unfinished_update},
+    scaling::{
+        count_empty_slots, count_stopped_tasks, running, running_tasks, scale_down_summary,
+        scale_up_summary,
+    },
+    specified::with_spec,
+    update::TaskMatch,
+};
+use crate::plan::{
+    object::{RolloutRole, document::replicas},
+    risk::{Risk, Starts},
+};
+
+/// The number of nodes that a summary names.
+const MAX_NODES_NAMED: usize = 6;
+
+impl SpecUpdate<'_> {
+    pub(super) fn predict(self, service: &Service, store: &Store) -> Prediction {
+        let placement = placement::predict(self, service, store);
+        let stops = count_stopped_tasks(self.after, service, store);
+        let replaced =
+            placement.stalled_after.unwrap_or_else(|| self.outdated_tasks(service, store));
+        let mut risks: Vec<Risk> = self.scale_to_zero_risk(service, store).into_iter().collect();
+        if let Some(tasks) =
+            count_outdated_in_paused_update(service, store).filter(|_| !self.replaces_tasks())
+        {
+            risks.push(Risk::ResumesPausedUpdate { tasks });
+        }
+        match self.count_tasks(TaskMatch::KeepsOldPorts, service, store) {
+            0 => {}
+            tasks => risks.push(Risk::PortsNotApplied { tasks }),
+        }
+        risks.extend(self.rerun_risks(service, store));
+        risks.extend(placement.risks);
+        Prediction {
+            summary: placement
+                .summary
+                .unwrap_or_else(|| self.summary(service, placement.may_not_finish, store)),
+            risks,
+            restarts: if service.mode.is_job() {
+                store.tally(&service.id).running
+            } else {
+                replaced + stops
+            },
+            restarts_is_upper_bound: placement.may_not_finish,
+            unplaced: placement.unplaced,
+            stops,
+            ..Prediction::default()
+        }
+    }
+
+    /// Returns the tasks that stop and start. `updated` is `service` with the new spec.
+    pub(super) fn turnover<'s>(
+        self,
+        service: &Service,
+        updated: &'s Service,
+        store: &'s Store,
+    ) -> Turnover<'s> {
+        let desired = self.desired_tasks(store);
+        let running = running_tasks(service, store);
+        let replaces = self.outdated_tasks(service, store) > 0;
+        let adds = self.replaces_tasks() || self.replicas().1 > self.replicas().0;
+        let starts = match desired {
+            0 => (!running.is_empty()).then_some(Starts::Later),
+            _ if replaces => Some(Starts::Replacements),
+            _ => (adds && desired > running.len() as u64).then_some(Starts::Additions),
+        };
+        let stops = replaces || count_stopped_tasks(self.after, service, store) > 0;
+        let is_new_digest = updated.image != service.image && updated.image.contains('@');
+        Turnover {
+            is_image_resolved: is_new_digest && self.profile.rollout != RolloutRole::EarlierSpec,
+            ..Turnover::new(updated, if stops { running } else { Vec::new() }, starts)
+        }
+    }
+
+    fn scale_to_zero_risk(self, service: &Service, store: &Store) -> Option<Risk> {
+        let (Some(1..), Some(0)) = self.replicas() else { return None };
+        let missing = store.service_progress(service);
+        let idle = (running(service, store) == 0 && missing.is_satisfied()).then_some(missing.idle);
+        match idle {
+            Some(idle) if idle.waiting > 0 => Some(Risk::NextRunCanceled),
+            Some(idle) if idle.done > 0 => None,
+            _ if service.mode.is_job() => Some(Risk::JobScaledToZero),
+            _ => Some(Risk::AllReplicasStop),
+        }
+    }
+
+    fn rerun_risks(self, service: &Service, store: &Store) -> Vec<Risk> {
+        let desired = replicas(self.after);
+        let empty = count_empty_slots(self.document, self.after, service, store);
+        if desired == Some(0) {
+            Vec::new()
+        } else if let Some(job) = reruns::predict_job_rerun(service, desired, store) {
+            job.risks
+        } else if self.replaces_tasks() {
+            let mut risks = reruns::predict_idle_slot_starts(service, empty, store).risks;
+            if !self.is_rollback() {
+                risks.extend(reruns::early_exit_risk(self.policy(), service, store));
+            }
+            risks
+        } else if self.is_rollback() {
+            reruns::predict_rollback_reruns(service, empty, store).risks
+        } else {
+            Vec::new()
+        }
+    }
+
+    fn summary(self, service: &Service, may_not_finish: bool, store: &Store) -> String {
+        let (from, to) = self.replicas();
+        if let Some(summary) =
+            reruns::predict_job_rerun(service, to, store).and_then(|job| job.summary)
+        {
+            return summary;
+        }
+        let up_to = if may_not_finish { "up to " } else { "" };
+        let surviving = self.surviving_tasks(service, store);
+        let room = placement::capacity_after(self, service, store).tasks;
+        let empty = count_empty_slots(self.document, self.after, service, store)
+            .map(|empty| empty.min(room.saturating_sub(surviving)));
+        let stops = count_stopped_tasks(self.after, service, store);
+        let mut parts = Vec::new();
+        if service.mode.is_global() && stops > 0 {
+            let tasks = pluralize(stops, "running task stops", "running tasks stop");
+            parts.push(format!("{tasks} because of the new constraints"));
+        }
+        if self.replaces_tasks() || count_outdated_in_unfinished_update(service, store).is_some() {
+            match self.outdated_tasks(service, store) {
+                0 if parts.is_empty() => parts.push("no running task is replaced".to_owned()),
+                0 => {}
+                replaced => {
+                    parts.push(format!("{up_to}{}", rollout(self.policy(), replaced, surviving)));
+                }
+            }
+        }
+        if self.replaces_tasks() {
+            let starts = reruns::predict_idle_slot_starts(service, empty, store).summary;
+            parts.extend(starts.map(|starts| format!("{up_to}{starts}")));
+        } else if self.is_rollback() {
+            parts.extend(reruns::predict_rollback_reruns(service, empty, store).summary);
+        }
+        match from.zip(to) {
+            Some((from, to)) if to < from => {
+                parts.push(scale_down_summary(from, to, stops));
+            }
+            Some((from, to)) if to > from => parts.push(scale_up_summary(from, to, room)),
+            _ => {}
+        }
+        if parts.is_empty() {
+            return "no tasks are affected".into();
+        }
+        parts.extend(
+            current_nodes(service, store).map(|nodes| format!("existing tasks run on {nodes}")),
+        );
+        parts.join("; ")
+    }
+}
+
+impl Uptime {
+    /// Returns the uptime during `update`, whose task counts are in `prediction`.
+    pub(super) fn of_update(
+        update: SpecUpdate<'_>,
+        service: &Service,
+        prediction: &Prediction,
+        store: &Store,
+    ) -> Self {
+        let running = running(service, store);
+        let desired = update.desired_tasks(store);
+        let (from, to) = update.replicas();
+        let adds_tasks = desired > running && (update.replaces_tasks() || to > from);
+        if running == 0 || service.mode.is_job() {
+            return if adds_tasks { Self::Starts } else { Self::Unaffected };
+        }
+        let surviving = running.saturating_sub(prediction.stops);
+        if surviving == 0 || prediction.risks.contains(&Risk::UpdateCausesOutage) {
+            return Self::Down;
+        }
+        let replaced = prediction.restarts - prediction.stops;
+        let policy = update.policy();
+        let missing = match policy["Parallelism"].as_u64().unwrap_or(1) {
+            _ if policy["Order"] == "start-first" => 0,
+            0 => replaced,
+            batch => batch.min(replaced),
+        };
+        let test = &update.after["TaskTemplate"]["ContainerSpec"]["Healthcheck"]["Test"][0];
+        let has_health_check = test.as_str().is_some_and(|kind| kind != "NONE");
+        let are_new_tasks_ready = has_health_check || replaced == 0 && !adds_tasks;
+        // Clients know the old tasks, so the current endpoint and labels count too.
+        let gap = [service, &with_spec(service, update.after)].into_iter().find_map(|service| {
+            RequestGap::find(service, are_new_tasks_ready, prediction.restarts > 0)
+        });
+        match surviving.saturating_sub(missing) {
+            0 => Self::DownBriefly,
+            _ if prediction.restarts == 0 && !adds_tasks => Self::Unaffected,
+            up => Self::Up { up, running, gap },
+        }
+    }
+}
+
+/// Describes how `policy` replaces `replaced` of `running` tasks.
+fn rollout(policy: &Value, replaced: u64, running: u64) -> String {
+    let setting =
+        |key: &str, default| policy[key].as_str().filter(|s| !s.is_empty()).unwrap_or(default);
+    let parallelism = policy["Parallelism"].as_u64().unwrap_or(1);
+    let batch = match parallelism {
+        0 => "all at once".to_owned(),
+        n => format!("{n} at a time"),
+    };
+    let delay = Duration::from_nanos(policy["Delay"].as_u64().unwrap_or(0));
+    let delay = if delay.is_zero() {
+        String::new()
+    } else {
+        format!(", {} apart", format_duration_exact(delay))
+    };
+    let order = setting("Order", "stop-first");
+    let stops_all = replaced == running && (parallelism == 0 || parallelism >= replaced);
+    let downtime = if order == "stop-first" && stops_all { " (brief downtime)" } else { "" };
+    format!(
+        "{}, {batch}{delay}, {order}{downtime}; on failure: {}",
+        pluralize(replaced, "running task is replaced", "running tasks are replaced"),
+        setting("FailureAction", "pause"),
+    )
+}
+
+/// Lists the nodes that run the service, such as `node1 ×2, node3`.
+fn current_nodes(service: &Service, store: &Store) -> Option<String> {
+    let mut tasks_by_node: BTreeMap<&str, u64> = BTreeMap::new();
+    let tasks = store.tasks_of(&service.id).filter(|t| store.is_running(t) && t.is_wanted());
+    for node in tasks.filter_map(|task| task.node.as_ref()) {
+        *tasks_by_node.entry(store.hostname(node)).or_default() += 1;
+    }
+    let mut names: Vec<String> = tasks_by_node
+        .iter()
+        .take(MAX_NODES_NAMED)
+        .map(|(name, n)| if *n > 1 { format!("{name} ×{n}") } else { (*name).to_owned() })
+        .collect();
+    if tasks_by_node.len() > MAX_NODES_NAMED {
+        names.push(format!("{} more", tasks_by_node.len() - MAX_NODES_NAMED));
+    }
+    (!names.is_empty()).then(|| names.join(", "))
+}

@@ -1,0 +1,93 @@
+//! Combines the predictions for one service.
+
+use skep_cluster::{Service, ServiceId, Store};
+
+use super::{
+    Prediction, SpecUpdate, Turnover, Uptime,
+    cause::Cause,
+    eviction, failures, memory, mounts, overlap, predict_moved_tag, running_tasks, spec_risks,
+    specified::{mounts_of, with_spec},
+    startup, subnets, volumes,
+};
+use crate::plan::{
+    object::{Request, RolloutRole},
+    risk::Risk,
+};
+
+/// Predicts what happens to the tasks of `service`.
+pub(super) fn predict(service: &Service, cause: Cause<'_>, store: &Store) -> Prediction {
+    let mut prediction = match cause {
+        Cause::Update(update) => {
+            let mut prediction = update.predict(service, store);
+            prediction.uptime = Uptime::of_update(update, service, &prediction, store);
+            prediction.absorb(memory::predict_limit(update, service, store));
+            let updated = with_spec(service, update.after);
+            prediction.risks.extend(overlap::overlap_risk(update, service, &updated, store));
+            prediction.risks.extend(volumes::volume_risk(update, service, &updated, store));
+            prediction
+                .risks
+                .extend(volumes::updated_bind_mount_risk(update, service, &updated, store));
+            // The document may be newer than the store.
+            let current = Service { mounts: mounts_of(&update.document.spec), ..service.clone() };
+            prediction.absorb(mounts::predict_mounts(
+                Some(&current),
+                &updated,
+                update.after,
+                store,
+            ));
+            prediction.absorb(update.turnover(service, &updated, store).assess(store));
+            let before = Some((service, &update.document.spec));
+            prediction.absorb(startup::predict_startup(before, &updated, update.after, store));
+            if update.profile.rollout == RolloutRole::EarlierSpec && update.replaces_tasks() {
+                let before = &update.document.spec;
+                prediction.absorb(predict_moved_tag(before, update.after, service, store));
+            }
+            prediction
+        }
+        Cause::Eviction(leaving) => {
+            let mut prediction = eviction::predict(service, leaving);
+            prediction.risks.extend(volumes::eviction_risks(service, leaving, store));
+            prediction
+        }
+    };
+    if let Some(risk) = failures::new_task_failure_risk(service, cause, store) {
+        // An eviction gives up running tasks for the failing ones, and no rollback restores them.
+        prediction.is_destructive |= matches!(cause, Cause::Eviction(..));
+        prediction.risks.push(risk);
+    }
+    prediction
+}
+
+/// Returns the uptime and the risks to the data of a service that is removed.
+pub(in crate::plan) fn assess_removal(id: &ServiceId, store: &Store) -> Prediction {
+    let assess = |service| {
+        let tasks = running_tasks(service, store);
+        let uptime = Uptime::after_stop(service, tasks.len() as u64);
+        Prediction { uptime, ..Turnover::new(service, tasks, None).assess(store) }
+    };
+    store.service(id).map(assess).unwrap_or_default()
+}
+
+/// Predicts the effect of writing a service's spec.
+pub(in crate::plan) fn predict_update(update: SpecUpdate<'_>, store: &Store) -> Prediction {
+    let service = update.document.target.service().and_then(|id| store.service(id));
+    let mut prediction = match service {
+        Some(service) => predict(service, Cause::Update(update), store),
+        None => Prediction {
+            summary: "effect unknown: the service has not been loaded yet".into(),
+            uptime: Uptime::Unknown,
+            risks: match update.replicas() {
+                (Some(1..), Some(0)) => vec![Risk::AllReplicasStop],
+                _ => Vec::new(),
+            },
+            ..Prediction::default()
+        },
+    };
+    prediction.risks.extend(spec_risks::collect(update, service, store));
+    // A stack plan counts the addresses of all its services together.
+    if update.profile.request != Request::Deploy {
+        let written = [(update.document.name.as_str(), update.after)];
+        prediction.risks.extend(subnets::shortages(&written, &[], store));
+    }
+    prediction
+}

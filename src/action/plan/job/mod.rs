@@ -1,0 +1,22 @@
+//! Plans for what runs by itself instead of editing a spec: jobs on tasks and volumes, shells, probes,
+//! port forwards, plugins, cleanups and changes to the Swarm itself.
+
+pub mod cleanup;
+pub(super) mod forward;
+pub(super) mod plugin;
+pub(super) mod probe;
+pub(super) mod shell;
+pub(super) mod swarm;
+pub mod task;
+pub mod transfer;
+
+pub use self::{
+    forward::{ApprovedForward, ForwardPlan, ForwardRefusal, ForwardTarget, PortMapping},
+    plugin::{PluginPlan, PluginRefusal},
+    probe::{
+        ApprovedProbes, PlannedProbe, ProbeId, ProbePlan, TaskProbe, TooManyProbes,
+        host_connection_command, host_listeners_command,
+    },
+    shell::{ShellPlan, ShellRefusal, TaskContainer},
+    swarm::{ApprovedSwarmChange, SwarmChange, SwarmReport, TokenRotation},
+};
