@@ -4,10 +4,13 @@ use std::time::Duration;
 
 use serde_json::Value;
 use skep_base::text::{name_list, pluralize};
-use skep_cluster::{Service, ServiceId, StackRemains, Timestamp, spec::without_scale};
+use skep_cluster::{
+    Service, ServiceId, StackRemains, Timestamp,
+    spec::{same_spec, without_scale},
+};
 
-use super::{describe_difference, is_intact, is_only_write};
-use crate::plan::Step;
+use super::{describe_difference, is_only_write};
+use crate::plan::{Step, written_spec};
 
 /// The interval between two readings of what remains of a removed stack.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -31,12 +34,10 @@ pub(super) fn deviation(step: &Step, service: Option<&Service>) -> Option<String
         return None;
     }
 
-    let before = without_scale(&step.before);
-    let planned = Step { before, after: without_scale(&step.after), ..step.clone() };
+    let planned = without_scale(&written_spec(step, &current));
     let current = without_scale(&current);
-    (!is_intact(&planned, &current)).then(|| {
-        format!("changed by another update: {}", describe_difference(&planned.after, &current))
-    })
+    (!same_spec(&planned, &current))
+        .then(|| format!("changed by another update: {}", describe_difference(&planned, &current)))
 }
 
 /// Waits for the tasks of a removed stack to stop.
@@ -102,7 +103,7 @@ impl Removal {
         let others = remains.services.iter().filter(|(id, _)| removed(id).is_none());
         let others: Vec<&str> = others.map(|(_, name)| name.as_str()).collect();
         if !others.is_empty() {
-            let names = name_list(others.into_iter());
+            let names = name_list(others);
             return RemovalState::Failed(format!(
                 "another update has added services to it: {names}"
             ));
@@ -118,11 +119,12 @@ impl Removal {
             }
         }
         self.note = (!lost.is_empty()).then(|| {
-            let tasks = pluralize(lost.len(), "task is", "tasks are");
+            let tasks =
+                pluralize(lost.len(), "task is on a node that is", "tasks are on nodes that are");
             lost.sort_unstable();
             lost.dedup();
             let names = name_list(lost.iter().map(String::as_str));
-            format!("{tasks} on nodes that are down and may still be running: {names}")
+            format!("{tasks} down and may still be running: {names}")
         });
 
         if self.stopping == 0 && remains.services.is_empty() {
