@@ -167,6 +167,21 @@ fn backup_of_a_volume_in_use_needs_a_choice() {
 }
 
 #[test]
+fn backup_is_planned_again_if_the_service_that_it_stops_has_changed() {
+    let request = TaskRequest::Transfer(backup(BackupMode::Stop));
+    let store = store_with(&swarm(), [in_use(), survey(vec![])]);
+    let (_, shown) = plan(&store, backup(BackupMode::Stop)).unwrap();
+    assert!(shown.check_again(&request, &store, NOW).unwrap().is_none());
+
+    let mut relabeled = spec("n1");
+    relabeled["Labels"]["owner"] = "billing".into();
+    let mut changed = swarm();
+    changed.last().spec = relabeled.to_string().into();
+    let store = store_with(&changed, [in_use(), survey(vec![])]);
+    assert!(shown.check_again(&request, &store, NOW).unwrap().is_some());
+}
+
+#[test]
 fn backup_of_an_idle_volume_has_no_warning_unless_several_nodes_have_it() {
     let idle = || survey(vec![volume(vec![container(false, None)])]);
     let swarm = cluster().manager("n1").node("n2");

@@ -2,6 +2,7 @@
 
 use std::mem::discriminant;
 
+use serde_json::Value;
 use skep_cluster::{NodeId, ServiceId, Store, Timestamp};
 
 use super::{TaskOperation, TaskPlan, TaskRefusal, TaskRequest, TaskWarning};
@@ -12,9 +13,9 @@ use crate::plan::{
 };
 
 impl TaskPlan {
-    /// Plans `request` again before its job starts. Returns the new plan if it stops other
-    /// services, works on other nodes or has a new risk, in which case it needs a confirmation of
-    /// its own.
+    /// Plans `request` again before its job starts. Returns the new plan if it stops other or
+    /// changed services, works on other nodes or has a new risk, in which case it needs a
+    /// confirmation of its own.
     ///
     /// # Errors
     /// Fails if the request can no longer be planned.
@@ -33,8 +34,9 @@ impl TaskPlan {
 
         let is_churning = self.restarts_unstable_service(store);
         let is_new = |warning: &TaskWarning| {
+            let is_excused = is_churning && !warning.is_about_data();
             warning.severity() > Severity::Note
-                && !(is_churning && !warning.is_about_data())
+                && !is_excused
                 && !self.warnings.iter().any(|shown| shown.is_same_kind_as(warning))
         };
         let is_outdated = !later.is_applicable()
@@ -56,8 +58,9 @@ impl TaskPlan {
             .is_some_and(|service| is_restarting(service, store))
     }
 
-    /// Returns the nodes whose data a transfer reads or replaces, and the services that it stops.
-    fn footprint(&self) -> (Vec<&NodeId>, Vec<&ServiceId>) {
+    /// Returns the nodes whose data a transfer reads or replaces, and the services that it stops,
+    /// each with its spec.
+    fn footprint(&self) -> (Vec<&NodeId>, Vec<(&ServiceId, &Value)>) {
         let TaskOperation::Transfer(plan) = &self.operation else { return Default::default() };
         let (nodes, holds): (_, &[Hold]) = match &plan.transfer {
             Ok(Transfer::Backup(backup)) => (vec![&backup.site.id], &backup.holds),
@@ -67,7 +70,7 @@ impl TaskPlan {
             }
             Ok(Transfer::CopyImage(_)) | Err(_) => return Default::default(),
         };
-        (nodes, holds.iter().map(|hold| &hold.id).collect())
+        (nodes, holds.iter().map(|hold| (&hold.id, &hold.spec)).collect())
     }
 }
 
