@@ -39,7 +39,7 @@ pub async fn run(
     if action == ContentAction::Rotate && is_incomplete {
         print_notices(&[format!(
             "the rotation is incomplete, and the old {kind} still exists. To continue, fix or roll \
-             back the failed service and run this command again."
+             back any service that has failed, and run this command again."
         )]);
     }
     Ok(outcome?.code())

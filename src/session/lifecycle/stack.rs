@@ -8,7 +8,7 @@ use skep_cluster::{STACK_LABEL, Store, grant::ClusterNo};
 use super::{Adjustment, OperationError, Read, StackOptions};
 use crate::StackRequest;
 
-/// The objects of a stack by their IDs. Each has its name, and a service also has its spec.
+/// The objects that a plan depends on, by their IDs. Each has its name, and its spec if that matters.
 type Members = BTreeMap<String, (Arc<str>, Option<Arc<str>>)>;
 
 #[derive(Clone, Debug)]
@@ -117,30 +117,48 @@ impl StackDraft {
         self.recording = None;
     }
 
-    /// Returns the objects that carry the stack's label. The other requests write only objects that
-    /// they name, and the engine rejects a write to one that has changed.
+    /// Returns the objects that decide what the plan writes. The other requests write only objects
+    /// that they name, and the engine rejects a write to one that has changed.
     fn members_in(&self, store: &Store) -> Members {
-        let stack = match &self.options.request {
+        match &self.options.request {
             StackRequest::Deploy(..) | StackRequest::Removal(_) | StackRequest::PastDeploy(_) => {
-                self.options.request.stack()
+                members_of_stack(self.options.request.stack(), store)
             }
-            _ => return Members::new(),
-        };
-
-        let mut members = Members::new();
-        for service in store.services_of(stack) {
-            let state = (service.name.clone(), Some(service.spec.clone()));
-            members.insert(service.id.to_string(), state);
+            StackRequest::Content(_) => users_of_content(store),
+            _ => Members::new(),
         }
-
-        let networks = store.networks().map(|n| (n.id.as_str(), &n.name, &n.labels));
-        let secrets = store.secrets().map(|s| (s.id.as_str(), &s.name, &s.labels));
-        let configs = store.configs().map(|c| (c.id.as_str(), &c.name, &c.labels));
-        for (id, name, labels) in networks.chain(secrets).chain(configs) {
-            if labels.iter().any(|(key, value)| **key == *STACK_LABEL && **value == *stack) {
-                members.insert(id.to_owned(), (name.clone(), None));
-            }
-        }
-        members
     }
+}
+
+/// Returns the objects that carry the label of `stack`, and the spec of each service.
+fn members_of_stack(stack: &str, store: &Store) -> Members {
+    let mut members = Members::new();
+    for service in store.services_of(stack) {
+        let state = (service.name.clone(), Some(service.spec.clone()));
+        members.insert(service.id.to_string(), state);
+    }
+
+    let networks = store.networks().map(|n| (n.id.as_str(), &n.name, &n.labels));
+    let secrets = store.secrets().map(|s| (s.id.as_str(), &s.name, &s.labels));
+    let configs = store.configs().map(|c| (c.id.as_str(), &c.name, &c.labels));
+    for (id, name, labels) in networks.chain(secrets).chain(configs) {
+        if labels.iter().any(|(key, value)| **key == *STACK_LABEL && **value == *stack) {
+            members.insert(id.to_owned(), (name.clone(), None));
+        }
+    }
+    members
+}
+
+/// Returns one entry for each use of a secret or a config by a service. Only a new recording can
+/// tell whether a use concerns a version of the rotated object.
+fn users_of_content(store: &Store) -> Members {
+    let mut members = Members::new();
+    for service in store.services() {
+        let secrets = service.secrets.iter().map(|secret| secret.id.as_str());
+        let configs = service.configs.iter().map(|config| config.id.as_str());
+        for object in secrets.chain(configs) {
+            members.insert(format!("{}/{object}", service.id), (service.name.clone(), None));
+        }
+    }
+    members
 }

@@ -8,19 +8,24 @@ use skep::{
     action::{
         follow::{Phase, PlanStatus, PlanTracker},
         plan::{
-            ApprovalError, Change, ConfirmMode, Confirmation, Document, NodeChange, Outcome,
-            Refusal, ScaleTo, StackGoal, Step, Target,
+            ApprovalError, Change, ConfirmMode, Confirmation, Content, ContentAction, ContentKind,
+            ContentRequest, ContentSource, Document, NodeChange, Outcome, Refusal, ScaleTo,
+            StackGoal, Step, Target,
         },
     },
     cluster::{Availability, Mode, RemainingTask, StackRemains, Store, TaskState},
     commands::write_grant,
     grant::ClusterNo,
-    session::lifecycle::{
-        Adjustment, Attendance, ChangeRequest, Operation, OperationError, Proposal, Read, Reading,
-        Revision, Scope, State, TargetResult,
+    session::{
+        StackRequest,
+        lifecycle::{
+            Adjustment, Attendance, ChangeRequest, Operation, OperationError, Proposal, Read,
+            Reading, Revision, Scope, State, TargetResult,
+        },
     },
 };
 
+use super::rotation::rotate;
 use crate::cluster_fixture::{Cluster, NOW, cluster};
 
 fn spec(name: &str, mode: &Mode) -> Value {
@@ -89,6 +94,12 @@ fn serve(operation: &mut Operation, swarm: &Cluster) {
             Read::NodeFacts(_) => Reading::NodeFacts,
             Read::Documents(targets) => {
                 Reading::Documents(targets.iter().map(|target| document(target, &store)).collect())
+            }
+            Read::Recording(StackRequest::Content(request)) => {
+                let secrets = [request.name.as_str()];
+                let users = store.services().filter(|service| !service.secrets.is_empty());
+                let users = Vec::from_iter(users.map(|service| (&*service.name, &secrets[..])));
+                Reading::Recording(rotate(&request.name, &users).into())
             }
             other => panic!("unexpected read {other:?}"),
         };
@@ -300,7 +311,7 @@ fn deploy_is_done_only_if_its_unwritten_services_keep_their_specs_apart_from_the
     let rescale: fn(&mut Value) = |spec| spec["Mode"]["Replicated"]["Replicas"] = 7.into();
     let release: fn(&mut Value) =
         |spec| spec["TaskTemplate"]["ContainerSpec"]["Image"] = "api:2".into();
-    for (other_write, is_done) in [(rescale, true), (release, false)] {
+    for (other_write, is_done) in [(rescale, true), (release, false), (relabel, false)] {
         let mut swarm = shop();
         let unchanged = Step::unchanged(&document(&service("shop_web"), &swarm.store()));
         let goal = StackGoal::Deployed(vec![unchanged]);
@@ -362,4 +373,24 @@ fn removal_fails_if_the_stack_has_other_services_or_cannot_be_read_for_long() {
     unreadable.take_due_read(NOW.saturating_add(Duration::from_secs(60))).unwrap();
     unreadable.record_remains(Err("no leader".into()));
     assert!(unreadable.has_failed());
+}
+
+#[test]
+fn service_that_starts_using_a_secret_before_the_confirmation_is_part_of_its_rotation() {
+    let request = StackRequest::Content(ContentRequest {
+        action: ContentAction::Rotate,
+        kind: ContentKind::Secret,
+        name: "pw".into(),
+        source: ContentSource::Inline(Content(b"new".into())),
+    });
+    let before = cluster().manager("m1").service("api", 1);
+    let situation = &before.store();
+    let mut operation =
+        Operation::new(ClusterNo(0), request.into(), Attendance::Attended, situation.into());
+    serve(&mut operation, &before);
+
+    let after = before.service("late", 1);
+    confirm(&mut operation, &after);
+    assert_eq!(operation.revision(), Some(&Revision::Changed(vec!["late".into()])));
+    assert!(steps(&operation).iter().any(|step| step.name == "late"));
 }

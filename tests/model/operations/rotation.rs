@@ -41,7 +41,7 @@ fn with_secrets(mut spec: Value, names: &[&str]) -> Value {
 }
 
 /// Rotates the secret `name`, given each service with the secrets that it uses.
-fn rotate(name: &str, services: &[(&str, &[&str])]) -> Recording {
+pub fn rotate(name: &str, services: &[(&str, &[&str])]) -> Recording {
     let secrets = ["pw", "pw-0a1b2c3d", "pw-4e5f6a7b", "pw-20260131"]
         .map(|secret| json!({ "Name": secret, "Labels": { "a": "b" } }));
     rotate_among(&secrets, name, services)
