@@ -47,9 +47,9 @@ impl Plan {
         }
         for skipped in &self.skipped {
             if self.is_empty() || self.blockers().any(|blocker| blocker == skipped) {
-                outline.blockers.push(skipped.to_string())
+                outline.blockers.push(skipped.to_string());
             } else {
-                outline.changes.push(OutlineLine::Skipped(skipped.to_string()))
+                outline.changes.push(OutlineLine::Skipped(skipped.to_string()));
             }
         }
         for step in &self.steps {

@@ -54,7 +54,7 @@ impl ChangeList<'_, '_> {
             OutlineLine::Removed(text) => sheet.paragraph(2, &format!("- {text}"), Slot::Removed),
             OutlineLine::Kept(text) => sheet.paragraph(2, text, Slot::Dim),
             OutlineLine::Skipped(text) => {
-                sheet.item(("✗", Slot::Critical), &format!("Skipped {text}"), Slot::Critical);
+                sheet.item(("=", Slot::Warn), &format!("Skipped {text}"), Slot::Warn);
             }
             OutlineLine::Diff(lines) => self.diff(0, lines),
             OutlineLine::Object(object) => self.change(object),
