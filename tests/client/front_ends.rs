@@ -222,7 +222,9 @@ impl Swarm {
 
     fn applied_writes(&self) -> Vec<String> {
         let text = std::fs::read_to_string(self.audit_file()).unwrap_or_default();
-        let records = text.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+        // The last line may still be incomplete.
+        let lines = text.split_inclusive('\n').filter(|line| line.ends_with('\n'));
+        let records = lines.map(|line| serde_json::from_str::<Value>(line).unwrap());
         let describe = |record: Value| {
             let object = ["service", "node", "network"].map(|kind| &record[kind]);
             format!("{} {object:?} {}", record["action"], record["diff"])
@@ -376,7 +378,12 @@ fn by_key(swarm: &Swarm, case: &Case, race: Race, (plans, _): Expected) -> bool 
         ui.wait_until(LONG_TIMEOUT, "a new plan appears", |screen| shows_plan(screen, true));
         // The rest of a name that was typed for the replaced plan may have landed in this one.
         ui.keys("\x15");
+        let earlier_writes = swarm.applied_writes().len();
         confirm_in_ui(&mut ui, true);
+        // The card of a conflict stays until the new plan has been checked again.
+        ui.wait_until(LONG_TIMEOUT, "the new plan is applied", |_| {
+            swarm.applied_writes().len() > earlier_writes
+        });
     }
 
     let started_at = Instant::now();
