@@ -16,7 +16,7 @@ use super::Operation;
 use crate::{
     plan::{
         effects::{
-            Prediction, SpecUpdate, Turnover, predict_update, running_tasks,
+            Prediction, SpecUpdate, Turnover, Uptime, predict_update, running_tasks,
             scaling::running,
             volumes::{allowed_nodes, movable_volumes, pin_constraint},
         },
@@ -118,7 +118,7 @@ impl Operation for Stop {
             },
             risks,
             query,
-            uptime: crate::plan::Uptime::after_stop(service, tasks),
+            uptime: Uptime::after_stop(service, tasks),
             restarts: tasks,
             stops: tasks,
             ..Prediction::default()
