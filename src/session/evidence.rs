@@ -177,6 +177,9 @@ impl Collector {
             EvidenceRequest::AccessLog(query) => {
                 Some(Reading::AccessLog(self.errors.read_access_log(&query).await.into()))
             }
+            EvidenceRequest::LogSample(query) => {
+                Some(Reading::LogSample(self.errors.read_sample(&query).await.into()))
+            }
             EvidenceRequest::EarlierErrors(query) => {
                 let errors = self.errors.read_service(&query).await;
                 // A log that was cut off by the deadline lacks its newest lines.

@@ -1,9 +1,11 @@
 //! The evidence that is collected on demand from logs and nodes, and how long it stays valid.
 
 mod log_retention;
+mod log_sample;
 mod observation;
 mod vitals;
 
+pub use log_sample::{LogSample, SampledError, WatchCoverage};
 pub use observation::{Confinement, Fact, Observation, QuotedLine, Slowdown};
 pub use vitals::{
     Connections, LimitUsage, MountSpace, ReachedLimit, SocketTable, TaskVitals, VITALS_VALIDITY,
@@ -53,6 +55,7 @@ pub enum Reading {
     /// The errors that a service has logged recently.
     RecentErrors(RecentErrors),
     AccessLog(Arc<super::sites::AccessLog>),
+    LogSample(Box<LogSample>),
     /// The response of the site with this address.
     Site(String, RequestResult),
     /// A site has responded, but has failed the request for a path that the user has asked about.
@@ -118,6 +121,12 @@ pub struct RunningError {
     pub last: Timestamp,
     /// True if the error recurs, has not ceased, and is not caused by scanners.
     pub keeps_occurring: bool,
+    /// True if skep, a scanner or a bot causes the error.
+    pub is_triggered: bool,
+    /// True if the logs show a time before the error's current episode in which it didn't occur.
+    pub has_onset: bool,
+    /// True if a line that the service used to log steadily stopped when the error began.
+    pub has_displaced_work: bool,
     /// The time of the release that introduced the error, if one did.
     pub new_since: Option<Timestamp>,
     /// The only node that logs the error, although replicas on other nodes were read.
@@ -201,6 +210,7 @@ pub(super) struct ServiceEvidence {
     outputs: Vec<TaskOutput>,
     sockets: Option<(SocketCheck, Timestamp)>,
     errors: Option<RecentErrors>,
+    sample: Option<LogSample>,
     vitals: Vec<TaskVitals>,
     memory_kills: Vec<(TaskId, Timestamp)>,
 }
@@ -215,6 +225,27 @@ impl RecentErrors {
     pub fn observation_of(&self, error: &RunningError) -> Option<&Observation> {
         let is_its_quote = |line: &QuotedLine| line.text == error.error.line;
         self.observations.iter().find(|o| o.line.as_ref().is_some_and(is_its_quote))
+    }
+
+    /// Keeps what the `earlier` search has shown about the errors that have continued since. The
+    /// onset of a lasting error moves out of the part of the log that is read.
+    fn inherit_onsets(&mut self, earlier: &Self) {
+        if earlier.read_at.age(self.read_at) >= EVIDENCE_VALIDITY {
+            return;
+        }
+        for logged in self.errors.iter_mut().filter(|logged| logged.error.kind.is_some()) {
+            let ongoing = earlier.errors.iter().filter(|known| known.keeps_occurring);
+            for known in ongoing.filter(|known| known.error.is_like(&logged.error)) {
+                logged.has_onset |= known.has_onset;
+                logged.has_displaced_work |= known.has_displaced_work;
+            }
+        }
+    }
+
+    /// Returns the time of the first failure, among the requests that are failing now.
+    pub fn first_failure(&self) -> Option<Timestamp> {
+        let forwarded = self.forwarded.iter().filter_map(|requests| requests.failing);
+        forwarded.chain(self.failing_requests).map(|failures| failures.first).min()
     }
 
     /// Returns true if any requests fail or are slow.
@@ -287,6 +318,7 @@ impl Store {
                 }
             }
             Reading::AccessLog(log) => self.record_access_log(self.without_filtered_requests(log)),
+            Reading::LogSample(sample) => self.record_log_sample(*sample),
             Reading::RecentErrors(errors) => {
                 self.record_recent_errors(self.without_filtered_shares(errors))
             }
@@ -426,19 +458,6 @@ impl Store {
         self.evidence_to_update(&self.task(task)?.service.clone())
     }
 
-    /// Discards the logged errors and the measurements of running tasks. The problems that are
-    /// based on this evidence disappear.
-    pub fn forget_recent_errors(&mut self) {
-        self.dirty.all |= self.has_searched_logs();
-        for (service, evidence) in &mut self.evidence {
-            let measurements =
-                evidence.vitals.drain(..).count() + evidence.memory_kills.drain(..).count();
-            if evidence.errors.take().is_some() || measurements > 0 {
-                self.dirty.services.insert(service.clone());
-            }
-        }
-    }
-
     fn record_task_output(&mut self, mut output: TaskOutput) {
         if let Ok(tail) = &mut output.tail {
             self.secrets_of(&output.task.service).hide_in(tail.quotes_mut());
@@ -476,6 +495,9 @@ impl Store {
             .chain(&mut errors.warnings)
             .map(|logged| &mut Arc::make_mut(&mut logged.error).line);
         self.secrets_of(&errors.service).hide_in(lines);
+        if let Some(earlier) = self.recent_errors(&errors.service) {
+            errors.inherit_onsets(earlier);
+        }
         // The rule for failing requests is cluster-wide, because it also covers standalone proxies.
         let was_failing =
             self.logged_requests(&errors.service).is_some_and(RecentErrors::has_request_trouble);

@@ -109,6 +109,11 @@ impl Recurrence {
         self.latest.last().is_none_or(|last| now.saturating_sub(*last) > self.max_absence())
     }
 
+    /// Returns true if a series of occurrences overlaps `period`.
+    pub fn occurs_within(&self, period: std::ops::RangeInclusive<i64>) -> bool {
+        self.runs.iter().any(|run| run.first <= *period.end() && run.last >= *period.start())
+    }
+
     /// Returns the time at which the event resumed after its last long pause, if it had one.
     pub fn resumed_at(&self) -> Option<i64> {
         let max_absence = self.max_absence();

@@ -204,6 +204,11 @@ impl StatedError {
         self.kind.is_some_and(ErrorKind::is_connection_failure)
     }
 
+    /// Returns true if both errors are of the same kind and about the same server.
+    pub fn is_like(&self, other: &Self) -> bool {
+        (self.kind, &self.host) == (other.kind, &other.host)
+    }
+
     pub fn parse(line: &str) -> Self {
         let message = mask_credentials(&ParsedLine::parse(line.trim()).message());
         Self::with_message(&mask_credentials(line.trim()), &message)

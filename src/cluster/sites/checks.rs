@@ -185,6 +185,7 @@ impl Store {
     pub fn untested_reason(&self, site: &Site) -> String {
         let Some(check) = self.site_check(site) else {
             return match &site.entry {
+                None if site.is_log_only => "has logged no recent request",
                 None => "has no known published port",
                 Some(entry) if self.entry_node(&entry.front, &entry.port).is_none() => {
                     "has no node that serves its port"

@@ -24,6 +24,8 @@ const MAX_LOGGED_HOSTS: usize = 30;
 pub(crate) struct ProxyEvidence {
     pub files: BTreeMap<ServiceId, ProxyFiles>,
     pub logged_hosts: Vec<LoggedHost>,
+    /// The services with a published port that have logged requests of users.
+    pub http_servers: Vec<ServiceId>,
     pub access_logs: BTreeMap<ServiceId, Arc<super::AccessLog>>,
 }
 
@@ -267,6 +269,23 @@ impl Store {
             self.proxies.logged_hosts = hosts;
             self.routes_changed();
         }
+    }
+
+    /// Records that `id` has logged a request, which makes a published port a site.
+    pub(crate) fn record_http_server(&mut self, id: &ServiceId) {
+        let is_new = !self.proxies.http_servers.contains(id);
+        if is_new && self.service(id).is_some_and(Service::may_serve_unlabeled_site) {
+            let mut all = std::mem::take(&mut self.proxies.http_servers);
+            all.retain(|known| self.service(known).is_some());
+            all.push(id.clone());
+            self.proxies.http_servers = all;
+            self.routes_changed();
+        }
+    }
+
+    /// Returns true if only its own log shows that `service` serves a site.
+    pub fn has_log_only_site(&self, service: &ServiceId) -> bool {
+        self.wiring().sites().iter().any(|site| site.is_log_only && site.service == *service)
     }
 
     /// Returns the service behind an upstream such as `10.0.1.5:80`, `shop:80` or HAProxy's

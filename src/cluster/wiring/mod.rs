@@ -70,6 +70,8 @@ pub struct Topology<'a> {
     pub stopped_proxy: Option<&'a Service>,
     pub proxy_files: HashMap<&'a ServiceId, &'a ProxyFiles>,
     pub logged_hosts: &'a [LoggedHost],
+    /// The services whose own logs have shown requests.
+    pub http_servers: &'a [ServiceId],
     pub networks: HashMap<NetworkId, NetworkFacts>,
     /// The `container_name` values that a deploy drops, each with the name of its service.
     pub container_names: Vec<(&'a str, &'a str)>,
@@ -90,6 +92,7 @@ impl<'a> Topology<'a> {
             stopped_proxy: store.unreplaced_proxy().map(|proxy| &proxy.service),
             proxy_files: store.proxies.files.iter().collect(),
             logged_hosts: &store.proxies.logged_hosts,
+            http_servers: &store.proxies.http_servers,
         }
     }
 
@@ -277,6 +280,7 @@ impl Wiring {
                         ))
                     })
             }
+            Entrance::Port(_) if site.is_log_only => self.route_of(site) == Some(route),
             Entrance::Port(port) => {
                 site.service == route.service
                     && site

@@ -37,6 +37,9 @@ pub struct Site {
     pub is_down: bool,
     /// True if only the number of the port suggests that the site exists.
     pub is_assumed: bool,
+    /// True if only the service's own log shows that the site exists. Such a site has no entry,
+    /// because the logged requests may have arrived at another port than the published one.
+    pub is_log_only: bool,
     /// True if only visitors have named the host, and no backend is known for it.
     pub may_be_foreign: bool,
     /// True for a port of a proxy. Without a host, a request may only reach the proxy's default
@@ -106,6 +109,11 @@ impl<'a> Probe<'a> {
 }
 
 impl Service {
+    /// Returns true if a request in the service's log would make it a site.
+    pub fn may_serve_unlabeled_site(&self) -> bool {
+        self.wiring.proxy.is_none() && self.probe().is_none() && tcp_ports(self).any(may_speak_http)
+    }
+
     pub fn probe(&self) -> Option<Probe<'_>> {
         Some(match Probe::parse(self.label(PROBE_LABEL)?) {
             Probe::Port(number, _) if tcp_ports(self).all(|port| port.published != number) => {
@@ -141,6 +149,10 @@ fn is_valid_path(path: &str) -> bool {
 
 fn tcp_ports(service: &Service) -> impl Iterator<Item = &Port> {
     service.ports.iter().filter(|port| &*port.protocol == "tcp" && port.published > 0)
+}
+
+fn may_speak_http(port: &Port) -> bool {
+    &*port.protocol == "tcp" && !NON_HTTP_PORTS.contains(&port.target)
 }
 
 /// Returns the sites of `routes`, sorted by address.
@@ -198,7 +210,51 @@ pub(super) fn sites(topology: &Topology<'_>, routes: &[Route]) -> Vec<Site> {
             || !entries.contains(&site.entry)
             || by_id.get(&site.service).is_some_and(may_have_other_hosts)
     });
+
+    let has_site = |id: &ServiceId| {
+        let is_front = |site: &Site| site.entry.as_ref().is_some_and(|entry| entry.front == *id);
+        sites.iter().any(|site| site.service == *id || is_front(site))
+    };
+    let servers = topology.http_servers.iter().filter(|id| !has_site(id));
+    let log_only = Vec::from_iter(servers.filter_map(|id| log_only_site(by_id.get(id)?, routes)));
+    sites.extend(log_only);
+    sites.sort_unstable_by(|a, b| a.address.cmp(&b.address));
     sites
+}
+
+/// Returns the site of a service that has logged requests. A log doesn't name the port, so the
+/// address has one only if there is no choice.
+fn log_only_site(service: &Service, routes: &[Route]) -> Option<Site> {
+    if !may_be_requested(service) || !service.may_serve_unlabeled_site() {
+        return None;
+    }
+    let mut ports = routes.iter().enumerate().filter_map(|(index, route)| match &route.entrance {
+        Entrance::Port(port) if route.service == service.id && may_speak_http(port) => {
+            Some((index, port))
+        }
+        _ => None,
+    });
+    let (route, port) = ports.next()?;
+    let address = match ports.next() {
+        None => format!("{}:{}", service.name, port.published),
+        Some(_) => service.name.to_string(),
+    };
+    Some(Site {
+        address,
+        service: service.id.clone(),
+        host: None,
+        path: "/".to_owned(),
+        entry: None,
+        has_middlewares: false,
+        may_use_plugin: false,
+        is_down: false,
+        is_assumed: false,
+        is_log_only: true,
+        may_be_foreign: false,
+        may_be_default_page: false,
+        https_port: None,
+        route,
+    })
 }
 
 fn are_neighbors(topology: &Topology<'_>, a: &Service, b: &Service) -> bool {
@@ -257,6 +313,7 @@ fn port_site(service: &Service, port: &Port) -> Option<Site> {
         may_use_plugin: false,
         is_down: false,
         is_assumed: service.probe().is_none(),
+        is_log_only: false,
         may_be_foreign: false,
         may_be_default_page: false,
         https_port: None,
@@ -296,6 +353,7 @@ fn router_sites(
             may_use_plugin: router.may_use_plugin,
             is_down: route.is_down(),
             is_assumed: false,
+            is_log_only: false,
             may_be_foreign: router.source == RouteSource::Log
                 && router.proxy.as_ref() == Some(&service.id),
             may_be_default_page: false,

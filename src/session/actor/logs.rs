@@ -59,8 +59,9 @@ impl Actor {
         };
         // Whole logs would saturate a slow link.
         let skipped = requests.extract_if(.., |request| {
-            budget.is_low_bandwidth()
-                && (is_search(request) || matches!(request, EvidenceRequest::AccessLog(_)))
+            let is_regular =
+                matches!(request, EvidenceRequest::AccessLog(_) | EvidenceRequest::LogSample(_));
+            budget.is_low_bandwidth() && (is_search(request) || is_regular)
         });
         let skipped = Vec::from_iter(skipped.map(|request| (request.key(), None)));
         let searches_logs = requests.iter().any(is_search);

@@ -9,13 +9,14 @@ use futures_util::{
 use skep_base::sort::SharedSort;
 use skep_cluster::{
     Since, Timestamp,
+    evidence::LogSample,
     logs::{Criteria, ErrorGrouper, RawLine},
     sites::AccessLog,
 };
 use skep_engine::connect::read_timeout;
 use skep_state::SentRequest;
 use skep_triage::facts::{
-    errors::{ErrorQuery, ErrorTally, LogScan, ServiceErrors, TaskLog},
+    errors::{ErrorQuery, ErrorTally, LogScan, SampleQuery, ServiceErrors, TaskLog},
     sites::AccessLogQuery,
 };
 use tokio::{
@@ -25,7 +26,7 @@ use tokio::{
 
 use super::{
     access::LogAccess,
-    search::{self, LogSearch, SearchUpdate, SearchedLog},
+    search::{self, LogRoute, LogSearch, SearchUpdate, SearchedLog},
 };
 use crate::{
     node_permits::NodePermits,
@@ -46,6 +47,9 @@ const MAX_LINES: usize = 50_000;
 /// The number of errors in a sample at which [`MAX_LINES`] are read.
 const MANY_ERRORS: u64 = 20;
 
+/// The bytes that an engine adds to each line, for its frame and its timestamp.
+const LINE_OVERHEAD: usize = 45;
+
 const SEEK_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The part of a log's period to read.
@@ -54,6 +58,8 @@ enum Extent {
     All,
     First(usize),
     Last(usize),
+    /// Like `Last`, but always through the manager. A sample is no reason to log in to a node.
+    Sample(usize),
 }
 
 /// Returns true if a log has more lines than were read. An engine counts the pieces of a long line
@@ -144,8 +150,10 @@ impl ErrorReader {
                 let (mut scan, lines) =
                     self.group(query, &[(log, Extent::Last(limit))], Duration::MAX).await;
                 if let Some(oldest) = scan.oldest {
+                    // The test for a rotation would cost more than a short reading itself.
                     scan.is_sample = is_cut(lines, limit)
-                        || self.is_rotated(query, log, oldest, lines, Duration::MAX).await;
+                        || !reading.is_short
+                            && self.is_rotated(query, log, oldest, lines, Duration::MAX).await;
                 }
                 (scan, lines)
             });
@@ -154,6 +162,22 @@ impl ErrorReader {
         let cost = started_at.elapsed();
         let own = self.sent_requests().await.into_iter().filter_map(SentRequest::into_own);
         reading.finish(scans, &Vec::from_iter(own), cost)
+    }
+
+    pub async fn read_sample(&self, sample: &SampleQuery) -> LogSample {
+        let query = &sample.query;
+        let mut scans = Vec::new();
+        for log in &query.logs {
+            let _permit = self.permits.acquire(log.container.as_ref().map(|(node, _)| node)).await;
+            let (scan, lines) =
+                self.group(query, &[(log, Extent::Sample(sample.limit))], Duration::MAX).await;
+            let longer_limit = sample.longer_limit(&scan, lines);
+            scans.push((scan, lines));
+            if let Some(limit) = longer_limit {
+                scans.push(self.group(query, &[(log, Extent::Sample(limit))], Duration::MAX).await);
+            }
+        }
+        query.sample_of(&scans)
     }
 
     async fn scan<'q>(
@@ -268,19 +292,21 @@ impl ErrorReader {
         }
         let mut scan = LogScan::default();
         let mut lines = 0;
+        let mut bytes = 0;
         let mut newest = None;
         for (log, extent) in parts {
             scan.skipped_after = newest;
             let read = self.read(log, (*extent, is_routine), time_limit, |line| {
                 grouper.push(line);
                 lines += 1;
+                bytes += line.text.len() + LINE_OVERHEAD;
                 newest = Some(Timestamp::from_nanos(line.at));
             });
             let (oldest, failure) = read.await;
             scan.oldest = scan.oldest.or(oldest);
             scan.failure = scan.failure.or(failure);
         }
-        (LogScan { groups: grouper.finish(), newest, ..scan }, lines)
+        (LogScan { groups: grouper.finish(), newest, bytes, ..scan }, lines)
     }
 
     /// Passes lines to `on_line`. Returns the time of the first line, and the reason for any
@@ -302,7 +328,7 @@ impl ErrorReader {
         let (mut remaining, last_lines) = match extent {
             Extent::All => (usize::MAX, None),
             Extent::First(count) => (count, None),
-            Extent::Last(count) => (usize::MAX, Some(count)),
+            Extent::Last(count) | Extent::Sample(count) => (usize::MAX, Some(count)),
         };
         let [since, until] = [log.since, log.until].map(|at| at.map(Timestamp::nanos));
         let criteria = Criteria { skips_parsing: true, since, until, ..Criteria::default() };
@@ -311,6 +337,7 @@ impl ErrorReader {
             criteria,
             last_lines,
             is_routine,
+            route: matches!(extent, Extent::Sample(_)).then_some(LogRoute::Manager),
             ..LogSearch::default()
         };
         let (out, mut events) = EventSender::standalone(4);

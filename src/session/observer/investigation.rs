@@ -2,7 +2,7 @@
 
 use skep_cluster::{NodeId, TaskId};
 use skep_triage::{
-    Problem, SiteRequests,
+    Family, Problem, SiteRequests,
     evidence::{BackgroundReads, Batch, Depth, EvidenceKey, EvidenceRequest, Scope, Situation},
 };
 
@@ -26,18 +26,16 @@ impl Observer {
         self.triage.ignore_rule(rule);
     }
 
-    /// Turns unattended mode, which the wall uses, on or off. In that mode, logged errors only
-    /// explain the problems of sites, and are discarded once those problems are resolved.
+    /// Turns unattended mode, which the wall uses, on or off. In that mode, a logged error is a
+    /// problem only if it keeps its service from working.
     pub fn set_unattended(&mut self, is_unattended: bool) {
         self.triage.set_unattended(is_unattended, &self.store);
-        if is_unattended && !self.has_site_problem() {
-            self.store.forget_recent_errors();
-        }
     }
 
-    /// Returns true if failing or slow requests need attention.
-    pub fn has_site_problem(&self) -> bool {
-        self.active_problems().flat_map(Problem::with_related).any(Problem::is_about_requests)
+    /// Returns true if a problem that needs attention rests on requests or on logged errors.
+    pub fn has_problem_to_trace(&self) -> bool {
+        let mut problems = self.active_problems().flat_map(Problem::with_related);
+        problems.any(|problem| problem.is_about_requests() || problem.family() == Family::Log)
     }
 
     /// Changes the evidence that is read regularly.

@@ -13,6 +13,7 @@ use skep_cluster::{NodeId, Store, Timestamp, hosts::Login};
 use super::{
     Depth, EvidenceKey, EvidenceRequest, needs,
     request::{Limit, MAX_OUTAGE_AGE, Quota},
+    watch::Pace,
 };
 use crate::problem::Problem;
 
@@ -42,8 +43,10 @@ pub struct BackgroundReads {
     /// The listening sockets of all routes, and the nodes through which their requests enter.
     /// The access logs are then read every few seconds.
     pub routes: bool,
-    /// One request to each site, and the new lines of the access logs.
+    /// One request to each site, and the logs that may have the requests of a site.
     pub sites: bool,
+    /// With `sites`, also the logs of all other services.
+    pub workers: bool,
     /// With `sites`, the access logs are read every few seconds.
     pub traffic: bool,
 }
@@ -90,6 +93,7 @@ struct Round {
 struct Background {
     reads: BackgroundReads,
     scanned_at: Option<Timestamp>,
+    pace: Option<Pace>,
     /// The requests that count toward each quota.
     spent: HashMap<Quota, Vec<(EvidenceKey, Timestamp)>>,
 }
@@ -178,7 +182,8 @@ impl Investigation {
         }
         if is_scan_due {
             background.scanned_at = Some(cx.now);
-            needs::of_background_reads(&mut plan, background.reads);
+            let pace = background.pace.get_or_insert_with(|| Pace::new(cx.now));
+            needs::of_background_reads(&mut plan, background.reads, pace);
         }
         plan.into_batch()
     }
@@ -254,6 +259,16 @@ impl<'a> Plan<'a> {
 
     pub fn is_pending(&self, key: &EvidenceKey) -> bool {
         self.sent.get(key).is_some_and(|sent| sent.is_pending(self.cx.now))
+    }
+
+    /// Returns when the request `key` was last sent.
+    pub fn sent_at(&self, key: &EvidenceKey) -> Option<Timestamp> {
+        self.sent.get(key).map(|sent| sent.at)
+    }
+
+    /// Returns the number of requests that have been added.
+    pub fn len(&self) -> usize {
+        self.batch.requests.len()
     }
 
     /// Adds the request for `key`, unless it is pending or exceeds a limit.

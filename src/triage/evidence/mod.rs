@@ -12,6 +12,7 @@ mod request;
 mod sites;
 mod suspects;
 mod traffic;
+mod watch;
 
 use std::{collections::BTreeSet, time::Duration};
 

@@ -19,10 +19,11 @@ use super::{
     sites::{SiteQuery, may_repeat, request_sites},
     suspects::{LogNeed, Suspects},
     traffic::{read_traffic, read_traffic_since},
+    watch::{Pace, confirm_suspects, read_in_turn, sample_log},
 };
 use crate::{
-    facts::{errors::ErrorQuery, upstream::servers_of},
-    problem::{Problem, RuleId, Severity},
+    facts::{errors::ErrorQuery, suspects::MAX_TRACES, upstream::servers_of},
+    problem::{Family, Problem, RuleId, Severity},
 };
 
 /// The maximum number of logs that one round searches for errors.
@@ -57,6 +58,10 @@ pub(super) fn of_round(plan: &mut Plan<'_>, depth: &Depth, follows_problems: boo
         // Cron repeats a check, so its requests count as periodic.
         Depth::Sites(since) => {
             request_sites(plan, |_| false, |site| may_repeat(site, store));
+            let has_site =
+                |id: &ServiceId| store.wiring().sites().iter().any(|site| site.service == *id);
+            let published = store.watched_services().filter(|s| s.may_serve_unlabeled_site());
+            published.filter(|s| !has_site(&s.id)).for_each(|service| sample_log(plan, service));
             of_round(plan, &Depth::Traffic(*since), follows_problems);
         }
         Depth::Traffic(since) => {
@@ -114,7 +119,7 @@ pub(super) fn of_problems(plan: &mut Plan<'_>) {
 
 /// Adds an observer's regular readings. A node is read only for a reason, so that an idle observer
 /// causes no additional load.
-pub(super) fn of_background_reads(plan: &mut Plan<'_>, reads: BackgroundReads) {
+pub(super) fn of_background_reads(plan: &mut Plan<'_>, reads: BackgroundReads, pace: &mut Pace) {
     let Situation { store, is_accessible, .. } = plan.cx;
     read_volumes(plan, is_accessible);
     if reads.routes {
@@ -150,6 +155,26 @@ pub(super) fn of_background_reads(plan: &mut Plan<'_>, reads: BackgroundReads) {
     }
     if reads.sites {
         request_sites(plan, |_| false, |site| may_repeat(site, store));
+        read_in_turn(plan, pace, reads.workers);
+    }
+    if reads.sites && reads.workers {
+        confirm_suspects(plan);
+        search_for_recovery(plan);
+    }
+}
+
+/// Searches the logs whose errors are a problem. Only a new search can show that they have ended.
+fn search_for_recovery(plan: &mut Plan<'_>) {
+    let store = plan.cx.store;
+    let problems = open_problems(&plan.cx).filter(|problem| {
+        problem.severity > Severity::Advice
+            && problem.family() == Family::Log
+            && problem.logged_error.is_some()
+            && !problem.is_about_requests()
+    });
+    let services = problems.filter_map(|problem| store.service(problem.subject.service()?));
+    for service in services.take(MAX_TRACES) {
+        search_logs(plan, service, &Scope::default(), LogNeed::default());
     }
 }
 
@@ -236,7 +261,7 @@ fn read_services(plan: &mut Plan<'_>, scope: &Scope, suspects: &Suspects<'_>) {
 }
 
 /// Searches the logs of `service`, and reads further back while its failures predate what was read.
-fn search_logs(plan: &mut Plan<'_>, service: &Service, scope: &Scope, need: LogNeed) {
+pub(super) fn search_logs(plan: &mut Plan<'_>, service: &Service, scope: &Scope, need: LogNeed) {
     let Situation { store, now, .. } = plan.cx;
     let moment = scope.at.or(need.moment);
     let query = |since| {

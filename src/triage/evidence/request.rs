@@ -10,7 +10,11 @@ use skep_cluster::{
 };
 
 use super::{SiteQuery, Situation};
-use crate::facts::{errors::ErrorQuery, periods::RECOVERY_TIME, sites::AccessLogQuery};
+use crate::facts::{
+    errors::{ErrorQuery, SampleQuery},
+    periods::RECOVERY_TIME,
+    sites::AccessLogQuery,
+};
 
 /// The maximum number of tasks whose last lines are read. The worst problems take priority.
 pub const MAX_TASK_OUTPUTS: usize = 40;
@@ -45,6 +49,8 @@ pub enum EvidenceRequest {
     /// The errors of a longer period. They replace the recent ones if the whole period can be read.
     EarlierErrors(Box<ErrorQuery>),
     AccessLog(Box<AccessLogQuery>),
+    /// The newest lines of one task.
+    LogSample(Box<SampleQuery>),
     Site(Box<SiteQuery>),
     /// The responses that sites have sent to earlier runs.
     EarlierResponses,
@@ -75,6 +81,7 @@ pub enum EvidenceKey {
     /// A service, and the start of the longer period.
     EarlierErrors(ServiceId, Timestamp),
     AccessLog(ServiceId),
+    LogSample(ServiceId),
     Site(String),
     EarlierResponses,
     ProxyFiles(ServiceId),
@@ -99,6 +106,7 @@ impl EvidenceRequest {
                 EvidenceKey::EarlierErrors(query.service.clone(), *query.period.start())
             }
             Self::AccessLog(reading) => EvidenceKey::AccessLog(reading.query.service.clone()),
+            Self::LogSample(sample) => EvidenceKey::LogSample(sample.query.service.clone()),
             Self::Site(query) => EvidenceKey::Site(query.site.address.clone()),
             Self::EarlierResponses => EvidenceKey::EarlierResponses,
             Self::ProxyFiles(query, _) => EvidenceKey::ProxyFiles(query.service.clone()),
@@ -170,8 +178,10 @@ impl EvidenceKey {
                 (MAX_SITES, site_pause(address, cx), vec![(Quota::Sites, MAX_SITES)])
             }
             Self::RecentErrors(service) => (usize::MAX, search_pause(service, cx), Vec::new()),
-            // The pause depends on all logs, so `read_traffic` adds to this minimum.
-            Self::AccessLog(_) => (MAX_SITES, Duration::from_secs(3), Vec::new()),
+            // The pause depends on all logs, so `traffic` and `watch` add to this minimum.
+            Self::AccessLog(_) | Self::LogSample(_) => {
+                (MAX_SITES, Duration::from_secs(3), Vec::new())
+            }
             Self::EarlierResponses => (1, Duration::MAX, Vec::new()),
             Self::ProxyFiles(proxy) => {
                 let has_failed = cx.store.proxy_files(proxy).is_some_and(ProxyFiles::is_unreadable);

@@ -1,4 +1,4 @@
-//! Decides which access logs to read, and how often.
+//! Decides which access logs to read ahead of their regular turn, which `watch` assigns.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,23 +13,19 @@ use super::{
 };
 use crate::facts::sites::AccessLogQuery;
 
-/// The pauses between two readings of an access log, in seconds.
-struct Pauses {
-    usual: u64,
-    in_incident: u64,
-    without_requests: u64,
-}
-
-const BACKGROUND_PAUSES: Pauses = Pauses { usual: 60, in_incident: 15, without_requests: 300 };
-/// The pauses while a view shows the traffic.
-const VIEW_PAUSES: Pauses = Pauses { usual: 4, in_incident: 4, without_requests: 20 };
-/// The number of tasks whose logs are read in each usual pause. With more, the logs take turns.
-const TASKS_PER_PAUSE: u64 = 20;
+/// The pause between two readings of an access log while its requests fail or are slow.
+const INCIDENT_PAUSE: Duration = Duration::from_secs(15);
+/// The pause while a view shows the traffic, or while a user waits for a recovery.
+const VIEW_PAUSE: Duration = Duration::from_secs(4);
+/// The pause for a log without requests while a view shows the traffic.
+const EMPTY_VIEW_PAUSE: Duration = Duration::from_secs(20);
+/// The number of tasks whose logs are read in each [`VIEW_PAUSE`]. With more, the logs take turns.
+const TASKS_PER_PAUSE: u32 = 20;
 /// The number of readings that may be running at once.
 const MAX_PENDING: usize = 4;
 
 /// Returns the services whose logs have the requests of the sites, and their proxies.
-fn sources(store: &Store) -> Vec<&Service> {
+pub(super) fn sources(store: &Store) -> Vec<&Service> {
     let routes = store.wiring().sites().iter().filter_map(|site| store.wiring().route_of(site));
     let all =
         routes.flat_map(|route| [store.proxy_of(route), store.traffic_source(route)]).flatten();
@@ -50,15 +46,15 @@ pub(super) fn read_traffic_since(plan: &mut Plan<'_>, since: Timestamp) {
     }
 }
 
-/// Reads the new lines of the access logs that are due, longest wait first.
+/// Reads the access logs that can't wait for their turn, longest wait first. Those are the logs that
+/// are unread, that show trouble, or whose traffic a view shows.
 pub(super) fn read_traffic(plan: &mut Plan<'_>, is_shown: bool) {
     let Situation { store, now, .. } = plan.cx;
-    let Pauses { usual, in_incident, without_requests } =
-        if is_shown { VIEW_PAUSES } else { BACKGROUND_PAUSES };
     let key = |service: &Service| EvidenceKey::AccessLog(service.id.clone());
     let mut sources = sources(store);
     let tasks: u64 = sources.iter().map(|service| store.tally(&service.id).running).sum();
-    let rotation = usual * tasks.max(TASKS_PER_PAUSE) / TASKS_PER_PAUSE;
+    let tasks = u32::try_from(tasks).unwrap_or(u32::MAX).max(TASKS_PER_PAUSE);
+    let rotation = VIEW_PAUSE * tasks / TASKS_PER_PAUSE;
     let pending = sources.extract_if(.., |service| plan.is_pending(&key(service))).count();
     let failing_routes = store
         .wiring()
@@ -79,31 +75,49 @@ pub(super) fn read_traffic(plan: &mut Plan<'_>, is_shown: bool) {
     });
     sources.retain(|service| {
         store.access_log(&service.id).is_none_or(|log| {
-            let pause = match log.requests.is_empty() {
-                false if awaits_recovery && with_outage.contains(&service.id) => {
-                    VIEW_PAUSES.in_incident
-                }
-                _ if log.summary.has_request_trouble() => in_incident,
-                false if with_outage.contains(&service.id) => in_incident,
-                // A service that has just been deployed may not have had a visitor yet.
-                true if store
-                    .spec_changed_at(service)
-                    .is_none_or(|at| at.age(now).as_secs() > without_requests) =>
-                {
-                    rotation.max(without_requests)
-                }
-                _ => rotation,
+            let has_outage = with_outage.contains(&service.id) && !log.requests.is_empty();
+            let has_first_requests = log.requests.is_empty()
+                && store.log_sample(&service.id).is_some_and(|sample| {
+                    sample.has_requests && sample.read_at > log.summary.read_at
+                });
+            let is_in_incident = has_outage || log.summary.has_request_trouble();
+            let pause = if has_first_requests
+                || has_outage && awaits_recovery
+                || is_in_incident && is_shown
+            {
+                VIEW_PAUSE
+            } else if is_in_incident {
+                log.time_to_confirmation().unwrap_or(INCIDENT_PAUSE)
+            } else if !is_shown {
+                return false;
+            } else if log.requests.is_empty() {
+                rotation.max(EMPTY_VIEW_PAUSE)
+            } else {
+                rotation
             };
+
             // A log that takes long to read is read less often.
-            let pause = Duration::from_secs(pause).max(log.cost * if is_shown { 4 } else { 10 });
+            let pause = pause.max(log.cost * if is_shown { 4 } else { 10 });
             log.summary.read_at.age(now).max(now.age(log.summary.read_at)) >= pause
         })
     });
     sources
         .shared_sort_by_key(|service| store.access_log(&service.id).map(|log| log.summary.read_at));
     for service in sources.into_iter().take(MAX_PENDING.saturating_sub(pending)) {
-        plan.add(key(service), || {
-            Some(EvidenceRequest::AccessLog(AccessLogQuery::next(service, store, now).into()))
-        });
+        let log = store.access_log(&service.id);
+        let is_in_incident = with_outage.contains(&service.id)
+            || log.is_some_and(|log| log.summary.has_request_trouble());
+        read_access_log(plan, service, is_shown || is_in_incident);
     }
+}
+
+/// Reads the new lines of an access log. A site that nobody has declared gets only a short reading,
+/// unless `needs_all_lines` is true.
+pub(super) fn read_access_log(plan: &mut Plan<'_>, service: &Service, needs_all_lines: bool) {
+    let Situation { store, now, .. } = plan.cx;
+    plan.add(EvidenceKey::AccessLog(service.id.clone()), || {
+        let query = AccessLogQuery::next(service, store, now);
+        let is_short = !needs_all_lines && store.has_log_only_site(&service.id);
+        Some(EvidenceRequest::AccessLog(if is_short { query.shortened() } else { query }.into()))
+    });
 }

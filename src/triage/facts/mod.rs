@@ -1,6 +1,7 @@
 //! Reads what the model and the logs show, without deciding whether it is a problem.
 
 pub(super) mod blast_radius;
+pub(crate) mod blocked_work;
 pub(super) mod context;
 pub mod error_class;
 pub mod errors;

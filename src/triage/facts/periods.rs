@@ -10,3 +10,6 @@ pub const RECOVERY_TIME: Duration = Duration::from_secs(60);
 
 /// How much log without an error must precede its first occurrence for that to count as the onset.
 pub(crate) const QUIET_PERIOD: Duration = Duration::from_secs(3 * 60);
+
+/// How long after a deploy its errors count as new.
+pub(crate) const NEW_ERROR_PERIOD: Duration = Duration::from_secs(24 * 3_600);

@@ -14,6 +14,9 @@ use crate::facts::upstream::{neighbors, services_at};
 /// The maximum number of symptoms that are traced. The worst ones take priority.
 pub(crate) const MAX_TRACES: usize = 20;
 
+/// The lowest port that Linux assigns to outgoing connections.
+pub(crate) const FIRST_EPHEMERAL_PORT: u16 = 32_768;
+
 /// The maximum number of suspects for one symptom. The closest ones take priority.
 const MAX_SUSPECTS: usize = 24;
 
@@ -126,7 +129,7 @@ fn has_ephemeral_port(line: &str, address: &str) -> bool {
     let port = line.split_once(&format!("{address}:")).and_then(|(_, rest)| {
         rest.split(|c: char| !c.is_ascii_digit()).next()?.parse::<u16>().ok()
     });
-    address.parse::<std::net::IpAddr>().is_ok() && port >= Some(32_768)
+    address.parse::<std::net::IpAddr>().is_ok() && port >= Some(FIRST_EPHEMERAL_PORT)
 }
 
 /// Returns the services of the same stack on a shared network, except for the clients of `client`.

@@ -160,7 +160,7 @@ impl RequestWatch {
             let may_lead_to_change = proxy
                 .is_some_and(|proxy| neighbors(store, proxy).any(|s| self.changed.contains(&s.id)));
             let is_known = has_changed_proxy || fronts.contains(&site.service);
-            if is_known || may_lead_to_change {
+            if (is_known || may_lead_to_change) && !site.is_log_only {
                 self.add_site(site, !is_known, store, now);
             }
         }

@@ -56,6 +56,8 @@ pub struct Finding {
     pub nodes: Vec<NodeId>,
     /// The error from a log that supports the finding.
     pub logged_error: Option<Arc<StatedError>>,
+    /// True if that error keeps the service from working, which needs no person's judgment.
+    pub is_work_blocked: bool,
 }
 
 impl Finding {
@@ -77,6 +79,7 @@ impl Finding {
             is_recovering: false,
             nodes: Vec::new(),
             logged_error: None,
+            is_work_blocked: false,
         }
     }
 

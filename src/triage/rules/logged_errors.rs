@@ -11,17 +11,16 @@ use skep_cluster::{
 use super::stated_errors::with_stated_error;
 use crate::{
     facts::{
+        blocked_work::blocks_work,
         context::ServiceContext,
         onset_window::began_with_release,
+        periods::NEW_ERROR_PERIOD,
         suspects::{MAX_TRACES, suspects_of},
         upstream::{Obstacle, obstacle, servers_of},
     },
     problem::{Evidence, Onset, Remedy, Severity, wording::predicate},
     rules::finding::Finding,
 };
-
-/// How long after a deploy its new errors are reported.
-const NEW_ERROR_PERIOD: Duration = Duration::from_secs(24 * 3_600);
 
 /// How long an error must have been occurring to be a symptom by itself.
 const MIN_SYMPTOM_TIME: Duration = Duration::from_secs(15);
@@ -33,6 +32,8 @@ enum Distinction {
     /// The error is about the disk or the network of the only node that logs it.
     NodeFault,
     New,
+    /// The error keeps the service from working, although no release has introduced it.
+    BlocksWork,
     /// The error is new, and nothing else would show whether the site in front of the service
     /// works.
     OnlySymptom,
@@ -46,8 +47,12 @@ pub fn dependency_failing(s: &ServiceContext<'_>) -> Option<Finding> {
     Some(finding(s, logged, Severity::Warning, CONDITION, "").condition(CONDITION))
 }
 
-/// Reports an error that came with a recent deploy, or that is the only symptom of a site.
+/// Reports an error that came with a recent deploy, that keeps the service from working, or that is
+/// the only symptom of a site.
 pub fn errors_new(s: &ServiceContext<'_>) -> Option<Finding> {
+    if let Some(logged) = leading_error(s, Distinction::BlocksWork) {
+        return Some(finding(s, logged, Severity::Warning, "keeps logging a new error", ""));
+    }
     if let Some(logged) = leading_error(s, Distinction::OnlySymptom) {
         let explanation = "No access log shows whether requests fail.";
         return Some(finding(
@@ -104,7 +109,9 @@ fn leading_error<'a>(s: &ServiceContext<'a>, expected: Distinction) -> Option<&'
     }
     let errors = store.running_errors(id).filter(|logged| logged.keeps_occurring);
     let errors = errors.filter_map(|logged| Some((distinction(s, logged)?, logged)));
-    let (distinction, logged) = errors.min_by_key(|(distinction, _)| *distinction)?;
+    let (distinction, logged) = errors.min_by_key(|(distinction, logged)| {
+        (!blocks_work(store, s.service, logged), *distinction)
+    })?;
     (distinction == expected).then_some(logged)
 }
 
@@ -128,6 +135,7 @@ fn distinction(s: &ServiceContext<'_>, logged: &RunningError) -> Option<Distinct
         (Some(_), _) if is_about_node => Some(Distinction::NodeFault),
         (_, true) => Some(Distinction::New),
         _ if is_only_symptom(s, logged) => Some(Distinction::OnlySymptom),
+        _ if blocks_work(s.cx.store, s.service, logged) => Some(Distinction::BlocksWork),
         (Some(_), false) => Some(Distinction::OneNode),
         (None, false) => None,
     }
@@ -158,5 +166,6 @@ fn finding(
         text,
         task: Some(logged.task.clone()),
     });
+    finding.is_work_blocked = blocks_work(s.cx.store, s.service, logged);
     with_stated_error(finding, s, &logged.error)
 }

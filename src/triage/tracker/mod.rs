@@ -35,7 +35,10 @@ use crate::{
         sites::advance_sites,
     },
     problem::{Family, Onset, Problem, Quiet, RULES, RuleId, Severity, Thresholds, urgency::rank},
-    rules::{check_of, finding::Check},
+    rules::{
+        check_of,
+        finding::{Check, Finding},
+    },
 };
 
 /// The number of tasks to evaluate per update. The rest is deferred to keep input responsive.
@@ -101,7 +104,7 @@ pub struct Triage {
     rebuilt_at: Option<Timestamp>,
     onsets: OnsetWriter,
     known_causes: KnownCauses,
-    /// True if logs and measurements may only explain the trouble of sites.
+    /// True if the findings that need a person's judgment are dropped.
     is_unattended: bool,
     /// The second and the evidence revision at which the sites were last advanced.
     sites_advanced_at: Option<(i64, u64)>,
@@ -139,8 +142,8 @@ impl Triage {
         self.thresholds.ignore.insert(rule.to_string());
     }
 
-    /// Sets unattended mode, which skips the rules that need a person's judgment, such as
-    /// `errors-new`.
+    /// Sets unattended mode, which drops the findings that need a person's judgment, such as a
+    /// new error of an unknown kind.
     pub fn set_unattended(&mut self, is_unattended: bool, store: &Store) {
         if std::mem::replace(&mut self.is_unattended, is_unattended) != is_unattended
             && store.has_searched_logs()
@@ -356,10 +359,7 @@ impl Triage {
     /// Runs all enabled rules on `subject`.
     fn evaluate(&mut self, store: &Store, now: Timestamp, subject: Subject) {
         let context = Context::new(store, now, &self.thresholds);
-        let is_ignored = |rule: RuleId| {
-            self.thresholds.ignore.contains(rule.as_str())
-                || self.is_unattended && needs_judgment(rule)
-        };
+        let is_ignored = |rule: RuleId| self.thresholds.ignore.contains(rule.as_str());
         let enabled_rules = || RULES.iter().enumerate().filter(|(_, rule)| !is_ignored(rule.id));
         let mut findings: RuleFindings = Vec::new();
         match &subject {
@@ -398,6 +398,9 @@ impl Triage {
                     }
                 }
             }
+        }
+        if self.is_unattended {
+            findings.retain(|(at, finding)| !needs_judgment(RULES[*at].id, finding));
         }
         self.schedule(&subject, context.clock.take_next_check());
         // When a node has disk space again, re-evaluate the services that were failing on it.
@@ -667,9 +670,10 @@ fn fingerprint(problem: &Problem) -> String {
     format!("{} {} {cause}", problem.rule, problem.severity.as_str())
 }
 
-fn needs_judgment(rule: RuleId) -> bool {
+fn needs_judgment(rule: RuleId, finding: &Finding) -> bool {
     use RuleId::{DependencyFailing, ErrorsNew, ErrorsOnOneNode, LimitReached};
     matches!(rule, ErrorsNew | ErrorsOnOneNode | DependencyFailing | LimitReached)
+        && !finding.is_work_blocked
 }
 
 /// Evaluates all rules once, without history, and returns the problems with the worst first.

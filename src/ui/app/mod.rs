@@ -355,13 +355,19 @@ impl App {
         let shows_sites = is_shown && self.layers[index].screens.view == View::Sites;
         let sites = self.clusters[index].settings.thresholds.site_requests != SiteRequests::Never;
         let traffic = self.layers[index].screens.preview.needs_fresh_traffic();
-        let reads = BackgroundReads { connected_nodes: true, routes: shows_sites, sites, traffic };
+        let reads = BackgroundReads {
+            connected_nodes: true,
+            routes: shows_sites,
+            sites,
+            workers: true,
+            traffic,
+        };
         self.clusters[index].model.observer.read_in_background(reads);
         self.clusters[index].derive(now);
         if is_on_wall {
             let model = &mut self.clusters[index].model;
             model.site_traffic.refresh(model.observer.store());
-            if model.observer.has_site_problem() {
+            if model.observer.has_problem_to_trace() {
                 self.clusters[index].follow_up();
             }
         }

@@ -19,6 +19,12 @@ const MINUTE: i64 = 60_000_000_000;
 const MISSED_INTERVALS: i64 = 8;
 /// The number of occurrences, over at least a minute, that make a line steady.
 const MIN_STEADY_COUNT: u64 = 10;
+/// The shortest time without a line or an error from which its absence means anything.
+const MIN_ABSENCE: i64 = MINUTE / 4;
+/// The same time in usual intervals, where another line supports the conclusion.
+const MIN_MISSED_INTERVALS: i64 = 3;
+/// The lines about one job can lie this far apart.
+const JOB_DURATION: i64 = MINUTE / 60;
 
 /// The part of the period that the logs of a service cover.
 #[derive(Clone, Copy, Debug, Default)]
@@ -149,6 +155,49 @@ impl ServiceErrors {
         let is_routine = line.is_part_of_restart
             && !(is_error && (line.novelty == Novelty::New || self.continues(line, run)));
         (was_absent && !is_routine).then_some(run)
+    }
+
+    /// Returns true if the log shows that `error` was absent before its current episode.
+    pub(super) fn shows_onset(&self, error: &LoggedError) -> bool {
+        self.new_run(error).is_some() || self.has_displaced_work(error)
+    }
+
+    fn ordinary_lines(&self) -> impl Iterator<Item = &Recurrence> {
+        self.lines().filter(|line| line.kind == GroupKind::Info).map(|line| &line.recurrence)
+    }
+
+    /// Returns true if an ordinary line was logged steadily until `error` took its place.
+    pub(super) fn has_displaced_work(&self, error: &LoggedError) -> bool {
+        let error = &error.recurrence;
+        let end = self.period.end().nanos();
+        // The error would have occurred in a period of this length if it had always been there.
+        let lead = (MIN_MISSED_INTERVALS * error.usual_interval()).max(MINUTE / 6);
+        self.ordinary_lines().any(|line| {
+            let (Some(run), [_, _, .., last]) = (line.runs().first(), line.times()) else {
+                return false;
+            };
+            let max_pause = (MIN_MISSED_INTERVALS * line.usual_interval()).max(MIN_ABSENCE);
+            run.first <= last - lead
+                && end - last > max_pause
+                && !error.occurs_within(last - lead..=last - JOB_DURATION)
+                && error.occurs_within(last - JOB_DURATION..=last + max_pause.max(lead))
+                && !self.traffic.has_success_since(last + max_pause)
+        })
+    }
+
+    /// Returns true if `error` is overdue, and an ordinary line has taken its place. That shows the
+    /// end of a slow series much sooner than its absence alone.
+    pub(super) fn has_work_resumed(&self, error: &LoggedError) -> bool {
+        let error = &error.recurrence;
+        let [.., third_last, previous, last] = *error.times() else { return false };
+        let end = self.period.end().nanos();
+        // The pauses between retries often grow.
+        let interval = error.usual_interval().max(last - previous);
+        end - last > (MIN_MISSED_INTERVALS * interval).max(MIN_ABSENCE)
+            && self.ordinary_lines().any(|line| {
+                line.occurs_within(last + JOB_DURATION..=end)
+                    && !line.occurs_within(third_last..=last)
+            })
     }
 
     fn describe_new(&self, line: &LoggedError, run: Run) -> Observation {

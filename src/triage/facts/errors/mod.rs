@@ -10,6 +10,7 @@ mod line_changes;
 pub(crate) mod query;
 pub(crate) mod report;
 mod rows;
+mod sample;
 mod tally;
 pub(crate) mod trigger;
 
@@ -18,5 +19,6 @@ pub use coverage::Coverage;
 pub use query::{ErrorQuery, LogScan, TaskLog, health_paths};
 pub use report::{LoggedError, ServiceErrors, UnreadLog};
 pub use rows::{MAX_LISTED_PATHS, MIN_MESSAGE_COLUMNS, ranked};
+pub use sample::SampleQuery;
 pub use tally::ErrorTally;
 pub use trigger::Trigger;

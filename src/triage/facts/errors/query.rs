@@ -63,6 +63,8 @@ pub struct LogScan {
     pub failure: Option<String>,
     /// The time of the last line that was read.
     pub newest: Option<Timestamp>,
+    /// The approximate size of the response.
+    pub bytes: usize,
     /// True if the lines before `oldest` were skipped or have been rotated away.
     pub is_sample: bool,
     /// True if the whole period was requested, but its start seems to have been rotated away.

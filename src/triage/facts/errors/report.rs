@@ -13,7 +13,10 @@ use skep_cluster::{
 };
 
 use super::{Baseline, BaselineGap, Novelty, Trigger, line_changes::LogReach};
-use crate::facts::sites::{Traffic, traffic::RATE_LIMITED};
+use crate::facts::{
+    periods::NEW_ERROR_PERIOD,
+    sites::{Traffic, traffic::RATE_LIMITED},
+};
 
 /// The number of occurrences from which an error can count as recurring.
 pub(crate) const MIN_RECURRENCES: u64 = 3;
@@ -155,6 +158,7 @@ impl ServiceErrors {
             error.keeps_occurring(&period)
                 && !error.recurrence.has_ceased(end.nanos())
                 && error.trigger == Trigger::Unknown
+                && !self.has_work_resumed(error)
         };
         let is_evidence = |error: &&LoggedError| error.trigger != Trigger::Skep;
         let mut errors = Vec::from_iter(self.errors.iter().filter(is_evidence));
@@ -170,6 +174,7 @@ impl ServiceErrors {
             (!keeps_occurring(w), w.count < 2, Reverse(w.recurrence.resumed_at()))
         });
         warnings.truncate(MAX_ERRORS_AS_EVIDENCE);
+        let is_release_recent = self.released_at.is_some_and(|at| at.age(end) < NEW_ERROR_PERIOD);
         let to_evidence = |error: &LoggedError| RunningError {
             peer: (!error.kind.is_request())
                 .then(|| host_in(&error.example).or(error.outer_host.clone()))
@@ -186,6 +191,9 @@ impl ServiceErrors {
             first: error.first,
             last: error.last,
             keeps_occurring: keeps_occurring(error),
+            is_triggered: error.trigger != Trigger::Unknown,
+            has_onset: is_release_recent && error.is_new() || self.shows_onset(error),
+            has_displaced_work: self.has_displaced_work(error),
             new_since: self.released_at.filter(|_| error.is_new()),
             only_on: error.only_on.clone(),
         };
@@ -194,6 +202,13 @@ impl ServiceErrors {
         let has_undated_error = self.reach.sampled_since.is_none()
             && self.released_at.is_some_and(|at| at < start)
             && self.new_errors().any(|error| keeps_occurring(error) && error.trend[0] > 0);
+        // A service that logs nothing but such an error may have stopped working long ago.
+        let has_only_errors = self.infos.is_empty() && self.requests == 0;
+        let has_undated_blocker = self.reach.sampled_since.is_none()
+            && has_only_errors
+            && self.errors.iter().any(|error| {
+                keeps_occurring(error) && error.trend[0] > 0 && error.stated().kind.is_some()
+            });
         RecentErrors {
             sampled_since: self.reach.sampled_since,
             moment: self.reach.moment,
@@ -201,7 +216,9 @@ impl ServiceErrors {
             observations: [self.line_changes(), requests.observations].concat(),
             release_line: self.release_line(),
 
-            may_have_failed_earlier: has_undated_error || self.traffic.may_have_failed_earlier(end),
+            may_have_failed_earlier: has_undated_error
+                || has_undated_blocker
+                || self.traffic.may_have_failed_earlier(end),
 
             errors: errors.into_iter().map(to_evidence).collect(),
             warnings: warnings.into_iter().map(to_evidence).collect(),

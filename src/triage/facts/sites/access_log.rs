@@ -24,6 +24,9 @@ const MAX_LINES: usize = 10_000;
 /// Logs that are busier than this are sampled.
 const MAX_LINES_PER_SECOND: f64 = 500.0;
 const MIN_LINES: usize = 200;
+/// The number of lines in a short reading of one service, and the minimum for each of its tasks.
+const SHORT_LINES: usize = 40;
+const MIN_SHORT_LINES: usize = 15;
 /// The number of older requests beyond which only a sample of them is kept.
 const MAX_OLD_REQUESTS: usize = 10_000;
 const MAX_INCIDENT_TIME: Duration = Duration::from_secs(24 * 3_600);
@@ -35,6 +38,8 @@ pub struct AccessLogQuery {
     pub query: ErrorQuery,
     /// The maximum number of lines for each of the query's logs.
     pub limits: Vec<usize>,
+    /// True if the reading is limited to the last few lines.
+    pub is_short: bool,
     previous: Option<Arc<AccessLog>>,
     /// The start of the requests to keep.
     since: Timestamp,
@@ -50,6 +55,7 @@ impl AccessLogQuery {
         Self {
             query,
             limits,
+            is_short: false,
             previous: None,
             since,
             complete_since: store.fully_logged_since(service),
@@ -91,10 +97,18 @@ impl AccessLogQuery {
         Self {
             query,
             limits,
+            is_short: false,
             previous: previous.cloned(),
             since,
             complete_since: store.fully_logged_since(service),
         }
+    }
+
+    /// Limits the reading to the last few lines, which are enough to notice an outage.
+    #[must_use]
+    pub fn shortened(self) -> Self {
+        let limit = (SHORT_LINES / self.limits.len().max(1)).max(MIN_SHORT_LINES);
+        Self { limits: vec![limit; self.limits.len()], is_short: true, ..self }
     }
 
     /// Adds the scan of each log, with its number of lines, to the requests that were known.
@@ -104,6 +118,12 @@ impl AccessLogQuery {
         own: &[OwnRequest],
         cost: Duration,
     ) -> AccessLog {
+        let mut sample = self.query.sample_of(&scans);
+        // A reading for a view or an incident says little about the size of a regular one.
+        if !self.is_short {
+            sample.usual_bytes = sample.bytes * SHORT_LINES / sample.lines.max(SHORT_LINES);
+        }
+
         let (mut requests, mut tasks) = self.known_requests();
         let (start, now) = self.query.period.clone().into_inner();
         let mut unread = Vec::new();
@@ -165,7 +185,7 @@ impl AccessLogQuery {
         for group in own_requests.values() {
             requests.entry(*group).or_default();
         }
-        AccessLog { summary, requests, names: traffic.names, tasks, own_requests, cost }
+        AccessLog { summary, requests, names: traffic.names, tasks, own_requests, sample, cost }
     }
 
     /// Removes each of skep's requests, unless an earlier reading has done so.

@@ -64,6 +64,8 @@ impl<'s> Signals<'s> {
             outcome != RequestOutcome::Succeeded && !was_served(&check)
         });
         let failure_cause = is_unsuccessful.then(|| faulty_service(store, site)).flatten();
+        let has_no_task = site.is_log_only && store.tally(&site.service).running == 0;
+        let failure_cause = failure_cause.or(has_no_task.then_some(&site.service));
         Self {
             request,
             log: route.and_then(|route| LogSignal::read(store, site, route, now)),

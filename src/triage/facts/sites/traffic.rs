@@ -260,7 +260,7 @@ impl Traffic {
         is_last_recent || self.has_success_since(at)
     }
 
-    fn has_success_since(&self, at: i64) -> bool {
+    pub(crate) fn has_success_since(&self, at: i64) -> bool {
         self.since(at).iter().any(|request| has_succeeded(request) && self.is_usual(request))
     }
 }

@@ -279,11 +279,29 @@ fn draw_last_hour(cluster: &Cluster, label_width: u16, area: Rect, buf: &mut Buf
             without_variable_values(&change.description)
         ));
     }
+    let legend = draw_log_age(cluster, legend, buf);
     let summary =
         cluster.model.names.fit_message(&text::clean(&parts.join("  ")), legend.width.into());
     // Cutting between words would drop a long name altogether.
     let summary = text::truncate(&summary, legend.width.into()).into_owned();
     Line::styled(summary, cluster.style(Slot::Dim)).render(legend, buf);
+}
+
+/// Draws the age of the oldest log reading at the right of `area`. Returns the rest of the area.
+fn draw_log_age(cluster: &Cluster, area: Rect, buf: &mut Buffer) -> Rect {
+    let Some(coverage) = cluster.model.live().watch_coverage(cluster.manager_now()) else {
+        return area;
+    };
+    // Whole minutes keep an idle wall from being redrawn every second.
+    let mut text = format!("logs <{}m old", coverage.max_age.as_secs() / 60 + 1);
+    if coverage.unread > 0 {
+        text += &format!(", {} unread", coverage.unread);
+    }
+
+    let width = Constraint::Length(text::width(&text) as u16);
+    let [rest, own] = Layout::horizontal([Constraint::Fill(1), width]).spacing(2).areas(area);
+    Line::styled(text, cluster.style(Slot::Dim)).render(own, buf);
+    rest
 }
 
 /// Returns the latest change since `from`. That is the journal's `recorded` one, unless a service
