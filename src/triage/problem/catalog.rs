@@ -264,6 +264,9 @@ rules! {
     StuckStarting = "stuck-starting", Waiting, Warning, Cause, 0,
         "tasks are stuck in `starting` because the health check has not passed or the container \
          has not started";
+    HealthCheckPending = "health-check-pending", Waiting, Warning, Cause, 0,
+        "a service that was serving has had no running task for a minute, because its health \
+         check has a long interval";
 
     ManagersEven = "managers-even", Manager, Advice, Advice, 20,
         "an even number of managers, which adds no fault tolerance";

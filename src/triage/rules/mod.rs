@@ -139,6 +139,7 @@ pub(super) fn check_of(id: RuleId) -> Check {
         RuleId::StuckAssigned => Check::Service(stuck::assigned),
         RuleId::StuckPreparing => Check::Service(stuck::preparing),
         RuleId::StuckStarting => Check::Service(stuck::starting),
+        RuleId::HealthCheckPending => Check::Service(stuck::health_check_pending),
         RuleId::ManagersEven => Check::Swarm(managers::even_count),
         RuleId::NodeNeverJoined => Check::Node(nodes::never_joined),
         RuleId::ManagerSingle => Check::Swarm(managers::single_manager),

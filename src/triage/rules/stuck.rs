@@ -1,9 +1,9 @@
 //! Rules for tasks that are stuck before `running`. The states in order are new, allocated,
 //! pending, assigned, accepted, preparing, ready and starting (swarmkit `api/types.proto`).
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
-use skep_base::text::{name_list, pluralize};
+use skep_base::text::{format_duration_exact, name_list, pluralize};
 use skep_cluster::{Node, NodeState, Task, TaskHealthCheck, TaskState};
 
 use super::health::with_check_diagnosis;
@@ -109,7 +109,8 @@ pub fn preparing(s: &ServiceContext<'_>) -> Option<Finding> {
 /// Explains tasks stuck in `starting` beyond both the threshold and their health check's own time
 /// limit. Either the container has not started or its health check has not passed.
 pub fn starting(s: &ServiceContext<'_>) -> Option<Finding> {
-    let tasks = stuck_tasks(s, &[TaskState::Starting]);
+    let mut tasks = stuck_tasks(s, &[TaskState::Starting]);
+    tasks.retain(|task| pending_interval(s, task).is_none());
     if tasks.is_empty() {
         return None;
     }
@@ -135,6 +136,26 @@ pub fn starting(s: &ServiceContext<'_>) -> Option<Finding> {
         .remedy(Remedy::Tasks, "inspect the tasks")
         .remedy(Remedy::Logs, "read the startup output");
     Some(with_check_diagnosis(finding, s, &tasks).tasks(s.cx, tasks))
+}
+
+/// Returns the interval of the health check, if it has to pass before `task` is checked.
+fn pending_interval(s: &ServiceContext<'_>, task: &Task) -> Option<Duration> {
+    let (interval, since) = s.blocking_health_interval(task)?;
+    (!s.cx.has_elapsed(since, interval)).then_some(interval)
+}
+
+/// Explains an outage in which the new tasks only wait for their first health check.
+pub fn health_check_pending(s: &ServiceContext<'_>) -> Option<Finding> {
+    let mut tasks = stuck_tasks(s, &[TaskState::Starting]);
+    tasks.retain(|task| pending_interval(s, task).is_some());
+    let interval = format_duration_exact(pending_interval(s, tasks.first()?)?);
+    let finding = Finding::cause(format!("waiting for a health check that runs every {interval}"))
+        .explanation(
+            "A task gets no requests until its health check has passed, and the first check runs \
+             only after one interval.",
+        )
+        .remedy(Remedy::Edit, "shorten the interval of the health check (--health-interval)");
+    Some(finding.tasks(s.cx, tasks))
 }
 
 /// Returns true if `task` is waiting for its node's engine. A starting task counts only if it has

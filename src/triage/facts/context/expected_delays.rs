@@ -19,8 +19,54 @@ use crate::facts::error_class::{ErrorClass, classify};
 const UNSCHEDULABLE_GRACE: Duration = Duration::from_secs(3);
 /// The time within which a task that ran out of disk space is retried.
 const DISK_FULL_RETRY: Duration = Duration::from_secs(10);
+/// How long a service that was serving may be without a task, only because its health check is rare.
+const HEALTH_INTERVAL_GRACE: Duration = Duration::from_secs(60);
+/// The first engine that can check more often during the start period.
+const FIRST_ENGINE_WITH_START_INTERVAL: u32 = 25;
 
 impl ServiceContext<'_> {
+    /// Returns the interval of the health check, and since when `task` has been waiting for it, if
+    /// that interval keeps a service down that was serving.
+    pub fn blocking_health_interval(&self, task: &Task) -> Option<(Duration, Timestamp)> {
+        let TaskHealthCheck::Defined(check) = task.spec.health else { return None };
+        let is_job = self.service.mode.is_job() || self.service.is_cron_job();
+        let is_blocking = task.state == TaskState::Starting
+            && check.interval > HEALTH_INTERVAL_GRACE
+            && self.running.is_empty()
+            && !is_job
+            && self.has_replaced_serving_task(task);
+        if !is_blocking {
+            return None;
+        }
+
+        let node = task.node.as_ref().and_then(|id| self.cx.store.node(id));
+        let has_start_interval =
+            node.and_then(Node::engine_major) >= Some(FIRST_ENGINE_WITH_START_INTERVAL);
+        let delay = if has_start_interval { check.start_period } else { Duration::ZERO };
+        Some((check.interval, task.since.or(task.created)?.saturating_add(delay)))
+    }
+
+    /// Returns true if a task of the service was running until `task` took its place.
+    fn has_replaced_serving_task(&self, task: &Task) -> bool {
+        let Some(created) = task.created else { return false };
+        let max_gap = self.cx.thresholds.grace.saturating_add(task.spec.restart.delay);
+        let has_served = |old: &Task| {
+            // The state of a stopped task doesn't show whether its own first check had passed.
+            let first_check = match old.spec.health {
+                TaskHealthCheck::Defined(check) => check.interval,
+                TaskHealthCheck::Inherited | TaskHealthCheck::Disabled => Duration::ZERO,
+            };
+            let lifetime = old.created.zip(old.since).map(|(from, to)| from.age(to));
+            old.container.is_some() && !old.never_started() && lifetime > Some(first_check)
+        };
+        // A completed task was a run of a periodic job.
+        let ended = |old: &&&Task| old.state.is_terminal() && old.state != TaskState::Complete;
+        let mut earlier = self.tasks().iter().filter(ended);
+        let has_stopped_one = earlier
+            .any(|old| has_served(old) && old.since.is_some_and(|end| end.age(created) <= max_gap));
+        has_stopped_one || !self.lost.is_empty()
+    }
+
     /// Returns true if a waiting task's error is unlikely to clear on its own. Resource and port
     /// conflicts often clear shortly after the previous task stops.
     pub fn has_persistent_error(&self, task: &Task) -> bool {
@@ -61,6 +107,12 @@ impl ServiceContext<'_> {
     /// Returns true if a waiting task has been in its state for too long. The limit allows for
     /// image pulls, health check intervals and the restart delay.
     pub fn is_late(&self, task: &Task) -> bool {
+        if let Some((_, since)) = self.blocking_health_interval(task)
+            && self.cx.has_elapsed(since, HEALTH_INTERVAL_GRACE)
+        {
+            return true;
+        }
+
         let thresholds = self.cx.thresholds;
         let since = task.since.or(task.created);
         let (since, limit) = match &task.state {
