@@ -26,7 +26,7 @@ use super::{
     LogAccess, connect_and_probe,
     logs::{ends::read_log_tail, errors::ErrorReader, follow::NODE_NOT_RESPONDING},
     node_permits::NodePermits,
-    sites::read_site,
+    sites::{read_port, read_site},
 };
 use crate::access::{clock::wall_clock, nodes::sockets::read_sockets, panics::catch_panic};
 
@@ -165,6 +165,9 @@ impl Collector {
                     read_site(&self.access, *query).await
                 };
                 timeout_at(self.deadline, test).await.ok()
+            }
+            EvidenceRequest::Port(query) => {
+                timeout_at(self.deadline, read_port(&self.access, *query)).await.ok()
             }
             EvidenceRequest::EarlierResponses => {
                 Some(Reading::EarlierResponses(self.access.own_requests.earlier_responses().await))

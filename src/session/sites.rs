@@ -14,13 +14,16 @@ use skep_cluster::{
 };
 use skep_engine::{Engine, LogRequest};
 use skep_state::SentRequest;
-use skep_triage::{checks::reach::TargetUrl, evidence::SiteQuery};
+use skep_triage::{
+    checks::reach::TargetUrl,
+    evidence::{PortQuery, SiteQuery},
+};
 use tokio::time::{sleep, timeout};
 
 use super::{
     LogAccess,
     logs::ends::read_last_lines,
-    reach::request::{address_of, get_unverified},
+    reach::request::{address_of, get_unverified, open},
 };
 
 /// The pause before a server error is confirmed, so that a single hiccup can pass.
@@ -41,6 +44,16 @@ pub(super) async fn read_site(access: &LogAccess, mut query: SiteQuery) -> Readi
         }
     }
     Reading::Site(query.site.address, own)
+}
+
+/// Opens a connection to a published port, and closes it without sending anything.
+pub(super) async fn read_port(access: &LogAccess, query: PortQuery) -> Reading {
+    let manager = access.manager.connector();
+    let result = match address_of(manager, &query.node, query.is_manager) {
+        Ok(ip) => open(manager, SocketAddr::new(ip, query.address.port)).await.map(drop),
+        Err(error) => Err(error),
+    };
+    Reading::Port(query.address, result)
 }
 
 /// Returns the site's response. It is a failure only if two requests have failed.

@@ -20,7 +20,7 @@ use super::{
     ContainerExit, DataKind, NodeId, Service, ServiceId, SpecSecrets, Store, Task, TaskId,
     Timestamp,
     hosts::{HostReading, Machine, OutageCause},
-    sites::{EarlierResponse, ForwardedRequests, RequestResult},
+    sites::{EarlierResponse, ForwardedRequests, RequestError, RequestResult},
     volumes::VolumeCopy,
     wiring::{ProxyFiles, SocketCheck},
 };
@@ -65,11 +65,28 @@ pub enum Reading {
         result: RequestResult,
     },
     EarlierResponses(Vec<EarlierResponse>),
+    /// The result of opening a connection to a published port.
+    Port(PortAddress, Result<(), RequestError>),
     ProxyFiles(ServiceId, Box<ProxyFiles>),
     /// The connections and the limits of a running task.
     Vitals(TaskId, Result<Box<Vitals>, String>),
     /// A node's disks and memory, and the times at which it has killed a process in each task.
     Resources(NodeId, Option<Arc<Machine>>, Vec<(TaskId, Timestamp)>),
+}
+
+/// A published TCP port of a service, on one node.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct PortAddress {
+    pub service: ServiceId,
+    pub node: NodeId,
+    pub port: u16,
+}
+
+/// The latest result of opening a connection to a published port.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PortCheck {
+    pub result: Result<(), RequestError>,
+    pub at: Timestamp,
 }
 
 /// The end of a task's log, with its credentials masked.
@@ -211,6 +228,7 @@ pub(super) struct ServiceEvidence {
     sockets: Option<(SocketCheck, Timestamp)>,
     errors: Option<RecentErrors>,
     sample: Option<LogSample>,
+    ports: HashMap<PortAddress, PortCheck>,
     vitals: Vec<TaskVitals>,
     memory_kills: Vec<(TaskId, Timestamp)>,
 }
@@ -300,6 +318,12 @@ impl Store {
             Reading::FailedPath { site, path, result } => {
                 self.record_site(site, result, Some(path), at)
             }
+            Reading::Port(address, result) => {
+                if let Some(evidence) = self.evidence_to_update(&address.service) {
+                    evidence.ports.retain(|_, known| known.at.age(at) < EVIDENCE_VALIDITY);
+                    evidence.ports.insert(address, PortCheck { result, at });
+                }
+            }
             Reading::EarlierResponses(responses) => {
                 self.earlier_responses = responses;
                 self.dirty.swarm = true;
@@ -355,6 +379,10 @@ impl Store {
         let (check, read_at) = self.evidence.get(&service.id)?.sockets.as_ref()?;
         let container = self.representative_task(service)?.container.as_ref()?;
         (check.query.container == *container).then_some((check, *read_at))
+    }
+
+    pub fn port_check(&self, address: &PortAddress) -> Option<&PortCheck> {
+        self.evidence.get(&address.service)?.ports.get(address)
     }
 
     pub fn recent_errors(&self, service: &ServiceId) -> Option<&RecentErrors> {

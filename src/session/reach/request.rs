@@ -103,7 +103,7 @@ pub(crate) fn address_of(
 }
 
 /// Connects to `address`, and tells a closed port from a path that only skep can't use.
-async fn open(manager: &Connector, address: SocketAddr) -> Result<Tunnel, RequestError> {
+pub(crate) async fn open(manager: &Connector, address: SocketAddr) -> Result<Tunnel, RequestError> {
     let error = match timeout(CONNECT_TIMEOUT, manager.open_tunnel(address)).await {
         Ok(Ok(tunnel)) => return Ok(tunnel),
         Ok(Err(error)) => error,

@@ -23,7 +23,7 @@ pub use self::{
     investigation::{BACKGROUND_TIME_LIMIT, BackgroundReads, Batch, Investigation, Situation},
     needs::evidence_task,
     request::{EvidenceKey, EvidenceRequest, MAX_TASK_OUTPUTS},
-    sites::SiteQuery,
+    sites::{PortQuery, SiteQuery},
 };
 use crate::facts::periods::RECENT_PERIOD;
 

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use skep_cluster::{
     NodeId, Period, ServiceId, Task, TaskId, Timestamp,
+    evidence::PortAddress,
     hosts::{HostQuery, HostReading, Liveness, Login, Outage},
     sites::{ProxyFileQuery, is_failure},
     wiring::{ProxyFiles, SocketQuery},
 };
 
-use super::{SiteQuery, Situation};
+use super::{PortQuery, SiteQuery, Situation};
 use crate::facts::{
     errors::{ErrorQuery, SampleQuery},
     periods::RECOVERY_TIME,
@@ -52,6 +53,7 @@ pub enum EvidenceRequest {
     /// The newest lines of one task.
     LogSample(Box<SampleQuery>),
     Site(Box<SiteQuery>),
+    Port(Box<PortQuery>),
     /// The responses that sites have sent to earlier runs.
     EarlierResponses,
     ProxyFiles(Box<ProxyFileQuery>, Login),
@@ -83,6 +85,7 @@ pub enum EvidenceKey {
     AccessLog(ServiceId),
     LogSample(ServiceId),
     Site(String),
+    Port(PortAddress),
     EarlierResponses,
     ProxyFiles(ServiceId),
     Vitals(TaskId),
@@ -107,6 +110,7 @@ impl EvidenceRequest {
             }
             Self::AccessLog(reading) => EvidenceKey::AccessLog(reading.query.service.clone()),
             Self::LogSample(sample) => EvidenceKey::LogSample(sample.query.service.clone()),
+            Self::Port(query) => EvidenceKey::Port(query.address.clone()),
             Self::Site(query) => EvidenceKey::Site(query.site.address.clone()),
             Self::EarlierResponses => EvidenceKey::EarlierResponses,
             Self::ProxyFiles(query, _) => EvidenceKey::ProxyFiles(query.service.clone()),
@@ -182,6 +186,7 @@ impl EvidenceKey {
             Self::AccessLog(_) | Self::LogSample(_) => {
                 (MAX_SITES, Duration::from_secs(3), Vec::new())
             }
+            Self::Port(_) => (MAX_SITES, SUSPECT_PAUSE, Vec::new()),
             Self::EarlierResponses => (1, Duration::MAX, Vec::new()),
             Self::ProxyFiles(proxy) => {
                 let has_failed = cx.store.proxy_files(proxy).is_some_and(ProxyFiles::is_unreadable);

@@ -5,6 +5,7 @@ use std::collections::{HashMap, HashSet};
 use skep_base::sort::SharedSort;
 use skep_cluster::{
     Node, PublishMode, ServiceId, Store,
+    evidence::PortAddress,
     sites::{Response, SiteCheck, is_failure},
     wiring::Site,
 };
@@ -25,6 +26,24 @@ pub struct SiteQuery {
     pub logged_names: Vec<String>,
     /// Another path to request, because the user has asked about it.
     pub asked_path: Option<String>,
+}
+
+/// One connection to a published port, over which nothing is sent.
+#[derive(Clone, Debug)]
+pub struct PortQuery {
+    pub address: PortAddress,
+    pub node: Node,
+    /// True if `node` is the manager that skep is connected to.
+    pub is_manager: bool,
+}
+
+impl PortQuery {
+    /// Returns the query, or `None` if the node is unknown.
+    pub(crate) fn new(address: PortAddress, store: &Store) -> Option<Self> {
+        let node = store.node(&address.node)?.clone();
+        let is_manager = node.id.as_str() == &*store.info().manager_id;
+        Some(Self { address, node, is_manager })
+    }
 }
 
 impl SiteQuery {

@@ -156,7 +156,14 @@ impl ReleaseCheck {
         self.watch.report().filter(|report| *report.period.end() >= end)
     }
 
-    fn has_final_ports(&self, end: Timestamp) -> bool {
+    /// Returns true if the sockets show that a port that was open before the release is closed.
+    pub(super) fn has_closed_port(&self) -> bool {
+        self.ports.iter().any(|(address, (port, state))| {
+            matches!(state, PortState::Closed(_)) && self.was_served(address, *port)
+        })
+    }
+
+    pub(super) fn has_final_ports(&self, end: Timestamp) -> bool {
         self.are_ports_open() || !self.is_reading_sockets && self.sockets_queried_at >= Some(end)
     }
 

@@ -105,7 +105,9 @@ impl FollowedRequests {
         }
         let converged_at = self.watch.converged_at().filter(|at| at.age(now) < WATCH_AFTER_END);
         let Some(converged_at) = converged_at else { return Vec::new() };
-        let faults = self.watch.faults(store, converged_at.saturating_add(MIN_FAULT_TIME));
+        let decisive_from = converged_at.saturating_add(MIN_FAULT_TIME);
+        let mut faults = self.watch.faults(store, decisive_from);
+        faults.extend(self.watch.closed_ports(store, decisive_from));
         self.verdict = if faults.is_empty() {
             RequestVerdict::NoFaults(self.watch.comparisons(now))
         } else {

@@ -11,6 +11,7 @@
 
 mod check;
 mod followed;
+mod port_watch;
 mod read;
 mod request_watch;
 mod site_comparison;

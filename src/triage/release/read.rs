@@ -7,7 +7,7 @@ use crate::{evidence::EvidenceRequest, facts::errors::ErrorQuery};
 
 /// A read that is due. The front end passes it to its session, and records the result.
 pub enum ReleaseRead {
-    /// Requests to sites. Their responses go into the store.
+    /// Requests to sites, and connections to ports. Their responses go into the store.
     Sites(Vec<EvidenceRequest>),
     AccessLogs(Vec<ErrorQuery>),
     Errors(Vec<ErrorQuery>),

@@ -17,6 +17,7 @@ use skep_cluster::{
 
 use super::{
     SiteVerdict,
+    port_watch::PortWatch,
     site_comparison::{SiteComparison, TIMED_REQUESTS},
 };
 use crate::{
@@ -41,6 +42,7 @@ pub struct RequestWatch {
     changed: BTreeSet<ServiceId>,
     sends_requests: bool,
     sites: Vec<SiteComparison>,
+    ports: PortWatch,
     /// The sites that get no requests, each with the reason.
     skipped: BTreeMap<String, &'static str>,
     logs: BTreeMap<ServiceId, AccessLog>,
@@ -122,6 +124,7 @@ impl RequestWatch {
             changed: Default::default(),
             sends_requests,
             sites: Default::default(),
+            ports: Default::default(),
             skipped: Default::default(),
             logs: Default::default(),
             converged_at: Default::default(),
@@ -163,6 +166,15 @@ impl RequestWatch {
             if (is_known || may_lead_to_change) && !site.is_log_only {
                 self.add_site(site, !is_known, store, now);
             }
+        }
+
+        let changed = self.changed.iter().filter_map(|id| store.service(id));
+        for service in changed.filter(|_| self.sends_requests) {
+            let is_site = |port: u16| {
+                let mut entries = sites.iter().filter_map(|site| site.entry.as_ref());
+                entries.any(|e| e.front == service.id && e.port.published == u32::from(port))
+            };
+            self.ports.add(service, store, is_site);
         }
     }
 
@@ -230,6 +242,7 @@ impl RequestWatch {
         now: Timestamp,
     ) {
         self.converged_at = Some(now);
+        self.ports.start(store);
         self.add(changed, store, now);
         // Stop watching the sites that the release removed, but keep those whose route it broke.
         let is_removed = |site: &mut SiteComparison| {
@@ -247,6 +260,7 @@ impl RequestWatch {
 
     /// Takes the responses to [`Self::next_requests`] from `store`.
     pub fn collect_responses(&mut self, store: &Store) {
+        self.ports.collect_responses(store);
         for site in &mut self.sites {
             let check = store.wiring().site(&site.address).and_then(|site| store.site_check(site));
             if let Some(check) = check.filter(|c| site.requested_at.is_some_and(|at| c.at > at)) {
@@ -259,7 +273,7 @@ impl RequestWatch {
     pub fn next_requests(&mut self, store: &Store, now: Timestamp) -> Vec<EvidenceRequest> {
         self.collect_responses(store);
         let has_converged = self.converged_at.is_some();
-        let mut requests = Vec::new();
+        let mut requests = self.ports.next_requests(store, now);
         for site in &mut self.sites {
             let is_due = match site.after.last() {
                 _ if !has_converged => !site.has_baseline(),
@@ -329,6 +343,7 @@ impl RequestWatch {
 
     pub fn has_baseline(&self) -> bool {
         self.sites.iter().all(SiteComparison::has_baseline)
+            && self.ports.has_baseline()
             && self.logs.values().all(|log| log.before.is_some())
     }
 
@@ -342,7 +357,9 @@ impl RequestWatch {
     }
 
     pub fn is_complete(&self, end: Timestamp) -> bool {
-        self.are_sites_decided(end) && self.logs.values().all(|log| log.was_read_by(end))
+        self.are_sites_decided(end)
+            && self.ports.is_complete(end)
+            && self.logs.values().all(|log| log.was_read_by(end))
     }
 
     fn verdicts(
@@ -395,6 +412,24 @@ impl RequestWatch {
             })
         });
         sites.chain(logs).chain(callers).collect()
+    }
+
+    /// Returns the published ports that served before the release, and that still refused
+    /// connections at `end` or later.
+    pub fn closed_ports(&self, store: &Store, end: Timestamp) -> Vec<RequestFault> {
+        let faults = self.ports.closed(store, end).into_iter().map(|port| {
+            let verdict = SiteVerdict::Broken(format!("refuses connections on {}", port.nodes));
+            let kind = RequestFaultKind::Site(port.address, verdict);
+            RequestFault { service: port.service, kind, is_guess: false }
+        });
+        faults.collect()
+    }
+
+    /// Returns a clause that counts the published ports that still accept connections.
+    pub fn describe_open_ports(&self) -> Option<String> {
+        let count = self.ports.open_count();
+        (count > 0)
+            .then(|| pluralize(count, "port accepts connections", "ports accept connections"))
     }
 
     /// Returns true if a new `error` of `caller` keeps occurring, and is not about another host. A

@@ -198,7 +198,8 @@ impl Verification {
         }
 
         let middle = period.start().saturating_add(self.duration / 2);
-        let requests = self.requests.faults(store, middle);
+        let mut requests = self.requests.faults(store, middle);
+        requests.extend(self.closed_ports(store, *period.end()));
         let faults = self.checks.iter().map(|check| (check, check.faults(store, period)));
         let faults = Vec::from_iter(faults.filter(|(_, faults)| !faults.is_empty()));
         if !faults.is_empty() || requests.iter().any(RequestFault::justifies_rollback) {
@@ -228,6 +229,17 @@ impl Verification {
         })
     }
 
+    /// Returns the ports that refuse connections, unless the sockets of their service show the
+    /// reason or may still show it.
+    fn closed_ports(&self, store: &Store, end: Timestamp) -> Vec<RequestFault> {
+        let mut closed = self.requests.closed_ports(store, end);
+        closed.retain(|fault| {
+            let mut own = self.checks.iter().filter(|check| check.watch.service == fault.service);
+            own.any(|check| check.has_final_ports(end) && !check.has_closed_port())
+        });
+        closed
+    }
+
     /// Describes the sites and the access logs that could not be compared. The text is untrusted.
     pub fn request_gaps(&self, end: Timestamp) -> Vec<String> {
         self.requests.gaps(end)
@@ -242,11 +254,14 @@ impl Verification {
         let reports = self.checks.iter().filter_map(|check| check.final_report(end));
         let judged =
             reports.filter(|report| report.oldest.is_some() && report.novelty_gap().is_none());
+        let has_read_ports = self.checks.iter().any(|check| check.read_counts(end).1 > 0);
+        let mut requests = self.requests.comparisons(end);
+        requests.extend(self.requests.describe_open_ports().filter(|_| !has_read_ports));
         Some(Comparisons {
-            requests: self.requests.comparisons(end),
+            requests,
             is_still_failing: self.requests.is_still_failing(end),
             has_passing_errors: judged.map(|report| report.new_errors().next().is_some()).max(),
-            has_read_ports: self.checks.iter().any(|check| check.read_counts(end).1 > 0),
+            has_read_ports,
         })
     }
 }
