@@ -5,13 +5,17 @@ use std::{sync::Arc, time::Duration};
 
 use skep_cluster::{
     Disruption, DisruptionKind, EntryCategory, Mode, PastChange, Service, ServiceId, Store,
-    Subject, Task, Timestamp, scheduling::unmet_constraint,
+    Subject, Task, Timestamp, scheduling::unmet_constraint, wiring::ListenFault,
 };
 
-use super::{context::nanos, rollback::offer_rollback};
+use super::{
+    context::nanos,
+    onset_window::{ChangeKind, SpecChange},
+    rollback::offer_rollback,
+};
 use crate::problem::{
-    CauseEdge, Family, Fix, GRACE, Lead, Onset, PrecedingChange, Problem, Remedy, RuleId, Severity,
-    urgency::may_be_caused_by_dependency,
+    CauseEdge, Family, Fix, GRACE, Lead, Onset, PrecedingChange, Problem, Remedy, RuleId,
+    ServerFault, Severity, urgency::may_be_caused_by_dependency,
 };
 
 const MINUTE: i64 = 60 * 1_000_000_000;
@@ -346,6 +350,7 @@ pub(crate) fn annotate_with_changes(
     problem.preceding_change = before;
     let mut after = other.flatten();
     offer_rollback(store, problem, since, after.is_some());
+    blame_named_server(store, problem, since, after.as_ref());
     note_later_change(store, problem, since);
     if let Some(event) = after
         .take_if(|event| event.kind == DisruptionKind::Updated || !is_linked(store, problem, event))
@@ -382,6 +387,51 @@ pub(crate) fn annotate_with_changes(
         }
     }
     after
+}
+
+/// Replaces the client's change and its steps with those of the server that is named as the cause,
+/// unless the client's own release has broken the connection. `shown` is the change of another
+/// service that the problem already has.
+fn blame_named_server(
+    store: &Store,
+    problem: &mut Problem,
+    since: Onset,
+    shown: Option<&Disruption>,
+) {
+    let Some(CauseEdge::Server(id, fault)) = problem.caused_by.clone() else { return };
+    let client = problem.subject.service().and_then(|client| store.service(client));
+    let Some((client, server)) = client.zip(store.service(&id)) else { return };
+    // A server that is down has a problem of its own, and an update has to be ended in any case.
+    if fault == ServerFault::Down || problem.family() == Family::Update {
+        return;
+    }
+
+    let changed_at = store.spec_changed_at(server);
+    let change = changed_at.and_then(|at| SpecChange::of(server, store, at)).filter(|change| {
+        change.kind != ChangeKind::Created
+            && is_shortly_before(change.at, since, INDIRECT_CHANGE_WINDOW)
+    });
+    let is_unreachable = matches!(fault, ServerFault::NotListening(ListenFault::BoundAddress(_)));
+    let is_due_to_release = matches!(fault, ServerFault::NotListening(_))
+        && change.as_ref().is_some_and(|change| change.kind == ChangeKind::Released)
+        && (is_unreachable || changed_at > store.spec_changed_at(client));
+    let is_client_blamed = problem.remedies.iter().any(|(remedy, _)| *remedy == Remedy::Rollback);
+    if is_client_blamed && !is_due_to_release {
+        return;
+    }
+
+    if shown.is_none_or(|event| event.service != id) {
+        problem.preceding_change = change.map(|change| {
+            let PrecedingChange { at, text } = change.describe(server, store);
+            PrecedingChange { at, text: format!("{} {text}", server.name) }
+        });
+    }
+    if is_due_to_release {
+        problem.remedies.retain(|(remedy, _)| !matches!(remedy, Remedy::Rollback | Remedy::Update));
+        if server.can_roll_back() && !server.was_rolled_back() {
+            problem.fixes.insert(0, Fix::Rollback(id));
+        }
+    }
 }
 
 /// Returns the stop of the server that the problem's log names, while that server is stopped.
