@@ -1,6 +1,6 @@
 //! Rules that explain `no suitable node (…)` errors and show what each eligible node lacks.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use skep_base::{
     sort::SharedSort,
@@ -11,6 +11,7 @@ use skep_cluster::{
     scheduling::{
         blocked_replacement, constraint_key_and_value, supports_platform, unmet_constraint,
     },
+    volumes::{locate_data, started_tasks},
 };
 
 use crate::{
@@ -108,6 +109,45 @@ pub(super) fn unmet_constraints<'c>(constraints: &'c [Arc<str>], nodes: &[&Node]
     failing
 }
 
+/// The nodes on which a service has left its data. On any other node, it would start without it.
+struct DataHosts {
+    /// A clause such as `node3, which has the data`.
+    clause: String,
+    /// The sentence that warns about the other nodes.
+    warning: String,
+}
+
+impl DataHosts {
+    /// Returns `None` if the service stores nothing on a node, or has never run.
+    fn of(s: &ServiceContext<'_>) -> Option<Self> {
+        let store = s.cx.store;
+        let mount = s.service.local_volume().or_else(|| s.service.writable_bind_mount())?;
+        // A global service has its own data on every node, and an anonymous volume is always new.
+        if s.service.mode.is_global() || mount.source.is_empty() {
+            return None;
+        }
+        let is_vacant = |node: &&_| s.running.iter().all(|task| task.node.as_ref() != Some(*node));
+        let location = locate_data(s.service, store);
+        let mut nodes = BTreeSet::from_iter(location.current().filter(is_vacant));
+        let is_certain = nodes.len() == 1;
+        if nodes.is_empty() {
+            let used = started_tasks(s.service, store).filter_map(|task| task.node.as_ref());
+            nodes.extend(used.filter(is_vacant));
+        }
+        nodes.first()?;
+
+        let hosts = name_list(nodes.iter().map(|node| store.hostname(node)));
+        let clause = if is_certain {
+            format!("{hosts}, which has the data")
+        } else {
+            format!("the node that has the data (it has run on {hosts})")
+        };
+        let warning =
+            format!("On any other node, the service starts without its data in {}.", mount.source);
+        Some(Self { clause, warning })
+    }
+}
+
 /// Returns true if any of the constraints refers to a node label.
 fn uses_node_label(failing: &[&str]) -> bool {
     failing.iter().any(|c| c.to_ascii_lowercase().starts_with("node.labels."))
@@ -147,11 +187,21 @@ pub fn constraint(s: &ServiceContext<'_>) -> Option<Finding> {
     let constraints =
         if failing.is_empty() { "its constraints".to_owned() } else { failing.join(", ") };
     let mut found = finding(s, diagnosis, format!("no node meets {constraints}"))
-        .explanation("The scheduler only places tasks on nodes that meet every constraint.")
-        .remedy(Remedy::Update, "change the constraint");
-    if uses_node_label(&failing) {
-        found = found.remedy(Remedy::Node, "add the label to a node (labels)");
+        .explanation("The scheduler only places tasks on nodes that meet every constraint.");
+    let uses_label = uses_node_label(&failing);
+    if let Some(DataHosts { clause, warning }) = DataHosts::of(s) {
+        found.explanation = format!("{} {warning}", found.explanation);
+        if uses_label {
+            found = found.remedy(Remedy::Node, format!("add the label to {clause}"));
+        }
+        found = found.remedy(Remedy::Update, format!("make the constraint select {clause}"));
+    } else {
+        found = found.remedy(Remedy::Update, "change the constraint");
+        if uses_label {
+            found = found.remedy(Remedy::Node, "add the label to a node (labels)");
+        }
     }
+
     for node in nodes.iter().take(5) {
         for constraint in &failing {
             let (key, has) = constraint_key_and_value(constraint, node);
@@ -196,10 +246,12 @@ pub fn resources(s: &ServiceContext<'_>) -> Option<Finding> {
         _ => format!("no node has {} to reserve (best: {best})", format_resource(&kind, n)),
     };
     let found = finding(s, diagnosis, text);
-    let (remedy, description) = if nodes.iter().any(|node| node.capacity().get(&kind) >= n) {
-        (Remedy::Scale, "run fewer replicas, or add nodes")
+    let (remedy, description) = if let Some(data) = DataHosts::of(s) {
+        (Remedy::Node, format!("make room on {}", data.clause))
+    } else if nodes.iter().any(|node| node.capacity().get(&kind) >= n) {
+        (Remedy::Scale, "run fewer replicas, or add nodes".to_owned())
     } else {
-        (Remedy::Node, "add a node with enough capacity")
+        (Remedy::Node, "add a node with enough capacity".to_owned())
     };
     let mut found = if nodes.iter().any(|node| has_any(node)) {
         found
@@ -445,14 +497,20 @@ pub fn unavailable(s: &ServiceContext<'_>) -> Option<Finding> {
     options.extend(
         (!all_down && candidates.len() > 1).then_some("make the node active again (activate)"),
     );
-    options.extend(uses_node_label(&failing).then_some("add the label to another node"));
+    let data = DataHosts::of(s);
+    let may_move = data.is_none();
+    options
+        .extend((may_move && uses_node_label(&failing)).then_some("add the label to another node"));
     let mut found = finding(s, diagnosis, message)
         .explanation("A node only accepts new tasks when it is ready and active.");
+    if let Some(DataHosts { clause, warning }) = data {
+        found.explanation = format!("{} The service needs {clause}. {warning}", found.explanation);
+    }
     if !options.is_empty() {
         found = found.remedy(Remedy::Node, options.join(", or "));
     }
     // On another node, a local volume would be empty.
-    if !failing.is_empty() && s.service.local_volume().is_none() {
+    if !failing.is_empty() && may_move && s.service.local_volume().is_none() {
         found = found.remedy(Remedy::Update, "change the constraint");
     }
     if let [only] = candidates.as_slice() {
