@@ -19,11 +19,11 @@ use super::{
     sites::{SiteQuery, may_repeat, request_sites},
     suspects::{LogNeed, Suspects},
     traffic::{read_traffic, read_traffic_since},
-    watch::{Pace, confirm_suspects, read_in_turn, sample_log},
+    watch::{Pace, confirm_suspects, read_in_turn, sample_log, search_for_recovery},
 };
 use crate::{
-    facts::{errors::ErrorQuery, suspects::MAX_TRACES, upstream::servers_of},
-    problem::{Family, Problem, RuleId, Severity},
+    facts::{errors::ErrorQuery, upstream::servers_of},
+    problem::{Problem, RuleId, Severity},
 };
 
 /// The maximum number of logs that one round searches for errors.
@@ -160,21 +160,6 @@ pub(super) fn of_background_reads(plan: &mut Plan<'_>, reads: BackgroundReads, p
     if reads.sites && reads.workers {
         confirm_suspects(plan);
         search_for_recovery(plan);
-    }
-}
-
-/// Searches the logs whose errors are a problem. Only a new search can show that they have ended.
-fn search_for_recovery(plan: &mut Plan<'_>) {
-    let store = plan.cx.store;
-    let problems = open_problems(&plan.cx).filter(|problem| {
-        problem.severity > Severity::Advice
-            && problem.family() == Family::Log
-            && problem.logged_error.is_some()
-            && !problem.is_about_requests()
-    });
-    let services = problems.filter_map(|problem| store.service(problem.subject.service()?));
-    for service in services.take(MAX_TRACES) {
-        search_logs(plan, service, &Scope::default(), LogNeed::default());
     }
 }
 

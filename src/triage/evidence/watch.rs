@@ -6,29 +6,36 @@ use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 use skep_base::sort::SharedSort;
 use skep_cluster::{
     Service, Since, Store, Timestamp,
-    evidence::{RecentErrors, RunningError, SampledError},
+    evidence::{EVIDENCE_VALIDITY, RecentErrors, RunningError, SampledError},
+    logs::StatedError,
 };
 
 use super::{
     EvidenceKey, EvidenceRequest, Scope, Situation,
     investigation::Plan,
-    needs::search_logs,
+    needs::{open_problems, search_logs},
     suspects::LogNeed,
     traffic::{read_access_log, sources},
 };
-use crate::facts::{blocked_work::may_block_work, errors::SampleQuery, periods::RECENT_PERIOD};
+use crate::{
+    facts::{
+        blocked_work::may_block_work, errors::SampleQuery, periods::RECENT_PERIOD,
+        suspects::MAX_TRACES,
+    },
+    problem::{Family, Severity},
+};
 
 /// The shortest time between two regular readings of one service. It leaves time to confirm a fault
 /// within a minute.
 const MIN_PAUSE: Duration = Duration::from_secs(35);
-/// The requests that `watch docker service ls` sends in a minute, less those of idle polling.
-const REQUESTS_PER_MINUTE: u32 = 15;
-/// The same difference in bytes, which grows with the list of services.
-const BYTES_PER_MINUTE_AND_SERVICE: usize = 8_000;
+/// `watch docker service ls` sends 60 requests a minute, and idle polling needs over half of them.
+const REQUESTS_PER_MINUTE: u32 = 20;
+/// The share of the bytes that idle polling leaves. It grows with the list of services.
+const BYTES_PER_MINUTE_AND_SERVICE: usize = 6_000;
 /// How much unused time the readings may catch up on. An observer plans only every few seconds.
 const MAX_CREDIT: Duration = Duration::from_secs(4);
 /// The credit at the start, with which a small Swarm is read at once.
-const INITIAL_CREDIT: Duration = Duration::from_secs(40);
+const INITIAL_CREDIT: Duration = Duration::from_secs(30);
 /// The pause after which an access log without requests is read in full again.
 const EMPTY_LOG_PAUSE: Duration = Duration::from_secs(300);
 /// How long the log of a suspect is searched again and again after its error has begun.
@@ -57,11 +64,15 @@ impl Pace {
         if now < self.started_at {
             *self = Self::new(now);
         }
-        let credit =
-            if self.started_at.age(now) < INITIAL_CREDIT { INITIAL_CREDIT } else { MAX_CREDIT };
+        let credit = if self.is_start(now) { INITIAL_CREDIT } else { MAX_CREDIT };
         let earliest = Since::Ago(credit).resolve(now);
         let latest = now.saturating_add(RECENT_PERIOD);
         self.paid_until = self.paid_until.map(|at| at.clamp(earliest, latest));
+    }
+
+    /// Returns true if `at` lies in the first seconds, in which many logs are read at once.
+    fn is_start(&self, at: Timestamp) -> bool {
+        self.started_at.age(at) < MAX_CREDIT
     }
 
     fn has_room(&self, now: Timestamp) -> bool {
@@ -87,6 +98,7 @@ struct Turn<'s> {
     reads_access_log: bool,
     /// True for a service that users reach, or that has changed recently.
     is_preferred: bool,
+    is_due: bool,
     waited: Duration,
     requests: u32,
     /// The expected size of the responses.
@@ -115,8 +127,16 @@ impl<'s> Turn<'s> {
 
         let has_changed =
             store.spec_changed_at(service).is_some_and(|at| at.age(now) < RECENT_PERIOD);
+
+        // The logs that were read at the start would all be due at once, and the last of them would
+        // wait for two pauses. Their second readings are therefore spread over the first pause.
+        let was_read_at_start = |waited| pace.is_start(Since::Ago(waited).resolve(now));
+        let is_due = waited.is_none_or(|waited| {
+            waited >= MIN_PAUSE || was_read_at_start(waited) && !pace.is_start(now)
+        });
         Self {
             service,
+            is_due,
             reads_access_log,
             is_preferred: is_source || has_changed || !service.ports.is_empty(),
             waited: waited.unwrap_or(MIN_PAUSE + pace.started_at.age(now)),
@@ -145,7 +165,7 @@ pub(super) fn read_in_turn(plan: &mut Plan<'_>, pace: &mut Pace, includes_worker
     // The preferred services get at least two thirds of the turns, however few they are.
     let preferred = turns.iter().filter(|turn| turn.is_preferred).count();
     let weight = 2 * ((turns.len() - preferred) / preferred.max(1)).max(1);
-    turns.retain(|turn| turn.waited >= MIN_PAUSE && is_affordable(store, turn));
+    turns.retain(|turn| turn.is_due && is_affordable(store, turn));
     turns.shared_sort_by_key(|turn| {
         Reverse(turn.waited.as_millis() * if turn.is_preferred { weight as u128 } else { 1 })
     });
@@ -220,4 +240,39 @@ fn needs_another_search(seen: &SampledError, search: &RecentErrors) -> bool {
     let is_noise = |logged: &RunningError| logged.keeps_occurring || logged.is_triggered;
     let is_known = search.read_at >= seen.first_seen && alike().any(is_noise);
     seen.last_seen > search.read_at && !is_known
+}
+
+/// Searches the logs whose errors are a problem. Only a new search can show that they have ended.
+pub(super) fn search_for_recovery(plan: &mut Plan<'_>) {
+    let Situation { store, now, .. } = plan.cx;
+    let problems = open_problems(&plan.cx).filter(|problem| {
+        problem.severity > Severity::Advice
+            && problem.family() == Family::Log
+            && !problem.is_about_requests()
+    });
+    let services = problems.filter_map(|problem| {
+        let service = store.service(problem.subject.service()?)?;
+        is_worth_a_search(store, service, problem.logged_error.as_ref()?, now).then_some(service)
+    });
+    for service in services.take(MAX_TRACES) {
+        search_logs(plan, service, &Scope::default(), LogNeed::default());
+    }
+}
+
+/// A busy log is expensive to search, so it waits for a sample that lacks the `error`, or until
+/// its evidence is about to expire.
+fn is_worth_a_search(
+    store: &Store,
+    service: &Service,
+    error: &StatedError,
+    now: Timestamp,
+) -> bool {
+    let Some(search) = store.recent_errors(&service.id) else { return false };
+    let may_have_ended = store.log_sample(&service.id).is_some_and(|sample| {
+        let mut current = sample.errors.iter().filter(|seen| seen.last_seen == sample.read_at);
+        sample.read_at > search.read_at && !current.any(|seen| seen.error.is_like(error))
+    });
+    search.sampled_since.is_none()
+        || may_have_ended
+        || search.read_at.age(now) >= EVIDENCE_VALIDITY / 2
 }

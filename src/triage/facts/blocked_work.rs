@@ -23,7 +23,7 @@ pub(crate) fn may_block_work(store: &Store, service: &Service, error: &StatedErr
     match error.kind {
         Some(ErrorKind::DiskFull | ErrorKind::ReadOnly) => true,
         // The servers of a proxy are sites, which are judged by their requests.
-        _ if service.wiring.proxy.is_some() => false,
+        _ if is_proxy(store, service) => false,
         Some(kind) if kind.is_connection_failure() || kind.is_rejection() => {
             let servers = possible_servers(store, service, error);
             // The rules for its tasks decide whether the absence of a server is a problem.
@@ -83,6 +83,11 @@ fn possible_servers<'s>(
         error.kind.is_some_and(ErrorKind::is_rejection) && error.port >= Some(FIRST_EPHEMERAL_PORT);
     let servers = servers_of(store, client, error).into_iter().map(|server| server.service);
     servers.filter(|server| !names_client && server.id != client.id).collect()
+}
+
+fn is_proxy(store: &Store, service: &Service) -> bool {
+    let mut routes = store.wiring().routes_involving(&service.id);
+    service.wiring.proxy.is_some() || routes.any(|route| route.service != service.id)
 }
 
 fn was_starting(store: &Store, server: &Service, at: Timestamp) -> bool {

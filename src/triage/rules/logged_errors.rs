@@ -8,7 +8,7 @@ use skep_cluster::{
     logs::ErrorKind,
 };
 
-use super::stated_errors::with_stated_error;
+use super::{sites::failing_requests, stated_errors::with_stated_error};
 use crate::{
     facts::{
         blocked_work::blocks_work,
@@ -135,7 +135,12 @@ fn distinction(s: &ServiceContext<'_>, logged: &RunningError) -> Option<Distinct
         (Some(_), _) if is_about_node => Some(Distinction::NodeFault),
         (_, true) => Some(Distinction::New),
         _ if is_only_symptom(s, logged) => Some(Distinction::OnlySymptom),
-        _ if blocks_work(s.cx.store, s.service, logged) => Some(Distinction::BlocksWork),
+        // Failing requests are the clearer symptom, and their trace finds the same error.
+        _ if blocks_work(s.cx.store, s.service, logged)
+            && failing_requests(s.cx, &s.service.id).is_none() =>
+        {
+            Some(Distinction::BlocksWork)
+        }
         (Some(_), false) => Some(Distinction::OneNode),
         (None, false) => None,
     }

@@ -7,8 +7,8 @@ use skep_cluster::{
     ServiceId, TaskId, Timestamp,
     evidence::{RecentErrors, RunningError},
     logs::{
-        GroupKind, LabeledObject, ProxyError, Quote, Recurrence, StatedError, TREND_CELLS, host_in,
-        package_in,
+        ErrorKind, GroupKind, LabeledObject, ProxyError, Quote, Recurrence, StatedError,
+        TREND_CELLS, host_in, package_in,
     },
 };
 
@@ -202,12 +202,11 @@ impl ServiceErrors {
         let has_undated_error = self.reach.sampled_since.is_none()
             && self.released_at.is_some_and(|at| at < start)
             && self.new_errors().any(|error| keeps_occurring(error) && error.trend[0] > 0);
-        // A service that logs nothing but such an error may have stopped working long ago.
-        let has_only_errors = self.infos.is_empty() && self.requests == 0;
-        let has_undated_blocker = self.reach.sampled_since.is_none()
-            && has_only_errors
+        // A disk stays full until someone notices, which can take longer than the period.
+        let has_undated_full_disk = self.reach.sampled_since.is_none()
             && self.errors.iter().any(|error| {
-                keeps_occurring(error) && error.trend[0] > 0 && error.stated().kind.is_some()
+                let is_undated = keeps_occurring(error) && error.trend[0] > 0;
+                is_undated && error.stated().kind == Some(ErrorKind::DiskFull)
             });
         RecentErrors {
             sampled_since: self.reach.sampled_since,
@@ -217,7 +216,7 @@ impl ServiceErrors {
             release_line: self.release_line(),
 
             may_have_failed_earlier: has_undated_error
-                || has_undated_blocker
+                || has_undated_full_disk
                 || self.traffic.may_have_failed_earlier(end),
 
             errors: errors.into_iter().map(to_evidence).collect(),

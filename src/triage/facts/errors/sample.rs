@@ -11,7 +11,7 @@ use super::{ErrorQuery, LogScan, TaskLog};
 use crate::facts::periods::RECENT_PERIOD;
 
 /// The size that a sample aims for. A log with longer lines gets fewer of them.
-const SAMPLE_BYTES: usize = 4_000;
+const SAMPLE_BYTES: usize = 3_400;
 const MIN_LINES: usize = 8;
 const MAX_LINES: usize = 30;
 /// The number of lines that are read if a sample lies within a single stack trace.
