@@ -41,7 +41,10 @@ pub mod wall;
 pub mod why;
 pub mod wiring;
 
+mod health_interval;
+mod release_ports;
 mod site_figures;
 mod site_stories;
 mod site_tasks;
 mod site_traffic;
+mod watch;

@@ -213,6 +213,11 @@ pub fn cases() -> Vec<(RuleId, Scenario, &'static str)> {
             crate::diagnosis::wiring::rule_scenario(RuleId::RouteBroken).into(),
             "shop.example",
         ),
+        (
+            RuleId::HealthCheckPending,
+            super::health_interval::replaced(1, 600, 70).into(),
+            "every 10m",
+        ),
         (RuleId::SiteFailing, sites::shop().into(), "shop.example returns 502"),
         (RuleId::SiteCertificate, sites::shop().into(), "shop.example has expired"),
         (RuleId::RequestsFailing, traffic::web().into(), "60 of 60 requests"),

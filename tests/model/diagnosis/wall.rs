@@ -8,7 +8,7 @@ use skep::{
     config::Slot,
     grant::ClusterNo,
     session::{ConnectionStatus, Event, Generation, SessionEvent},
-    triage::{Family, RuleId, Severity},
+    triage::{RuleId, Severity},
     ui::{App, Appearance, Msg, OpenCluster, StartupOptions, WallSettings, draw},
 };
 
@@ -59,8 +59,9 @@ fn problem_never_yields_a_healthy_banner_or_tile() {
         let app = open_wall(rule, &scenario);
         let problems = app.cluster().problems();
         let store = app.cluster().model.store();
-        if rule.rule().family == Family::Log {
-            assert_eq!(find(problems, rule), None, "logged errors never reach the wall");
+        use RuleId::{DependencyFailing, ErrorsNew, ErrorsOnOneNode, LimitReached};
+        if matches!(rule, DependencyFailing | ErrorsNew | ErrorsOnOneNode | LimitReached) {
+            assert_eq!(find(problems, rule), None, "nothing shows that these block any work");
             continue;
         }
         let problem = find(problems, rule).unwrap_or_else(|| panic!("{rule} should be found"));

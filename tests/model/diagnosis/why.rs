@@ -11,7 +11,7 @@ use skep::{
     commands::{ClusterSnapshot, check},
     logs::ErrorKind,
     triage::{
-        Context, Fix, RuleId, Severity, Thresholds,
+        Context, Fix, Remedy, RuleId, Severity, Thresholds,
         evidence::{Depth, EvidenceRequest, Scope},
         explain::why::{Explanation, Target, TargetError},
         problems,
@@ -38,6 +38,8 @@ pub struct World {
     /// If set, the tasks on other nodes log no errors.
     errors_on: Option<&'static str>,
     is_unreadable: bool,
+    /// True if all tasks listen only on their loopback address.
+    is_on_loopback: bool,
 }
 
 impl World {
@@ -52,8 +54,8 @@ impl World {
                 output_of(&task, &[self.crashes.iter().find(|(service, _)| **service == **name)?.1])
             }
             EvidenceRequest::Sockets(query) => {
-                let listeners =
-                    ["0.0.0.0:80", "0.0.0.0:5432"].map(|socket| socket.parse().unwrap());
+                let address = if self.is_on_loopback { "127.0.0.1" } else { "0.0.0.0" };
+                let listeners = [80, 5432].map(|port| format!("{address}:{port}").parse().unwrap());
                 Delta::Evidence(Reading::Sockets(
                     SocketCheck { query, listeners: Ok(listeners.into()) }.into(),
                 ))
@@ -498,4 +500,66 @@ fn paused_update_is_not_blamed_while_the_server_is_down() {
     let world = world.crashing("shop_db", "FATAL bad setting");
     assert_eq!(world.chains(None), ["shop_api shop_db"]);
     assert!(world.why(None).chains[0].root.with_related().all(|p| p.rule != RuleId::UpdatePaused));
+}
+
+/// Gives the service at `index` a release that has changed a variable `age` seconds ago.
+fn release_variable(c: &mut Cluster, index: usize, age: i64) {
+    let service = &mut c.services[index];
+    let mut previous: serde_json::Value = serde_json::from_str(&service.spec).unwrap();
+    previous["TaskTemplate"]["ContainerSpec"]["Env"] = json!(["MODE=old"]);
+    service.previous = Some(previous.to_string().into());
+    service.previous_template = Some(0);
+    service.updated = Some(ago(age));
+}
+
+#[test]
+fn change_and_fix_belong_to_the_server_that_is_the_cause() {
+    let chain = |server_release: Option<i64>| {
+        let web = client("shop_web", &["shop_back"], "API_URL=http://api:80");
+        let mut c = swarm(&[spec("shop_api", &["shop_back"]), web]);
+        release_variable(&mut c, 1, 50);
+        server_release.into_iter().for_each(|age| release_variable(&mut c, 0, age));
+        let world = World { is_on_loopback: true, ..World::of(c) };
+        world
+            .logging("ERROR connect to api:80 failed: Connection refused")
+            .why(None)
+            .chains
+            .remove(0)
+    };
+    let rollbacks = |chain: &skep::triage::explain::why::Chain| {
+        let steps = chain.next_steps.iter().filter(|step| step.remedy == Remedy::Rollback);
+        Vec::from_iter(steps.filter_map(|step| Some(step.subject.service()?.to_string())))
+    };
+
+    let broken = chain(Some(22));
+    assert_eq!(broken.cause(), "shop_api");
+    assert_eq!(broken.root.preceding_change.as_ref().unwrap().at, ago(22));
+    assert_eq!(rollbacks(&broken), ["id-of-shop_api"]);
+
+    let unchanged = chain(None);
+    assert_eq!(unchanged.cause(), "shop_web");
+    assert_eq!(rollbacks(&unchanged), ["id-of-shop_web"], "only the client has changed");
+}
+
+#[test]
+fn advice_for_a_lost_label_names_the_node_with_the_data() {
+    let steps = |driver: &str| {
+        let mut c = cluster().manager("m1").node("n2").node("n3").service("db", 1);
+        c.last().mounts[0].driver = driver.into();
+        c.last().constraints = vec!["node.labels.db==main".into()];
+        c.tasks[0].node = Some("id-of-n3".into());
+        c.tasks[0].state = TaskState::Shutdown;
+        c.tasks[0].desired = TaskState::Shutdown;
+        c.tasks[0].since = Some(ago(90));
+        c.tasks[0].updated = Some(ago(90));
+        let error = "no suitable node (scheduling constraints not satisfied on 3 nodes)";
+        let mut c = c.task(1, TaskState::Pending, error, 88);
+        c.tasks[1].node = None;
+        c.tasks[1].container = None;
+        let mut steps = World::of(c).why(None).chains.remove(0).next_steps;
+        steps.retain(|step| matches!(step.remedy, Remedy::Node | Remedy::Update));
+        Vec::from_iter(steps.iter().map(|step| step.description.contains("n3")))
+    };
+    assert_eq!(steps("local"), [true; 2]);
+    assert_eq!(steps("nfs"), [false; 2], "every node has the data");
 }
