@@ -32,6 +32,13 @@ pub fn quiet_real() {
     }
 }
 
+/// Like [`quiet_real`], for a Swarm whose services are workers with busy logs.
+pub fn quiet_workers_real() {
+    if let Some(socket) = real_engine() {
+        idle("real, chatty workers", &socket);
+    }
+}
+
 /// Measures load on a real Swarm while a service is updated every ten seconds.
 pub fn changed_real() {
     let Some(socket) = real_engine() else { return };

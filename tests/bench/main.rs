@@ -422,6 +422,7 @@ fn main() {
     }
     // These are slow or need a real Swarm, so they run only when named.
     for (name, benchmark) in [
+        ("quiet-workers-real", cost::quiet_workers_real as fn()),
         ("quiet-real", cost::quiet_real as fn()),
         ("preview-real", cost::preview_real),
         ("changed-real", cost::changed_real),
