@@ -37,6 +37,8 @@ const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
 /// Idle time after which a stream is checked for a stall. See moby#41733 and docker/cli#4678.
 const STALL_CHECK_DELAY: Duration = Duration::from_secs(10);
+/// The limit to which that time grows for a log that pauses regularly.
+const MAX_STALL_CHECK_DELAY: Duration = Duration::from_secs(40);
 /// A busy log pauses for a few seconds all the time, and still looks current.
 const MAX_UNREPORTED_PAUSE: Duration = Duration::from_secs(5);
 /// Timeout for a one-off log read, such as a stall check.
@@ -399,8 +401,9 @@ impl Tail {
         // engine has rotated its log files and the lines in between are lost.
         let mut overlapped = !resumed;
         let mut received_any = false;
+        let mut stall_check_delay = STALL_CHECK_DELAY;
         loop {
-            let frames = match self.next(&mut stream, follow).await {
+            let frames = match self.next(&mut stream, follow, &mut stall_check_delay).await {
                 Ok(Some(frames)) => frames,
                 Ok(None) => return (StreamEnd::Clean, received_any),
                 Err(end) => return (end, received_any),
@@ -453,16 +456,18 @@ impl Tail {
     ///
     /// While a followed stream is idle, a second request checks it for a stall, and interrupts it
     /// if it has missed lines. If the node responds to neither request, the error is reported to
-    /// the UI.
+    /// the UI. `first_delay` is the idle time before the first check. It grows with each needless
+    /// check, or a log with one line every 15 seconds would cost a request for each line.
     async fn next(
         &self,
         stream: &mut LogStream,
         follow: bool,
+        first_delay: &mut Duration,
     ) -> Result<Option<Vec<LogFrame>>, StreamEnd> {
         if !follow {
             return stream.next().await.map_err(StreamEnd::Broken);
         }
-        let mut idle_timeout = STALL_CHECK_DELAY;
+        let mut idle_timeout = *first_delay;
         loop {
             let check = tokio::select! {
                 next = stream.next() => return match next {
@@ -483,6 +488,7 @@ impl Tail {
             };
             // Check again soon after an error, but back off if the task is merely idle.
             idle_timeout = if reason.is_some() { STALL_CHECK_DELAY } else { idle_timeout * 2 };
+            *first_delay = idle_timeout.min(MAX_STALL_CHECK_DELAY);
             if should_report && self.report_error(reason).await.is_err() {
                 // The UI has closed. The caller notices when it sends the next lines.
                 return stream.next().await.map_err(StreamEnd::Broken);
