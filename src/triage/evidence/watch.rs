@@ -29,7 +29,7 @@ use crate::{
 /// within a minute.
 const MIN_PAUSE: Duration = Duration::from_secs(35);
 /// `watch docker service ls` sends 60 requests a minute, and idle polling needs over half of them.
-const REQUESTS_PER_MINUTE: u32 = 20;
+const REQUESTS_PER_MINUTE: u32 = 18;
 /// The share of the bytes that idle polling leaves. It grows with the list of services.
 const BYTES_PER_MINUTE_AND_SERVICE: usize = 6_000;
 /// How much unused time the readings may catch up on. An observer plans only every few seconds.

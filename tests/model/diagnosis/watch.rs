@@ -320,7 +320,7 @@ fn large_swarm_is_read_in_turn_and_published_services_come_first() {
 
     let at_start = watch.regular_readings();
     watch.run_until(310);
-    assert!(watch.regular_readings() - at_start <= 5 * 20 + 2);
+    assert!(watch.regular_readings() - at_start <= 5 * 18 + 2);
     let coverage = watch.store().watch_coverage(watch.driver.now).unwrap();
     assert!(coverage.unread == 0 && coverage.max_age.as_secs() > 120, "{coverage:?}");
     let site = watch.store().log_sample(&"id-of-shop_app".into()).unwrap();
