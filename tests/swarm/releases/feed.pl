@@ -12,7 +12,9 @@ for (my $round = 1; ; $round++) {
     for my $path (sort keys %status) {
         my $client = IO::Socket::INET->new('127.0.0.1:8080');
         print $client "GET $path?page=$round HTTP/1.1\r\n";
+        # skep also connects, to test the published port.
         my $connection = $server->accept;
+        $connection = $server->accept until $connection->peerport == $client->sockport;
         my ($request) = <$connection> =~ /(.*)\r/;
         print $connection "HTTP/1.1 $status{$path} Status\r\n\r\n";
         printf qq(127.0.0.1 - - [%s] "%s" %d 0\n), scalar gmtime, $request, $status{$path};
