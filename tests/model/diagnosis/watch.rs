@@ -12,7 +12,7 @@ use skep::{
         evidence::{Depth, EvidenceRequest, Scope},
         facts::{
             errors::{LogScan, TaskLog},
-            sites::site_state,
+            sites::{FIGURES_PERIOD, SiteRow, site_state},
         },
     },
 };
@@ -276,6 +276,16 @@ fn published_port_that_logs_requests_is_a_site_and_gets_no_request() {
         assert_eq!(watch.assert_follows(&fault).rule, RuleId::RequestsFailing);
         assert_eq!(watch.count(|request| matches!(request, EvidenceRequest::Site(_))), 0);
     }
+}
+
+#[test]
+fn requests_of_a_console_are_not_shown_as_those_of_another_port() {
+    let script = failing(&request("/queues", 200), "", 1, 0..0);
+    let mut watch = Watch::new(&[publishing(&[5672, 15672])], script);
+    watch.run_until(20);
+    let rows = SiteRow::all(watch.store(), [FIGURES_PERIOD; 2], watch.driver.now);
+    let with_traffic = rows.iter().filter(|row| row.traffic.is_some());
+    assert_eq!(Vec::from_iter(with_traffic.map(|row| &*row.status.address)), [APP]);
 }
 
 #[test]

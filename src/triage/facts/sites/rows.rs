@@ -55,11 +55,17 @@ impl SiteRow {
         let rows = statuses
             .chunk_by(|a, b| (&a.address, &a.route.service) == (&b.address, &b.route.service))
             .map(|same| {
-                let (status, routes) =
-                    (same[0].clone(), Vec::from_iter(same.iter().map(|status| &status.route)));
+                let status = same[0].clone();
+                let routes = Vec::from_iter(same.iter().map(|status| &status.route));
                 let traffic = SiteTraffic::new(store, &routes, [period, chart_period], CHART_CELLS);
                 let site = worst_site(store, &status, now);
                 let of_site = site.map(|site| site_status(store, site, now));
+
+                // The log of a service with several ports doesn't show which of them has served.
+                let has_no_port =
+                    |site: &&Site| site.is_log_only && !site.address.ends_with(&status.address);
+                let address =
+                    site.filter(has_no_port).map_or(&status.address, |site| &site.address).clone();
                 Self {
                     note: note_of(store, &status),
                     site_state: of_site.as_ref().map(|status| status.state),
@@ -69,7 +75,7 @@ impl SiteRow {
                     failing_traffic: of_site
                         .and_then(|status| Some(status.outage()?.traffic))
                         .unwrap_or(0),
-                    status,
+                    status: RouteStatus { address, ..status },
                     traffic,
                 }
             });
