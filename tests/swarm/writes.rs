@@ -279,7 +279,8 @@ pub fn replans_after_conflict(lab: &Lab) {
         ],
     );
     tui.keys("y");
-    tui.wait_for_text(SHORT_TIMEOUT, "web has changed since it was read");
+    // skep notices the change before it writes, unless the event is late and the engine refuses.
+    tui.wait_for_line(SHORT_TIMEOUT, &["web has changed since", "New plan:"]);
     assert_eq!(
         lab.inspect("web", "{{.Spec.Mode.Replicated.Replicas}}"),
         "2",
