@@ -169,8 +169,9 @@ pub fn backup_of_a_stray_keeps_the_archive(lab: &Lab) {
 
     repin(1, 3);
     session.shell(3, "stray", "echo new >/v/new");
-    session.expect(1, &nightly);
-    assert!(fs::read(&file).unwrap() == good && second.exists());
+    let (code, text) = session.ssh.skep(&session.args(&nightly));
+    assert!(fs::read(&file).unwrap() == good, "the good archive should be kept: {text}");
+    assert!(code == 1 && second.exists(), "{code}: {text}");
 
     // Doubt about the copy fails the command, but only after the backup.
     let dated = session.ssh.path("dated.tgz");

@@ -71,7 +71,10 @@ pub async fn run(
     let (mut loaded, ()) = loaded.map_err(Error::msg).exit_code(codes.unknown)?;
     let query = plan(&request, &loaded.store, codes)?.query(&loaded.store);
     look_up(&cluster, &mut loaded, &query).await;
-    let mut plan = plan(&request, &loaded.store, codes)?;
+    // What the local files add to the plan must not look like a change in the cluster, so the later
+    // check compares plans without it.
+    let mut cluster_plan = plan(&request, &loaded.store, codes)?;
+    let mut plan = cluster_plan.clone();
     let input = UnreadInput::check(&mut plan);
     check_files(&mut plan, args).await?;
 
@@ -108,7 +111,8 @@ pub async fn run(
             break (approved, doubt);
         }
 
-        let Some(current) = check_again(&cluster, &mut loaded, &plan, &request, codes).await?
+        let Some(current) =
+            check_again(&cluster, &mut loaded, &cluster_plan, &request, codes).await?
         else {
             break (approved, doubt);
         };
@@ -117,7 +121,8 @@ pub async fn run(
             return Err(OperationError::TooManyPlans).exit_code(codes.not_started);
         }
         print_notices(&[format!("{} New plan:", Revision::Outdated)]);
-        plan = current;
+        cluster_plan = current;
+        plan = cluster_plan.clone();
         check_files(&mut plan, args).await?;
     };
     let Some((approved, (grant, shell_grant))) = approved.zip(grants) else {
