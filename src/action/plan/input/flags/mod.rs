@@ -1,5 +1,5 @@
 //! Turns the flags of `docker service update` into a change. This is the inverse of
-//! [`super::command`], and both take their flags from the spec table.
+//! [`crate::plan::object::command`], and both take their flags from the spec table.
 
 mod lists;
 
