@@ -1,4 +1,4 @@
-//! What is left of a stack after its removal. The store can't tell, because it forgets the tasks of
+//! What is left of a stack after its removal. The store lacks this, because it drops the tasks of
 //! a removed service.
 
 use super::ServiceId;

@@ -106,7 +106,7 @@ pub async fn run(
         let doubt = defer_doubt(&mut reviewer, &plan, &loaded.store);
         let approve = |grant: &_, answer: &_| plan.clone().approve(grant, answer);
         let approved = reviewer.review(&plan.outline(&loaded.store), grant, approve).await?;
-        // Nobody has seen a hidden plan, so there is nothing that it could contradict.
+        // A hidden plan was never shown or confirmed, so it needs no second check.
         if approved.is_none() || reviewer.output == PlanOutput::Hidden {
             break (approved, doubt);
         }

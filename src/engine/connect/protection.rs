@@ -47,7 +47,7 @@ impl ClusterTarget {
         });
     }
 
-    /// Applies those protections. Returns a notice that says where they come from.
+    /// Applies the configured cluster's protections. Returns a notice that names that cluster.
     pub fn adopt_protection(&mut self) -> Option<String> {
         let protection = self.protection.take()?;
         self.read_only |= protection.read_only;

@@ -47,7 +47,7 @@ pub use self::{
 use self::{draft::Draft, outcome::Outcomes};
 use crate::StackRequest;
 
-/// The maximum number of plans of an operation that nobody attends.
+/// The maximum number of plans for an unattended operation.
 pub const MAX_PLANS: usize = 4;
 
 /// What an operation is waiting for, or how it has ended.

@@ -18,7 +18,7 @@ pub enum Request {
     Maintenance(MaintenanceRequest),
 }
 
-/// Whether somebody is there to answer another question.
+/// Whether a user is present to answer further prompts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Attendance {
     Attended,

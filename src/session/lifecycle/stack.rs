@@ -150,7 +150,7 @@ fn members_of_stack(stack: &str, store: &Store) -> Members {
 }
 
 /// Returns one entry for each use of a secret or a config by a service. Only a new recording can
-/// tell whether a use concerns a version of the rotated object.
+/// show whether a service uses a version of the rotated object.
 fn users_of_content(store: &Store) -> Members {
     let mut members = Members::new();
     for service in store.services() {

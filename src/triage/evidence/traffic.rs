@@ -111,7 +111,7 @@ pub(super) fn read_traffic(plan: &mut Plan<'_>, is_shown: bool) {
     }
 }
 
-/// Reads the new lines of an access log. A site that nobody has declared gets only a short reading,
+/// Reads the new lines of an access log. An undeclared site gets only a short reading,
 /// unless `needs_all_lines` is true.
 pub(super) fn read_access_log(plan: &mut Plan<'_>, service: &Service, needs_all_lines: bool) {
     let Situation { store, now, .. } = plan.cx;

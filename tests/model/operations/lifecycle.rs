@@ -168,7 +168,7 @@ fn named_service_that_cannot_be_scaled_blocks_the_others_but_a_member_of_a_stack
 }
 
 #[test]
-fn named_service_that_cannot_be_started_is_a_failure_beside_one_that_is_running() {
+fn named_service_that_cannot_be_started_is_a_failure_even_if_another_is_running() {
     let nodes = cluster().manager("m1");
     let swarm = with_specs(nodes.service("shop_api", 0).service("shop_web", 2));
     let operation =
@@ -181,7 +181,7 @@ fn named_service_that_cannot_be_started_is_a_failure_beside_one_that_is_running(
 }
 
 #[test]
-fn all_conflicts_of_one_plan_are_offered_again_together_unless_nobody_attends() {
+fn all_conflicts_of_one_plan_are_offered_again_together_unless_unattended() {
     let names = ["shop_api", "shop_web", "shop_worker"];
     for attendance in [Attendance::Attended, Attendance::Unattended] {
         let mut swarm = shop();

@@ -1,4 +1,4 @@
-//! Tells the ordinary restarts of tasks from a change that makes a plan riskier.
+//! Distinguishes ordinary task restarts from a change that makes a plan riskier.
 
 use std::{
     collections::{BTreeSet, HashSet},
@@ -13,7 +13,7 @@ use crate::plan::risk::{Risk, Severity, Warning, WarningKey};
 /// How long a service counts as restarting after one of its tasks has exited by itself.
 const RESTART_WINDOW: Duration = Duration::from_secs(2 * 60);
 
-/// The state of the cluster that tells ordinary restarts from a change that matters.
+/// The cluster state that distinguishes ordinary restarts from a change that matters.
 #[derive(Clone, Debug, Default)]
 pub(in crate::plan) struct Churn {
     /// The names of the plan's services whose tasks keep restarting.

@@ -1,4 +1,4 @@
-//! What every kind of plan has for its review: an outline, a confirmation, and a way to tell whether
+//! What every kind of plan has for its review: an outline, a confirmation, and a check of whether
 //! that confirmation still holds.
 
 pub(super) mod approval;
