@@ -53,11 +53,11 @@ pub use object::{
     Attachment, Availability, Config, Container, ContainerExit, ContainerHealth, ContainerPort,
     ContainerState, Drift, EndpointMode, EngineTaskCounts, FailureAction, HealthCheck, IMAGE_LABEL,
     ImageUse, Manager, Membership, Mode, Mount, Network, Node, NodeState, ONE_OFF_LABEL, Platform,
-    Port, PublishMode, Reachability, Reference, Resource, Resources, RestartCondition,
-    RestartPolicy, Role, RolledBackDeploy, STACK_LABEL, Secret, Service, ServiceDrift, SlotKey,
-    Stack, StackDeploy, Subnet, Task, TaskHealthCheck, TaskSpec, TaskState, UnfinishedDeploy,
-    UpdateConfig, UpdateState, UpdateStatus, Volume, format_resource, image_parts, rotation,
-    rotation_base_name, summarize_change, uses_slot,
+    Port, PortNumbers, PortRange, PublishMode, Reachability, Reference, Resource, Resources,
+    RestartCondition, RestartPolicy, Role, RolledBackDeploy, STACK_LABEL, Secret, Service,
+    ServiceDrift, SlotKey, Stack, StackDeploy, Subnet, Task, TaskHealthCheck, TaskSpec, TaskState,
+    UnfinishedDeploy, UpdateConfig, UpdateState, UpdateStatus, Volume, format_resource,
+    image_parts, rotation, rotation_base_name, summarize_change, uses_slot,
 };
 pub use quorum::{
     Leaderless, MAX_ELECTION_TIME, MAX_LEADER_FAILOVER_TIME, ManagerReport, Quorum, VoteLoss,

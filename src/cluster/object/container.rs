@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use skep_base::sort::SharedSort;
+
+use super::PortNumbers;
 use super::open_enum::open_enum;
 use crate::{ContainerId, NodeId, TaskId, Timestamp};
 
@@ -93,19 +96,41 @@ impl Container {
         !matches!(self.state, ContainerState::Exited | ContainerState::Dead)
     }
 
-    /// Formats the ports, such as `8080→80/tcp, 9000/tcp`.
+    /// Formats the ports, such as `8080→80/tcp, 9000/tcp, 7000-7009→7000-7009/udp`.
     pub fn format_ports(&self) -> String {
-        let format_port = |port: &ContainerPort| {
-            let target = format!("{}/{}", port.target, port.protocol);
-            match (port.published, &*port.address) {
-                (None, _) => target,
-                (Some(published), "") => format!("{published}→{target}"),
-                (Some(published), address) if address.contains(':') => {
-                    format!("[{address}]:{published}→{target}")
-                }
-                (Some(published), address) => format!("{address}:{published}→{target}"),
-            }
+        let mut ports = Vec::from_iter(&self.ports);
+        ports.shared_sort_by_key(|port| (port.series(), port.target));
+
+        let continues = |a: &&ContainerPort, b: &&ContainerPort| {
+            a.series() == b.series() && b.target - a.target == 1
         };
-        self.ports.iter().map(format_port).collect::<Vec<_>>().join(", ")
+        let mut runs = Vec::from_iter(ports.chunk_by(continues));
+        runs.shared_sort_by_key(|run| (run.len() > 1, run[0]));
+
+        let texts = runs.iter().map(|run| run[0].format_range(run[run.len() - 1]));
+        Vec::from_iter(texts).join(", ")
+    }
+}
+
+impl ContainerPort {
+    /// Returns what all ports of a range have in common.
+    fn series(&self) -> (&str, &str, Option<i32>) {
+        let offset = self.published.map(|number| i32::from(number) - i32::from(self.target));
+        (&self.protocol, &self.address, offset)
+    }
+
+    /// Formats the ports from this one to `last`.
+    fn format_range(&self, last: &Self) -> String {
+        let numbers =
+            |first: u16, last: u16| PortNumbers { first: first.into(), last: last.into() };
+        let target = format!("{}/{}", numbers(self.target, last.target), self.protocol);
+        let Some((first, last)) = self.published.zip(last.published) else { return target };
+
+        let published = numbers(first, last);
+        match &*self.address {
+            "" => format!("{published}→{target}"),
+            address if address.contains(':') => format!("[{address}]:{published}→{target}"),
+            address => format!("{address}:{published}→{target}"),
+        }
     }
 }

@@ -6,6 +6,7 @@ mod drift;
 mod network;
 mod node;
 mod open_enum;
+mod port_range;
 mod resources;
 pub mod rotation;
 mod secret;
@@ -21,6 +22,7 @@ pub use drift::{
 };
 pub use network::{Network, Subnet};
 pub use node::{Availability, Manager, Node, NodeState, Reachability, Role};
+pub use port_range::{PortNumbers, PortRange};
 pub use resources::{Resource, Resources, format_resource};
 pub use rotation::rotation_base_name;
 pub use secret::Secret;

@@ -3,7 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use super::{
-    Resources, Task, open_enum::open_enum, stack::image_parts, volume::is_node_local_filesystem,
+    PortRange, Resources, Task, open_enum::open_enum, stack::image_parts,
+    volume::is_node_local_filesystem,
 };
 use crate::{
     ConfigId, NetworkId, NodeId, SecretId, ServiceId, Timestamp,
@@ -469,6 +470,11 @@ impl Service {
             created: None,
             updated: None,
         }
+    }
+
+    /// Returns the published ports, folded into ranges.
+    pub fn published_ranges(&self) -> Vec<PortRange> {
+        PortRange::fold(self.ports.iter().filter(|port| port.published > 0))
     }
 
     /// Returns the image without its digest, such as `api:1.8`, as the Docker CLI prints it.

@@ -15,7 +15,7 @@ use super::{
     path::{child_path, field_names, items, plain_text},
     variable_values::{VARIABLE_NOUN, quote_value},
 };
-use crate::{IMAGE_LABEL, SECRET_PLACEHOLDER, looks_secret};
+use crate::{IMAGE_LABEL, PortRange, SECRET_PLACEHOLDER, looks_secret};
 
 /// Maximum length of a displayed value. A longer value is only reported as changed.
 const MAX_VALUE_LEN: usize = 40;
@@ -241,6 +241,7 @@ fn describe_elements(
         lines.map(split).collect()
     };
     match field.kind {
+        Kind::List(Element::Port) => describe_ports(noun, items(before), items(after)),
         Kind::List(element) if !matches!(element, Element::Env | Element::Ulimit) => {
             describe_set(noun, element, items(before), items(after))
         }
@@ -276,6 +277,23 @@ fn describe_pairs(
             texts.push((format!("{noun} {key}={} added", quote(value)), false));
         }
     }
+    texts
+}
+
+/// Describes changes to the published ports, with one text for each range.
+fn describe_ports(noun: &str, before: &[Value], after: &[Value]) -> Vec<(String, bool)> {
+    let [(removed, before), (added, after)] =
+        [(before, after), (after, before)].map(|(own, other)| {
+            let (kept, changed): (Vec<&Value>, Vec<&Value>) =
+                own.iter().partition(|port| other.contains(port));
+            let (ranges, singles) = PortRange::extract(&changed);
+            // The ports that stay decide whether a number alone is ambiguous.
+            (ranges, Vec::from_iter(kept.into_iter().chain(singles).cloned()))
+        });
+
+    let mut texts = describe_set(noun, Element::Port, &before, &after);
+    texts.extend(removed.iter().map(|range| (format!("{noun}s {range} removed"), true)));
+    texts.extend(added.iter().map(|range| (format!("{noun}s {range} added"), false)));
     texts
 }
 
@@ -484,6 +502,23 @@ mod tests {
         assert_eq!(
             describe(json!([tcp]), json!([port(54, 18053, "tcp")])),
             ["port 18053:53 → 18053:54"]
+        );
+    }
+
+    #[test]
+    fn range_of_ports_is_one_change() {
+        let spec = |first: u64, single: u64| {
+            let numbers = (first..first + 60).chain([single]);
+            let ports =
+                numbers.map(|n| json!({ "TargetPort": n, "PublishedPort": n, "Protocol": "udp" }));
+            json!({ "EndpointSpec": { "Ports": Vec::from_iter(ports) } })
+        };
+        assert_eq!(
+            differences(&spec(41_000, 53), &spec(42_000, 53)),
+            [
+                "ports 41000-41059 → 41000-41059/udp removed",
+                "ports 42000-42059 → 42000-42059/udp added"
+            ]
         );
     }
 

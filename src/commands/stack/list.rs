@@ -8,7 +8,7 @@ use skep_base::{
     sort::SharedSort,
     text::{clean, format_age},
 };
-use skep_cluster::{Service, ServiceId, Store, Task, Timestamp};
+use skep_cluster::{PublishMode, Service, ServiceId, Store, Task, Timestamp};
 use skep_engine::connect::ClusterTarget;
 
 use crate::{
@@ -18,7 +18,7 @@ use crate::{
         read_swarms::load_cluster,
         table::{format_columns, json_text},
     },
-    snapshot::{ports, service_json, task_json, time_json},
+    snapshot::{service_json, task_json, time_json},
 };
 
 const SHORT_ID_LEN: usize = 12;
@@ -134,7 +134,7 @@ pub(crate) fn services_table<'s>(
             service.mode.as_str(),
             &replicas,
             service.image_tag(),
-            &ports(service).join(", "),
+            &port_ranges(service),
         ]
         .map(|cell| clean(cell).into_owned())
         .into()
@@ -172,4 +172,12 @@ pub(crate) fn tasks_table(store: &Store, tasks: &[&Task], now: Timestamp) -> Str
         .into()
     }));
     format_columns(lines)
+}
+
+/// Formats the ports of the routing mesh as the docker CLI does, such as `*:80-81->80-81/tcp`.
+fn port_ranges(service: &Service) -> String {
+    let ranges = service.published_ranges();
+    let ingress = ranges.iter().filter(|range| range.mode != PublishMode::Host);
+    let texts = ingress.map(|r| format!("*:{}->{}/{}", r.published, r.target, r.protocol));
+    Vec::from_iter(texts).join(", ")
 }

@@ -7,7 +7,7 @@ use skep_base::{
     text::{name_list, pluralize},
 };
 use skep_cluster::{
-    Availability, Node, NodeState, Resource, format_resource,
+    Availability, Node, NodeState, PortNumbers, Resource, format_resource,
     scheduling::{
         blocked_replacement, constraint_key_and_value, supports_platform, unmet_constraint,
     },
@@ -95,7 +95,7 @@ fn describe_reason(
 }
 
 fn format_ports(ports: &[u32]) -> String {
-    ports.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+    Vec::from_iter(PortNumbers::fold(ports).iter().map(ToString::to_string)).join(", ")
 }
 
 /// Returns the distinct constraints that at least one of `nodes` does not meet.

@@ -4,8 +4,8 @@ use std::{borrow::Cow, collections::HashSet};
 
 use ratatui::{Frame, layout::Rect, text::Line};
 use skep_cluster::{
-    DataKind, Mode, Port, PublishMode, Service, ServiceId, ServiceProgress, StatePart, Subject,
-    Timestamp, UpdateState,
+    DataKind, Mode, PortRange, PublishMode, Service, ServiceId, ServiceProgress, StatePart,
+    Subject, Timestamp, UpdateState,
     scheduling::{NodeLossImpact, worst_node_loss},
 };
 use skep_config::Slot;
@@ -168,18 +168,18 @@ fn spare_cell(service: &Service, model: &Model) -> Cell<'static> {
 
 /// Formats the published ports like the Docker CLI.
 pub fn ports(service: &Service) -> String {
-    let published = service.ports.iter().filter(|p| p.published > 0);
-    published.map(format_port).collect::<Vec<_>>().join(" ")
+    Vec::from_iter(service.published_ranges().iter().map(format_range)).join(" ")
 }
 
 /// Formats the published ports to fit `width` columns, omitting defaults such as `/tcp`.
 fn format_ports_compact(service: &Service, width: usize) -> String {
-    let published = service.ports.iter().filter(|p| p.published > 0);
-    let entries = published.map(|p| match (p.published == p.target, &*p.protocol) {
-        (true, "tcp") => format!(":{}", p.published),
-        (false, "tcp") => format!("{}→{}", p.published, p.target),
-        (true, protocol) => format!(":{}/{protocol}", p.published),
-        (false, protocol) => format!("{}→{}/{protocol}", p.published, p.target),
+    let entries = service.published_ranges().into_iter().map(|range| {
+        let suffix = range.protocol_suffix();
+        if range.published == range.target {
+            format!(":{}{suffix}", range.published)
+        } else {
+            format!("{}→{}{suffix}", range.published, range.target)
+        }
     });
     let entries: Vec<String> = entries.collect();
     let label = entries.join(" ");
@@ -191,7 +191,7 @@ fn format_ports_compact(service: &Service, width: usize) -> String {
     }
 }
 
-fn format_port(port: &Port) -> String {
+fn format_range(port: &PortRange) -> String {
     let from = port.published;
     let to = port.target;
     match port.mode {
@@ -219,8 +219,10 @@ pub fn search_texts<'a>(service: &'a Service, model: &'a Model, filter: &str) ->
     texts.extend(
         model.service_severities.get(&service.id).map(|severity| borrowed(severity.as_str())),
     );
+    texts.push(Cow::Owned(ports(service)));
     for port in &service.ports {
-        texts.push(Cow::Owned(format_port(port)));
+        // A filter finds each port of a range.
+        texts.extend(PortRange::fold([port]).iter().map(|port| Cow::Owned(format_range(port))));
         // Also match the Docker CLI's output and `--publish` formats.
         let from = port.published;
         let to = port.target;

@@ -45,16 +45,9 @@ pub(super) fn with_placement_of(service: &Service, after: &Value) -> Service {
     updated.platforms = list(&placement["Platforms"]).iter().map(platform).collect();
     updated.max_per_node = placement["MaxReplicas"].as_u64().unwrap_or(0);
     updated.reserved = reserved(&template["Resources"]["Reservations"]);
-    let host =
-        list(&after["EndpointSpec"]["Ports"]).into_iter().filter(|p| p["PublishMode"] == "host");
-    let port = |p: Value| Port {
-        protocol: p["Protocol"].as_str().filter(|word| !word.is_empty()).unwrap_or("tcp").into(),
-        target: 0,
-        published: p["PublishedPort"].as_u64().and_then(|n| n.try_into().ok()).unwrap_or(0),
-        mode: PublishMode::Host,
-    };
+    let ports = items(&after["EndpointSpec"]["Ports"]).iter().map(Port::from_spec);
     if !keeps_allocated_ports(service, after) {
-        updated.ports = host.map(port).collect();
+        updated.ports = ports.filter(|port| port.mode == PublishMode::Host).collect();
     }
     updated
 }

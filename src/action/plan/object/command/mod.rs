@@ -11,7 +11,7 @@ use skep_base::{
     text::{clean, shell_quote},
 };
 use skep_cluster::{
-    SECRET_PLACEHOLDER,
+    PortRange, SECRET_PLACEHOLDER,
     spec::{Element, Fallback, Field, Kind, child_path, field_names, items, plain_text},
 };
 
@@ -152,21 +152,30 @@ impl Flags {
     ) {
         let count =
             |list: &[Value], key: &str| list.iter().filter(|item| element.key(item) == key).count();
-        let removed = old.iter().filter(|item| !new.contains(item));
-        let removed: Vec<String> = removed.map(|item| element.key(item)).collect();
+        let mut removed = Vec::from_iter(old.iter().filter(|item| !new.contains(item)));
+        let mut added = Vec::from_iter(new.iter().filter(|item| !old.contains(item)));
         // The remove flag removes every element with a given key, so it can't remove just one.
-        let is_ambiguous =
-            !element.is_replaced_by_add() && removed.iter().any(|key| count(old, key) > 1);
+        let is_ambiguous = !element.is_replaced_by_add()
+            && removed.iter().any(|item| count(old, &element.key(item)) > 1);
         let has_notation = |item| element.docker_notation(item).is_some();
         if is_ambiguous || !old.iter().chain(new).all(has_notation) {
             return self.unsupported.push(path.to_owned());
         }
-        for key in removed {
+
+        for range in take_port_ranges(element, &mut removed) {
+            self.add(remove_flag, &format!("{}{}", range.target, range.protocol_suffix()));
+        }
+        for key in removed.into_iter().map(|item| element.key(item)) {
             if !element.is_replaced_by_add() || count(new, &key) == 0 {
                 self.add(remove_flag, &key);
             }
         }
-        for mut item in new.iter().filter(|item| !old.contains(item)).cloned() {
+
+        for range in take_port_ranges(element, &mut added) {
+            let suffix = range.protocol_suffix();
+            self.add(add_flag, &format!("{}:{}{suffix}", range.published, range.target));
+        }
+        for mut item in added.into_iter().cloned() {
             match element {
                 Element::Env => item = mask_env(&plain_text(&item)).into(),
                 _ => mask_document(&mut item),
@@ -209,6 +218,23 @@ impl Flags {
             self.add("log-opt", &format!("{key}={}", plain_text(value)));
         }
     }
+}
+
+/// Removes the ports that one flag can name as a range from `items`, and returns the ranges. Docker
+/// has no syntax for a range in host mode.
+pub(in crate::plan) fn take_port_ranges(
+    element: Element,
+    items: &mut Vec<&Value>,
+) -> Vec<PortRange> {
+    if element != Element::Port {
+        return Vec::new();
+    }
+
+    let (host, ingress): (Vec<&Value>, Vec<&Value>) =
+        items.iter().partition(|port| port["PublishMode"] == "host");
+    let (ranges, singles) = PortRange::extract(&ingress);
+    items.retain(|port| host.contains(port) || singles.contains(port));
+    ranges
 }
 
 /// Formats a single value for its flag. No flag removes a value from the spec, so an omitted value

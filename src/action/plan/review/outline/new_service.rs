@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 use skep_base::text::format_bytes_exact;
+use skep_cluster::{Port, PortRange};
 
 /// Describes the image, ports, mounts, networks, secrets, configs, placement and resources of a
 /// service. Environment variables are listed by name only. `networks` has the ID and the name of
@@ -11,7 +12,8 @@ pub(in crate::plan) fn describe(spec: &Value, networks: &[(&str, &str)]) -> Vec<
     let container = &template["ContainerSpec"];
     let image = container["Image"].as_str().unwrap_or_default();
     let mut lines = vec![format!("image {}", image.split_once('@').map_or(image, |(tag, _)| tag))];
-    lines.extend(items(&spec["EndpointSpec"]["Ports"]).map(port));
+    let ports = Vec::from_iter(items(&spec["EndpointSpec"]["Ports"]).map(Port::from_spec));
+    lines.extend(PortRange::fold(&ports).iter().map(|range| format!("port {range}")));
     lines.extend(items(&container["Mounts"]).map(mount));
     let attached = texts(&template["Networks"], "Target").map(|target| {
         networks.iter().find(|(id, _)| *id == target).map_or(target, |(_, name)| name)
@@ -51,18 +53,6 @@ fn texts<'v>(list: &'v Value, field: &'static str) -> impl Iterator<Item = &'v s
 fn names<'v>(label: &str, names: impl Iterator<Item = &'v str>) -> Option<String> {
     let names: Vec<&str> = names.collect();
     (!names.is_empty()).then(|| format!("{label} {}", names.join(", ")))
-}
-
-/// Describes a port, as in `port 8080 → 80` or `port 53 → 53/udp (host mode)`.
-fn port(port: &Value) -> String {
-    let published = match port["PublishedPort"].as_u64().filter(|number| *number > 0) {
-        Some(number) => number.to_string(),
-        None => "auto-assigned".into(),
-    };
-    let protocol = port["Protocol"].as_str().filter(|word| !word.is_empty() && *word != "tcp");
-    let protocol = protocol.map_or_else(String::new, |word| format!("/{word}"));
-    let host = if port["PublishMode"] == "host" { " (host mode)" } else { "" };
-    format!("port {published} → {}{protocol}{host}", port["TargetPort"])
 }
 
 /// Describes a mount, as in `volume data at /data` or `bind /etc/hosts at /hosts, read-only`.

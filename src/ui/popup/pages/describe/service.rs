@@ -245,7 +245,7 @@ impl PageBuilder<'_> {
             }
         }
         self.field("virtual ip", addresses.join(", "));
-        for port in s.ports.iter().filter(|p| p.published > 0) {
+        for port in s.published_ranges() {
             let location = match port.mode {
                 PublishMode::Host => {
                     let store = self.cluster.model.store();
