@@ -346,7 +346,7 @@ fn check_lists(input: &[u8]) {
         let reparsed = reader.read(input).unwrap();
         assert!(first.len() <= reparsed.len());
         for service in first.iter() {
-            let _ = service.last_changes();
+            let _ = service.changes_since_previous();
         }
     }
     let _ = decode_nodes(input);

@@ -8,7 +8,7 @@ use crate::{
     Availability, EngineEvent, EntryLevel, Mode, Node, NodeId, NodeState, Reachability, Role,
     Service, ServiceId, Store, Subject, Task, TaskState, Timestamp, UpdateState,
     journal::{Disruption, DisruptionKind, EnteredState, Entry, EntryCategory, NewEntry},
-    spec::{changes, differences},
+    spec::differences,
 };
 
 /// The maximum number of past task failures to add to the journal. The newest are kept.
@@ -99,7 +99,7 @@ impl Store {
     }
 
     pub(crate) fn journal_service(&mut self, before: &Service, after: &Service, at: Timestamp) {
-        let description = changes(&before.spec, &after.spec);
+        let description = self.changes(&before.spec, &after.spec);
         if description.is_empty() {
             return;
         }
@@ -236,7 +236,7 @@ impl Store {
         let mut disruptions = Vec::new();
         for service in self.services() {
             let subject = Subject::Service(service.id.clone());
-            let description = service.last_changes();
+            let description = self.last_changes(service);
             if let Some((at, from)) = self.scaled_to_zero(service) {
                 let text = description.join(", ");
                 let kind = DisruptionKind::Stopped(from);
@@ -282,7 +282,7 @@ impl Store {
                 .rfind(|c| c.category == EntryCategory::Change)?;
             let at =
                 service.updated.filter(|at| *at > last_recorded.at && service.update.is_none())?;
-            let text = service.last_changes().join(", ");
+            let text = self.last_changes(service).join(", ");
             let is_new = !text.is_empty() && *text != *last_recorded.text;
             (is_new && !service.last_write_was_move()).then(|| Entry {
                 seq: 0,

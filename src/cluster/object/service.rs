@@ -500,7 +500,7 @@ impl Service {
     /// Returns true if a rollback would change anything. Running `docker stack deploy` with no
     /// changes makes the previous spec equal to the current one (measured).
     pub fn can_roll_back(&self) -> bool {
-        self.previous.as_ref().is_some_and(|p| *p != self.spec) && !self.last_changes().is_empty()
+        !self.changes_since_previous().is_empty()
     }
 
     /// Returns true if the previous spec is the one that a manual rollback replaced.
@@ -550,9 +550,9 @@ impl Service {
         previous["Mode"]["Replicated"]["Replicas"].as_u64()
     }
 
-    /// Describes the differences between the previous and current specs. Returns an empty list if
-    /// there is no previous spec.
-    pub fn last_changes(&self) -> Vec<String> {
+    /// Returns the differences between the previous and current specs, for comparing or counting
+    /// them. [`crate::Store::last_changes`] describes them for the user.
+    pub fn changes_since_previous(&self) -> Vec<String> {
         self.previous.as_ref().map(|previous| changes(previous, &self.spec)).unwrap_or_default()
     }
 }

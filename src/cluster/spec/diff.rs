@@ -12,13 +12,16 @@ use super::{
     element::Element,
     field::{Fallback, Field, Kind, Topic, field_label},
     normalize::{same_field, with_implied_fields},
-    path::{child_path, field_names, items, plain_text},
+    path::{child_path, field_names, items, plain_text, select, select_mut},
     variable_values::{VARIABLE_NOUN, quote_value},
 };
 use crate::{IMAGE_LABEL, PortRange, SECRET_PLACEHOLDER, looks_secret};
 
 /// Maximum length of a displayed value. A longer value is only reported as changed.
 const MAX_VALUE_LEN: usize = 40;
+
+const NETWORK_TARGETS: &str = "TaskTemplate.Networks.*.Target";
+const CONSTRAINTS: &str = "TaskTemplate.Placement.Constraints.*";
 
 /// Describes the changes between two JSON specs, most important first, with secrets masked. Returns
 /// an empty list if the specs are equivalent or either cannot be parsed.
@@ -45,8 +48,6 @@ pub struct Difference {
     pub text: String,
     /// True if a variable, a mount or a network is removed.
     pub is_loss: bool,
-    /// True if the text names a network attachment, which a spec refers to by ID.
-    pub is_network: bool,
 }
 
 /// Like [`differences`], but also returns the topic of each change.
@@ -72,6 +73,39 @@ pub fn describe_differences(before: &Value, after: &Value) -> Vec<Difference> {
     }
     found.shared_sort_by_key(|difference| difference.topic);
     found
+}
+
+/// Like [`describe_differences`], but names the networks and nodes that the specs refer to by ID.
+/// `name_of` returns the name of the object with an ID.
+pub fn named_differences<'n>(
+    before: &Value,
+    after: &Value,
+    name_of: &dyn Fn(&str) -> Option<&'n str>,
+) -> Vec<Difference> {
+    let differs = |path| select(before, path) != select(after, path);
+    if !differs(NETWORK_TARGETS) && !differs(CONSTRAINTS) {
+        return describe_differences(before, after);
+    }
+
+    let [before, after] = [before, after].map(|spec| with_names(spec.clone(), name_of));
+    describe_differences(&before, &after)
+}
+
+fn with_names<'n>(mut spec: Value, name_of: &dyn Fn(&str) -> Option<&'n str>) -> Value {
+    for target in select_mut(&mut spec, NETWORK_TARGETS) {
+        if let Some(name) = target.as_str().and_then(name_of) {
+            *target = name.into();
+        }
+    }
+
+    // A constraint keeps its ID, because only its exact text can remove it.
+    for constraint in select_mut(&mut spec, CONSTRAINTS) {
+        let text = plain_text(constraint);
+        if let Some(name) = text.rsplit_once('=').and_then(|(_, value)| name_of(value.trim())) {
+            *constraint = format!("{text} ({name})").into();
+        }
+    }
+    spec
 }
 
 /// Returns `spec` without the label in which a stack deploy records the image.
@@ -153,7 +187,6 @@ fn diff_section(
                         topic: field.topic,
                         text,
                         is_loss: is_removal && can_break,
-                        is_network: matches!(field.kind, Kind::List(Element::Network)),
                     }));
                     continue;
                 }
@@ -170,7 +203,6 @@ fn diff_section(
             topic: field.topic,
             text,
             is_loss: false,
-            is_network: false,
         }));
     }
 }
@@ -204,7 +236,6 @@ fn describe_image(before: &Value, after: &Value) -> Difference {
             topic: Topic::Image,
             text: format!("image {old_tag} → {tag}"),
             is_loss: false,
-            is_network: false,
         };
     }
     let [old, new] = [before, after].map(|image| match image.split_once("sha256:") {
@@ -215,7 +246,6 @@ fn describe_image(before: &Value, after: &Value) -> Difference {
         topic: Topic::ImageDigest,
         text: format!("image {tag}: digest {old} → {new}"),
         is_loss: false,
-        is_network: false,
     }
 }
 
@@ -502,6 +532,30 @@ mod tests {
         assert_eq!(
             describe(json!([tcp]), json!([port(54, 18053, "tcp")])),
             ["port 18053:53 → 18053:54"]
+        );
+    }
+
+    #[test]
+    fn known_networks_and_nodes_are_named() {
+        let [known, unknown, node] = ["k", "u", "n"].map(|letter| letter.repeat(25));
+        let before = json!({ "TaskTemplate": {
+            "Networks": [{ "Target": known }, { "Target": unknown }] } });
+        let after = json!({ "TaskTemplate": {
+            "Placement": { "Constraints": [format!("node.id == {node}")] } } });
+        let names = [(&known, "backend"), (&node, "node3")];
+        let name_of = |id: &str| names.iter().find(|(own, _)| *own == id).map(|(_, name)| *name);
+
+        let mut texts = Vec::from_iter(
+            named_differences(&before, &after, &name_of).into_iter().map(|each| each.text),
+        );
+        texts.sort();
+        assert_eq!(
+            texts,
+            [
+                &format!("constraint node.id == {node} (node3) added"),
+                "network backend removed",
+                "network uuuuuuuuuuuu removed",
+            ]
         );
     }
 

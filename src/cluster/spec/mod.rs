@@ -22,7 +22,8 @@ mod version;
 
 pub use self::{
     diff::{
-        Difference, FieldDiff, changes, describe_differences, differences, without_image_label,
+        Difference, FieldDiff, changes, describe_differences, differences, named_differences,
+        without_image_label,
     },
     element::Element,
     element_syntax::{ParseElementError, split_assignment},

@@ -2,6 +2,7 @@
 
 mod apply;
 mod availability;
+mod changes;
 mod counts;
 mod nodes;
 mod objects;

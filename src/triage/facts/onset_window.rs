@@ -157,7 +157,7 @@ impl SpecChange {
             (_, Some(tag)) => format!("image {tag} → {}", service.image_tag()),
             (ChangeKind::Created, _) => "created".to_owned(),
             (ChangeKind::Undone, _) => "a release, which has been rolled back since".to_owned(),
-            _ => service.last_changes().join(", "),
+            _ => store.last_changes(service).join(", "),
         };
         let subject = skep_cluster::Subject::Service(service.id.clone());
         PrecedingChange { at: self.at, text: text + &attribution(store, &subject, self.at) }

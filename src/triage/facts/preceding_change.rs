@@ -132,7 +132,7 @@ fn own_change(
         } else if update.is_rollback() || service.last_write_was_move() {
             String::new()
         } else {
-            service.last_changes().join(", ")
+            store.last_changes(service).join(", ")
         };
         if !description.is_empty() {
             changes.push((started, problem.subject.clone(), description.into()));

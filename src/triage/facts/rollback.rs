@@ -115,7 +115,7 @@ fn was_only_restarted(service: &Service) -> bool {
         spec["TaskTemplate"]["ForceUpdate"].as_u64().unwrap_or(0)
     };
     service.previous.as_ref().is_some_and(|previous| counter(previous) != counter(&service.spec))
-        && service.last_changes().len() == 1
+        && service.changes_since_previous().len() == 1
 }
 
 /// Rewords the rollback suggestion if going back one version, as `docker service rollback` does,

@@ -7,8 +7,7 @@ use skep_cluster::{
     Service, Store,
     spec::{
         Difference, HANDOVER_LABEL, PIN_LABEL, SpecStart, SpecVersion, TEMPORARY_PIN_LABEL,
-        TRANSFER_LABEL, describe_differences, differences, start_pin, without_scale,
-        without_temporary_changes,
+        TRANSFER_LABEL, differences, start_pin, without_scale, without_temporary_changes,
     },
 };
 
@@ -94,7 +93,7 @@ impl ServiceHistory {
         let reverted = reverted_versions(self.versions.iter().rev());
         let target = |change: Change, spec: &Value, version: Option<&SpecVersion>| RollbackTarget {
             image: image_of(spec).unwrap_or_default().to_owned(),
-            changes: describe_differences(current, spec),
+            changes: store.describe_differences(current, spec),
             missing_references: missing_references(spec, store),
             active_duration: version.and_then(|version| self.active_duration(version)),
             template_duration: version.and_then(|version| self.template_duration(version)),

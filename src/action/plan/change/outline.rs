@@ -6,7 +6,10 @@ use super::{Plan, Step};
 use crate::{
     plan::{
         effects::Uptime,
-        review::{OutlineLine, PlanOutline, ServiceRow, Suggestion, Verdict, outline::sort_rows},
+        review::{
+            OutlineLine, PlanOutline, ServiceRow, Suggestion, Verdict,
+            outline::{object_names, sort_rows},
+        },
         risk::notices,
     },
     spec::StackObject,
@@ -72,11 +75,11 @@ impl Plan {
 
     /// Returns a row for each service that the plan writes or evicts, worst first.
     fn service_rows(&self, store: &Store) -> Vec<ServiceRow> {
-        let networks: Vec<_> = store.networks().map(|n| (n.id.as_str(), &*n.name)).collect();
+        let names = Vec::from_iter(object_names(store));
         let mut rows: Vec<ServiceRow> = Vec::new();
         for (step, &(uptime, tasks)) in self.steps.iter().zip(&self.effects) {
             if step.is_for_service() {
-                let row = ServiceRow::of_specs(&step.name, [&step.before, &step.after], &networks);
+                let row = ServiceRow::of_specs(&step.name, [&step.before, &step.after], &names);
                 rows.push(ServiceRow { uptime, tasks, ..row });
             }
             for row in step.evictions.iter().filter_map(|e| ServiceRow::of_eviction(e, store)) {

@@ -60,6 +60,7 @@ use skep_cluster::{
 };
 
 use crate::{
+    plan::review::outline::object_names,
     plan::{
         effects::Uptime,
         object::{document::missing_references, id_of, name_of},
@@ -196,7 +197,7 @@ impl StackPlan {
             seen_warnings: HashSet::new(),
             churn: Churn::default(),
         };
-        let networks = network_names(recording, store);
+        let names = known_names(recording, store);
         for write in &recording.writes {
             if plan.is_one_at_a_time
                 && let Some(skipped) = content::skipped_rerun(write, store)
@@ -212,7 +213,7 @@ impl StackPlan {
                 StackObject::Network => plan_network(write, recording),
                 StackObject::Secret => plan_secret(write, recording),
                 StackObject::Config => plan_config(write, recording),
-                StackObject::Service => service::plan_service(write, recording, store, &networks),
+                StackObject::Service => service::plan_service(write, recording, store, &names),
             };
             let Some(mut change) = change else {
                 plan.blockers.push(Blocker::Vanished { kind: write.kind });
@@ -284,7 +285,7 @@ impl StackPlan {
         }
         let services = plan.changes.iter().filter(|change| change.kind == StackObject::Service);
         plan.churn = Churn::observe(services.map(|change| change.name.as_str()), store);
-        plan.rows = plan.service_rows(&networks, recording.drift.as_ref());
+        plan.rows = plan.service_rows(&names, recording.drift.as_ref());
         plan.verdict = Verdict::new(&plan.rows, plan.risks(), store);
         let has_danger = plan.all_warnings().any(|warning| warning.severity() == Severity::Danger);
         if has_danger || plan.changes.iter().any(|change| change.is_dangerous) {
@@ -505,10 +506,9 @@ impl Recording {
     }
 }
 
-/// Returns the ID and the name of each network.
-fn network_names<'a>(recording: &'a Recording, store: &'a Store) -> Vec<(&'a str, &'a str)> {
+/// Returns the ID and the name of each network and node.
+fn known_names<'a>(recording: &'a Recording, store: &'a Store) -> Vec<(&'a str, &'a str)> {
     let from_recording = recording.known_objects.of_kind(StackObject::Network);
     let from_recording = from_recording.map(|network| (id_of(network), name_of(network)));
-    let from_store = store.networks().map(|network| (network.id.as_str(), &*network.name));
-    from_recording.chain(from_store).collect()
+    from_recording.chain(object_names(store)).collect()
 }

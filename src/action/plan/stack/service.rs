@@ -21,12 +21,12 @@ use crate::{
 };
 
 /// Plans the change to a service. Returns `None` if an existing service is missing from the
-/// recording or can't be decoded. `networks` has the ID and the name of each network.
+/// recording or can't be decoded. `names` has the ID and the name of each network and node.
 pub(super) fn plan_service(
     write: &RecordedWrite,
     recording: &Recording,
     store: &Store,
-    networks: &[(&str, &str)],
+    names: &[(&str, &str)],
 ) -> Option<StackChange> {
     let removed;
     let (id, version) = match &write.target {
@@ -37,7 +37,7 @@ pub(super) fn plan_service(
             change.task_summary = predict_start(&mut change, "", recording, store);
             change.restarts = Some(0);
             change.is_migration = recording.must_complete(&change.name);
-            change.descriptions = new_service::describe(&write.body, networks);
+            change.descriptions = new_service::describe(&write.body, names);
             return Some(change);
         }
         WriteTarget::Existing { id, version } => (id, *version),
@@ -76,7 +76,7 @@ pub(super) fn plan_service(
     let supports_canary = canary_spec.is_ok() && !changes_mode;
     // Leave the canary policy out of the differences. It is the same for every service, and the
     // task summary already describes it.
-    let descriptions = describe_changes(&before, &after, networks);
+    let descriptions = describe_changes(&before, &after, names);
     if let (Ok(canary_spec), Some(_), false) = (&canary_spec, recording.watch, changes_mode) {
         after = canary_spec.clone();
     }
@@ -166,13 +166,13 @@ pub(super) fn plan_service(
             json!({ "TaskTemplate": template, "EndpointSpec": endpoint })
         };
         change.restart_reasons =
-            describe_changes(&task_fields(&change.before), &task_fields(&change.after), networks);
+            describe_changes(&task_fields(&change.before), &task_fields(&change.after), names);
     }
     Some(change)
 }
 
-fn describe_changes(before: &Value, after: &Value, networks: &[(&str, &str)]) -> Vec<String> {
-    named_differences(before, after, networks).into_iter().map(|each| each.text).collect()
+fn describe_changes(before: &Value, after: &Value, names: &[(&str, &str)]) -> Vec<String> {
+    named_differences(before, after, names).into_iter().map(|each| each.text).collect()
 }
 
 /// Replaces the names of existing networks with their IDs, as the engine does.

@@ -86,7 +86,7 @@ impl StackPlan {
     /// Returns a row for each service that changes, worst first. Edits come before reverted drift.
     pub(super) fn service_rows(
         &self,
-        networks: &[(&str, &str)],
+        names: &[(&str, &str)],
         drift: Option<&Drift>,
     ) -> Vec<ServiceRow> {
         let rotated = self.changes.iter().find(|change| change.kind != StackObject::Service);
@@ -100,11 +100,11 @@ impl StackPlan {
             {
                 set_policy(&mut after, policy);
             }
-            let mut row = ServiceRow::of_specs(&change.name, [&before, &after], networks);
+            let mut row = ServiceRow::of_specs(&change.name, [&before, &after], names);
             if let Some(drift) = drifted.iter().find(|drift| *drift.name == *change.name)
                 && change.reverted_drift().is_some()
             {
-                let reverted = ServiceRow::of_specs("", [&before, &drift.specs[0]], networks);
+                let reverted = ServiceRow::of_specs("", [&before, &drift.specs[0]], names);
                 row.changes.shared_sort_by_key(|text| reverted.changes.contains(text));
                 if row.changes.iter().all(|text| reverted.changes.contains(text))
                     && row.removals == reverted.removals

@@ -91,7 +91,7 @@ impl Traced<'_> {
         let is_same_release = is_release(self)
             && is_release(other)
             && own.stack == cause.stack
-            && own.last_changes() == cause.last_changes();
+            && own.changes_since_previous() == cause.changes_since_previous();
         // `other` has found nothing but errors that this trace has weighed too.
         let has_only_errors = matches!(other.verdict.cause, None | Some(Sign::Logged(_)));
         let mut suspects = self.case.suspects.iter().zip(&self.case.facts);

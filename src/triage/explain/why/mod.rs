@@ -248,7 +248,7 @@ fn proxy_errors(store: &Store, service: &Service) -> Vec<(Arc<str>, RunningError
 /// Returns the last change to the spec of `service`, if the service still shows it.
 pub fn last_change(store: &Store, service: &Service) -> Option<LastChange> {
     let at = store.spec_changed_at(service)?;
-    let changes = service.last_changes();
+    let changes = store.last_changes(service);
     let description = match service.previous {
         None if service.update.is_none() => "created".to_owned(),
         _ if service.was_rolled_back() => "rolled back".to_owned(),

@@ -8,7 +8,7 @@ mod verdict;
 
 use skep_cluster::grant::Grant;
 
-pub(in crate::plan) use self::table::{named_differences, sort_rows};
+pub(in crate::plan) use self::table::{named_differences, object_names, sort_rows};
 pub use self::{
     action::StackAction,
     table::{ServiceRow, TableLine, table_lines},

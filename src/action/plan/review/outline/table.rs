@@ -8,7 +8,7 @@ use skep_base::{
 use skep_cluster::{
     Store,
     scheduling::EvictionImpact,
-    spec::{Difference, Topic, describe_differences},
+    spec::{Difference, Topic},
 };
 
 use super::{Level, new_service::describe as describe_new_service};
@@ -57,21 +57,21 @@ pub struct TableLine {
 
 impl ServiceRow {
     /// Describes a write of a service's spec. `before` or `after` is null if the service is created
-    /// or removed. `networks` has the ID and the name of each network.
+    /// or removed. `names` has the ID and the name of each network and node.
     pub(in crate::plan) fn of_specs(
         name: &str,
         [before, after]: [&Value; 2],
-        networks: &[(&str, &str)],
+        names: &[(&str, &str)],
     ) -> Self {
         let mut row = Self { name: name.to_owned(), ..Self::default() };
         if after.is_null() {
             row.changes.push("removed".into());
         } else if before["TaskTemplate"].is_null() {
             row.changes
-                .extend(["new".into()].into_iter().chain(describe_new_service(after, networks)));
+                .extend(["new".into()].into_iter().chain(describe_new_service(after, names)));
         } else {
             let (before, after) = masked(before, after);
-            for difference in named_differences(&before, &after, networks) {
+            for difference in named_differences(&before, &after, names) {
                 let mut text = difference.text;
                 if difference.topic == Topic::Image {
                     text = new_tag(&before, &after).unwrap_or(text) + &new_digest(&before, &after);
@@ -179,22 +179,21 @@ fn new_digest(before: &Value, after: &Value) -> String {
     }
 }
 
-/// Describes the differences between two specs, with network names in place of IDs. `networks` has
-/// the ID and the name of each network.
+/// Describes the differences between two specs. `names` has the IDs and the names of the networks
+/// and nodes, including networks that only a recorded deploy knows.
 pub(in crate::plan) fn named_differences(
     before: &Value,
     after: &Value,
-    networks: &[(&str, &str)],
+    names: &[(&str, &str)],
 ) -> Vec<Difference> {
-    let mut differences = describe_differences(before, after);
-    for Difference { text, .. } in differences.iter_mut().filter(|each| each.is_network) {
-        for (id, name) in networks {
-            if let Some(short_id) = id.get(..12) {
-                *text = text.replace(id, name).replace(short_id, name);
-            }
-        }
-    }
-    differences
+    let name_of = |id: &str| names.iter().find(|(own, _)| *own == id).map(|(_, name)| *name);
+    skep_cluster::spec::named_differences(before, after, &name_of)
+}
+
+/// Returns the ID and the name of each network and node.
+pub(in crate::plan) fn object_names(store: &Store) -> impl Iterator<Item = (&str, &str)> {
+    let networks = store.networks().map(|network| (network.id.as_str(), &*network.name));
+    networks.chain(store.nodes().map(|node| (node.id.as_str(), &*node.hostname)))
 }
 
 /// Lays out `rows` in at most `width` columns. Removals get lines of their own.

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use skep_cluster::{
     Drift, IMAGE_LABEL, Service, ServiceDrift, Stack, Store, UnfinishedDeploy,
     spec::{
-        FieldDiff, SpecVersion, differences, remove_start_pin, same_spec, without_scale,
+        FieldDiff, SpecVersion, remove_start_pin, same_spec, without_scale,
         without_temporary_changes,
     },
 };
@@ -50,7 +50,7 @@ pub fn detect_drift(store: &Store, stack: &Stack, history: &mut impl SpecHistory
         };
         let deploy = &last.deploy;
         if let Some(baseline) = deployed_spec(index, versions, &external, last) {
-            services.extend(service_drift(service, versions, baseline));
+            services.extend(service_drift(service, versions, baseline, store));
         } else if service.created.is_some_and(|at| at > deploy.at.saturating_add(DEPLOY_WINDOW)) {
             services.push(ServiceDrift {
                 name: service.name.clone(),
@@ -119,6 +119,7 @@ fn service_drift(
     service: &Service,
     versions: &[SpecVersion],
     baseline: &SpecVersion,
+    store: &Store,
 ) -> Option<ServiceDrift> {
     let mut current = without_temporary_changes(&serde_json::from_str(&service.spec).ok()?);
     let mut before = with_force_update_of(&current, &baseline.spec);
@@ -129,7 +130,7 @@ fn service_drift(
     if has_canary_policy(&before) || has_canary_policy(&current) {
         set_policy(&mut before, update_policy(&current));
     }
-    let changes = differences(&before, &current);
+    let changes = store.differences(&before, &current);
     if changes.is_empty() {
         return None;
     }

@@ -88,8 +88,14 @@ pub fn past_deploys(
     let mut until = None;
     for known in known.iter().rev() {
         let removed_services = removed_since(&known.deploy, &stack.name, &removed_histories);
-        let mut deploy =
-            past_deploy(&stack.name, known, &members, &current, (&undone, &removed_services));
+        let mut deploy = past_deploy(
+            &stack.name,
+            known,
+            &members,
+            &current,
+            (&undone, &removed_services),
+            store,
+        );
         deploy.until = until.replace(known.deploy.at);
         for (name, spec) in removed_services {
             deploy.recreate(name, spec, store);
@@ -134,6 +140,7 @@ fn past_deploy(
     members: &[Member<'_>],
     current: &[Value],
     (undone, removed_services): (&[Vec<u64>], &[(&str, &Value)]),
+    store: &Store,
 ) -> PastDeploy {
     let mut past = PastDeploy {
         stack: stack.to_owned(),
@@ -161,7 +168,7 @@ fn past_deploy(
             continue;
         };
         let spec = rollback_spec(current, deployed);
-        let changes = differences(current, &spec);
+        let changes = store.differences(current, &spec);
         // A temporary change alone is no reason to offer a rollback.
         if !changes.is_empty()
             && !differences(&without_temporary_changes(current), &spec).is_empty()

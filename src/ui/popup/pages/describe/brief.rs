@@ -2,11 +2,7 @@
 
 use ratatui::text::Line;
 use serde_json::{Value, json};
-use skep_cluster::{
-    Service, Subject,
-    logs::mask_credentials,
-    spec::{SpecVersion, describe_differences},
-};
+use skep_cluster::{Service, Subject, logs::mask_credentials, spec::SpecVersion};
 
 use super::{PageBuilder, join_strings, service::resources};
 use crate::{app::cluster::Cluster, screen::services};
@@ -47,21 +43,20 @@ pub(crate) fn changes(
         PageBuilder { cluster, document: &Value::Null, reveal: false, lines: Vec::new(), width };
     let ago = |at| format!("{} ago", cluster.model.age(at));
     let names = &cluster.model.names;
+    let store = cluster.model.store();
     page.heading("Specs");
     for (newer, older) in specs.iter().zip(specs.iter().skip(1)).take(MAX_SPECS) {
-        let differences = describe_differences(&older.spec, &newer.spec)
-            .into_iter()
-            .map(|difference| difference.text);
+        let differences = store.differences(&older.spec, &newer.spec);
         let author =
             newer.who.as_deref().or(newer.action.as_deref()).map(|who| format!(" ({who})"));
-        let description = Vec::from_iter(differences).join(", ") + &author.unwrap_or_default();
+        let description = differences.join(", ") + &author.unwrap_or_default();
         page.field(&ago(newer.exactly.then_some(newer.at)), names.in_message(&description));
     }
     // Without a stored history, the engine still knows the last change.
     if specs.len() < 2 {
         page.field(
-            &ago(cluster.model.store().spec_changed_at(service)),
-            names.in_message(&service.last_changes().join(", ")),
+            &ago(store.spec_changed_at(service)),
+            names.in_message(&store.last_changes(service).join(", ")),
         );
     }
     if specs.len() > MAX_SPECS + 1 {

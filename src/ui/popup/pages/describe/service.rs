@@ -11,9 +11,7 @@ use skep_base::{
 };
 use skep_cluster::{
     Mode, PublishMode, Service, ServiceId, SlotKey, StatePart, Store, Subject, Task,
-    TaskHealthCheck, TaskState,
-    scheduling::worst_node_loss,
-    spec::{changes, same_spec},
+    TaskHealthCheck, TaskState, scheduling::worst_node_loss, spec::same_spec,
 };
 use skep_config::Slot;
 
@@ -482,7 +480,7 @@ impl PageBuilder<'_> {
             }
             return;
         }
-        let changed_fields = changes(&before.to_string(), &after.to_string());
+        let changed_fields = self.cluster.model.store().differences(before, after);
         let key = self.key(ActionKind::Rollback);
         self.heading(&format!("Changes since the previous spec ({key} to roll back)"));
         if changed_fields.is_empty() {
