@@ -19,7 +19,7 @@ use std::time::Duration;
 use ratatui::text::{Line, Span};
 
 use serde_json::Value;
-use skep_action::{plan::assess_node_loss, spec::mask_text};
+use skep_action::{plan::assess_node_loss, spec::mask_command_of};
 use skep_base::{sort::SharedSort, text::format_duration_exact};
 use skep_cluster::{NodeId, StatePart, Subject, Task, Timestamp};
 use skep_config::Slot;
@@ -232,7 +232,7 @@ impl PageBuilder<'_> {
 
     /// Masks sensitive values in a command line unless they have been revealed.
     fn mask_command(&self, command: &str) -> String {
-        if self.reveal { command.to_owned() } else { mask_text(command) }
+        if self.reveal { command.to_owned() } else { mask_command_of(command, self.document) }
     }
 
     /// Adds the unresolved problems of `subject`, worded as in the Problems view.

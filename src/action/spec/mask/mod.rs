@@ -1,8 +1,16 @@
 //! Masks values that look like secrets, so that they are only shown on request.
 
+mod clients;
+mod known;
+
 use serde_json::{Map, Value};
-use skep_base::{sort::SharedSort, text::shell_quote};
+use skep_base::text::shell_quote;
 use skep_cluster::{SECRET_PLACEHOLDER, looks_secret};
+
+use self::clients::ClientArguments;
+
+/// The fields of services, tasks and containers that hold the words of a command.
+const COMMAND_FIELDS: [&str; 5] = ["Args", "Command", "Test", "Cmd", "Entrypoint"];
 
 /// A callback that returns the placeholder for a secret.
 type MaskFn<'a> = &'a mut dyn FnMut(&str) -> String;
@@ -64,43 +72,29 @@ fn mask_numbered(value: &mut Value) -> Vec<String> {
     secrets
 }
 
-/// The minimum length of a secret that is also masked in other strings. Shorter secrets are often
-/// ordinary words.
-const MIN_SEARCHED_SECRET_LEN: usize = 6;
-
 /// Collects the secrets in both specs, so that a secret stays masked when it is renamed or moved
 /// to an unnamed position.
 pub fn collect_secrets(before: &Value, after: &Value) -> Vec<String> {
-    let mut secrets = mask_numbered(&mut before.clone());
-    secrets.extend(mask_numbered(&mut after.clone()));
-    secrets.retain(|secret| secret.len() >= MIN_SEARCHED_SECRET_LEN);
-    // Sort the longest first, because a secret may contain a shorter one.
-    secrets.shared_sort_by_key(|secret| std::cmp::Reverse(secret.len()));
-    secrets.dedup();
-    secrets
+    let mut secrets = Vec::new();
+    for spec in [before, after] {
+        secrets.extend(mask_and_collect(&mut spec.clone(), &mut fixed_placeholder));
+    }
+    known::searchable(secrets, &[before, after])
 }
 
 /// Masks every occurrence of `secrets` in `text`.
 pub fn mask_known(text: &str, secrets: &[String]) -> String {
-    secrets
-        .iter()
-        .fold(text.to_owned(), |text, secret| text.replace(secret.as_str(), SECRET_PLACEHOLDER))
+    known::mask_in_text(text, secrets, &mut fixed_placeholder)
 }
 
 /// Masks every occurrence of `secrets` in the string values of a document.
 pub fn mask_known_in_document(value: &mut Value, secrets: &[String]) {
-    match value {
-        Value::Object(map) => {
-            map.values_mut().for_each(|inner| mask_known_in_document(inner, secrets))
-        }
-        Value::Array(items) => {
-            items.iter_mut().for_each(|item| mask_known_in_document(item, secrets))
-        }
-        Value::String(text) if secrets.iter().any(|secret| text.contains(secret.as_str())) => {
-            *text = mask_known(text, secrets);
-        }
-        _ => {}
-    }
+    known::mask_in_strings(value, secrets, &mut fixed_placeholder);
+}
+
+/// Masks the secrets in a command line that is a part of `document`.
+pub fn mask_command_of(command: &str, document: &Value) -> String {
+    mask_known(&mask_text(command), &collect_secrets(&Value::Null, document))
 }
 
 /// The prefix of every placeholder.
@@ -158,9 +152,27 @@ fn is_secret(name: &str, value: &str) -> bool {
     value.contains(PLACEHOLDER_PREFIX) || looks_secret(name, value)
 }
 
+/// Masks the secrets that can be recognized by themselves, and then their copies in commands.
+fn mask_document_with(value: &mut Value, mask: MaskFn<'_>) {
+    let secrets = known::searchable(mask_and_collect(value, mask), &[value]);
+    if !secrets.is_empty() {
+        known::mask_in_commands(value, &secrets, mask);
+    }
+}
+
+/// Masks the secrets that can be recognized by themselves, and returns them.
+fn mask_and_collect(value: &mut Value, mask: MaskFn<'_>) -> Vec<String> {
+    let mut secrets = Vec::new();
+    mask_fields_with(value, &mut |secret| {
+        secrets.push(secret.to_owned());
+        mask(secret)
+    });
+    secrets
+}
+
 /// Masks a document recursively. Fields are matched by name rather than through the field table,
 /// because this must also cover containers, tasks and sections that skep does not know.
-fn mask_document_with(value: &mut Value, mask: MaskFn<'_>) {
+fn mask_fields_with(value: &mut Value, mask: MaskFn<'_>) {
     match value {
         Value::Object(map) => {
             for (key, inner) in map.iter_mut() {
@@ -181,7 +193,7 @@ fn mask_document_with(value: &mut Value, mask: MaskFn<'_>) {
                     }
                     // The base64-encoded content of a config.
                     ("Data", Value::String(data)) => *data = mask(data),
-                    ("Args" | "Command" | "Test" | "Cmd" | "Entrypoint", Value::Array(args)) => {
+                    (key, Value::Array(args)) if COMMAND_FIELDS.contains(&key) => {
                         mask_arguments_with(args, mask);
                     }
                     ("Options" | "DriverOpts", Value::Object(map)) => mask_options_with(map, mask),
@@ -190,11 +202,11 @@ fn mask_document_with(value: &mut Value, mask: MaskFn<'_>) {
                             mask_options_with(map, mask);
                         }
                     }
-                    (_, inner) => mask_document_with(inner, mask),
+                    (_, inner) => mask_fields_with(inner, mask),
                 }
             }
         }
-        Value::Array(items) => items.iter_mut().for_each(|item| mask_document_with(item, mask)),
+        Value::Array(items) => items.iter_mut().for_each(|item| mask_fields_with(item, mask)),
         Value::String(text) if text.contains(PLACEHOLDER_PREFIX) => *text = mask(text),
         _ => {}
     }
@@ -216,9 +228,12 @@ fn mask_options_with(map: &mut Map<String, Value>, mask: MaskFn<'_>) {
 
 fn mask_arguments_with(args: &mut [Value], mask: MaskFn<'_>) {
     let mut previous = String::new();
+    let mut client = ClientArguments::default();
     for word in args {
         let Some(text) = word.as_str().map(str::to_owned) else { continue };
-        *word = if is_secret_argument(&previous, &text) {
+        *word = if let Some(start) = client.find_password(&text) {
+            format!("{}{}", &text[..start], mask(&text[start..]))
+        } else if is_secret_argument(&previous, &text) {
             mask(&text)
         } else {
             mask_text_with(&text, mask)
@@ -291,10 +306,21 @@ fn mask_text_with(text: &str, mask: MaskFn<'_>) -> String {
     let mut out = String::with_capacity(text.len());
     let mut previous = "";
     let mut after_auth_scheme = false;
+    let mut client = ClientArguments::default();
     let mut rest = text;
     while !rest.is_empty() {
         let first_word = rest.split(SEPARATORS).next().unwrap_or(rest).trim_matches(['"', '\'']);
-        let next_is_secret = after_auth_scheme || is_secret_argument(previous, first_word);
+        let password_start =
+            if first_word.is_empty() { None } else { client.find_password(first_word) };
+        // An option with an attached password is copied, and the password becomes the next word.
+        if let Some(start @ 1..) = password_start.filter(|_| rest.starts_with(first_word)) {
+            out += &rest[..start];
+            rest = &rest[start..];
+        }
+
+        let next_is_secret = password_start.is_some()
+            || after_auth_scheme
+            || is_secret_argument(previous, first_word);
         let (word, tail) = rest.split_at(word_len(rest, next_is_secret));
         // Every separator is one byte long.
         let (separator, tail) = tail.split_at(tail.len().min(1));
@@ -324,6 +350,9 @@ fn mask_text_with(text: &str, mask: MaskFn<'_>) -> String {
             None => out += word,
         }
         out += separator;
+        if matches!(separator, ";" | "\n") {
+            client.end_command();
+        }
         if !unquoted.is_empty() {
             let follows_header = previous.to_ascii_lowercase().ends_with("authorization:");
             after_auth_scheme = unquoted.eq_ignore_ascii_case("bearer")
@@ -365,6 +394,67 @@ mod tests {
         let mut args = ["curl", "-u", "root:s3cret", "x"].map(Value::from);
         mask_arguments(&mut args);
         assert_eq!(args[2], SECRET_PLACEHOLDER);
+    }
+
+    #[test]
+    fn password_options_of_database_clients_are_masked() {
+        for (command, masked) in [
+            ("redis-cli -h cache -a plum ping", "redis-cli -h cache -a <hidden> ping"),
+            ("/usr/bin/mongosh -u root -p 'a b' x", "/usr/bin/mongosh -u root -p '<hidden>' x"),
+            ("mariadb-admin -uroot -pplum ping", "mariadb-admin -uroot -p<hidden> ping"),
+            ("mysql -p'a b' shop", "mysql -p'<hidden>' shop"),
+            ("sqlcmd -U sa -P plum -Q x", "sqlcmd -U sa -P <hidden> -Q x"),
+        ] {
+            assert_eq!(mask_text(command), masked);
+        }
+        for harmless in [
+            "redis-cli -p 6379 ping",
+            "redis-cli -a $REDIS_PASSWORD ping",
+            "redis-cli -a \"$(cat /run/secrets/cache)\" ping",
+            "redis-cli ping && ls -a data",
+            "mongosh --eval x; mkdir -p data",
+            "mysql -p shop",
+            "psql -h mongo -p 5432",
+        ] {
+            assert_eq!(mask_text(harmless), harmless);
+        }
+
+        let mut args = ["CMD", "redis-cli", "-a", "plum", "ping"].map(Value::from);
+        mask_arguments(&mut args);
+        assert_eq!(args, ["CMD", "redis-cli", "-a", SECRET_PLACEHOLDER, "ping"]);
+    }
+
+    #[test]
+    fn secret_of_a_variable_is_masked_in_commands_and_can_be_restored() {
+        let original = serde_json::json!({ "Env": ["APP_PASSWORD=FigDamson77", "B_TOKEN=hidden"],
+            "Args": ["serve", "FigDamson77"],
+            "Healthcheck": { "Test": ["CMD-SHELL", "probe -w FigDamson77 --token abc"] } });
+        let mut shown = original.clone();
+        mask_document(&mut shown);
+        assert_eq!(shown["Args"][1], SECRET_PLACEHOLDER);
+        assert_eq!(shown["Healthcheck"]["Test"][1], "probe -w <hidden> --token <hidden>");
+
+        let mut edited = original.clone();
+        mask_for_editing(&mut edited);
+        assert!(!edited.to_string().contains("FigDamson77"), "{edited}");
+        assert_eq!(unmask_edited(&mut edited, &original), Ok(()));
+        assert_eq!(edited, original);
+    }
+
+    #[test]
+    fn password_that_is_also_a_name_is_masked_only_in_its_variable() {
+        for (image, user, test) in [
+            ("postgres:16", "A=1", "test -d /var/lib/postgresql"),
+            ("timescale:2", "POSTGRES_USER=postgres", "su postgres -c true"),
+            ("timescale:2", "A=1", "pg_isready -U postgres"),
+        ] {
+            let spec = |password: &str| {
+                serde_json::json!({ "Image": image, "Healthcheck": { "Test": ["CMD-SHELL", test] },
+                    "Env": [user, format!("POSTGRES_PASSWORD={password}")] })
+            };
+            let (_, shown) = crate::spec::diff::masked(&spec("postgres"), &spec("postgres"));
+            assert_eq!(shown, spec(SECRET_PLACEHOLDER));
+        }
     }
 
     #[test]
