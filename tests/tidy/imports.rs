@@ -335,8 +335,9 @@ const PLAN_LAYERS: [&str; 9] =
     ["object", "risk", "effects", "review", "change", "input", "stack", "maintenance", "job"];
 
 /// The files of `action::plan::effects`, lowest first.
-const EFFECTS: [&str; 25] = [
+const EFFECTS: [&str; 26] = [
     "specified",
+    "health_gap",
     "scaling",
     "reruns",
     "update",

@@ -3,6 +3,7 @@
 mod config;
 mod container;
 mod drift;
+mod health_check;
 mod network;
 mod node;
 mod open_enum;
@@ -20,6 +21,7 @@ pub use container::{Container, ContainerHealth, ContainerPort, ContainerState, M
 pub use drift::{
     Drift, RolledBackDeploy, ServiceDrift, StackDeploy, UnfinishedDeploy, summarize_change,
 };
+pub use health_check::HealthCheck;
 pub use network::{Network, Subnet};
 pub use node::{Availability, Manager, Node, NodeState, Reachability, Role};
 pub use port_range::{PortNumbers, PortRange};
@@ -27,9 +29,9 @@ pub use resources::{Resource, Resources, format_resource};
 pub use rotation::rotation_base_name;
 pub use secret::Secret;
 pub use service::{
-    EndpointMode, EngineTaskCounts, FailureAction, HealthCheck, Mode, Mount, ONE_OFF_LABEL,
-    Platform, Port, PublishMode, Reference, RestartCondition, RestartPolicy, Service, UpdateConfig,
-    UpdateState, UpdateStatus,
+    EndpointMode, EngineTaskCounts, FailureAction, Mode, Mount, ONE_OFF_LABEL, Platform, Port,
+    PublishMode, Reference, RestartCondition, RestartPolicy, Service, UpdateConfig, UpdateState,
+    UpdateStatus,
 };
 pub use stack::{IMAGE_LABEL, ImageUse, STACK_LABEL, Stack, image_parts};
 pub use task::{Attachment, ContainerExit, SlotKey, Task, TaskHealthCheck, TaskSpec, TaskState};

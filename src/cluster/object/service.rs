@@ -216,28 +216,6 @@ impl RestartPolicy {
     }
 }
 
-/// A container health check. A task stays `starting` until the check first passes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct HealthCheck {
-    /// The time between probes, and before the first probe.
-    pub interval: Duration,
-    /// The number of failed probes after which the container is unhealthy.
-    pub retries: u32,
-    /// The initial period during which failed probes do not count.
-    pub start_period: Duration,
-}
-
-impl HealthCheck {
-    /// The engine's defaults (moby `daemon/health.go`).
-    pub const DEFAULT: Self =
-        Self { interval: Duration::from_secs(30), retries: 3, start_period: Duration::ZERO };
-
-    /// Returns the longest time until a new container is either healthy or stopped as unhealthy.
-    pub fn max_startup_time(&self) -> Duration {
-        self.start_period.saturating_add(self.interval.saturating_mul(self.retries))
-    }
-}
-
 /// A mount in a task's container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mount {

@@ -176,6 +176,7 @@ pub(super) struct WireHealth<'a> {
     interval: i64,
     retries: i64,
     start_period: i64,
+    start_interval: i64,
 }
 
 impl WireHealth<'_> {
@@ -203,6 +204,7 @@ impl WireHealth<'_> {
             },
             retries: u32::try_from(self.retries).ok().filter(|n| *n > 0).unwrap_or(default.retries),
             start_period: duration_from_nanos(self.start_period),
+            start_interval: duration_from_nanos(self.start_interval),
         })
     }
 }

@@ -82,9 +82,10 @@ impl Plan {
                 let row = ServiceRow::of_specs(&step.name, [&step.before, &step.after], &names);
                 rows.push(ServiceRow { uptime, tasks, ..row });
             }
-            for row in step.evictions.iter().filter_map(|e| ServiceRow::of_eviction(e, store)) {
+            let to_row = |leaving| ServiceRow::of_eviction(leaving, step.target.node(), store);
+            for row in step.evictions.iter().filter_map(to_row) {
                 match rows.iter_mut().find(|other| other.name == row.name) {
-                    Some(other) => other.merge_eviction(&row),
+                    Some(other) => other.merge_eviction(&row, store),
                     None => rows.push(row),
                 }
             }
@@ -114,11 +115,15 @@ impl Step {
 
 impl ServiceRow {
     /// Adds the eviction of the same service from another node of the same plan.
-    fn merge_eviction(&mut self, other: &Self) {
+    fn merge_eviction(&mut self, other: &Self, store: &Store) {
         self.tasks += other.tasks;
         self.changes = vec!["leaves several nodes".into()];
         self.uptime = match self.uptime.min(other.uptime) {
-            Uptime::Up { running, .. } if running <= self.tasks => Uptime::DownBriefly,
+            Uptime::Up { running, .. } if running <= self.tasks => {
+                store.service_by_name(&self.name).map_or(Uptime::DownBriefly, |service| {
+                    Uptime::until_restarted(service, None, store)
+                })
+            }
             Uptime::Up { running, gap, .. } => {
                 Uptime::Up { up: running - self.tasks, running, gap }
             }

@@ -8,6 +8,7 @@ mod cause;
 mod creation;
 mod eviction;
 mod failures;
+mod health_gap;
 mod interrupted_updates;
 mod memory;
 mod mounts;
@@ -42,6 +43,7 @@ pub(super) use self::{
     wiring::WiringChange,
 };
 pub use self::{
+    health_gap::HealthGap,
     turnover::{assess_handover, assess_node_loss},
     uptime::{RequestGap, Uptime},
 };

@@ -7,7 +7,7 @@ use skep_base::text::{format_duration_exact, pluralize};
 use skep_cluster::{Service, Store};
 
 use super::{
-    Prediction, RequestGap, SpecUpdate, Turnover, Uptime, placement,
+    HealthGap, Prediction, RequestGap, SpecUpdate, Turnover, Uptime, placement,
     reruns::{self, count_outdated_in_paused_update, count_outdated_in_unfinished_update},
     scaling::{
         count_empty_slots, count_stopped_tasks, running, running_tasks, scale_down_summary,
@@ -138,7 +138,10 @@ impl SpecUpdate<'_> {
                 0 if parts.is_empty() => parts.push("no running task is replaced".to_owned()),
                 0 => {}
                 replaced => {
-                    parts.push(format!("{up_to}{}", rollout(self.policy(), replaced, surviving)));
+                    let updated = with_spec(service, self.after);
+                    let gap = HealthGap::find(&updated, self.after, None, store);
+                    let rollout = rollout(self.policy(), replaced, surviving, gap);
+                    parts.push(format!("{up_to}{rollout}"));
                 }
             }
         }
@@ -195,11 +198,12 @@ impl Uptime {
         let has_health_check = test.as_str().is_some_and(|kind| kind != "NONE");
         let are_new_tasks_ready = has_health_check || replaced == 0 && !adds_tasks;
         // Clients know the old tasks, so the current endpoint and labels count too.
-        let gap = [service, &with_spec(service, update.after)].into_iter().find_map(|service| {
+        let updated = with_spec(service, update.after);
+        let gap = [service, &updated].into_iter().find_map(|service| {
             RequestGap::find(service, are_new_tasks_ready, prediction.restarts > 0)
         });
         match surviving.saturating_sub(missing) {
-            0 => Self::DownBriefly,
+            0 => Self::until_replaced(&updated, update.after, store),
             _ if prediction.restarts == 0 && !adds_tasks => Self::Unaffected,
             up => Self::Up { up, running, gap },
         }
@@ -207,7 +211,7 @@ impl Uptime {
 }
 
 /// Describes how `policy` replaces `replaced` of `running` tasks.
-fn rollout(policy: &Value, replaced: u64, running: u64) -> String {
+fn rollout(policy: &Value, replaced: u64, running: u64, gap: Option<HealthGap>) -> String {
     let setting =
         |key: &str, default| policy[key].as_str().filter(|s| !s.is_empty()).unwrap_or(default);
     let parallelism = policy["Parallelism"].as_u64().unwrap_or(1);
@@ -223,7 +227,11 @@ fn rollout(policy: &Value, replaced: u64, running: u64) -> String {
     };
     let order = setting("Order", "stop-first");
     let stops_all = replaced == running && (parallelism == 0 || parallelism >= replaced);
-    let downtime = if order == "stop-first" && stops_all { " (brief downtime)" } else { "" };
+    let downtime = match gap {
+        _ if order != "stop-first" || !stops_all => String::new(),
+        Some(gap) => format!(" ({gap} of downtime)"),
+        None => " (brief downtime)".to_owned(),
+    };
     format!(
         "{}, {batch}{delay}, {order}{downtime}; on failure: {}",
         pluralize(replaced, "running task is replaced", "running tasks are replaced"),

@@ -1,8 +1,9 @@
 //! Predicts whether a service keeps serving while a change is applied.
 
-use skep_cluster::{EndpointMode, PublishMode, Service, Store, scheduling::EvictionImpact};
+use serde_json::Value;
+use skep_cluster::{EndpointMode, NodeId, PublishMode, Service, Store, scheduling::EvictionImpact};
 
-use super::scaling::running;
+use super::{HealthGap, scaling::running};
 
 /// What the clients of a service see during a change, worst first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -13,6 +14,8 @@ pub enum Uptime {
     MayStayDown,
     /// All tasks stop until a backup, a restore or a move has finished.
     DownDuringTransfer,
+    /// All tasks stop until the first health check of their replacements.
+    DownUntilHealthy(HealthGap),
     /// All tasks stop until their replacements run.
     DownBriefly,
     /// New tasks may fail, but no running task stops before that shows.
@@ -47,6 +50,25 @@ impl Uptime {
         if running > 0 && !service.mode.is_job() { Self::Down } else { Self::Unaffected }
     }
 
+    /// Returns the uptime of a service whose tasks all stop before tasks with `spec` start.
+    /// `service` has the placement of that spec.
+    pub(in crate::plan) fn until_replaced(service: &Service, spec: &Value, store: &Store) -> Self {
+        HealthGap::find(service, spec, None, store)
+            .map_or(Self::DownBriefly, Self::DownUntilHealthy)
+    }
+
+    /// Returns the uptime of a service whose tasks all stop before they restart with the same spec,
+    /// on any node but `vacated`.
+    pub(in crate::plan) fn until_restarted(
+        service: &Service,
+        vacated: Option<&NodeId>,
+        store: &Store,
+    ) -> Self {
+        let spec = serde_json::from_str(&service.spec).unwrap_or_default();
+        let gap = HealthGap::find(service, &spec, vacated, store);
+        gap.map_or(Self::DownBriefly, Self::DownUntilHealthy)
+    }
+
     /// Returns the uptime of a service whose replacements start before its tasks stop.
     pub(in crate::plan) fn of_handover(service: &Service, store: &Store) -> Self {
         let running = running(service, store);
@@ -55,13 +77,18 @@ impl Uptime {
     }
 
     /// Returns the uptime of a service whose tasks stop on one node before they start on another.
-    pub(in crate::plan) fn of_eviction(service: &Service, leaving: &EvictionImpact) -> Self {
+    pub(in crate::plan) fn of_eviction(
+        service: &Service,
+        leaving: &EvictionImpact,
+        node: Option<&NodeId>,
+        store: &Store,
+    ) -> Self {
         let up = leaving.running_elsewhere;
         match up {
             _ if leaving.running == 0 || service.mode.is_job() => Self::Unaffected,
             0 if leaving.rescheduled() == 0 => Self::Down,
             0 if leaving.spec_error.is_some() => Self::MayStayDown,
-            0 => Self::DownBriefly,
+            0 => Self::until_restarted(service, node, store),
             _ => {
                 let gap = RequestGap::find(service, leaving.global || service.health_check, true);
                 Self::Up { up, running: up + leaving.running, gap }

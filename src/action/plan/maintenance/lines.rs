@@ -41,6 +41,8 @@ impl MaintenancePlan {
 
     /// Returns a row for each service whose tasks stop or move, worst first.
     fn service_rows(&self, store: &Store) -> Vec<ServiceRow> {
+        let drained =
+            if let Maintenance::Drain(node) = &self.goal.operation { Some(node) } else { None };
         let to_row = |outline: &ServiceOutline| {
             let service = store.service(&outline.id)?;
             let handover = |change: String, tasks| ServiceRow {
@@ -53,7 +55,7 @@ impl MaintenancePlan {
             let mut row = match &outline.treatment {
                 Treatment::Evicted(obstacle, impact) => ServiceRow {
                     changes: vec![format!("stops first ({obstacle})")],
-                    ..ServiceRow::of_eviction(impact, store)?
+                    ..ServiceRow::of_eviction(impact, drained, store)?
                 },
                 Treatment::StartFirst(moved) => {
                     handover("replacements start first".into(), moved.tasks + moved.displaced)

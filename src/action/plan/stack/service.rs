@@ -11,7 +11,7 @@ use crate::{
         change::{CanaryError, Change, canary::with_canary_policy},
         effects::{
             self, Prediction, Uptime, assess_removal, predict_moved_tag, predict_new_service,
-            reruns::count_outdated_in_unfinished_update,
+            reruns::count_outdated_in_unfinished_update, specified::with_spec,
         },
         object::{Document, document::set_field, id_of, name_of, policy::update_policy},
         review::{StackAction, outline::named_differences},
@@ -112,7 +112,10 @@ pub(super) fn plan_service(
         let to = mode_of(&change.after);
         change.warnings.push(StackWarning::ModeChange { from, to });
         change.add_risks(assess_removal(&id.as_str().into(), store));
-        change.uptime = change.uptime.max(Uptime::DownBriefly);
+        let replaced = store.service(&id.as_str().into()).map_or(Uptime::DownBriefly, |service| {
+            Uptime::until_replaced(&with_spec(service, &change.after), &change.after, store)
+        });
+        change.uptime = change.uptime.max(replaced);
         return Some(change);
     }
     let change_kind = if recording.restores_policies {

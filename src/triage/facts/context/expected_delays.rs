@@ -21,8 +21,6 @@ const UNSCHEDULABLE_GRACE: Duration = Duration::from_secs(3);
 const DISK_FULL_RETRY: Duration = Duration::from_secs(10);
 /// How long a service that was serving may be without a task, only because its health check is rare.
 const HEALTH_INTERVAL_GRACE: Duration = Duration::from_secs(60);
-/// The first engine that can check more often during the start period.
-const FIRST_ENGINE_WITH_START_INTERVAL: u32 = 25;
 
 impl ServiceContext<'_> {
     /// Returns the interval of the health check, and since when `task` has been waiting for it, if
@@ -40,9 +38,8 @@ impl ServiceContext<'_> {
         }
 
         let node = task.node.as_ref().and_then(|id| self.cx.store.node(id));
-        let has_start_interval =
-            node.and_then(Node::engine_major) >= Some(FIRST_ENGINE_WITH_START_INTERVAL);
-        let delay = if has_start_interval { check.start_period } else { Duration::ZERO };
+        let start_interval = check.interval_in_start_period(node.and_then(Node::engine_major));
+        let delay = if start_interval.is_some() { check.start_period } else { Duration::ZERO };
         Some((check.interval, task.since.or(task.created)?.saturating_add(delay)))
     }
 

@@ -114,7 +114,7 @@ impl TaskPlan {
                     Uptime::Up { up: running - 1, running, gap }
                 }
                 _ if may_not_return => Uptime::MayStayDown,
-                _ => Uptime::DownBriefly,
+                _ => Uptime::until_restarted(service, None, store),
             };
             let endangers_data =
                 self.warnings.iter().any(|w| matches!(w, TaskWarning::MayLeaveVolume(_)));

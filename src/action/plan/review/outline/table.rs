@@ -6,7 +6,7 @@ use skep_base::{
     text::{clean, pluralize, truncate_end, wrap_options},
 };
 use skep_cluster::{
-    Store,
+    NodeId, Store,
     scheduling::EvictionImpact,
     spec::{Difference, Topic},
 };
@@ -86,8 +86,12 @@ impl ServiceRow {
         row
     }
 
-    /// Describes the eviction of a service's tasks from a node.
-    pub(in crate::plan) fn of_eviction(leaving: &EvictionImpact, store: &Store) -> Option<Self> {
+    /// Describes the eviction of a service's tasks from `node`.
+    pub(in crate::plan) fn of_eviction(
+        leaving: &EvictionImpact,
+        node: Option<&NodeId>,
+        store: &Store,
+    ) -> Option<Self> {
         let service = store.service(&leaving.service)?;
         let change = match leaving.rescheduled() {
             0 => "stops on this node".to_owned(),
@@ -97,7 +101,7 @@ impl ServiceRow {
             name: service.name.to_string(),
             changes: vec![change],
             tasks: leaving.running,
-            uptime: Uptime::of_eviction(service, leaving),
+            uptime: Uptime::of_eviction(service, leaving, node, store),
             ..Self::default()
         })
     }
@@ -109,7 +113,7 @@ impl ServiceRow {
             Some(Consequence::DataLoss) => self.endangers_data = true,
             Some(Consequence::FailingTasks) => {
                 self.uptime = match self.uptime {
-                    Uptime::DownBriefly => Uptime::MayStayDown,
+                    Uptime::DownUntilHealthy(_) | Uptime::DownBriefly => Uptime::MayStayDown,
                     Uptime::Up { .. } | Uptime::Starts => Uptime::MayFail,
                     Uptime::Down
                     | Uptime::MayStayDown
@@ -137,6 +141,7 @@ impl ServiceRow {
             Uptime::Down => "goes down",
             Uptime::MayStayDown => "may stay down",
             Uptime::DownDuringTransfer | Uptime::DownBriefly => "down briefly",
+            Uptime::DownUntilHealthy(gap) => return format!("down {gap}"),
             Uptime::MayFail => "may fail",
             Uptime::Unknown => "unknown",
             Uptime::Up { up, running, .. } => return format!("{up} of {running} stay up"),

@@ -1,5 +1,7 @@
 //! The first statement of a plan, which summarizes its effect on users and data.
 
+use std::collections::BTreeSet;
+
 use skep_base::text::name_list;
 use skep_cluster::Store;
 
@@ -45,7 +47,10 @@ impl Uptime {
     pub fn level(self) -> Level {
         match self {
             Self::Down | Self::MayStayDown => Level::Dangerous,
-            Self::DownDuringTransfer | Self::DownBriefly | Self::MayFail => Level::Disruptive,
+            Self::DownDuringTransfer
+            | Self::DownUntilHealthy(_)
+            | Self::DownBriefly
+            | Self::MayFail => Level::Disruptive,
             Self::Unknown | Self::Up { gap: Some(_), .. } => Level::Neutral,
             Self::Up { gap: None, .. } | Self::Starts | Self::Unaffected => Level::Safe,
         }
@@ -107,12 +112,30 @@ fn describe_harm(services: &[ServiceRow], store: &Store) -> Vec<String> {
         with(Uptime::Down, ["goes down", "go down"]),
         with(Uptime::MayStayDown, ["goes down and may stay down", "go down and may stay down"]),
         with(Uptime::DownDuringTransfer, ["is down during the copy", "are down during the copy"]),
+        describe_health_gaps(services),
         with(Uptime::DownBriefly, ["goes down briefly", "go down briefly"]),
         store.affected_by(down).map(|affected| format!("This affects {affected}.")),
         with(Uptime::MayFail, ["may fail with its new tasks", "may fail with their new tasks"]),
         with(Uptime::Unknown, ["has not been checked", "have not been checked"]),
     ];
     sentences.into_iter().flatten().collect()
+}
+
+/// Returns a sentence for each gap until a first health check, or `None` if no service has one.
+fn describe_health_gaps(services: &[ServiceRow]) -> Option<String> {
+    let gap_of = |service: &ServiceRow| {
+        let Uptime::DownUntilHealthy(gap) = service.uptime else { return None };
+        Some(gap)
+    };
+    let describe = |gap| {
+        let singular = format!("goes down for {gap}, until its first health check");
+        let plural = format!("go down for {gap}, until their first health checks");
+        sentence(services, |service| gap_of(service) == Some(gap), [&singular, &plural])
+    };
+
+    let gaps = BTreeSet::from_iter(services.iter().filter_map(gap_of));
+    let sentences = Vec::from_iter(gaps.into_iter().filter_map(describe));
+    (!sentences.is_empty()).then(|| sentences.join(" "))
 }
 
 /// Describes a plan that takes no service down.
