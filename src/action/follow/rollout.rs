@@ -8,6 +8,7 @@ use skep_cluster::{
     Clock, RestartCondition, Service, Store, Task, TaskId, TaskState, Timestamp, UpdateState,
     UpdateStatus,
     history::{CrashLimits, ServiceHistory, confirmed_crash_loop, exited_prematurely},
+    scheduling::nodes_awaiting_activation,
     spec::{same_spec, without_scale},
 };
 
@@ -15,7 +16,7 @@ use super::{
     CanaryStatus, Phase, TaskCounts, contains_change, describe_difference, diagnosis,
     is_only_write, phase::later_write_message,
 };
-use crate::plan::Step;
+use crate::plan::{Step, describe_paused_nodes};
 
 /// Minimum time that all tasks must stay up after a crash. A crash-looping task may otherwise
 /// outlast the monitor period of the service's update policy.
@@ -192,7 +193,9 @@ impl Rollout {
             return if self.tasks.running == 0 { Phase::Done } else { Phase::Converging };
         }
         self.stuck = diagnosis::stuck_reason(service, store, now);
+        let paused = nodes_awaiting_activation(service, store);
         self.note = match &self.later_write {
+            _ if !paused.is_empty() => Some(describe_paused_nodes(&paused)),
             _ if service.mode.is_global() && self.tasks.total == 0 => {
                 Some("no node is eligible to run the service".into())
             }

@@ -28,4 +28,5 @@ mod risk;
 mod stack;
 
 pub(crate) use self::effects::placement::explain_shortage;
+pub(crate) use self::risk::message::describe_paused_nodes;
 pub use self::{change::*, effects::*, input::*, job::*, object::*, review::*, risk::*, stack::*};

@@ -6,6 +6,7 @@ mod capacity;
 mod constraint;
 mod drain;
 mod local_data;
+mod paused_nodes;
 mod placement;
 mod redundancy;
 mod restart;
@@ -20,6 +21,7 @@ pub use constraint::Constraint;
 pub use drain::{EvictionImpact, running_elsewhere, simulate_eviction, violates_constraints};
 pub(super) use local_data::volume_users;
 pub use local_data::{Overlap, pin_constraint};
+pub use paused_nodes::{awaits_activation, is_skipped_by_updates, nodes_awaiting_activation};
 pub use placement::{
     constraint_key_and_value, is_eligible, may_run, supports_platform, unmet_constraint,
 };

@@ -73,7 +73,7 @@ impl Plan {
         outline
     }
 
-    /// Returns a row for each service that the plan writes or evicts, worst first.
+    /// Returns a row for each service that the plan writes, evicts or restarts, worst first.
     fn service_rows(&self, store: &Store) -> Vec<ServiceRow> {
         let names = Vec::from_iter(object_names(store));
         let mut rows: Vec<ServiceRow> = Vec::new();
@@ -90,6 +90,10 @@ impl Plan {
                 }
             }
         }
+        for (id, &tasks) in &self.replaced {
+            rows.extend(store.service(id).map(|s| ServiceRow::of_activation(s, tasks, store)));
+        }
+
         let only = self.steps.first().filter(|_| self.steps.len() == 1).map(|step| &step.name);
         for warning in &self.warnings {
             let name = warning.risk.service().or(warning.object.as_ref()).or(only);

@@ -8,7 +8,7 @@ use std::{
 use serde_json::Value;
 use skep_base::sort::SharedSort;
 use skep_cluster::{
-    Service, Store,
+    Service, ServiceId, Store,
     grant::{ClusterNo, WriteGrant},
     hosts::NodeQuery,
 };
@@ -35,6 +35,8 @@ pub struct Plan {
     pub(super) documents: Vec<Document>,
     /// The uptime and the number of stopped or replaced tasks for each step.
     pub(super) effects: Vec<(Uptime, u64)>,
+    /// The number of tasks of each global service that the activation of nodes replaces.
+    pub(super) replaced: BTreeMap<ServiceId, u64>,
     /// The effect on the tasks of each service, by the service's name.
     pub(super) task_impacts: BTreeMap<String, TaskImpact>,
     pub(super) churn: Churn,
@@ -89,6 +91,7 @@ impl Plan {
             cluster,
             documents: Vec::new(),
             effects: Vec::new(),
+            replaced: BTreeMap::new(),
             task_impacts: BTreeMap::new(),
             churn: Churn::default(),
             verb: change.verb(),
@@ -143,6 +146,9 @@ impl Plan {
                     Some(other) => other.object = None,
                     None => plan.warnings.push(Warning { object: object.clone(), risk }),
                 }
+            }
+            for service in prediction.replaced {
+                *plan.replaced.entry(service).or_default() += 1;
             }
             plan.query.merge(prediction.query);
             quorum_risk = prediction.quorum_risk;

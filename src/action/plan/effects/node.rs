@@ -3,7 +3,9 @@
 use skep_base::text::pluralize;
 use skep_cluster::{
     Mode, Node, NodeId, Service, Store, Task, TaskState,
-    scheduling::{EvictionImpact, is_eligible, simulate_eviction, violates_constraints},
+    scheduling::{
+        EvictionImpact, awaits_activation, is_eligible, simulate_eviction, violates_constraints,
+    },
 };
 
 use super::{
@@ -11,6 +13,8 @@ use super::{
     service::predict,
 };
 use crate::plan::{object::constraints::is_pin, risk::Risk};
+
+const NO_EFFECT: &str = "no tasks are affected";
 
 /// Predicts the eviction of the tasks on `node` that match `stops`. The summary is left empty.
 pub(in crate::plan) fn predict_evictions(
@@ -40,7 +44,7 @@ pub(in crate::plan) fn predict_constraints(node: &Node, after: &Node, store: &St
     let (global, pending) = count_starting_tasks(node, after, store);
     let mut parts = Vec::new();
     if !prediction.leaving.is_empty() || global + pending == 0 {
-        parts.push(eviction_summary(&prediction.leaving, "no tasks are affected"));
+        parts.push(eviction_summary(&prediction.leaving, NO_EFFECT));
     }
     if global > 0 {
         parts.push(pluralize(
@@ -57,6 +61,35 @@ pub(in crate::plan) fn predict_constraints(node: &Node, after: &Node, store: &St
         ));
     }
     Prediction { summary: parts.join("; "), ..prediction }
+}
+
+/// Predicts the activation of `node`, which then is `after`.
+pub(in crate::plan) fn predict_activation(node: &Node, after: &Node, store: &Store) -> Prediction {
+    let mut prediction = predict_constraints(node, after, store);
+    let outdated_service = |task: &Task| {
+        store.service(&task.service).filter(|service| awaits_activation(task, service, store))
+    };
+    let outdated = Vec::from_iter(store.tasks_on(&node.id).filter_map(outdated_service));
+    if outdated.is_empty() {
+        return prediction;
+    }
+
+    let replaced = pluralize(
+        outdated.len(),
+        "outdated task of a global service is replaced",
+        "outdated tasks of global services are replaced",
+    );
+    prediction.summary = if prediction.summary == NO_EFFECT {
+        replaced
+    } else {
+        format!("{replaced}; {}", prediction.summary)
+    };
+
+    let mut services = Vec::from_iter(outdated.iter().map(|service| service.name.to_string()));
+    services.sort_unstable();
+    prediction.risks.push(Risk::ActivationReplacesTasks { services });
+    prediction.replaced = outdated.iter().map(|service| service.id.clone()).collect();
+    prediction
 }
 
 /// Adds the prediction for each service that has tasks evicted.

@@ -1,6 +1,6 @@
 //! The result of predicting a change.
 
-use skep_cluster::{hosts::NodeQuery, scheduling::EvictionImpact};
+use skep_cluster::{ServiceId, hosts::NodeQuery, scheduling::EvictionImpact};
 
 use super::Uptime;
 use crate::plan::risk::{Risk, Severity};
@@ -30,6 +30,8 @@ pub(in crate::plan) struct Prediction {
     pub stops: u64,
     /// For a node, the tasks that are evicted from it.
     pub leaving: Vec<EvictionImpact>,
+    /// For a node, the global services whose task on it is replaced.
+    pub replaced: Vec<ServiceId>,
 }
 
 impl Prediction {

@@ -40,6 +40,7 @@ impl SpecUpdate<'_> {
             0 => {}
             tasks => risks.push(Risk::PortsNotApplied { tasks }),
         }
+        risks.extend(self.paused_nodes_risk(service, store));
         risks.extend(self.rerun_risks(service, store));
         risks.extend(placement.risks);
         Prediction {

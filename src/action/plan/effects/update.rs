@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 use skep_cluster::{
-    Service, Store, Task,
-    scheduling::{may_run, unmet_constraint},
+    Mode, Service, Store, Task,
+    scheduling::{is_skipped_by_updates, may_run, unmet_constraint},
     spec::{endpoint_fingerprint, template_fingerprint},
 };
 
@@ -14,7 +14,10 @@ use super::{
     scaling::{count_stopped_tasks, is_excluded, running},
     specified::with_placement_of,
 };
-use crate::plan::object::{Document, Profile, Request, document::replicas};
+use crate::plan::{
+    object::{Document, Profile, Request, document::replicas},
+    risk::Risk,
+};
 
 /// A write of a service's spec.
 #[derive(Clone, Copy)]
@@ -91,8 +94,35 @@ impl<'a> SpecUpdate<'a> {
         self.count_tasks(TaskMatch::Differs, service, store)
     }
 
-    /// Counts the running tasks that compare to the new spec as `expected`.
+    /// Counts the running tasks that compare to the new spec as `expected`, and that the rollout
+    /// reaches.
     pub(super) fn count_tasks(self, expected: TaskMatch, service: &Service, store: &Store) -> u64 {
+        let tasks = self.find_tasks(expected, service, store).into_iter();
+        tasks.filter(|task| !is_skipped_by_updates(task, service, store)).count() as u64
+    }
+
+    /// Returns a note if the rollout skips outdated tasks on paused nodes.
+    pub(super) fn paused_nodes_risk(self, service: &Service, store: &Store) -> Option<Risk> {
+        if service.mode != Mode::Global || !self.replaces_tasks() {
+            return None;
+        }
+
+        let outdated = self.find_tasks(TaskMatch::Differs, service, store).into_iter();
+        let skipped = outdated.filter(|task| is_skipped_by_updates(task, service, store));
+        let nodes = skipped.filter_map(|task| task.node.as_ref());
+        let mut nodes = Vec::from_iter(nodes.map(|node| store.node_label(node)));
+        nodes.sort_unstable();
+        let service = service.name.to_string();
+        (!nodes.is_empty()).then_some(Risk::PausedNodesKeepOldSpec { service, nodes })
+    }
+
+    /// Returns the running tasks that compare to the new spec as `expected`.
+    fn find_tasks<'s>(
+        self,
+        expected: TaskMatch,
+        service: &Service,
+        store: &'s Store,
+    ) -> Vec<&'s Task> {
         let template = template_fingerprint(self.after);
         let updated = with_placement_of(service, self.after);
         let constraints = &updated.constraints;
@@ -129,7 +159,7 @@ impl<'a> SpecUpdate<'a> {
         let tasks = store.tasks_of(&service.id).filter(|t| store.is_running(t) && t.is_wanted());
         tasks
             .filter(|task| compare(task) == expected && !is_excluded(task, &updated, store))
-            .count() as u64
+            .collect()
     }
 
     /// Returns true if placement is the only part of the task template that changes. The

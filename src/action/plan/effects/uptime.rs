@@ -76,6 +76,17 @@ impl Uptime {
         if running == 0 { Self::Starts } else { Self::Up { up: running, running, gap } }
     }
 
+    /// Returns the uptime of a global service while `replaced` tasks restart at the same time.
+    pub(in crate::plan) fn of_activation(service: &Service, replaced: u64, store: &Store) -> Self {
+        let running = running(service, store);
+        match running.saturating_sub(replaced) {
+            0 => Self::until_restarted(service, None, store),
+            up => {
+                Self::Up { up, running, gap: RequestGap::find(service, service.health_check, true) }
+            }
+        }
+    }
+
     /// Returns the uptime of a service whose tasks stop on one node before they start on another.
     pub(in crate::plan) fn of_eviction(
         service: &Service,

@@ -85,6 +85,8 @@ impl Risk {
             | Self::UnknownLabelValue { .. }
             | Self::DataNodeRecorded { .. }
             | Self::StartPins { .. }
+            | Self::PausedNodesKeepOldSpec { .. }
+            | Self::ActivationReplacesTasks { .. }
             | Self::TagMoved { .. }
             | Self::BindMountsStay { .. }
             | Self::PortsNotApplied { .. }

@@ -189,6 +189,14 @@ impl Risk {
                  update to apply them.",
                 pluralize(*tasks, "running task keeps", "running tasks keep"),
             ),
+            Self::PausedNodesKeepOldSpec { service, nodes } => {
+                format!("{service}: {}.", describe_paused_nodes(nodes))
+            }
+            Self::ActivationReplacesTasks { services } => format!(
+                "Swarm replaces the outdated tasks of {} on this node immediately, without the \
+                 update policy or an automatic rollback.",
+                list(services)
+            ),
             Self::Unschedulable(shortage) => format!("{}: {shortage}.", shortage.consequence()),
             Self::UpdateCausesOutage => "The service goes down because its tasks stop and no \
                 replacement can start."
@@ -435,6 +443,16 @@ impl Impact {
                 verb("stays", "stay")
             ),
         }
+    }
+}
+
+/// Describes the paused `nodes` that an update of a global service skips.
+pub(crate) fn describe_paused_nodes(nodes: &[String]) -> String {
+    let names = name_list(nodes.iter().map(String::as_str));
+    if nodes.len() == 1 {
+        format!("{names} is paused, and keeps the old spec until it is activated")
+    } else {
+        format!("{names} are paused, and keep the old spec until they are activated")
     }
 }
 

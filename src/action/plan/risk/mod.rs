@@ -274,6 +274,15 @@ pub enum Risk {
     PortsNotApplied {
         tasks: u64,
     },
+    /// An update of a global service skips the tasks on paused `nodes`.
+    PausedNodesKeepOldSpec {
+        service: String,
+        nodes: Vec<String>,
+    },
+    /// Activating a node replaces the tasks of global `services` that updates have skipped.
+    ActivationReplacesTasks {
+        services: Vec<String>,
+    },
     /// Some tasks will find no node.
     Unschedulable(Shortage),
     /// The update stops every running task, and no replacement can be placed.
@@ -482,6 +491,7 @@ impl Warning {
         match &self.risk {
             Risk::Evicted { services, .. }
             | Risk::ConstraintsViolated { services }
+            | Risk::ActivationReplacesTasks { services }
             | Risk::BindMountsStay { services } => {
                 services.iter().map(|service| key(Some(service))).collect()
             }
@@ -517,6 +527,7 @@ impl Risk {
             | Self::AnonymousVolumeLost { service, .. }
             | Self::ImageUnavailable { service, .. }
             | Self::TagMoved { service, .. }
+            | Self::PausedNodesKeepOldSpec { service, .. }
             | Self::NewTasksFail { service, .. }
             | Self::NotRestarted { service, .. }
             | Self::UpdateInterrupted { service, .. } => Some(service),
@@ -535,6 +546,7 @@ impl Risk {
             | Self::JobScaledToZero
             | Self::BindMountsStay { .. }
             | Self::PortsNotApplied { .. }
+            | Self::ActivationReplacesTasks { .. }
             | Self::Unschedulable(_)
             | Self::UpdateCausesOutage
             | Self::NoCapacityForStartFirst(_)

@@ -80,6 +80,8 @@ impl Risk {
 
             Self::DataNodeRecorded { .. }
             | Self::StartPins { .. }
+            | Self::PausedNodesKeepOldSpec { .. }
+            | Self::ActivationReplacesTasks { .. }
             | Self::CanarySchedule { .. }
             | Self::CanaryHasOneTask { .. }
             | Self::CanaryPolicyStays

@@ -6,7 +6,7 @@ use skep_base::{
     text::{clean, pluralize, truncate_end, wrap_options},
 };
 use skep_cluster::{
-    NodeId, Store,
+    NodeId, Service, Store,
     scheduling::EvictionImpact,
     spec::{Difference, Topic},
 };
@@ -104,6 +104,17 @@ impl ServiceRow {
             uptime: Uptime::of_eviction(service, leaving, node, store),
             ..Self::default()
         })
+    }
+
+    /// Describes the replacement of a global service's outdated `tasks` on nodes that are activated.
+    pub(in crate::plan) fn of_activation(service: &Service, tasks: u64, store: &Store) -> Self {
+        Self {
+            name: service.name.to_string(),
+            changes: vec!["gets its current spec".to_owned()],
+            tasks,
+            uptime: Uptime::of_activation(service, tasks, store),
+            ..Self::default()
+        }
     }
 
     /// Takes a risk of this service into account.

@@ -8,7 +8,10 @@ use crate::plan::{
     change::unfinished::Maintenance,
     effects::{
         Prediction,
-        node::{count_live_tasks, eviction_summary, predict_constraints, predict_evictions},
+        node::{
+            count_live_tasks, eviction_summary, predict_activation, predict_constraints,
+            predict_evictions,
+        },
     },
     object::{Names, Profile, Refusal, Request, RolloutRole, Targets, document::set_field},
     risk::Risk,
@@ -60,14 +63,17 @@ impl NodeOperation for SetAvailability<'_> {
         if self.evicts_all_tasks() {
             return predict_drain(node, Task::is_wanted, store);
         }
-        let prediction = predict_constraints(node, &self.simulate(node), store);
-        let summary = match self.0 {
-            Availability::Pause => "no tasks are affected; new tasks go to other nodes".into(),
-            _ => format!(
-                "{}; the node accepts new tasks. Tasks that moved away don't return by themselves",
-                prediction.summary
-            ),
-        };
+        let after = self.simulate(node);
+        if *self.0 == Availability::Pause {
+            let summary = "no tasks are affected; new tasks go to other nodes".into();
+            return Prediction { summary, ..predict_constraints(node, &after, store) };
+        }
+
+        let prediction = predict_activation(node, &after, store);
+        let summary = format!(
+            "{}; the node accepts new tasks. Tasks that moved away don't return by themselves",
+            prediction.summary
+        );
         Prediction { summary, ..prediction }
     }
 
