@@ -216,7 +216,24 @@ impl ChangeDraft {
                 Err(error) => return Err(error.into()),
             }
         }
+
+        self.report_unmatched_removals(&mut plan, situation.store);
         Ok(if self.names_targets() { plan } else { plan.for_members_of_stack() })
+    }
+
+    fn report_unmatched_removals(&mut self, plan: &mut Plan, store: &Store) {
+        let (Intent::Flags(flags), Some(document)) = (&self.request.intent, self.documents.first())
+        else {
+            return;
+        };
+        for risk in flags.unmatched_removals(document, store) {
+            // A plan that writes nothing is not shown.
+            if !plan.is_empty() {
+                plan.warn(risk);
+            } else if !self.notices.contains(&risk.to_string()) {
+                self.notices.push(risk.to_string());
+            }
+        }
     }
 
     /// Fails if `plan` is empty only because the registry has not answered, and that matters.

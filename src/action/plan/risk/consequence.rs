@@ -73,6 +73,7 @@ impl Risk {
             | Self::RollbackUndoesRollback { error: None }
             | Self::IncompleteData { .. }
             | Self::FieldAdjusted(_)
+            | Self::RemovalMatchesNothing { .. }
             | Self::VolumeOptionsIgnored(_)
             | Self::SubnetOverlaps { .. }
             | Self::SubnetHidesNode { .. }

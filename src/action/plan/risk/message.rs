@@ -32,6 +32,14 @@ impl Risk {
                 format!("This plan may be incomplete because skep can't read all {lists}.")
             }
             Self::FieldAdjusted(adjustment) => adjustment.to_string(),
+            Self::RemovalMatchesNothing { flag, value, suggestion } => {
+                let hint = |value: &String| format!(" Did you mean --{flag} {}?", quote_arg(value));
+                format!(
+                    "--{flag} {} matches nothing, so it removes nothing.{}",
+                    quote_arg(value),
+                    suggestion.as_ref().map(hint).unwrap_or_default()
+                )
+            }
             Self::VolumeOptionsIgnored(change) => change.to_string(),
             Self::SubnetOverlaps { subnet, network } => {
                 format!(

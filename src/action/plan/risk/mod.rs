@@ -101,6 +101,13 @@ pub enum Risk {
 
     /// The engine stores a field differently from how it is sent.
     FieldAdjusted(Adjustment),
+    /// A flag such as `--env-rm` removes nothing.
+    RemovalMatchesNothing {
+        flag: &'static str,
+        value: String,
+        /// The value that would remove what the user probably meant.
+        suggestion: Option<String>,
+    },
     /// New driver options do not apply to a volume that already exists.
     VolumeOptionsIgnored(VolumeChange),
     /// The subnet of a new network overlaps one of `network`.
@@ -533,6 +540,7 @@ impl Risk {
             | Self::UpdateInterrupted { service, .. } => Some(service),
             Self::IncompleteData { .. }
             | Self::FieldAdjusted(_)
+            | Self::RemovalMatchesNothing { .. }
             | Self::VolumeOptionsIgnored(_)
             | Self::SubnetOverlaps { .. }
             | Self::SubnetHidesNode { .. }

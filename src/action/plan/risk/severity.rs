@@ -87,6 +87,7 @@ impl Risk {
             | Self::CanaryPolicyStays
             | Self::UpdatePaused { .. }
             | Self::FieldAdjusted(_)
+            | Self::RemovalMatchesNothing { .. }
             | Self::RollbackTargetReplaced
             | Self::RollbackKeepsFailingTasks { .. }
             | Self::OldDigestDropped { .. }

@@ -2,6 +2,7 @@
 //! [`crate::plan::object::command`], and both take their flags from the spec table.
 
 mod lists;
+mod unmatched;
 
 use serde_json::{Value, json};
 use skep_cluster::{
