@@ -32,6 +32,7 @@ pub mod spec;
 mod stack_remains;
 mod store;
 mod swarm;
+pub mod tags;
 mod task_error;
 mod time;
 mod unavailable;

@@ -4,12 +4,14 @@
 use std::time::Duration;
 
 use skep_cluster::{
-    Service, Store, Task, UpdateState, hosts::is_image_id, scheduling::task_predating_previous_spec,
+    Mount, Service, Store, Task, UpdateState, hosts::is_image_id, image_parts,
+    scheduling::task_predating_previous_spec, tags::TagVersion,
 };
 
 use super::{
     SpecUpdate,
     failures::{error_of, last_failure},
+    specified::mounts_of,
 };
 use crate::{
     plan::{
@@ -35,6 +37,7 @@ pub(super) fn collect(
     }
     risks.extend(dropped_digest(update));
     risks.extend(kept_build(update));
+    risks.extend(major_version_with_data(update));
     risks.extend(unpinned_image(update, service, store));
     risks.extend(service.and_then(|service| pinned_image_failure(update, service, store)));
     if update.is_rollback() {
@@ -83,6 +86,28 @@ fn kept_build(update: SpecUpdate<'_>) -> Option<Risk> {
     let is_forced = counter(update.after) > counter(&update.document.spec);
     let is_pinned = image_of(update.after).is_some_and(|image| image.contains('@'));
     (is_forced && is_pinned && new_image(update).is_none()).then_some(Risk::ForceKeepsBuild)
+}
+
+/// Returns a note if another major version of the image gets the data that this one has written.
+fn major_version_with_data(update: SpecUpdate<'_>) -> Option<Risk> {
+    let before = &update.document.spec;
+    let (old_repository, old_tag) = image_parts(image_of(before)?);
+    let (repository, tag) = image_parts(new_image(update)?);
+    // A mirror has the same versions under another registry and path.
+    if repository.rsplit('/').next() != old_repository.rsplit('/').next() {
+        return None;
+    }
+    let from = TagVersion::parse(old_tag)?.major()?;
+    let to = TagVersion::parse(tag)?.major().filter(|to| *to != from)?;
+
+    // An anonymous volume starts empty with each task.
+    let old_mounts = mounts_of(before);
+    let keeps_data = |mount: &Mount| {
+        let was_written = |old: &Mount| old.source == mount.source && old.holds_data();
+        !mount.source.is_empty() && mount.holds_data() && old_mounts.iter().any(was_written)
+    };
+    let data = mounts_of(update.after).into_iter().find(keeps_data)?.source.to_string();
+    Some(Risk::MajorVersionChanges { service: update.document.name.clone(), from, to, data })
 }
 
 /// Returns a warning if the user typed a new tag in front of the old digest.

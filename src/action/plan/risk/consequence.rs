@@ -86,6 +86,7 @@ impl Risk {
             | Self::UnknownLabelValue { .. }
             | Self::DataNodeRecorded { .. }
             | Self::StartPins { .. }
+            | Self::MajorVersionChanges { .. }
             | Self::PausedNodesKeepOldSpec { .. }
             | Self::ActivationReplacesTasks { .. }
             | Self::TagMoved { .. }

@@ -187,6 +187,14 @@ impl Risk {
             Self::TagMoved { service, image, earlier_build: None } => format!(
                 "This only restarts {service}. If {image} was rebuilt, it still runs the new build."
             ),
+            Self::MajorVersionChanges { service, from, to, data } if to > from => format!(
+                "{service} goes from major version {from} to {to}, which may convert or reject the \
+                 data in {data}. A rollback may not undo that. Back it up first."
+            ),
+            Self::MajorVersionChanges { service, from, to, data } => format!(
+                "{service} goes back to major version {to}, which may reject the data that {from} \
+                 has written to {data}."
+            ),
             Self::BindMountsStay { services } => format!(
                 "Tasks of {} may move without their bind-mounted files, unless those are on shared \
                  storage.",

@@ -264,6 +264,13 @@ pub enum Risk {
         /// The constraint for the only node that has the image, if there is exactly one.
         pin: Option<String>,
     },
+    /// Another major version of the image gets the volume or the host path `data`.
+    MajorVersionChanges {
+        service: String,
+        from: u64,
+        to: u64,
+        data: String,
+    },
     /// A rollback returns to a tag that names, or may name, a newer build by now.
     TagMoved {
         service: String,
@@ -534,6 +541,7 @@ impl Risk {
             | Self::AnonymousVolumeLost { service, .. }
             | Self::ImageUnavailable { service, .. }
             | Self::TagMoved { service, .. }
+            | Self::MajorVersionChanges { service, .. }
             | Self::PausedNodesKeepOldSpec { service, .. }
             | Self::NewTasksFail { service, .. }
             | Self::NotRestarted { service, .. }

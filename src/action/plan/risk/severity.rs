@@ -80,6 +80,7 @@ impl Risk {
 
             Self::DataNodeRecorded { .. }
             | Self::StartPins { .. }
+            | Self::MajorVersionChanges { .. }
             | Self::PausedNodesKeepOldSpec { .. }
             | Self::ActivationReplacesTasks { .. }
             | Self::CanarySchedule { .. }
