@@ -149,7 +149,10 @@ impl Sim {
             }
             let is_paused =
                 self.nodes.get(&node).is_some_and(|n| n.up && n.spec["Availability"] == "pause");
-            if nodes.contains(&node) || is_paused {
+            // An update skips a paused node, which catches up once it is active.
+            let service = &self.services[id];
+            let was_skipped = service.update.is_none() && !self.is_up_to_date(task, service);
+            if nodes.contains(&node) && !was_skipped || is_paused {
                 occupied.insert(node);
             } else {
                 self.stop_task(number, SimState::Shutdown);

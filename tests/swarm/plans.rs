@@ -148,3 +148,32 @@ pub fn report_later_failures(lab: &Lab) {
     tui.quit();
     remove(lab, "late");
 }
+
+/// An update of a global service skips the paused node, and the activation catches up.
+pub fn paused_node_keeps_its_task_until_it_is_activated(lab: &Lab) {
+    let options = "--mode global lab/app:1.0 sleep 9999";
+    create(lab, "agent", &Vec::from_iter(options.split(' ')));
+    let tasks = || {
+        let format = "{{.Node}} {{.Image}} {{.CurrentState}}";
+        lab.docker(
+            1,
+            &["service", "ps", "agent", "-f", "desired-state=running", "--format", format],
+        )
+    };
+    let count = |text: &str| tasks().matches(text).count();
+    let nodes = lab.nodes().count();
+    wait(LONG_TIMEOUT, "each node runs a task", || count(" Running") == nodes);
+    lab.docker(1, &["node", "update", "--availability", "pause", "node3"]);
+
+    let update = "service update agent --image lab/app:1.1 --no-resolve-image --yes";
+    let (code, output) = lab.skep(1, &Vec::from_iter(update.split(' ')));
+    assert_eq!(code, 0, "{output}");
+    assert_eq!((count("lab/app:1.1"), count("node3 lab/app:1.0")), (nodes - 1, 1), "{}", tasks());
+    assert!(output.contains(&format!("{} running tasks are replaced", nodes - 1)), "{output}");
+    assert_eq!(output.matches("node3 is paused").count(), 2, "plan and outcome: {output}");
+
+    let (code, output) = lab.skep(1, &["node", "activate", "node3", "--yes"]);
+    assert!(code == 0 && output.contains("agent"), "{output}");
+    wait(LONG_TIMEOUT, "node3 runs the new spec", || count("node3 lab/app:1.1 Running") == 1);
+    remove(lab, "agent");
+}

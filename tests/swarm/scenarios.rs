@@ -120,6 +120,10 @@ pub const REGULAR: &[Scenario] = &[
         plans::apply_only_to_confirmed_target,
     ),
     shared(
+        "plans: predict which tasks of a global service a paused node keeps",
+        plans::paused_node_keeps_its_task_until_it_is_activated,
+    ),
+    shared(
         "preview: a bad release is seen and rolled back on one screen",
         crate::panes::bad_release_is_seen_and_rolled_back,
     ),

@@ -5,8 +5,8 @@ use std::{borrow::Cow, collections::HashSet};
 use ratatui::{Frame, layout::Rect, text::Line};
 use skep_cluster::{
     DataKind, Mode, PortRange, PublishMode, Service, ServiceId, ServiceProgress, StatePart,
-    Subject, Timestamp, UpdateState,
-    scheduling::{NodeLossImpact, worst_node_loss},
+    Subject, Timestamp, UpdateState, UpdateStatus,
+    scheduling::{NodeLossImpact, nodes_awaiting_activation, worst_node_loss},
 };
 use skep_config::Slot;
 use skep_triage::{Severity, facts::sites::Figures};
@@ -151,6 +151,20 @@ pub(crate) fn update(service: &Service) -> Cell<'static> {
         UpdateState::RollbackPaused => Cell::new("rollback paused", Slot::Critical),
         UpdateState::RollbackCompleted => Cell::new("rolled back", Slot::Warn),
         UpdateState::Other(state) => Cell::new(state.to_string(), Slot::Info),
+    }
+}
+
+fn update_cell(service: &Service, model: &Model) -> Cell<'static> {
+    // The engine reports such an update as completed.
+    let skipped = nodes_awaiting_activation(service, model.store()).len();
+    if skipped > 0 && !service.update.as_ref().is_some_and(UpdateStatus::is_unfinished) {
+        return Cell::new(format!("{skipped} on old spec"), Slot::Info);
+    }
+
+    match health(service, model) {
+        // A rollback that the user asked for needs no attention.
+        Health::Healthy => Cell { slot: Slot::Dim, ..update(service) },
+        _ => update(service),
     }
 }
 
@@ -391,11 +405,7 @@ pub const COLUMNS: &[Column<Service>] = &[
         max: 15,
         drop_priority: 2,
         align_right: false,
-        cell: |s, c| match health(s, c) {
-            // A rollback that the user asked for needs no attention.
-            Health::Healthy => Cell { slot: Slot::Dim, ..update(s) },
-            _ => update(s),
-        },
+        cell: update_cell,
         key: |s, _| Key::text(s.update.as_ref().map_or("", |u| u.state.as_str())),
     },
     Column {

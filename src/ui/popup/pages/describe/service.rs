@@ -11,7 +11,9 @@ use skep_base::{
 };
 use skep_cluster::{
     Mode, PublishMode, Service, ServiceId, SlotKey, StatePart, Store, Subject, Task,
-    TaskHealthCheck, TaskState, scheduling::worst_node_loss, spec::same_spec,
+    TaskHealthCheck, TaskState,
+    scheduling::{nodes_awaiting_activation, worst_node_loss},
+    spec::same_spec,
 };
 use skep_config::Slot;
 
@@ -55,6 +57,10 @@ impl PageBuilder<'_> {
         }
         if !starting_up.is_empty() {
             state += &format!(", {} starting", starting_up.len());
+        }
+        let paused = nodes_awaiting_activation(s, store);
+        if !paused.is_empty() {
+            state += &format!(", with an old spec on paused {}", paused.join(", "));
         }
         self.styled_field("tasks", state + &self.scaled_to_zero_note(s), slot);
         self.problems(&subject);
