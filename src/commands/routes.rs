@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::Result;
 use serde_json::{Value, json};
 use skep_base::text::clean;
-use skep_cluster::wiring::{Entrance, RouteFault, RouteStatus};
+use skep_cluster::wiring::{Entrance, RouteFault, RouteStatus, fold_port_rows};
 use skep_engine::connect::ClusterSelection;
 use skep_triage::evidence::Depth;
 
@@ -48,6 +48,9 @@ fn table(routes: &[RouteStatus]) -> String {
         ];
         cells.map(|cell| clean(&cell).into_owned()).to_vec()
     };
+    let mut routes = routes.to_vec();
+    fold_port_rows(&mut routes, |status| Some(status));
+
     let heading = ["ROUTE", "SERVICE", "TASKS", "VIA", "STATE"].map(str::to_owned).to_vec();
     format_columns([heading].into_iter().chain(routes.iter().map(row)).collect())
 }

@@ -77,6 +77,7 @@ pub async fn run(
     } else if rows.is_empty() {
         print("No service publishes a port or has a Traefik router.\n")
     } else {
+        let rows = SiteRow::fold_port_ranges(rows.clone());
         print(&table(&rows, &chart_period, snapshot.at))
             .and_then(|()| print_wrapped(&footnotes(&rows, &period)))
     }

@@ -87,7 +87,11 @@ impl PortRange {
         self.published.first == self.published.last
     }
 
-    fn contains(&self, port: &Port) -> bool {
+    pub fn count(&self) -> u32 {
+        self.published.last - self.published.first + 1
+    }
+
+    pub fn contains(&self, port: &Port) -> bool {
         (self.published.first..=self.published.last).contains(&port.published)
             && port.target.checked_sub(self.target.first)
                 == Some(port.published - self.published.first)

@@ -8,6 +8,7 @@ mod container;
 mod fault;
 mod hosts;
 mod names;
+mod port_rows;
 mod references;
 mod sites;
 mod sockets;
@@ -26,6 +27,7 @@ pub use self::{
     fault::{Effect, Fault, FaultKind, FaultStage, MiddlewareError},
     hosts::LoggedHost,
     names::Resolution,
+    port_rows::fold_port_rows,
     references::{HostReference, Origin, find_config_references},
     sites::{PROBE_LABEL, Probe, Site, SiteEntry},
     sockets::{ListenFault, SocketCheck, SocketQuery, listen_fault},

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use skep_base::text::name_list;
 
 use super::{Effect, Entrance, Route, SocketCheck};
-use crate::{PublishMode, Service, Store};
+use crate::{PortNumbers, PublishMode, Service, Store};
 
 /// The states of a route, worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,6 +56,8 @@ pub struct RouteStatus {
     pub route: Route,
     pub address: String,
     pub service_name: Arc<str>,
+    /// The container port, or several if the status stands for a range of ports.
+    pub target_ports: Option<PortNumbers>,
     /// The name of the proxy, or the mode of the published port.
     pub via: String,
     pub running: u64,
@@ -69,7 +71,7 @@ pub struct RouteStatus {
 impl RouteStatus {
     /// Formats the service and its port, such as `shop_web:8080`.
     pub fn target(&self) -> String {
-        let port = self.route.target_port.map(|port| format!(":{port}")).unwrap_or_default();
+        let port = self.target_ports.map(|ports| format!(":{ports}")).unwrap_or_default();
         format!("{}{port}", self.service_name)
     }
 
@@ -102,6 +104,7 @@ impl Store {
             route: route.clone(),
             address: route.address(),
             service_name: service.name.clone(),
+            target_ports: route.target_port.map(|port| PortNumbers { first: port, last: port }),
             via: match &route.entrance {
                 Entrance::Port(port) if port.mode == PublishMode::Host => "host port".into(),
                 Entrance::Port(_) => "routing mesh".into(),

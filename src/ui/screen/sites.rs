@@ -170,7 +170,12 @@ impl ListKind for SiteKind {
     ];
 
     fn rows(cluster: &Cluster) -> Vec<SiteRow> {
-        SiteRow::all(cluster.model.store(), [FIGURES_PERIOD, RECENT_PERIOD], cluster.manager_now())
+        let periods = [FIGURES_PERIOD, RECENT_PERIOD];
+        SiteRow::fold_port_ranges(SiteRow::all(
+            cluster.model.store(),
+            periods,
+            cluster.manager_now(),
+        ))
     }
 
     fn count(store: &Store) -> usize {

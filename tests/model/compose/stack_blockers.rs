@@ -251,8 +251,8 @@ fn new_service_description_lists_everything_it_uses() {
         plan.changes[0].descriptions,
         [
             "image web:1",
-            "port 8090 → 80",
             "port 5353 → 53/udp (host mode)",
+            "port 8090 → 80",
             "volume data at /data",
             "bind /etc/hosts at /hosts, read-only",
             "network shop_default",

@@ -9,9 +9,12 @@
 //! + MemoryBytes: 128 MiB
 //! ```
 
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 use similar::DiffTag;
-use skep_cluster::spec::{Field, Kind, Unit, child_path, field_names, items};
+use skep_cluster::{
+    PortRange,
+    spec::{Field, Kind, Unit, child_path, field_names, items},
+};
 
 use super::{DiffLine, Mark, all_lines, edits};
 use crate::spec::yaml::to_yaml;
@@ -20,9 +23,29 @@ use crate::spec::yaml::to_yaml;
 pub(super) fn diff(mut before: Value, mut after: Value) -> Vec<DiffLine> {
     add_units(Field::root(), &mut before);
     add_units(Field::root(), &mut after);
+    fold_ports(&mut before);
+    fold_ports(&mut after);
+
     let mut lines = Vec::new();
     diff_objects("", Field::root(), &before, &after, &mut lines);
     lines
+}
+
+/// Replaces the entries of each range of ports by one, which has the numbers as `8000-8059`.
+fn fold_ports(spec: &mut Value) {
+    let Some(Value::Array(entries)) = spec.pointer_mut("/EndpointSpec/Ports") else { return };
+    let (ranges, singles) = PortRange::extract(&Vec::from_iter(entries.iter()));
+
+    let to_entry = |range: &PortRange| {
+        json!({
+            "Protocol": &*range.protocol,
+            "TargetPort": range.target.to_string(),
+            "PublishedPort": range.published.to_string(),
+            "PublishMode": range.mode.as_str(),
+        })
+    };
+    let folded = singles.into_iter().cloned().chain(ranges.iter().map(to_entry)).collect();
+    *entries = folded;
 }
 
 fn add_units(field: &Field, value: &mut Value) {

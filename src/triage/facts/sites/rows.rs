@@ -9,7 +9,7 @@ use skep_base::{
 use skep_cluster::{
     Store, Timestamp,
     sites::{LogGap, SiteState},
-    wiring::{RouteState, RouteStatus, Site},
+    wiring::{RouteState, RouteStatus, Site, fold_port_rows},
 };
 
 use super::{CHART_CELLS, Figures, SiteTraffic, figures::format_latency, site_state, site_status};
@@ -30,6 +30,14 @@ pub struct SiteRow {
 }
 
 impl SiteRow {
+    /// Folds the rows of each range of ports for which no request is known.
+    pub fn fold_port_ranges(mut rows: Vec<Self>) -> Vec<Self> {
+        fold_port_rows(&mut rows, |row| {
+            (row.traffic.is_none() && row.response.is_none()).then_some(&mut row.status)
+        });
+        rows
+    }
+
     /// Returns a row for each address and service, worst first. The figures cover `period`, and the
     /// chart covers `chart_period`.
     pub fn all(store: &Store, [period, chart_period]: [Duration; 2], now: Timestamp) -> Vec<Self> {
