@@ -1,6 +1,7 @@
 //! Tests of the checks that every plan shares: overlapping copies, anonymous volumes, missing
 //! images, rebuilt tags, and the node that has a stopped service's data.
 
+mod everyday_changes;
 mod verdict;
 
 use std::{sync::Arc, time::Duration};

@@ -11,12 +11,12 @@ impl Setup {
     }
 
     /// Records that both nodes have been read and have the image.
-    fn checked(self) -> Self {
+    pub(super) fn checked(self) -> Self {
         let images = || vec![image("sha256:a", &[IMAGE])];
         self.images("w1", images()).images("m1", images())
     }
 
-    fn outline(&self, change: &Change) -> PlanOutline {
+    pub(super) fn outline(&self, change: &Change) -> PlanOutline {
         self.plan(change).outline(&self.store())
     }
 
@@ -24,7 +24,7 @@ impl Setup {
         self.outline(change).headline().0
     }
 
-    fn edit(&self, edit: impl FnOnce(&mut Value)) -> Change {
+    pub(super) fn edit(&self, edit: impl FnOnce(&mut Value)) -> Change {
         Change::Spec(Box::new(self.clone().edited(edit).spec))
     }
 

@@ -1,0 +1,241 @@
+//! Tests of the notes on everyday changes: rare health checks, paused nodes, removals that match
+//! nothing, port ranges and major versions.
+
+use skep::{
+    action::plan::{HealthGap, Level, UpdateFlags, Uptime},
+    cluster::{Port, wiring::fold_port_rows},
+};
+
+use super::*;
+
+const SECOND: u64 = 1_000_000_000;
+
+impl Setup {
+    fn with_check(self, check: Value) -> Self {
+        self.edited(|spec| spec["TaskTemplate"]["ContainerSpec"]["Healthcheck"] = check)
+    }
+
+    /// Makes `db` a global service with a task on each node, of which `w1` is paused.
+    fn global_with_paused_worker() -> Self {
+        let mut setup = Self::new(2, &[]);
+        setup.spec["Mode"] = json!({ "Global": {} });
+        setup.cluster.last().mode = Mode::Global;
+        for (task, node) in setup.cluster.tasks.iter_mut().zip(["id-of-w1", "id-of-m1"]) {
+            task.slot = 0;
+            task.node = Some(node.into());
+        }
+        setup.cluster.nodes[1].availability = Availability::Pause;
+        setup
+    }
+
+    fn plan_for_worker(&self, from: &str, to: Availability) -> Plan {
+        let node = json!({
+            "ID": "id-of-w1", "Version": { "Index": 2 }, "Description": { "Hostname": "w1" },
+            "Spec": { "Role": "worker", "Availability": from },
+        });
+        let change = Change::Node(NodeChange::Availability(to));
+        Plan::new(ClusterNo(0), &[Document::from_node(&node).unwrap()], &change, &self.store())
+    }
+
+    /// Returns the uptime of `db` during a restart.
+    fn uptime(&self) -> Uptime {
+        let restarted = self.clone().edited(|spec| spec["TaskTemplate"]["ForceUpdate"] = 1.into());
+        let target = WriteTarget::Existing { id: "id-of-db".into(), version: 7 };
+        let writes = vec![write(StackObject::Service, target, restarted.spec)];
+        let mut recording = Recording { writes, ..Recording::default() };
+        let stored = json!({ "ID": "id-of-db", "Version": { "Index": 7 }, "Spec": self.spec });
+        recording.known_objects.insert(StackObject::Service, stored);
+
+        let plan = StackPlan::new(ClusterNo(0), &recording, &self.store());
+        plan.outline(String::new(), "").services[0].uptime
+    }
+}
+
+fn down_for(shortest: u64, longest: u64) -> Uptime {
+    let [shortest, longest] = [shortest, longest].map(Duration::from_secs);
+    Uptime::DownUntilHealthy(HealthGap::new(shortest, longest))
+}
+
+#[test]
+fn downtime_lasts_until_the_first_health_check() {
+    let rare = json!({ "Test": ["CMD", "true"], "Interval": 600 * SECOND });
+    let single = Setup::new(1, &[]).with_check(rare.clone()).checked();
+    assert_eq!(single.uptime(), down_for(600, 600));
+
+    let drain = single.plan_for_worker("active", Availability::Drain);
+    assert_eq!(drain.outline(&single.store()).services[0].uptime, down_for(600, 600));
+
+    let outline = single.outline(&Change::Force);
+    assert_eq!(
+        (outline.headline().0, outline.worst_warning().0),
+        (Level::Disruptive, Severity::Note)
+    );
+
+    assert!(!single.start_first().uptime().is_down());
+    assert!(!Setup::new(2, &[]).with_check(rare).uptime().is_down());
+}
+
+#[test]
+fn start_period_shortens_the_downtime_only_on_engines_that_check_during_it() {
+    let check = json!({ "Test": ["CMD", "true"], "Interval": 600 * SECOND, "StartPeriod": SECOND });
+    let mut setup = Setup::new(1, &[]).with_check(check);
+    assert_eq!(setup.uptime(), Uptime::DownBriefly);
+
+    setup.cluster.nodes[1].engine = "26.1.5".into();
+    assert_eq!(setup.uptime(), down_for(5, 600));
+    assert_eq!(setup.pinned().uptime(), down_for(600, 600));
+}
+
+#[test]
+fn frequent_or_disabled_health_check_keeps_the_downtime_brief() {
+    for check in [
+        json!({ "Test": ["CMD", "true"], "Interval": 5 * SECOND }),
+        json!({ "Test": ["NONE"], "Interval": 600 * SECOND }),
+        json!({ "Retries": 5 }),
+    ] {
+        assert_eq!(Setup::new(1, &[]).with_check(check).uptime(), Uptime::DownBriefly);
+    }
+}
+
+#[test]
+fn update_of_a_global_service_skips_the_paused_node() {
+    let mut setup = Setup::global_with_paused_worker().checked();
+    let note = Risk::PausedNodesKeepOldSpec { service: "db".into(), nodes: vec!["w1".into()] };
+    assert_eq!(note.severity(), Severity::Note);
+    assert_eq!(setup.risks(&Change::Force), [note]);
+    assert!(!setup.plan(&Change::Force).has_several_tasks(), "only one task is replaced");
+
+    setup.cluster.nodes[1].availability = Availability::Active;
+    assert_eq!(setup.risks(&Change::Force), []);
+    assert!(setup.plan(&Change::Force).has_several_tasks());
+}
+
+#[test]
+fn activation_replaces_only_a_task_that_an_update_has_skipped() {
+    let mut setup = Setup::global_with_paused_worker();
+    assert_eq!(risks(&setup.plan_for_worker("pause", Availability::Active)), []);
+
+    Arc::make_mut(&mut setup.cluster.tasks[0].spec).template += 1;
+    let plan = setup.plan_for_worker("pause", Availability::Active);
+    assert_eq!(risks(&plan), [Risk::ActivationReplacesTasks { services: vec!["db".into()] }]);
+
+    let outline = plan.outline(&setup.store());
+    assert!(matches!(outline.services[0].uptime, Uptime::Up { up: 1, running: 2, .. }));
+    assert_eq!(outline.worst_warning().0, Severity::Note);
+}
+
+fn ports(numbers: std::ops::Range<u64>, protocol: &str) -> impl Iterator<Item = Value> {
+    numbers.map(move |number| {
+        json!({ "Protocol": protocol, "TargetPort": number, "PublishedPort": number,
+            "PublishMode": "ingress" })
+    })
+}
+
+#[test]
+fn removal_that_matches_nothing_suggests_a_spelling_that_matches() {
+    let host = json!({ "TargetPort": 5432, "PublishedPort": 18_432, "PublishMode": "host" });
+    let spec = json!({
+        "Name": "db",
+        "Labels": { "shop.tier": "data" },
+        "EndpointSpec": { "Ports": Vec::from_iter(ports(7_000..7_010, "udp").chain([host])) },
+        "TaskTemplate": {
+            "Placement": { "Constraints": ["node.role == worker"] },
+            "ContainerSpec": { "Image": IMAGE, "Env": ["VERBOSE=1", "A=1"], "Mounts": [volume()],
+                "Secrets": [{ "SecretID": "s1", "SecretName": "shop_key", "File": { "Name": "k" } }] },
+        },
+    });
+    let raw = json!({ "ID": "id-of-db", "Version": { "Index": 7 }, "Spec": spec });
+    let document = Document::from_service(&raw).unwrap();
+    let notes = |flag, value: &str| {
+        let flags = UpdateFlags::from_pairs(&[(flag, value.to_owned())]);
+        flags.unmatched_removals(&document, &Store::default())
+    };
+
+    for (flag, value, expected) in [
+        ("publish-rm", "18432", Some("mode=host,target=5432")),
+        ("publish-rm", "7000-7009", Some("7000-7009/udp")),
+        ("publish-rm", "80", None),
+        ("constraint-rm", "node.role==worker", Some("node.role == worker")),
+        ("secret-rm", "s1", Some("shop_key")),
+        ("secret-rm", "key", Some("shop_key")),
+        ("mount-rm", "data", Some("/data")),
+        ("env-rm", "VERBOS", Some("VERBOSE")),
+        ("env-rm", "B", None),
+        ("label-rm", "shop.teir", Some("shop.tier")),
+        ("dns-rm", "192.0.2.1", None),
+    ] {
+        let suggestion = expected.map(str::to_owned);
+        let note = Risk::RemovalMatchesNothing { flag, value: value.into(), suggestion };
+        assert_eq!(note.severity(), Severity::Note);
+        assert_eq!(notes(flag, value), [note]);
+        if let Some(expected) = expected {
+            assert_eq!(notes(flag, expected), [], "--{flag} {expected}");
+        }
+    }
+
+    let [note] = &notes("env-rm", "PASSWORD=plum")[..] else { panic!("expected one note") };
+    assert!(!note.to_string().contains("plum"), "{note}");
+}
+
+#[test]
+fn plan_has_one_flag_and_one_entry_for_a_range_of_ports() {
+    let with_ports =
+        |list: Vec<Value>| move |spec: &mut Value| spec["EndpointSpec"] = json!({ "Ports": list });
+    let setup = Setup::new(1, &[]).edited(with_ports(ports(7_000..7_060, "udp").collect()));
+    let change = setup.edit(with_ports(ports(8_000..8_060, "tcp").collect()));
+    assert_eq!(
+        setup.plan(&change).steps[0].command,
+        "docker service update --publish-rm 7000-7059/udp --publish-add 8000-8059:8000-8059 db"
+    );
+
+    let diff = &setup.plan(&change).steps[0].diff;
+    assert_eq!(diff.iter().filter(|line| line.text.contains("PublishedPort")).count(), 2);
+}
+
+#[test]
+fn list_of_routes_has_one_row_for_a_range_of_ports() {
+    let mut c = cluster().manager("m1").service("relay", 1);
+    let entries = ports(80..82, "tcp").chain(ports(7_000..7_060, "udp"));
+    c.last().ports = entries.map(|entry| Port::from_spec(&entry)).collect();
+
+    let mut routes = c.store().route_statuses();
+    fold_port_rows(&mut routes, |status| Some(status));
+    let rows = Vec::from_iter(routes.iter().map(|s| format!("{} {}", s.address, s.target())));
+    assert_eq!(rows, [":80 relay:80", ":81 relay:81", ":7000-7059/udp relay:7000-7059"]);
+}
+
+#[test]
+fn major_version_is_noted_only_for_a_service_that_keeps_data() {
+    let notes = |mounts: &[Value], from: &str, to: &str| {
+        let mut setup = Setup::new(1, mounts);
+        setup.spec["TaskTemplate"]["ContainerSpec"]["Image"] = from.into();
+        let mut risks = setup.risks(&Change::Image(to.into()));
+        risks.retain(|risk| matches!(risk, Risk::MajorVersionChanges { .. }));
+        risks
+    };
+    let note = |from, to, data: &str| Risk::MajorVersionChanges {
+        service: "db".into(),
+        from,
+        to,
+        data: data.into(),
+    };
+    assert_eq!(note(16, 18, "data").severity(), Severity::Note);
+    assert_eq!(notes(&[volume()], "db:16.4", "db:18.6"), [note(16, 18, "data")]);
+    assert_eq!(notes(&[bind("/srv/db")], "db:17-alpine", "db:16"), [note(17, 16, "/srv/db")]);
+
+    for (from, to) in [
+        ("db:16.4", "db:16.9"),
+        ("db:2025.12.1", "db:2026.1.0"),
+        ("db:250", "db:251"),
+        ("db:main-7", "db:main-8"),
+        ("db:16", "db:latest"),
+        ("db:16", "other:18"),
+    ] {
+        assert_eq!(notes(&[volume()], from, to), [], "{from} to {to}");
+    }
+    let mut read_only = volume();
+    read_only["ReadOnly"] = true.into();
+    for mounts in [vec![], vec![read_only], vec![bind("/var/run/docker.sock")]] {
+        assert_eq!(notes(&mounts, "db:16.4", "db:18.6"), []);
+    }
+}
