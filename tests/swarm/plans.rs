@@ -173,7 +173,7 @@ pub fn paused_node_keeps_its_task_until_it_is_activated(lab: &Lab) {
     assert_eq!(output.matches("node3 is paused").count(), 2, "plan and outcome: {output}");
 
     let (code, output) = lab.skep(1, &["node", "activate", "node3", "--yes"]);
-    assert!(code == 0 && output.contains("agent"), "{output}");
+    assert!(code == 0 && output.contains("lab/app:1.0 → lab/app:1.1"), "{output}");
     wait(LONG_TIMEOUT, "node3 runs the new spec", || count("node3 lab/app:1.1 Running") == 1);
     remove(lab, "agent");
 }

@@ -1,9 +1,11 @@
 //! Tracks a node change until the node reaches the requested state.
 
-use std::fmt;
+use std::{collections::BTreeSet, fmt};
 
+use skep_base::text::name_list;
 use skep_cluster::{
-    Availability, Node, NodeId, NodeState, Role, ServiceId, Store, Task, TaskState, Timestamp,
+    Availability, Mode, Node, NodeId, NodeState, Role, ServiceId, Store, Task, TaskState,
+    Timestamp,
     scheduling::{EvictionImpact, running_elsewhere, violates_constraints},
 };
 
@@ -76,6 +78,9 @@ impl NodeProgress {
         let is_done = self.update_evacuation(node, store) && is_in_effect;
         let activates = self.change == NodeChange::Availability(Availability::Active);
         self.unready = Unready::of(node, store).filter(|_| activates);
+        if activates {
+            self.note = describe_replacements(node, store);
+        }
         if is_done && self.unready.is_none() { Phase::Done } else { Phase::Converging }
     }
 
@@ -146,6 +151,18 @@ impl NodeProgress {
             .max_by_key(|t| (t.created, &t.id));
         store.tasks_of(service).find(|t| is_unschedulable(t)).or(newest)
     }
+}
+
+/// Names the global services whose outdated tasks Swarm replaces on a node that was just activated.
+/// The activation is done before that, so its success must not seem to include them.
+fn describe_replacements(node: &Node, store: &Store) -> Option<String> {
+    let outdated_service = |task: &Task| {
+        let service = store.service(&task.service).filter(|s| s.mode == Mode::Global)?;
+        (may_be_running(task) && !store.is_up_to_date(task, service)).then_some(&*service.name)
+    };
+    let names = BTreeSet::from_iter(store.tasks_on(&node.id).filter_map(outdated_service));
+    (!names.is_empty())
+        .then(|| format!("Swarm is still replacing its tasks of {}", name_list(names)))
 }
 
 /// Returns true if the task is or may be running. A task that is waiting out its restart delay

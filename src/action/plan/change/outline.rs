@@ -90,8 +90,8 @@ impl Plan {
                 }
             }
         }
-        for (id, &tasks) in &self.replaced {
-            rows.extend(store.service(id).map(|s| ServiceRow::of_activation(s, tasks, store)));
+        for (id, images) in &self.replaced {
+            rows.extend(store.service(id).map(|s| ServiceRow::of_activation(s, images, store)));
         }
 
         let only = self.steps.first().filter(|_| self.steps.len() == 1).map(|step| &step.name);

@@ -35,8 +35,8 @@ pub struct Plan {
     pub(super) documents: Vec<Document>,
     /// The uptime and the number of stopped or replaced tasks for each step.
     pub(super) effects: Vec<(Uptime, u64)>,
-    /// The number of tasks of each global service that the activation of nodes replaces.
-    pub(super) replaced: BTreeMap<ServiceId, u64>,
+    /// The images of the tasks of each global service that the activation of nodes replaces.
+    pub(super) replaced: BTreeMap<ServiceId, Vec<String>>,
     /// The effect on the tasks of each service, by the service's name.
     pub(super) task_impacts: BTreeMap<String, TaskImpact>,
     pub(super) churn: Churn,
@@ -147,8 +147,8 @@ impl Plan {
                     None => plan.warnings.push(Warning { object: object.clone(), risk }),
                 }
             }
-            for service in prediction.replaced {
-                *plan.replaced.entry(service).or_default() += 1;
+            for (service, image) in prediction.replaced {
+                plan.replaced.entry(service).or_default().push(image);
             }
             plan.query.merge(prediction.query);
             quorum_risk = prediction.quorum_risk;

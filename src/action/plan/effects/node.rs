@@ -10,7 +10,7 @@ use skep_cluster::{
 
 use super::{
     Prediction, assess_handover, cause::Cause, eviction::merge_impacts, interrupted_update_risks,
-    service::predict,
+    service::predict, spec_risks::major_version_risk,
 };
 use crate::plan::{object::constraints::is_pin, risk::Risk};
 
@@ -66,10 +66,9 @@ pub(in crate::plan) fn predict_constraints(node: &Node, after: &Node, store: &St
 /// Predicts the activation of `node`, which then is `after`.
 pub(in crate::plan) fn predict_activation(node: &Node, after: &Node, store: &Store) -> Prediction {
     let mut prediction = predict_constraints(node, after, store);
-    let outdated_service = |task: &Task| {
-        store.service(&task.service).filter(|service| awaits_activation(task, service, store))
-    };
-    let outdated = Vec::from_iter(store.tasks_on(&node.id).filter_map(outdated_service));
+    let tasks = store.tasks_on(&node.id);
+    let tasks = tasks.filter_map(|task| Some((task, store.service(&task.service)?)));
+    let outdated = Vec::from_iter(tasks.filter(|(task, s)| awaits_activation(task, s, store)));
     if outdated.is_empty() {
         return prediction;
     }
@@ -85,10 +84,16 @@ pub(in crate::plan) fn predict_activation(node: &Node, after: &Node, store: &Sto
         format!("{replaced}; {}", prediction.summary)
     };
 
-    let mut services = Vec::from_iter(outdated.iter().map(|service| service.name.to_string()));
+    let mut services = Vec::from_iter(outdated.iter().map(|(_, s)| s.name.to_string()));
     services.sort_unstable();
     prediction.risks.push(Risk::ActivationReplacesTasks { services });
-    prediction.replaced = outdated.iter().map(|service| service.id.clone()).collect();
+
+    for (task, service) in outdated {
+        let images = [&*task.spec.image, &*service.image];
+        let mounts = [&task.spec.mounts[..], &service.mounts[..]];
+        prediction.risks.extend(major_version_risk(&service.name, images, mounts));
+        prediction.replaced.push((service.id.clone(), task.image_tag().to_owned()));
+    }
     prediction
 }
 

@@ -30,8 +30,8 @@ pub(in crate::plan) struct Prediction {
     pub stops: u64,
     /// For a node, the tasks that are evicted from it.
     pub leaving: Vec<EvictionImpact>,
-    /// For a node, the global services whose task on it is replaced.
-    pub replaced: Vec<ServiceId>,
+    /// For a node, the global services whose task on it is replaced, with that task's image.
+    pub replaced: Vec<(ServiceId, String)>,
 }
 
 impl Prediction {

@@ -88,11 +88,24 @@ fn kept_build(update: SpecUpdate<'_>) -> Option<Risk> {
     (is_forced && is_pinned && new_image(update).is_none()).then_some(Risk::ForceKeepsBuild)
 }
 
-/// Returns a note if another major version of the image gets the data that this one has written.
 fn major_version_with_data(update: SpecUpdate<'_>) -> Option<Risk> {
     let before = &update.document.spec;
-    let (old_repository, old_tag) = image_parts(image_of(before)?);
-    let (repository, tag) = image_parts(new_image(update)?);
+    let images = [image_of(before)?, new_image(update)?];
+    major_version_risk(
+        &update.document.name,
+        images,
+        [&mounts_of(before), &mounts_of(update.after)],
+    )
+}
+
+/// Returns a note if another major version of the image gets the data that the old one has written.
+pub(super) fn major_version_risk(
+    service: &str,
+    [old_image, image]: [&str; 2],
+    [old_mounts, mounts]: [&[Mount]; 2],
+) -> Option<Risk> {
+    let (old_repository, old_tag) = image_parts(old_image);
+    let (repository, tag) = image_parts(image);
     // A mirror has the same versions under another registry and path.
     if repository.rsplit('/').next() != old_repository.rsplit('/').next() {
         return None;
@@ -101,13 +114,12 @@ fn major_version_with_data(update: SpecUpdate<'_>) -> Option<Risk> {
     let to = TagVersion::parse(tag)?.major().filter(|to| *to != from)?;
 
     // An anonymous volume starts empty with each task.
-    let old_mounts = mounts_of(before);
-    let keeps_data = |mount: &Mount| {
+    let keeps_data = |mount: &&Mount| {
         let was_written = |old: &Mount| old.source == mount.source && old.holds_data();
         !mount.source.is_empty() && mount.holds_data() && old_mounts.iter().any(was_written)
     };
-    let data = mounts_of(update.after).into_iter().find(keeps_data)?.source.to_string();
-    Some(Risk::MajorVersionChanges { service: update.document.name.clone(), from, to, data })
+    let data = mounts.iter().find(keeps_data)?.source.to_string();
+    Some(Risk::MajorVersionChanges { service: service.to_owned(), from, to, data })
 }
 
 /// Returns a warning if the user typed a new tag in front of the old digest.

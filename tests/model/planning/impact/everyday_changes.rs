@@ -16,8 +16,8 @@ impl Setup {
     }
 
     /// Makes `db` a global service with a task on each node, of which `w1` is paused.
-    fn global_with_paused_worker() -> Self {
-        let mut setup = Self::new(2, &[]);
+    fn global_with_paused_worker(mounts: &[Value]) -> Self {
+        let mut setup = Self::new(2, mounts);
         setup.spec["Mode"] = json!({ "Global": {} });
         setup.cluster.last().mode = Mode::Global;
         for (task, node) in setup.cluster.tasks.iter_mut().zip(["id-of-w1", "id-of-m1"]) {
@@ -99,7 +99,7 @@ fn frequent_or_disabled_health_check_keeps_the_downtime_brief() {
 
 #[test]
 fn update_of_a_global_service_skips_the_paused_node() {
-    let mut setup = Setup::global_with_paused_worker().checked();
+    let mut setup = Setup::global_with_paused_worker(&[]).checked();
     let note = Risk::PausedNodesKeepOldSpec { service: "db".into(), nodes: vec!["w1".into()] };
     assert_eq!(note.severity(), Severity::Note);
     assert_eq!(setup.risks(&Change::Force), [note]);
@@ -112,7 +112,7 @@ fn update_of_a_global_service_skips_the_paused_node() {
 
 #[test]
 fn activation_replaces_only_a_task_that_an_update_has_skipped() {
-    let mut setup = Setup::global_with_paused_worker();
+    let mut setup = Setup::global_with_paused_worker(&[]);
     assert_eq!(risks(&setup.plan_for_worker("pause", Availability::Active)), []);
 
     Arc::make_mut(&mut setup.cluster.tasks[0].spec).template += 1;
@@ -122,6 +122,17 @@ fn activation_replaces_only_a_task_that_an_update_has_skipped() {
     let outline = plan.outline(&setup.store());
     assert!(matches!(outline.services[0].uptime, Uptime::Up { up: 1, running: 2, .. }));
     assert_eq!(outline.worst_warning().0, Severity::Note);
+}
+
+#[test]
+fn activation_notes_the_major_version_that_it_starts_on_the_data() {
+    let mut setup = Setup::global_with_paused_worker(&[volume()]);
+    setup.cluster.last().image = "db:2".into();
+    Arc::make_mut(&mut setup.cluster.tasks[0].spec).template += 1;
+
+    let note =
+        Risk::MajorVersionChanges { service: "db".into(), from: 1, to: 2, data: "data".into() };
+    assert!(risks(&setup.plan_for_worker("pause", Availability::Active)).contains(&note));
 }
 
 fn ports(numbers: std::ops::Range<u64>, protocol: &str) -> impl Iterator<Item = Value> {

@@ -106,11 +106,20 @@ impl ServiceRow {
         })
     }
 
-    /// Describes the replacement of a global service's outdated `tasks` on nodes that are activated.
-    pub(in crate::plan) fn of_activation(service: &Service, tasks: u64, store: &Store) -> Self {
+    /// Describes the replacement of a global service's outdated tasks on nodes that are activated.
+    /// `images` has the image of each.
+    pub(in crate::plan) fn of_activation(
+        service: &Service,
+        images: &[String],
+        store: &Store,
+    ) -> Self {
+        let tasks = images.len() as u64;
+        let old_image = images.iter().find(|image| *image != service.image_tag());
+        let image_change = old_image.map(|old| format!("image {old} → {}", service.image_tag()));
         Self {
             name: service.name.to_string(),
-            changes: vec!["gets its current spec".to_owned()],
+            changes: vec![image_change.clone().unwrap_or_else(|| "gets its current spec".into())],
+            image_change,
             tasks,
             uptime: Uptime::of_activation(service, tasks, store),
             ..Self::default()
