@@ -4,15 +4,15 @@ use skep_base::text::pluralize;
 use skep_cluster::{
     Mode, Port, PublishMode, Service, Store, Task,
     scheduling::{
-        OldTasks, PlacementCapacity, StartFirstConflict, placement_capacity, start_first_conflict,
-        unmet_constraint,
+        OldTasks, PlacementCapacity, StartFirstConflict, is_skipped_by_updates, placement_capacity,
+        start_first_conflict, unmet_constraint,
     },
 };
 
 use super::{
     SpecUpdate,
     reruns::count_outdated_in_unfinished_update,
-    scaling::{running, running_tasks},
+    scaling::{is_excluded, running, running_tasks},
     specified::with_placement_of,
 };
 use crate::plan::risk::{Risk, shortage::shortages};
@@ -42,7 +42,9 @@ pub(super) fn predict(
         PlacementOutcome { unplaced: unplaced(&space, &updated), ..PlacementOutcome::default() };
     outcome.risks.extend(cannot_finish(update, service, &space, store));
     outcome.may_not_finish = !outcome.risks.is_empty();
-    outcome.risks.extend(shortages(&space, &updated).map(Risk::Unschedulable));
+    if !runs_only_on_paused_nodes(&updated, &space, store) {
+        outcome.risks.extend(shortages(&space, &updated).map(Risk::Unschedulable));
+    }
 
     let surviving = update.surviving_tasks(service, store);
     if !update.replaces_tasks() || service.mode.is_job() {
@@ -90,6 +92,14 @@ pub(super) fn predict(
         outcome.summary = Some(summary);
     }
     outcome
+}
+
+/// Returns true if a global service needs no new task, and keeps running on nodes that are paused.
+fn runs_only_on_paused_nodes(updated: &Service, space: &PlacementCapacity, store: &Store) -> bool {
+    let stays = |task: &Task| {
+        is_skipped_by_updates(task, updated, store) && !is_excluded(task, updated, store)
+    };
+    space.nodes == 0 && running_tasks(updated, store).into_iter().any(stays)
 }
 
 /// Counts the tasks of `service` that do not fit into `room`.

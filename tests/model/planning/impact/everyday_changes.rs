@@ -111,6 +111,18 @@ fn update_of_a_global_service_skips_the_paused_node() {
 }
 
 #[test]
+fn global_service_runs_nowhere_only_if_no_paused_node_keeps_its_task() {
+    let mut setup = Setup::global_with_paused_worker(&[]).checked();
+    setup.cluster.nodes[0].availability = Availability::Pause;
+    let is_shortage = |risk: &Risk| matches!(risk, Risk::Unschedulable(_));
+    assert!(!setup.risks(&Change::Force).iter().any(is_shortage));
+
+    let mut excluded = setup.spec.clone();
+    excluded["TaskTemplate"]["Placement"] = json!({ "Constraints": ["node.hostname==none"] });
+    assert!(setup.risks(&Change::Spec(excluded.into())).iter().any(is_shortage));
+}
+
+#[test]
 fn activation_replaces_only_a_task_that_an_update_has_skipped() {
     let mut setup = Setup::global_with_paused_worker(&[]);
     assert_eq!(risks(&setup.plan_for_worker("pause", Availability::Active)), []);
