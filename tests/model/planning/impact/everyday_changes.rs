@@ -157,13 +157,15 @@ fn ports(numbers: std::ops::Range<u64>, protocol: &str) -> impl Iterator<Item = 
 #[test]
 fn removal_that_matches_nothing_suggests_a_spelling_that_matches() {
     let host = json!({ "TargetPort": 5432, "PublishedPort": 18_432, "PublishMode": "host" });
+    let shared = [8_080, 8_081].map(|port| json!({ "TargetPort": 90, "PublishedPort": port }));
     let spec = json!({
         "Name": "db",
         "Labels": { "shop.tier": "data" },
-        "EndpointSpec": { "Ports": Vec::from_iter(ports(7_000..7_010, "udp").chain([host])) },
+        "EndpointSpec": { "Ports": Vec::from_iter(ports(7_000..7_010, "udp").chain([host]).chain(shared)) },
         "TaskTemplate": {
             "Placement": { "Constraints": ["node.role == worker"] },
-            "ContainerSpec": { "Image": IMAGE, "Env": ["VERBOSE=1", "A=1"], "Mounts": [volume()],
+            "ContainerSpec": { "Image": IMAGE, "DNSConfig": { "Nameservers": ["192.0.2.2"] },
+                "Env": ["VERBOSE=1", "A=1"], "Mounts": [volume()],
                 "Secrets": [{ "SecretID": "s1", "SecretName": "shop_key", "File": { "Name": "k" } }] },
         },
     });
@@ -178,6 +180,7 @@ fn removal_that_matches_nothing_suggests_a_spelling_that_matches() {
         ("publish-rm", "18432", Some("mode=host,target=5432")),
         ("publish-rm", "7000-7009", Some("7000-7009/udp")),
         ("publish-rm", "80", None),
+        ("publish-rm", "8080", None),
         ("constraint-rm", "node.role==worker", Some("node.role == worker")),
         ("secret-rm", "s1", Some("shop_key")),
         ("secret-rm", "key", Some("shop_key")),

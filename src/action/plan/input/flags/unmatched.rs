@@ -1,6 +1,8 @@
 //! Finds the removal flags that match nothing. Docker ignores them, so a port or a variable that
 //! the user meant to remove would stay unnoticed.
 
+use std::net::IpAddr;
+
 use serde_json::Value;
 use skep_cluster::{
     Store,
@@ -65,7 +67,12 @@ fn suggest_ports(text: &str, ports: &[Value]) -> Option<String> {
     let mut meant = Vec::from_iter(ports.iter().filter(is_meant));
     match take_port_ranges(Element::Port, &mut meant).first() {
         Some(range) => Some(format!("{}{}", range.target, range.protocol_suffix())),
-        None => meant.first().map(|port| Element::Port.key(port)),
+        None => {
+            // Advice must not close another port that has the same target.
+            let key = Element::Port.key(meant.first()?);
+            let mut removed = ports.iter().filter(|port| Element::Port.key(port) == key);
+            removed.all(|port| is_meant(&port)).then_some(key)
+        }
     }
 }
 
@@ -74,7 +81,8 @@ fn suggest_element(text: &str, element: Element, list: &[Value]) -> Option<Strin
     let is_named = |item: &&Value| {
         let ids = [&item["SecretID"], &item["ConfigID"]].map(Value::as_str);
         let others = [&item["File"]["Name"], &item["Source"]].map(Value::as_str);
-        ids.contains(&Some(text)) || others.contains(&Some(text))
+        let is_same = |name: &str| name == text || name.ends_with(&format!("_{text}"));
+        ids.contains(&Some(text)) || others.into_iter().flatten().any(is_same)
     };
     let key = |item: &Value| match element {
         // A line of a hosts file can have several names.
@@ -90,8 +98,8 @@ fn suggest_element(text: &str, element: Element, list: &[Value]) -> Option<Strin
 fn most_similar(text: &str, keys: Vec<String>) -> Option<String> {
     let normalize = |text: &str| text.replace(char::is_whitespace, "").to_lowercase();
     let typed = normalize(text);
-    // One edit turns a short name into an unrelated one.
-    let max_typos = MAX_TYPOS.min(typed.len() / 4);
+    // One edit turns an address or a short name into an unrelated one.
+    let max_typos = if text.parse::<IpAddr>().is_ok() { 0 } else { MAX_TYPOS.min(typed.len() / 4) };
 
     let distance = |key: &str| {
         let key = normalize(key);
