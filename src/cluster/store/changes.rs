@@ -39,7 +39,6 @@ impl Store {
 
     /// Returns the name of the network or the node with this ID.
     fn name_of_id(&self, id: &str) -> Option<&str> {
-        let network = self.network(id).map(|network| &*network.name);
-        network.or_else(|| self.node(&id.into()).map(|node| &*node.hostname))
+        self.network_name(id).or_else(|| self.node(&id.into()).map(|node| &*node.hostname))
     }
 }

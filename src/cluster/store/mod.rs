@@ -66,6 +66,8 @@ pub struct Store {
     pub(super) networks: HashMap<NetworkId, Network>,
     /// Networks that services use but that are missing from the network list.
     pub(super) unlisted: HashMap<NetworkId, Network>,
+    /// The names of the networks that were removed last. Earlier specs still have their IDs.
+    removed_networks: Vec<(NetworkId, Arc<str>)>,
     peer_lists: HashMap<NetworkId, PeerList>,
     pub(super) secrets: HashMap<SecretId, Secret>,
     pub(super) configs: HashMap<ConfigId, Config>,

@@ -28,6 +28,8 @@ pub struct StackProgress {
     pub done: u64,
 }
 
+const MAX_REMOVED_NETWORKS: usize = 256;
+
 impl Store {
     pub(super) fn replace_networks(&mut self, networks: Vec<Network>) {
         let is_unchanged = |n: &Network| self.networks.get(&n.id) == Some(n);
@@ -35,7 +37,13 @@ impl Store {
         if !self.listed.insert(StatePart::Networks) && is_same {
             return;
         }
-        self.networks = networks.into_iter().map(|n| (n.id.clone(), n)).collect();
+
+        let listed = networks.into_iter().map(|n| (n.id.clone(), n)).collect();
+        let earlier = std::mem::replace(&mut self.networks, listed);
+        let removed = earlier.into_values().filter(|n| !self.networks.contains_key(&n.id));
+        self.removed_networks.splice(0..0, removed.map(|network| (network.id, network.name)));
+        self.removed_networks.truncate(MAX_REMOVED_NETWORKS);
+
         self.objects_changed(StatePart::Networks);
     }
 
@@ -156,6 +164,12 @@ impl Store {
     /// Returns the network with this ID, including unlisted networks such as `host` and `bridge`.
     pub fn network(&self, id: &str) -> Option<&Network> {
         self.networks.get(id).or_else(|| self.unlisted.get(id))
+    }
+
+    /// Returns the name of the network with this ID, even if skep has seen its removal.
+    pub fn network_name(&self, id: &str) -> Option<&str> {
+        let removed = || self.removed_networks.iter().find(|(own, _)| own.as_str() == id);
+        self.network(id).map(|network| &*network.name).or_else(|| Some(&*removed()?.1))
     }
 
     /// Returns the name of any object, or its short ID if it no longer exists.

@@ -217,6 +217,7 @@ pub(in crate::plan) fn missing_references(spec: &Value, store: &Store) -> Vec<St
             let id = item[id].as_str().unwrap_or_default();
             if !id.is_empty() && !id_exists(id) {
                 let name = item[name].as_str().unwrap_or(id);
+                let name = store.network_name(name).filter(|_| name == id).unwrap_or(name);
                 let name: String =
                     if name == id { name.chars().take(12).collect() } else { name.into() };
                 let kind = part.as_str().trim_end_matches('s');

@@ -265,3 +265,15 @@ fn major_version_is_noted_only_for_a_service_that_keeps_data() {
         assert_eq!(notes(&mounts, "db:16.4", "db:18.6"), []);
     }
 }
+
+#[test]
+fn change_names_a_network_that_was_removed_afterward() {
+    let mut store = cluster().manager("m1").network("backend", "10.0.1.0/24").store();
+    let id = store.networks().next().unwrap().id.as_str().to_owned();
+    let before = json!({ "TaskTemplate": { "Networks": [{ "Target": id }] } });
+    let after = json!({ "TaskTemplate": {} });
+    assert_eq!(store.differences(&before, &after), ["network backend removed"]);
+
+    store.apply(Delta::Networks(Vec::new()), NOW);
+    assert_eq!(store.differences(&before, &after), ["network backend removed"]);
+}
