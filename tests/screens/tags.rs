@@ -71,7 +71,8 @@ fn prompt_lists_the_tags_without_the_digest() {
 fn enter_takes_what_the_field_says() {
     for (keys, tag) in [
         ("", "1.9.0"),
-        ("<down>", "1.10.1"),
+        ("<down>", "1.8.3"),
+        ("<up><up>", "1.10.1"),
         ("<up>", "1.10.0"),
         ("1.8<down><down>", "1.8.3"),
         ("<end>-rc", "1.9.0-rc"),

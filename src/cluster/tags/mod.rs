@@ -1,5 +1,12 @@
 //! Reads the versions in image tags, which follow conventions but no standard.
 
+mod order;
+mod series;
 mod version;
+mod words;
 
-pub use self::version::TagVersion;
+pub use self::{
+    order::{is_offered, order},
+    series::{NewerVersions, Series},
+    version::TagVersion,
+};

@@ -2,37 +2,125 @@
 
 use std::ops::RangeInclusive;
 
+use super::words::{
+    MIN_COMMIT_LEN, is_commit, is_platform, is_revision, numbers, pre_release_rank,
+};
+
 /// The first numbers that are years rather than major versions.
 const YEARS: RangeInclusive<u64> = 1990..=2099;
 /// A lone number above this counts builds. Few projects have had as many major versions.
 const MAX_LONE_MAJOR: u64 = 49;
-/// The length of an abbreviated commit in Git.
-const MIN_COMMIT_LEN: usize = 7;
 
 /// A tag that contains a version, such as `v2.11.2`, `16.4-alpine` or `main-250`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TagVersion<'t> {
     pub tag: &'t str,
     /// The text before the version, such as `main-`. It excludes a `v`.
-    prefix: &'t str,
+    pub(super) prefix: &'t str,
     /// The version as the tag spells it.
-    digits: &'t str,
-    numbers: Vec<u64>,
+    pub(super) digits: &'t str,
+    pub(super) numbers: Vec<u64>,
+    /// The words after the version that an update must preserve, such as `-alpine`.
+    pub(super) variant: String,
+    stage: Stage,
+    /// The numbers that order the builds of one version, such as the 2 of `-r2`.
+    revision: Vec<u64>,
+}
+
+/// How finished a version is. A release is ordered after its pre-releases.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Stage {
+    PreRelease { rank: usize, numbers: Vec<u64> },
+    Release,
+}
+
+/// What the first number of a version counts. Versions of different schemes have no order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Scheme {
+    /// A date with or without a time, such as `20260104`.
+    Date,
+    Year,
+    Counter,
 }
 
 impl<'t> TagVersion<'t> {
     /// Returns `None` for a tag without a version, such as `latest` or a commit.
     pub fn parse(tag: &'t str) -> Option<Self> {
-        let mut words = tag.split(['-', '_']);
-        if words.find(|word| word.contains(|c: char| c.is_ascii_digit())).is_some_and(is_commit) {
-            return None;
-        }
-
-        let (prefix, rest) = tag.split_at(tag.find(|c: char| c.is_ascii_digit())?);
+        let (prefix, rest) = tag.split_at(version_start(tag)?);
         let len = rest.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(rest.len());
         let digits = rest[..len].trim_end_matches('.');
         let numbers = digits.split('.').map(|number| number.parse().ok()).collect::<Option<_>>()?;
-        Some(Self { tag, prefix: without_v(prefix), digits, numbers })
+
+        let mut version = Self {
+            tag,
+            prefix: without_v(prefix),
+            digits,
+            numbers,
+            variant: String::new(),
+            stage: Stage::Release,
+            revision: Vec::new(),
+        };
+        version.read_suffix(&rest[digits.len()..]);
+        Some(version)
+    }
+
+    /// Sorts the words after the version into the variant, the stage and the revision.
+    fn read_suffix(&mut self, suffix: &str) {
+        let mut continues_version = true;
+        for word in suffix.split('-').filter(|word| !word.is_empty()) {
+            // `1.2-3` and `17.0.9_9` continue the version, but `debian-12` names a variant.
+            continues_version &=
+                word.trim_start_matches('_').starts_with(|c: char| c.is_ascii_digit())
+                    && !is_platform(word);
+
+            if is_commit(word) || is_long_number(word) && !is_date(word) {
+                self.variant += "-#commit";
+            } else if let Some(rank) = pre_release_rank(word) {
+                self.stage = Stage::PreRelease { rank, numbers: numbers(word) };
+            } else if continues_version || is_revision(word) {
+                self.revision.extend(numbers(word));
+                self.variant += "-#";
+            } else {
+                self.variant += "-";
+                self.variant += word;
+            }
+        }
+    }
+
+    pub fn is_pre_release(&self) -> bool {
+        self.stage != Stage::Release
+    }
+
+    /// Returns the first `count` numbers as the tag spells them, such as `7.2` of `7.2.4`.
+    pub fn leading_digits(&self, count: usize) -> &'t str {
+        let end = self.digits.match_indices('.').nth(count - 1);
+        end.map_or(self.digits, |(end, _)| &self.digits[..end])
+    }
+
+    /// Returns how many leading numbers both versions share. They are 0 after a major change.
+    pub fn shared_numbers(&self, other: &Self) -> usize {
+        self.numbers.iter().zip(&other.numbers).take_while(|(own, other)| own == other).count()
+    }
+
+    /// Returns the key that orders the versions of a series, oldest first.
+    pub(super) fn age_key(&self) -> impl Ord + use<> {
+        (self.numbers.clone(), self.stage.clone(), self.revision.clone())
+    }
+
+    pub(super) fn has_v(&self) -> bool {
+        self.tag[self.prefix.len()..].starts_with(['v', 'V'])
+    }
+
+    pub(super) fn scheme(&self) -> Scheme {
+        // The number of a build passes the years on its way up.
+        let counts_builds = self.numbers.len() == 1 && !self.prefix.is_empty();
+        if is_date(self.leading_digits(1)) {
+            Scheme::Date
+        } else if YEARS.contains(&self.numbers[0]) && !counts_builds {
+            Scheme::Year
+        } else {
+            Scheme::Counter
+        }
     }
 
     /// Returns the major version, unless the first number is a year, a date or a build's number.
@@ -50,10 +138,31 @@ impl<'t> TagVersion<'t> {
     }
 }
 
-fn is_commit(word: &str) -> bool {
-    word.len() >= MIN_COMMIT_LEN
-        && word.bytes().all(|byte| byte.is_ascii_hexdigit())
-        && !word.bytes().all(|byte| byte.is_ascii_digit())
+/// Returns the position of the first digit that belongs to neither a platform nor a commit.
+fn version_start(tag: &str) -> Option<usize> {
+    let mut offset = 0;
+    for word in tag.split(['-', '_']) {
+        match word.find(|c: char| c.is_ascii_digit()) {
+            Some(_) if is_commit(word) => return None,
+            Some(index) if !is_platform(word) => return Some(offset + index),
+            _ => offset += word.len() + 1,
+        }
+    }
+    None
+}
+
+/// Returns true for a number that is as long as a commit, which may happen to have only digits.
+pub(super) fn is_long_number(word: &str) -> bool {
+    word.len() >= MIN_COMMIT_LEN && word.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// Returns true for `YYYYMMDD`, which a time or a counter may follow.
+pub(super) fn is_date(digits: &str) -> bool {
+    let is_within = |range, valid: RangeInclusive<u64>| {
+        let part: Option<&str> = digits.get(range);
+        part.and_then(|part| part.parse().ok()).is_some_and(|number| valid.contains(&number))
+    };
+    is_within(0..4, YEARS) && is_within(4..6, 1..=12) && is_within(6..8, 1..=31)
 }
 
 /// Removes the `v` of `v1.2` or `app-v1.2`, but not that of `dev1`.

@@ -7,7 +7,7 @@ pub(crate) mod new_network;
 pub(crate) mod new_service;
 pub(crate) mod silence;
 pub(crate) mod tag_choices;
-mod tag_order;
+mod tag_shortlist;
 pub(crate) mod task;
 pub(crate) mod text_prompt;
 pub(crate) mod transfer;
