@@ -172,6 +172,17 @@ pub struct TagList {
 pub enum TagError {
     #[error("{0}")]
     Unreachable(String),
+    #[error("the registry lacks HTTPS, and the manager doesn't list it as insecure")]
+    NoHttps,
+    /// Completes the sentence, as in `has expired`.
+    #[error("the registry's certificate {0}")]
+    Certificate(&'static str),
+    #[error("the registry requires a login, which skep doesn't send without HTTPS")]
+    LoginNeedsHttps,
+    #[error("your login has no access to this repository, or it doesn't exist")]
+    NoAccess,
+    #[error("the registry returns only its first page")]
+    NoNextPage,
     #[error("the registry didn't respond in time")]
     TimedOut,
     #[error("the registry requires docker login, or has no such repository")]
@@ -196,4 +207,18 @@ pub enum TagError {
     UnsafeTokenService,
     #[error("a registry on the manager's loopback needs SSH or a local socket")]
     RemoteLoopback,
+}
+
+impl TagError {
+    /// Returns true if requests for other repositories in the same registry would fail too.
+    pub fn affects_whole_registry(&self) -> bool {
+        matches!(
+            self,
+            Self::RateLimited
+                | Self::Unreachable(_)
+                | Self::NoHttps
+                | Self::Certificate(_)
+                | Self::LoginRejected
+        )
+    }
 }

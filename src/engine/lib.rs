@@ -20,6 +20,7 @@ mod error;
 mod events;
 mod gate;
 mod images;
+mod insecure_registries;
 mod json_array;
 mod lists;
 mod logs;

@@ -59,7 +59,7 @@ impl Engine {
         self.post("/swarm/unlock", body, UNLOCK_TIMEOUT).await.map(drop)
     }
 
-    async fn get_json(&self, path: &str) -> Result<Value> {
+    pub(super) async fn get_json(&self, path: &str) -> Result<Value> {
         let body = self.get(path, READ_TIMEOUT, Limits::OPTIONAL).await?.read_body().await?;
         serde_json::from_slice(&body).map_err(|error| self.invalid_response(path, &error))
     }

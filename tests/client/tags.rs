@@ -11,6 +11,7 @@ use serde_json::json;
 use skep::{
     cluster::{TagError, TagList},
     connect::{Connector, CredentialStore, Endpoint},
+    engine::Engine,
     session::{TagSource, list_tags},
 };
 
@@ -72,7 +73,8 @@ impl Server {
         let config = json!({ "auths": { &self.address: login } }).to_string();
         let credentials =
             CredentialStore::find(|name| (name == "DOCKER_AUTH_CONFIG").then(|| config.clone()));
-        let manager = Connector::new(Endpoint::parse("unix:///nonexistent.sock", None).unwrap());
+        let endpoint = Endpoint::parse("unix:///nonexistent.sock", None).unwrap();
+        let manager = Engine::new(Connector::new(endpoint));
         let repository = format!("{}/team/app", self.address);
         list_tags(TagSource::Registry, &manager, &credentials, &repository).await
     }
@@ -179,4 +181,40 @@ async fn endless_or_huge_list_is_cut_short() {
 async fn server_that_never_responds_times_out() {
     let silent = serve(|_| String::new());
     assert_eq!(silent.tags(json!({})).await, Err(TagError::TimedOut));
+}
+
+#[tokio::test]
+async fn full_page_without_a_link_is_continued_or_called_partial() {
+    let tags = Vec::from_iter((1_000..2_500).map(|number| format!("1.{number}")));
+    let page_after = |tags: &[String], last: &str| {
+        let rest = tags.iter().map(String::as_str).filter(|tag| *tag > last);
+        page(&Vec::from_iter(rest.take(1_000)), None)
+    };
+
+    let all = tags.clone();
+    let paging = serve(move |request| {
+        page_after(&all, request.target.split_once("&last=").map_or("", |(_, last)| last))
+    });
+    assert_eq!(paging.tags(json!({})).await, Ok(TagList { tags: tags.clone(), cut_short: None }));
+
+    let first = TagList { tags: tags[..1_000].to_vec(), cut_short: Some(TagError::NoNextPage) };
+    let repeating = serve(move |_| page_after(&tags, ""));
+    assert_eq!(repeating.tags(json!({})).await, Ok(first));
+}
+
+#[tokio::test]
+async fn denied_repository_is_not_a_rejected_login() {
+    let tokens = serve(|_| response(200, "", r#"{"token":"t0k"}"#));
+    let challenge = format!("www-authenticate: Bearer realm=\"http://{}/token\"", tokens.address);
+    let with_tokens = serve(move |_| response(401, &challenge, ""));
+    assert_eq!(with_tokens.tags(password()).await, Err(TagError::NoAccess));
+
+    let basic = format!("Basic {}", STANDARD.encode("ci:plum"));
+    let with_passwords = serve(move |request| {
+        let is_login = request.target == "/v2/" && request.authorization.as_ref() == Some(&basic);
+        response(if is_login { 200 } else { 401 }, "www-authenticate: Basic", "")
+    });
+    assert_eq!(with_passwords.tags(password()).await, Err(TagError::NoAccess));
+    let wrong = json!({ "auth": STANDARD.encode("ci:pear") });
+    assert_eq!(with_passwords.tags(wrong).await, Err(TagError::LoginRejected));
 }

@@ -30,7 +30,7 @@ impl Actor {
 
     /// Lists the tags of `repository` in the background.
     pub(super) fn list_tags(&self, token: Token, repository: String, engine: &Engine) {
-        let manager = engine.connector().clone();
+        let manager = engine.clone();
         let source = self.config.tag_source;
         let credentials = self.config.credentials.clone();
         let out = self.out.clone();

@@ -29,23 +29,35 @@ pub(super) fn rejection(login: &Login) -> TagError {
     }
 }
 
-/// Returns the `Authorization` header that `challenge` asks for.
+/// The answer to a challenge.
+pub(super) struct Authorization {
+    pub header: String,
+    /// True if a token service has accepted the login.
+    pub is_accepted: bool,
+}
+
+/// Returns the authorization that `challenge` asks for.
 pub(super) fn authorize(
     network: &Network,
     registry: &Origin,
     challenge: &Response,
     login: &Login,
     repository: &str,
-) -> Result<String, TagError> {
+) -> Result<Authorization, TagError> {
     let headers = challenge.headers().get_all(WWW_AUTHENTICATE);
     let bearer = headers.iter().filter_map(|header| header.to_str().ok()).find(|header| {
         header.split(' ').next().is_some_and(|scheme| scheme.eq_ignore_ascii_case("bearer"))
     });
     let secret = login.as_ref().ok().and_then(Option::as_ref);
+    let untested = |header| Ok(Authorization { header, is_accepted: false });
     let bearer = match (bearer, secret) {
-        (_, Some(RegistrySecret::AccessToken(token))) => return Ok(format!("Bearer {token}")),
+        (_, Some(RegistrySecret::AccessToken(token))) => {
+            return untested(format!("Bearer {token}"));
+        }
         (Some(bearer), _) => bearer,
-        (None, Some(RegistrySecret::Basic(encoded))) => return Ok(format!("Basic {encoded}")),
+        (None, Some(RegistrySecret::Basic(encoded))) => {
+            return untested(format!("Basic {encoded}"));
+        }
         (None, _) => return Err(rejection(login)),
     };
 
@@ -74,7 +86,8 @@ pub(super) fn authorize(
         service.get(&format!("{path}{separator}{query}"), basic.as_deref(), MAX_TOKEN_BYTES)?
     };
     check_status(&response, login)?;
-    Ok(format!("Bearer {}", token_in(&response).ok_or(TagError::InvalidResponse)?))
+    let token = token_in(&response).ok_or(TagError::InvalidResponse)?;
+    Ok(Authorization { header: format!("Bearer {token}"), is_accepted: true })
 }
 
 /// Returns the value of a parameter in a challenge such as `Bearer realm="…",service="…"`.

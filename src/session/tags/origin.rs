@@ -1,9 +1,14 @@
 //! Sends requests to one server, and decides which servers a registry may direct skep to.
 
-use std::{net::IpAddr, time::Instant};
+use std::{
+    io,
+    net::{IpAddr, ToSocketAddrs},
+    path::PathBuf,
+    time::Instant,
+};
 
 use skep_cluster::TagError;
-use skep_engine::connect::{Connector, Endpoint};
+use skep_engine::{Engine, connect::Endpoint};
 use tokio::runtime::Handle;
 use ureq::{
     Agent, Body,
@@ -11,11 +16,13 @@ use ureq::{
     http::{self, StatusCode, Uri, header::LOCATION},
     unversioned::{
         resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver},
-        transport::{Connector as _, DefaultConnector, NextTimeout, RustlsConnector},
+        transport::{
+            ConnectProxyConnector, Connector as _, NextTimeout, RustlsConnector, TcpConnector,
+        },
     },
 };
 
-use super::tunnel::TunnelConnector;
+use super::{tls::TlsConnector, trust, tunnel::TunnelConnector};
 use crate::https::{proxy, tls_config};
 
 const MAX_REDIRECTS: usize = 3;
@@ -24,9 +31,21 @@ pub(super) type Response = http::Response<Vec<u8>>;
 
 /// What all requests of one listing share.
 pub(super) struct Network {
-    pub manager: Connector,
+    pub manager: Engine,
     pub runtime: Handle,
     pub deadline: Instant,
+}
+
+impl Network {
+    /// Returns true if the manager's engine lists the registry at `address` as insecure.
+    fn is_insecure(&self, address: &str, uri: &Uri) -> bool {
+        let Ok(insecure) = self.runtime.block_on(self.manager.insecure_registries()) else {
+            return false;
+        };
+        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+        let resolved = (host, 0).to_socket_addrs().into_iter().flatten();
+        insecure.contains(address, &Vec::from_iter(resolved.map(|address| address.ip())))
+    }
 }
 
 /// A server. No request to it leads to another one.
@@ -34,13 +53,15 @@ pub(super) struct Origin {
     /// The scheme and the authority, such as `https://registry.example`.
     base: String,
     host: String,
+    /// The directories with the certificates that are trusted for this server only.
+    certificate_dirs: Vec<PathBuf>,
     agent: Agent,
     deadline: Instant,
 }
 
 impl Origin {
-    /// Sends the first request to the registry at `address`, without a login. Only a registry on
-    /// loopback may use plain HTTP.
+    /// Sends the first request to the registry at `address`, without a login. Plain HTTP is used
+    /// only on loopback, and for a registry without TLS that the manager lists as insecure.
     pub fn connect_to_registry(
         network: &Network,
         address: &str,
@@ -49,12 +70,22 @@ impl Origin {
     ) -> Result<(Self, Response), TagError> {
         let request = |scheme: &str| {
             let uri = parse(&format!("{scheme}://{address}"))?;
-            let origin = Self::new(network, &uri, None)?;
+            let origin = Self::new(network, &uri, None, trust::certificate_dirs(address))?;
             let response = origin.get(path, None, max_bytes)?;
             Ok((origin, response))
         };
-        if !is_loopback(parse(&format!("http://{address}"))?.host().unwrap_or_default()) {
-            return request("https");
+
+        let uri = parse(&format!("http://{address}"))?;
+        if !is_loopback(uri.host().unwrap_or_default()) {
+            return match request("https") {
+                // Without a port in the address, plain HTTP is on another port than HTTPS.
+                Err(TagError::NoHttps | TagError::Unreachable(_))
+                    if network.is_insecure(address, &uri) =>
+                {
+                    request("http")
+                }
+                result => result,
+            };
         }
         match request("http") {
             // A server with TLS responds to plain HTTP with 400, or with something that isn't HTTP.
@@ -83,39 +114,66 @@ impl Origin {
         // The image names the registry's host, but any other host is only the registry's choice.
         let foreign_host = (!host.eq_ignore_ascii_case(&registry.host)).then(|| host.to_owned());
         let path = uri.path_and_query().map_or("/", |path| path.as_str()).to_owned();
-        Ok((Self::new(network, &uri, foreign_host)?, path))
+        let dirs =
+            if foreign_host.is_none() { registry.certificate_dirs.clone() } else { Vec::new() };
+        Ok((Self::new(network, &uri, foreign_host, dirs)?, path))
     }
 
-    fn new(network: &Network, uri: &Uri, foreign_host: Option<String>) -> Result<Self, TagError> {
+    /// Returns false if others on the network could read a login for this server.
+    pub fn may_receive_login(&self) -> bool {
+        self.base.starts_with("https:") || is_loopback(&self.host)
+    }
+
+    fn new(
+        network: &Network,
+        uri: &Uri,
+        foreign_host: Option<String>,
+        certificate_dirs: Vec<PathBuf>,
+    ) -> Result<Self, TagError> {
         let (Some(scheme), Some(host)) = (uri.scheme_str(), uri.host()) else {
             return Err(TagError::InvalidResponse);
         };
         let port = uri.port().map_or(String::new(), |port| format!(":{port}"));
         let base = format!("{scheme}://{host}{port}");
-        let tls = tls_config(&base).map_err(|error| TagError::Unreachable(error.to_string()))?;
+        let own_config = (scheme == "https").then(|| trust::client_config(&certificate_dirs));
+        let tls = TlsConnector { host: host.to_owned(), config: own_config.transpose()? };
+
         let config = Agent::config_builder()
-            .tls_config(tls)
             .http_status_as_error(false)
             .max_redirects(0)
             .user_agent(concat!("skep/", env!("CARGO_PKG_VERSION")));
         let agent = if is_loopback(host) {
             if let Endpoint::Tcp { host, .. } | Endpoint::Tls { host, .. } =
-                network.manager.endpoint()
+                network.manager.connector().endpoint()
                 && !is_loopback(host)
             {
                 return Err(TagError::RemoteLoopback);
             }
             let tunnel = TunnelConnector {
-                manager: network.manager.clone(),
+                manager: network.manager.connector().clone(),
                 runtime: network.runtime.clone(),
             };
-            let connector = tunnel.chain(RustlsConnector::default());
+            let connector = tunnel.chain(tls);
             Agent::with_parts(config.proxy(None).build(), connector, DefaultResolver::default())
         } else {
-            let config = config.proxy(proxy(&base)).build();
-            Agent::with_parts(config, DefaultConnector::new(), RemoteResolver { foreign_host })
+            // These settings are for a proxy that uses TLS itself.
+            let proxy = proxy(&base);
+            let proxy_url = proxy.as_ref().map_or(String::new(), |proxy| proxy.uri().to_string());
+            let proxy_tls =
+                tls_config(&proxy_url).map_err(|e| TagError::Unreachable(e.to_string()))?;
+            let config = config.proxy(proxy).tls_config(proxy_tls).build();
+
+            let plain = ConnectProxyConnector::default().chain(TcpConnector::default());
+            let connector = plain.chain(tls).chain(RustlsConnector::default());
+            Agent::with_parts(config, connector, RemoteResolver { foreign_host })
         };
-        Ok(Self { base, host: host.to_owned(), agent, deadline: network.deadline })
+        Ok(Self {
+            base,
+            host: host.to_owned(),
+            certificate_dirs,
+            agent,
+            deadline: network.deadline,
+        })
     }
 
     /// Requests `path`, and follows redirects on this server.
@@ -196,12 +254,36 @@ fn classify(error: ureq::Error) -> TagError {
         E::BodyExceedsLimit(_) => TagError::TooLong,
         // Only `RemoteResolver` returns this.
         E::RedirectFailed => TagError::UnsafeTokenService,
-        E::Io(error) => TagError::Unreachable(error.to_string()),
-        E::HostNotFound | E::ConnectionFailed | E::Rustls(_) | E::ConnectProxyFailed(_) => {
-            TagError::Unreachable(error.to_string())
-        }
+        E::Io(error) => classify_io(&error),
+        E::Rustls(error) => trust::classify(&error),
+        E::HostNotFound => unreachable("the registry's name can't be resolved"),
+        E::ConnectionFailed => unreachable("the registry can't be reached"),
+        E::ConnectProxyFailed(_) => unreachable("the proxy can't connect to the registry"),
         _ => TagError::InvalidResponse,
     }
+}
+
+fn classify_io(error: &io::Error) -> TagError {
+    use io::ErrorKind as K;
+    if let Some(error) = error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        return trust::classify(error);
+    }
+
+    match error.kind() {
+        K::ConnectionRefused => unreachable("the registry refuses connections"),
+        K::HostUnreachable | K::NetworkUnreachable => {
+            unreachable("there is no route to the registry")
+        }
+        K::ConnectionReset | K::BrokenPipe | K::UnexpectedEof => {
+            unreachable("the registry closed the connection")
+        }
+        K::TimedOut => TagError::TimedOut,
+        _ => TagError::Unreachable(format!("the registry can't be reached: {error}")),
+    }
+}
+
+fn unreachable(sentence: &str) -> TagError {
+    TagError::Unreachable(sentence.to_owned())
 }
 
 fn is_loopback(host: &str) -> bool {
@@ -223,7 +305,10 @@ impl Resolver for RemoteResolver {
         config: &Config,
         timeout: NextTimeout,
     ) -> Result<ResolvedSocketAddrs, ureq::Error> {
-        let addresses = DefaultResolver::default().resolve(uri, config, timeout)?;
+        let addresses = match DefaultResolver::default().resolve(uri, config, timeout) {
+            Err(ureq::Error::Io(_)) => return Err(ureq::Error::HostNotFound),
+            result => result?,
+        };
         let is_local = |address: IpAddr| match address.to_canonical() {
             IpAddr::V4(v4) => v4.is_loopback() || v4.is_unspecified() || v4.is_link_local(),
             IpAddr::V6(v6) => v6.is_loopback() || v6.is_unspecified() || v6.is_unicast_link_local(),
@@ -240,10 +325,12 @@ impl Resolver for RemoteResolver {
 mod tests {
     use std::time::Duration;
 
+    use skep_engine::connect::Connector;
+
     use super::*;
 
     fn network(endpoint: &str) -> Network {
-        let manager = Connector::new(Endpoint::parse(endpoint, None).unwrap());
+        let manager = Engine::new(Connector::new(Endpoint::parse(endpoint, None).unwrap()));
         let deadline = Instant::now() + Duration::from_secs(5);
         Network { manager, runtime: Handle::current(), deadline }
     }
@@ -252,7 +339,9 @@ mod tests {
     async fn remote_registry_cannot_direct_skep_to_loopback_or_to_plain_http() {
         let network = network("unix:///nonexistent.sock");
         let registry =
-            Origin::new(&network, &parse("http://registry.example").unwrap(), None).unwrap();
+            Origin::new(&network, &parse("http://registry.example").unwrap(), None, Vec::new())
+                .unwrap();
+        assert!(!registry.may_receive_login());
         for realm in [
             "http://auth.example/token",
             "http://registry.example/token",
@@ -265,7 +354,8 @@ mod tests {
         }
         // This spelling of 127.0.0.1 is recognized only once it has been resolved.
         let disguised = parse("http://2130706433:9").unwrap();
-        let service = Origin::new(&network, &disguised, Some("2130706433".into())).unwrap();
+        let service =
+            Origin::new(&network, &disguised, Some("2130706433".into()), Vec::new()).unwrap();
         assert_eq!(service.get("/token", None, 10).err(), Some(TagError::UnsafeTokenService));
     }
 
