@@ -45,6 +45,8 @@ mod tui;
 mod volume;
 mod why;
 
+use crate::images::outdated::TagListing;
+use skep_session::TagSource;
 use std::{
     io::{IsTerminal, stderr, stdin},
     path::Path,
@@ -273,10 +275,16 @@ async fn dispatch(cli: Cli, mut file: ConfigFile) -> Result<u8> {
         Some(CliCommand::Rebalance(args)) => {
             rebalance::run(choice, history(&file, demo.as_ref()), args).await
         }
-        Some(CliCommand::Images { outdated: true, json }) => {
-            images::outdated::run(choice, &credential_store(demo.as_ref()), *json).await
+        Some(CliCommand::Images { outdated: true, newer, json }) => {
+            let credentials = credential_store(demo.as_ref());
+            let listing = match (newer, file.no_tag_list) {
+                (false, _) => TagListing::NotRequested,
+                (true, true) => TagListing::TurnedOff("no_tag_list is set"),
+                (true, false) => TagListing::From(tag_source(demo.as_ref())),
+            };
+            images::outdated::run(choice, &credentials, listing, *json).await
         }
-        Some(CliCommand::Images { outdated: false, json }) => {
+        Some(CliCommand::Images { outdated: false, json, .. }) => {
             images::run(choice, &history(&file, demo.as_ref()).versions, *json).await
         }
         Some(CliCommand::Df { nodes, json }) => df::run(choice, nodes, *json).await,
@@ -429,4 +437,9 @@ fn history(file: &ConfigFile, demo: Option<&skep_demo::Demo>) -> History {
             max_bytes: file.history.max_size_mib.saturating_mul(1 << 20),
         },
     }
+}
+
+/// Returns where tags are listed. The demo never contacts a real registry.
+fn tag_source(demo: Option<&skep_demo::Demo>) -> TagSource {
+    demo.map_or(TagSource::Registry, |_| TagSource::Simulated(skep_demo::tags))
 }

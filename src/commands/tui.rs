@@ -15,7 +15,7 @@ use skep_engine::connect::{
     ClusterSelection, ClusterTarget, Connector, Endpoint, UnopenedCluster, prompts::prompt,
 };
 use skep_session::{
-    Budget, Event, LOGIN_TIMEOUT, SessionConfig, SessionEvent, Sessions, TagSource,
+    Budget, Event, LOGIN_TIMEOUT, SessionConfig, SessionEvent, Sessions,
     job::{self, JobEvent},
     terminal, try_logins,
 };
@@ -181,7 +181,7 @@ pub(super) async fn run(
             budget,
             nodes: cluster.nodes.clone(),
             credentials: credential_store(demo),
-            tag_source: demo.map_or(TagSource::Registry, |_| TagSource::Simulated(skep_demo::tags)),
+            tag_source: crate::tag_source(demo),
         };
         let open = OpenCluster {
             endpoint: cluster.endpoints[0].to_string(),

@@ -9,17 +9,17 @@ use super::{
 
 /// The tags of each repository.
 const REPOSITORIES: [(&str, &[&str]); 11] = [
-    ("redis", &["7"]),
+    ("redis", &["6", "7", "8"]),
     ("shop/web", &["2.0", "2.2", "2.3", "2.4", "3.0"]),
     ("shop/api", &["1.8", "1.9", "1.10"]),
     ("shop/worker", &["3.1"]),
     ("shop/blog", &["1.4", "1.5"]),
-    ("postgres", &["15", "16"]),
+    ("postgres", &["15", "16", "17"]),
     ("edge/proxy", &["1.25", "1.27"]),
     ("mon/agent", &["0.9"]),
     ("tools/backup", &["5"]),
     ("registry.example.com/platform/notification-dispatcher", &["2026.12.3-7f3a9c1"]),
-    ("registry.example.com/billing/invoice-renderer", &["v4.17.2", "v4.18.0"]),
+    ("registry.example.com/billing/invoice-renderer", &["v4.17.2", "v4.18.0", "v4.18.1", "v5.0.0"]),
 ];
 /// The images that were pushed again after the nodes pulled them.
 const REBUILT: [&str; 2] = ["edge/proxy:1.27", "mon/agent:0.9"];

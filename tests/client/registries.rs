@@ -117,3 +117,26 @@ async fn outdated_check_exits_unknown_if_no_image_can_be_resolved() {
     let (code, out, err) = skep(&["-H", &host(&demo), "images", "--outdated"]).await;
     assert_eq!(code, 3, "{out}{err}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn newer_versions_are_additional_fields_that_need_their_flag() {
+    let renderer = async |flags: &[&str]| {
+        let arguments = [&["--demo", "calm", "images", "--outdated", "--json"], flags].concat();
+        let (code, out, err) = skep(&arguments).await;
+        assert_eq!(code, 0, "{out}{err}");
+        let report: serde_json::Value = serde_json::from_str(&out).unwrap();
+        let mut services = report["services"].as_array().unwrap().iter();
+        services.find(|s| s["name"] == "customer-portal_invoice-renderer").unwrap().clone()
+    };
+
+    let plain = renderer(&[]).await;
+    assert_eq!(plain.get("newest_patch"), None);
+
+    let listed = renderer(&["--newer"]).await;
+    let newest = ["patch", "minor", "major"].map(|size| listed[format!("newest_{size}")].as_str());
+    assert_eq!(newest, [Some("v4.18.1"), None, Some("v5.0.0")]);
+    assert_eq!((&listed["status"], listed["versions_error"].as_str()), (&plain["status"], None));
+
+    let read_only = renderer(&["--newer", "--read-only"]).await;
+    assert!(read_only["newest_patch"].is_null() && read_only["versions_error"].is_string());
+}

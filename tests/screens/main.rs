@@ -33,6 +33,7 @@ mod map;
 mod mouse;
 mod network_check;
 mod new_problems;
+mod newer_versions;
 mod node_reach;
 mod objects;
 mod pages;

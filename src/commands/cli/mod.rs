@@ -182,6 +182,9 @@ pub enum CliCommand {
         /// Check which services run an older image than their tag names
         #[arg(long)]
         outdated: bool,
+        /// Also list each service's newest patch, minor and major version
+        #[arg(long, requires = "outdated")]
+        newer: bool,
         /// Print JSON
         #[arg(long)]
         json: bool,

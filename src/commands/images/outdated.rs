@@ -1,27 +1,38 @@
 //! `skep images --outdated`: lists the services whose tags point to newer images.
 
 use anyhow::{Error, Result, anyhow};
+use futures_util::{StreamExt, stream::FuturesUnordered};
 use serde_json::{Value, json};
-use skep_action::plan::{ImageQuery, ImageStatus, TagCheck, summarize_tag_checks};
+use skep_action::plan::{ImageQuery, ImageStatus, TagCheck, TagSurvey, summarize_tag_checks};
 use skep_base::text::clean;
 use skep_cluster::NodeId;
 use skep_engine::{
     Engine,
     connect::{ClusterSelection, CredentialStore},
 };
-use skep_session::{access::NodeEngines, read_image_facts};
+use skep_session::{TagSource, access::NodeEngines, list_tags, read_image_facts};
 
 use crate::shared::{
     error::{UNKNOWN, WithExitCode},
-    output::{print, print_notices},
+    output::{print, print_notices, show_progress},
     read_swarms::{load_cluster, single_cluster},
     table::{format_columns, json_text},
 };
+
+/// Whether the command lists tags to find newer versions.
+#[derive(Clone, Copy)]
+pub enum TagListing {
+    NotRequested,
+    /// Holds the reason.
+    TurnedOff(&'static str),
+    From(TagSource),
+}
 
 /// Checks every service. Finding an outdated image is not an error.
 pub async fn run(
     choice: ClusterSelection,
     credentials: &CredentialStore,
+    listing: TagListing,
     json: bool,
 ) -> Result<u8> {
     print_notices(&choice.notices);
@@ -36,8 +47,23 @@ pub async fn run(
     nodes.use_manager(cluster.engine.clone(), NodeId::from(&*store.info().manager_id));
     let facts =
         read_image_facts(&cluster.engine, &nodes, credentials, ImageQuery::new(store)).await;
-    let checks = TagCheck::all(store, &facts);
-    print(&if json { json_text(&to_json(&checks)) } else { to_text(&checks) })?;
+    let mut checks = TagCheck::all(store, &facts);
+
+    let listing = match listing {
+        TagListing::From(_) if target.read_only => TagListing::TurnedOff("skep is read-only"),
+        listing => listing,
+    };
+    match listing {
+        TagListing::NotRequested => {}
+        TagListing::TurnedOff(reason) => {
+            print_notices(&[format!("Newer versions were not checked, because {reason}.")]);
+        }
+        TagListing::From(source) => {
+            add_newer_versions(&mut checks, source, &cluster.engine, credentials).await;
+        }
+    }
+
+    print(&if json { json_text(&to_json(&checks, listing)) } else { to_text(&checks, listing) })?;
     let node_errors = facts.nodes.iter().filter_map(|(node, listing)| {
         Some(format!("{}: {}", store.node_label(node), listing.as_ref().err()?))
     });
@@ -46,13 +72,46 @@ pub async fn run(
     Ok(if !checks.is_empty() && checks.iter().all(is_unknown) { UNKNOWN } else { 0 })
 }
 
-fn to_text(checks: &[TagCheck]) -> String {
-    let mut rows = vec![["SERVICE", "IMAGE", "STATUS", "DETAIL"].map(str::to_owned).to_vec()];
-    for check in checks {
-        let detail = check.detail();
-        let cells = [&*check.name, check.image.as_str(), check.status.id(), detail.as_str()];
-        rows.push(cells.iter().map(|cell| clean(cell).into_owned()).collect());
+async fn add_newer_versions(
+    checks: &mut [TagCheck],
+    source: TagSource,
+    manager: &Engine,
+    credentials: &CredentialStore,
+) {
+    let list = async |repository: String| {
+        let result = list_tags(source, manager, credentials, &repository).await;
+        (repository, result)
+    };
+    let mut survey = TagSurvey::new(checks);
+    let mut listings = FuturesUnordered::new();
+
+    loop {
+        listings.extend(survey.start_listings(checks).into_iter().map(&list));
+        if let Some((done, total)) = survey.progress() {
+            show_progress(&format!("Listing tags: {done} of {total}"));
+        }
+        let Some((repository, result)) = listings.next().await else { break };
+        survey.record(&repository, &result, checks);
     }
+    show_progress("");
+}
+
+fn to_text(checks: &[TagCheck], listing: TagListing) -> String {
+    let row = |first: [&str; 3], versions: [&str; 3], detail: &str| {
+        let versions = versions.into_iter().filter(|_| matches!(listing, TagListing::From(_)));
+        let cells = first.into_iter().chain(versions).chain([detail]);
+        Vec::from_iter(cells.map(|cell| clean(cell).into_owned()))
+    };
+
+    let mut rows = vec![row(["SERVICE", "IMAGE", "STATUS"], ["PATCH", "MINOR", "MAJOR"], "DETAIL")];
+    for check in checks {
+        let gap = check.version_gap().map(|gap| format!("newer versions may be missing: {gap}"));
+        let details =
+            Some(check.detail()).filter(|detail| !detail.is_empty()).into_iter().chain(gap);
+        let first = [&*check.name, check.image.as_str(), check.status.id()];
+        rows.push(row(first, check.version_cells(), &Vec::from_iter(details).join("; ")));
+    }
+
     let mut text = format!("{}\n{}\n", format_columns(rows), summarize_tag_checks(checks));
     let commands: Vec<String> = checks.iter().filter_map(TagCheck::update_command).collect();
     if !commands.is_empty() {
@@ -65,9 +124,9 @@ fn to_text(checks: &[TagCheck]) -> String {
 }
 
 /// Returns the checks as JSON, with null for unknown values. Fields may be added but never renamed.
-fn to_json(checks: &[TagCheck]) -> Value {
+fn to_json(checks: &[TagCheck], listing: TagListing) -> Value {
     let service = |check: &TagCheck| {
-        json!({
+        let mut object = json!({
             "id": check.service.as_str(),
             "name": check.name,
             "image": check.image,
@@ -76,7 +135,19 @@ fn to_json(checks: &[TagCheck]) -> Value {
             "latest_digest": check.latest_digest,
             "stale_tasks": check.stale_tasks,
             "error": check.gap.as_ref().map(ToString::to_string),
-        })
+        });
+
+        let error = match listing {
+            TagListing::NotRequested => return object,
+            TagListing::TurnedOff(reason) => Some(reason.to_owned()),
+            TagListing::From(_) => check.version_gap().map(ToString::to_string),
+        };
+        let newer = check.versions.clone().unwrap_or_default().newer;
+        object["newest_patch"] = json!(newer.patch);
+        object["newest_minor"] = json!(newer.minor);
+        object["newest_major"] = json!(newer.major);
+        object["versions_error"] = json!(error);
+        object
     };
     json!({ "services": checks.iter().map(service).collect::<Vec<_>>() })
 }

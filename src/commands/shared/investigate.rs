@@ -1,10 +1,8 @@
 //! Collects the evidence for a one-shot command, and shows its progress.
 
-use std::{
-    io::{self, IsTerminal, Write},
-    sync::Arc,
-};
+use std::sync::Arc;
 
+use super::output::show_progress;
 use skep_cluster::{NodeId, Store};
 use skep_engine::{
     Engine,
@@ -36,10 +34,10 @@ pub async fn investigate(
     let managers = (&cluster.endpoints[..], managers.map(|node| node.id.clone()).collect());
     let collector = Collector::new(access, managers, evidence_deadline(depth.time_limit()));
 
-    let shows_progress = matches!(depth, Depth::Full(_)) && io::stderr().is_terminal();
+    let shows_progress = matches!(depth, Depth::Full(_));
     let rewrite_line = |text: &str| {
         if shows_progress {
-            let _ = write!(io::stderr(), "\r{text}\x1b[K");
+            show_progress(text);
         }
     };
     let rules = |store: &Store| problems(store, at, &thresholds);

@@ -106,6 +106,13 @@ pub fn print_notices(notices: &[String]) {
     }
 }
 
+/// Replaces the line of progress on stderr, if that is a terminal. An empty text removes the line.
+pub fn show_progress(text: &str) {
+    if io::stderr().is_terminal() {
+        let _ = write!(io::stderr(), "\r{text}\x1b[K");
+    }
+}
+
 /// Prints an error and its causes to stderr on one line, and returns the error's exit code.
 pub fn print_error(error: &anyhow::Error) -> u8 {
     if let Some(skep_session::terminal::Interrupted(code)) = error.downcast_ref() {

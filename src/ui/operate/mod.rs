@@ -158,7 +158,7 @@ impl Operator<'_> {
     }
 
     /// Prompts for the image of the selected services.
-    fn prompt_for_image(&mut self, selection: &[Subject]) {
+    pub(crate) fn prompt_for_image(&mut self, selection: &[Subject]) {
         self.prompt_for_services(PromptKind::Image, "Update image of", selection);
         self.request_tags();
     }

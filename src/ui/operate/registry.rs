@@ -23,6 +23,15 @@ impl Operator<'_> {
     }
 
     pub(crate) fn handle_tags(&mut self, token: Token, result: Result<TagList, TagError>) {
+        for popup in self.popups.iter_mut() {
+            if let Popup::ImageUpdates(updates) = popup
+                && updates.awaits(token)
+            {
+                updates.record_listing(token, &result);
+                return updates.start_listings(self.cluster);
+            }
+        }
+
         // A plan or the form may already cover the prompt.
         let prompt = self.popups.iter_mut().find_map(|popup| match popup {
             Popup::ValuePrompt(prompt) => Some(prompt),
@@ -59,7 +68,10 @@ impl Operator<'_> {
         match facts {
             Ok(facts) => {
                 let checks = TagCheck::all(self.cluster.model.live(), &facts);
-                self.popups.push(Popup::ImageUpdates(ImageUpdates::new(checks)));
+                let lists_tags = self.cluster.settings.lists_tags && !self.cluster.is_read_only();
+                let mut updates = ImageUpdates::new(checks, lists_tags);
+                updates.start_listings(self.cluster);
+                self.popups.push(Popup::ImageUpdates(updates));
                 if let Some(error) = facts.login_errors.first() {
                     self.cluster.show_sticky_toast(format!("Can't read your login: {error}"));
                 }

@@ -1,4 +1,5 @@
-//! Lists how each service's image compares with its tag, and offers the updates.
+//! Lists how each service's image compares with its tag and with newer versions, and offers
+//! the updates.
 
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::{
@@ -6,8 +7,10 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
-use skep_action::plan::{ImageStatus, TagCheck, Target, summarize_tag_checks};
+use skep_action::plan::{ImageStatus, TagCheck, TagSurvey, VersionCheck, summarize_tag_checks};
+use skep_cluster::{Subject, TagError, TagList, image_parts};
 use skep_config::Slot;
+use skep_session::{Command, Token};
 
 use crate::{
     app::cluster::Cluster,
@@ -17,35 +20,144 @@ use crate::{
     widget::{cursor, text},
 };
 
-const MAX_WIDTH: u16 = 110;
+const MAX_WIDTH: u16 = 130;
 /// The rows that explain the status of the selected service.
-const DETAIL_ROWS: usize = 2;
+const DETAIL_ROWS: usize = 3;
 /// The rows for the border, the column headings, a separator, the detail and the keys.
 const CHROME_ROWS: usize = 5 + DETAIL_ROWS;
-const STATUS_WIDTH: usize = 11;
+const GAP: usize = 2;
+/// The width down to which a tag is cut before a service's name is.
+const MIN_TAG_WIDTH: usize = 9;
 
 /// The results of an image check.
 #[derive(Debug)]
 pub struct ImageUpdates {
     checks: Vec<TagCheck>,
     selected: usize,
+    /// The search for newer versions, unless skep may not list tags.
+    survey: Option<TagSurvey>,
+    /// The repository of each listing that is in progress.
+    listings: Vec<(Token, String)>,
+}
+
+/// A column with its cells, which are sanitized.
+struct Column {
+    heading: &'static str,
+    cells: Vec<(String, Slot)>,
+    width: usize,
 }
 
 impl ImageUpdates {
-    pub fn new(checks: Vec<TagCheck>) -> Self {
-        Self { checks, selected: 0 }
+    pub fn new(checks: Vec<TagCheck>, lists_tags: bool) -> Self {
+        let survey = lists_tags.then(|| TagSurvey::new(&checks));
+        Self { checks, selected: 0, survey, listings: Vec::new() }
+    }
+
+    /// Requests the tags of the next repositories.
+    pub(crate) fn start_listings(&mut self, cluster: &mut Cluster) {
+        let Some(survey) = &mut self.survey else { return };
+        for repository in survey.start_listings(&mut self.checks) {
+            let token = cluster.new_token();
+            cluster.send_command(Command::ListTags(token, repository.clone()));
+            self.listings.push((token, repository));
+        }
+    }
+
+    pub(crate) fn awaits(&self, token: Token) -> bool {
+        self.listings.iter().any(|(own, _)| *own == token)
+    }
+
+    /// Accepts the tags of a repository. The rows keep their order, so the cursor stays in place.
+    pub(crate) fn record_listing(&mut self, token: Token, result: &Result<TagList, TagError>) {
+        let Some(index) = self.listings.iter().position(|(own, _)| *own == token) else { return };
+        let (_, repository) = self.listings.swap_remove(index);
+        if let Some(survey) = &mut self.survey {
+            survey.record(&repository, result, &mut self.checks);
+        }
     }
 
     fn keys(&self, cluster: &Cluster) -> Line<'static> {
-        let has_update = self.checks.get(self.selected).is_some_and(|c| c.update().is_some());
-        let update =
-            (has_update && !cluster.is_read_only()).then_some(("Enter", "plan the update"));
+        let check = self.checks.get(self.selected).filter(|_| !cluster.is_read_only());
+        let update = check.map(|check| match check.update() {
+            Some(_) => ("Enter", "plan the update"),
+            None => ("Enter", "choose a tag"),
+        });
         let keys = update.into_iter().chain([("j k", "move"), ("Esc", "back")]);
         keys.flat_map(|(key, label)| {
             let label = Span::styled(format!("{label}  "), cluster.style(Slot::Dim));
             [Span::styled(format!(" {key} "), cluster.style(Slot::Key)), label]
         })
         .collect()
+    }
+
+    fn heading(&self) -> String {
+        match self.survey.as_ref().and_then(TagSurvey::progress) {
+            Some((done, total)) => format!("Image updates · listing tags, {done} of {total}"),
+            None => format!("Image updates · {}", summarize_tag_checks(&self.checks)),
+        }
+    }
+
+    fn column<'c>(
+        &'c self,
+        heading: &'static str,
+        cell: impl Fn(&'c TagCheck) -> (&'c str, Slot),
+    ) -> Column {
+        let cells = self.checks.iter().map(cell);
+        let cells =
+            Vec::from_iter(cells.map(|(cell, slot)| (text::clean(cell).into_owned(), slot)));
+        let widest = cells.iter().map(|(cell, _)| text::width(cell)).max().unwrap_or(0);
+        Column { heading, cells, width: widest.max(heading.len()) }
+    }
+
+    /// Returns the most detailed columns that fit into `width`. The names are cut last.
+    fn columns(&self, width: usize) -> Vec<Column> {
+        let layout = |shows_image: bool, shows_sizes: bool| {
+            let mut columns = vec![
+                self.column("SERVICE", |check| (&check.name, Slot::Text)),
+                self.column("STATUS", status),
+                if shows_image {
+                    self.column("IMAGE", |check| (&check.image, Slot::Text))
+                } else {
+                    self.column("TAG", |check| (image_parts(&check.image).1, Slot::Text))
+                },
+            ];
+            if self.survey.is_some() && shows_sizes {
+                for (index, heading) in ["PATCH", "MINOR", "MAJOR"].into_iter().enumerate() {
+                    columns.push(self.column(heading, |c| (c.version_cells()[index], Slot::Text)));
+                }
+            } else if self.survey.is_some() {
+                columns.push(self.column("NEWEST", |check| {
+                    (check.newest_version().unwrap_or(check.version_cells()[0]), Slot::Text)
+                }));
+            }
+            columns
+        };
+        let excess = |columns: &[Column]| {
+            columns
+                .iter()
+                .map(|column| column.width + GAP)
+                .sum::<usize>()
+                .saturating_sub(width + GAP)
+        };
+
+        let mut detailed = [(true, true), (false, true)].into_iter().map(|(a, b)| layout(a, b));
+        if let Some(columns) = detailed.find(|columns| excess(columns) == 0) {
+            return columns;
+        }
+
+        // The detail of the selected service has its whole image and all newer versions.
+        let mut columns = layout(false, false);
+        while excess(&columns) > 0 {
+            let tags = columns.iter_mut().skip(2).filter(|column| column.width > MIN_TAG_WIDTH);
+            match tags.max_by_key(|column| column.width) {
+                Some(widest) => widest.width -= 1,
+                None => {
+                    columns[0].width = columns[0].width.saturating_sub(excess(&columns));
+                    break;
+                }
+            }
+        }
+        columns
     }
 }
 
@@ -58,15 +170,15 @@ impl PopupBehavior for ImageUpdates {
             KeyCode::Esc | KeyCode::Char('q') => Reaction::Cancel,
             KeyCode::Enter | KeyCode::Char('u') => {
                 let Some(check) = self.checks.get(self.selected) else { return Reaction::Stay };
-                let Some(change) = check.update() else { return Reaction::Stay };
-                let targets = vec![Target::Service(check.service.clone())];
+                let change = check.update();
+                let service = check.service.clone();
                 let is_read_only = below.cluster.is_read_only();
-                Reaction::stay_and(move |host| {
-                    if is_read_only {
-                        host.cluster_mut().show_toast("Read-only: changes are disabled.")
-                    } else {
-                        host.operator().read_and_plan(targets, change)
+                Reaction::stay_and(move |host| match change {
+                    _ if is_read_only => {
+                        host.cluster_mut().show_toast("Read-only: changes are disabled.");
                     }
+                    Some(change) => host.operator().read_and_plan(vec![service.into()], change),
+                    None => host.operator().prompt_for_image(&[Subject::Service(service)]),
                 })
             }
             _ => Reaction::Stay,
@@ -77,36 +189,34 @@ impl PopupBehavior for ImageUpdates {
         let cluster = below.cluster;
         let max_rows = usize::from(area.height).saturating_sub(2 + CHROME_ROWS).max(1);
         let rows = self.checks.len().min(max_rows);
-        let label = format!("Image updates · {}", summarize_tag_checks(&self.checks));
-        let size = (area.width.saturating_sub(4).min(MAX_WIDTH), (rows + CHROME_ROWS) as u16);
-        let inner = popup(cluster, frame, size.0, size.1, title(cluster, &label));
+        let size = (area.width.min(MAX_WIDTH), (rows + CHROME_ROWS) as u16);
+        let inner = popup(cluster, frame, size.0, size.1, title(cluster, &self.heading()));
         let width = usize::from(inner.width).saturating_sub(3);
-        let longest_name = self.checks.iter().map(|check| text::width(&check.name)).max();
-        let name_width = longest_name.unwrap_or(0).max("SERVICE".len()).min(width / 3);
-        let image_width = width.saturating_sub(name_width + STATUS_WIDTH + 4);
-        let row = |marker: &'static str, cells: [(&str, Slot); 3]| {
-            let cells = cells.into_iter().zip([name_width, STATUS_WIDTH, image_width]);
-            let cells = cells.map(|((content, slot), width)| {
-                let content = text::truncate(&text::clean(content), width).into_owned();
-                let padding = " ".repeat((width + 2).saturating_sub(text::width(&content)));
-                Span::styled(content + &padding, cluster.style(slot))
+
+        let columns = self.columns(width);
+        let row = |marker: &'static str, index: Option<usize>| {
+            let cells = columns.iter().map(|column| {
+                let cell = index.map(|index| &column.cells[index]);
+                let (content, slot) = cell.map_or((column.heading, Slot::Dim), |(c, s)| (c, *s));
+                let content = text::pad(&text::truncate(content, column.width), column.width + GAP);
+                Span::styled(content.to_string(), cluster.style(slot))
             });
             let marker = Span::styled(marker, cluster.style(Slot::Focus));
             std::iter::once(marker).chain(cells).collect::<Line<'static>>()
         };
-        let mut lines = vec![row("  ", ["SERVICE", "STATUS", "IMAGE"].map(|h| (h, Slot::Dim)))];
+
+        let mut lines = vec![row("  ", None)];
         let first = (self.selected + 1).saturating_sub(rows);
-        for (index, check) in self.checks.iter().enumerate().skip(first).take(rows) {
-            let cells =
-                [(&*check.name, Slot::Text), status(check), (check.image.as_str(), Slot::Text)];
+        for index in first..first + rows {
             lines.push(if index == self.selected {
-                cursor::highlight(row("› ", cells), cluster.theme())
+                cursor::highlight(row("› ", Some(index)), cluster.theme())
             } else {
-                row("  ", cells)
+                row("  ", Some(index))
             });
         }
         lines.push(Line::default());
-        let detail = self.checks.get(self.selected).map(TagCheck::detail).unwrap_or_default();
+
+        let detail = self.checks.get(self.selected).map(describe).unwrap_or_default();
         let detail = text::clean(&detail);
         let detail =
             text::wrap_words(&detail, width).chain(std::iter::repeat("")).take(DETAIL_ROWS);
@@ -117,10 +227,30 @@ impl PopupBehavior for ImageUpdates {
     }
 }
 
-fn status(check: &TagCheck) -> (&'static str, Slot) {
+/// Explains the status of a service's image, and lists its newer versions.
+fn describe(check: &TagCheck) -> String {
+    let mut parts = Vec::from_iter(Some(check.detail()).filter(|detail| !detail.is_empty()));
+    if let Some(VersionCheck { newer, gap }) = &check.versions {
+        let sizes = [("patch", &newer.patch), ("minor", &newer.minor), ("major", &newer.major)];
+        let found =
+            sizes.into_iter().filter_map(|(size, tag)| Some(format!("{size} {}", tag.as_ref()?)));
+        let found = Vec::from_iter(found);
+        parts.extend((!found.is_empty()).then(|| format!("newest {}", found.join(", "))));
+        parts.extend(gap.as_ref().map(|gap| format!("newer versions may be missing: {gap}")));
+    }
+
+    if parts.is_empty() {
+        check.image.clone()
+    } else {
+        format!("{}: {}", check.image, parts.join("; "))
+    }
+}
+
+fn status(check: &TagCheck) -> (&str, Slot) {
     match check.status {
         ImageStatus::Outdated => ("outdated", Slot::Warn),
         ImageStatus::StaleTasks => ("stale tasks", Slot::Warn),
+        ImageStatus::Current if check.newest_version().is_some() => ("newer tag", Slot::Info),
         ImageStatus::Unknown => ("unknown", Slot::Dim),
         ImageStatus::Current => ("current", Slot::Ok),
         ImageStatus::NoTag => ("no tag", Slot::Dim),

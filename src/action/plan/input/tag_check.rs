@@ -14,10 +14,11 @@ use skep_base::{
     text::{name_list, pluralize},
 };
 use skep_cluster::{
-    Manifest, NodeId, RegistryError, Service, ServiceId, Store, Task,
+    Manifest, NodeId, RegistryError, Service, ServiceId, Store, TagError, Task,
     hosts::{ImageInUse, NodeListings, StoredImage, reference_key},
 };
 
+use super::VersionCheck;
 use crate::{
     plan::{change::Change, object::command::quote_arg},
     spec::image::{tagged_name, with_digest},
@@ -117,6 +118,8 @@ pub struct TagCheck {
     pub stale_tasks: Vec<String>,
     pub gap: Option<CheckGap>,
     pub status: ImageStatus,
+    /// The newer versions, once a [`super::TagSurvey`] has compared the tag with the others.
+    pub versions: Option<VersionCheck>,
 }
 
 impl TagCheck {
@@ -166,7 +169,25 @@ impl TagCheck {
             stale_tasks: tasks.stale,
             gap,
             status,
+            versions: None,
         }
+    }
+
+    /// Returns the newest tag of the same variant, if it is newer than the service's.
+    pub fn newest_version(&self) -> Option<&str> {
+        self.versions.as_ref()?.newer.newest()
+    }
+
+    /// Returns the newest patch, minor and major version. `?` stands for one that is unknown.
+    pub fn version_cells(&self) -> [&str; 3] {
+        let Some(VersionCheck { newer, gap }) = &self.versions else { return [""; 3] };
+        let missing = if gap.is_some() { "?" } else { "-" };
+        [&newer.patch, &newer.minor, &newer.major].map(|tag| tag.as_deref().unwrap_or(missing))
+    }
+
+    /// Returns the reason why newer versions may be missing.
+    pub fn version_gap(&self) -> Option<&TagError> {
+        self.versions.as_ref()?.gap.as_ref()
     }
 
     /// Returns the change that makes the service run the image that its tag names.
@@ -258,11 +279,16 @@ impl TaskImages {
 /// Summarizes the checks, as in `7 services: 2 to update, 1 unknown`.
 pub fn summarize_tag_checks(checks: &[TagCheck]) -> String {
     let updates = checks.iter().filter(|check| check.update().is_some()).count();
-    let unknown = checks.iter().filter(|check| check.status == ImageStatus::Unknown).count();
-    let services = pluralize(checks.len(), "service", "services");
-    match (updates, unknown) {
-        (0, 0) => format!("{services}: nothing to update"),
-        (_, 0) => format!("{services}: {updates} to update"),
-        _ => format!("{services}: {updates} to update, {unknown} unknown"),
-    }
+    let is_unknown =
+        |check: &&TagCheck| check.status == ImageStatus::Unknown || check.version_gap().is_some();
+    let unknown = checks.iter().filter(is_unknown).count();
+    let newer = checks.iter().filter(|check| check.newest_version().is_some()).count();
+
+    let mut parts = Vec::new();
+    parts.extend((updates + unknown > 0).then(|| format!("{updates} to update")));
+    parts.extend((newer > 0).then(|| format!("{newer} with newer versions")));
+    parts.extend((unknown > 0).then(|| format!("{unknown} unknown")));
+
+    let summary = if parts.is_empty() { "nothing to update".to_owned() } else { parts.join(", ") };
+    format!("{}: {summary}", pluralize(checks.len(), "service", "services"))
 }
