@@ -172,12 +172,12 @@ pub struct TagList {
 pub enum TagError {
     #[error("{0}")]
     Unreachable(String),
-    #[error("the registry lacks HTTPS, and the manager doesn't list it as insecure")]
+    #[error("the registry lacks HTTPS")]
     NoHttps,
     /// Completes the sentence, as in `has expired`.
     #[error("the registry's certificate {0}")]
     Certificate(&'static str),
-    #[error("the registry requires a login, which skep doesn't send without HTTPS")]
+    #[error("the registry needs a login, but lacks HTTPS")]
     LoginNeedsHttps,
     #[error("your login has no access to this repository, or it doesn't exist")]
     NoAccess,

@@ -11,7 +11,7 @@ use skep_base::sort::SharedSort;
 use super::{
     TagVersion,
     version::{is_date, is_long_number},
-    words::is_commit,
+    words::{is_commit, numbers},
 };
 
 /// The versions of one variant and precision, newest first.
@@ -20,6 +20,9 @@ pub struct Series<'t> {
     pub versions: Vec<TagVersion<'t>>,
     /// The position of the running tag, unless that is a moving tag or a commit.
     pub running: Option<usize>,
+    /// The newest release of a later edition of the variant, such as `-alpine3.21` for
+    /// `-alpine3.19`, if it is newer than all `versions`. The variant has probably ended then.
+    pub successor: Option<&'t str>,
 }
 
 /// The newest tag of each size of update.
@@ -30,11 +33,14 @@ pub struct NewerVersions {
     /// Only the first number stays.
     pub minor: Option<String>,
     pub major: Option<String>,
+    /// See [`Series::successor`].
+    pub successor: Option<String>,
 }
 
 impl NewerVersions {
     pub fn newest(&self) -> Option<&str> {
-        self.major.as_deref().or(self.minor.as_deref()).or(self.patch.as_deref())
+        let by_size = [&self.successor, &self.major, &self.minor, &self.patch];
+        by_size.into_iter().find_map(Option::as_deref)
     }
 }
 
@@ -53,7 +59,8 @@ impl<'t> Series<'t> {
             return Self::default();
         };
 
-        let others = all.into_iter().filter(|other| is_comparable(&model, other));
+        let others = all.iter().filter(|other| is_comparable(&model, other));
+        let others = others.filter(|other| other.variant == model.variant).cloned();
         let mut versions = Vec::from_iter(own.into_iter().chain(others));
         // Some repositories have each version both with and without a `v`.
         versions.shared_sort_by_cached_key(|version| {
@@ -62,7 +69,8 @@ impl<'t> Series<'t> {
         versions.dedup_by(|a, b| a.age_key() == b.age_key());
 
         let running = versions.iter().position(|version| version.tag == running);
-        Self { versions, running }
+        let successor = versions.first().and_then(|newest| find_successor(newest, &all));
+        Self { versions, running, successor }
     }
 
     pub fn running_version(&self) -> Option<&TagVersion<'t>> {
@@ -88,7 +96,12 @@ impl<'t> Series<'t> {
             let found = self.newer().iter().find(|version| size(version) == shared);
             found.map(|version| version.tag.to_owned())
         };
-        NewerVersions { patch: newest(2), minor: newest(1), major: newest(0) }
+        NewerVersions {
+            patch: newest(2),
+            minor: newest(1),
+            major: newest(0),
+            successor: self.successor.map(str::to_owned),
+        }
     }
 }
 
@@ -117,8 +130,23 @@ impl<'t> VersionReader<'t> {
     }
 }
 
+/// Returns the newest of `all` whose variant differs from that of `newest` only in higher numbers.
+fn find_successor<'t>(newest: &TagVersion<'_>, all: &[TagVersion<'t>]) -> Option<&'t str> {
+    let words = |variant: &str| variant.replace(|c: char| c.is_ascii_digit() || c == '.', "");
+    let is_successor = |other: &&TagVersion<'_>| {
+        other.numbers > newest.numbers
+            && is_comparable(newest, other)
+            && words(&other.variant) == words(&newest.variant)
+            && numbers(&other.variant) > numbers(&newest.variant)
+    };
+    let found = all.iter().filter(is_successor).max_by_key(|v| (v.age_key(), numbers(&v.variant)));
+    // A variant without a number, such as `-alpine`, has no editions.
+    found.filter(|_| !numbers(&newest.variant).is_empty()).map(|version| version.tag)
+}
+
+/// Returns true if the versions have an order, whatever their variants are.
 fn is_comparable(model: &TagVersion<'_>, other: &TagVersion<'_>) -> bool {
-    (model.prefix, &model.variant) == (other.prefix, &other.variant)
+    model.prefix == other.prefix
         && (model.numbers.len(), model.scheme()) == (other.numbers.len(), other.scheme())
         && (model.is_pre_release() || !other.is_pre_release())
 }
@@ -225,10 +253,19 @@ mod tests {
     }
 
     #[test]
+    fn variant_has_a_successor_only_once_it_gets_no_more_releases() {
+        let tags = words("20.1-os3.9 20.2-os3.10 22.0-os3.10 22.0-os3.11 23.0-os 23.0-other4");
+        let successor = |running| Series::new(running, &tags).successor;
+        assert_eq!(successor("20.1-os3.9"), Some("22.0-os3.11"));
+        assert_eq!(successor("20.2-os3.10"), None);
+        assert_eq!(successor("19.0-os"), None);
+    }
+
+    #[test]
     fn newer_versions_are_the_newest_of_each_size() {
         let tags = words("1.7 1.8 1.9 7.2.3 7.2.4 7.2.5 7.2.16 7.4.0 7.4.11 8.0.1 8.10.1");
         let newer = |running| {
-            let NewerVersions { patch, minor, major } =
+            let NewerVersions { patch, minor, major, .. } =
                 Series::new(running, &tags).newer_versions();
             [patch, minor, major].map(Option::unwrap_or_default)
         };

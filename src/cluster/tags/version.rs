@@ -97,6 +97,10 @@ impl<'t> TagVersion<'t> {
         end.map_or(self.digits, |(end, _)| &self.digits[..end])
     }
 
+    pub fn has_more_numbers_than(&self, count: usize) -> bool {
+        self.numbers.len() > count
+    }
+
     /// Returns how many leading numbers both versions share. They are 0 after a major change.
     pub fn shared_numbers(&self, other: &Self) -> usize {
         self.numbers.iter().zip(&other.numbers).take_while(|(own, other)| own == other).count()

@@ -106,8 +106,13 @@ fn to_text(checks: &[TagCheck], listing: TagListing) -> String {
     let mut rows = vec![row(["SERVICE", "IMAGE", "STATUS"], ["PATCH", "MINOR", "MAJOR"], "DETAIL")];
     for check in checks {
         let gap = check.version_gap().map(|gap| format!("newer versions may be missing: {gap}"));
-        let details =
-            Some(check.detail()).filter(|detail| !detail.is_empty()).into_iter().chain(gap);
+        let successor = check.versions.as_ref().and_then(|found| found.newer.successor.as_ref());
+        let successor = successor.map(|tag| format!("newer in another variant: {tag}"));
+        let details = Some(check.detail())
+            .filter(|detail| !detail.is_empty())
+            .into_iter()
+            .chain(successor)
+            .chain(gap);
         let first = [&*check.name, check.image.as_str(), check.status.id()];
         rows.push(row(first, check.version_cells(), &Vec::from_iter(details).join("; ")));
     }
@@ -146,6 +151,7 @@ fn to_json(checks: &[TagCheck], listing: TagListing) -> Value {
         object["newest_patch"] = json!(newer.patch);
         object["newest_minor"] = json!(newer.minor);
         object["newest_major"] = json!(newer.major);
+        object["newest_in_other_variant"] = json!(newer.successor);
         object["versions_error"] = json!(error);
         object
     };

@@ -15,6 +15,7 @@ use skep_session::{Command, Token};
 use crate::{
     app::cluster::Cluster,
     chrome::popup,
+    names::{NameKind, Names},
     popup::behavior::{PopupBehavior, Reaction, draw_lines, move_cursor, title},
     screen::screen_state::ScreenState,
     widget::{cursor, text},
@@ -27,7 +28,7 @@ const DETAIL_ROWS: usize = 3;
 const CHROME_ROWS: usize = 5 + DETAIL_ROWS;
 const GAP: usize = 2;
 /// The width down to which a tag is cut before a service's name is.
-const MIN_TAG_WIDTH: usize = 9;
+const MIN_TAG_WIDTH: usize = 12;
 
 /// The results of an image check.
 #[derive(Debug)]
@@ -45,6 +46,15 @@ struct Column {
     heading: &'static str,
     cells: Vec<(String, Slot)>,
     width: usize,
+}
+
+impl Column {
+    /// Shortens the names of services so that they stay distinct.
+    fn fit_names(&mut self, names: &Names) {
+        let whole = Vec::from_iter(self.cells.iter().map(|(name, _)| name.as_str()));
+        let fitted = names.fit_all(NameKind::Object, &whole, self.width);
+        self.cells.iter_mut().zip(fitted).for_each(|((name, _), fitted)| *name = fitted);
+    }
 }
 
 impl ImageUpdates {
@@ -193,7 +203,8 @@ impl PopupBehavior for ImageUpdates {
         let inner = popup(cluster, frame, size.0, size.1, title(cluster, &self.heading()));
         let width = usize::from(inner.width).saturating_sub(3);
 
-        let columns = self.columns(width);
+        let mut columns = self.columns(width);
+        columns[0].fit_names(&cluster.model.names);
         let row = |marker: &'static str, index: Option<usize>| {
             let cells = columns.iter().map(|column| {
                 let cell = index.map(|index| &column.cells[index]);
@@ -231,7 +242,12 @@ impl PopupBehavior for ImageUpdates {
 fn describe(check: &TagCheck) -> String {
     let mut parts = Vec::from_iter(Some(check.detail()).filter(|detail| !detail.is_empty()));
     if let Some(VersionCheck { newer, gap }) = &check.versions {
-        let sizes = [("patch", &newer.patch), ("minor", &newer.minor), ("major", &newer.major)];
+        let sizes = [
+            ("patch", &newer.patch),
+            ("minor", &newer.minor),
+            ("major", &newer.major),
+            ("in another variant", &newer.successor),
+        ];
         let found =
             sizes.into_iter().filter_map(|(size, tag)| Some(format!("{size} {}", tag.as_ref()?)));
         let found = Vec::from_iter(found);

@@ -37,7 +37,8 @@ impl Shortlist<'_> {
         // A moving tag or a commit has no place among the versions.
         let moving = Some(self.running).filter(outside);
         let previous = self.previous.filter(|tag| outside(tag) && *tag != self.running);
-        let room = MAX_ROWS - usize::from(moving.is_some()) - usize::from(previous.is_some());
+        let successor = series.successor.filter(|tag| moving.is_none() && Some(*tag) != previous);
+        let room = MAX_ROWS - [moving, previous, successor].into_iter().flatten().count();
         let chosen = self.choose(&series, room);
 
         let version_row = |index: usize| TagRow {
@@ -45,6 +46,7 @@ impl Shortlist<'_> {
             note: self.note(&series, index, chosen.len() < series.versions.len()),
         };
         let mut rows = Vec::from_iter(moving.map(|tag| self.plain_row(tag)));
+        rows.extend(successor.map(other_variant));
         rows.extend(chosen.iter().copied().map(version_row));
         rows.extend(previous.map(|tag| self.plain_row(tag)));
 
@@ -52,9 +54,13 @@ impl Shortlist<'_> {
         rows.extend((first_older..series.versions.len()).map(version_row));
 
         let others = self.tags.iter().map(String::as_str).filter(outside);
-        let is_new = |tag: &&str| ![moving, previous].contains(&Some(*tag));
+        let is_new = |tag: &&str| ![moving, previous, successor].contains(&Some(*tag));
         let others = others.filter(is_new).filter(|tag| is_offered(tag));
-        rows.extend(others.map(|tag| self.plain_row(tag)));
+        // Below the older versions, these would otherwise seem to be older still.
+        rows.extend(others.map(|tag| match TagVersion::parse(tag) {
+            Some(_) if series.running.is_some() => other_variant(tag),
+            _ => self.plain_row(tag),
+        }));
         rows
     }
 
@@ -86,18 +92,22 @@ impl Shortlist<'_> {
             newer.filter(move |&index| is_newest_of(versions, index, count))
         };
         let in_same_major = |index: &usize| versions[*index].shared_numbers(&versions[running]) > 0;
+        let has_patches = |index: &usize| versions[*index].has_more_numbers_than(2);
         let older = Some(running + 1).filter(|index| *index < versions.len());
+
+        // A row between the running tag and its nearest upgrade would take the first step up.
+        let upgrade = milestones.iter().copied().filter(|index| *index < running).max();
+        let is_skipped = |index: usize| upgrade.is_some_and(|up| (up..running).contains(&index));
+        let distance_below = |index: usize| {
+            milestones.iter().filter_map(|milestone| index.checked_sub(*milestone)).min()
+        };
         let mut neighbors = Vec::from_iter(0..versions.len());
-        neighbors.shared_sort_by_cached_key(|&index| {
-            // A row between the running tag and its newest patch would take the first step up.
-            let is_older_patch = newest_sharing(2).is_some_and(|p| (p..running).contains(&index));
-            (is_older_patch, milestones.iter().map(|other| other.abs_diff(index)).min())
-        });
+        neighbors.shared_sort_by_cached_key(|&index| (is_skipped(index), distance_below(index)));
 
         let by_importance = (milestones.iter().copied())
             .chain(older)
             .chain(newest_of_each(1))
-            .chain(newest_of_each(2).filter(in_same_major))
+            .chain(newest_of_each(2).filter(in_same_major).filter(has_patches))
             .chain(neighbors);
         let mut chosen = BTreeSet::new();
         for index in by_importance {
@@ -118,8 +128,7 @@ impl Shortlist<'_> {
         let newest = if self.is_complete { "newest" } else { "newest listed" };
         // `newest 7` would only repeat a tag that has no more numbers than that.
         let group = [1, 2].into_iter().find(|&count| {
-            is_newest_of(&series.versions, index, count)
-                && version.leading_digits(count) != version.leading_digits(count + 1)
+            is_newest_of(&series.versions, index, count) && version.has_more_numbers_than(count)
         });
         match group {
             _ if !skips_versions => {}
@@ -136,6 +145,10 @@ impl Shortlist<'_> {
         }
         notes.join(", ")
     }
+}
+
+fn other_variant(tag: &str) -> TagRow {
+    TagRow { tag: tag.to_owned(), note: "other variant".to_owned() }
 }
 
 /// Returns true if no newer version starts with the same `count` numbers as the one at `index`.
@@ -172,6 +185,16 @@ mod tests {
                 "7.0.3",
                 "7.0.1 previous",
             ]
+        );
+    }
+
+    #[test]
+    fn nearest_newer_row_is_the_newest_release_of_the_running_version() {
+        let tags = Vec::from_iter((0..30).map(|n| format!("{}.{}", 16 + n / 15, n % 15)));
+        let rows = rows(&tags, "16.4", None);
+        assert!(
+            rows.windows(2).any(|pair| pair == ["16.14 newest 16", "16.4 running"]),
+            "{rows:?}"
         );
     }
 
