@@ -102,7 +102,22 @@ pub(crate) fn draw_rows_with_staleness<'a, T: Row, R: 'a>(
     object: impl Fn(&'a T) -> Option<&'a R>,
 ) {
     let style = TableStyle { theme: cluster.theme(), is_focused: focused, is_stale: stale };
-    table.draw(columns, &object, &cluster.model, style, inner, frame.buffer_mut());
+    let hidden = table.draw(columns, &object, &cluster.model, style, inner, frame.buffer_mut());
+    if hidden > 0 {
+        draw_hidden_failures(cluster, hidden, frame, inner);
+    }
+}
+
+/// Counts the failing rows that a table can't show, on the border below it or else above it.
+fn draw_hidden_failures(cluster: &Cluster, count: usize, frame: &mut Frame<'_>, table: Rect) {
+    let label = format!(" {count} more in trouble ");
+    let width = (text::width(&label) as u16).min(table.width);
+    let below = Rect::new(table.x, table.bottom(), width, 1);
+    let above = Rect::new(table.right() - width, table.y.saturating_sub(1), width, 1);
+    let is_free = |place: &Rect| is_blank_border(frame.buffer_mut(), *place);
+    if let Some(place) = [below, above].into_iter().find(is_free) {
+        frame.render_widget(Line::styled(label, cluster.style(Slot::Critical)), place);
+    }
 }
 
 /// Draws one line for each note at the bottom of `area`, and returns the area above them.

@@ -1,6 +1,10 @@
 //! Draws a table. Only the visible rows are formatted in every frame.
 
-use std::{borrow::Cow, cell::RefCell, ops::Range};
+use std::{
+    borrow::Cow,
+    cell::{OnceCell, RefCell},
+    ops::Range,
+};
 
 use ratatui::{buffer::Buffer, layout::Rect, style::Style};
 use skep_config::{Slot, Theme};
@@ -9,6 +13,7 @@ use super::{
     Row, Table,
     columns::{Cell, Column},
     layout::ChosenColumn,
+    pins::Status,
     widths::{self, CellWidths, Content, Demand, LONG_TEXT_WIDTH, Placement},
 };
 use crate::{
@@ -28,9 +33,14 @@ const LABEL_WIDTHS: (usize, usize) = (8, 40);
 const MAX_MEASURED_ROWS: usize = 500;
 const SAMPLE_SIZE: usize = 40;
 
-/// The content of each column that has been measured since the rows were built.
+/// What has been measured since the rows were built.
 #[derive(Debug, Default)]
-pub(super) struct Measurements(RefCell<Vec<Option<Content>>>);
+pub(super) struct Measurements {
+    /// The content of each column.
+    columns: RefCell<Vec<Option<Content>>>,
+    /// The index and the status of each row that is not healthy.
+    notable_rows: OnceCell<Vec<(usize, Status)>>,
+}
 
 /// How a table is drawn.
 #[derive(Clone, Copy)]
@@ -44,7 +54,8 @@ pub struct TableStyle<'a> {
 
 impl<T: Row> Table<T> {
     /// Draws the header and the visible rows in `area`, and a scrollbar on the border to its right.
-    /// `object` returns what the columns describe for a row.
+    /// `object` returns what the columns describe for a row. Returns the number of failing rows
+    /// that are out of sight.
     pub fn draw<'a, R: 'a>(
         &'a self,
         columns: &[Column<R>],
@@ -53,9 +64,19 @@ impl<T: Row> Table<T> {
         style: TableStyle<'_>,
         area: Rect,
         buf: &mut Buffer,
-    ) {
+    ) -> usize {
         let row_height = Column::row_height(columns);
-        let (window, _) = self.window((area.height.saturating_sub(1) / row_height).into());
+        let height = usize::from(area.height.saturating_sub(1) / row_height);
+        let status_of =
+            |row: usize| Status::of_glyph((columns[0].cell)(object(&self.rows[row])?, model).slot);
+        // Lists with a fixed order, such as events and problems, have no rows that move.
+        let has_status = columns[0].title.is_empty() && self.sort_column().is_some();
+        let can_hide_trouble = has_status && self.rows.len() > height;
+        let notable = if can_hide_trouble { self.notable_rows(&status_of) } else { &[] };
+        let visible = self.lines_with_pins(height, notable);
+        let is_hidden_failure =
+            |(row, status): &&(usize, Status)| *status == Status::Failing && !visible.contains(row);
+        let hidden_failures = notable.iter().filter(is_hidden_failure).count();
         self.set_row_height(row_height);
         self.set_first_line(area.y + 1);
 
@@ -82,7 +103,8 @@ impl<T: Row> Table<T> {
             cell: &cell,
             is_marked: &|row| self.marked.contains(&self.rows[row].id()),
             row_count: self.rows.len(),
-            visible: self.offset.get()..self.offset.get() + window.len(),
+            window: self.offset.get()..self.offset.get() + visible.len(),
+            visible,
             row_height,
             cursor: style.is_focused.then_some(self.index),
             sort: sorted.map(|position| (position, self.reverse)),
@@ -91,6 +113,30 @@ impl<T: Row> Table<T> {
             style,
         };
         grid.draw(area.intersection(buf.area), buf);
+        hidden_failures
+    }
+
+    /// Returns the rows that are not healthy. Only the start of a long table is searched, which is
+    /// where its default order puts them.
+    fn notable_rows(&self, status_of: &dyn Fn(usize) -> Option<Status>) -> &[(usize, Status)] {
+        self.measurements.notable_rows.get_or_init(|| {
+            let rows = 0..self.rows.len().min(MAX_MEASURED_ROWS);
+            let rows = rows.filter(|row| !self.rows[*row].is_nested());
+            rows.filter_map(|row| Some((row, status_of(row)?))).collect()
+        })
+    }
+
+    /// Returns the index of the row on each line, and remembers which healthy rows were seen.
+    fn lines_with_pins(&self, height: usize, notable: &[(usize, Status)]) -> Vec<usize> {
+        let id_of = |row: usize| self.rows[row].id();
+        let mut pins = self.pins.borrow_mut();
+        let lines = self.lines(height, &pins.candidates(notable, id_of));
+
+        // A table that fits has no notable rows, so its rows are not known to be healthy.
+        let is_healthy =
+            |row: &usize| self.rows.len() > height && notable.iter().all(|(other, _)| other != row);
+        pins.set_seen_healthy(lines.iter().copied().filter(is_healthy).map(id_of));
+        lines
     }
 }
 
@@ -124,7 +170,10 @@ struct Grid<'t, 'a> {
     cell: &'t dyn Fn(usize, usize) -> Cell<'a>,
     is_marked: &'t dyn Fn(usize) -> bool,
     row_count: usize,
-    visible: Range<usize>,
+    /// The row on each line.
+    visible: Vec<usize>,
+    /// The rows that the table is scrolled to, including those that pinned rows cover.
+    window: Range<usize>,
     row_height: u16,
     cursor: Option<usize>,
     /// The sort column and whether the order is reversed.
@@ -143,7 +192,7 @@ impl<'a> Grid<'_, 'a> {
         let mut demands = Vec::new();
         for column in 0..self.columns.len() {
             let priority = self.drop_priority(column);
-            let rows = self.visible.clone().filter(|_| priority.is_some());
+            let rows = self.visible.iter().copied().filter(|_| priority.is_some());
             let visible: Vec<Cell<'a>> = rows.map(|row| self.short_cell(row, column)).collect();
             let priority = priority.filter(|priority| *priority != SECOND_LINE);
             demands.push(priority.and_then(|priority| self.demand(column, priority, &visible)));
@@ -165,7 +214,7 @@ impl<'a> Grid<'_, 'a> {
         }
         let body = below(area, 1);
         self.draw_cursor_and_marks(&cells, body, buf);
-        scrollbar::draw(buf, body, self.visible.clone(), self.row_count);
+        scrollbar::draw(buf, body, self.window.clone(), self.row_count);
     }
 
     fn is_sorted_by(&self, column: usize) -> bool {
@@ -209,7 +258,7 @@ impl<'a> Grid<'_, 'a> {
     /// Returns the space that a column asks for, or `None` if it has nothing to show.
     fn demand(&self, column: usize, priority: u8, visible: &[Cell<'_>]) -> Option<Demand> {
         let is_sampled = self.row_count > MAX_MEASURED_ROWS;
-        let mut measurements = self.measurements.0.borrow_mut();
+        let mut measurements = self.measurements.columns.borrow_mut();
         measurements.resize(self.columns.len(), None);
         let content = measurements[column].get_or_insert_with(|| {
             let step = if is_sampled { self.row_count / SAMPLE_SIZE } else { 1 };
@@ -228,24 +277,26 @@ impl<'a> Grid<'_, 'a> {
         }
         Some(Demand::new(
             *content,
-            text::width(&self.title(column)),
+            text::width(&self.title(column, false)),
             shape.min,
             shape.max,
             priority,
         ))
     }
 
-    fn title(&self, column: usize) -> String {
+    fn title(&self, column: usize, has_only_tags: bool) -> String {
         let arrow = match self.sort {
             Some((sorted, true)) if sorted == column => "▾",
             Some((sorted, false)) if sorted == column => "▴",
             _ => "",
         };
-        format!("{}{arrow}", self.columns[column].title)
+        let title = if has_only_tags { "TAG" } else { self.columns[column].title };
+        format!("{title}{arrow}")
     }
 
     fn draw_title(&self, column: usize, placement: Placement, area: Rect, buf: &mut Buffer) {
-        let title = text::truncate(&self.title(column), placement.width).into_owned();
+        let title = self.title(column, placement.has_only_tags);
+        let title = text::truncate(&title, placement.width).into_owned();
         let area = self.text_area(column, &title, placement, area);
         draw_text(&title, self.style.theme.style(Slot::Dim), area, buf);
     }
@@ -288,7 +339,7 @@ impl<'a> Grid<'_, 'a> {
         let names = cells.iter().filter(|cell| cell.name.is_some());
         let neighbors: Vec<&str> = names.map(|cell| &*cell.text).collect();
         let lines = body.rows().step_by(self.row_height.into());
-        for ((row, cell), line) in self.visible.clone().zip(cells).zip(lines) {
+        for ((row, cell), line) in self.visible.iter().copied().zip(cells).zip(lines) {
             let slot = match cell.slot {
                 _ if self.style.is_stale => Slot::Dim,
                 Slot::Text if (self.is_marked)(row) => Slot::Marked,
@@ -311,7 +362,7 @@ impl<'a> Grid<'_, 'a> {
     fn draw_cursor_and_marks(&self, cells: &[Vec<Cell<'_>>], body: Rect, buf: &mut Buffer) {
         let theme = self.style.theme;
         let lines = body.rows().step_by(self.row_height.into());
-        for (position, (row, line)) in self.visible.clone().zip(lines).enumerate() {
+        for (position, (row, line)) in self.visible.iter().copied().zip(lines).enumerate() {
             let has_cursor = self.cursor == Some(row);
             if (self.is_marked)(row) {
                 draw_text("▌", theme.style(Slot::Marked), line, buf);

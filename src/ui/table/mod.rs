@@ -5,12 +5,17 @@ pub(crate) mod draw;
 pub(crate) mod hidden;
 pub(crate) mod layout;
 pub(crate) mod order;
+mod pins;
 pub(crate) mod rows;
 mod widths;
 
 pub(crate) use skep_base::text::filter;
 
-use std::{cell::Cell, collections::HashSet, hash::Hash};
+use std::{
+    cell::{Cell, RefCell},
+    collections::HashSet,
+    hash::Hash,
+};
 
 use skep_cluster::{NodeId, ServiceId, Store, Timestamp};
 
@@ -19,6 +24,7 @@ use crate::table::{
     draw::Measurements,
     filter::Filter,
     layout::{ChosenColumn, ColumnLayout, label_value},
+    pins::Pins,
 };
 
 /// A table row with a stable identity.
@@ -92,6 +98,9 @@ pub struct Table<R: Row> {
     /// The number of lines that each row took at the last draw.
     row_height: Cell<u16>,
     measurements: Measurements,
+    pins: RefCell<Pins<R::Id>>,
+    /// The indexes of the rows that covered the first lines of the window at the last draw.
+    pinned_rows: RefCell<Vec<usize>>,
     /// The index of the sort column.
     pub sort: usize,
     /// The columns that the user has chosen, if any.
@@ -146,6 +155,8 @@ impl<R: Row> Default for Table<R> {
             line: Cell::new(0),
             row_height: Cell::new(1),
             measurements: Measurements::default(),
+            pins: RefCell::default(),
+            pinned_rows: RefCell::default(),
             sort: 0,
             layout: None,
             label_sort: None,
@@ -436,7 +447,8 @@ impl<R: Row> Table<R> {
     /// Returns the index of the row drawn at the given screen line.
     pub fn row_at_line(&self, line: u16) -> Option<usize> {
         let row = usize::from(line.checked_sub(self.line.get())? / self.row_height.get());
-        let at = row + self.offset.get();
+        let pinned = self.pinned_rows.borrow().get(row).copied();
+        let at = pinned.unwrap_or(row + self.offset.get());
         (row < self.page.get() && at < self.rows.len()).then_some(at)
     }
 
@@ -461,5 +473,24 @@ impl<R: Row> Table<R> {
         let end = (offset + height).min(self.rows.len());
         let selected = (!self.rows.is_empty()).then(|| self.index - offset);
         (&self.rows[offset..end], selected)
+    }
+
+    /// Scrolls like [`Self::window`], and pins the `candidates` that are above the window. Returns
+    /// the index of the row on each line.
+    fn lines(&self, height: usize, candidates: &[usize]) -> Vec<usize> {
+        let line_count = self.window(height).0.len();
+        let mut offset = self.offset.get();
+        let mut pinned = pins::choose(candidates, offset, height);
+        // Nothing is pinned at the top of the table, so scrolling up always uncovers the cursor.
+        while self.index < offset + pinned.len() {
+            offset -= 1;
+            pinned = pins::choose(candidates, offset, height);
+        }
+
+        self.offset.set(offset);
+        let scrolled = offset + pinned.len()..offset + line_count;
+        let lines = pinned.iter().copied().chain(scrolled).collect();
+        self.pinned_rows.replace(pinned);
+        lines
     }
 }
