@@ -13,6 +13,7 @@ use skep_cluster::{
     history::running_since, usage::MAX_SAMPLED_TASKS,
 };
 use skep_config::Slot;
+use skep_triage::Severity;
 
 use crate::{
     app::{cluster::Cluster, model::Model},
@@ -118,6 +119,20 @@ fn reported_task<'a>(row: &TaskRow, model: &'a Model) -> Option<&'a Task> {
     recent_failure(row, model).or_else(|| task_for_row(row, model))
 }
 
+/// Returns true if `row` shows why its service has a problem. The old failures of a service that
+/// has recovered don't count.
+fn is_in_trouble(row: &TaskRow, model: &Model) -> bool {
+    let Some(task) = task_for_row(row, model) else { return false };
+    let is_failing = matches!(slot(task, model.store()), Slot::Critical | Slot::Warn)
+        || recent_failure(row, model).is_some();
+    is_failing && has_problem(&task.service, model)
+}
+
+/// Returns true if the service has a problem that is more than advice.
+fn has_problem(service: &ServiceId, model: &Model) -> bool {
+    model.service_severities.get(service).is_some_and(|severity| *severity > Severity::Advice)
+}
+
 /// Returns a cell with the state reported by the engine, or a warning if the task's node is down.
 fn state_cell<'a>(task: &'a Task, model: &'a Model) -> Cell<'a> {
     let slot = slot(task, model.store());
@@ -132,6 +147,18 @@ fn older_task_cell(task: &Task) -> Cell<'static> {
     Cell::name(format!("  └ {}", task.id.short()), Slot::Dim)
 }
 
+/// Returns a cell with the task's name, for a table that shows its node. The name of a global task
+/// would repeat the node.
+fn name_beside_node_cell<'a>(row: &'a TaskRow, model: &'a Model) -> Cell<'a> {
+    let service = task_for_row(row, model).and_then(|task| model.store().service(&task.service));
+    match service {
+        Some(service) if service.mode.is_global() && !row.nested => {
+            Cell::name(&*service.name, Slot::Text)
+        }
+        _ => (COLUMNS[NAME_COLUMN].cell)(row, model),
+    }
+}
+
 /// Returns a cell such as `.2`, for a pane whose title names the service.
 fn slot_cell<'a>(row: &'a TaskRow, model: &'a Model) -> Cell<'a> {
     let Some(task) = task_for_row(row, model) else { return Cell::dim("") };
@@ -144,8 +171,9 @@ fn slot_cell<'a>(row: &'a TaskRow, model: &'a Model) -> Cell<'a> {
     Cell::name(slot.unwrap_or(&name).to_owned(), Slot::Text)
 }
 
+const STATUS_COLUMN: usize = 0;
 /// The index of the column that sorts by name and slot, which is the order rows are built in.
-pub const NAME_COLUMN: usize = 1;
+const NAME_COLUMN: usize = 1;
 const NODE_COLUMN: usize = 2;
 /// The width of the title without the name of the service or the node.
 const TITLE_OVERHEAD: usize = 19;
@@ -321,11 +349,8 @@ pub struct Tasks {
 
 impl Default for Tasks {
     fn default() -> Self {
-        // Sort by name and slot. The other screens default to worst first.
-        let mut table = Table::with_sorting(Sorting::By(titles));
-        table.sort = NAME_COLUMN;
         Self {
-            table,
+            table: Table::with_sorting(Sorting::By(titles)),
             scope: TaskScope::All,
             shows_history: false,
             built_scope: TaskScope::All,
@@ -394,12 +419,12 @@ impl Screen for Tasks {
         if (is_fresh || can_wait) && self.built_scope == scope {
             return;
         }
-        let is_default_order = self.table.sort == NAME_COLUMN
+        let is_presorted = matches!(self.table.sort, STATUS_COLUMN | NAME_COLUMN)
             && !self.table.reverse
             && self.table.sort_label().is_none();
         // During the initial load, each batch contains tasks from many services.
         self.table.needs_full_rebuild =
-            !is_default_order || !self.table.filter.is_empty() || !model.store().tasks_known();
+            !is_presorted || !self.table.filter.is_empty() || !model.store().tasks_known();
         let extent = if self.table.needs_full_rebuild || self.built_scope != scope {
             SortBudget::All
         } else {
@@ -413,10 +438,12 @@ impl Screen for Tasks {
         let rows =
             self.rows.build_rows(model, &scope, &table.filter, (self.shows_history, &extent));
         let key = COLUMNS[table.sort].key;
-        let rows = if is_default_order {
-            rows
-        } else {
-            sort(&rows, table.reverse, |row| row.nested, |row| key(row, model))
+        let rows = match table.sort {
+            STATUS_COLUMN if is_presorted => {
+                self.rows.with_trouble_first(rows, |row| is_in_trouble(row, model))
+            }
+            _ if is_presorted => rows,
+            _ => sort(&rows, table.reverse, |row| row.nested, |row| key(row, model)),
         };
         let rows = table.sorted_by_label(rows, store);
         let total = match &scope {
@@ -465,7 +492,13 @@ impl Screen for Tasks {
         let mut columns = Vec::from_iter(COLUMNS.iter().map(|column| Column { ..*column }));
         match scope {
             TaskScope::Service(_) => columns[NAME_COLUMN].cell = slot_cell,
-            TaskScope::Node(_) => columns[NODE_COLUMN] = columns[NODE_COLUMN].on_request(),
+            TaskScope::Node(_) => {
+                columns[NAME_COLUMN].cell = name_beside_node_cell;
+                columns[NODE_COLUMN] = columns[NODE_COLUMN].on_request();
+            }
+            TaskScope::All if table.has_column(NODE_COLUMN) => {
+                columns[NAME_COLUMN].cell = name_beside_node_cell;
+            }
             TaskScope::All => {}
         }
         draw_rows_with_usage(cx, frame, inner, (table, &columns), Some);

@@ -4,6 +4,8 @@
 //! tasks, shared fields, and filter results are therefore cached until one of its tasks changes.
 //! When many services change at once, the off-screen ones are updated over the following frames.
 
+use std::ops::Range;
+
 use hashbrown::{HashMap, HashSet};
 use skep_base::sort::SharedSort;
 use skep_cluster::{ServiceId, TaskRef};
@@ -14,6 +16,7 @@ use crate::{
         TaskRow, TaskScope,
         entry::{TaskEntry, sort_tasks},
         filter::TaskFilter,
+        has_problem,
     },
     table::filter::Filter,
 };
@@ -30,6 +33,8 @@ pub struct RowsByService {
     budget: usize,
     /// Whether some services have changed but have not been sorted again yet.
     has_deferred_work: bool,
+    /// The parts of the latest rows that can have tasks in trouble, in ascending order.
+    suspect_ranges: Vec<Range<usize>>,
 }
 
 /// How many of the changed tasks to sort in one call.
@@ -91,6 +96,7 @@ impl RowsByService {
         };
         let mut task_filter = TaskFilter::new(store, order, filter);
         let mut rows = Vec::new();
+        self.suspect_ranges.clear();
         match scope {
             TaskScope::Node(id) => {
                 let passing = store.task_refs_on(id).filter(|(_, t)| {
@@ -99,6 +105,7 @@ impl RowsByService {
                 });
                 let (lines, _) = sort_tasks(order, passing);
                 fold(&lines, shows_history, |_| true, &mut rows);
+                self.suspect_ranges.push(0..rows.len());
             }
             TaskScope::Service(id) => {
                 self.append_service_rows(
@@ -108,6 +115,7 @@ impl RowsByService {
                     (shows_history, &SortBudget::All),
                     &mut rows,
                 );
+                self.suspect_ranges.push(0..rows.len());
             }
             TaskScope::All => {
                 rows.reserve(store.task_count());
@@ -117,6 +125,7 @@ impl RowsByService {
                     .collect();
                 unknown_services.shared_sort();
                 for id in order.services.iter().chain(unknown_services) {
+                    let start = rows.len();
                     self.append_service_rows(
                         model,
                         id,
@@ -124,10 +133,41 @@ impl RowsByService {
                         (shows_history, sort_budget),
                         &mut rows,
                     );
+                    if has_problem(id, model) {
+                        self.suspect_ranges.push(start..rows.len());
+                    }
                 }
             }
         }
         rows
+    }
+
+    /// Moves the slots that are in trouble to the top of `rows`, which [`Self::build_rows`] has
+    /// just returned. This is much faster than sorting all rows.
+    pub fn with_trouble_first(
+        &self,
+        rows: Vec<TaskRow>,
+        is_in_trouble: impl Fn(&TaskRow) -> bool,
+    ) -> Vec<TaskRow> {
+        if self.suspect_ranges.is_empty() {
+            return rows;
+        }
+
+        let mut first = Vec::new();
+        let mut others = Vec::with_capacity(rows.len());
+        let mut handled = 0;
+        for range in &self.suspect_ranges {
+            others.extend_from_slice(&rows[handled..range.start]);
+            for slot in rows[range.clone()].chunk_by(|_, next| next.nested) {
+                let group = if is_in_trouble(&slot[0]) { &mut first } else { &mut others };
+                group.extend_from_slice(slot);
+            }
+            handled = range.end;
+        }
+        others.extend_from_slice(&rows[handled..]);
+
+        others.splice(0..0, first);
+        others
     }
 
     /// Switches to a new filter. If it narrows the previous one, services that had no matches don't
