@@ -65,6 +65,35 @@ fn fit_name(cluster: &Cluster, kind: NameKind, name: &str, width: usize) -> Stri
 const HEADER_LAYOUTS: [(&str, usize, usize); 5] =
     [(TITLE, 24, 12), ("", 24, 12), ("", 24, 6), ("", 12, 6), ("", 6, 3)];
 
+/// A part of the header that is shown whole or not at all, such as a label with its value.
+struct Group {
+    spans: Vec<Span<'static>>,
+    /// Whether the group stays for as long as any other can be dropped.
+    is_essential: bool,
+}
+
+impl Group {
+    fn essential(spans: Vec<Span<'static>>) -> Self {
+        Self { spans, is_essential: true }
+    }
+
+    fn optional(spans: Vec<Span<'static>>) -> Self {
+        Self { spans, is_essential: false }
+    }
+
+    fn width(&self) -> usize {
+        self.spans.iter().map(Span::width).sum()
+    }
+}
+
+/// Drops groups from the end until the rest fit in `width`. The essential ones go last.
+fn drop_until_fit(groups: &mut Vec<Group>, width: usize) {
+    while groups.iter().map(Group::width).sum::<usize>() > width {
+        let optional = groups.iter().rposition(|group| !group.is_essential);
+        groups.remove(optional.unwrap_or(groups.len() - 1));
+    }
+}
+
 pub(crate) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
     frame.buffer_mut().set_style(area, cluster.style(Slot::Header));
     let available = area.width as usize;
@@ -76,22 +105,14 @@ pub(crate) fn draw(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
     };
     let (title, own_width, other_width) =
         HEADER_LAYOUTS.into_iter().find(fits).unwrap_or(HEADER_LAYOUTS[0]);
-    let left = leading_groups(cluster, title, own_width)
-        .into_iter()
-        .chain(metric_groups(cluster, available));
+    let leading = leading_groups(cluster, title, own_width).into_iter().map(Group::essential);
+    let mut groups = Vec::from_iter(leading.chain(metric_groups(cluster, available)));
+
+    // The mode and the clock on the right always stay.
     let right_width = right_side(cluster, other_width).width();
-    // Drop whole groups from the end of the left side, so that a label never appears without its
-    // value. The mode and the clock on the right always stay.
-    let mut spans = Vec::new();
-    let mut used = 0;
-    for group in left {
-        let width: usize = group.iter().map(Span::width).sum();
-        if used + width + 1 + right_width > available {
-            break;
-        }
-        used += width;
-        spans.extend(group);
-    }
+    drop_until_fit(&mut groups, available.saturating_sub(1 + right_width));
+    let used: usize = groups.iter().map(Group::width).sum();
+    let spans = Vec::from_iter(groups.into_iter().flat_map(|group| group.spans));
     frame.render_widget(Line::from(spans), area);
     let right = right_side(cluster, other_width + available.saturating_sub(used + 1 + right_width));
     let x = area.right().saturating_sub(right.width() as u16);
@@ -112,14 +133,15 @@ fn leading_groups(
     groups
 }
 
-/// Returns the header's metrics as groups of spans, most important first.
-fn metric_groups(cluster: &Cluster, width: usize) -> Vec<Vec<Span<'static>>> {
+/// Returns the header's metrics, most important first. Those that show trouble are essential.
+fn metric_groups(cluster: &Cluster, width: usize) -> Vec<Group> {
     let dim = cluster.style(Slot::Dim);
     let store = cluster.model.store();
     let health = store.health();
     let mut groups = Vec::new();
-    let pair = |label: &'static str, value: String, slot: Slot| {
-        vec![Span::styled(label, dim), Span::styled(value, cluster.style(slot))]
+    let pair = |label: &'static str, value: String, slot: Slot| Group {
+        spans: vec![Span::styled(label, dim), Span::styled(value, cluster.style(slot))],
+        is_essential: matches!(slot, Slot::Critical | Slot::Warn),
     };
     if !cluster.forwards.is_empty() {
         groups.push(pair("  forwards ", format!("{} ", cluster.forwards.len()), Slot::Busy));
@@ -146,7 +168,7 @@ fn metric_groups(cluster: &Cluster, width: usize) -> Vec<Vec<Span<'static>>> {
             (true, true) => " leader",
             (true, false) => " manager",
         };
-        groups.push(vec![Span::raw(format!(" {name}")), Span::styled(role, dim)]);
+        groups.push(Group::optional(vec![Span::raw(format!(" {name}")), Span::styled(role, dim)]));
         let ratio = |label: &'static str,
                      (ok, total): (usize, usize),
                      severity_slot: fn(&Cluster) -> Slot| {
@@ -155,14 +177,12 @@ fn metric_groups(cluster: &Cluster, width: usize) -> Vec<Vec<Span<'static>>> {
         };
         let total = store.nodes().len();
         let mut nodes = ratio("  nodes ", (health.ready, total), format::node_count_color);
-        let unknown = |label: &'static str| {
-            vec![Span::styled(label, dim), Span::styled("?", cluster.style(Slot::Warn))]
-        };
+        let unknown = |label: &'static str| pair(label, "?".to_owned(), Slot::Warn);
         let tasks = match (store.running(), store.is_loaded()) {
             (None, _) => unknown("  tasks "),
             (Some(running), is_loaded) => {
                 let more = if is_loaded { "" } else { "…" };
-                vec![Span::styled("  tasks ", dim), Span::raw(format!("{running}{more}"))]
+                pair("  tasks ", format!("{running}{more}"), Slot::Text)
             }
         };
         if !store.nodes_known() {
@@ -172,10 +192,7 @@ fn metric_groups(cluster: &Cluster, width: usize) -> Vec<Vec<Span<'static>>> {
         }
         // No node is known to be down, so show a warning instead of an alarm.
         else if health.unknown > 0 && health.ready + health.unknown == total {
-            nodes = vec![
-                Span::styled("  nodes ", dim),
-                Span::styled(format!("{}/{total} ?", health.ready), cluster.style(Slot::Warn)),
-            ];
+            nodes = pair("  nodes ", format!("{}/{total} ?", health.ready), Slot::Warn);
         }
         groups.push(nodes);
         // Show an unreachable manager before the services, because losing another may break quorum.
@@ -209,7 +226,7 @@ fn metric_groups(cluster: &Cluster, width: usize) -> Vec<Vec<Span<'static>>> {
         if converging > 0 {
             // These count as healthy, so the header must show that they aren't ready yet.
             let label = format!(" ◐{converging}");
-            groups.push(vec![Span::styled(label, cluster.style(Slot::Busy))]);
+            groups.push(Group::optional(vec![Span::styled(label, cluster.style(Slot::Busy))]));
         }
         groups.extend(site_group);
         groups.push(tasks);
@@ -221,7 +238,8 @@ fn metric_groups(cluster: &Cluster, width: usize) -> Vec<Vec<Span<'static>>> {
                 _ => "◐",
             };
             let label = format!(" {glyph}{} missing", health.missing);
-            groups.push(vec![Span::styled(label, cluster.style(slot))]);
+            // Without the count of tasks before it, this would seem to count services.
+            groups.push(Group::optional(vec![Span::styled(label, cluster.style(slot))]));
         }
         groups.extend(last);
     }
