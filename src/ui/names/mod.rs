@@ -56,6 +56,7 @@ pub struct Names {
     /// The start that the short names of all nodes share.
     shared_host_start: String,
     widest_host: usize,
+    widest_service: usize,
 }
 
 fn first_label(hostname: &str) -> &str {
@@ -86,6 +87,7 @@ impl Names {
             let service = sanitize(service);
             let unprefixed = service[names.prefix_len(&service)..].to_owned();
             *names.unprefixed_counts.entry(unprefixed).or_default() += 1;
+            names.widest_service = names.widest_service.max(text::width(&service));
             names.services.insert(service);
         }
         names.add_hosts(hostnames.iter().copied().map(sanitize).collect());
@@ -135,6 +137,11 @@ impl Names {
     /// Returns the width of the longest short name of a node.
     pub fn widest_node(&self) -> usize {
         self.widest_host
+    }
+
+    /// Returns the width of the longest name of a service.
+    pub fn widest_service(&self) -> usize {
+        self.widest_service
     }
 
     /// Returns the length in bytes of the stack's name and the underscore that start `name`.

@@ -48,6 +48,11 @@ const WIDE_MIN_WIDTH: u16 = 140;
 const WIDE_RIGHT_PERCENT: u16 = 30;
 /// The width of the Nodes pane without the names: its borders, and the role and tasks of each node.
 const NODES_WIDTH_WITHOUT_NAMES: u16 = 22;
+/// The width of the Services pane without the names: its borders, and the replicas, tag and update
+/// of each service.
+const SERVICES_WIDTH_WITHOUT_NAMES: u16 = 50;
+/// A longer name of a service loses a part of its stack's prefix instead of displacing the nodes.
+const MAX_SERVICE_NAME_WIDTH: usize = 45;
 const MIN_PANE_WIDTH: u16 = 30;
 /// The height of the smallest Problems pane, which has three lines.
 const MIN_PROBLEMS_HEIGHT: u16 = 5;
@@ -59,8 +64,19 @@ const CHARTS_HEIGHT: u16 = 12;
 /// What the layout needs to know about the cluster. None of it depends on the cursor.
 #[derive(Clone, Copy, Debug, Default)]
 struct Needs {
+    service_name_width: u16,
     node_name_width: u16,
     has_usage: bool,
+}
+
+impl Needs {
+    fn services_width(self) -> u16 {
+        self.service_name_width + SERVICES_WIDTH_WITHOUT_NAMES
+    }
+
+    fn nodes_width(self) -> u16 {
+        self.node_name_width.saturating_add(NODES_WIDTH_WITHOUT_NAMES).max(MIN_PANE_WIDTH)
+    }
 }
 
 /// The focus and layout of the Overview.
@@ -207,13 +223,16 @@ impl Screens {
         let [top, middle, bottom] = Layout::vertical(heights).areas(area);
 
         let left_width = self.left_width(area);
-        let [services, mut nodes] = split_at_column(top, left_width);
+        let shows_nodes = self.shows_nodes(area);
+        let [services, mut nodes] =
+            if shows_nodes { split_at_column(top, left_width) } else { [top, Rect::ZERO] };
         let mut nodes_height = pane_height(self.nodes.table.rows().len());
         if is_wide && top.height >= 2 * MIN_PROBLEMS_HEIGHT {
             nodes_height = nodes_height.min(top.height - MIN_PROBLEMS_HEIGHT);
         }
         let mut problems = None;
-        if is_wide && top.height.saturating_sub(nodes_height) >= MIN_PROBLEMS_HEIGHT {
+        let is_below_nodes_free = top.height.saturating_sub(nodes_height) >= MIN_PROBLEMS_HEIGHT;
+        if is_wide && shows_nodes && is_below_nodes_free {
             let height = top.height - nodes_height;
             problems = Some(Rect { y: top.y + nodes_height, height, ..nodes });
             nodes.height = nodes_height;
@@ -248,12 +267,21 @@ impl Screens {
         if let Some(dragged) = self.overview.split.left_width {
             return dragged.clamp(MIN_PANE_WIDTH, area.width - MIN_PANE_WIDTH);
         }
-        let name_width = self.overview.needs.get().node_name_width;
-        let mut right = name_width.saturating_add(NODES_WIDTH_WITHOUT_NAMES).max(MIN_PANE_WIDTH);
+        let needs = self.overview.needs.get();
+        let mut right = needs.nodes_width();
         if area.width >= WIDE_MIN_WIDTH {
-            right = right.max(area.width / 10 * WIDE_RIGHT_PERCENT / 10);
+            let spare = area.width.saturating_sub(needs.services_width());
+            right = right.max(spare.min(area.width / 10 * WIDE_RIGHT_PERCENT / 10));
         }
         area.width - right.min(area.width * 2 / 5)
+    }
+
+    /// Returns true if the nodes are beside the services. Unless the user asks for them, they must
+    /// not take a column that the services have in a narrower terminal.
+    fn shows_nodes(&self, area: Rect) -> bool {
+        self.overview.shows_node_tasks
+            || self.overview.split.left_width.is_some()
+            || self.left_width(area) >= self.overview.needs.get().services_width()
     }
 
     /// Returns the heights of the top and middle rows of panes.
@@ -320,7 +348,7 @@ impl Screens {
         self.view == View::Overview
             && !self.overview.zoomed
             && !self.preview.is_zoomed
-            && is_tabbed(area)
+            && (is_tabbed(area) || !self.shows_nodes(area))
     }
 
     /// Returns the hidden pane whose name is at the given position.
@@ -337,7 +365,7 @@ impl Screens {
         let panes = self.panes(area);
         let &[(_, left), _, _, (_, events)] = panes.as_slice() else { return None };
         let near = |a: u16, b: u16| a == b || a + 1 == b;
-        if y < left.bottom() - 1 && near(x, left.right()) {
+        if y < left.bottom() - 1 && near(x, left.right()) && self.shows_nodes(area) {
             Some(Edge::Left)
         } else if near(y, left.bottom()) {
             Some(Edge::Top)
@@ -372,7 +400,9 @@ impl Screens {
         let cluster = shared_cx.cluster;
         let chart_subject = sidebar::subject(cluster, task_parent.as_ref());
         self.overview.reserved_rows.set(reserved_rows);
+        let name_width = cluster.model.names.widest_service().min(MAX_SERVICE_NAME_WIDTH);
         self.overview.needs.set(Needs {
+            service_name_width: name_width as u16,
             node_name_width: u16::try_from(cluster.model.names.widest_node()).unwrap_or(u16::MAX),
             has_usage: chart_subject.is_some() && cluster.model.store().has_cluster_usage(),
         });
