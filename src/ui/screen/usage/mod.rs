@@ -57,13 +57,14 @@ fn is_listed(store: &Store, id: &ServiceId) -> bool {
     store.tally(id).running > 0 || store.tasks_of(id).any(|t| store.usage().task(&t.id).is_some())
 }
 
-/// Returns a cell with the number of running tasks, or with `sampled/running` if they differ.
+/// Returns a cell with the number of running tasks, and the number of sampled ones if that
+/// differs. `2/4` would read as running of desired.
 fn tasks_cell(row: &UsageRow, model: &Model) -> Cell<'static> {
     let total = total(row, model, Metric::Memory);
     if total.sampled == total.running {
         Cell::text(total.running.to_string())
     } else {
-        Cell::dim(format!("{}/{}", total.sampled, total.running))
+        Cell::dim(format!("{} ({} read)", total.running, total.sampled))
     }
 }
 
@@ -133,7 +134,7 @@ impl ListKind for UsageKind {
             |r, _| Cell::name(&*r.name, Slot::Text),
             |_, _| Key::Position,
         ),
-        column("TASKS", (5, 9), 0, true, tasks_cell, |r, m| {
+        column("TASKS", (5, 14), 0, true, tasks_cell, |r, m| {
             Key::Number(-(m.store().tally(&r.id).running as i64))
         }),
         Column { min: 18, drop_priority: 0, ..memory_column() },
