@@ -1,6 +1,6 @@
 //! The Services screen.
 
-use std::{borrow::Cow, collections::HashSet};
+use std::{borrow::Cow, collections::HashSet, time::Duration};
 
 use ratatui::{Frame, layout::Rect, text::Line};
 use skep_cluster::{
@@ -154,6 +154,9 @@ pub(crate) fn update(service: &Service) -> Cell<'static> {
     }
 }
 
+/// How long a finished update is shown if it needs no attention.
+const UPDATE_FADES_AFTER: Duration = Duration::from_secs(600);
+
 fn update_cell(service: &Service, model: &Model) -> Cell<'static> {
     // The engine reports such an update as completed.
     let skipped = nodes_awaiting_activation(service, model.store()).len();
@@ -161,10 +164,14 @@ fn update_cell(service: &Service, model: &Model) -> Cell<'static> {
         return Cell::new(format!("{skipped} on old spec"), Slot::Info);
     }
 
+    let completed = service.update.as_ref().and_then(|update| update.completed);
+    let has_faded = completed.is_some_and(|at| at.age(model.now) >= UPDATE_FADES_AFTER);
+    let cell = update(service);
     match health(service, model) {
+        health if has_faded && (health == Health::Healthy || cell.is_routine) => Cell::dim(""),
         // A rollback that the user asked for needs no attention.
-        Health::Healthy => Cell { slot: Slot::Dim, ..update(service) },
-        _ => update(service),
+        Health::Healthy => Cell { slot: Slot::Dim, ..cell },
+        _ => cell,
     }
 }
 
