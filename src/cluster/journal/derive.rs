@@ -69,7 +69,8 @@ impl Store {
             // Making a node active never evicts tasks, so it can't be the cause of a failure.
             let is_harmless = before.role == after.role
                 && (after.availability == Availability::Active || is_paused_for_drain(after));
-            let category = if is_harmless { EntryCategory::Other } else { EntryCategory::Change };
+            let category =
+                if is_harmless { EntryCategory::Availability } else { EntryCategory::Change };
             record(changed.join(", "), EntryLevel::Note, category);
         }
         if before.labels != after.labels {

@@ -115,6 +115,9 @@ pub enum EntryCategory {
     /// A node's labels changed. This can evict only tasks whose constraints use those labels.
     #[serde(rename = "Labels")]
     Labels,
+    /// A node's availability changed in a way that evicts no task, such as its activation.
+    #[serde(rename = "Availability")]
+    Availability,
     /// An update or rollback changed state.
     #[serde(rename = "Update")]
     Update,

@@ -227,8 +227,8 @@ fn draw_last_hour(cluster: &Cluster, label_width: u16, area: Rect, buf: &mut Buf
     Line::styled("last hour", cluster.style(Slot::Title)).right_aligned().render(label, buf);
     let (from, columns) = (now.add_nanos(-HOUR_NANOS), i64::from(chart.width.max(1)));
     let recent = || store.journal().iter().rev().take_while(|entry| entry.at >= from);
-    let of = |category| recent().filter(|entry| entry.meaning == category).collect();
-    let [changes, outages]: [Vec<_>; 2] = [EntryCategory::Change, EntryCategory::NodeLost].map(of);
+    let changes = Vec::from_iter(recent().filter(|entry| is_change(entry)));
+    let outages = Vec::from_iter(recent().filter(|entry| entry.meaning == EntryCategory::NodeLost));
     let mut site_outages = store.site_outages(now);
     site_outages.retain(|outage| outage.to >= from);
     let counts = failures(store.journal(), from, now, columns as usize);
@@ -285,6 +285,12 @@ fn draw_last_hour(cluster: &Cluster, label_width: u16, area: Rect, buf: &mut Buf
     // Cutting between words would drop a long name altogether.
     let summary = text::truncate(&summary, legend.width.into()).into_owned();
     Line::styled(summary, cluster.style(Slot::Dim)).render(legend, buf);
+}
+
+/// Returns true if the entry records a change that someone made to a service or a node.
+fn is_change(entry: &Entry) -> bool {
+    use EntryCategory::{Availability, Change, Labels};
+    matches!(entry.meaning, Change | Availability | Labels)
 }
 
 /// Draws the age of the oldest log reading at the right of `area`. Returns the rest of the area.

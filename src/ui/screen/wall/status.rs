@@ -12,7 +12,7 @@ use skep_cluster::{
 };
 use skep_config::{Slot, Theme};
 use skep_triage::{
-    Certainty, Problem, RuleId, Severity,
+    Certainty, Family, Problem, RuleId, Severity,
     facts::sites::{responsible_services, site_state},
 };
 
@@ -140,11 +140,11 @@ impl Status {
             Self::Stale => "STALE",
             Self::NoLeader => "NO LEADER",
             Self::Lost => "LOST",
-            Self::Problem(severity, rule) => match rule {
+            Self::Problem(_, rule) => match rule {
                 R::QuorumLost => "NO QUORUM",
                 R::QuorumRisk => "AT RISK",
                 R::ServiceDown | R::NodeDown | R::NodeDisconnected => "DOWN",
-                R::ProxyBroken | R::RouteBroken | R::SiteFailing => "SITE DOWN",
+                R::ProxyBroken | R::ProxyStopped | R::RouteBroken | R::SiteFailing => "SITE DOWN",
                 R::RequestsFailing => "ERRORS",
                 R::SiteSlow => "SLOW",
                 R::StaleVolume => "OLD DATA",
@@ -154,12 +154,50 @@ impl Status {
                 R::CrashLoop | R::OomRepeated => "CRASHING",
                 R::ServiceBelow | R::GlobalMissing | R::RouteDegraded => "DEGRADED",
                 R::JobFailed => "FAILED",
-                R::DiskFull | R::NodeDiskLow | R::NodeDiskFilling => "LOW DISK",
-                R::MemoryNearLimit | R::NodeMemoryLow => "MEMORY",
-                _ if severity == Severity::Critical => "CRITICAL",
-                _ => "WARNING",
+                R::DiskFull | R::NoDiskSpace | R::NodeDiskLow | R::NodeDiskFilling => "LOW DISK",
+                R::MemoryNearLimit | R::NodeMemoryLow | R::OomKilled => "MEMORY",
+                R::CpuThrottled => "CPU LIMIT",
+                R::LimitReached => "AT LIMIT",
+                R::NodeStalled => "STALLED",
+                R::NodeFlapping => "FLAPPING",
+                R::Unhealthy => "UNHEALTHY",
+                R::ContainerPaused => "FROZEN",
+                R::ClockSkew => "CLOCK",
+                R::CertExpiry | R::SiteCertificate => "TLS CERT",
+                R::PortTaken | R::PortTwice => "PORT",
+                R::ConfigGone | R::ConfigMissing => "NO CONFIG",
+                R::SecretGone | R::SecretMissing => "NO SECRET",
+                R::NetworkFull | R::NetworkGone | R::NetworkMissing | R::PeerMissing => "NETWORK",
+                R::BindMissing | R::VolumeFailed | R::VolumeLeft | R::VolumeSplit => "VOLUME",
+                R::DrainUnfinished
+                | R::MoveUnfinished
+                | R::RotationUnfinished
+                | R::TransferUnfinished => "HALF DONE",
+                _ => family_label(rule.rule().family),
             },
         }
+    }
+}
+
+/// Returns the label of the rules that have none of their own.
+fn family_label(family: Family) -> &'static str {
+    match family {
+        Family::Quorum | Family::Manager => "MANAGER",
+        Family::NodeLoss | Family::Node => "NODE",
+        Family::Shortage => "DEGRADED",
+        Family::Update | Family::Waiting => "STUCK",
+        Family::Job | Family::Exit => "FAILED",
+        Family::Tasks => "TASKS",
+        Family::Image => "IMAGE",
+        Family::Capacity => "CAPACITY",
+        Family::Dependency => "MISSING",
+        Family::Address => "NETWORK",
+        Family::Placement => "NO NODE",
+        Family::Spread => "UNEVEN",
+        Family::Wiring => "ROUTING",
+        Family::Request | Family::Log => "ERRORS",
+        Family::Container => "CONTAINER",
+        Family::Spec => "SETTINGS",
     }
 }
 

@@ -7,7 +7,7 @@ use ratatui::{
     buffer::Buffer,
     layout::Rect,
     style::{Modifier, Style},
-    text::Line,
+    text::{Line, Span},
     widgets::{Block, Widget},
 };
 use skep_base::sort::SharedSort;
@@ -336,6 +336,12 @@ impl Grid<'_> {
         let width = usize::from(inner.width);
         if area.height < TALL {
             let caption = tile.caption(glyph, width.saturating_sub(text::width(name) + 1));
+            // Without a fill, a caption at the right edge is closest to the next tile's name.
+            let has_fill = fill.bg.is_some() || fill.add_modifier.contains(Modifier::REVERSED);
+            if !has_fill {
+                let spans = [Span::styled(name, bold), Span::raw(" "), Span::raw(caption)];
+                return Line::from_iter(spans).render(inner, buf);
+            }
             Line::styled(name, bold).render(Rect { height: 1, ..inner }, buf);
             return Line::raw(caption).right_aligned().render(inner, buf);
         }
