@@ -43,8 +43,8 @@ const WORDINGS: [(ErrorKind, &str); 13] = [
         ErrorKind::LoginRejected,
         "authentication (failed|required)|access denied for user|login failed for \
          user|\\bWRONGPASS|\\bNOAUTH\\b|ACCESS_REFUSED|(invalid|incorrect|wrong|bad) \
-         (password|credentials)|no password supplied|no pg_hba.conf entry|401:? (client error: \
-         )?unauthorized",
+         (password|credentials)|no password supplied|no pg_hba.conf entry|pg_hba.conf rejects\
+         |not (allowed|permitted) to (connect to this|log ?in)|401:? (client error: )?unauthorized",
     ),
     (
         ErrorKind::TooManyConnections,

@@ -29,6 +29,7 @@ const APP: &str = "shop_app";
 const DISK_FULL: &str = "ERROR could not write /data/out: No space left on device";
 const REFUSED: &str = "ERROR connect to db:5432 failed: Connection refused";
 const BAD_LOGIN: &str = "ERROR password authentication failed for user app";
+const HOST_REJECTED: &str = "ERROR pg_hba.conf rejects connection for user app";
 const DONE: &str = "INFO finished job";
 
 /// Returns the lines that a service logs in one second, which is counted from the UI's start.
@@ -201,6 +202,7 @@ fn blocked_worker_is_a_warning_in_the_ui_and_on_the_wall_while_it_lasts() {
         (DISK_FULL, ErrorKind::DiskFull, 1, 60),
         (REFUSED, ErrorKind::ConnectionRefused, 10, 75),
         (BAD_LOGIN, ErrorKind::LoginRejected, 3, 90),
+        (HOST_REJECTED, ErrorKind::LoginRejected, 3, 90),
     ];
     for (error, kind, interval, start) in cases {
         for open in [Watch::new, Watch::wall] {
