@@ -7,7 +7,7 @@ use super::{
     StatePart, Task, Timestamp,
     evidence::Reading,
     hosts::{Machine, NodeFacts},
-    usage::SampleBatch,
+    usage::{PastSamples, SampleBatch},
 };
 
 /// Identifies one task list request. Later requests have larger IDs.
@@ -127,6 +127,8 @@ pub enum Delta {
     Evidence(Reading),
     /// Usage samples from one source, or the reason that it has none.
     Samples(SampleBatch),
+    /// The last hour of tasks that have just been sampled.
+    PastSamples(Vec<PastSamples>),
     /// The host metrics of a node, read from the node itself.
     Machine(NodeId, Arc<Machine>),
     /// The complete list of stacks that have drifted from their last deploy.

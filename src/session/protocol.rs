@@ -22,7 +22,7 @@ use skep_cluster::{
     grant::ClusterNo,
     hosts::{DiskScope, DiskUsage, NodeFacts, NodeQuery, StoredImage, StoredVolume},
     logs::SourceError,
-    usage::{SampleBatch, SampleTarget},
+    usage::{PastSamples, SampleBatch, SampleTarget},
     volumes::Stay,
     wiring::{SocketCheck, SocketQuery},
 };
@@ -399,6 +399,8 @@ pub enum Event {
     Containers(NodeId, Box<Result<DecodedList<Container>, NodeAccessError>>),
     /// Usage samples from one source, or the reason that it has none.
     Samples(SampleBatch),
+    /// The last hour of tasks that have just been sampled.
+    PastSamples(Vec<PastSamples>),
     /// The requested report of the load that watching causes.
     Usage(Box<Usage>),
     /// The requested documents.

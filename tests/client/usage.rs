@@ -148,6 +148,44 @@ async fn prometheus_replaces_the_stats_requests() {
     assert_eq!(stats_requests(&demo), 0);
 }
 
+/// Returns the memory of a task in each of the last 50 minutes. It peaked half an hour ago.
+fn past_metrics(task: &str, started_at: jiff::Timestamp) -> String {
+    let labels = format!(r#"container_label_com_docker_swarm_task_id="{task}""#);
+    let mut text = String::new();
+    for minutes_ago in (0..=50).rev() {
+        let at = started_at.as_millisecond() - minutes_ago * 60_000;
+        let bytes = if minutes_ago == 30 { 768 << 20 } else { 64 << 20 };
+        writeln!(text, "container_memory_working_set_bytes{{{labels}}} {bytes} {at}").unwrap();
+    }
+    text
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn charts_open_with_the_last_hour_from_prometheus() {
+    let (demo, dir) = serve("calm", &[]);
+    let (_, snapshot, _) = skep(&["-H", &host(&demo), "snapshot", "--json"]).await;
+    let snapshot: Value = serde_json::from_str(&snapshot).unwrap();
+    let task = named(&snapshot["clusters"][0]["tasks"], "shop_db.1")["id"].as_str().unwrap();
+    let metrics = past_metrics(task, jiff::Timestamp::now());
+    let cadvisor = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let target = cadvisor.local_addr().unwrap().to_string();
+    let router = axum::Router::new().fallback(move || std::future::ready(metrics.clone()));
+    tokio::spawn(axum::serve(cadvisor, router).into_future());
+
+    let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().to_string();
+    let Some(_prometheus) = start_prometheus(dir.path(), &address, &target) else {
+        assert!(std::env::var_os("SKEP_SWARM").is_none(), "prometheus is not installed");
+        return crate::report_skip("prometheus is not installed");
+    };
+    let mut ui = HeadlessUi::open_with_prometheus(&demo, &format!("http://{address}"));
+    ui.wait_for("shop_db").await;
+    ui.keys("H/shop_db\r..").await;
+    ui.wait_until("the chart has the peak", |screen| {
+        screen.contains("768M") && screen.contains("-1h")
+    })
+    .await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn prometheus_queries_stay_below_the_limit_of_victoria_metrics() {
     let dir = tempfile::tempdir().unwrap();

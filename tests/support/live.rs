@@ -58,21 +58,32 @@ impl HeadlessUi {
         let spares = endpoints.len() - 1;
         let mut all = vec![(endpoints, false)];
         all.resize(1 + spares, (Vec::new(), false));
-        Self::open_all(all, true, Budget::default())
+        Self::open_all(all, true, Budget::default(), None)
     }
 
     /// Like [`Self::open`], but takes the managers as endpoints.
     pub fn open_endpoints(clusters: Vec<(Vec<Endpoint>, bool)>) -> Self {
-        Self::open_all(clusters, false, Budget::default())
+        Self::open_all(clusters, false, Budget::default(), None)
     }
 
     /// Opens one manager with an unlimited request budget, so that slow responses on a busy machine
     /// don't delay later requests.
     pub fn open_unthrottled(endpoint: Endpoint) -> Self {
-        Self::open_all(vec![(vec![endpoint], true)], false, Budget::new(1.0, false))
+        Self::open_all(vec![(vec![endpoint], true)], false, Budget::new(1.0, false), None)
     }
 
-    fn open_all(clusters: Vec<(Vec<Endpoint>, bool)>, mixed: bool, budget: Budget) -> Self {
+    /// Opens a Swarm whose usage is read from the Prometheus at `url`.
+    pub fn open_with_prometheus(demo: &Demo, url: &str) -> Self {
+        let managers = vec![Endpoint::Unix(demo.socket().to_owned())];
+        Self::open_all(vec![(managers, true)], false, Budget::default(), Some(url))
+    }
+
+    fn open_all(
+        clusters: Vec<(Vec<Endpoint>, bool)>,
+        mixed: bool,
+        budget: Budget,
+        prometheus: Option<&str>,
+    ) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let mut sessions = Vec::new();
         let mut open_clusters = Vec::new();
@@ -89,7 +100,10 @@ impl HeadlessUi {
                 credentials: Default::default(),
                 tag_source: Default::default(),
                 budget,
-                nodes: NodeSettings::default(),
+                nodes: NodeSettings {
+                    prometheus: prometheus.map(Into::into),
+                    ..NodeSettings::default()
+                },
                 managers: endpoints.into_iter().map(Connector::new).collect(),
                 allow_multiple_swarms: mixed,
                 shell: None,

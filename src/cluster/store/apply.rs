@@ -54,6 +54,7 @@ impl Store {
             }
             Delta::Evidence(reading) => self.record_reading(reading, at),
             Delta::Samples(batch) => self.record_samples(batch, at),
+            Delta::PastSamples(tasks) => self.record_past_samples(tasks, at),
             Delta::Machine(node, machine) => self.record_machine(node, machine, at),
             Delta::Drifts(drifts) => self.replace_drifts(drifts),
             Delta::NodeFacts(facts) => {

@@ -6,7 +6,10 @@ use super::{DataKind, Store};
 use crate::{
     Node, NodeId, Subject, Task, TaskState, Timestamp,
     hosts::Machine,
-    usage::{Measurement, Metric, SampleBatch, SamplePace, SampleTarget, UsageSamples, UsageTotal},
+    usage::{
+        Measurement, Metric, PastSamples, SampleBatch, SamplePace, SampleTarget, UsageSamples,
+        UsageTotal,
+    },
 };
 
 impl Store {
@@ -120,6 +123,11 @@ impl Store {
             }
         }
         self.usage.prune(at);
+        self.bump_revision(DataKind::Usage);
+    }
+
+    pub(super) fn record_past_samples(&mut self, tasks: Vec<PastSamples>, at: Timestamp) {
+        tasks.into_iter().for_each(|past| self.usage.record_past(past, at));
         self.bump_revision(DataKind::Usage);
     }
 

@@ -9,10 +9,10 @@ use std::{sync::Arc, time::Duration};
 
 use hashbrown::{HashMap, HashSet};
 
-use self::history::History;
+use self::history::{History, LongHistory};
 pub use self::{
     disk_trend::DiskTrend,
-    history::{USAGE_HISTORY_LEN, USAGE_HISTORY_STEP},
+    history::{LONG_HISTORY, LONG_HISTORY_STEP, USAGE_HISTORY_LEN, USAGE_HISTORY_STEP},
     sample::{Metric, Sample},
     total::{Measurement, UsageTotal},
 };
@@ -71,6 +71,13 @@ pub struct SampleBatch {
     pub samples: Result<Vec<(TaskId, Sample)>, SampleError>,
 }
 
+/// The samples that a source has stored of a task, oldest first, each with its age.
+#[derive(Clone, Debug, PartialEq)]
+pub struct PastSamples {
+    pub task: TaskId,
+    pub samples: Vec<(Duration, Sample)>,
+}
+
 /// The samples of one task.
 #[derive(Clone, Debug)]
 pub struct TaskUsage {
@@ -80,6 +87,8 @@ pub struct TaskUsage {
     /// When the current run of heavily throttled samples started.
     pub throttled_since: Option<Timestamp>,
     history: History,
+    /// The last hour, if the source knew it.
+    long_history: Option<Box<LongHistory>>,
 }
 
 impl TaskUsage {
@@ -91,12 +100,16 @@ impl TaskUsage {
     /// Returns the peak of `metric` in the step that is `steps_ago` steps before `now`. The steps
     /// since a current sample have no value yet, so they repeat that sample.
     fn peak(&self, task: &Task, metric: Metric, now: Timestamp, steps_ago: usize) -> Option<f64> {
-        self.history.get(metric, now, steps_ago).or_else(|| {
+        self.history.get(metric, steps_before(now, steps_ago)).or_else(|| {
             let is_ongoing = !task.state.is_terminal() && self.is_current(now);
             let unsampled_steps = self.at.age(now).div_duration_f64(USAGE_HISTORY_STEP) as usize;
             self.latest.get(metric).filter(|_| is_ongoing && steps_ago <= unsampled_steps)
         })
     }
+}
+
+fn steps_before(now: Timestamp, steps: usize) -> Timestamp {
+    now.add_nanos(-(USAGE_HISTORY_STEP.as_nanos() as i64) * steps as i64)
 }
 
 /// A node's host metrics and the time at which they were received.
@@ -166,6 +179,12 @@ impl UsageSamples {
         self.errors.contains_key(&SampleSource::Prometheus)
     }
 
+    /// Returns the number of steps for which [`Self::history`] can have values.
+    pub fn history_len(&self) -> usize {
+        let long_len = (LONG_HISTORY.as_secs() / USAGE_HISTORY_STEP.as_secs()) as usize;
+        if self.uses_prometheus() { long_len } else { USAGE_HISTORY_LEN }
+    }
+
     /// Returns the sum of the tasks' histories, oldest first, as `len` steps that end at `now`. A
     /// step is `None` if none of the tasks was sampled during it.
     pub fn history<'t>(
@@ -206,14 +225,24 @@ impl UsageSamples {
             (&task.service, task.slot, task.node.as_ref().filter(|_| task.slot == 0))
         };
         sampled.sort_unstable_by_key(|(task, _)| slot(task));
+
+        // If only some tasks knew their past, the sum would show a rise that never happened.
+        let mut live = sampled.iter().filter(|(task, _)| !task.state.is_terminal());
+        let is_past_known = live.all(|(_, usage)| usage.long_history.is_some());
+        let peak = |task: &Task, usage: &TaskUsage, steps_ago| {
+            let past = usage.long_history.as_ref().filter(|_| is_past_known);
+            let past = || past?.get(metric, steps_before(now, steps_ago));
+            usage.peak(task, metric, now, steps_ago).or_else(past)
+        };
+
         let mut sums = vec![None; len];
         // A task and its replacement can share a step without overlapping, so each slot counts
         // once.
         for attempts in sampled.chunk_by(|a, b| slot(a.0) == slot(b.0)) {
             for (steps_ago, sum) in sums.iter_mut().rev().enumerate() {
-                let values = attempts.iter().filter_map(|(task, usage)| {
-                    Some(summand(task, usage.peak(task, metric, now, steps_ago)?))
-                });
+                let values = attempts
+                    .iter()
+                    .filter_map(|(task, usage)| Some(summand(task, peak(task, usage, steps_ago)?)));
                 if let Some(value) = values.reduce(f64::max) {
                     *sum.get_or_insert(0.0) += value;
                 }
@@ -225,7 +254,13 @@ impl UsageSamples {
     pub(super) fn record(&mut self, task: TaskId, sample: Sample, at: Timestamp) {
         let usage = self.tasks.entry(task).or_insert_with(|| {
             let history = History::new(at);
-            Box::new(TaskUsage { latest: sample, at, throttled_since: None, history })
+            Box::new(TaskUsage {
+                latest: sample,
+                at,
+                throttled_since: None,
+                history,
+                long_history: None,
+            })
         });
         let is_throttled = sample.throttled_percent.is_some_and(|p| p >= THROTTLED_PERCENT);
         let since = usage.throttled_since.filter(|_| usage.is_current(at)).unwrap_or(at);
@@ -237,6 +272,18 @@ impl UsageSamples {
         usage.latest = sample;
         usage.at = at;
         usage.history.record(&sample, at);
+        usage.long_history.iter_mut().for_each(|history| history.record(&sample, at));
+    }
+
+    /// Replaces the long history of a task that has been sampled.
+    pub(super) fn record_past(&mut self, past: PastSamples, now: Timestamp) {
+        let Some(usage) = self.tasks.get_mut(&past.task) else { return };
+        let time = |age: Duration| now.add_nanos(-(age.min(LONG_HISTORY).as_nanos() as i64));
+        let mut history = LongHistory::new(time(LONG_HISTORY));
+        for (age, sample) in past.samples {
+            history.record(&sample, time(age));
+        }
+        usage.long_history = Some(Box::new(history));
     }
 
     pub(super) fn record_sampled_node(&mut self, node: NodeId) {
@@ -261,7 +308,7 @@ impl UsageSamples {
     /// are not current.
     pub(super) fn prune(&mut self, now: Timestamp) {
         let max_age = match self.tasks.len() {
-            0..=MAX_STORED_TASKS => USAGE_HISTORY_STEP * USAGE_HISTORY_LEN as u32,
+            0..=MAX_STORED_TASKS => USAGE_HISTORY_STEP * self.history_len() as u32,
             _ => SAMPLE_STALE_AFTER,
         };
         self.tasks.retain(|_, usage| usage.at.age(now) < max_age);

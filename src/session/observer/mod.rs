@@ -164,6 +164,7 @@ impl Observer {
             Event::Node(node, status) => self.set_node_status(node, *status),
             Event::Evidence(collected) => self.record_evidence(*collected),
             Event::Samples(batch) => self.store.apply(Delta::Samples(batch), manager_now),
+            Event::PastSamples(tasks) => self.store.apply(Delta::PastSamples(tasks), manager_now),
             Event::Drifts(drifts) => self.store.apply(Delta::Drifts(drifts), manager_now),
             other => return Some(Notification::Unhandled(other)),
         }

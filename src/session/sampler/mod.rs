@@ -219,8 +219,15 @@ async fn poll(
             Ok(samples) => (Ok(samples), MIN_PAUSE),
             Err(RoundError { error, retry_in }) => (Err(error), retry_in),
         };
+        let sampled = Vec::from_iter(samples.iter().flatten().map(|(task, _)| task.clone()));
         let batch = SampleBatch { source: source.clone(), samples };
         let Ok(()) = out.send(Event::Samples(batch)).await else { return };
+
+        if let Reader::Prometheus(prometheus) = &mut reader
+            && let Some(past) = prometheus.read_past(sampled).await
+        {
+            let Ok(()) = out.send(Event::PastSamples(past)).await else { return };
+        }
         tokio::time::sleep(pause).await;
     }
 }

@@ -66,6 +66,7 @@ impl Workspace<'_> {
             | Event::Node(..)
             | Event::Evidence(_)
             | Event::Samples(_)
+            | Event::PastSamples(_)
             | Event::Drifts(_) => {}
             Event::EvidenceCost(pause) => self.cluster.pause_follow_ups(pause),
             Event::Containers(node, containers) => {

@@ -22,12 +22,12 @@ use crate::{
     widget::usage_chart,
 };
 
-/// The time that the charts can cover.
+/// The time that the charts of requests can cover.
 pub(crate) const PERIOD: Duration = USAGE_HISTORY_STEP.saturating_mul(USAGE_HISTORY_LEN as u32);
 /// The width of a chart's name and its current value.
 const LABEL_WIDTH: u16 = 17;
 
-/// One chart. `history` has [`USAGE_HISTORY_LEN`] steps, of which the last is the present.
+/// One chart. The last step of `history` is the present.
 struct Series {
     name: &'static str,
     current: String,
@@ -95,8 +95,8 @@ fn request_series(traffic: &SiteTraffic, service: &Service, now: Timestamp) -> V
 
 fn usage_series(store: &Store, subject: &Subject, now: Timestamp) -> Vec<Series> {
     let series = |(metric, name, slot): (Metric, _, _)| {
-        let history =
-            store.usage().history(store.usage_tasks(subject), metric, USAGE_HISTORY_LEN, now);
+        let usage = store.usage();
+        let history = usage.history(store.usage_tasks(subject), metric, usage.history_len(), now);
         let peak = metric.format(history.iter().flatten().copied().reduce(f64::max)?);
         let current = store.usage_of(subject, metric, now).measurement.format(metric);
         let scale = usage_chart::axis_scale(metric, &history, None);
@@ -177,8 +177,10 @@ pub(crate) fn draw(
 impl Series {
     /// Draws the last `steps` steps in `plot`, and the labels to the left of it.
     fn draw(&self, cluster: &Cluster, steps: usize, frame: &mut Frame<'_>, plot: Rect) {
-        let columns =
-            usage_chart::resample(&self.history[USAGE_HISTORY_LEN - steps..], plot.width.into());
+        // The requests are known for a shorter time than the usage from Prometheus.
+        let mut history = vec![None; steps.saturating_sub(self.history.len())];
+        history.extend(&self.history[self.history.len().saturating_sub(steps)..]);
+        let columns = usage_chart::resample(&history, plot.width.into());
         let buffer = frame.buffer_mut();
         for (y, line) in (plot.y..).zip(usage_chart::chart(
             &columns,

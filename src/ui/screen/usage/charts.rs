@@ -26,7 +26,7 @@ const MIN_SIZE_WITH_IO: (u16, u16) = (120, 20);
 /// In a narrower or a very tall area, the CPU chart is above the memory chart.
 const MIN_SIDE_BY_SIDE_WIDTH: u16 = 76;
 /// The periods that a chart can cover, in steps. A short history is stretched to fill the chart.
-const PERIODS: [usize; 4] = [6, 12, 30, USAGE_HISTORY_LEN];
+const PERIODS: [usize; 5] = [6, 12, 30, USAGE_HISTORY_LEN, 2 * USAGE_HISTORY_LEN];
 /// The width of the values on the vertical axis, including the gap after them.
 const AXIS_WIDTH: u16 = 7;
 
@@ -80,7 +80,7 @@ pub(crate) fn draw(cluster: &Cluster, subject: &Subject, frame: &mut Frame<'_>, 
     let now = cluster.model.now;
     let history =
         |metric, steps| store.usage().history(store.usage_tasks(subject), metric, steps, now);
-    let steps = steps_to_show(&history(Metric::Memory, USAGE_HISTORY_LEN));
+    let steps = steps_to_show(&history(Metric::Memory, store.usage().history_len()));
     let marks = marks(store, subject);
     let name = match subject {
         Subject::Other => "all tasks".to_owned(),
@@ -106,7 +106,7 @@ pub(crate) fn draw(cluster: &Cluster, subject: &Subject, frame: &mut Frame<'_>, 
 /// Returns the shortest period that has all values of `history`, in steps.
 pub(crate) fn steps_to_show(history: &[Option<f64>]) -> usize {
     let sampled_steps = history.iter().skip_while(|value| value.is_none()).count();
-    PERIODS.into_iter().find(|steps| *steps >= sampled_steps).unwrap_or(USAGE_HISTORY_LEN)
+    PERIODS.into_iter().find(|steps| *steps >= sampled_steps).unwrap_or(history.len())
 }
 
 /// Returns the metrics that fit in `area`, and the area of each.

@@ -4,7 +4,7 @@ use ratatui::text::{Line, Span};
 use skep_base::text::format_duration;
 use skep_cluster::{
     Subject,
-    usage::{Measurement, Metric, SampleSource, USAGE_HISTORY_LEN, USAGE_HISTORY_STEP, UsageTotal},
+    usage::{Measurement, Metric, SampleSource, USAGE_HISTORY_STEP, UsageTotal},
 };
 use skep_config::Slot;
 
@@ -21,14 +21,13 @@ impl PageBuilder<'_> {
     pub(super) fn usage(&mut self, subject: &Subject) {
         let store = self.cluster.model.store();
         let now = self.cluster.model.now;
-        let history = |metric| {
-            store.usage().history(store.usage_tasks(subject), metric, USAGE_HISTORY_LEN, now)
-        };
+        let len = store.usage().history_len();
+        let history = |metric| store.usage().history(store.usage_tasks(subject), metric, len, now);
         let first_step = history(Metric::Memory).iter().position(Option::is_some);
         let notice = self.cluster.sampling.notice(&self.cluster.model);
         match first_step {
             Some(first) => {
-                let span = USAGE_HISTORY_STEP * (USAGE_HISTORY_LEN - first) as u32;
+                let span = USAGE_HISTORY_STEP * (len - first) as u32;
                 self.heading(&format!("Usage, last {}", format_duration(span)));
                 for metric in Metric::ALL {
                     self.metric(subject, metric, &history(metric)[first..]);
