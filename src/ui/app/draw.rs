@@ -118,10 +118,19 @@ fn below(area: Rect, rows: u16) -> Rect {
     Rect { y: area.y + rows, height: area.height - rows, ..area }
 }
 
+/// Draws the header and `strip_rows` rows of the problem strip, for a popup that covers the rest of
+/// the screen. Returns their height.
+fn draw_popup_header(cluster: &Cluster, strip_rows: u16, frame: &mut Frame<'_>, area: Rect) -> u16 {
+    clear(cluster, frame, Rect { height: 1 + strip_rows, ..area });
+    header::draw(cluster, frame, Rect { height: 1, ..area });
+    if strip_rows > 0 {
+        header::draw_strip(cluster, frame, Rect { y: area.y + 1, height: strip_rows, ..area });
+    }
+    1 + strip_rows
+}
+
 fn draw_popups(mut state: ScreenState<'_>, popups: &[Popup], frame: &mut Frame<'_>, area: Rect) {
     let cluster = state.cluster;
-    // The header stays bright, because it shows which cluster a change applies to.
-    let mut header_rows = 1;
     for (index, popup) in popups.iter().enumerate() {
         let is_top = index + 1 == popups.len();
         // A plan takes the place of these, because it would look like a part of them.
@@ -133,7 +142,8 @@ fn draw_popups(mut state: ScreenState<'_>, popups: &[Popup], frame: &mut Frame<'
         let popup_area = match placement {
             Placement::Dialog | Placement::Preview => {
                 if placement == Placement::Dialog {
-                    dim(cluster, frame, below(area, header_rows));
+                    // The header stays bright, because it shows which cluster a change applies to.
+                    dim(cluster, frame, below(area, 1));
                 }
                 if is_top {
                     footer::draw_toast(cluster, frame, last_row(area));
@@ -144,21 +154,10 @@ fn draw_popups(mut state: ScreenState<'_>, popups: &[Popup], frame: &mut Frame<'
                 footer::draw_toast(cluster, frame, last_row(body_area(cluster, area)));
                 last_row(area)
             }
-            Placement::BelowHeader => {
-                let header_area = Rect { height: 1, ..area };
-                clear(cluster, frame, header_area);
-                header::draw(cluster, frame, header_area);
-                header_rows = 1;
-                below(area, 1)
-            }
+            Placement::BelowHeader => below(area, draw_popup_header(cluster, 0, frame, area)),
             Placement::BelowStrip => {
-                let strip_area = Rect { height: strip_height(cluster, area), ..area };
-                if !strip_area.is_empty() {
-                    clear(cluster, frame, strip_area);
-                    header::draw_strip(cluster, frame, strip_area);
-                }
-                header_rows = 0;
-                below(area, strip_area.height)
+                let strip_rows = strip_height(cluster, area);
+                below(area, draw_popup_header(cluster, strip_rows, frame, area))
             }
         };
         popup.draw(state, frame, popup_area);

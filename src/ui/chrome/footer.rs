@@ -33,20 +33,24 @@ struct KeyHint {
 enum Priority {
     Low,
     Normal,
+    Raised,
     High,
+    /// The filters and the palette, which lead to everything else.
+    Essential,
 }
 
 impl Priority {
     fn of(action: ActionKind) -> Self {
         match action {
-            ActionKind::Create | ActionKind::Force | ActionKind::Palette => Self::Low,
+            ActionKind::Filter | ActionKind::OnlySeverity | ActionKind::Palette => Self::Essential,
+            ActionKind::Create => Self::Low,
+            ActionKind::Shell => Self::Raised,
             ActionKind::Activate
-            | ActionKind::Edit
-            | ActionKind::Shell
+            | ActionKind::Scale
+            | ActionKind::Update
             | ActionKind::OpenLogs
             | ActionKind::NextTab
-            | ActionKind::Rollback
-            | ActionKind::OnlySeverity => Self::High,
+            | ActionKind::Rollback => Self::High,
             _ => Self::Normal,
         }
     }
@@ -92,6 +96,12 @@ pub(crate) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
             })
             .collect(),
     };
+    for essential in [ActionKind::Filter, ActionKind::Palette].map(action) {
+        let is_offered = offered.iter().any(|(act, _)| *act == essential.kind);
+        if !is_offered && state.is_available(essential) {
+            offered.push((essential.kind, essential.label));
+        }
+    }
     if !screen.is_following() {
         offered.insert(0, (ActionKind::Bottom, "follow"));
     }

@@ -32,6 +32,9 @@ const TABS: [(ActionKind, u8); 11] = [
     (ActionKind::GoTo(View::All), 1),
 ];
 
+/// The room that is left for the tab of a view that has no place of its own.
+const RARE_TAB_WIDTH: usize = 10;
+
 /// A view's key and name, both padded for drawing.
 struct Tab {
     action: ActionKind,
@@ -59,9 +62,7 @@ fn tabs(state: ScreenState<'_>, width: u16) -> Vec<Tab> {
         let name = match action {
             ActionKind::GoTo(View::All) => "All",
             ActionKind::GoTo(view) => view.name(),
-            ActionKind::Clusters if is_current || has_several_endpoints => {
-                MultiClusterView::Clusters.name()
-            }
+            ActionKind::Clusters => MultiClusterView::Clusters.name(),
             _ => return None,
         };
         // Brackets mark the current tab, because a filled one would look like a second cursor.
@@ -73,14 +74,27 @@ fn tabs(state: ScreenState<'_>, width: u16) -> Vec<Tab> {
         };
         Some(Tab { action, key, name: format!("{name}{close}"), is_current, drop_priority })
     };
-    let unlisted = TABS.iter().all(|(action, _)| *action != current).then_some((current, 0));
-    let mut tabs = Vec::from_iter(TABS.into_iter().chain(unlisted).filter_map(tab));
-    let overflows = |tabs: &[Tab]| tabs.iter().map(Tab::width).sum::<usize>() > width.into();
-    while overflows(&tabs)
-        && let Some(index) = (0..tabs.len())
-            .max_by_key(|index| (!tabs[*index].is_current, tabs[*index].drop_priority))
+    let total_width = |tabs: &[Tab]| tabs.iter().map(Tab::width).sum::<usize>();
+
+    // Which tabs fit doesn't depend on the current view, so that they stay in place.
+    let is_listed =
+        |(action, _): &(ActionKind, u8)| *action != ActionKind::Clusters || has_several_endpoints;
+    let mut tabs = Vec::from_iter(TABS.into_iter().filter(is_listed).filter_map(tab));
+    while total_width(&tabs) + RARE_TAB_WIDTH > width.into()
+        && let Some(index) = (0..tabs.len()).max_by_key(|index| tabs[*index].drop_priority)
     {
         tabs.remove(index);
+    }
+
+    // A rarer view is added at the end. A long name displaces the tab before the last, because the
+    // last one leads to the other views.
+    if tabs.iter().all(|tab| !tab.is_current)
+        && let Some(rare) = tab((current, 0))
+    {
+        while total_width(&tabs) + rare.width() > width.into() && !tabs.is_empty() {
+            tabs.remove(tabs.len().saturating_sub(2));
+        }
+        tabs.push(rare);
     }
     tabs
 }
