@@ -35,7 +35,7 @@ pub(super) enum StartError {
     NeverStarted(String),
     #[error("its task has ended: {0}")]
     Ended(String),
-    #[error("its restart policy did not replace the task. Use a force update to start it again")]
+    #[error("its restart policy did not replace the task. Restart the service to start it again")]
     NotReplaced,
     #[error("its task is not running yet: {0}")]
     Slow(String),

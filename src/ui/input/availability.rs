@@ -119,9 +119,6 @@ impl ScreenState<'_> {
                 screens.preview.has_tabs() && !screens.preview.lacks_room.get()
             }
             ActionKind::TogglePreview => screens.previewed_list().is_some(),
-            ActionKind::Edit => {
-                services_in(self.subject().as_slice(), cluster.model.store()).len() <= 1
-            }
             ActionKind::RestartTask | ActionKind::CopyFiles => {
                 self.selected_task().is_some_and(|id| {
                     let store = cluster.model.live();

@@ -335,9 +335,9 @@ impl Workspace<'_> {
     }
 }
 
-/// Looks up an operation by its action ID, among those that require one of `requirements`.
-fn operation_named(id: &str, requirements: &[Requirement]) -> Option<ActionKind> {
-    let action = actions::ACTIONS.iter().find(|action| action.id == id)?;
+/// Looks up an operation by its action's name, among those that require one of `requirements`.
+fn operation_named(name: &str, requirements: &[Requirement]) -> Option<ActionKind> {
+    let action = actions::ACTIONS.iter().find(|action| action.name() == name)?;
     (action.writes && requirements.contains(&action.requires)).then_some(action.kind)
 }
 
@@ -345,7 +345,7 @@ fn operation_named(id: &str, requirements: &[Requirement]) -> Option<ActionKind>
 pub(crate) fn applies_to_stack(verb: &str) -> bool {
     const VERBS: [&str; 14] = [
         "tasks", "logs", "errors", "describe", "yaml", "why", "scale", "update", "rollback",
-        "force", "remove", "stop", "start", "export",
+        "restart", "remove", "stop", "start", "export",
     ];
     VERBS.contains(&verb)
 }

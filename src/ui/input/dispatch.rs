@@ -285,7 +285,7 @@ impl Workspace<'_> {
             ActionKind::PreviousTab => self.step_preview_tab(-1),
             ActionKind::NextTab => self.step_preview_tab(1),
             ActionKind::TogglePreview if self.screens.previewed_list().is_none() => {
-                self.cluster.show_toast("Services, Tasks and Stacks have a preview.");
+                self.cluster.show_toast("This view has no preview.");
             }
             ActionKind::TogglePreview => self.screens.preview.is_hidden ^= true,
             ActionKind::Down
@@ -332,7 +332,7 @@ impl Workspace<'_> {
                 self.operator().prompt_for_files(None);
             }
             ActionKind::Update => self.operator().update(selection),
-            ActionKind::Edit => self.operator().edit(selection),
+            ActionKind::Edit | ActionKind::Form => self.operator().edit(selection, act),
             ActionKind::Rollback => self.operator().roll_back(selection),
             ActionKind::Force => self.operator().plan(selection, Change::Force),
             ActionKind::Stop => self.operator().plan(selection, Change::Stop),
@@ -517,7 +517,7 @@ impl Workspace<'_> {
         let prompt = match preview.tab() {
             _ if !preview.is_zoomed => LinePrompt::filter(self.filter_text()),
             Tab::Charts => return self.cluster.show_toast("Charts have no text to search."),
-            Tab::Errors | Tab::Settings | Tab::Changes => {
+            Tab::Errors | Tab::Settings | Tab::Changes | Tab::Summary => {
                 LinePrompt::page_search(&preview.search.filter.text)
             }
             // The preview has only the latest lines, so a search continues in the whole log.

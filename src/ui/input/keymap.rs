@@ -336,7 +336,7 @@ impl Keymap {
     /// Returns the keys bound to `action` in `context`, or its palette command if there are none.
     pub fn keys_or_command(&self, action: &Action, context: KeyContext) -> String {
         let keys = self.keys(action.kind, context);
-        if keys.is_empty() { format!(":{}", action.id) } else { keys }
+        if keys.is_empty() { format!(":{}", action.name()) } else { keys }
     }
 
     /// Returns the keys bound to `act` in `context`, separated by spaces.
@@ -471,7 +471,7 @@ mod tests {
         assert_eq!(press(&map, KeyContext::Table, "x"), None);
         assert_eq!(map.keys_or_command(action(ActionKind::Scale), KeyContext::Table), "F5 Alt-s");
         let map = keymap_with(&[("force", &[])]).unwrap();
-        assert_eq!(map.keys_or_command(action(ActionKind::Force), KeyContext::Table), ":force");
+        assert_eq!(map.keys_or_command(action(ActionKind::Force), KeyContext::Table), ":restart");
     }
 
     #[test]

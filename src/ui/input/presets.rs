@@ -37,6 +37,7 @@ pub(crate) const PRESETS: &[Preset] = &[
             (ActionKind::SortBy(SortKey::Memory), EVERYWHERE, &["Alt-m"]),
             // These actions lose their default keys to the ones above.
             (ActionKind::HalfDown, LIST_VIEWS, &["Ctrl-f"]),
+            (ActionKind::Form, LIST_VIEWS, &["Ctrl-e"]),
             (ActionKind::Rollback, EVERYWHERE, &["Ctrl-o"]),
             (ActionKind::Pause, VIEWS, &["Ctrl-p"]),
             (ActionKind::Demote, EVERYWHERE, &["_"]),

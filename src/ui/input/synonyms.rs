@@ -1,10 +1,14 @@
 //! Words from Docker, kubectl, the shell and skep's command line that the palette accepts for its
-//! own commands.
+//! own commands. The help searches them too.
 
 /// Each synonym, with the command that it stands for.
 const SYNONYMS: &[(&str, &str)] = &[
-    ("restart", "force"),
-    ("redeploy", "force"),
+    ("force", "restart"),
+    ("redeploy", "restart"),
+    ("env", "form"),
+    ("environment", "form"),
+    ("variables", "form"),
+    ("settings", "form"),
     ("undo", "rollback"),
     ("revert", "rollback"),
     ("upgrade", "update"),
@@ -85,6 +89,11 @@ pub fn expand(line: &str) -> String {
             .then(|| format!("{command}{arguments}"))
     });
     expanded.unwrap_or_else(|| line.to_owned())
+}
+
+/// Returns the synonyms of `command`.
+pub fn of(command: &str) -> impl Iterator<Item = &'static str> {
+    SYNONYMS.iter().filter(move |(_, other)| *other == command).map(|(synonym, _)| *synonym)
 }
 
 /// Returns the synonyms that `prefix` is an incomplete form of, with their commands.

@@ -1,14 +1,16 @@
-//! Opens the service form, for an existing service or a new one.
+//! Opens the form or the YAML editor, for an existing service or a new one.
 
 use serde_json::Value;
-use skep_action::plan::{Document, Draft, Target};
+use skep_action::plan::{Document, Draft, Target, Targets};
 use skep_cluster::{ServiceId, Subject};
 use skep_session::Command;
 
 use super::{Operator, operations::PendingOperation};
 use crate::{
     app::settings::FormPurpose,
-    popup::{Editor, NewServiceMenu, Popup, ServiceForm},
+    input::actions::ActionKind,
+    popup::{Editor, NewServiceMenu, Popup, ServiceForm, service_menu::ServiceMenu},
+    screen::screen_state::services_in,
 };
 
 impl Operator<'_> {
@@ -19,6 +21,27 @@ impl Operator<'_> {
                 self.popups.push(Popup::NewService(NewServiceMenu::new(id.clone())));
             }
             _ => self.open_empty_form(),
+        }
+    }
+
+    /// Opens the form or the YAML editor, as `act` says. If the selection has several services,
+    /// asks which one to edit.
+    pub(crate) fn edit(&mut self, selection: &[Subject], act: ActionKind) {
+        let Some(targets) = self.targets(selection, Targets::Services) else { return };
+        let services = services_in(selection, self.cluster.model.store());
+        match &services[..] {
+            [_, _, ..] => {
+                let menu = ServiceMenu::new(act, &services, self.cluster);
+                self.popups.push(Popup::ServiceMenu(menu));
+            }
+            [service] if act == ActionKind::Form => {
+                self.read_for_form(service.clone(), FormPurpose::Edit { typed_image: None });
+            }
+            _ => {
+                let description = format!("the spec of {}", self.cluster.targets_label(&targets));
+                let token = self.wait("Reading", description, PendingOperation::Edit);
+                self.cluster.send_command(Command::Documents(token, targets));
+            }
         }
     }
 
@@ -34,7 +57,7 @@ impl Operator<'_> {
         self.cluster.send_command(Command::Documents(token, vec![Target::Service(service)]));
     }
 
-    pub(super) fn open_form(&mut self, document: Document, purpose: FormPurpose) {
+    pub(crate) fn open_form(&mut self, document: Document, purpose: FormPurpose) {
         // The form takes over from the image prompt.
         self.popups.pop_if(|top| matches!(top, Popup::ValuePrompt(_)));
         let form = ServiceForm::open(document, purpose, self.cluster.model.live());

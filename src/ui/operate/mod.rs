@@ -212,22 +212,6 @@ impl Operator<'_> {
         }));
     }
 
-    /// Opens the editor on the spec of the selected service.
-    pub fn edit(&mut self, selection: &[Subject]) {
-        let Some(targets) = self.targets(selection, Targets::Services) else { return };
-        if targets.len() > 1 {
-            return self.cluster.show_toast(match selection {
-                [Subject::Stack(_), ..] => {
-                    "Select a single service to edit. Enter lists the stack's services."
-                }
-                _ => "Select a single service to edit. Esc clears the marks.",
-            });
-        }
-        let description = format!("the spec of {}", self.cluster.targets_label(&targets));
-        let token = self.wait("Reading", description, PendingOperation::Edit);
-        self.cluster.send_command(Command::Documents(token, targets));
-    }
-
     /// Shows that a request is pending, and returns the token to send with that request.
     fn wait(&mut self, verb: &'static str, description: String, next: PendingOperation) -> Token {
         let token = self.cluster.new_token();

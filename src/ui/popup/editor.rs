@@ -14,6 +14,7 @@ use skep_config::Slot;
 use tui_textarea::{CursorMove, DataCursor, TextArea};
 
 use crate::{
+    app::settings::FormPurpose,
     chrome::{clear, draw_border},
     input::actions::{ActionKind, KeyContext},
     popup::behavior::{
@@ -92,6 +93,17 @@ impl Editor {
         locate_refusal(&text, &spec, &self.document, store).map_or(Ok(spec), Err)
     }
 
+    /// Continues in the form, which starts from the spec as it was read.
+    fn open_form(&mut self) -> Reaction {
+        if self.is_changed() {
+            self.error = Some("The form would lose your changes. Apply or undo them first.".into());
+            return Reaction::Stay;
+        }
+        let document = self.document.clone();
+        let purpose = FormPurpose::Edit { typed_image: None };
+        Reaction::close_and(|host| host.operator().open_form(document, purpose))
+    }
+
     /// Parses the text and opens the resulting plan, or jumps to the first error.
     fn show_plan(&mut self, store: &Store) -> Reaction {
         match self.checked_spec(store) {
@@ -153,6 +165,7 @@ impl PopupBehavior for Editor {
             _ if act == Some(ActionKind::ExternalEditor) => {
                 return open_external_editor(format!("{}.yaml", self.document.name), self.text());
             }
+            _ if act == Some(ActionKind::Form) => return self.open_form(),
             KeyCode::Enter => {
                 self.error = None;
                 self.insert_indented_newline();
@@ -220,15 +233,19 @@ impl PopupBehavior for Editor {
             let message = text::clean(error);
             Line::styled(format!(" ✗ {message}"), cluster.style(Slot::Critical))
         } else {
-            let [plan, external] = [ActionKind::ShowPlan, ActionKind::ExternalEditor]
-                .map(|action| cluster.key_for(action, KeyContext::Editor));
-            let mut keys = Vec::from_iter(plan.as_deref().map(|key| (key, "show plan")));
+            let [plan, form, external] =
+                [ActionKind::ShowPlan, ActionKind::Form, ActionKind::ExternalEditor]
+                    .map(|action| cluster.key_for(action, KeyContext::Editor));
+            let mut keys = Vec::from_iter(plan.as_deref().map(|key| (key, "plan")));
+            keys.extend(form.as_deref().map(|key| (key, "form")));
             keys.extend(external.as_deref().map(|key| (key, "$EDITOR")));
-            keys.extend([("Ctrl-u", "undo"), ("Esc", "close"), ("<hidden>", "is kept")]);
+            keys.extend([("Esc", "close"), ("<hidden>", "is kept")]);
             let mut line = key_hints(cluster, &keys);
-            let page = key_hints(cluster, &[("PgUp PgDn", "page")]);
-            if line.width() + page.width() <= footer.width.into() {
-                line.extend(page.spans);
+            for optional in [("Ctrl-u", "undo"), ("PgUp PgDn", "page")] {
+                let hint = key_hints(cluster, &[optional]);
+                if line.width() + hint.width() <= footer.width.into() {
+                    line.extend(hint.spans);
+                }
             }
             line
         };

@@ -15,6 +15,7 @@ use crate::{
         actions::{ACTIONS, Action, ActionKind, KeyContext, LIST_VIEWS, Requirement},
         availability::is_rotation,
         line_editor::LineEditor,
+        synonyms,
     },
     popup::{
         behavior::{PopupBehavior, Reaction, input_spans, redraw, title},
@@ -31,7 +32,7 @@ use crate::{
 const SEARCH_WIDTH: u16 = 24;
 
 /// The number of keys in the first section.
-const MOST_USEFUL_COUNT: usize = 12;
+const MOST_USEFUL_COUNT: usize = 14;
 /// The candidates for the first section, most useful first. Each view offers only some of them.
 #[rustfmt::skip]
 const MOST_USEFUL: &[ActionKind] = {
@@ -39,7 +40,8 @@ const MOST_USEFUL: &[ActionKind] = {
     &[
         Enter, OpenLogs, Describe, Filter, Palette, GoTo(View::Problems), GoTo(View::Sites),
         Acknowledge, Mute, Silence, OnlySeverity, WidenRange, NextError, Highlight, Wrap, OnlyTask,
-        Scale, Update, Rollback, Shell, NextTab, Edit, Drain, Activate, BlastRadius, Containers, Compare,
+        Scale, Update, Force, Form, Rollback, Shell, NextTab, Edit,
+        Drain, Activate, BlastRadius, Containers, Compare,
         CheckNetwork, MeasureVolumes, Create, Prune, History, Reveal,
         Back, GoTo(View::All), NextPane, Yaml, Copy, Mark, Sort, Quit,
         Down, Up, PageDown, PageUp, Top, Bottom,
@@ -135,6 +137,13 @@ impl PopupBehavior for Help {
     }
 }
 
+/// Returns true if the palette would complete `search` to the action or to one of its synonyms. A
+/// single letter is a search for a key.
+fn is_known_as(action: &Action, search: &str) -> bool {
+    let mut names = synonyms::of(action.name()).chain([action.name()]);
+    search.len() > 1 && names.any(|name| name.starts_with(search))
+}
+
 /// Builds the content of the help popup from the entries that contain `search`, ignoring case.
 fn lines(
     view_state: ScreenState<'_>,
@@ -176,6 +185,10 @@ fn lines(
     let useful: Vec<_> = candidates.filter_map(find).take(MOST_USEFUL_COUNT).collect();
     let others = available.iter().copied().filter(|a| useful.iter().all(|u| u.kind != a.kind));
     let (global, local): (Vec<_>, Vec<_>) = others.partition(is_global);
+    let search = search.trim().to_lowercase();
+    let is_match = |(keys, description): &(String, String)| {
+        [keys, description].iter().any(|text| text.to_lowercase().contains(&search))
+    };
     let entries = |actions: Vec<&Action>| -> Vec<(String, String)> {
         let entry = |action: &Action| {
             let description = if is_rotation(action.kind, subject.as_ref()) {
@@ -189,9 +202,10 @@ fn lines(
             } else {
                 action.description_in(context)
             };
-            (keymap.keys_or_command(action, context), description.to_owned())
+            let entry = (keymap.keys_or_command(action, context), description.to_owned());
+            (is_match(&entry) || is_known_as(action, &search)).then_some(entry)
         };
-        actions.into_iter().map(entry).collect()
+        actions.into_iter().filter_map(entry).collect()
     };
     // Plugins don't work on a page.
     let plugins =
@@ -202,16 +216,12 @@ fn lines(
         });
     let sections: [(&str, Vec<(String, String)>); 4] = [
         ("Most useful", entries(useful)),
-        ("Plugins", plugins.collect()),
+        ("Plugins", plugins.filter(is_match).collect()),
         ("More in this view", entries(local)),
         ("Global", entries(global)),
     ];
-    let search = search.trim().to_lowercase();
     let header_len = lines.len();
-    for (title, mut entries) in sections {
-        entries.retain(|(keys, description)| {
-            [keys, description].iter().any(|text| text.to_lowercase().contains(&search))
-        });
+    for (title, entries) in sections {
         if entries.is_empty() {
             continue;
         }

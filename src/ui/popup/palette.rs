@@ -133,15 +133,16 @@ pub struct Suggestion {
 
 /// Commands that take the name of a service, and in most cases that of a stack, with their
 /// descriptions.
-const SERVICE_COMMANDS: [(&str, &str); 18] = [
+const SERVICE_COMMANDS: [(&str, &str); 19] = [
     ("tasks", "list the tasks"),
     ("logs", "view the logs"),
     ("describe", "describe a service or stack"),
     ("scale", "scale a service or stack"),
     ("update", "update a service or stack"),
     ("edit", "edit a service's spec"),
+    ("form", "change a service's variables and other settings"),
     ("rollback", "roll back a service or stack"),
-    ("force", "replace the tasks"),
+    ("restart", "replace the tasks"),
     ("remove", "remove a service or stack"),
     ("stop", "stop a service or stack"),
     ("start", "start a service or stack"),
@@ -330,10 +331,10 @@ impl Palette {
         // The demo's hint names its own command, which is of no use on a real cluster.
         let is_offered =
             |a: &Action| a.is_in_palette() && (a.kind != ActionKind::NextIncident || a.id == verb);
-        let matching = |a: &&Action| is_offered(a) && (a.id.contains(verb) || is_alias(a));
+        let matching = |a: &&Action| is_offered(a) && (a.name().contains(verb) || is_alias(a));
         for action in ACTIONS.iter().filter(matching) {
             let key = keymap.keys(action.kind, context);
-            results.push(suggestion(action.id.to_owned(), action.description, &key));
+            results.push(suggestion(action.name().to_owned(), action.description, &key));
         }
         for (name, description) in SERVICE_COMMANDS
             .iter()
@@ -388,12 +389,12 @@ impl Palette {
         results.extend(partial_hits.into_iter().map(object_suggestion));
         if let Some(mut fuzzy) = FuzzyMatcher::new(verb) {
             let others = ACTIONS.iter().filter(|a| is_offered(a) && !matching(a));
-            let scored = |a: &'static Action| Some((fuzzy.fuzzy_distance(a.id)?, a));
+            let scored = |a: &'static Action| Some((fuzzy.fuzzy_distance(a.name())?, a));
             let mut scored: Vec<(u16, &Action)> = others.filter_map(scored).collect();
             scored.shared_sort_by_key(|(scored, _)| *scored);
             results.extend(scored.into_iter().map(|(_, action)| {
                 let key = keymap.keys(action.kind, context);
-                suggestion(action.id.to_owned(), action.description, &key)
+                suggestion(action.name().to_owned(), action.description, &key)
             }));
         }
         results

@@ -1,4 +1,4 @@
-//! A menu that asks which service of a log an action applies to.
+//! A menu that asks which of several services an action applies to.
 
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::{
@@ -18,6 +18,10 @@ use crate::{
     screen::{screen_state::ScreenState, services::health},
     widget::{cursor, text},
 };
+
+const MIN_WIDTH: usize = 56;
+/// The width of the borders, the cursor and the status glyph.
+const ROW_OVERHEAD: usize = 6;
 
 #[derive(Debug)]
 pub struct ServiceMenu {
@@ -50,8 +54,11 @@ impl PopupBehavior for ServiceMenu {
     fn draw(&self, view_state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
         let cluster = view_state.cluster;
         let rows = self.services.len().min(usize::from(area.height) - 5);
+        let names = self.services.iter().map(|id| text::width(&cluster.service_name(id)));
+        let width = (names.max().unwrap_or(0) + ROW_OVERHEAD).clamp(MIN_WIDTH, area.width.into());
+        let width = width as u16;
         let title = title(cluster, &format!("{}: which service?", action(self.act).label));
-        let inner = popup(cluster, frame, 56, rows as u16 + 3, title);
+        let inner = popup(cluster, frame, width, rows as u16 + 3, title);
         let line = |(index, id): (usize, &ServiceId)| {
             let service = cluster.model.store().service(id);
             let (glyph, slot) = service.map_or(("?", Slot::Dim), |service| {

@@ -59,7 +59,7 @@ pub enum Obstacle {
     NoCapacity,
     #[error("it is not allowed on the emptier nodes")]
     Constraints,
-    #[error("Swarm ignores its spread preference when it scales down. A force update applies it")]
+    #[error("Swarm ignores its spread preference when it scales down. A restart applies it")]
     Preference,
     #[error("its own tasks are even, so Swarm would remove the new task when it scales down")]
     EvenByItself,

@@ -111,6 +111,7 @@ pub enum ActionKind {
     Wrap,
     CycleTimestamps,
     Edit,
+    Form,
     Redraw,
     Reveal,
     CopyPage,

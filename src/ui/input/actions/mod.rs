@@ -80,6 +80,14 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             ),
             &[(Prompt, &["Ctrl-e"])],
         ))),
+        mutating(overridable(row(
+            ActionKind::Form,
+            "form",
+            &["Ctrl-f"],
+            "change variables, ports, limits and more in a form",
+            &[Table, Events, Problems, Page, Editor],
+            Service,
+        ))),
         mutating(overridable(in_footer(
             row(
                 ActionKind::Create,
@@ -110,11 +118,11 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
                 ActionKind::Force,
                 "force",
                 &["f"],
-                "force update: replace all tasks",
+                "restart: replace all tasks",
                 SERVICE_CONTEXTS,
                 Service,
             ),
-            "force",
+            "restart",
         )),
         mutating(overridable(row(
             ActionKind::Stop,

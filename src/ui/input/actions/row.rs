@@ -148,8 +148,8 @@ pub(crate) fn open_view(view: View) -> Action {
 }
 
 /// The conventional names that the manual shows for some actions, each with the action's ID.
-const ALIASES: [(&str, &str); 3] =
-    [("apply", "carry-out"), ("canary", "careful"), ("full-diff", "unfold")];
+const ALIASES: [(&str, &str); 4] =
+    [("apply", "carry-out"), ("canary", "careful"), ("full-diff", "unfold"), ("restart", "force")];
 
 /// Maps an alias, or an action ID from an earlier version, to the current ID.
 pub fn canonical_id(name: &str) -> &str {

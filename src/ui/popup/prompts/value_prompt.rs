@@ -159,7 +159,9 @@ impl PopupBehavior for ValuePrompt {
             _ if act == Some(ActionKind::Edit) && self.kind == PromptKind::Image => {
                 if let [Target::Service(service_id)] = self.targets.as_slice() {
                     let service = Subject::Service(service_id.clone());
-                    return Reaction::stay_and(move |host| host.operator().edit(&[service]));
+                    return Reaction::stay_and(move |host| {
+                        host.operator().edit(&[service], ActionKind::Edit)
+                    });
                 }
                 self.error = Some("You can edit only one service at a time.".into());
             }

@@ -12,7 +12,7 @@ pub(super) struct Force;
 impl Operation for Force {
     fn profile(&self) -> Profile {
         Profile {
-            names: Names { verb: "force update", ..Names::all("redeploy") },
+            names: Names { verb: "restart", ..Names::all("redeploy") },
             targets: Targets::Services,
             request: Request::Update,
             rollout: RolloutRole::NewSpec,

@@ -34,7 +34,7 @@ pub enum TaskRefusal {
     NoCommand,
     #[error(
         "{task} would not come back, because {reason}. To replace all of the service's tasks, use \
-         a force update: skep service update --force {service}"
+         a restart of the service: skep service update --force {service}"
     )]
     NoReplacement { task: String, service: String, reason: NoRestart },
     #[error("{task} runs to completion, so stopping it would abort or repeat its work")]
@@ -128,7 +128,7 @@ impl fmt::Display for TaskWarning {
             Self::Transfer(warning) => warning.fmt(f),
             Self::CleanExitIsFinal => f.write_str(
                 "The task won't come back if it exits with code 0, because the restart condition \
-                 is on-failure. A force update always replaces it.",
+                 is on-failure. A restart of the service always replaces it.",
             ),
             Self::OnlyTask => f.write_str("The service is down until the new task is running."),
             Self::UsesAttempt(max) => {
