@@ -157,6 +157,11 @@ pub(crate) trait Screen {
         true
     }
 
+    /// Returns the number of lines that the rows and the notes below them need.
+    fn content_height(&self) -> usize {
+        self.rows().map_or(0, |rows| rows.row_count())
+    }
+
     /// Returns the footer's key hints, or `None` to use the defaults from the action table.
     fn footer(&self) -> Option<&'static [(ActionKind, &'static str)]> {
         None

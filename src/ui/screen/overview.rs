@@ -184,7 +184,7 @@ impl Screens {
     /// a list and its preview give up together.
     fn arrange(&self, area: Rect, reserved_rows: u16) -> Arrangement {
         let focus = self.focus();
-        let rows = self.focused().rows().map_or(0, |rows| rows.row_count());
+        let rows = self.focused().content_height();
         let with_preview = |area: Rect| {
             let (list, preview) = self
                 .preview

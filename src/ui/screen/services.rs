@@ -90,7 +90,8 @@ impl Health {
     }
 }
 
-fn replicas(service: &Service, model: &Model) -> String {
+/// Returns the running and the desired tasks, such as `2/4`, or what stands in for them.
+pub(crate) fn replicas(service: &Service, model: &Model) -> String {
     if service.is_unreadable || model.store().tasks_unavailable() && service.counts.is_none() {
         return "?".to_owned();
     }
@@ -287,7 +288,10 @@ fn traffic_cell(
     let Some(traffic) = model.traffic.get(&service.id, model.now) else { return Cell::dim("") };
     let slot = match traffic.stale_age(model.now) {
         Some(_) => Slot::Dim,
-        None if traffic.figures.is_failing() => Slot::Critical,
+        // The figure includes the failures that scanners cause, which need no attention.
+        None if traffic.figures.is_failing() && health(service, model) != Health::Healthy => {
+            Slot::Critical
+        }
         None => Slot::Text,
     };
     Cell::new(pick(Figures::cells(Some(&traffic.figures))), slot)

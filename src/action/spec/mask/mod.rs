@@ -1,6 +1,7 @@
 //! Masks values that look like secrets, so that they are only shown on request.
 
 mod clients;
+mod file;
 mod known;
 
 use serde_json::{Map, Value};
@@ -8,6 +9,7 @@ use skep_base::text::shell_quote;
 use skep_cluster::{SECRET_PLACEHOLDER, looks_secret};
 
 use self::clients::ClientArguments;
+pub use self::file::mask_file;
 
 /// The fields of services, tasks and containers that hold the words of a command.
 const COMMAND_FIELDS: [&str; 5] = ["Args", "Command", "Test", "Cmd", "Entrypoint"];

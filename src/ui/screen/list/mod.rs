@@ -95,6 +95,8 @@ pub(crate) struct List<K: ListKind> {
     pub table: Table<K::Row>,
     /// The model version and the time of the last rebuild.
     last_build: Option<(u64, Timestamp)>,
+    /// The number of lines below the table.
+    note_count: usize,
 }
 
 impl<K: ListKind> Default for List<K> {
@@ -102,12 +104,13 @@ impl<K: ListKind> Default for List<K> {
         let mut table = Table::with_sorting(Sorting::By(K::titles));
         table.can_be_marked = true;
         table.sort = K::INITIAL_SORT;
-        Self { table, last_build: None }
+        Self { table, last_build: None, note_count: 0 }
     }
 }
 
 impl<K: ListKind> Screen for List<K> {
     fn refresh(&mut self, cx: Cx<'_>) {
+        self.note_count = K::notes(cx.cluster).len();
         let model = &cx.cluster.model;
         let now = cx.cluster.now();
         let version = model.cache_key(K::SOURCE_KINDS);
@@ -166,6 +169,11 @@ impl<K: ListKind> Screen for List<K> {
             );
         }
         draw_rows_with_usage(cx, frame, inner, (table, K::COLUMNS), Some);
+    }
+
+    fn content_height(&self) -> usize {
+        // The notes get at most half of the pane.
+        self.table.rows().len().max(self.note_count) + self.note_count
     }
 
     fn footer(&self) -> Option<&'static [(ActionKind, &'static str)]> {

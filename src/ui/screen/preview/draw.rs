@@ -14,7 +14,10 @@ use crate::{
     app::cluster::Cluster,
     chrome::{draw_border, pane::dim, paused_badge},
     input::actions::ActionKind,
-    popup::{behavior::draw_lines, pages::describe::brief},
+    popup::{
+        behavior::draw_lines,
+        pages::describe::{brief, summary},
+    },
     screen::logs,
     widget::text,
 };
@@ -46,6 +49,11 @@ impl Preview {
         let body = inner.inner(margin);
         let width = body.width.into();
         let mut status = match (self.tab(), self.service(cluster)) {
+            (Tab::Summary, _) => {
+                let content = self.config.as_ref().map(|config| &config.content);
+                let lines = summary::lines(cluster, &self.subjects, content, width);
+                self.draw_text(cluster, lines, frame, body)
+            }
             (Tab::Logs, _) | (_, None) => self.draw_log(cluster, frame, body),
             (Tab::Charts, Some(service)) => {
                 charts::draw(cluster, service, self.traffic.as_ref(), frame, inner)
@@ -54,7 +62,10 @@ impl Preview {
                 self.draw_text(cluster, self.errors.brief_lines(cluster, width), frame, body)
             }
             (Tab::Settings, Some(service)) => {
-                self.draw_text(cluster, brief::settings(cluster, service, width), frame, body)
+                let lines = brief::settings(cluster, service, width);
+                let mut status = self.draw_text(cluster, lines, frame, body);
+                status.extend(form_hint(cluster));
+                status
             }
             (Tab::Changes, Some(service)) => self.draw_text(
                 cluster,
@@ -63,7 +74,8 @@ impl Preview {
                 body,
             ),
         };
-        if self.is_paused {
+        // A summary stays current without reading anything.
+        if self.is_paused && self.tab() != Tab::Summary {
             let label =
                 if cluster.model.is_paused() { " PAUSED " } else { " PAUSED: press any key " };
             status = Line::styled(label, cluster.style(Slot::Banner));
@@ -97,7 +109,7 @@ impl Preview {
                     .max(MIN_NAME_WIDTH),
             )
         } else {
-            (" Log of ", usize::from(area.width) * 2 / 3)
+            (self.title_start(), usize::from(area.width) * 2 / 3)
         };
         let style = cluster.style(Slot::Title);
         let name = Span::styled(format!("{} ", name_within(name_width)), style);
@@ -117,6 +129,16 @@ impl Preview {
             tab_area
         }));
         title
+    }
+
+    /// Returns the words before the name in the title of a preview without tabs.
+    fn title_start(&self) -> &'static str {
+        match self.subjects.first() {
+            Some(Subject::Node(_)) => " Tasks on ",
+            Some(Subject::Container(..) | Subject::Config(_)) => " ",
+            _ if self.tab() == Tab::Summary => " Services that use ",
+            _ => " Log of ",
+        }
     }
 
     /// Draws the log, and returns a status that says what it leaves out.
@@ -164,6 +186,18 @@ impl Preview {
         );
         if hidden == 0 { Line::default() } else { Line::styled(status, cluster.style(Slot::Dim)) }
     }
+}
+
+/// Returns the key that opens the form, unless changes are disabled.
+fn form_hint(cluster: &Cluster) -> Vec<Span<'static>> {
+    if cluster.is_read_only() {
+        return Vec::new();
+    }
+    let key = format!(" {} ", cluster.key_hint(ActionKind::Form));
+    vec![
+        Span::styled(key, cluster.style(Slot::Key)),
+        Span::styled("change ", cluster.style(Slot::Dim)),
+    ]
 }
 
 /// Returns the texts before and after the name in a title such as `3 marked services (1 hidden)`.

@@ -32,7 +32,15 @@ impl Screens {
     pub fn previewed_list(&self) -> Option<View> {
         match self.view {
             View::Overview if !self.overview.zoomed => Some(View::Services),
-            View::Services | View::Tasks | View::Stacks => Some(self.view),
+            View::Services
+            | View::Tasks
+            | View::Stacks
+            | View::Nodes
+            | View::Networks
+            | View::Secrets
+            | View::Configs
+            | View::Volumes
+            | View::Containers => Some(self.view),
             _ => None,
         }
     }

@@ -1,9 +1,10 @@
-//! The preview, which shows the selected services, task or stacks below their list.
+//! The preview, which shows the selected objects below their list.
 //!
 //! The preview never has the focus, so all keys of the list keep working. It appears unasked, and
 //! therefore masks credentials and limits what it reads.
 
 pub(super) mod charts;
+mod config;
 mod draw;
 mod layout;
 mod log;
@@ -20,10 +21,13 @@ use skep_triage::{
     release::{has_recent_rollout, has_versions_to_compare},
 };
 
-use self::{log::PreviewLog, rollout::Rollout};
+use self::{config::PreviewedConfig, log::PreviewLog, rollout::Rollout};
 use crate::{
     app::cluster::Cluster,
-    popup::{pages::search::PageSearch, scroll::Scroll},
+    popup::{
+        pages::{describe::summary, search::PageSearch},
+        scroll::Scroll,
+    },
     screen::{errors::Errors, screen_state::services_in},
     table::rows::Navigable,
 };
@@ -39,6 +43,8 @@ pub(crate) enum Tab {
     Charts,
     Settings,
     Changes,
+    /// The only tab of an object that has no log.
+    Summary,
 }
 
 impl Tab {
@@ -51,6 +57,7 @@ impl Tab {
             Self::Charts => "Charts",
             Self::Settings => "Settings",
             Self::Changes => "Changes",
+            Self::Summary => "Summary",
         }
     }
 }
@@ -61,7 +68,7 @@ pub(crate) struct Preview {
     pub is_hidden: bool,
     /// Whether the preview covers its list. The navigation keys then scroll the preview.
     pub is_zoomed: bool,
-    /// The tab for services. Tasks and stacks have only a log.
+    /// The tab for services. Other objects have only a log or a summary.
     service_tab: Tab,
     /// The object under the cursor, or the marked objects.
     subjects: Vec<Subject>,
@@ -80,6 +87,7 @@ pub(crate) struct Preview {
     pub search: PageSearch,
     log: Option<PreviewLog>,
     rollout: Option<Rollout>,
+    config: Option<PreviewedConfig>,
     errors: Errors,
     traffic: Option<SiteTraffic>,
     /// The service's stored specs, newest first.
@@ -98,7 +106,11 @@ impl Preview {
     }
 
     pub fn tab(&self) -> Tab {
-        if self.has_tabs() { self.service_tab } else { Tab::Logs }
+        match self.subjects.first() {
+            _ if self.has_tabs() => self.service_tab,
+            Some(subject) if summary::exists_for(subject) => Tab::Summary,
+            _ => Tab::Logs,
+        }
     }
 
     /// Moves by `delta` tabs, wrapping around.
@@ -198,6 +210,12 @@ impl Preview {
         if may_start {
             self.update_service(cluster);
         }
+        if let [Subject::Config(id)] = &self.subjects[..]
+            && may_start
+            && cluster.is_live()
+        {
+            self.config.get_or_insert_with(|| PreviewedConfig::read(id, cluster));
+        }
     }
 
     fn switch_to(&mut self, subjects: Vec<Subject>, cluster: &mut Cluster) {
@@ -213,6 +231,7 @@ impl Preview {
         self.is_zoomed &= subject.is_some() && !is_same_list;
         self.reset_position();
         self.errors.set_scope(Vec::from_iter(subject.and_then(Subject::service).cloned()));
+        self.config = None;
         self.traffic = None;
         self.specs = Vec::new();
         self.specs_request = None;
@@ -285,6 +304,11 @@ impl Preview {
                 if self.specs_request.is_some_and(|(own, _)| own == token) =>
             {
                 self.specs = history.map(|history| history.versions).unwrap_or_default();
+            }
+            Event::Raw(token, response)
+                if self.config.as_ref().is_some_and(|config| config.pending == Some(token)) =>
+            {
+                self.config.as_mut()?.accept(response);
             }
             other => return Some(other),
         }

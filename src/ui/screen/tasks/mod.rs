@@ -44,7 +44,7 @@ pub fn slot(task: &Task, store: &Store) -> Slot {
     }
 }
 
-fn glyph(task: &Task, store: &Store) -> &'static str {
+pub(crate) fn glyph(task: &Task, store: &Store) -> &'static str {
     match slot(task, store) {
         Slot::Ok => "·",
         Slot::Critical => "✗",
@@ -133,14 +133,16 @@ fn has_problem(service: &ServiceId, model: &Model) -> bool {
     model.service_severities.get(service).is_some_and(|severity| *severity > Severity::Advice)
 }
 
-/// Returns a cell with the state reported by the engine, or a warning if the task's node is down.
+/// Returns the state reported by the engine, or a warning if the task's node is down.
+pub(crate) fn state_label<'a>(task: &'a Task, store: &Store) -> &'a str {
+    let is_lost = task.state == TaskState::Running && !store.is_running(task);
+    if is_lost { filter::NODE_DOWN_LABEL } else { task.state.as_str() }
+}
+
 fn state_cell<'a>(task: &'a Task, model: &'a Model) -> Cell<'a> {
     let slot = slot(task, model.store());
-    if task.state == TaskState::Running && !model.store().is_running(task) {
-        return Cell::new(filter::NODE_DOWN_LABEL, slot);
-    }
     let slot = if slot == Slot::Ok { Slot::Text } else { slot };
-    Cell::new(task.state.as_str(), slot)
+    Cell::new(state_label(task, model.store()), slot)
 }
 
 fn older_task_cell(task: &Task) -> Cell<'static> {

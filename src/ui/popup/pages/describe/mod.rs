@@ -10,6 +10,7 @@ mod machine;
 pub(crate) mod node;
 pub(crate) mod objects;
 pub(crate) mod service;
+pub(crate) mod summary;
 pub(crate) mod task;
 mod usage;
 pub(crate) mod versions;

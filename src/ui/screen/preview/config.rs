@@ -1,0 +1,50 @@
+//! The content of the config that the preview shows.
+
+use base64::Engine as _;
+use serde_json::Value;
+use skep_action::spec::mask_file;
+use skep_cluster::ConfigId;
+use skep_session::{Command, RawKind, Token};
+
+use crate::{app::cluster::Cluster, popup::pages::describe::summary::ConfigContent};
+
+/// The size of the largest config that is read without being asked for.
+const MAX_BYTES: u64 = 64 << 10;
+/// A longer line is cut before it is masked, which bounds the time that masking takes.
+const MAX_LINE_CHARS: usize = 500;
+
+/// A config's content, which never changes and is therefore read once.
+pub(super) struct PreviewedConfig {
+    /// The token of the request, until its response has arrived.
+    pub pending: Option<Token>,
+    pub content: ConfigContent,
+}
+
+impl PreviewedConfig {
+    pub fn read(id: &ConfigId, cluster: &mut Cluster) -> Self {
+        let config = cluster.model.store().config(id.as_str());
+        if config.is_some_and(|config| config.size > MAX_BYTES) {
+            return Self { pending: None, content: Err("Too large for the preview.".into()) };
+        }
+
+        let token = cluster.new_token();
+        cluster.send_command(Command::Raw(token, RawKind::Config, id.to_string()));
+        Self { pending: Some(token), content: Err("loading…".into()) }
+    }
+
+    pub fn accept(&mut self, response: Result<Box<Value>, String>) {
+        self.pending = None;
+        self.content = response.and_then(|document| masked_lines(&document));
+    }
+}
+
+fn masked_lines(document: &Value) -> ConfigContent {
+    let encoded = document["Spec"]["Data"].as_str().unwrap_or_default();
+    let bytes = base64::engine::general_purpose::STANDARD.decode(encoded).ok();
+    let content = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
+    let content = content.ok_or("Binary content is not shown.")?;
+
+    let cut = |line: &str| String::from_iter(line.chars().take(MAX_LINE_CHARS));
+    let content = Vec::from_iter(content.lines().map(cut)).join("\n");
+    Ok(mask_file(&content.replace('\t', "    ")))
+}
