@@ -114,7 +114,7 @@ async fn exiting_the_ui_during_startup_terminates_the_shell() {
         let mut tui = Tui::start_with_env(100, 30, &args, &state_env(state.path()));
         tui.wait_for_text(LONG_TIMEOUT, "● live");
         tui.keys(&format!("4/\x15{TASK}\r"));
-        tui.wait_for_line(LONG_TIMEOUT, &["›", TASK]);
+        tui.wait_for_line(LONG_TIMEOUT, &["›", "edge_proxy", "mgr-1"]);
         tui.keys("!");
         wait("the shell is running", || engine.pid().is_some());
         match keys {
@@ -212,7 +212,7 @@ async fn ui_suspended_during_a_shell_resumes_in_that_shell() {
     let skep =
         child_of(i32::try_from(tui.pid()).unwrap()).expect("skep should be a child of the shell");
     tui.keys(&format!("4/\x15{TASK}\r"));
-    tui.wait_for_line(LONG_TIMEOUT, &["›", TASK]);
+    tui.wait_for_line(LONG_TIMEOUT, &["›", "edge_proxy", "mgr-1"]);
     tui.keys("!");
     tui.wait_for_text(LONG_TIMEOUT, "skep: shell in");
     tui.keys("\rPS1='in''side '\r");
@@ -429,7 +429,7 @@ async fn what_a_shell_wrote_is_not_written_over_afterwards() {
     let mut tui = Tui::start_with_env(100, 30, &["-H", &engine.host()], &state_env(state.path()));
     tui.wait_for_text(LONG_TIMEOUT, "● live");
     tui.keys(&format!("4/\x15{TASK}\r"));
-    tui.wait_for_line(LONG_TIMEOUT, &["›", TASK]);
+    tui.wait_for_line(LONG_TIMEOUT, &["›", "edge_proxy", "mgr-1"]);
     tui.keys("!");
     tui.wait_for_text(LONG_TIMEOUT, "skep: shell in");
     send_signal(tui.pid(), Signal::TERM);

@@ -42,7 +42,7 @@ async fn plan_is_discarded_when_the_endpoint_leads_to_another_swarm() {
     let mut live = HeadlessUi::open_endpoints(vec![(vec![Endpoint::Unix(socket)], false)]);
     live.wait_for("● live").await;
     live.keys("2/shop_web\rf").await;
-    live.wait_for("Plan: force update shop_web").await;
+    live.wait_for("Plan: restart shop_web").await;
     switch.send(replacement.socket().to_owned()).unwrap();
     live.wait_for("Now connected to a different Swarm").await;
     let text = live.text();

@@ -269,6 +269,6 @@ fn chosen_columns_are_shown_in_order_and_sort_by_label() {
         rows(&driver),
         ["NAME TEAM▴ REPLICAS", "db ant 1/1", "web mole 1/1", "api zebra 1/1"]
     );
-    driver.keys("4oO");
+    driver.keys("4ooO");
     assert_eq!(rows(&driver), ["TASK OWNER▾", "api.1 zebra", "web.1 mole", "db.1 ant"]);
 }

@@ -47,7 +47,7 @@ fn huge_fields_do_not_slow_down_any_view() {
         let mut response = document("shop_web", 2);
         response.name = text.as_str().into();
         driver.respond_with_documents(vec![response]);
-        assert!(driver.screen(80, 24).contains("Plan: force update"));
+        assert!(driver.screen(80, 24).contains("Plan: restart"));
         // Cover the message line too, since an engine can return a whole page as its error.
         driver.keys("<esc>:no ");
         driver.keys(&text[..20]);

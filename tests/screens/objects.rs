@@ -225,7 +225,7 @@ fn stack_drills_down_to_its_services_and_plans_cover_all_of_them() {
 
 #[test]
 fn zoom_and_history_keys_do_not_leave_views_that_lack_them() {
-    for keys in ["9H", "0", ":networks<enter>", ":volumes<enter>"] {
+    for keys in ["9H", "0", ":networks<enter>H", ":images<enter>"] {
         let mut driver = driver();
         driver.keys(keys);
         let before = driver.screen(120, 40).lines().nth(2).unwrap_or_default().to_owned();

@@ -27,7 +27,7 @@ fn with_plan() -> Driver {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("2/shop_api<enter>f");
     driver.respond_with_documents(vec![document("shop_api")]);
-    assert!(driver.screen(120, 40).contains("Plan: force update shop_api"));
+    assert!(driver.screen(120, 40).contains("Plan: restart shop_api"));
     driver.app.mark_drawn(driver.now);
     driver
 }

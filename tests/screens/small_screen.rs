@@ -95,14 +95,12 @@ fn changes_filter_hides_task_states() {
 }
 
 #[test]
-fn footer_shows_edit_shell_and_the_event_filter_where_they_apply() {
+fn footer_shows_the_daily_keys_where_they_apply() {
     let has_key = |keys: &str, key: char| {
         driver_after(keys).screen(80, 24).lines().last().unwrap().contains(&format!(" {key} "))
     };
-    assert!(has_key("2", 'e') && !has_key("3", 'e'));
-    assert!(
-        has_key("2/shop_db<enter>", '!') && has_key("2/shop_web<enter>", '!') && !has_key("3", '!')
-    );
+    assert!(['s', 'u', 'r', 'l'].into_iter().all(|key| has_key("2", key)) && !has_key("3", 's'));
+    assert!(has_key("4/shop_db<enter>", '!') && !has_key("3", '!'));
     assert!(has_key("5", 'V') && has_key("5VV", 'V') && !has_key("2", 'V'));
 }
 

@@ -468,7 +468,7 @@ fn problem_strip_and_its_key_work_on_a_details_page() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("2d");
     let screen = driver.screen(80, 24);
-    assert!(screen.lines().next().unwrap().contains("✗ shop_api's update is paused"), "{screen}");
+    assert!(screen.lines().nth(1).unwrap().contains("✗ shop_api's update is paused"), "{screen}");
     assert!(screen.contains("╭ service "), "{screen}");
     driver.keys("7");
     assert!(driver.screen(80, 24).contains("╭ Problems "));

@@ -61,7 +61,7 @@ pub fn apply_only_to_confirmed_target(lab: &Lab) {
     }
     tui.wait_for_text(SHORT_TIMEOUT, "docker service update --force seen");
     tui.keys("y");
-    tui.wait_for_line(LONG_TIMEOUT, &["✓", "force update seen"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["✓", "restart seen"]);
     assert_eq!(
         (force_update_count(lab, "marked"), force_update_count(lab, "seen")),
         ("0".into(), "1".into())
@@ -138,12 +138,12 @@ pub fn report_later_failures(lab: &Lab) {
     // A plan that is built before the task runs asks for confirmation again.
     tui.wait_for_line(SHORT_TIMEOUT, &["›", "late", "1/1"]);
     tui.keys("f");
-    tui.wait_for_text(SHORT_TIMEOUT, "Plan: force update late");
+    tui.wait_for_text(SHORT_TIMEOUT, "Plan: restart late");
     tui.keys("y");
-    tui.wait_for_line(LONG_TIMEOUT, &["✓", "force update late", "converged"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["✓", "restart late", "converged"]);
     tui.wait_for_text(LONG_TIMEOUT, "exit 3");
     tui.wait_until(SHORT_TIMEOUT, "the card no longer shows success", |s| {
-        s.lines().all(|line| !(line.contains("force update late") && line.contains('✓')))
+        s.lines().all(|line| !(line.contains("restart late") && line.contains('✓')))
     });
     tui.quit();
     remove(lab, "late");

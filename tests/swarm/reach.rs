@@ -562,7 +562,7 @@ pub fn fails_over_during_update(lab: &Lab) {
         tui.wait_for_text(SHORT_TIMEOUT, "writing to a file");
         tui.select_service("front");
         tui.keys("f");
-        tui.wait_for_text(SHORT_TIMEOUT, "Plan: force update");
+        tui.wait_for_text(SHORT_TIMEOUT, "Plan: restart");
         tui.keys("y");
         tui.wait_for_text(SHORT_TIMEOUT, "converging");
         let started_at = Instant::now();
@@ -656,7 +656,7 @@ pub fn reports_interrupted_writes(lab: &Lab) {
         let before = force_update_count().expect("failed to inspect the service");
         tui.select_service("web");
         tui.keys("f");
-        tui.wait_for_text(SHORT_TIMEOUT, "Plan: force update");
+        tui.wait_for_text(SHORT_TIMEOUT, "Plan: restart");
         let power_off = lab.power_off(victim);
         tui.keys("y");
         // Vary the delay so that the power-off ranges from before the request is sent to after it
@@ -664,7 +664,7 @@ pub fn reports_interrupted_writes(lab: &Lab) {
         std::thread::sleep(Duration::from_micros(3_000 * attempt));
         power_off();
         // Sometimes the manager is down before skep can connect for the write.
-        let rejected = "✗ force update web";
+        let rejected = "✗ restart web";
         let outcomes = ["converging", "verifying, ", "converged", "not applied", rejected];
         tui.wait_until(LONG_TIMEOUT, "skep connects to another manager", |s| {
             [witness, witness % 3 + 1].iter().any(|node| {

@@ -308,7 +308,9 @@ pub fn shell_from_tui(lab: &Lab) {
     tui.keys("4");
     tui.keys("/\x15shells.node1\r");
     tui.wait_until(SHORT_TIMEOUT, "the task is selected", |screen| {
-        screen.lines().any(|line| line.contains('›') && line.contains("shells.node1"))
+        screen
+            .lines()
+            .any(|line| line.contains('›') && line.contains("shells") && line.contains("node1"))
     });
     tui.keys("!");
     tui.wait_until(SHORT_TIMEOUT, "a prompt", |screen| screen.trim_end().ends_with('#'));
@@ -371,7 +373,7 @@ pub fn shell_from_tui(lab: &Lab) {
     let mut tui = Tui::start(100, 30, &["-H", &lab.endpoint(1), "--read-only"]);
     tui.wait_for_text(SHORT_TIMEOUT, "● live");
     tui.keys("4/\x15shells.node1\r");
-    tui.wait_for_line(LONG_TIMEOUT, &["›", "shells.node1"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["›", "shells", "node1"]);
     tui.keys("!");
     tui.wait_for_text(SHORT_TIMEOUT, "Read-only: changes are disabled");
     tui.quit();

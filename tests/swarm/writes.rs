@@ -138,7 +138,7 @@ pub fn forces_update(lab: &Lab) {
     tui.show_plan_details();
     tui.wait_for_text(SHORT_TIMEOUT, "running tasks are replaced");
     tui.keys("y");
-    tui.wait_for_line(LONG_TIMEOUT, &["✓", "force update web", "converged"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["✓", "restart web", "converged"]);
     let after: u32 = lab
         .inspect("web", "{{.Spec.TaskTemplate.ForceUpdate}}")
         .parse()
@@ -343,9 +343,9 @@ pub fn handles_global_services_and_jobs(lab: &Lab) {
     tui.keys("s");
     tui.wait_for_text(SHORT_TIMEOUT, "scale can only be used with replicated");
     tui.keys("f");
-    tui.wait_for_text(SHORT_TIMEOUT, "Plan: force update everywhere");
+    tui.wait_for_text(SHORT_TIMEOUT, "Plan: restart everywhere");
     tui.keys("y");
-    tui.wait_for_line(LONG_TIMEOUT, &["✓", "force update everywhere", "converged"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["✓", "restart everywhere", "converged"]);
     tui.quit();
     lab.docker(1, &["service", "rm", "everywhere", "once"]);
 }

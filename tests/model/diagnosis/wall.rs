@@ -82,7 +82,7 @@ fn problem_never_yields_a_healthy_banner_or_tile() {
             let buffer = terminal.draw(|frame| draw(&app, frame)).unwrap().buffer;
             let allowed = allowed(problem.severity);
             let context = format!("{rule} at {width}");
-            assert!(allowed.contains(&buffer[(2, 3)].bg), "{context}: {buffer:?}");
+            assert!(allowed.contains(&buffer[(1, 3)].bg), "{context}: {buffer:?}");
             let Some(name) = &name else { continue };
             let mut colors = tile_colors(buffer, name);
             if colors.is_empty() {
