@@ -12,7 +12,7 @@ const ASSIGNMENT: [char; 6] = [' ', '\t', '=', ':', '"', '\''];
 enum OpenSecret {
     /// A key or a certificate in PEM format.
     Pem,
-    /// A YAML block below a name with this indentation.
+    /// A block, a list or a value below a name with this indentation.
     Block(usize),
 }
 
@@ -28,24 +28,74 @@ pub fn mask_file(content: &str) -> Vec<String> {
                 open = open.filter(|_| !line.contains("-----END"));
                 continue;
             }
-            Some(OpenSecret::Block(outer)) if indent > outer || line.trim().is_empty() => continue,
+            Some(OpenSecret::Block(outer)) if continues_block(line, indent, outer) => continue,
             _ => open = None,
         }
 
+        if announces_secret(line) {
+            open = Some(OpenSecret::Block(indent));
+            lines.push(format!("{} {SECRET_PLACEHOLDER}", mask_within(line.trim_end())));
+            continue;
+        }
+
         let pem_start = line.find("-----BEGIN");
-        let Some(start) = pem_start.or_else(|| secret_start(line)) else {
+        let starts = [pem_start, secret_start(line), unnamed_secret_start(line)];
+        let Some(start) = starts.into_iter().flatten().min() else {
             lines.push(mask_within(line));
             continue;
         };
         let (visible, secret) = line.split_at(start);
         if pem_start.is_some() && !secret.contains("-----END") {
             open = Some(OpenSecret::Pem);
-        } else if matches!(secret.trim_end(), "|" | "|-" | "|+" | ">" | ">-" | ">+") {
-            open = Some(OpenSecret::Block(indent));
         }
         lines.push(mask_within(visible) + SECRET_PLACEHOLDER);
     }
     lines
+}
+
+/// Returns true if `line` ends after the name of a secret, whose value follows on other lines.
+fn announces_secret(line: &str) -> bool {
+    /// A value that only its name can mark as a secret.
+    const ANY_VALUE: &str = "value";
+
+    let start = line.trim_end_matches([' ', '|', '>', '+', '-', '[', '{']);
+    let Some(start) = start.strip_suffix([':', '=']) else { return false };
+    let name = start.trim_end_matches(ASSIGNMENT).rsplit(|c| !is_in_name(c)).next();
+    name.is_some_and(|name| !name.is_empty() && looks_secret(name, ANY_VALUE))
+}
+
+/// Returns true if `line` belongs to the value of a name that has the indentation `outer`.
+fn continues_block(line: &str, indent: usize, outer: usize) -> bool {
+    let text = line.trim();
+    // The items of a YAML list and a value in JSON don't have to be indented.
+    let is_bare_value = text.starts_with("- ") || text.starts_with('"') && !text.contains("\":");
+    text.is_empty() || indent > outer || indent == outer && is_bare_value
+}
+
+/// Returns the offset of a password that only its position marks, as in a list of accounts.
+fn unnamed_secret_start(line: &str) -> Option<usize> {
+    let text = line.trim_end();
+    let words = Vec::from_iter(text.split_whitespace());
+    let is_quoted = |word: &str| word.len() > 1 && word.starts_with('"') && word.ends_with('"');
+    match words[..] {
+        // `user:password`, and `host:port:database:user:password`, but not `host:port` or a URL.
+        [record] if record == text && !record.starts_with(['{', '<', '#']) => {
+            let (_, fields) = record.split_once(':')?;
+            let is_address = fields.starts_with("//") || fields.parse::<u16>().is_ok();
+            (!fields.is_empty() && !is_address).then(|| text.len() - fields.len())
+        }
+        // `"user" "password"`
+        [user, password, ..] if is_quoted(user) && password.starts_with('"') => {
+            Some(text.find(user)? + user.len() + 1).filter(|at| text.is_char_boundary(*at))
+        }
+        // An access control list, such as `user worker on >password`.
+        ["user", ..] => text.find(" >").map(|at| at + " >".len()),
+        _ => None,
+    }
+}
+
+fn is_in_name(c: char) -> bool {
+    c.is_alphanumeric() || matches!(c, '_' | '-' | '.')
 }
 
 /// Masks the secrets that can be recognized by their form, such as the password in a URL.
@@ -55,7 +105,6 @@ fn mask_within(line: &str) -> String {
 
 /// Returns the offset of the first value in `line` that follows the name of a secret.
 fn secret_start(line: &str) -> Option<usize> {
-    let is_in_name = |c: char| c.is_alphanumeric() || matches!(c, '_' | '-' | '.');
     let mut offset = 0;
     for piece in line.split_inclusive(|c| !is_in_name(c)) {
         let name = piece.trim_end_matches(|c| !is_in_name(c));
@@ -90,6 +139,13 @@ mod tests {
             "{\"user\": \"app\", \"api_key\": \"hunter2\"}",
             "<password>hunter2</password>",
             "db_pass hunter2;",
+            "user worker on >hunter2 ~* +@all",
+            "{\n  \"token\":\n  \"hunter2\",\n  \"port\": 80\n}",
+            "api_keys:\n- hunter2\n- hunter2",
+            "\"passwords\": [\n  \"hunter2\"\n]",
+            "pg:5432:shop:shop:hunter2",
+            "\"shop\" \"hunter2\"",
+            "carol:hunter2",
             "proxy_pass http://app:hunter2@api:8080;",
             "url: postgres://app:hunter2@db/shop",
             "proxy_set_header Authorization \"Bearer hunter2\";",
@@ -106,6 +162,8 @@ mod tests {
     fn ordinary_settings_stay_readable() {
         let content = "server {\n  listen 80;\n  proxy_pass http://api:8080;\n}\nmaxmemory 2gb";
         assert_eq!(mask_file(content).join("\n"), content);
-        assert_eq!(mask_file("token: |\n  a\nport: 80"), ["token: <hidden>", "port: 80"]);
+        let content = "global:\n  targets:\n  - api:8080\ndb:5432\nhttp://api/health";
+        assert_eq!(mask_file(content).join("\n"), content);
+        assert_eq!(mask_file("token: |\n  a\nport: 80"), ["token: | <hidden>", "port: 80"]);
     }
 }

@@ -207,7 +207,10 @@ impl PageBuilder<'_> {
     }
 
     fn masked_content(&mut self, content: &ConfigContent) {
-        self.lines.push(Line::styled("Content", self.cluster.style(Slot::Title)));
+        self.lines.push(Line::from(vec![
+            Span::styled("Content", self.cluster.style(Slot::Title)),
+            Span::styled(" (only recognized secrets are masked)", self.cluster.style(Slot::Dim)),
+        ]));
         match content {
             Err(reason) => self.note(&text::clean(reason)),
             Ok(lines) => {
