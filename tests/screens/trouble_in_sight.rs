@@ -55,6 +55,18 @@ fn service_that_fails_on_the_screen_stays_there_even_if_others_failed_before() {
 }
 
 #[test]
+fn healthy_updates_do_not_displace_pinned_failures() {
+    let mut c = services(&[1, 2]);
+    let mut driver = open(&c, "2G");
+    listed(&driver);
+
+    let updating = services(&[]).update(UpdateState::Updating, "").last().update.clone();
+    c.services[25..29].iter_mut().for_each(|service| service.update.clone_from(&updating));
+    change_to(&mut driver, &c, 2);
+    assert_eq!(listed(&driver).0[..2], ["app-01", "app-02"]);
+}
+
+#[test]
 fn pinned_rows_never_cover_the_cursor() {
     let mut driver = open(&services(&[1, 2, 3]), "2G");
     for number in (1..=30).rev() {

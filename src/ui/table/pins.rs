@@ -60,11 +60,12 @@ impl<Id: Eq> Pins<Id> {
         for ((row, status), id) in notable.iter().zip(&ids) {
             let recency = self.changed_in_sight.iter().position(|changed| changed == id);
             if recency.is_some() || *status == Status::Failing {
-                claims.push((recency.unwrap_or(usize::MAX), *row));
+                // A healthy rollout must not displace a failure.
+                claims.push((*status != Status::Failing, recency.unwrap_or(usize::MAX), *row));
             }
         }
         claims.sort_unstable();
-        claims.into_iter().map(|(_, row)| row).collect()
+        claims.into_iter().map(|(_, _, row)| row).collect()
     }
 
     /// Records the healthy rows that a frame shows.

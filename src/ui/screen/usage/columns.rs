@@ -195,5 +195,8 @@ pub(crate) fn draw_notice(
     let label = format!(" {} ", notice.fit(width));
     let area = Rect { y: inner.bottom(), height: 1, ..inner }.intersection(frame.area());
     let area = Rect { width: area.width.min(text::width(&label) as u16), ..area };
-    frame.render_widget(Line::styled(label, cluster.style(notice.slot)), area);
+    // The count of the rows in trouble has the same place, and matters more.
+    if chrome::pane::is_blank_border(frame.buffer_mut(), area) {
+        frame.render_widget(Line::styled(label, cluster.style(notice.slot)), area);
+    }
 }
