@@ -268,18 +268,20 @@ fn draw_last_hour(cluster: &Cluster, label_width: u16, area: Rect, buf: &mut Buf
     if !site_outages.is_empty() {
         parts.push(format!("✗ {}", pluralize(site_outages.len(), "site outage", "site outages")));
     }
+    let legend = draw_log_age(cluster, legend, buf);
     if let Some(change) = latest_change(store, changes.first().copied(), from) {
         // A removal, for example, leaves no trace if no skep was watching.
         let may_be_superseded = gaps.iter().any(|gap| gap.to > change.at);
+        // A long prefix would leave no room for the service and its change.
+        let name_width = usize::from(legend.width / 2);
         let qualifier = if may_be_superseded { "last seen " } else { "" };
         parts.push(format!(
             "▲ {qualifier}{} ago: {} {}",
             text::format_age(change.at.age(now)),
-            change.service,
+            cluster.model.names.title(&text::clean(&change.service), name_width),
             without_variable_values(&change.description)
         ));
     }
-    let legend = draw_log_age(cluster, legend, buf);
     let summary =
         cluster.model.names.fit_message(&text::clean(&parts.join("  ")), legend.width.into());
     // Cutting between words would drop a long name altogether.
@@ -301,7 +303,7 @@ fn draw_log_age(cluster: &Cluster, area: Rect, buf: &mut Buffer) -> Rect {
     // Whole minutes keep an idle wall from being redrawn every second.
     let mut text = format!("logs <{}m old", coverage.max_age.as_secs() / 60 + 1);
     if coverage.unread > 0 {
-        text += &format!(", {} unread", coverage.unread);
+        text += &format!(", {} not read", coverage.unread);
     }
 
     let width = Constraint::Length(text::width(&text) as u16);

@@ -336,9 +336,8 @@ impl Grid<'_> {
         let width = usize::from(inner.width);
         if area.height < TALL {
             let caption = tile.caption(glyph, width.saturating_sub(text::width(name) + 1));
-            // Without a fill, a caption at the right edge is closest to the next tile's name.
-            let has_fill = fill.bg.is_some() || fill.add_modifier.contains(Modifier::REVERSED);
-            if !has_fill {
+            // Without color, a caption at the right edge is closest to the next tile's name.
+            if fill.bg.is_none() {
                 let spans = [Span::styled(name, bold), Span::raw(" "), Span::raw(caption)];
                 return Line::from_iter(spans).render(inner, buf);
             }
