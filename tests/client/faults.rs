@@ -177,9 +177,11 @@ async fn two_swarms_at_one_address_are_detected_and_not_evaluated() {
     let first = first.socket().to_owned();
     let second = second.socket().to_owned();
     let mut turn = 0;
-    proxy.handler(move |_| {
-        turn += 1;
-        ProxyAction::Forward(if turn % 2 == 0 { first.clone() } else { second.clone() })
+    proxy.handler(move |line| {
+        // If all requests took turns, one Swarm could get all that matter by chance.
+        turn += usize::from(line.contains("/info"));
+        let is_second = line.contains("/tasks") || line.contains("/info") && turn % 2 == 1;
+        ProxyAction::Forward(if is_second { second.clone() } else { first.clone() })
     });
     let expected = "this address leads to two different Swarms";
     let (code, out, err) = skep(&["-H", &proxy.endpoint().to_string(), "check"]).await;
