@@ -326,7 +326,18 @@ fn shows_plan(screen: &str, is_revised: bool) -> bool {
 fn confirm_in_ui(ui: &mut Tui, is_revised: bool) {
     let started_at = Instant::now();
     if let Some(name) = name_to_type(&ui.screen()) {
-        return ui.keys(&format!("{name}\r"));
+        // If the UI replaces the plan just now, the name must not confirm the new one.
+        let is_typed = |screen: &str| {
+            screen.rsplit_once("\" to confirm").is_some_and(|(_, input)| input.contains(&name))
+        };
+        ui.keys(&name);
+        ui.wait_until(LONG_TIMEOUT, "the name is typed", |screen| {
+            is_typed(screen) || !shows_plan(screen, is_revised)
+        });
+        if shows_plan(&ui.screen(), is_revised) {
+            ui.keys("\r");
+        }
+        return;
     }
     while shows_plan(&ui.screen(), is_revised) {
         assert!(started_at.elapsed() < LONG_TIMEOUT, "still open:\n{}", ui.screen());
