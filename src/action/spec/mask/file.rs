@@ -7,6 +7,9 @@ use super::mask_text;
 /// The characters between a setting's name and its value, in the common formats.
 const ASSIGNMENT: [char; 6] = [' ', '\t', '=', ':', '"', '\''];
 
+/// The characters that can end a line whose value follows below it.
+const BLOCK_START: [char; 7] = [' ', '|', '>', '+', '-', '[', '{'];
+
 /// A secret that continues on the following lines.
 #[derive(Clone, Copy)]
 enum OpenSecret {
@@ -34,7 +37,8 @@ pub fn mask_file(content: &str) -> Vec<String> {
 
         if announces_secret(line) {
             open = Some(OpenSecret::Block(indent));
-            lines.push(format!("{} {SECRET_PLACEHOLDER}", mask_within(line.trim_end())));
+            let name = mask_within(line.trim_end_matches(BLOCK_START));
+            lines.push(format!("{name} {SECRET_PLACEHOLDER}"));
             continue;
         }
 
@@ -58,7 +62,7 @@ fn announces_secret(line: &str) -> bool {
     /// A value that only its name can mark as a secret.
     const ANY_VALUE: &str = "value";
 
-    let start = line.trim_end_matches([' ', '|', '>', '+', '-', '[', '{']);
+    let start = line.trim_end_matches(BLOCK_START);
     let Some(start) = start.strip_suffix([':', '=']) else { return false };
     let name = start.trim_end_matches(ASSIGNMENT).rsplit(|c| !is_in_name(c)).next();
     name.is_some_and(|name| !name.is_empty() && looks_secret(name, ANY_VALUE))
@@ -164,6 +168,6 @@ mod tests {
         assert_eq!(mask_file(content).join("\n"), content);
         let content = "global:\n  targets:\n  - api:8080\ndb:5432\nhttp://api/health";
         assert_eq!(mask_file(content).join("\n"), content);
-        assert_eq!(mask_file("token: |\n  a\nport: 80"), ["token: | <hidden>", "port: 80"]);
+        assert_eq!(mask_file("token: |\n  a\nport: 80"), ["token: <hidden>", "port: 80"]);
     }
 }
