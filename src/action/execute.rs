@@ -240,8 +240,8 @@ impl Executor {
         }
         let mut version = step.version;
         // A service's version also changes when the engine merely records update progress. The spec
-        // is then still the one that the user reviewed, so the write is retried with the new
-        // version.
+        // is then still the one that the user reviewed, so the write is retried with
+        // the new version.
         for _ in 0..5 {
             match self.write(step, version).await {
                 Ok(warnings) => return self.verify_accepted(step, version, warnings).await,
@@ -472,8 +472,8 @@ impl Executor {
         }
     }
 
-    /// Returns true if `current` contains the planned change, and if so adds its spec to the
-    /// history.
+    /// Returns true if `current` contains the planned change, and if so adds its spec
+    /// to the history.
     fn confirms(&self, step: &Step, sent_version: u64, current: &Document) -> bool {
         let applied = is_applied(step, sent_version, current);
         if applied {
@@ -490,8 +490,8 @@ impl Executor {
     }
 }
 
-/// Returns true if `current` is newer than the version `sent_version` and contains the planned
-/// change.
+/// Returns true if `current` is newer than the version `sent_version` and contains
+/// the planned change.
 fn is_applied(step: &Step, sent_version: u64, current: &Document) -> bool {
     !step.after.is_null()
         && current.version > sent_version

@@ -13,8 +13,8 @@ use crate::spec::{StackObject, mask_document, to_yaml};
 const ATTRIBUTION_CAVEAT: &str = "by this write or a later one";
 
 impl Executor {
-    /// Determines the outcome of the unresolved audit lines in `unresolved` by reading their
-    /// objects.
+    /// Determines the outcome of the unresolved audit lines in `unresolved` by
+    /// reading their objects.
     ///
     /// Appends each outcome to the audit log and returns a message for it. Lines whose objects
     /// can't be read remain unresolved.
@@ -86,8 +86,8 @@ fn infer_outcome(line: &Value, target: &Target, found: &ReadBack) -> Option<(Aud
     })
 }
 
-/// Returns true if the spec contains every line that the write's diff adds and none that it
-/// removes.
+/// Returns true if the spec contains every line that the write's diff adds and none
+/// that it removes.
 fn matches_plan(line: &Value, current: &Document) -> bool {
     let mut spec = current.spec.clone();
     mask_document(&mut spec);

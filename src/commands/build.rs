@@ -8,8 +8,8 @@ fn main() {
     println!("cargo:rerun-if-changed=build.rs");
     println!("cargo:rerun-if-env-changed=SOURCE_DATE_EPOCH");
     let version = env::var("CARGO_PKG_VERSION").unwrap_or_default();
-    // Debug builds omit the commit, because embedding it would rebuild the crate after every
-    // commit.
+    // Debug builds omit the commit, because embedding it would rebuild the crate
+    // after every commit.
     let is_release = env::var("PROFILE").is_ok_and(|profile| profile == "release");
     let details: Vec<String> =
         is_release.then(commit).flatten().into_iter().chain(build_date()).collect();

@@ -1,5 +1,5 @@
-//! `skep config create` and `skep config rotate`, and the path and the example of skep's own config
-//! file.
+//! `skep config create` and `skep config rotate`, and the path and the example of skep's
+//! own config file.
 
 use anyhow::{Context, Result};
 use skep_action::plan::ContentKind;

@@ -382,8 +382,8 @@ fn demo_cluster(demo: &skep_demo::Demo) -> ClusterTarget {
     cluster
 }
 
-/// Parses the value of `flag`. If its meaning depends on the time zone or the date, prints that
-/// meaning.
+/// Parses the value of `flag`. If its meaning depends on the time zone or the date,
+/// prints that meaning.
 fn parse_time(flag: &str, text: &str) -> Result<Since> {
     let zone = skep_cluster::display_zone();
     let since = Since::parse(text, shared::read_swarms::now(), &zone)
@@ -399,8 +399,8 @@ fn parse_time(flag: &str, text: &str) -> Result<Since> {
     Ok(since)
 }
 
-/// Returns true if `SKEP_READ_ONLY` is set. An unexpected value counts as set, which is the safe
-/// side.
+/// Returns true if `SKEP_READ_ONLY` is set.
+/// An unexpected value counts as set, which is the safe side.
 fn is_read_only_by_environment() -> bool {
     let value = std::env::var_os("SKEP_READ_ONLY").unwrap_or_default();
     !["", "0", "false", "no", "off"].iter().any(|off| value.eq_ignore_ascii_case(off))

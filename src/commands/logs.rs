@@ -201,8 +201,8 @@ impl LogPrinter {
         self.active_tasks = tasks.into_iter().map(|task| (task, start)).collect();
     }
 
-    /// Stops waiting for the followed tasks that have sent all their lines from before
-    /// `started_at`.
+    /// Stops waiting for the followed tasks that have sent all their lines
+    /// from before `started_at`.
     fn release_live_tasks(&mut self, started_at: Timestamp, now: Instant) {
         self.active_tasks.retain(|_, task| {
             task.position < started_at.nanos() && now < task.updated_at + BACKLOG_SILENCE
@@ -214,8 +214,8 @@ impl LogPrinter {
         self.active_tasks.remove(task);
     }
 
-    /// Prints the buffered lines whose order is final, because no task can still send an earlier
-    /// line.
+    /// Prints the buffered lines whose order is final, because no task can still send
+    /// an earlier line.
     fn print_settled(&mut self, out: &mut impl Write) -> io::Result<()> {
         // Once every task has finished, all lines are final.
         let cutoff = self.active_tasks.values().map(|task| task.position).min();

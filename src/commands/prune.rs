@@ -116,8 +116,8 @@ pub async fn apply(
     progress
 }
 
-/// Returns the plan as JSON, with the results if it was applied. Fields may be added but never
-/// renamed.
+/// Returns the plan as JSON, with the results if it was applied.
+/// Fields may be added but never renamed.
 fn to_json(plan: &CleanupPlan, progress: Option<&CleanupProgress>) -> Value {
     let mut removals = Vec::new();
     let mut build_cache = Vec::new();

@@ -246,8 +246,8 @@ pub(super) async fn run(
     let managers = Vec::from_iter(sessions.iter().flat_map(|session| session.managers.clone()));
     let (logins, all_failed) = try_logins(&managers).await;
     prompt(logins).await;
-    // If every login failed, wait for the sessions to report why, so that skep exits with the
-    // error.
+    // If every login failed, wait for the sessions to report why, so that skep exits
+    // with the error.
     let startup_timeout = if all_failed { LOGIN_TIMEOUT } else { FIRST_RESPONSE_TIMEOUT };
     let mut sessions = Sessions::start(sessions, deferred);
     // Query the terminal's background color while waiting for the engines. The terminal is in raw

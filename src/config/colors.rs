@@ -23,8 +23,8 @@ impl ColorDepth {
         if std::env::var_os("NO_COLOR").is_some_and(|v| !v.is_empty()) {
             return Self::Mono;
         }
-        // GNU screen inherits `COLORTERM`, but misreads 24-bit colors. tmux may use the same
-        // `TERM`.
+        // GNU screen inherits `COLORTERM`, but misreads 24-bit colors. tmux may use
+        // the same `TERM`.
         let has_screen_term = std::env::var("TERM").is_ok_and(|term| term.starts_with("screen"));
         let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
         let is_gnu_screen = is_set("STY") || has_screen_term && !is_set("TMUX");

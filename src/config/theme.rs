@@ -431,8 +431,8 @@ mod tests {
                 let on_screen = contrast(file.paint[&slot].fg.unwrap(), file.background);
                 assert!(on_screen >= plain, "{name} {slot:?}: {on_screen:.2}");
             }
-            // The cursor replaces the colors of its row, and may take that of a warning or an
-            // error.
+            // The cursor replaces the colors of its row, and may take that of a warning
+            // or an error.
             let cursor = &file.paint[&Slot::Selected];
             let status_colors = [Slot::Warn, Slot::Critical].map(|slot| file.paint[&slot].fg);
             for bar in status_colors.into_iter().chain([cursor.bg]).map(Option::unwrap) {

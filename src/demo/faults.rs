@@ -38,8 +38,8 @@ pub struct Faults {
     pub wrong_cluster: bool,
     /// List requests never get a response.
     pub silent: bool,
-    /// Requests that get no response, as pairs of a first path segment and a time range since
-    /// `started`.
+    /// Requests that get no response, as pairs of a first path segment and a time
+    /// range since `started`.
     pub silent_on: Vec<(String, Range<Duration>)>,
     /// When the embedded Swarm started.
     pub started: Option<Instant>,

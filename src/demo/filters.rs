@@ -1,5 +1,5 @@
-//! Parses the `filters` query parameter of list requests: `{"service":["web"]}`, or the older
-//! `{"service":{"web":true}}`.
+//! Parses the `filters` query parameter of list requests: `{"service":["web"]}`, or
+//! the older `{"service":{"web":true}}`.
 
 use std::collections::HashMap;
 

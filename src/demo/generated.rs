@@ -9,8 +9,8 @@ use super::{
     story::{DAY, DEFAULT_PARAMS, ServiceParams, spec},
 };
 
-/// Generates a Swarm of the given size. Tasks are spread unevenly across services, as in real
-/// clusters.
+/// Generates a Swarm of the given size. Tasks are spread unevenly across services, as
+/// in real clusters.
 pub(super) fn generate_swarm(sim: &mut Sim, size: Size) {
     let managers = match size.nodes {
         0..=2 => 1,

@@ -52,8 +52,8 @@ pub(super) struct SimService {
     pub previous: Option<Value>,
     pub update_status: Option<Value>,
     pub update: Option<Update>,
-    /// The serialized task template. It is copied into task lists and compared to find outdated
-    /// tasks.
+    /// The serialized task template. It is copied into task lists and compared to
+    /// find outdated tasks.
     pub template: Arc<str>,
     /// The service's virtual IPs as (network ID, address) pairs.
     pub vips: Vec<(String, String)>,

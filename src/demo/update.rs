@@ -1,5 +1,5 @@
-//! The state of a rolling update. It is separate from `updater` to avoid an import cycle with
-//! `sim`.
+//! The state of a rolling update. It is separate from `updater` to avoid an import
+//! cycle with `sim`.
 
 use super::sim::Nanos;
 

@@ -91,8 +91,8 @@ impl Sim {
                 && without_placement(&task.template) == without_placement(&service.template)
     }
 
-    /// Removes slots that have an up-to-date task from the update's queue, and stops their other
-    /// tasks.
+    /// Removes slots that have an up-to-date task from the update's queue, and stops
+    /// their other tasks.
     fn skip_up_to_date_slots(&mut self, id: &str) {
         let Some(mut update) = self.services.get_mut(id).and_then(|s| s.update.take()) else {
             return;

@@ -92,8 +92,8 @@ impl Engine {
     }
 }
 
-/// Finds a container's name in a verbose network inspection: by ID if it is local, and otherwise by
-/// address.
+/// Finds a container's name in a verbose network inspection: by ID if it is local, and
+/// otherwise by address.
 fn container_name<'a>(network: &'a Value, id: &str, attachment: &Value) -> Option<&'a str> {
     network["Containers"][id]["Name"].as_str().or_else(|| {
         let (address, _) = attachment["Addresses"][0].as_str()?.split_once('/')?;

@@ -249,8 +249,8 @@ impl EngineError {
         matches!(self, Self::NotFound { message } if message.contains(&format!(" {id}")))
     }
 
-    /// Returns true if the engine reported that a container or exec instance does not exist (moby
-    /// `daemon/errors.go`).
+    /// Returns true if the engine reported that a container or exec instance does not
+    /// exist (moby `daemon/errors.go`).
     pub fn is_container_not_found(&self) -> bool {
         let patterns = ["No such container", "No such exec instance"];
         matches!(self, Self::NotFound { message } if patterns.iter().any(|patterns| message.contains(patterns)))

@@ -32,8 +32,8 @@ impl Image {
         self.names.first().cloned().unwrap_or_else(|| id.chars().take(12).collect())
     }
 
-    /// Returns true if `name` is the image's ID or one of its names. The `:latest` tag may be
-    /// omitted.
+    /// Returns true if `name` is the image's ID or one of its names.
+    /// The `:latest` tag may be omitted.
     pub fn has_name(&self, name: &str) -> bool {
         let latest = format!("{name}:latest");
         self.label() == name

@@ -65,8 +65,8 @@ trait ReadElement: FnMut(&str) -> Result<usize, serde_json::Error> {}
 impl<F: FnMut(&str) -> Result<usize, serde_json::Error>> ReadElement for F {}
 
 impl ArrayParser {
-    /// Consumes `bytes` and calls `read` at the start of each object. `read` returns the object's
-    /// length.
+    /// Consumes `bytes` and calls `read` at the start of each object. `read` returns
+    /// the object's length.
     ///
     /// Elements that are malformed or are not objects are skipped and counted in
     /// [`ArrayParser::decode_errors`]. Invalid UTF-8 is replaced with U+FFFD.
@@ -83,8 +83,8 @@ impl ArrayParser {
         self.parse_chunk(rest, &mut read)
     }
 
-    /// Extends the buffered element and parses it if `bytes` completes it. Returns the remaining
-    /// bytes.
+    /// Extends the buffered element and parses it if `bytes` completes it.
+    /// Returns the remaining bytes.
     fn complete_partial<'b>(
         &mut self,
         bytes: &'b [u8],

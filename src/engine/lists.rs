@@ -1,5 +1,5 @@
-//! List and inspect requests. Task lists are decoded as they stream in, and all others are
-//! buffered.
+//! List and inspect requests. Task lists are decoded as they stream in, and all
+//! others are buffered.
 
 use std::{
     sync::Arc,
@@ -219,8 +219,8 @@ impl Engine {
         self.list(&path, LIST_TIMEOUT, Limits::BUFFERED).await?.read_body().await
     }
 
-    /// Sends a GET request. If the response is slow, checks `/info` for a cause such as lost
-    /// quorum.
+    /// Sends a GET request. If the response is slow, checks `/info` for a cause such
+    /// as lost quorum.
     async fn list(&self, path: &str, timeout: Duration, limits: Limits) -> Result<EngineResponse> {
         let list = self.get(path, timeout, limits);
         tokio::pin!(list);
@@ -228,8 +228,8 @@ impl Engine {
             if let Ok(response) = tokio::time::timeout(QUORUM_CHECK_DELAY, &mut list).await {
                 return self.verify_quorum_error(path, response).await;
             }
-            // Keep checking, because a manager takes a few seconds to notice that the leader is
-            // gone.
+            // Keep checking, because a manager takes a few seconds to notice that the
+            // leader is gone.
             let quorum_check = self.diagnose_stall();
             tokio::pin!(quorum_check);
             tokio::select! {

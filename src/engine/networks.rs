@@ -14,8 +14,8 @@ use super::{client::Engine, error::Result, gate::Limits, lists::percent_encode};
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Engine {
-    /// Looks up a network that is missing from the network list. Returns `None` if it does not
-    /// exist.
+    /// Looks up a network that is missing from the network list.
+    /// Returns `None` if it does not exist.
     ///
     /// Services can attach to node-local networks, which the engine does not list.
     ///

@@ -12,8 +12,8 @@ use super::{decode_error::DecodeError, json_array::DecodeErrors, wire::TaskReade
 
 /// Batches smaller than this are decoded on a single thread.
 const MIN_PARALLEL_BYTES: usize = 256 << 10;
-/// The bytes between two tasks in the engine's JSON. Within a task, they occur only between
-/// volumes.
+/// The bytes between two tasks in the engine's JSON.
+/// Within a task, they occur only between volumes.
 const TASK_SEPARATOR: &[u8] = br#"},{"ID":""#;
 
 /// A pair of readers that decode one task list in parallel.

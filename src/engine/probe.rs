@@ -300,8 +300,8 @@ impl Engine {
     }
 }
 
-/// Returns the remote clock's offset, assuming that it was read half a round trip after the
-/// request.
+/// Returns the remote clock's offset, assuming that it was read half a round trip
+/// after the request.
 fn clock_offset(remote_time: Timestamp, requested_at: Timestamp, round_trip: Duration) -> i64 {
     requested_at.saturating_add(round_trip / 2).nanos_until(remote_time)
 }

@@ -21,8 +21,8 @@ impl Engine {
     ///
     /// # Errors
     /// Returns [`super::EngineError::OutOfSequence`] if the service has changed since `version`.
-    /// See [`super::EngineError::is_outcome_unknown`] for the errors that leave the outcome
-    /// unknown.
+    /// See [`super::EngineError::is_outcome_unknown`] for the errors that leave
+    /// the outcome unknown.
     pub async fn update_service(
         &self,
         id: &ServiceId,

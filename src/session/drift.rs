@@ -153,8 +153,8 @@ impl SpecHistorySource for SwarmSpecs<'_> {
     }
 }
 
-/// Identifies the inputs of a comparison: the change count and the time that specs were last
-/// stored.
+/// Identifies the inputs of a comparison: the change count and the time that specs
+/// were last stored.
 type Stamp = (u64, Option<SystemTime>);
 /// Identifies the state of a stack: each service's version and when its specs were last stored.
 type StackStamp = Vec<(ServiceId, u64, Option<SystemTime>)>;

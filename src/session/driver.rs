@@ -14,8 +14,8 @@ use super::{Command, Token};
 
 /// A tracker that advances whenever the cluster's state changes.
 pub trait Driver {
-    /// Updates the tracker, and returns the request that is due. `store` is `None` while
-    /// disconnected.
+    /// Updates the tracker, and returns the request that is due. `store` is
+    /// `None` while disconnected.
     fn advance(&mut self, store: Option<&Store>, now: Timestamp) -> Option<Command>;
 
     /// Returns the services whose tasks the session must keep up to date.

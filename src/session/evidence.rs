@@ -301,8 +301,8 @@ async fn liveness(host: Connector, node: &NodeId, deadline: Instant) -> Result<L
     match timeout_at(deadline, host.shell("true")).await {
         Ok(Some(Ok(_))) => {}
         Ok(Some(Err(error))) if error.needs_prompt() => {
-            // A rejected login is rarely repeated, and an old one doesn't prove that the host is
-            // up.
+            // A rejected login is rarely repeated, and an old one doesn't prove that the
+            // host is up.
             let is_recent = error.at.elapsed() < LOST_HOST_TIMEOUT;
             return if is_recent { Ok(Liveness::HostResponds) } else { Err(error.to_string()) };
         }

@@ -1,5 +1,5 @@
-//! Runs one actor per cluster. The actor watches the Swarm, feeds the model, reconnects and applies
-//! plans.
+//! Runs one actor per cluster. The actor watches the Swarm, feeds the model, reconnects
+//! and applies plans.
 //!
 //! The actor owns the connection but no UI state. It sends what it receives as [`Event`]s, each
 //! tagged with the generation of the connection that it came from.

@@ -202,8 +202,8 @@ impl PlanRunner {
         });
     }
 
-    /// Determines and reports the outcome of writes that were pending when an earlier skep process
-    /// exited.
+    /// Determines and reports the outcome of writes that were pending when an earlier
+    /// skep process exited.
     pub fn resolve_pending_writes(&self, history: History, swarm: String) {
         let executor = Arc::clone(&self.executor);
         let out = self.out.clone();

@@ -235,15 +235,15 @@ pub enum Command {
     PreviewLogs(Token, Vec<FollowedLog>),
     /// Loads older log lines, given each log's oldest loaded timestamp and its loaded line count.
     OlderLogs(Token, Vec<(LogSourceId, Timestamp, usize)>),
-    /// Replaces the set of log searches. A search whose token is already known is not started
-    /// again.
+    /// Replaces the set of log searches. A search whose token is already known is
+    /// not started again.
     SearchLogs(Vec<(Token, LogSearch)>),
     /// Groups the errors in the logs of services. Each query gets its own [`Event::Errors`].
     ReadErrors(Token, Vec<ErrorQuery>),
     /// Abandons the remaining queries of a [`Self::ReadErrors`].
     StopReadingErrors(Token),
-    /// Collects evidence for the rules within a time limit. Each request gets an
-    /// [`Event::Evidence`].
+    /// Collects evidence for the rules within a time limit.
+    /// Each request gets an [`Event::Evidence`].
     Collect(Vec<EvidenceRequest>, Duration),
     /// Adds to the history on disk.
     Store(Record),
@@ -452,8 +452,8 @@ pub enum Event {
     /// A job that starts once it has the terminal.
     JobReady(Box<Job>),
     Job(Token, JobEvent),
-    /// Messages about shells that an earlier skep process left behind and that may still be
-    /// running.
+    /// Messages about shells that an earlier skep process left behind and that may
+    /// still be running.
     OrphanedShells(Vec<String>),
     /// Messages about the writes that were pending when an earlier skep process exited.
     InterruptedWrites(Vec<String>),

@@ -198,8 +198,8 @@ mod tests {
     use super::*;
     use crate::protocol::Generation;
 
-    /// Queues `statuses` as connection events and returns the startup result and the backlog
-    /// length.
+    /// Queues `statuses` as connection events and returns the startup result and
+    /// the backlog length.
     async fn run_startup(
         initial_count: usize,
         statuses: &[(usize, ConnectionStatus)],

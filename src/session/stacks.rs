@@ -110,8 +110,8 @@ impl StackRequest {
     /// how to create a new version of a changed config.
     pub fn outline(&self, plan: &StackPlan, rotate_hint: &str) -> PlanOutline {
         let is_canary = plan.monitor().is_some();
-        // Docker has no equivalent for a rotation, a rollback of a whole stack, a canary rollout or
-        // `--compose-spec`.
+        // Docker has no equivalent for a rotation, a rollback of a whole stack, a canary
+        // rollout or `--compose-spec`.
         let has_command = match self {
             Self::Deploy(deploy, rotation) => {
                 !is_canary && !deploy.compose_spec && *rotation == Rotation::default()

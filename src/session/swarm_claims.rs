@@ -74,8 +74,8 @@ impl SwarmClaims {
         }
     }
 
-    /// Returns the other session that owns `swarm`, or else assigns a spare session if there is
-    /// one.
+    /// Returns the other session that owns `swarm`, or else assigns a spare session if
+    /// there is one.
     pub async fn find_session(&self, swarm: &str, cluster_no: ClusterNo) -> Option<JoinSender> {
         let (reply, response) = oneshot::channel();
         self.0

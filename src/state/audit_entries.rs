@@ -194,8 +194,8 @@ mod tests {
         assert_eq!(timeline_entries(std::iter::once(line))[0].meaning, EntryCategory::Other);
     }
 
-    /// If skep is killed, the outcome is appended at the next start, after any lines from other
-    /// users.
+    /// If skep is killed, the outcome is appended at the next start, after any lines
+    /// from other users.
     #[test]
     fn write_is_dated_to_when_it_was_sent() {
         let line = |at: &str, replicas: usize, result: &str| {

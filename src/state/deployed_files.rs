@@ -49,8 +49,8 @@ impl History {
     pub fn store_deployed_files(&self, swarm: &str, deployed: &DeployedFiles) -> io::Result<()> {
         let Some(dir) = self.dir(swarm) else { return Ok(()) };
         ensure_private_dir(&dir)?;
-        // Reload first, because another skep process may have added entries. An unreadable file is
-        // overwritten.
+        // Reload first, because another skep process may have added entries.
+        // An unreadable file is overwritten.
         let mut records = self.deployed_files(swarm).unwrap_or_default();
         records.retain(|record| record.stack != deployed.stack);
         records.insert(0, deployed.clone());

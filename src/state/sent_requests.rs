@@ -24,8 +24,8 @@ pub struct SentRequest {
     /// The key of the site's request and the status of its response, if there was one.
     pub response: Option<(u64, u16)>,
     pub fingerprint: Option<Fingerprint>,
-    /// True if the request showed its site to fail. The errors that it caused may explain the
-    /// failure.
+    /// True if the request showed its site to fail.
+    /// The errors that it caused may explain the failure.
     #[serde(default)]
     pub has_failed: bool,
 }

@@ -75,8 +75,8 @@ impl LockedShell {
 }
 
 impl Drop for LockedShell {
-    /// Unlocks explicitly, because a child process that is being spawned may also have the file
-    /// open.
+    /// Unlocks explicitly, because a child process that is being spawned may also have
+    /// the file open.
     fn drop(&mut self) {
         if let Some((_, file)) = &self.file {
             let _ = flock(file, FlockOperation::Unlock);

@@ -185,8 +185,8 @@ fn drawing(small: &Cluster, large: &Cluster) {
 }
 
 /// Benchmarks the rules on 5,000 nodes, 2,000 services and 100,000 tasks. Measures a full
-/// evaluation, incremental updates, and the longest input delay while a node failure forces a full
-/// reevaluation.
+/// evaluation, incremental updates, and the longest input delay while a node failure forces
+/// a full reevaluation.
 fn triage() {
     let mut c = cluster().manager("m1").manager("m2").manager("m3");
     for n in 0..4_997 {

@@ -145,8 +145,8 @@ impl Relay {
                 let from = client.try_clone().unwrap();
                 let to = server.try_clone().unwrap();
                 held.lock().unwrap().extend([client.try_clone().unwrap()]);
-                // Count requests by the end of their request line. None of these clients uses
-                // pipelining.
+                // Count requests by the end of their request line.
+                // None of these clients uses pipelining.
                 std::thread::spawn(move || {
                     pump(from, to, |chunk| {
                         let count = |pattern: &[u8]| {

@@ -160,8 +160,8 @@ pub fn compare_builds() {
     print_pairs(pairs, [("median key latency", "ms"), ("p99 key latency", "ms")]);
 }
 
-/// Prints the median ratio of each metric. A pair has the values of the other build, then of this
-/// one.
+/// Prints the median ratio of each metric.
+/// A pair has the values of the other build, then of this one.
 fn print_pairs<const N: usize>(mut pairs: Vec<[[f64; N]; 2]>, metrics: [(&str, &str); N]) {
     let count = pairs.len();
     for (index, (metric, unit)) in metrics.into_iter().enumerate() {

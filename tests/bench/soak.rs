@@ -85,8 +85,8 @@ async fn run() {
             live.resize(cols, rows);
         }
         assert!(!live.text().is_empty());
-        // Changes missed while disconnected count too, so an overdue drop happens right after
-        // reconnecting.
+        // Changes missed while disconnected count too, so an overdue drop happens
+        // right after reconnecting.
         if changes >= connections * CHANGES_PER_CONNECTION && live.text().contains("● live") {
             connections += 1;
             relay.disconnect_all();

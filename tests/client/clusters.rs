@@ -1,5 +1,5 @@
-//! Multiple managers and clusters: manager selection, failover, and merging the endpoints of one
-//! Swarm.
+//! Multiple managers and clusters: manager selection, failover, and merging the endpoints
+//! of one Swarm.
 
 use std::time::Duration;
 

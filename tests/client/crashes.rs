@@ -54,8 +54,8 @@ impl Swarm {
         ProxyAction::json(&serde_json::from_str(&self.proxy.get_body(path).await).unwrap())
     }
 
-    /// Freezes the service list and the list of all tasks. `intercept` may handle any request
-    /// first.
+    /// Freezes the service list and the list of all tasks. `intercept` may handle
+    /// any request first.
     async fn freeze_lists(
         &self,
         mut intercept: impl FnMut(&str) -> Option<ProxyAction> + Send + 'static,

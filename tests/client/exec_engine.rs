@@ -214,8 +214,8 @@ fn resize(state: &State, index: usize, query: &str) -> String {
     json_response(200, &Value::Null)
 }
 
-/// Implements the `top` endpoint as the engine does, by running `ps` and splitting its output into
-/// columns.
+/// Implements the `top` endpoint as the engine does, by running `ps` and splitting its
+/// output into columns.
 fn top(query: &str) -> String {
     let args = query.strip_prefix("ps_args=").unwrap_or("-ef");
     let args = args.replace("%20", " ").replace("%2C", ",").replace('+', " ");

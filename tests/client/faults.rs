@@ -101,8 +101,8 @@ async fn tasks_become_unknown_when_their_requests_stop_being_answered() {
     live.wait_for("unavailable: unix:///").await;
 }
 
-/// `/info` and events keep working while one list fails. The UI shows the age of the data and the
-/// error.
+/// `/info` and events keep working while one list fails.
+/// The UI shows the age of the data and the error.
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_is_not_shown_as_live_while_a_list_keeps_failing() {
     tokio::join!(

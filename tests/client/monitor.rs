@@ -1,5 +1,5 @@
-//! Runs `skep monitor` against the simulated Swarm, with receivers, Prometheus and Alertmanager on
-//! loopback.
+//! Runs `skep monitor` against the simulated Swarm, with receivers, Prometheus and
+//! Alertmanager on loopback.
 
 use std::{
     fs,

@@ -140,8 +140,8 @@ fn abort(cause: &str) {
     }
 }
 
-/// The child process for the test below. Does nothing unless the `ABORT_ENV_VARS` variables are
-/// set.
+/// The child process for the test below. Does nothing unless the `ABORT_ENV_VARS`
+/// variables are set.
 #[test]
 fn a_program_that_aborts() {
     let [Some(cause), Some(trigger_file)] = ABORT_ENV_VARS.map(|name| std::env::var(name).ok())

@@ -1,5 +1,5 @@
-//! `skep stack` as a replacement for `docker stack` in pipelines: flags, pipes, encodings and
-//! variables.
+//! `skep stack` as a replacement for `docker stack` in pipelines: flags, pipes,
+//! encodings and variables.
 
 use std::path::Path;
 

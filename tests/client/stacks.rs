@@ -444,8 +444,8 @@ async fn misbehaving_docker_cli_is_reported() {
     assert!(demo.requests().iter().all(|r| r.starts_with("GET")));
 }
 
-/// Each deploy replans around the objects that the other has created, and both see the stack
-/// converge.
+/// Each deploy replans around the objects that the other has created, and both see
+/// the stack converge.
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_deploys_of_the_same_stack_both_succeed() {
     if !have_docker().await {

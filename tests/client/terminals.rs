@@ -1,5 +1,5 @@
-//! The UI in multiplexers and unusual terminals, and the bytes that terminals send for editing
-//! keys.
+//! The UI in multiplexers and unusual terminals, and the bytes that terminals send
+//! for editing keys.
 
 use std::{fs, os::unix::fs::PermissionsExt};
 

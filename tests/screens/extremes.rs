@@ -52,8 +52,8 @@ fn recorded(name: &str) -> Vec<Value> {
     serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap()
 }
 
-/// Returns the recorded services, tasks and nodes, extended with every numeric field that skep
-/// reads.
+/// Returns the recorded services, tasks and nodes, extended with every numeric field
+/// that skep reads.
 fn lists() -> [Vec<Value>; 3] {
     let mut services = recorded("services");
     let mut tasks = recorded("tasks");
@@ -201,8 +201,8 @@ fn extreme_numbers_and_timestamps_do_not_panic() {
                     return (random.u8(0..8) == 0)
                         .then(|| (*random.choice(&TIMES).unwrap()).into());
                 }
-                // An out-of-range value makes its whole object unreadable, so most rounds avoid
-                // those.
+                // An out-of-range value makes its whole object unreadable, so most
+                // rounds avoid those.
                 let in_range_count = IN_RANGE_COUNT - usize::from(path[1].ends_with("Port"));
                 let items = if round % 8 == 7 { &NUMBERS[..] } else { &NUMBERS[..in_range_count] };
                 let number = random.choice(items).filter(|_| random.u8(0..4) > 0)?;

@@ -1,6 +1,6 @@
 //! The cost of a frame must depend on the visible text, not on the length of an engine message. A
-//! view that wraps a whole message, or scans it more than a few times, takes minutes on these
-//! inputs.
+//! view that wraps a whole message, or scans it more than a few times, takes minutes
+//! on these inputs.
 
 use skep::cluster::{Availability, TaskState};
 

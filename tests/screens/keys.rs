@@ -242,8 +242,8 @@ fn log_view_uses_pager_keys() {
     assert!(driver.screen(160, 50).contains("The key m does nothing here."));
 }
 
-/// `e` opens the editor on the selected service, `t` edits node labels, and Ctrl-l redraws any
-/// view.
+/// `e` opens the editor on the selected service, `t` edits node labels, and Ctrl-l
+/// redraws any view.
 #[test]
 fn edit_labels_and_redraw_keys_work_in_their_contexts() {
     let mut driver = driver_after("2/shop_api<enter>", false);

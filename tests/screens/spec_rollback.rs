@@ -185,8 +185,8 @@ fn failures_are_attributed_to_the_failed_spec_not_the_restored_one() {
     record_spec(&good, None, UpdateState::RollbackStarted, 600, 584, None);
     record_spec(&good, None, UpdateState::RollbackCompleted, 600, 570, None);
     record_spec(&fixed, Some(&good), UpdateState::Updating, 300, 300, None);
-    // Both tasks were created from the failed spec. The second exits only after the rollback
-    // starts.
+    // Both tasks were created from the failed spec.
+    // The second exits only after the rollback starts.
     for (slot, age) in [(1, 585), (2, 583)] {
         swarm = swarm.task(slot, TaskState::Failed, "task: non-zero exit (1)", age);
         let task = swarm.tasks.last_mut().unwrap();
@@ -252,8 +252,8 @@ fn deploys_followed_by_task_failures_are_marked() {
             EntryCategory::Failure,
         )
     };
-    // Two failures don't count: the first is long after its deploy, and the last belongs to a later
-    // spec.
+    // Two failures don't count: the first is long after its deploy, and the last belongs to
+    // a later spec.
     let history = vec![failed(80_000), changed(7_199), failed(7_100), failed(7_090)];
     driver
         .send(Event::History([history, vec![changed(7_000), failed(6_990)]].concat(), Vec::new()));

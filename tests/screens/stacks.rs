@@ -539,8 +539,8 @@ fn blocked_deploy_cannot_be_confirmed() {
     assert_eq!(write_count(&driver), 1);
 }
 
-/// Secrets can't be read back, so a changed secret is detected only when the engine rejects the
-/// update.
+/// Secrets can't be read back, so a changed secret is detected only when the engine
+/// rejects the update.
 #[test]
 fn changed_secret_produces_a_plan_that_rotates_it() {
     let with_secret = || {

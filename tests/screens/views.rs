@@ -639,8 +639,8 @@ fn incremental_filter_matches_a_fresh_filter() {
         .one_in(3, ["shop_w", "api:1.8", "node-4", "task0000", "weird", "!run", "!weird"])
     {
         typed.keys("/<c-u>");
-        // Change tasks between keystrokes and after the last one, so that they start or stop
-        // matching.
+        // Change tasks between keystrokes and after the last one, so that they start
+        // or stop matching.
         for index in 0..text.len() + 10 {
             let prefix = &text[..text.len().min(index + 1)];
             typed.keys(text.get(index..=index).unwrap_or(""));

@@ -406,8 +406,8 @@ impl Write for EmulatorWriter {
 /// Simulated minutes between two frames.
 const STEP: i64 = 10;
 
-/// Simulates ten days on an emulated terminal. Tasks fail, and the manager goes away for hours at a
-/// time.
+/// Simulates ten days on an emulated terminal.
+/// Tasks fail, and the manager goes away for hours at a time.
 #[test]
 fn wall_stays_correct_and_bounded_for_ten_days() {
     let mut c = shop();

@@ -172,8 +172,8 @@ impl Driver {
 
     /// Types `keys`. Special keys go in angle brackets: `<enter> <esc> <tab> <c-x> <down>`.
     ///
-    /// The clock advances before each `y`, because a plan ignores a confirmation that comes too
-    /// soon.
+    /// The clock advances before each `y`, because a plan ignores a confirmation that
+    /// comes too soon.
     pub fn keys(&mut self, keys: &str) {
         let mut rest = keys;
         while let Some(c) = rest.chars().next() {

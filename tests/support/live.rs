@@ -120,8 +120,8 @@ impl HeadlessUi {
         let sessions = Sessions::start(sessions, Vec::new());
         let user = "tester".into();
         let working_dir = dir.path().to_owned();
-        // Reading the demo's access logs would take most of each test's time, and add to its
-        // requests.
+        // Reading the demo's access logs would take most of each test's time, and add
+        // to its requests.
         let thresholds = Thresholds { site_requests: SiteRequests::Never, ..Thresholds::default() };
         // So would the preview, which `H` shows.
         let opening = StartupOptions {

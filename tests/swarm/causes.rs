@@ -14,8 +14,8 @@ use super::{
     tui::LONG_TIMEOUT,
 };
 
-/// Waits for a problem on `object` with the given cause and a message that contains
-/// `expected_message`.
+/// Waits for a problem on `object` with the given cause and a message
+/// that contains `expected_message`.
 fn wait_for_problem(
     lab: &Lab,
     object: &str,

@@ -112,8 +112,8 @@ impl<'l> Site<'l> {
         self.lab.docker(1, &["service", "update", "-q", "--no-resolve-image", flag, "chain_store"]);
     }
 
-    /// Lets the site work for so long that the last fault and its fix can't coincide with the next
-    /// one.
+    /// Lets the site work for so long that the last fault and its fix can't coincide with
+    /// the next one.
     fn recover(&self) {
         self.wait_until_healthy();
         std::thread::sleep(Duration::from_secs(60));

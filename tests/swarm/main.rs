@@ -131,8 +131,8 @@ fn main() -> ExitCode {
     }
 }
 
-/// Prints how long something took. The `reactions` benchmark compares these times with their
-/// targets.
+/// Prints how long something took. The `reactions` benchmark compares these times
+/// with their targets.
 fn report_time(label: &str, time: std::time::Duration) {
     println!("        time: {label}: {} ms", time.as_millis());
 }

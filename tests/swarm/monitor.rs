@@ -17,8 +17,8 @@ use super::{
     triage::{create, problems, remove, wait_until_healthy},
 };
 
-/// The nodes share the disk and memory of the machine that runs the tests, which may be nearly
-/// full.
+/// The nodes share the disk and memory of the machine that runs the tests, which may
+/// be nearly full.
 const IGNORED: [&str; 3] = ["node-memory-low", "node-disk-low", "node-disk-filling"];
 
 /// A monitor that is connected to all managers, and its receiver.

@@ -12,8 +12,8 @@ use super::{
 };
 
 /// Writes a config file with `defaults` under `[nodes]` and per-node overrides from `overrides`,
-/// and returns its path. Each node needs its own socket path because all nodes share one file
-/// system.
+/// and returns its path. Each node needs its own socket path because all nodes share
+/// one file system.
 pub fn config(ssh: &Ssh, lab: &Lab, defaults: &str, overrides: &[(u32, &str)]) -> String {
     let mut text = format!("[nodes]\n{defaults}\n");
     for node in 1..=5 {
@@ -205,8 +205,8 @@ pub fn engine_confirms_exit_causes(lab: &Lab) {
     // `check` queries the connected manager's engine, and other nodes only if configured.
     let endpoint = lab.endpoint(1);
     for command in ["check", "report"] {
-        // A command leaves out a node that is slow to respond, so the first output may lack a
-        // cause.
+        // A command leaves out a node that is slow to respond, so the first output may
+        // lack a cause.
         let wait_for_causes = |config_args: &[&str], far_cause: &str| {
             let causes = [
                 ("near", "out of memory"),

@@ -1,5 +1,5 @@
-//! Checks that plans target the right service, predict the real outcome, and require a deliberate
-//! confirmation.
+//! Checks that plans target the right service, predict the real outcome, and require
+//! a deliberate confirmation.
 
 use std::time::Duration;
 

@@ -425,8 +425,8 @@ pub fn verifies_tls_connections(lab: &Lab) {
             .inspect(|(code, text)| assert_eq!(*code, 3, "{text}"))
             .map(|(_, text)| text)
             .partition(|text| text.contains("TLS:") && text.contains(expected));
-        // On rare occasions, hyper loses a request whose connection is closing, and it times out
-        // (https://github.com/hyperium/hyper/issues/4122).
+        // On rare occasions, hyper loses a request whose connection is closing, and it
+        // times out (https://github.com/hyperium/hyper/issues/4122).
         let timed_out = matches!(&unexplained[..], [text] if text.contains("no response to"));
         assert!(unexplained.is_empty() || timed_out, "{}: {unexplained:?}", dir.display());
         print!("        {}{}", explained[0], unexplained.concat());

@@ -97,8 +97,8 @@ fn list_ids(lab: &Lab, kind: &str, name: &str) -> Vec<String> {
     output.split_whitespace().map(str::to_owned).collect()
 }
 
-/// Returns the specs of a stack's services, networks, secrets and configs, with IDs replaced by
-/// names.
+/// Returns the specs of a stack's services, networks, secrets and configs, with IDs
+/// replaced by names.
 fn objects(lab: &Lab, name: &str) -> BTreeMap<String, Value> {
     let mut specs = BTreeMap::new();
     let mut names = Vec::new();
@@ -295,8 +295,8 @@ pub fn deploy_applies_only_changes(lab: &Lab) {
 }
 
 /// Swarm rejects the removal of a network until it has marked every task of a removed service,
-/// which takes long enough to observe with this many tasks. Both skep and [`Lab::docker`] must
-/// wait.
+/// which takes long enough to observe with this many tasks.
+/// Both skep and [`Lab::docker`] must wait.
 pub fn removes_a_stack_with_many_tasks(lab: &Lab) {
     const REPLICAS: usize = 240;
     let deploy =

@@ -66,8 +66,8 @@ fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// Returns the module path of a file under `src`. Both `src/a/b.rs` and `src/a/b/mod.rs` are
-/// `a::b`.
+/// Returns the module path of a file under `src`.
+/// Both `src/a/b.rs` and `src/a/b/mod.rs` are `a::b`.
 fn module_of(file: &Path) -> Vec<String> {
     let path = file.strip_prefix(root().join("src")).unwrap().with_extension("");
     let mut parts: Vec<String> =

@@ -48,8 +48,8 @@ struct Writer<'w> {
 }
 
 impl<'w> Writer<'w> {
-    /// Writes the entries of `map`. The first line starts with `first` and the others with
-    /// `indent`.
+    /// Writes the entries of `map`. The first line starts with `first` and the
+    /// others with `indent`.
     fn map(&mut self, map: &'w Map<String, Value>, first: &str, indent: &str) {
         for (index, (key, value)) in map.iter().enumerate() {
             if index > 0 && matches!(self.path[..], [] | ["services"]) {

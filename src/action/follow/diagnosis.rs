@@ -76,8 +76,8 @@ pub(super) fn blamed_task<'s>(service: &Service, store: &'s Store) -> Option<&'s
     store.task(&TaskId::from(id.trim()))
 }
 
-/// Returns a task of the current spec that has stopped and that the restart policy will not
-/// replace.
+/// Returns a task of the current spec that has stopped and that the restart policy
+/// will not replace.
 pub(super) fn abandoned_task<'s>(service: &Service, store: &'s Store) -> Option<&'s Task> {
     // During an update, the engine applies the failure action first. Jobs ignore restart limits.
     if service.is_updating() || service.mode.is_job() {

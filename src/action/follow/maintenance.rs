@@ -213,8 +213,8 @@ impl MaintenanceTracker {
         })
     }
 
-    /// Takes over the handovers and the drain that an interrupted operation has left in the
-    /// cluster.
+    /// Takes over the handovers and the drain that an interrupted operation has left
+    /// in the cluster.
     fn adopt_progress(&mut self, store: &Store) {
         for (service, _) in self.goal.operation.marked_services(store) {
             if self.affected.insert(service.id.clone())

@@ -406,8 +406,8 @@ impl PlanTracker {
             return;
         }
         self.track_listed_services(store, now);
-        // While other services are still starting, a task may fail only because a dependency isn't
-        // ready.
+        // While other services are still starting, a task may fail only because a
+        // dependency isn't ready.
         let is_progressing = self.is_writing()
             || !self.awaited.is_empty()
             || self.unfinished().any(|service| service.failing().is_none());
@@ -506,8 +506,8 @@ impl PlanTracker {
             || matches!(self.status(), PlanStatus::Stopped(_) | PlanStatus::Failed)
     }
 
-    /// Returns true if a write or a service failed, or if an unconverged service has a failing
-    /// task.
+    /// Returns true if a write or a service failed, or if an unconverged service has
+    /// a failing task.
     pub fn has_failures_or_failing_tasks(&self) -> bool {
         self.has_failed() || self.unconverged().any(|service| service.failing().is_some())
     }

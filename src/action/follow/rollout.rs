@@ -86,8 +86,8 @@ enum Stability {
 enum LaterWrite {
     /// The write came during the rollout and left the action's change intact. Holds the difference.
     Concurrent(String),
-    /// The write came after the action was done, so later failures are not attributed to the
-    /// action.
+    /// The write came after the action was done, so later failures are not attributed
+    /// to the action.
     AfterDone,
     /// The write replaced the action's change.
     Overwrite,
@@ -369,8 +369,8 @@ impl Rollout {
         self.failing.take_if(|(id, _)| store.task(id).is_some_and(is_resolved));
         let latest = diagnosis::latest_failure(service, store, self.template, self.started_at);
         if let Some(task) = latest {
-            // A task that runs for longer may be meant to repeat, and would never stay up for
-            // `MIN_UPTIME_AFTER_CRASH`.
+            // A task that runs for longer may be meant to repeat, and would never stay
+            // up for `MIN_UPTIME_AFTER_CRASH`.
             let lifetime = task.created.zip(task.since).map(|(created, end)| created.age(end));
             let is_short_lived = lifetime.is_some_and(|time| time < MIN_UPTIME_AFTER_CRASH / 2);
             self.has_crashed |= task.state == TaskState::Failed

@@ -62,8 +62,8 @@ async fn version_with(variables: &Variables) -> Option<String> {
     Some(clean(output.stdout.trim().trim_start_matches('v')).into_owned())
 }
 
-/// Returns the path of a setting that the conversion would get wrong if Compose had not resolved
-/// it.
+/// Returns the path of a setting that the conversion would get wrong if Compose had
+/// not resolved it.
 fn unresolved_setting(project: &Value, profiles: &[String]) -> Option<String> {
     project["services"].as_object()?.iter().find_map(|(name, service)| {
         let list = |key: &str| service[key].as_array().into_iter().flatten();

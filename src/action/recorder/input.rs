@@ -98,8 +98,8 @@ impl DeployOptions {
 
     /// Returns the directory that relative paths inside the Compose files refer to.
     ///
-    /// This is the directory of the first file, or the working directory if that file is a file
-    /// descriptor.
+    /// This is the directory of the first file, or the working directory if that file is
+    /// a file descriptor.
     pub(super) fn project_dir(&self) -> PathBuf {
         let first = self.files.first().filter(|file| !is_descriptor(file));
         first.and_then(|file| file.parent()).map(Path::to_owned).unwrap_or_default()
@@ -175,8 +175,8 @@ pub(super) fn unreadable(file: &Path, reason: impl fmt::Display) -> CliError {
     CliError::Input { file: display_name(file), reason: reason.to_string() }
 }
 
-/// Decodes the encodings that Docker's YAML parser accepts: UTF-8, and UTF-16 with a byte order
-/// mark.
+/// Decodes the encodings that Docker's YAML parser accepts: UTF-8, and UTF-16 with a
+/// byte order mark.
 ///
 /// Windows PowerShell writes UTF-16 for `> file`. The result uses Unix line endings and has no
 /// byte order mark.

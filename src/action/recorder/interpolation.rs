@@ -4,8 +4,8 @@
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Token<'a> {
     Text(&'a str),
-    /// `$NAME`, `${NAME}` or `${NAME<modifier>}`. The modifier includes its operator, as in
-    /// `:-default`.
+    /// `$NAME`, `${NAME}` or `${NAME<modifier>}`.
+    /// The modifier includes its operator, as in `:-default`.
     Variable {
         name: &'a str,
         modifier: &'a str,

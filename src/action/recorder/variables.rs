@@ -18,8 +18,8 @@ use crate::plan::{DotEnv, UnsetVariables};
 /// Shorter values, such as `1`, appear in messages by chance, so they are redacted only if quoted.
 const MIN_UNQUOTED_LEN: usize = 4;
 
-/// Variables from `--env-file`. They are passed to the Docker CLI in its environment, never as
-/// arguments.
+/// Variables from `--env-file`. They are passed to the Docker CLI in its environment,
+/// never as arguments.
 ///
 /// This type has no `Debug` implementation so that the values can't be logged.
 #[derive(Default)]

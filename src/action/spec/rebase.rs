@@ -3,8 +3,8 @@
 use serde_json::Value;
 use skep_cluster::spec::{Element, Field, Kind};
 
-/// Applies the differences between `before` and `edited` to `current`. On a conflict, the edit
-/// wins.
+/// Applies the differences between `before` and `edited` to `current`.
+/// On a conflict, the edit wins.
 pub fn rebase(before: &Value, edited: &Value, current: &Value) -> Value {
     rebase_field(Field::root(), before, edited, current)
 }

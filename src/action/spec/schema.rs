@@ -66,8 +66,8 @@ pub fn check(spec: &Value, original: &Value) -> Result<(), (Vec<PathSegment>, Sc
     }
 }
 
-/// Checks the contents of a section, list or map. After an error, `path` leads to the invalid
-/// value.
+/// Checks the contents of a section, list or map.
+/// After an error, `path` leads to the invalid value.
 fn check_children(
     field: &Field,
     value: &Value,

@@ -1,5 +1,5 @@
-//! Filters for tables and logs: plain text, `/regex/`, or `~fuzzy`. A leading `!` inverts the
-//! filter.
+//! Filters for tables and logs: plain text, `/regex/`, or `~fuzzy`.
+//! A leading `!` inverts the filter.
 
 use regex::{Regex, RegexBuilder};
 
@@ -88,8 +88,8 @@ impl Filter {
         }
     }
 
-    /// Parses a filter. Matching is case-insensitive unless the filter contains an uppercase
-    /// letter.
+    /// Parses a filter. Matching is case-insensitive unless the filter contains
+    /// an uppercase letter.
     pub fn new(text: &str) -> Self {
         let (invert, rest) = match text.strip_prefix('!') {
             Some(rest) => (true, rest),

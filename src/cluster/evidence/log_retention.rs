@@ -38,8 +38,8 @@ impl Store {
         replacements.chain(services.into_iter().filter_map(|id| self.restarted_from_zero(id))).max()
     }
 
-    /// Returns when a service got tasks again, after a stop or a scale to 0 had removed all of
-    /// them.
+    /// Returns when a service got tasks again, after a stop or a scale to 0 had removed
+    /// all of them.
     fn restarted_from_zero(&self, id: &ServiceId) -> Option<Timestamp> {
         let service = self.service(id).filter(|service| service.previous.is_some())?;
         let oldest = self.tasks_of(id).filter_map(|task| task.created).min()?;

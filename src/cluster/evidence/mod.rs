@@ -203,8 +203,8 @@ pub struct RecentErrors {
     pub observations: Vec<Observation>,
     /// The most notable line that only the tasks of the current spec have logged.
     pub release_line: Option<QuotedLine>,
-    /// The failures in the whole log. [`Store::failing_requests`] also knows those in a proxy's
-    /// log.
+    /// The failures in the whole log. [`Store::failing_requests`] also knows those in
+    /// a proxy's log.
     pub failing_requests: Option<FailingRequests>,
     /// The requests for each host or router, busiest first.
     pub forwarded: Vec<ForwardedRequests>,
@@ -373,8 +373,8 @@ impl Store {
         tail.reason.as_ref().map(|(_, error)| error)
     }
 
-    /// Returns the sockets of `service` and when they were read, unless their task has been
-    /// replaced.
+    /// Returns the sockets of `service` and when they were read, unless their task
+    /// has been replaced.
     pub fn sockets(&self, service: &Service) -> Option<(&SocketCheck, Timestamp)> {
         let (check, read_at) = self.evidence.get(&service.id)?.sockets.as_ref()?;
         let container = self.representative_task(service)?.container.as_ref()?;
@@ -428,8 +428,8 @@ impl Store {
         })
     }
 
-    /// Returns the times at which a process was killed for lack of memory in a task that still
-    /// runs.
+    /// Returns the times at which a process was killed for lack of memory in a task
+    /// that still runs.
     pub fn memory_kills<'s>(
         &'s self,
         service: &ServiceId,

@@ -1,5 +1,5 @@
-//! Typed facts about what has happened in a service, a task or a node. An observation is not a
-//! fault.
+//! Typed facts about what has happened in a service, a task or a node.
+//! An observation is not a fault.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,8 +18,8 @@ pub struct Observation {
     pub line: Option<QuotedLine>,
 }
 
-/// A line and its position in a log. Like all log text, it must stay off the wall and out of
-/// alerts.
+/// A line and its position in a log. Like all log text, it must stay off the wall and
+/// out of alerts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuotedLine {
     pub text: Quote,

@@ -84,8 +84,8 @@ pub struct Connections {
     pub open: u64,
     /// The number of connections whose SYN or data the server's kernel has not acknowledged.
     pub unacknowledged: u64,
-    /// How long the task has been waiting for a reply on each connection. Reading this requires
-    /// root.
+    /// How long the task has been waiting for a reply on each connection.
+    /// Reading this requires root.
     pub waits: Option<Vec<Duration>>,
 }
 
@@ -99,8 +99,8 @@ pub enum ReachedLimit {
     Inodes {
         target: Arc<str>,
     },
-    /// The kernel has killed processes of a container that still runs. `limit` is 0 if there is
-    /// none.
+    /// The kernel has killed processes of a container that still runs. `limit` is 0 if
+    /// there is none.
     Memory {
         kills: usize,
         limit: u64,
@@ -155,8 +155,8 @@ impl ReachedLimit {
         matches!(self, Self::Processes(usage) | Self::OpenFiles(usage) if usage.percent() < REACHED_PERCENT)
     }
 
-    /// Returns a phrase without numbers to put after the service's name, such as `is out of
-    /// inodes`.
+    /// Returns a phrase without numbers to put after the service's name, such as
+    /// `is out of inodes`.
     pub fn condition(&self) -> &'static str {
         match self {
             Self::Space { .. } => "is out of disk space",

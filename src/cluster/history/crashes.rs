@@ -379,8 +379,8 @@ pub fn confirmed_crash_loop<'s>(
     history.crash_loop(Some(since), &clock).filter(|crash_loop| crash_loop.is_confirmed)
 }
 
-/// Returns true if the service was in a crash loop without any stable task when its tasks were
-/// listed.
+/// Returns true if the service was in a crash loop without any stable task when its
+/// tasks were listed.
 pub fn are_all_tasks_crashing(service: &Service, store: &Store) -> bool {
     let Some(clock) = store.tasks_listed_at(&service.id).map(Clock::new) else { return false };
     let history = ServiceHistory::new(service, store, CrashLimits::DEFAULT, &clock);

@@ -66,8 +66,8 @@ impl Subject {
         }
     }
 
-    /// Returns true if the engine can inspect the subject. Volumes and stacks are only derived from
-    /// services.
+    /// Returns true if the engine can inspect the subject.
+    /// Volumes and stacks are only derived from services.
     pub fn is_inspectable(&self) -> bool {
         !matches!(self, Self::Volume(_) | Self::Stack(_) | Self::Other)
     }

@@ -172,8 +172,8 @@ impl Observations {
         self.onsets.as_ref()?.get(key)
     }
 
-    /// Returns true once the problems from earlier sessions have been loaded, even if there were
-    /// none.
+    /// Returns true once the problems from earlier sessions have been loaded, even if
+    /// there were none.
     pub fn has_loaded_onsets(&self) -> bool {
         self.onsets.is_some()
     }

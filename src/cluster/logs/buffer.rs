@@ -270,8 +270,8 @@ impl<S: Clone + Eq + Hash> Buffer<S> {
         }
         self.lines.extend(new_lines);
         if affects_unfiltered {
-            // The merge shifted lines that were still waiting to be filtered, so restart. This is
-            // rare.
+            // The merge shifted lines that were still waiting to be filtered, so restart.
+            // This is rare.
             self.refilter();
         }
     }

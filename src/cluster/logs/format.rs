@@ -1,5 +1,5 @@
-//! Shortens log lines for display: formats JSON and logfmt, and finds an application's own
-//! timestamp.
+//! Shortens log lines for display: formats JSON and logfmt, and finds an
+//! application's own timestamp.
 
 use std::{borrow::Cow, sync::LazyLock};
 
@@ -144,8 +144,8 @@ pub fn expand(line: &str) -> Option<Vec<String>> {
     Some(text.lines().flat_map(split_at_escaped_newlines).collect())
 }
 
-/// Gives each line of a JSON string a row of its own. Loggers put a whole stack trace into one
-/// string.
+/// Gives each line of a JSON string a row of its own.
+/// Loggers put a whole stack trace into one string.
 fn split_at_escaped_newlines(field: &str) -> Vec<String> {
     let indent = " ".repeat(field.len() - field.trim_start().len() + 2);
     let mut rows = Vec::new();

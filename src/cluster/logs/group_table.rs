@@ -11,8 +11,8 @@ use super::{ErrorKind, ProxyError, Quote, Recurrence};
 
 /// The maximum number of groups in a table. Further errors are only counted.
 pub const MAX_GROUPS: usize = 1_000;
-/// The size at which a table is reduced to [`MAX_GROUPS`]. Until then, a new group has time to
-/// recur.
+/// The size at which a table is reduced to [`MAX_GROUPS`].
+/// Until then, a new group has time to recur.
 const COMPACTION_SIZE: usize = MAX_GROUPS + MAX_GROUPS / 2;
 /// The number of spans into which a group's trend divides the period.
 pub const TREND_CELLS: usize = 8;

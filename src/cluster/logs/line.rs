@@ -66,8 +66,8 @@ impl<'l> ParsedLine<'l> {
         self.request.as_ref().and_then(Request::status_key).is_some() && has_error_field(self.inner)
     }
 
-    /// Splits the line into the prefix that its logger has added, and the rest with its
-    /// indentation.
+    /// Splits the line into the prefix that its logger has added, and the rest
+    /// with its indentation.
     pub(super) fn split_prefix(&self) -> Option<(&'l str, &'l str)> {
         Some(self.inner.split_at(body_offset(self.inner, self.label_end?)))
     }

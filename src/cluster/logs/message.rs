@@ -83,8 +83,8 @@ fn json_message(object: &Map<String, Value>) -> Option<String> {
     join(find(MESSAGE_KEYS), find(ERROR_KEYS).or_else(attributes))
 }
 
-/// Returns a string or the message of a serialized error. Of a stack trace, it returns the last
-/// exception.
+/// Returns a string or the message of a serialized error.
+/// Of a stack trace, it returns the last exception.
 fn json_text(value: &Value) -> Option<&str> {
     let nested = || ERROR_TEXT_KEYS.iter().find_map(|key| value.get(key)?.as_str());
     let mut lines = value.as_str().or_else(nested)?.lines();
@@ -93,8 +93,8 @@ fn json_text(value: &Value) -> Option<&str> {
     Some(lines.rev().find_map(stated_exception).filter(|_| has_frames).unwrap_or(first))
 }
 
-/// Reads logfmt, and JSON that is incomplete. Any text can contain `error=`, so a level is
-/// required.
+/// Reads logfmt, and JSON that is incomplete.
+/// Any text can contain `error=`, so a level is required.
 fn logfmt_message(line: &str) -> Option<String> {
     value_of(line, &["level", "lvl"])?;
     let [message, error] = [MESSAGE_KEYS, ERROR_KEYS]

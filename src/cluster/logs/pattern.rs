@@ -41,8 +41,8 @@ fn is_separator(c: char) -> bool {
     c.is_whitespace() || "/:=,;()[]{}\"'`<>?&|".contains(c)
 }
 
-/// Replaces the words that vary. A run of them, as in an address or a list, becomes one
-/// placeholder.
+/// Replaces the words that vary. A run of them, as in an address or a list,
+/// becomes one placeholder.
 fn mask(text: &str) -> String {
     let mut pattern = String::new();
     // The end of the last placeholder, if only separators have followed it.

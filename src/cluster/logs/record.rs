@@ -18,8 +18,8 @@ const MAX_FRAME_DELAY: i64 = 1_000_000_000;
 pub(super) struct Record {
     pub at: i64,
     pub level: LogLevel,
-    /// The line that identifies the record: the last exception in its trace, or else its first
-    /// line.
+    /// The line that identifies the record: the last exception in its trace, or else
+    /// its first line.
     pub line: String,
     pub message: String,
     /// The host of a URL in an outer exception. The innermost one often names no host.
@@ -48,8 +48,8 @@ struct Prefix {
     text: String,
     /// The space between the prefix and the first line's message.
     indent: usize,
-    /// True if the first line starts a report, which includes all lines that have the very same
-    /// prefix.
+    /// True if the first line starts a report, which includes all lines that have the
+    /// very same prefix.
     starts_report: bool,
     was_indented: bool,
 }

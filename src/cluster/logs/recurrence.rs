@@ -1,9 +1,9 @@
-//! Decides when a recurring event has begun and whether it has stopped, based on its usual
-//! interval.
+//! Decides when a recurring event has begun and whether it has stopped, based on
+//! its usual interval.
 
 const SECOND: i64 = 1_000_000_000;
-/// Only this many recent occurrences define the usual interval, so that earlier episodes don't
-/// count.
+/// Only this many recent occurrences define the usual interval, so that earlier
+/// episodes don't count.
 const MAX_OCCURRENCES: usize = 10;
 /// An event has ceased once it is this many intervals overdue, but not before [`MIN_ABSENCE`].
 const MISSED_OCCURRENCES: i64 = 8;
@@ -42,8 +42,8 @@ impl Run {
 }
 
 impl Recurrence {
-    /// Returns the times of the latest occurrences, oldest first. A burst within a second counts
-    /// once.
+    /// Returns the times of the latest occurrences, oldest first.
+    /// A burst within a second counts once.
     pub fn times(&self) -> &[i64] {
         &self.latest
     }

@@ -401,8 +401,8 @@ fn nginx_seconds(text: &str) -> Option<Duration> {
     duration(text, "s")
 }
 
-/// Returns the duration in a JSON or logfmt line, if its value, its key or its program implies a
-/// unit.
+/// Returns the duration in a JSON or logfmt line, if its value, its key or its program
+/// implies a unit.
 fn duration_in_fields(line: &str, status_key: &str) -> Option<Duration> {
     let keys = ["Duration", "request_time", "duration_ms", "responseTime", "duration"];
     let Field { key, value, .. } = field(line, &keys)?;

@@ -95,8 +95,8 @@ pub struct LoggedRequest {
     pub status: u16,
     /// The method and the path, without IDs and the query.
     pub path: NameId,
-    /// The method, the first directory and the depth, which `/blog/first-post` and `/blog/news`
-    /// share.
+    /// The method, the first directory and the depth, which `/blog/first-post`
+    /// and `/blog/news` share.
     pub section: Option<NameId>,
     pub host: Option<NameId>,
     pub router: Option<NameId>,
@@ -230,8 +230,8 @@ impl RequestLog {
     }
 
     /// Removes the requests for the `paths` of known health checks, and those of local clients that
-    /// behave like one. Behind a proxy in the same container, users are local too, but their paths
-    /// vary.
+    /// behave like one. Behind a proxy in the same container, users are local too, but
+    /// their paths vary.
     pub fn drop_health_checks(&mut self, paths: &[String]) {
         let checks = paths.iter().flat_map(|path| [("GET", path), ("HEAD", path)]);
         let checks = Vec::from_iter(checks.map(|(method, path)| self.names.add_path(method, path)));

@@ -6,8 +6,8 @@ use skep_base::text::truncate_end;
 
 use super::stated_error::known_reason;
 
-/// Returns at most `max_chars` consecutive characters of `message`, with `…` for each end that is
-/// cut.
+/// Returns at most `max_chars` consecutive characters of `message`, with `…` for each end
+/// that is cut.
 ///
 /// Programs wrap an error in the errors of its callers, as in `can't save: no store: connection
 /// refused`. The innermost cause is kept, with as many of the words before it as fit.

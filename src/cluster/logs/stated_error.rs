@@ -214,8 +214,8 @@ impl StatedError {
         Self::with_message(&mask_credentials(line.trim()), &message)
     }
 
-    /// Reads a line whose message is known. The line may have been cut before the end of the
-    /// message.
+    /// Reads a line whose message is known. The line may have been cut before the end
+    /// of the message.
     pub fn with_message(line: &Quote, message: &Quote) -> Self {
         let kind_in_message = ErrorKind::of(message);
         let kind = ErrorKind::of(line).or(kind_in_message);
@@ -264,8 +264,8 @@ pub fn is_about_exhausted_pool(line: &str) -> bool {
         && host_in(&line).is_none()
 }
 
-/// Returns the package of the exception that starts `line`, as in
-/// `redis.exceptions.ResponseError:`.
+/// Returns the package of the exception that starts `line`,
+/// as in `redis.exceptions.ResponseError:`.
 pub fn package_in(line: &str) -> Option<String> {
     let (exception, _) = line.split_once(": ").filter(|(name, _)| !name.contains(' '))?;
     exception.split_once(['.', ':']).map(|(package, _)| package.to_ascii_lowercase())
@@ -285,8 +285,8 @@ fn server(line: &str) -> Option<(String, Option<u16>)> {
     Some((host.as_str().trim_end_matches('.').to_ascii_lowercase(), port))
 }
 
-/// Returns the first absolute path in `line`. The first word is skipped, because it names the
-/// program.
+/// Returns the first absolute path in `line`.
+/// The first word is skipped, because it names the program.
 fn path(line: &str) -> Option<String> {
     let mut words = line.split([' ', '\'', '"', '(', ')', ',', ':']).skip(1);
     words.find(|word| word.len() > 1 && word.starts_with('/')).map(str::to_owned)

@@ -156,8 +156,8 @@ pub struct UpdateConfig {
 }
 
 impl UpdateConfig {
-    /// Returns true if the policy replaces one task at a time, monitors each, and rolls back on
-    /// failure.
+    /// Returns true if the policy replaces one task at a time, monitors each, and rolls
+    /// back on failure.
     pub fn is_canary(&self) -> bool {
         self.parallelism == 1
             && !self.delay.is_zero()
@@ -231,8 +231,7 @@ pub struct Mount {
     /// The file system type that the local driver mounts, such as `nfs`. Empty for a plain
     /// directory on the node.
     pub filesystem: Arc<str>,
-    /// The device or the share that the driver mounts. See
-    /// [`crate::volumes::Storage::device`].
+    /// The device or the share that the driver mounts. See [`crate::volumes::Storage::device`].
     pub device: Arc<str>,
 }
 
@@ -402,8 +401,8 @@ impl Service {
         self.mounts.iter().find(|mount| mount.is_local_volume() && !mount.read_only)
     }
 
-    /// Returns the first mount of a host path to which the tasks can write data. Sockets don't
-    /// count.
+    /// Returns the first mount of a host path to which the tasks can write data.
+    /// Sockets don't count.
     pub fn writable_bind_mount(&self) -> Option<&Mount> {
         self.mounts.iter().find(|mount| mount.host_path().is_some() && mount.holds_data())
     }
@@ -506,8 +505,8 @@ impl Service {
     }
 
     /// Returns the update policy of the previous spec, if the last update has both replaced the
-    /// tasks and set a canary policy, as a canary rollout does. Null stands for the engine's
-    /// default.
+    /// tasks and set a canary policy, as a canary rollout does.
+    /// Null stands for the engine's default.
     pub fn policy_before_canary(&self) -> Option<serde_json::Value> {
         let has_replaced_tasks = self.previous_template.is_some_and(|old| old != self.template);
         if !self.update_config.is_canary() || !has_replaced_tasks || self.was_rolled_back() {

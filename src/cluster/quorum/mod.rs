@@ -2,8 +2,8 @@
 //!
 //! The quorum of N voters is N/2+1. `ManagerStatus` alone does not show which voters are lost. A
 //! manager that was forced to leave and then rejoined at its old address remains a voter. It is
-//! listed as `Down … Reachable` because the new node responds at that address (measured on 20.10 to
-//! 28.5).
+//! listed as `Down … Reachable` because the new node responds at that address (measured on
+//! 20.10 to 28.5).
 
 mod leaderless;
 

@@ -266,8 +266,8 @@ impl<'s> Balancer<'s> {
     }
 
     /// Returns how many tasks on other nodes the scale-down at the end of a graceful drain of
-    /// `node` removes, because those nodes are more crowded than the ones that get the
-    /// replacements.
+    /// `node` removes, because those nodes are more crowded than the ones that
+    /// get the replacements.
     pub fn displaced_by_drain(&self, service: &Service, node: &NodeId) -> u64 {
         let mut before = self.spread(service);
         let Some(drained) = self.loads.iter().position(|load| load.node.id == *node) else {
@@ -348,8 +348,8 @@ impl<'s> Balancer<'s> {
 }
 
 impl NodeLoad<'_> {
-    /// Returns how many tasks of `service` the scheduler would let the node have, given that it has
-    /// `count`.
+    /// Returns how many tasks of `service` the scheduler would let the node have, given that
+    /// it has `count`.
     fn limit(&self, service: &Service, count: u64) -> u64 {
         if !is_eligible(service, self.node)
             || !supports_platform(&service.platforms, self.node)

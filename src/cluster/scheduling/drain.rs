@@ -68,16 +68,16 @@ struct CandidateNode<'s> {
 
 /// Returns true if the Swarm would evict `task` because `node` violates its constraints.
 ///
-/// Constraints are rechecked whenever a node changes, unless the node is paused (swarmkit
-/// `orchestrator/constraintenforcer`).
+/// Constraints are rechecked whenever a node changes, unless the node is
+/// paused (swarmkit `orchestrator/constraintenforcer`).
 pub fn violates_constraints(store: &Store, node: &Node, task: &Task) -> bool {
     let is_violated = |service: &Service| unmet_constraint(&service.constraints, node).is_some();
     node.availability == Availability::Active
         && store.service(&task.service).is_some_and(is_violated)
 }
 
-/// Simulates evicting the tasks on `node` that match `is_evicted`, and returns the effect per
-/// service.
+/// Simulates evicting the tasks on `node` that match `is_evicted`, and returns the
+/// effect per service.
 ///
 /// Each task is placed on the eligible node with the most free memory, largest task first. Tasks in
 /// their restart delay are placed last.

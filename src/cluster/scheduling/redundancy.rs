@@ -62,8 +62,8 @@ pub fn worst_node_loss(store: &Store, service: &Service) -> Option<NodeLossImpac
     loss.is_below_half().then_some(loss)
 }
 
-/// Returns the services that would drop below half of their replicas if `node` failed, sorted by
-/// name.
+/// Returns the services that would drop below half of their replicas if `node` failed,
+/// sorted by name.
 pub fn services_at_risk_on(store: &Store, node: &NodeId) -> Vec<(ServiceId, NodeLossImpact)> {
     let services: BTreeSet<&ServiceId> = store.tasks_on(node).map(|task| &task.service).collect();
     let loss = |id: &ServiceId| {
@@ -81,8 +81,8 @@ pub fn services_at_risk_on(store: &Store, node: &NodeId) -> Vec<(ServiceId, Node
     impacts.into_iter().map(|(_, id, loss)| (id, loss)).collect()
 }
 
-/// Returns every service that is at risk from a single node failure, with its worst case, sorted by
-/// name.
+/// Returns every service that is at risk from a single node failure, with its worst case,
+/// sorted by name.
 pub fn services_at_risk(store: &Store) -> Vec<(ServiceId, NodeLossImpact)> {
     let mut services: Vec<&Service> = store.services().collect();
     services.shared_sort_by(|a, b| a.name.cmp(&b.name).then_with(|| a.id.cmp(&b.id)));

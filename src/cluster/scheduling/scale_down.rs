@@ -68,8 +68,8 @@ pub fn stopped_by_scaling(store: &Store, service: &ServiceId, replicas: u64) -> 
     order.iter().skip(retained).map(|(_, running)| running).sum()
 }
 
-/// Returns false if a scale-down to `replicas` may remove a running task and keep a slot that has
-/// none.
+/// Returns false if a scale-down to `replicas` may remove a running task and keep a slot
+/// that has none.
 pub fn is_safe_to_scale_down(store: &Store, slots: &Slots<'_>, replicas: u64) -> bool {
     let mut order = ranked(store, slots);
     if order.len() > MAX_STABLE_SLOTS {

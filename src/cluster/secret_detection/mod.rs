@@ -93,8 +93,8 @@ fn secret_parts<'v>(name: &str, value: &'v str) -> impl Iterator<Item = &'v str>
         None => looks_secret(name, value).then_some(value),
     };
     let parts = secret.into_iter().flat_map(|secret| secret.split(['#', '/', '?', '@', ':']));
-    // Masking a plain word such as `postgres` wherever it occurs would reveal that it is the
-    // password.
+    // Masking a plain word such as `postgres` wherever it occurs would reveal that it
+    // is the password.
     secret.into_iter().chain(parts).filter(|part| {
         let is_mixed = part.contains(|c: char| c.is_ascii_digit() || c.is_ascii_uppercase());
         part.len() >= if is_mixed { MIN_DISTINCTIVE_BYTES } else { MIN_PASSPHRASE_BYTES }

@@ -156,8 +156,8 @@ fn url_has_credential(url: &str) -> bool {
     let Some((scheme, rest)) = url.split_once("://") else { return false };
     let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
     let (user, host) = authority.rsplit_once('@').unwrap_or(("", authority));
-    // Providers generate host names. In a URL for a notification, a token can take the host's
-    // place.
+    // Providers generate host names. In a URL for a notification, a token can take
+    // the host's place.
     let is_web = scheme.ends_with("http") || scheme.ends_with("https");
     let host = if is_web || host.contains('.') { "" } else { host };
     has_url_password(rest, is_web)

@@ -65,8 +65,8 @@ pub struct SiteCheck {
     pub at: Timestamp,
     /// True if the failure is of the kind that a replacement of tasks causes for a moment.
     pub is_transient: bool,
-    /// True if tasks or labels had just changed, so that the proxy may not have known the route
-    /// yet.
+    /// True if tasks or labels had just changed, so that the proxy may not have known
+    /// the route yet.
     pub is_settling: bool,
     /// When a request has last succeeded.
     pub worked_at: Option<Timestamp>,
@@ -291,8 +291,8 @@ impl Store {
     }
 }
 
-/// Returns the service that accepts the connections to `site`, and the one that serves its
-/// requests.
+/// Returns the service that accepts the connections to `site`, and the one that
+/// serves its requests.
 fn services_behind(site: &Site) -> impl Iterator<Item = &ServiceId> {
     let front = site.entry.as_ref().map(|entry| &entry.front);
     front.into_iter().chain([&site.service])

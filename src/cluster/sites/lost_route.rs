@@ -105,8 +105,8 @@ impl Store {
         changed.map(LostRoute::ProxyChanged).or(has_worked.then_some(LostRoute::WorkedBefore))
     }
 
-    /// Returns what the proxy has logged about the router of `route` since the router's last
-    /// change.
+    /// Returns what the proxy has logged about the router of `route` since the
+    /// router's last change.
     pub fn proxy_error(&self, route: &Route) -> Option<&RunningError> {
         let (router, service) = route.router().zip(self.service(&route.service))?;
         let changed_at = self.spec_changed_at(service).filter(|_| !route.is_discovered());

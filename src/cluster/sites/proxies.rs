@@ -288,8 +288,8 @@ impl Store {
         self.wiring().sites().iter().any(|site| site.is_log_only && site.service == *service)
     }
 
-    /// Returns the service behind an upstream such as `10.0.1.5:80`, `shop:80` or HAProxy's
-    /// `shop/a`.
+    /// Returns the service behind an upstream such as `10.0.1.5:80`, `shop:80`
+    /// or HAProxy's `shop/a`.
     fn backend_at(&self, proxy: &Service, upstream: &str) -> Option<&ServiceId> {
         let host = upstream.split([':', '/']).next()?;
         let ids = proxy.networks.iter().flat_map(|network| self.relations().on_network(network));

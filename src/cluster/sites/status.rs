@@ -93,8 +93,8 @@ pub struct SiteOutage {
     pub failed_request: Option<SiteCheck>,
     /// The failures in the last reading of the access log that had any.
     pub logged_failures: Option<FailingRequests>,
-    /// The number of requests in the first reading of the log. It ranks the sites that fail
-    /// together.
+    /// The number of requests in the first reading of the log.
+    /// It ranks the sites that fail together.
     pub traffic: usize,
 }
 

@@ -81,8 +81,8 @@ impl Store {
         self.proxies.access_logs.get(service)
     }
 
-    /// Returns the latest judgment of a service's requests, from an investigation or a regular
-    /// reading.
+    /// Returns the latest judgment of a service's requests, from an investigation or
+    /// a regular reading.
     pub fn logged_requests(&self, service: &ServiceId) -> Option<&RecentErrors> {
         let regular = self.access_log(service).map(|log| &log.summary);
         let is_better = |investigated: &&RecentErrors| {
@@ -96,8 +96,8 @@ impl Store {
         self.recent_errors(service).filter(is_better).or(regular)
     }
 
-    /// Returns true if `failures` in the log of `service` have lasted, or if a user has asked about
-    /// them.
+    /// Returns true if `failures` in the log of `service` have lasted, or if a user has
+    /// asked about them.
     pub fn are_confirmed(&self, service: &ServiceId, failures: &FailingRequests) -> bool {
         self.recent_errors(service).is_some_and(RecentErrors::has_failing_requests)
             || self
@@ -120,8 +120,8 @@ impl Store {
         self.dirty.swarm |= log.summary.has_request_trouble()
             || self.logged_requests(&id).is_some_and(RecentErrors::has_request_trouble);
         self.bump_revision(DataKind::Swarm);
-        // An investigation also finds hosts in a proxy's errors, which a regular reading must not
-        // drop.
+        // An investigation also finds hosts in a proxy's errors, which a regular reading
+        // must not drop.
         if log.names_sites() {
             self.record_logged_hosts(&log.summary);
         }

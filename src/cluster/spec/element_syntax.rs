@@ -233,8 +233,8 @@ fn parse_mount(text: &str) -> Result<Value> {
     let mount = if is_long { parse_long_mount(text)? } else { parse_short_mount(text)? };
     let target = mount["Target"].as_str().ok_or(ParseElementError::MissingOption("target"))?;
     let host_path = (mount["Type"] == "bind").then(|| mount["Source"].as_str().unwrap_or_default());
-    // Windows paths start with a drive letter or a backslash, and a template may expand to any
-    // path.
+    // Windows paths start with a drive letter or a backslash, and a template may expand
+    // to any path.
     let is_absolute =
         |path: &str| path.starts_with(['/', '\\', '{']) || path.get(1..2) == Some(":");
     if let Some(path) = host_path.into_iter().chain([target]).find(|path| !is_absolute(path)) {

@@ -35,8 +35,8 @@ pub struct TemplateParts<'a> {
 }
 
 impl TemplateParts<'_> {
-    /// Hashes the parts by value rather than by text, because a proxy may have reformatted the
-    /// JSON.
+    /// Hashes the parts by value rather than by text, because a proxy may have
+    /// reformatted the JSON.
     pub fn fingerprint(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
         let parts = [

@@ -82,8 +82,8 @@ fn scale_decimal(number: &str, factor: u64) -> Option<u64> {
 }
 
 impl Quantity {
-    /// Formats the quantity for editing. Unlike [`Self::docker_notation`], this prefers `5m` to
-    /// `300s`.
+    /// Formats the quantity for editing. Unlike [`Self::docker_notation`], this prefers
+    /// `5m` to `300s`.
     pub fn input_notation(self) -> String {
         if self.unit == Unit::Nanoseconds { self.to_string() } else { self.docker_notation() }
     }

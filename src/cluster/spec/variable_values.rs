@@ -1,5 +1,5 @@
-//! Removes the values of variables from the description of a change, for the wall and for
-//! notifications.
+//! Removes the values of variables from the description of a change, for the wall
+//! and for notifications.
 //!
 //! A description is stored as text and quoted in other sentences, so the values are removed from
 //! the text. [`quote_value`] writes them in a form whose end can be found again.

@@ -26,8 +26,8 @@ pub struct SpecVersion {
     #[serde(rename = "who", default, skip_serializing_if = "Option::is_none")]
     pub who: Option<Arc<str>>,
     /// The skep action that applied the spec, as named in the audit file (`scale`, `deploy`, …).
-    /// For changes made outside skep, only [`ROLLBACK_ACTION`] and [`AUTO_ROLLBACK_ACTION`] are
-    /// detected.
+    /// For changes made outside skep, only [`ROLLBACK_ACTION`] and
+    /// [`AUTO_ROLLBACK_ACTION`] are detected.
     #[serde(rename = "action", default, skip_serializing_if = "Option::is_none")]
     pub action: Option<Arc<str>>,
     /// The deploys that applied the spec or found it already matching their files, oldest first.
@@ -71,8 +71,8 @@ pub const AUTO_ROLLBACK_ACTION: &str = "automatic rollback";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SpecStart {
     pub at: Timestamp,
-    /// Whether the engine restored the spec automatically, in which case none of its tasks is
-    /// older.
+    /// Whether the engine restored the spec automatically, in which case none of its
+    /// tasks is older.
     pub is_auto_rollback: bool,
 }
 

@@ -78,8 +78,8 @@ impl Store {
         self.unavailable.add_unresponsive(part, reason, since);
     }
 
-    /// Marks `part` as unavailable and discards its data, which may be left from an earlier
-    /// connection.
+    /// Marks `part` as unavailable and discards its data, which may be left from
+    /// an earlier connection.
     pub(super) fn mark_unavailable(&mut self, part: StatePart, reason: Arc<str>) {
         self.bump_part_revision(part);
         self.names_revision += 1;

@@ -348,8 +348,8 @@ impl Store {
         self.by_node.get(node).map(|g| g.tally).unwrap_or_default()
     }
 
-    /// Returns the time of the last spec change, from the service object or from skep's own
-    /// observations.
+    /// Returns the time of the last spec change, from the service object or from
+    /// skep's own observations.
     pub fn spec_changed_at(&self, service: &Service) -> Option<Timestamp> {
         let is_available = service.update.is_some() || service.previous.is_none();
         let subject = Subject::Service(service.id.clone());

@@ -63,8 +63,8 @@ impl Store {
         self.peer_lists.insert(id, PeerList { read_at: at, is_alone: peers.len() == 1, absent });
     }
 
-    /// Confirms the absences of a node that has responded to the manager since it was found
-    /// missing.
+    /// Confirms the absences of a node that has responded to the manager since it
+    /// was found missing.
     pub(super) fn confirm_absences(&mut self, node: &NodeId) {
         for absence in self.peer_lists.values_mut().filter_map(|list| list.absent.get_mut(node)) {
             absence.is_confirmed = true;

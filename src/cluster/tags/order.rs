@@ -24,8 +24,8 @@ enum Group {
     Commit,
 }
 
-/// Sorts `tags` for a service that has run the tags in `used`, of which the first is the current
-/// one.
+/// Sorts `tags` for a service that has run the tags in `used`, of which the first is
+/// the current one.
 pub fn order(tags: &[String], used: &[String]) -> Vec<String> {
     let series = Series::new(used.first().map_or("", String::as_str), tags);
     let positions = series.versions.iter().enumerate();

@@ -54,8 +54,8 @@ fn time_with_zone_name(text: &str, now: &Zoned) -> Option<jiff::Timestamp> {
     candidates.find(|time| zone_name(time) == name).map(|time| time.timestamp())
 }
 
-/// Parses a time without an offset. A day starts at midnight, and a time of day is its last
-/// occurrence.
+/// Parses a time without an offset. A day starts at midnight, and a time of day is
+/// its last occurrence.
 fn civil_time(text: &str, now: &Zoned) -> Option<DateTime> {
     let today = now.date();
     let yesterday = now.date().yesterday().ok()?;

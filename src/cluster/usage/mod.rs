@@ -236,8 +236,8 @@ impl UsageSamples {
         };
 
         let mut sums = vec![None; len];
-        // A task and its replacement can share a step without overlapping, so each slot counts
-        // once.
+        // A task and its replacement can share a step without overlapping, so each
+        // slot counts once.
         for attempts in sampled.chunk_by(|a, b| slot(a.0) == slot(b.0)) {
             for (steps_ago, sum) in sums.iter_mut().rev().enumerate() {
                 let values = attempts

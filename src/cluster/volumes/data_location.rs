@@ -91,8 +91,8 @@ impl DataLocation {
     }
 }
 
-/// Locates the data of `service`. Each step applies only if the stronger evidence before it is
-/// missing.
+/// Locates the data of `service`. Each step applies only if the stronger evidence before
+/// it is missing.
 pub fn locate_data(service: &Service, store: &Store) -> DataLocation {
     let running = running_nodes(service, store);
     let allowed = allowed_nodes(service, store);

@@ -174,8 +174,8 @@ impl StaleCopy {
         self.volume == volume && self.node == *node
     }
 
-    /// Returns true if the transfer with the ID `transfer` has started this copy and not finished
-    /// it.
+    /// Returns true if the transfer with the ID `transfer` has started this copy and
+    /// not finished it.
     pub fn is_unfinished_part_of(&self, transfer: &str) -> bool {
         self.staleness == Staleness::Incomplete && self.transfer == transfer
     }

@@ -161,8 +161,8 @@ impl<'a> Names<'a> {
             let fault = fault(kind, Effect::Down);
             return (server.id != client.id).then(|| Resolution { servers: vec![server], fault });
         }
-        // A domain name that a service holds, such as `mail.example.com`, also exists in public
-        // DNS.
+        // A domain name that a service holds, such as `mail.example.com`, also exists
+        // in public DNS.
         let is_domain = reference.host.contains('.') && self.holders.contains_key(&*reference.host);
         let server = own.or((all.len() == 1).then(|| all[0])).filter(|_| !is_domain)?;
         let kind = if self.topology.shared_networks(client, server)?.is_empty() {

@@ -42,8 +42,8 @@ pub struct Site {
     pub is_log_only: bool,
     /// True if only visitors have named the host, and no backend is known for it.
     pub may_be_foreign: bool,
-    /// True for a port of a proxy. Without a host, a request may only reach the proxy's default
-    /// page.
+    /// True for a port of a proxy. Without a host, a request may only reach the
+    /// proxy's default page.
     pub may_be_default_page: bool,
     /// The port on which to repeat the request if it is redirected to HTTPS. It is set only if the
     /// site's scheme is unknown.

@@ -220,8 +220,8 @@ fn clocks(loaded: &LoadedCluster, file: &ConfigFile) -> Check {
     }
 }
 
-/// Reports the nodes without IPVS. Its module is loaded on demand, so only a mesh port can show
-/// that.
+/// Reports the nodes without IPVS. Its module is loaded on demand, so only a mesh port
+/// can show that.
 fn ipvs(loaded: &LoadedCluster) -> Option<Check> {
     let store = &loaded.store;
     let is_needed =

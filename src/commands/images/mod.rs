@@ -184,8 +184,8 @@ fn node_table(inventory: &Inventory, disks: &[Option<Disk>]) -> String {
     format_columns(rows)
 }
 
-/// Returns the inventory as JSON, with null for unknown values. Fields may be added but never
-/// renamed.
+/// Returns the inventory as JSON, with null for unknown values.
+/// Fields may be added but never renamed.
 fn to_json(inventory: &Inventory, images: &[SwarmImage], disks: &[Option<Disk>]) -> Value {
     let mut image_values = Vec::new();
     for entry in images {

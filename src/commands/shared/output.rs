@@ -92,8 +92,8 @@ pub fn check_write(result: io::Result<()>) -> Result<()> {
     }
 }
 
-/// Flushes stdout. Fails if stdout isn't open for writing, which the standard library silently
-/// ignores.
+/// Flushes stdout. Fails if stdout isn't open for writing, which the standard
+/// library silently ignores.
 pub fn flush_stdout() -> io::Result<()> {
     let is_open = fcntl_getfl(io::stdout())?.intersects(OFlags::WRONLY | OFlags::RDWR);
     if is_open { io::stdout().flush() } else { Err(io::Error::other("not open for writing")) }

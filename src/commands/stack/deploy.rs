@@ -104,8 +104,8 @@ fn wait_options(options: &DeployArgs, canary_duration: Option<Duration>) -> Resu
     })
 }
 
-/// Removes stacks one after another and returns the exit code. Like Docker, it continues after a
-/// failure.
+/// Removes stacks one after another and returns the exit code.
+/// Like Docker, it continues after a failure.
 pub(super) async fn remove(
     cluster: ClusterTarget,
     names: &[String],

@@ -48,8 +48,8 @@ pub(super) const EXIT_CHANGES: u8 = 2;
 const CLEAR_TEXT_NOTICE: &str = "The output has passwords or tokens in clear text. Check it before \
     you commit or share it.";
 
-/// Runs a subcommand and returns its exit code. With `--canary`, each new task is monitored for
-/// `canary_duration`.
+/// Runs a subcommand and returns its exit code.
+/// With `--canary`, each new task is monitored for `canary_duration`.
 pub(super) async fn run(
     choice: ClusterSelection,
     command: &StackCommand,

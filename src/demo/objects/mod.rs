@@ -1,5 +1,5 @@
-//! Lists, inspects, creates and removes networks, secrets and configs. Also creates and removes
-//! services.
+//! Lists, inspects, creates and removes networks, secrets and configs.
+//! Also creates and removes services.
 
 pub(super) mod api;
 mod create;

@@ -29,8 +29,8 @@ pub(crate) struct Address {
 }
 
 impl Pool {
-    /// Creates a pool for a subnet such as `10.0.1.0/24`, reserving the first address for the
-    /// gateway.
+    /// Creates a pool for a subnet such as `10.0.1.0/24`, reserving the first address
+    /// for the gateway.
     pub fn new(subnet: &str, network: Arc<str>) -> Option<Self> {
         let subnet: Ipv4Net = subnet.parse().ok()?;
         let prefix_len = subnet.prefix_len();

@@ -29,8 +29,8 @@ impl Connector {
     /// Access to an engine's socket proves nothing, because the socket may be forwarded or mounted
     /// from elsewhere. This checks that the process is visible and belongs to the container, and
     /// that its parent, which the engine started, shares the namespace. The files in
-    /// `/proc/PID/net` identify a namespace by their inodes, and unlike `/proc/PID/ns` need no
-    /// privileges.
+    /// `/proc/PID/net` identify a namespace by their inodes, and unlike `/proc/PID/ns`
+    /// need no privileges.
     pub async fn shares_network_with(&self, container: &str, pid: u64) -> bool {
         if container.is_empty() || !container.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             return false;
@@ -66,8 +66,8 @@ impl Connector {
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
-    /// Connects to `address` from the SSH host, or from this machine if the endpoint doesn't use
-    /// SSH.
+    /// Connects to `address` from the SSH host, or from this machine if the endpoint
+    /// doesn't use SSH.
     ///
     /// # Errors
     /// Fails if the connection is refused or sshd doesn't allow forwarding.

@@ -9,8 +9,8 @@ use std::{
 
 use skep_base::sort::SharedSort;
 
-/// Returns a path to the running executable. On Linux, it stays valid if an upgrade replaces the
-/// file.
+/// Returns a path to the running executable.
+/// On Linux, it stays valid if an upgrade replaces the file.
 pub(super) fn current_executable() -> io::Result<PathBuf> {
     let running = Path::new("/proc/self/exe");
     if running.exists() { Ok(running.to_owned()) } else { std::env::current_exe() }
@@ -32,8 +32,8 @@ pub fn create_private_dir() -> io::Result<PathBuf> {
     create_private_dir_in(bases())
 }
 
-/// Returns the directories that any skep process has created for this user with
-/// [`create_private_dir`].
+/// Returns the directories that any skep process has created for this
+/// user with [`create_private_dir`].
 pub fn private_dirs() -> Vec<PathBuf> {
     let mut bases: Vec<PathBuf> = bases().collect();
     bases.shared_sort();

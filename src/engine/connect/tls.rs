@@ -1,5 +1,5 @@
-//! TLS support. Like the Docker CLI, it reads `ca.pem`, `cert.pem` and `key.pem` from one
-//! directory.
+//! TLS support. Like the Docker CLI, it reads `ca.pem`, `cert.pem` and `key.pem`
+//! from one directory.
 
 use std::{
     io,

@@ -7,8 +7,8 @@ use hyper::Method;
 pub(super) enum Access {
     /// Allows only reads.
     ReadOnly,
-    /// Also allows the requests in [`ALLOWED_WRITES`], which update, deploy and remove Swarm
-    /// objects.
+    /// Also allows the requests in [`ALLOWED_WRITES`], which update, deploy and
+    /// remove Swarm objects.
     ReadWrite,
     /// Also allows exec sessions, file copies and debug containers, but no other writes.
     Shell,

@@ -70,8 +70,8 @@ pub(super) struct Limits {
     /// Maximum total wait for the body, which ensures that a slow response ends. Time that skep
     /// spends processing the data doesn't count.
     total_timeout: Duration,
-    /// After this much waiting, a body that averages less than [`MIN_BYTES_PER_SECOND`] is
-    /// abandoned.
+    /// After this much waiting, a body that averages less than
+    /// [`MIN_BYTES_PER_SECOND`] is abandoned.
     slow_after: Duration,
     /// Whether the body may be abandoned when all buffered bodies together use too much memory.
     is_optional: bool,
@@ -242,8 +242,8 @@ impl Gate {
     /// Sets an overall deadline for subsequent reads, `timeout` from now.
     ///
     /// Writes, shell requests and relayed requests always get their caller's full timeout. They may
-    /// follow a prompt or wait for a registry, and cutting a write short leaves its outcome
-    /// unknown.
+    /// follow a prompt or wait for a registry, and cutting a write short leaves
+    /// its outcome unknown.
     pub fn set_overall_timeout(&mut self, timeout: Duration) {
         self.deadline_at = clock_without_prompts().checked_add(timeout);
     }

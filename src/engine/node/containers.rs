@@ -117,8 +117,8 @@ impl Engine {
         details.config.as_ref()?.user.as_ref().filter(|user| !user.is_empty())?;
         let mounts = details.mounts.as_ref().filter(|mounts| !mounts.is_empty())?;
         let sources = mounts.iter().take(MAX_MOUNTS).filter_map(|mount| mount.source.as_deref());
-        // A socket may be forwarded from another host. Only the right one has the container's
-        // files.
+        // A socket may be forwarded from another host.
+        // Only the right one has the container's files.
         let command = format!(
             "test -e {} && stat -L -c '%u %n' -- {}",
             shell_quote(details.hostname_path.as_ref()?),

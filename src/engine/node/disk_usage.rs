@@ -98,8 +98,8 @@ fn bytes(size: i64) -> u64 {
 
 impl WireDiskUsage {
     /// The sum of the images counts shared layers repeatedly, and the engine's total includes the
-    /// build cache on the containerd store. The smaller of the two is therefore the better
-    /// estimate.
+    /// build cache on the containerd store. The smaller of the two is therefore
+    /// the better estimate.
     fn image_size(&self) -> u64 {
         let images = items(&self.image_usage, &self.images);
         let sum = sum_bytes(images.iter().map(|image| bytes(image.size)));
@@ -176,8 +176,8 @@ impl Engine {
 
     /// Adds up the logs of each service. `sizes` has the bytes by short container ID.
     async fn log_usage(&self, sizes: &HashMap<String, u64>) -> Result<Vec<LogUsage>> {
-        // The engine lists the newest first, so each log is paired with its owner's newest
-        // container.
+        // The engine lists the newest first, so each log is paired with its
+        // owner's newest container.
         let mut logs: Vec<(LogUsage, String)> = Vec::new();
         for container in self.container_summaries().await? {
             let owner = log_owner(&container);

@@ -55,8 +55,8 @@ pub struct RequiredText {
 impl RequiredText {
     /// Returns the longest usable part of `filter`, or `None` if the filter is not a literal.
     ///
-    /// Unless `is_raw`, the filter may match formatted JSON, which shares only words with its
-    /// entry.
+    /// Unless `is_raw`, the filter may match formatted JSON, which shares only words
+    /// with its entry.
     pub fn of(filter: &Filter, is_raw: bool) -> Option<Self> {
         let (literals, ignores_case) = filter.required_literals()?;
         let ignores_case = ignores_case || !is_raw;

@@ -1,5 +1,5 @@
-//! Requests to an individual node's engine, whether worker or manager: identity, health, and host
-//! metrics.
+//! Requests to an individual node's engine, whether worker or manager: identity, health,
+//! and host metrics.
 
 mod address;
 mod archive;

@@ -18,8 +18,8 @@ const MAX_TOTAL_BYTES: usize = 4 << 20;
 type MountedFile = (PathBuf, Option<String>);
 
 impl Engine {
-    /// Reads the file or the directory at `path` in a container on `node`, as far as mounts supply
-    /// it.
+    /// Reads the file or the directory at `path` in a container on `node`, as far as
+    /// mounts supply it.
     ///
     /// # Errors
     /// Fails without a shell on the node, and if the files exceed the limits.

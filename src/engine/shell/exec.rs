@@ -14,8 +14,8 @@ use crate::{client::Engine, error::Result, gate::Limits, lists::percent_encode};
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A detach sequence that users are unlikely to type. The engine delays each key of the sequence
-/// until the next key arrives, so the default (Ctrl-P, Ctrl-Q) would break shell history
-/// navigation.
+/// until the next key arrives, so the default (Ctrl-P, Ctrl-Q) would break
+/// shell history navigation.
 const DETACH_KEYS: &str = "ctrl-^,ctrl-^,q";
 
 /// The size of a terminal in character cells.
@@ -133,8 +133,8 @@ impl Engine {
     /// Fetches the state of an exec instance.
     ///
     /// # Errors
-    /// Fails if the request fails. The engine forgets an exec instance when its container is
-    /// removed.
+    /// Fails if the request fails. The engine forgets an exec instance when its
+    /// container is removed.
     pub async fn exec_state(&self, exec: &str) -> Result<ExecState> {
         let id = percent_encode(exec);
         let inspect = |docker: Docker| async move { docker.inspect_exec(&id).await };

@@ -1,5 +1,5 @@
-//! Runs commands in containers and creates debug containers. Both require a
-//! [`skep_cluster::grant::ShellGrant`].
+//! Runs commands in containers and creates debug containers.
+//! Both require a [`skep_cluster::grant::ShellGrant`].
 
 mod debug_container;
 mod exec;

@@ -13,8 +13,8 @@ use crate::{
 
 /// The maximum number of bytes per read.
 const READ_BUFFER_SIZE: usize = 32 << 10;
-/// The size of a frame header in a non-TTY stream: stream type, three zero bytes, and payload
-/// length.
+/// The size of a frame header in a non-TTY stream: stream type, three zero bytes,
+/// and payload length.
 const FRAME_HEADER_LEN: usize = 8;
 
 /// A connection to a command's standard streams.

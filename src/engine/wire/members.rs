@@ -54,8 +54,8 @@ impl<'de, F: FnMut(&str, &'de str) -> Result<Option<usize>, Error>> Members<'de,
     /// Starts reading the object at the start of `text`.
     ///
     /// `intercept` receives each member's name and the input starting at its value. To handle the
-    /// value itself, it returns the value's length. The member is then deserialized as an
-    /// [`RawMember`].
+    /// value itself, it returns the value's length.
+    /// The member is then deserialized as an [`RawMember`].
     pub fn new(text: &'de str, intercept: F) -> Result<Self, Error> {
         let mut members =
             Self { text, position: 0, is_first: true, key: Cow::Borrowed(""), intercept };

@@ -294,8 +294,8 @@ const MAX_LIST_LEN: usize = 250_000;
 const MAX_REPORTED_NAMES: usize = 3;
 
 /// Decodes a JSON array one element at a time. An element that fails to decode is counted and
-/// skipped without failing the list, and `extract_name` is called to extract its name for the
-/// report.
+/// skipped without failing the list, and `extract_name` is called to extract its name
+/// for the report.
 fn list<T>(
     json: &[u8],
     mut decode: impl FnMut(&str) -> Result<(T, usize), serde_json::Error>,

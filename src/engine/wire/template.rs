@@ -110,8 +110,8 @@ pub(super) struct WireContainer<'a> {
 }
 
 impl WireContainer<'_> {
-    /// Returns the stop grace period. The engine's default is 10s (swarmkit
-    /// `api/defaults/service.go`).
+    /// Returns the stop grace period. The engine's default is
+    /// 10s (swarmkit `api/defaults/service.go`).
     pub fn stop_grace(&self) -> Duration {
         self.stop_grace_period.map_or(Duration::from_secs(10), duration_from_nanos)
     }

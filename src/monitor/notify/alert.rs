@@ -96,8 +96,8 @@ pub struct Notice {
     pub resolved_at: Option<Timestamp>,
     /// True if the problem keeps returning, so that its resolution is held back.
     pub is_flapping: bool,
-    /// For a resolution, some objects whose alerts remain open, so that it isn't read as an
-    /// all-clear.
+    /// For a resolution, some objects whose alerts remain open, so that it isn't read
+    /// as an all-clear.
     #[serde(default)]
     pub still_open: Vec<String>,
     /// For an update, the content that it replaces.

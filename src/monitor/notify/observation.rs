@@ -199,8 +199,8 @@ impl Observation {
         }
     }
 
-    /// Directs the suggested commands to `target`. `connected` is the endpoint of the manager in
-    /// use.
+    /// Directs the suggested commands to `target`. `connected` is the endpoint of the
+    /// manager in use.
     pub fn direct_commands(&mut self, target: &CommandTarget, connected: Option<&str>) {
         for Condition { alert, grouped, .. } in &mut self.conditions {
             let alerts = grouped.iter_mut().map(|condition| &mut condition.alert).chain([alert]);

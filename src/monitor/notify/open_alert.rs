@@ -24,8 +24,8 @@ const FLAPPING_HOLD: Duration = Duration::from_secs(15 * 60);
 /// A change that is due to be reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Change {
-    /// The problem has become worse or better, has a different cause, or has taken more objects
-    /// down.
+    /// The problem has become worse or better, has a different cause, or has taken
+    /// more objects down.
     Updated,
     /// The problem has been gone since the given time.
     Resolved(Timestamp),
@@ -42,8 +42,8 @@ struct Differences {
     diagnosis: Option<(String, Timestamp)>,
 }
 
-/// An alert that a target has been notified of. The field names are part of the state file's
-/// format.
+/// An alert that a target has been notified of.
+/// The field names are part of the state file's format.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct OpenAlert {
     /// The last notice that was sent.

@@ -89,8 +89,8 @@ impl Actor {
                 operations::fetch_raw_document(engine, &self.out, token, kind, id)
             }
             Command::Apply(approved) => {
-                // Another configured cluster may have turned out to be the same Swarm and
-                // read-only.
+                // Another configured cluster may have turned out to be the same
+                // Swarm and read-only.
                 match writes.filter(|_| self.config.grant.is_some()) {
                     Some(writes) => writes.apply(approved),
                     None => {
@@ -305,8 +305,8 @@ impl Actor {
                     Command::Deploy(approved) => {
                         operations::reject_steps(&self.out, &approved.steps(), reason).await?;
                     }
-                    // Abandon the current connection attempt so that the next one starts
-                    // immediately.
+                    // Abandon the current connection attempt so that the next
+                    // one starts immediately.
                     command @ (Command::Retry | Command::Reconnect) => {
                         if matches!(command, Command::Reconnect) {
                             self.log_in_again();

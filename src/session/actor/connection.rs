@@ -69,8 +69,8 @@ impl Actor {
 
     /// Polls through one manager until it fails or a better one is found.
     ///
-    /// A stable connection resets `backoff`. A connection that fails during the initial load does
-    /// not.
+    /// A stable connection resets `backoff`.
+    /// A connection that fails during the initial load does not.
     pub(super) async fn run_connection(
         &mut self,
         winner: Winner,
@@ -136,8 +136,8 @@ impl Actor {
                 (reason, outcome) = failover.next() => {
                     failover.start_cooldown(&reason, &poller);
                     let winner = self.record_race(outcome).await.ok();
-                    // Switching would interrupt a running plan, which is not worth it just for
-                    // speed.
+                    // Switching would interrupt a running plan, which is not worth it
+                    // just for speed.
                     let winner = winner.filter(|_| !(matches!(reason, FailoverReason::Slow) && is_writing()));
                     if let Some(end) = winner.and_then(|winner| self.switch_manager(index, &poller, &reason, winner)) {
                         return end;

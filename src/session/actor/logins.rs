@@ -30,8 +30,8 @@ impl Actor {
         tokio::spawn(async move { nodes.log_in(&[node]).await });
     }
 
-    /// Lets a command that has lost all its managers prompt for one. The UI waits for a key
-    /// instead.
+    /// Lets a command that has lost all its managers prompt for one.
+    /// The UI waits for a key instead.
     pub(super) async fn restore_login_of_command(&self) {
         let managers = self.manager_connectors();
         if !managers.iter().any(Connector::is_logged_in) {

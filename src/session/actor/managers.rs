@@ -169,8 +169,8 @@ impl Actor {
     }
 
     /// Handles a manager that belongs to another Swarm. If the endpoints were not explicitly
-    /// configured as one cluster, the manager moves to another session. Otherwise it is marked
-    /// failed.
+    /// configured as one cluster, the manager moves to another session.
+    /// Otherwise it is marked failed.
     pub(super) async fn handle_foreign_manager(&mut self, index: usize, id: &str, our_id: &str) {
         if self.config.allow_multiple_swarms
             && let Some(join_sender) = self.claims.find_session(id, self.out.cluster_no()).await

@@ -75,8 +75,8 @@ impl Actor {
                 );
             }
             StorageRequest::Apply(approved) => match manager {
-                // Another configured cluster may have turned out to be the same Swarm and
-                // read-only.
+                // Another configured cluster may have turned out to be the same
+                // Swarm and read-only.
                 _ if self.config.grant.is_none() => {
                     reject(out, token, &approved, "this cluster is read-only");
                 }

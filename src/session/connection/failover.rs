@@ -34,8 +34,8 @@ pub(crate) struct Failover {
 }
 
 impl Failover {
-    /// Returns the start time and reason of the next race. Cancels the races whose reason no longer
-    /// applies.
+    /// Returns the start time and reason of the next race.
+    /// Cancels the races whose reason no longer applies.
     pub fn due(&mut self, poller: &Poller) -> Option<(Instant, FailoverReason)> {
         let lanes = [
             (&mut self.connection, poller.connection_failover_reason()),

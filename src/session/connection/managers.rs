@@ -179,8 +179,8 @@ impl Managers {
         }
     }
 
-    /// Marks a manager as unusable because of `error`, which may show that it is locked or a
-    /// worker.
+    /// Marks a manager as unusable because of `error`, which may show that it is locked
+    /// or a worker.
     pub fn record_error(&mut self, index: usize, error: &EngineError) {
         self.mark_failed(index, error.to_string());
         let status = match error {

@@ -45,8 +45,8 @@ impl Loader for RespondsToLists {
     }
 }
 
-/// Loads the whole state of the Swarm, and prefers a manager that can list nodes, services and
-/// tasks.
+/// Loads the whole state of the Swarm, and prefers a manager that can list nodes,
+/// services and tasks.
 pub struct FullState;
 
 impl Loader for FullState {

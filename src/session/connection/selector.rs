@@ -23,8 +23,8 @@ const OTHER_SWARMS_GRACE_PERIOD: Duration = Duration::from_secs(10);
 pub trait Loader: Sync {
     type Data: Send;
 
-    /// Checks that `engine` is a working manager. The default uses the timeouts of one-shot
-    /// commands.
+    /// Checks that `engine` is a working manager.
+    /// The default uses the timeouts of one-shot commands.
     fn probe(
         &self,
         engine: &mut Engine,

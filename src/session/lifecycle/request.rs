@@ -49,8 +49,8 @@ pub enum Scope {
     Targets(Vec<Target>),
     /// One object that has already been read, such as the service in an editor.
     Document(Box<Document>),
-    /// All services of the stacks with these names. Those that the change does not apply to are
-    /// skipped.
+    /// All services of the stacks with these names.
+    /// Those that the change does not apply to are skipped.
     Stacks(Vec<String>),
 }
 

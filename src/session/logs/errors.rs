@@ -309,8 +309,8 @@ impl ErrorReader {
         (LogScan { groups: grouper.finish(), newest, bytes, ..scan }, lines)
     }
 
-    /// Passes lines to `on_line`. Returns the time of the first line, and the reason for any
-    /// failure.
+    /// Passes lines to `on_line`. Returns the time of the first line, and the reason
+    /// for any failure.
     async fn read(
         &self,
         log: &TaskLog,

@@ -92,8 +92,8 @@ pub(super) struct DeliveredLines {
     /// The newest timestamp of each output stream. The streams are timestamped independently and
     /// can be slightly out of order.
     newest_by_output: [Option<Timestamp>; 3],
-    /// Fingerprints of the most recent lines, oldest first. `lookup` holds the same values as a
-    /// set.
+    /// Fingerprints of the most recent lines, oldest first. `lookup` holds the same values
+    /// as a set.
     recent: VecDeque<(Option<Timestamp>, u64)>,
     lookup: HashSet<(Option<Timestamp>, u64)>,
     /// Whether the log has ended, in which case any older line is a duplicate.

@@ -502,8 +502,8 @@ impl LogContext {
         Ok(())
     }
 
-    /// Returns a future that fetches the current tasks, and the services if `with_services` is
-    /// true.
+    /// Returns a future that fetches the current tasks, and the services if
+    /// `with_services` is true.
     fn list(
         &mut self,
         with_services: bool,
@@ -571,8 +571,8 @@ impl LogContext {
         with_log.map(|t| FollowedLog { source: t.id.clone().into(), alive: alive(t) }).collect()
     }
 
-    /// Records that a log is unreadable. Returns a warning unless the same reason was already
-    /// reported.
+    /// Records that a log is unreadable. Returns a warning unless the same reason
+    /// was already reported.
     fn record_unreadable(
         &self,
         unreadable: &mut HashMap<TaskId, String>,

@@ -73,8 +73,8 @@ pub struct LogSearch {
     pub last_lines: Option<usize>,
     /// True for a read that skep repeats by itself. It is usually too short to be worth a shell.
     pub is_routine: bool,
-    /// True if no log may run ahead of the others, because the receiver merges all their lines by
-    /// time.
+    /// True if no log may run ahead of the others, because the receiver merges all their
+    /// lines by time.
     pub is_paced: bool,
     /// If set, no other route is tried.
     pub route: Option<LogRoute>,
@@ -289,8 +289,8 @@ impl Searcher {
         let since = self.search.criteria.since;
         let expected = log.first_line_by?.nanos().max(since.unwrap_or(0));
         let mut start = oldest_read.filter(|at| *at > expected && self.search.tail.is_none())?;
-        // An engine skips the lines before the period, whereas a file search includes the first
-        // one.
+        // An engine skips the lines before the period, whereas a file search includes
+        // the first one.
         if since.is_some() && route != LogRoute::Files {
             let mut reader = self.open(route, log, None).await.ok()?;
             start = loop {

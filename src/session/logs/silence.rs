@@ -11,8 +11,8 @@ use skep_cluster::TaskId;
 const MAX_HOLD_BACK: Duration = Duration::from_secs(3);
 /// Time after which a silent log is considered unreadable.
 const READ_TIMEOUT: Duration = Duration::from_secs(8);
-/// Replaces [`READ_TIMEOUT`] when `since` is set, because the node may have to scan a long log
-/// first.
+/// Replaces [`READ_TIMEOUT`] when `since` is set, because the node may have to scan a
+/// long log first.
 const SEEK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Measures how long each open log has been silent.

@@ -34,8 +34,8 @@ impl Throttle {
 mod tests {
     use super::*;
 
-    /// Returns the bytes per second that pass in an hour, if 1 KiB is offered after each
-    /// `interval`.
+    /// Returns the bytes per second that pass in an hour, if 1 KiB is offered
+    /// after each `interval`.
     fn throughput(interval: Duration) -> u64 {
         let start = Instant::now();
         let mut throttle = Throttle::new(start);

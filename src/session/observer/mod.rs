@@ -271,8 +271,8 @@ impl Observer {
         changed
     }
 
-    /// Stores where the services use their local volumes, because Swarm prunes the tasks that show
-    /// it.
+    /// Stores where the services use their local volumes, because Swarm prunes the tasks
+    /// that show it.
     fn record_stays(&mut self, now: Timestamp) {
         if self.stays_updated_at.is_none_or(|at| now < at || at.age(now) >= STAYS_INTERVAL) {
             self.stays_updated_at = Some(now);

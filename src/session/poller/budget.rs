@@ -169,8 +169,8 @@ impl Pacer {
                 self.recent_costs.pop_front();
             }
             self.recent_costs.push_back(price);
-            // Allow a debt of two intervals. A cap of one would forgive the cost of every expedited
-            // request.
+            // Allow a debt of two intervals. A cap of one would forgive the cost of
+            // every expedited request.
             self.paid_until = (self.paid_until.max(now) + self.payback_time())
                 .min(now + 2 * self.schedule.max_interval);
         }
@@ -207,8 +207,8 @@ impl Pacer {
         self.due = self.earliest_borrow(at);
     }
 
-    /// Returns the first time, no earlier than `from`, at which a request may borrow from the
-    /// budget.
+    /// Returns the first time, no earlier than `from`, at which a request may borrow
+    /// from the budget.
     fn earliest_borrow(&self, from: Instant) -> Instant {
         self.paid_until.checked_sub(self.payback_time()).map_or(from, |at| at.max(from))
     }
@@ -229,8 +229,8 @@ impl Pacer {
         self.due = self.due.min((self.last_sent + spacing).max(now));
     }
 
-    /// Scales the interval from the active rate to the idle rate as `idle_time` approaches
-    /// [`IDLE_AFTER`].
+    /// Scales the interval from the active rate to the idle rate as
+    /// `idle_time` approaches [`IDLE_AFTER`].
     pub fn update_interval(&mut self, idle_time: Duration, now: Instant) {
         let idle_fraction = (idle_time.as_secs_f64() / IDLE_AFTER.as_secs_f64()).min(1.0);
         let slowdown = self.schedule.idle.as_secs_f64() / self.schedule.active.as_secs_f64();
@@ -286,8 +286,8 @@ impl Pacer {
     }
 
     fn cost(&self) -> ResponseCost {
-        // The tasks of a small service are listed quickly, which shows nothing about a large
-        // service.
+        // The tasks of a small service are listed quickly, which shows nothing about
+        // a large service.
         let min_bytes = self.recent_costs.back().map_or(0, |last| last.bytes / 4);
         let comparable = self.recent_costs.iter().filter(|cost| cost.bytes >= min_bytes);
         let time = comparable.map(|cost| cost.time).min().unwrap_or_default();
@@ -305,8 +305,8 @@ impl Pacer {
     }
 }
 
-/// Distributes `budget` among `pacers`. Pass the current time as `reschedule_at` if the budget has
-/// changed.
+/// Distributes `budget` among `pacers`. Pass the current time as `reschedule_at` if the
+/// budget has changed.
 pub(crate) fn distribute_budget(
     budget: Budget,
     pacers: &mut [&mut Pacer],

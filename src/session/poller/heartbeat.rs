@@ -36,8 +36,8 @@ impl Heartbeat {
         !self.in_flight.is_empty()
     }
 
-    /// Sends heartbeats when they are due and returns once one succeeds. This method is cancel
-    /// safe.
+    /// Sends heartbeats when they are due and returns once one succeeds.
+    /// This method is cancel safe.
     pub async fn next(&mut self) {
         loop {
             if let Some(is_alive) = self.in_flight.join_next().await {

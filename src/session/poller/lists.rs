@@ -68,8 +68,8 @@ pub(crate) struct ServiceTaskCounts {
     pub running: u64,
     /// Tasks that failed within [`RECENT_FAILURE_WINDOW`].
     pub failed: u64,
-    /// Tasks that should be running and made progress toward that within
-    /// [`RECENT_PROGRESS_WINDOW`].
+    /// Tasks that should be running and made progress toward
+    /// that within [`RECENT_PROGRESS_WINDOW`].
     pub starting: u64,
     /// Tasks that completed successfully, at any time.
     pub completed: u64,
@@ -98,8 +98,8 @@ impl ServiceTaskCounts {
     }
 }
 
-/// The number of tasks sampled to check that a task list comes from the same Swarm as the other
-/// lists.
+/// The number of tasks sampled to check that a task list comes from the same Swarm as
+/// the other lists.
 const TASK_SAMPLE_SIZE: usize = 20;
 
 pub(crate) fn add_to_sample(sample: &mut Vec<(ServiceId, NodeId)>, task: &Task) {

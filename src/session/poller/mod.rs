@@ -9,8 +9,8 @@
 //! The engines that skep is connected to also report when a task's container exits. The tasks of
 //! that service are then fetched without waiting for the pulse.
 //!
-//! Each kind of request gets a share of the [`budget`]. All polling slows down while the cluster is
-//! idle.
+//! Each kind of request gets a share of the [`budget`].
+//! All polling slows down while the cluster is idle.
 
 pub(super) mod budget;
 mod changed_services;

@@ -146,8 +146,8 @@ impl Poller {
         let has_recent_exit = self.pending_exits.has_recent_exit(now);
         for kind in RequestKind::ALL {
             self.pacer(kind).set_utilization(utilization(kind, is_quiet, has_recent_exit));
-            // Changed services must be fetched promptly, so their small responses are not rounded
-            // up.
+            // Changed services must be fetched promptly, so their small responses are
+            // not rounded up.
             self.pacer(kind).set_min_bytes(if kind == RequestKind::Changed {
                 0
             } else {

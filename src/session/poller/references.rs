@@ -17,8 +17,8 @@ struct Ids {
     listed: HashSet<Arc<str>>,
     /// IDs that a service references and that still need to be looked up.
     unresolved: HashSet<Arc<str>>,
-    /// IDs that have already been looked up. They are not looked up again while they stay
-    /// referenced.
+    /// IDs that have already been looked up.
+    /// They are not looked up again while they stay referenced.
     looked_up: HashSet<Arc<str>>,
 }
 

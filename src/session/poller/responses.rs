@@ -41,8 +41,8 @@ impl Poller {
                     self.expedite(&[Changed, InView, Hot], now);
                 }
                 "node" => {
-                    // Any service may have lost a task on this node, and rescheduling takes a
-                    // while.
+                    // Any service may have lost a task on this node, and rescheduling
+                    // takes a while.
                     self.hot_services.mark_all_changed(now);
                     self.expedite(&[Nodes, Pulse, Hot, Sweep], now);
                 }
@@ -61,8 +61,8 @@ impl Poller {
             |event: &EngineEvent| &*event.kind == "service" && &*event.action == "remove";
         let has_removed = events.iter().any(is_removal);
         self.delta_sender.send(events.into_iter().map(Delta::Event).collect()).await;
-        // If a service request is in flight, removed services are filtered from its response
-        // instead.
+        // If a service request is in flight, removed services are filtered from
+        // its response instead.
         if has_removed
             && let Some(reader) = &mut self.reader
             && let Some(remaining) = reader.remove_services(self.changed_services.removed())
@@ -234,8 +234,8 @@ impl Poller {
         !self.nodes.is_empty() && !nodes.is_empty() && self.nodes.iter().all(is_gone)
     }
 
-    /// Returns true if the sampled tasks all belong to unknown services or are all on unknown
-    /// nodes.
+    /// Returns true if the sampled tasks all belong to unknown services or are all
+    /// on unknown nodes.
     fn are_foreign_tasks(&self, summary: &TaskListSummary) -> bool {
         let is_unknown = |node: &NodeId| !self.nodes.is_empty() && !self.nodes.contains(node);
         !summary.sample.is_empty()
@@ -306,8 +306,8 @@ impl Poller {
         self.delta_sender.send(vec![Delta::Unresponsive(part, error.brief().into(), since)]).await;
     }
 
-    /// Marks tasks as unavailable until a sweep succeeds. `failing_for` is the length of the
-    /// outage.
+    /// Marks tasks as unavailable until a sweep succeeds. `failing_for` is the length
+    /// of the outage.
     async fn mark_tasks_stale(&mut self, error: &EngineError, failing_for: Duration) {
         if self.tasks_stale_until.is_none() {
             tracing::warn!(%error, "task list is unavailable");

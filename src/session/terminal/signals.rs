@@ -42,8 +42,8 @@ impl ExitSignals {
         let others = [
             process::Signal::QUIT,
             process::Signal::ABORT,
-            // skep has no use for these, but by default they would kill it without restoring the
-            // terminal.
+            // skep has no use for these, but by default they would kill it without
+            // restoring the terminal.
             process::Signal::USR1,
             process::Signal::USR2,
             process::Signal::ALARM,

@@ -69,8 +69,8 @@ impl DeployProgressFile {
 }
 
 impl Drop for DeployProgressFile {
-    /// Unlocks explicitly, because a child process that is being spawned may also have the file
-    /// open.
+    /// Unlocks explicitly, because a child process that is being spawned may also have
+    /// the file open.
     fn drop(&mut self) {
         let _ = flock(&self.file, FlockOperation::Unlock);
     }
@@ -102,8 +102,8 @@ impl SpecHistory {
             fs::rename(&temp_path, &path)?;
             Ok(DeployProgressFile { path, file })
         };
-        // Remove a file that is created after the timeout, or it would indicate an interrupted
-        // deploy.
+        // Remove a file that is created after the timeout, or it would indicate
+        // an interrupted deploy.
         DISK.run(write, |progress| drop(progress.unlink())).map(Some)
     }
 

@@ -20,8 +20,8 @@ use crate::format;
 /// Maximum decompressed size of a file in bytes.
 const MAX_DECOMPRESSED_SIZE: usize = 16 << 20;
 
-/// Returns a fingerprint of the normalized spec, because engine versions serialize specs
-/// differently.
+/// Returns a fingerprint of the normalized spec, because engine versions
+/// serialize specs differently.
 pub(super) fn hash(spec: &Value) -> String {
     fn feed(context: &mut Context, value: &Value) {
         match value {

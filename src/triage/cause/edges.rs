@@ -1,5 +1,5 @@
-//! The edges from a problem to its cause in another object, and the groups and chains that they
-//! form.
+//! The edges from a problem to its cause in another object, and the groups and chains
+//! that they form.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -84,8 +84,8 @@ pub(crate) fn group_by_cause(store: &Store, mut problems: Vec<Arc<Problem>>) -> 
     groups.collect()
 }
 
-/// Returns the index of each problem's direct cause, and records in the problem which edge led
-/// there.
+/// Returns the index of each problem's direct cause, and records in the problem which
+/// edge led there.
 fn follow_edges(store: &Store, problems: &mut [Arc<Problem>]) -> Vec<Option<usize>> {
     let has_leader = problems.iter().all(|problem| problem.rule != RuleId::QuorumLost);
     let mut by_subject: HashMap<Subject, Vec<usize>> = HashMap::new();

@@ -75,8 +75,8 @@ impl SubjectProblems {
             .collect();
         let head = |mut problem: Problem| {
             problem.related.shared_sort_by(compare_by_impact);
-            // Reuse the disruption found earlier, because the manager prunes the tasks that show
-            // it.
+            // Reuse the disruption found earlier, because the manager prunes the tasks
+            // that show it.
             let last = last.into_iter().flat_map(|last| &last.heads);
             let last = last.filter(|head| head.problem.key() == problem.key());
             let last = last.filter_map(|head| head.disruption.as_ref()).next();
@@ -244,8 +244,8 @@ pub(crate) fn problem(store: &Store, subject: &Subject, at: usize, finding: &Fin
         other => store.name_of(other),
     };
     let mut remedies = finding.remedies.clone();
-    // Draining the last active node would stop everything. A drain that has begun is the user's
-    // choice.
+    // Draining the last active node would stop everything.
+    // A drain that has begun is the user's choice.
     if let Subject::Node(id) = subject
         && RULES[at].id != RuleId::DrainUnfinished
     {
@@ -318,8 +318,8 @@ fn symptoms(store: &Store, subject: &Subject, findings: &RuleFindings) -> Option
         |at: usize| RULES[at].role == Role::Cause && !head.is_resolved && !head.names_cause;
     let mut causes: Vec<&(usize, Finding)> =
         findings.iter().filter(|(at, _)| is_cause(*at)).collect();
-    // Prefer the cause with the newest evidence. A waiting task explains the least, so it goes
-    // last.
+    // Prefer the cause with the newest evidence.
+    // A waiting task explains the least, so it goes last.
     causes.shared_sort_by_key(|(at, f)| {
         let newest = f.evidence.iter().filter_map(|e| e.at).max();
         (RULES[*at].family == Family::Waiting, Reverse(newest), *at)

@@ -78,8 +78,8 @@ impl<'s> Focus<'s> {
     }
 }
 
-/// Returns the first sign of the newest trouble that continues, or else of the last outage or
-/// crash.
+/// Returns the first sign of the newest trouble that continues, or else of the last
+/// outage or crash.
 fn latest_trouble<'s>(
     store: &'s Store,
     services: &[&'s Service],

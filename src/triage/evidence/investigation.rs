@@ -58,8 +58,8 @@ pub struct Batch {
     pub time_limit: Duration,
 }
 
-/// Chooses the evidence to request, in rounds that have a deadline and, for an observer, in
-/// between.
+/// Chooses the evidence to request, in rounds that have a deadline and, for an
+/// observer, in between.
 #[derive(Debug, Default)]
 pub struct Investigation {
     /// The latest request for each key.

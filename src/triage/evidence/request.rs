@@ -134,8 +134,8 @@ pub(super) struct Limit {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Quota {
     Inspections(ServiceId),
-    /// The inspections of all services. Each may need a login, so a large incident must not cause
-    /// thousands.
+    /// The inspections of all services. Each may need a login, so a large incident must
+    /// not cause thousands.
     AllInspections,
     LogTails,
     Logins(NodeId),

@@ -296,8 +296,8 @@ impl Incident<'_> {
         }
     }
 
-    /// Writes the chain from the effect of an open problem to its cause, if it spans several
-    /// objects.
+    /// Writes the chain from the effect of an open problem to its cause, if it
+    /// spans several objects.
     fn chain(&self, out: &mut String, problem: &Arc<Problem>) {
         let cx = Context::new(self.store, self.now, self.thresholds);
         let chain = Chain::new(&cx, problem, &Target::Cluster);

@@ -1,8 +1,8 @@
 //! Classifies task errors by matching the engine's exact strings.
 //!
 //! The strings were captured from swarms running Docker 20.10, 26.1 and 28.5, or taken from moby
-//! (`daemon/cluster/executor/container`, `distribution/errors.go`) and swarmkit
-//! (`manager/scheduler`).
+//! (`daemon/cluster/executor/container`, `distribution/errors.go`)
+//! and swarmkit (`manager/scheduler`).
 
 use skep_cluster::{PullFailure, Task, TaskState};
 

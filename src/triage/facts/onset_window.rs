@@ -201,8 +201,8 @@ fn behavior(spec: &str) -> Value {
     })
 }
 
-/// Returns true if the new tasks ran healthy before the first `error`, for longer than its usual
-/// interval.
+/// Returns true if the new tasks ran healthy before the first `error`, for longer than
+/// its usual interval.
 pub(crate) fn has_worked_without(error: &RunningError, service: &Service, store: &Store) -> bool {
     let OnsetWindow { earliest, latest } = OnsetWindow::of_error(error);
     let started_at = store
@@ -216,8 +216,8 @@ pub(crate) fn has_worked_without(error: &RunningError, service: &Service, store:
         && started_at.is_some_and(|at| at.age(earliest) > MAX_DELAY + earliest.age(latest))
 }
 
-/// Returns true if `error` is new in the current release, and appeared soon after its tasks
-/// started.
+/// Returns true if `error` is new in the current release, and appeared soon after
+/// its tasks started.
 pub(crate) fn began_with_release(error: &RunningError, service: &Service, store: &Store) -> bool {
     let Some(released_at) = error.new_since else { return false };
     // Pulling the image and passing a health check can take minutes.

@@ -125,8 +125,8 @@ impl Requirements<'_, '_> {
         let is_eligible = !all
             .iter()
             .any(|r| INELIGIBLE_REASONS.contains(r) || *r == PlacementFailure::Unavailable);
-        // The engine counts each node only once, so skip nodes that already match one of its
-        // reasons.
+        // The engine counts each node only once, so skip nodes that already match one
+        // of its reasons.
         if is_eligible && !all.iter().any(is_reported) {
             all.extend(
                 [PlacementFailure::Plugin, PlacementFailure::Volume]

@@ -323,8 +323,8 @@ pub(crate) fn annotate_with_changes(
     previous_disruption: Option<&Disruption>,
 ) -> Option<Disruption> {
     // No change in the Swarm explains what was done to a container on its node. Failing requests
-    // can have their cause in any service behind them, so the last change of this one proves
-    // nothing.
+    // can have their cause in any service behind them, so the last change of this
+    // one proves nothing.
     if problem.severity == Severity::Advice
         || problem.family() == Family::Container
         || problem.is_about_requests()

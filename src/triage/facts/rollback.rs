@@ -1,6 +1,6 @@
 //! Decides whether a rollback would help a service whose tasks fail or can't connect. The rules
-//! offer one only to end an unfinished update, and a trace decides for failing requests and new
-//! errors.
+//! offer one only to end an unfinished update, and a trace decides for failing requests
+//! and new errors.
 
 use std::time::Duration;
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use skep_cluster::{Subject, logs::StatedError};
 
-/// The headline and the links of a chain at one time. A resolved problem keeps those of its worst
-/// moment.
+/// The headline and the links of a chain at one time.
+/// A resolved problem keeps those of its worst moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChainText {
     pub(crate) headline: String,

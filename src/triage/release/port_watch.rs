@@ -63,8 +63,8 @@ impl Test {
 }
 
 impl PortWatch {
-    /// Adds the ports of a service that is about to be written, except those that `is_site`
-    /// matches.
+    /// Adds the ports of a service that is about to be written, except those
+    /// that `is_site` matches.
     pub fn add(&mut self, service: &Service, store: &Store, is_site: impl Fn(u16) -> bool) {
         if self.has_converged || service.probe() == Some(Probe::Off) {
             return;

@@ -151,8 +151,8 @@ impl RequestWatch {
         for site in sites {
             let has_changed_proxy =
                 site.entry.as_ref().is_some_and(|e| self.changed.contains(&e.front));
-            // A proxy's log may not name the backend of a host, which can then be any of its
-            // neighbors.
+            // A proxy's log may not name the backend of a host, which can then be any
+            // of its neighbors.
             let route = store
                 .wiring()
                 .route_of(site)
@@ -178,8 +178,8 @@ impl RequestWatch {
         }
     }
 
-    /// Watches the logs on the way from `front` to a changed service. Returns false if there is
-    /// none.
+    /// Watches the logs on the way from `front` to a changed service.
+    /// Returns false if there is none.
     fn add_logs(&mut self, front: &Service, store: &Store, now: Timestamp) -> bool {
         let suspects = suspects_of(store, front, None, now);
         let changed =
@@ -297,8 +297,8 @@ impl RequestWatch {
         requests
     }
 
-    /// Returns the queries for the baseline, and later for the logs that were last read before
-    /// `due`.
+    /// Returns the queries for the baseline, and later for the logs that were last
+    /// read before `due`.
     pub fn next_queries(
         &mut self,
         store: &Store,

@@ -12,8 +12,8 @@ use skep_cluster::{
 /// The number of requests whose median is the site's response time.
 pub(crate) const TIMED_REQUESTS: usize = 5;
 
-/// How long after a rollout a proxy may not know the new tasks. Traefik reads them every 15
-/// seconds.
+/// How long after a rollout a proxy may not know the new tasks.
+/// Traefik reads them every 15 seconds.
 const PROXY_DELAY: Duration = Duration::from_secs(20);
 
 #[derive(Clone, Debug)]

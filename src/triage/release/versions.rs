@@ -36,8 +36,8 @@ pub struct Version {
     pub is_new: bool,
     pub running: usize,
     pub starting: usize,
-    /// Whether a task has failed since the rollout started. Swarm keeps too few tasks to count
-    /// them.
+    /// Whether a task has failed since the rollout started.
+    /// Swarm keeps too few tasks to count them.
     pub has_failed: bool,
     pub figures: Option<Figures>,
     pub new_errors: Vec<Quote>,
@@ -128,8 +128,8 @@ fn versions_of(service: &Service, store: &Store) -> Vec<Version> {
             tasks.iter().map(|task| task.created).max(),
         ))
     });
-    // The last replaced version stays after its tasks have stopped, because the log still has its
-    // lines.
+    // The last replaced version stays after its tasks have stopped, because the log still
+    // has its lines.
     let shown = groups.iter().skip(2).take_while(|tasks| is_running(tasks)).count() + 2;
     groups.truncate(shown.min(MAX_VERSIONS));
 

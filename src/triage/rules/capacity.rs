@@ -114,8 +114,8 @@ pub fn unschedulable_tasks(cx: &Context<'_>, lost: &Node) -> usize {
     });
     let mut unplaced = 0;
     for reservation in reservations {
-        // The top node may lack another resource. Try the next ones, and push skipped nodes back
-        // later.
+        // The top node may lack another resource.
+        // Try the next ones, and push skipped nodes back later.
         let mut skipped = Vec::new();
         let mut target = None;
         while let Some(top) = by_free_memory.pop() {

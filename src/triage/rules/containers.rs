@@ -24,8 +24,8 @@ fn current_hosts<'a>(cx: &Context<'a>) -> impl Iterator<Item = (&'a Node, &'a Ho
     cx.store.hosts().filter(|(_, host)| cx.is_recent(host.read_at, EVIDENCE_VALIDITY))
 }
 
-/// Returns true if the last reading of `node` supports a finding, which only another reading can
-/// end.
+/// Returns true if the last reading of `node` supports a finding, which only another
+/// reading can end.
 pub fn has_faulty_container(store: &Store, node: &Node) -> bool {
     store.host(&node.id).is_some_and(|host| {
         !host.leftovers.is_empty()

@@ -99,8 +99,8 @@ fn ran_out_of_retries(task: &Task, exit: &ContainerExit) -> bool {
     exit.failed_checks >= check.retries
 }
 
-/// Explains `dockerexec: unhealthy container`, and clean exits that a node attributes to the health
-/// check.
+/// Explains `dockerexec: unhealthy container`, and clean exits that a node attributes to
+/// the health check.
 pub fn unhealthy(s: &ServiceContext<'_>) -> Option<Finding> {
     let exit = |task: &Task| s.cx.store.container_exit(&task.id);
     let mut tasks = s.tasks_with_error(|class| matches!(class, ErrorClass::Unhealthy(_)));

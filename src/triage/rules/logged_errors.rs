@@ -34,8 +34,8 @@ enum Distinction {
     New,
     /// The error keeps the service from working, although no release has introduced it.
     BlocksWork,
-    /// The error is new, and nothing else would show whether the site in front of the service
-    /// works.
+    /// The error is new, and nothing else would show whether the site in front of
+    /// the service works.
     OnlySymptom,
     OneNode,
 }
@@ -86,8 +86,8 @@ fn is_only_symptom(s: &ServiceContext<'_>, logged: &RunningError) -> bool {
             .any(|behind| !behind.is_guess && behind.service.id == s.service.id)
 }
 
-/// Reports an error that only one node logs. It is advice, unless it is about a disk or the
-/// network.
+/// Reports an error that only one node logs.
+/// It is advice, unless it is about a disk or the network.
 pub fn errors_on_one_node(s: &ServiceContext<'_>) -> Option<Finding> {
     let (logged, severity) = match leading_error(s, Distinction::NodeFault) {
         Some(logged) => (logged, Severity::Warning),

@@ -30,8 +30,8 @@ fn status_suffix(node: &Node) -> String {
 }
 
 /// Creates the finding for a node that is down or disconnected. Draining a node first suggests
-/// planned maintenance, so that is a warning. Grouping makes it critical if quorum or a service
-/// suffers.
+/// planned maintenance, so that is a warning.
+/// Grouping makes it critical if quorum or a service suffers.
 fn node_loss(node: &Node, condition: &'static str, since: Option<Timestamp>) -> Finding {
     let text = predicate(format!("{condition}{}", status_suffix(node)));
     let role = role_label(node);
@@ -128,8 +128,8 @@ pub fn has_other_active_node(store: &Store, id: &NodeId) -> bool {
 }
 
 /// Reports a nameless node entry that stays `unknown` because its engine got a certificate but
-/// never connected. Docker creates a task of each global service for it, and those tasks never
-/// start.
+/// never connected. Docker creates a task of each global service for it, and those
+/// tasks never start.
 pub fn never_joined(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let never_connected = node.never_joined() && cx.has_elapsed(node.created, cx.thresholds.grace);
     let waiting = || cx.store.tasks_on(&node.id).filter(|t| t.is_wanted());
@@ -375,8 +375,8 @@ pub fn cert_expiry(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     )
 }
 
-/// Reports a node whose clock differs from the leader's, which skews logs and eventually breaks
-/// TLS.
+/// Reports a node whose clock differs from the leader's, which skews logs and
+/// eventually breaks TLS.
 ///
 /// From `accepted` onward, a task's `Status.Timestamp` comes from its node's clock, while
 /// `CreatedAt` and `UpdatedAt` come from the leader's (verified by testing; see swarmkit

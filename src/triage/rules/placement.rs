@@ -455,8 +455,8 @@ pub fn volume(s: &ServiceContext<'_>) -> Option<Finding> {
     )
 }
 
-/// Explains `N nodes not available for new tasks` when all eligible nodes are down, paused or
-/// drained.
+/// Explains `N nodes not available for new tasks` when all eligible nodes are down,
+/// paused or drained.
 pub fn unavailable(s: &ServiceContext<'_>) -> Option<Finding> {
     let diagnosis = diagnosis_for(s, PlacementFailure::Unavailable)?;
     let spec = diagnosis.spec;

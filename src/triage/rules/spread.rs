@@ -119,8 +119,8 @@ pub fn pinned(s: &ServiceContext<'_>) -> Option<Finding> {
     })
 }
 
-/// Reports a single-replica service that an update, drain or node failure moved away from its local
-/// volume.
+/// Reports a single-replica service that an update, drain or node failure moved away from
+/// its local volume.
 pub fn volume_left(s: &ServiceContext<'_>) -> Option<Finding> {
     let Some(stray) = Stray::of_service(s.service, s.cx.store) else { return older_copy(s) };
     if !s.cx.is_recent(stray.since, STRAY_WARNING_PERIOD) {

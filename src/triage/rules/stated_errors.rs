@@ -40,8 +40,8 @@ pub(super) fn with_crash_reason(finding: Finding, s: &ServiceContext<'_>, task: 
     }
 }
 
-/// Names the user that was denied access to a mount, and the mount's owner or a command that shows
-/// it.
+/// Names the user that was denied access to a mount, and the mount's owner or a command
+/// that shows it.
 fn with_mount_owner(
     mut finding: Finding,
     s: &ServiceContext<'_>,

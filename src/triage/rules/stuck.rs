@@ -94,8 +94,8 @@ pub fn assigned(s: &ServiceContext<'_>) -> Option<Finding> {
     Some(finding)
 }
 
-/// Explains tasks stuck in `preparing`, where the node pulls the image and sets up networks and
-/// volumes.
+/// Explains tasks stuck in `preparing`, where the node pulls the image and sets up
+/// networks and volumes.
 pub fn preparing(s: &ServiceContext<'_>) -> Option<Finding> {
     let tasks = stuck_tasks(s, &[TaskState::Preparing]);
     let image = tasks.first().map_or("", |task| task.image_tag());

@@ -1,5 +1,5 @@
-//! Rules for stale and separate copies of volumes, and for transfers that have left a service
-//! stopped.
+//! Rules for stale and separate copies of volumes, and for transfers that have left
+//! a service stopped.
 
 use std::time::Duration;
 

@@ -86,8 +86,8 @@ pub fn rotation(cx: &Context<'_>) -> Vec<Finding> {
     rotated.filter_map(|((kind, family), all)| mixed_versions(cx, kind, family, all)).collect()
 }
 
-/// Returns a finding if services use several `versions` of a family, and no rotation is in
-/// progress.
+/// Returns a finding if services use several `versions` of a family, and no rotation
+/// is in progress.
 fn mixed_versions(
     cx: &Context<'_>,
     kind: &str,

@@ -228,8 +228,8 @@ pub fn paused(s: &ServiceContext<'_>) -> Option<Finding> {
     if let Some(task) = stopped_task(s, update) {
         return Some(paused_by_stopped_task(s, update, (message, task), "resume the update"));
     }
-    // Users are unaffected while all replicas are running, but a task that just started may fail
-    // too.
+    // Users are unaffected while all replicas are running, but a task that just started
+    // may fail too.
     let is_fresh = |t: &&Task| {
         t.spec.template == s.service.template
             && !s.cx.has_elapsed(running_since(t, s.cx.thresholds.grace), s.cx.thresholds.grace)
@@ -454,8 +454,8 @@ pub fn stuck(s: &ServiceContext<'_>) -> Option<Finding> {
 }
 
 /// Reports an update whose new tasks are waiting with a persistent error, such as a failed pull
-/// that Docker 29 keeps retrying. The old tasks keep running but cannot be replaced if they are
-/// lost.
+/// that Docker 29 keeps retrying. The old tasks keep running but cannot be replaced if
+/// they are lost.
 fn blocked_by_error(s: &ServiceContext<'_>) -> Option<Finding> {
     let update = s.service.update.as_ref().filter(|update| update.is_running())?;
     let is_new = |t: &&&Task| t.spec.template == s.service.template && t.created >= update.started;

@@ -40,8 +40,8 @@ fn host<'a>(cx: &Context<'a>, node: &Node) -> Option<&'a HostUsage> {
     (node.is_up() && cx.is_recent(host.at, HostUsage::VALIDITY)).then_some(host)
 }
 
-/// Returns true if `free` leaves no more of `total` unused than the `full_percent` threshold
-/// allows.
+/// Returns true if `free` leaves no more of `total` unused than the
+/// `full_percent` threshold allows.
 fn is_nearly_full(cx: &Context<'_>, free: u64, total: u64) -> bool {
     let used = u128::from(total.saturating_sub(free));
     total > 0 && used * 100 >= u128::from(total) * u128::from(cx.thresholds.full_percent)

@@ -94,8 +94,8 @@ pub struct Triage {
     earlier_records: Vec<Arc<Problem>>,
     /// True if the findings have changed since the problem list was built.
     stale: bool,
-    /// The store's evidence revision at the last update. Evidence about any service can change a
-    /// trace.
+    /// The store's evidence revision at the last update.
+    /// Evidence about any service can change a trace.
     evidence_revision: u64,
     /// True once the initial evaluation has finished.
     is_initialized: bool,
@@ -184,8 +184,8 @@ impl Triage {
     /// Evaluates changed objects, up to the per-update limit. Returns true if the problems changed.
     ///
     /// The work is done in passes, and the problems are rebuilt at the end of each. Changes that
-    /// arrive during a pass wait for the next one, so that constant changes can't keep a pass from
-    /// ending.
+    /// arrive during a pass wait for the next one, so that constant changes can't keep a
+    /// pass from ending.
     pub fn update(&mut self, store: &mut Store, now: Timestamp) -> bool {
         // A partially loaded model would look like an outage.
         if !store.is_loaded() {
@@ -284,8 +284,8 @@ impl Triage {
     }
 
     fn enqueue_changed(&mut self, store: &Store, dirty: DirtySet, now: Timestamp) {
-        // Loading persisted history does not change the findings, but it can change how they are
-        // shown.
+        // Loading persisted history does not change the findings, but it can change how
+        // they are shown.
         self.stale |= dirty.all;
         if dirty.all || !self.is_initialized {
             self.enqueue_all(store);
@@ -493,8 +493,8 @@ impl Triage {
         open || self.problems != before
     }
 
-    /// Lists the resolved problems whose object has failed again, unless it has failed in the same
-    /// way.
+    /// Lists the resolved problems whose object has failed again, unless it has failed in
+    /// the same way.
     fn list_earlier_records(&mut self, now: Timestamp) {
         const MAX_RECORDS: usize = 20;
         self.earlier_records

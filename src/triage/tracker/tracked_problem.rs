@@ -44,8 +44,8 @@ impl CauseIdentity {
 struct FailureMode {
     /// The cause's rule ID and the exit code.
     cause: (RuleId, Option<i64>),
-    /// The highest severity seen. A service that is down counts as critical, even in its first
-    /// minute.
+    /// The highest severity seen. A service that is down counts as critical, even in
+    /// its first minute.
     worst: Severity,
     since: Onset,
 }
@@ -146,8 +146,8 @@ fn weight(problem: &Problem) -> (Severity, bool, u8) {
     (problem.severity, is_explained(problem), problem.impact)
 }
 
-/// Ranks versions of a problem by what they know about the cause, and then by whether they have a
-/// fix.
+/// Ranks versions of a problem by what they know about the cause, and then by whether they
+/// have a fix.
 fn certainty(problem: &Problem) -> (Certainty, bool, bool) {
     (
         problem.certainty(),
@@ -266,8 +266,8 @@ impl TrackedProblem {
         if self.problem != problem {
             self.problem = problem;
         }
-        // A fix removes the cause before the symptom ends, which leaves the trace with weaker
-        // evidence.
+        // A fix removes the cause before the symptom ends, which leaves the trace
+        // with weaker evidence.
         let has_lost_cause = certainty(&self.problem) < certainty(&self.worst);
         if is_recurrence || weight(&self.problem) >= weight(&self.worst) && !has_lost_cause {
             self.record.take_if(|_| !Arc::ptr_eq(&self.worst, &self.problem));
@@ -319,8 +319,8 @@ impl TrackedProblem {
             (p.resolved_at, p.occurrences, p.suppression, p.detected_at) == seen
                 && p.silence.as_ref() == silence
         };
-        // Show a resolved problem at its worst. Its final state usually just says that tasks are
-        // starting.
+        // Show a resolved problem at its worst.
+        // Its final state usually just says that tasks are starting.
         let current = if self.resolved_since.is_some() { &self.worst } else { &self.problem };
         if let Some((source, annotated)) = &self.annotated
             && Arc::ptr_eq(source, current)

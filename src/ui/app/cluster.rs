@@ -200,8 +200,8 @@ impl Cluster {
         self.toasts.show(text.into(), self.now());
     }
 
-    /// Shows a message above the footer until a key is pressed. Use this for errors and
-    /// instructions.
+    /// Shows a message above the footer until a key is pressed.
+    /// Use this for errors and instructions.
     pub(crate) fn show_sticky_toast(&mut self, text: impl Into<String>) {
         self.toasts.show_sticky(text.into(), self.now());
     }

@@ -47,8 +47,8 @@ impl<T> Listings<T> {
         nodes
     }
 
-    /// Describes the nodes whose objects are missing, or returns `None` if all nodes have been
-    /// read.
+    /// Describes the nodes whose objects are missing, or returns `None` if all nodes
+    /// have been read.
     pub fn gap(&self, store: &Store) -> Option<String> {
         let unread = store.nodes().filter(|node| self.on(&node.id).is_none()).count();
         if unread == 0 {

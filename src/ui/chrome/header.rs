@@ -331,8 +331,8 @@ fn right_side(cluster: &Cluster, name_width: usize) -> Line<'static> {
     Line::from(spans)
 }
 
-/// The widest retry countdown. Layout uses this so that the strip's height doesn't change as it
-/// counts.
+/// The widest retry countdown. Layout uses this so that the strip's height doesn't change
+/// as it counts.
 const WIDEST_RETRY_LABEL: &str = "retry in 30s (C: now)";
 /// The maximum height of a connection error.
 const MAX_ERROR_ROWS: usize = 3;
@@ -408,8 +408,8 @@ pub(crate) fn draw_strip(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
     frame.render_widget(line, area);
 }
 
-/// Describes the nodes that skep has failed to read. A paused or leftover container shows only
-/// there.
+/// Describes the nodes that skep has failed to read.
+/// A paused or leftover container shows only there.
 fn unread_nodes(cluster: &Cluster) -> Option<String> {
     let hosts = cluster.model.store().hosts().filter(|(node, _)| !node.is_embedded());
     let mut reasons = hosts.filter_map(|(_, host)| match &host.reading {

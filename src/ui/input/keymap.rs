@@ -38,11 +38,11 @@ pub struct KeymapError {
 enum Priority {
     /// A default key in one of the contexts of [`Action::added_in`].
     AddedDefault,
-    /// A key that the user has set for all contexts, in one of the contexts of
-    /// [`Action::added_in`].
+    /// A key that the user has set for all contexts, in one of the
+    /// contexts of [`Action::added_in`].
     AddedOverride,
-    /// A key of a preset, or a default added after 0.1.0, which must not break an older config
-    /// file.
+    /// A key of a preset, or a default added after 0.1.0, which must not break an
+    /// older config file.
     Overridable,
     /// An original default or a user override. A conflict between two of these is an error.
     Normal,

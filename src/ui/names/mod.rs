@@ -63,8 +63,8 @@ fn first_label(hostname: &str) -> &str {
     hostname.split('.').next().unwrap_or(hostname)
 }
 
-/// Removes the prefix of `stack` from the start of `name`, for a row or a pane that names the
-/// stack.
+/// Removes the prefix of `stack` from the start of `name`, for a row or a pane that
+/// names the stack.
 pub fn without_prefix<'n>(name: &'n str, stack: &str) -> &'n str {
     let rest = name.strip_prefix(stack).and_then(|rest| rest.strip_prefix('_'));
     rest.filter(|rest| !stack.is_empty() && !rest.is_empty()).unwrap_or(name)

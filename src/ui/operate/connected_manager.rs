@@ -16,8 +16,8 @@ impl Cluster {
         &self.model.live().info().manager_id
     }
 
-    /// Returns the last used manager if it now reports being a worker and no other one is
-    /// available.
+    /// Returns the last used manager if it now reports being a worker and no other
+    /// one is available.
     pub(crate) fn lost_to_demotion(&self) -> Option<NodeId> {
         let connected = self.connected_manager();
         let mut managers = self.connection().managers.iter();

@@ -37,8 +37,8 @@ pub(crate) struct StackOperation {
 }
 
 impl StackOperation {
-    /// Returns true if the whole deploy can be rolled back, which requires a failure or a canary
-    /// rollout.
+    /// Returns true if the whole deploy can be rolled back, which requires a failure or
+    /// a canary rollout.
     fn can_roll_back(&self) -> bool {
         use StackRequest::{RecreateService, Removal, Silence, Undo};
         !matches!(self.request, Undo(..) | Removal(_) | RecreateService(_) | Silence(_))

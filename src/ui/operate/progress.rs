@@ -513,8 +513,8 @@ impl Cluster {
         })
     }
 
-    /// Returns the label for the key that restores update policies, if a canary rollout replaced
-    /// any.
+    /// Returns the label for the key that restores update policies, if a canary
+    /// rollout replaced any.
     pub(crate) fn restore_policy_label(&self) -> Option<&'static str> {
         if let Some((operation, _)) = self.operations.canary_stack(self.model.live()) {
             let is_finished = operation.follow.is_finished();

@@ -17,8 +17,8 @@ use crate::{
 /// The maximum number of lines per detail message.
 const MAX_DETAIL_LINES: usize = 3;
 
-/// Returns the lines of a deploy, most important first. Detail messages are truncated to fit
-/// `rows`.
+/// Returns the lines of a deploy, most important first.
+/// Detail messages are truncated to fit `rows`.
 pub(crate) fn lines(
     cluster: &Cluster,
     plan: &PlanTracker,

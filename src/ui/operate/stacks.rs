@@ -1,5 +1,5 @@
-//! Deploys, rolls back and removes stacks: prompts for the files, shows the plan and tracks the
-//! result.
+//! Deploys, rolls back and removes stacks: prompts for the files, shows the plan and
+//! tracks the result.
 
 use std::path::PathBuf;
 

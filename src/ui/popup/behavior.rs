@@ -107,8 +107,8 @@ impl Reaction {
 pub(crate) enum Placement {
     /// A box in front of the dimmed screen.
     Dialog,
-    /// A box in front of a screen that keeps its colors, because the screen shows the popup's
-    /// effect.
+    /// A box in front of a screen that keeps its colors, because the screen shows
+    /// the popup's effect.
     Preview,
     /// The last row, in place of the key hints.
     Footer,

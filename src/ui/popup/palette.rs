@@ -131,8 +131,8 @@ pub struct Suggestion {
     pub target: Option<Subject>,
 }
 
-/// Commands that take the name of a service, and in most cases that of a stack, with their
-/// descriptions.
+/// Commands that take the name of a service, and in most cases that of a stack,
+/// with their descriptions.
 const SERVICE_COMMANDS: [(&str, &str); 19] = [
     ("tasks", "list the tasks"),
     ("logs", "view the logs"),

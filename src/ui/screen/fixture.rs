@@ -1,5 +1,5 @@
-//! A test-only screen. It verifies that adding a screen takes only one file and one line in
-//! [`super::kinds`].
+//! A test-only screen. It verifies that adding a screen takes only one file and one
+//! line in [`super::kinds`].
 
 use ratatui::{Frame, layout::Rect, text::Line};
 use skep_cluster::Subject;

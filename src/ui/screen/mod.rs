@@ -151,8 +151,8 @@ pub(crate) trait Screen {
         false
     }
 
-    /// Returns true if cluster updates trigger a redraw. Otherwise, the screen is redrawn on a
-    /// timer.
+    /// Returns true if cluster updates trigger a redraw.
+    /// Otherwise, the screen is redrawn on a timer.
     fn redraws_on_update(&self) -> bool {
         true
     }

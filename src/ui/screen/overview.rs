@@ -440,8 +440,8 @@ impl Screens {
         }
     }
 
-    /// Draws a hint such as `Tab: nodes, tasks, events` on the top border, if the title leaves
-    /// room.
+    /// Draws a hint such as `Tab: nodes, tasks, events` on the top border, if the
+    /// title leaves room.
     fn draw_pane_links(&self, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
         let dim = cluster.style(Slot::Dim);
         let key = cluster.key_hint(ActionKind::NextPane);

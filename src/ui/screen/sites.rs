@@ -1,5 +1,5 @@
-//! The Sites screen: each host, path or port with its traffic, and the selected one by task and by
-//! path.
+//! The Sites screen: each host, path or port with its traffic, and the selected one by task
+//! and by path.
 
 use std::borrow::Cow;
 
@@ -395,8 +395,8 @@ impl Screen for Sites {
         let follow_up = match act {
             ActionKind::NextPane | ActionKind::PreviousPane => {
                 self.are_parts_focused = !self.are_parts_focused && self.parts.total > 0;
-                // The order changes with the figures, so both cursors have to stay on their
-                // objects.
+                // The order changes with the figures, so both cursors have to stay
+                // on their objects.
                 self.sites.table.move_to(self.sites.table.index());
                 self.parts.reset();
                 if self.are_parts_focused {

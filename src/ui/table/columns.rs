@@ -122,8 +122,8 @@ pub struct Column<R> {
 }
 
 impl<R> Column<R> {
-    /// The drop priority of a column that is left out even if it fits, unless it is the sort
-    /// column.
+    /// The drop priority of a column that is left out even if it fits, unless it is
+    /// the sort column.
     pub const HIDDEN: u8 = u8::MAX;
     /// The drop priority of a column that is drawn on a line of its own, below the other cells.
     pub const SECOND_LINE: u8 = u8::MAX - 1;

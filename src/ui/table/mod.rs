@@ -136,8 +136,8 @@ pub struct Table<R: Row> {
 }
 
 /// The minimum time between rebuilds caused by new data, in nanoseconds per row. Sorting a long
-/// table is expensive and must not delay input. Changes made by the user always rebuild
-/// immediately.
+/// table is expensive and must not delay input.
+/// Changes made by the user always rebuild immediately.
 const REBUILD_NANOS_PER_ROW: i64 = 10_000;
 /// Like `REBUILD_NANOS_PER_ROW`, for rows that are merged from presorted groups.
 const PRESORTED_REBUILD_NANOS_PER_ROW: i64 = 3_000;
@@ -205,8 +205,8 @@ impl<R: Row> Table<R> {
         self.index
     }
 
-    /// Returns true if the rows were built from data version `version` or if rebuilding is
-    /// throttled.
+    /// Returns true if the rows were built from data version `version` or if
+    /// rebuilding is throttled.
     pub fn is_fresh(&self, version: u64, now: Timestamp) -> bool {
         self.built_version
             .is_some_and(|built_version| built_version == version || self.is_throttled(now))
@@ -326,8 +326,8 @@ impl<R: Row> Table<R> {
         self.built_version = None;
     }
 
-    /// Starts at the top and without a filter, because the table is about to show a part of its
-    /// list.
+    /// Starts at the top and without a filter, because the table is about to show a part
+    /// of its list.
     pub fn enter_scope(&mut self) {
         let filter = std::mem::take(&mut self.filter);
         self.unscoped.get_or_insert((self.selected.clone(), filter));
@@ -360,8 +360,8 @@ impl<R: Row> Table<R> {
         if marked.is_empty() { self.current().map(Row::id).into_iter().collect() } else { marked }
     }
 
-    /// Returns the columns that the user has chosen, and the position of the sort column among
-    /// them.
+    /// Returns the columns that the user has chosen, and the position of the sort
+    /// column among them.
     pub fn layout(&self) -> Option<(&[ChosenColumn], Option<usize>)> {
         let layout = self.layout.as_deref()?;
         let builtin = || layout.iter().position(|c| *c == ChosenColumn::Builtin(self.sort));

@@ -55,8 +55,8 @@ impl NameOrder {
             self.nodes.iter().enumerate().map(|(index, id)| (id.clone(), to_rank(index))).collect();
     }
 
-    /// Returns a version number that changes whenever a service or node is added, removed, or
-    /// renamed.
+    /// Returns a version number that changes whenever a service or node is added,
+    /// removed, or renamed.
     pub fn names_version(&self) -> Option<u64> {
         self.names_version
     }

@@ -2,8 +2,8 @@
 //!
 //! The loop handles signals first, then input, then session events in batches. It draws a frame
 //! within 10 ms of a key press. New data triggers at most 30 frames per second, and fewer over a
-//! slow connection. Nothing is drawn if nothing changed or the terminal is still busy with the last
-//! frame.
+//! slow connection. Nothing is drawn if nothing changed or the terminal is still busy with
+//! the last frame.
 
 use std::{
     collections::VecDeque,
@@ -128,8 +128,8 @@ impl FramePacer {
         Self { min_interval, rate, not_before: now, congested: false, last_drawn_at: now, bytes: 0 }
     }
 
-    /// Returns when the next frame is due, given that the last one needed `write_time` to be
-    /// written.
+    /// Returns when the next frame is due, given that the last one needed `write_time`
+    /// to be written.
     fn due(&self, write_time: Duration) -> Instant {
         (self.last_drawn_at + self.interval(write_time)).max(self.not_before)
     }
@@ -306,8 +306,8 @@ pub async fn run(
                         iteration_start = Instant::now();
                         let mut next = event;
                         let loading = app.is_loading();
-                        // Apply queued events until the time budget runs out, then let input
-                        // through.
+                        // Apply queued events until the time budget runs out, then
+                        // let input through.
                         while let Some(event) = next {
                             app.handle_session_event(event, clock.now());
                             performance.events_applied += 1;

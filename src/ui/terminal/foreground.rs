@@ -49,8 +49,8 @@ impl TerminalHandover<'_> {
     /// Gives the terminal to `program` until it exits. Returns the message that reports its result,
     /// or `None` if skep received a termination signal.
     ///
-    /// `background` is polled concurrently to keep processing session events. It must never
-    /// complete.
+    /// `background` is polled concurrently to keep processing session events.
+    /// It must never complete.
     ///
     /// # Errors
     /// Fails on a terminal I/O error.

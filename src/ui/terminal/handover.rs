@@ -28,8 +28,8 @@ impl TerminalHandover<'_> {
     /// Gives the terminal to the shell until it exits. Returns the shell's outcome, or `None` if
     /// skep received a termination signal.
     ///
-    /// `background` is polled concurrently to keep processing session events. It must never
-    /// complete.
+    /// `background` is polled concurrently to keep processing session events.
+    /// It must never complete.
     ///
     /// # Errors
     /// Fails on a terminal I/O error.

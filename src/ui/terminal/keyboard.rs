@@ -1,8 +1,8 @@
 //! Decodes terminal input into key, mouse, paste, and resize events.
 //!
 //! This replaces crossterm's reader. One of crossterm's event sources loses input beyond 1,024
-//! bytes, the other blocks on an incomplete escape sequence, and neither ever abandons such a
-//! sequence.
+//! bytes, the other blocks on an incomplete escape sequence, and neither ever abandons
+//! such a sequence.
 
 use std::{
     collections::VecDeque,

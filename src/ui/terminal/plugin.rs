@@ -14,8 +14,8 @@ impl TerminalHandover<'_> {
     /// Gives the terminal to the plugin until it exits. Returns `None` if skep received a
     /// termination signal.
     ///
-    /// `background` is polled concurrently to keep processing session events. It must never
-    /// complete.
+    /// `background` is polled concurrently to keep processing session events.
+    /// It must never complete.
     ///
     /// # Errors
     /// Fails on a terminal I/O error.

@@ -20,8 +20,8 @@ impl TerminalHandover<'_> {
     /// Gives the terminal to `job`, and then waits for a key so that the user can read the output.
     /// Returns the job's outcome, or `None` if skep must exit. The job cleans up in either case.
     ///
-    /// `background` is polled concurrently to keep processing session events. It must never
-    /// complete.
+    /// `background` is polled concurrently to keep processing session events.
+    /// It must never complete.
     ///
     /// # Errors
     /// Fails on a terminal I/O error.

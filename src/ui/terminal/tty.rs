@@ -30,8 +30,8 @@ use crate::terminal::{
 /// thousands of writes.
 pub(crate) type Tty = Terminal<CrosstermBackend<Writer>>;
 
-/// The maximum columns and rows to draw. A terminal can report any size, and each cell costs
-/// memory.
+/// The maximum columns and rows to draw. A terminal can report any size, and each
+/// cell costs memory.
 const MAX_SIZE: (u16, u16) = (1_000, 500);
 
 /// How long to wait for an unresponsive terminal to accept the remaining output.

@@ -57,8 +57,8 @@ fn counterpart(diff: &[DiffLine], index: usize) -> Option<&DiffLine> {
     }
 }
 
-/// Fits a line into rows of `max_width` columns. If it is too long, text shared with `other` is
-/// elided.
+/// Fits a line into rows of `max_width` columns.
+/// If it is too long, text shared with `other` is elided.
 fn fit(content: &str, other: Option<&str>, max_width: usize) -> Vec<String> {
     if text::width(content) <= max_width {
         return vec![content.to_owned()];

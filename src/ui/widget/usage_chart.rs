@@ -1,5 +1,5 @@
-//! Bar charts of usage over time. A step without a sample is blank, so that it never looks like
-//! zero.
+//! Bar charts of usage over time. A step without a sample is blank, so that it never
+//! looks like zero.
 
 use skep_cluster::usage::Metric;
 
@@ -43,8 +43,8 @@ fn min_scale(metric: Metric) -> f64 {
     }
 }
 
-/// Stretches or compresses `history` to `cells` values. Each is the peak of the steps that it
-/// covers.
+/// Stretches or compresses `history` to `cells` values.
+/// Each is the peak of the steps that it covers.
 pub fn resample(history: &[Option<f64>], cells: usize) -> Vec<Option<f64>> {
     let cell = |cell: usize| {
         let start = cell * history.len() / cells;

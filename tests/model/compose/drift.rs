@@ -313,8 +313,8 @@ fn deploy_is_recognized_by_the_image_label_or_by_identical_writes() {
     let web = vec![first.clone(), manual];
     assert_eq!(drift_lines_for(&[("shop_web", web.clone())]), ["shop_web: image web:1 → web:2"]);
 
-    // The current state is deployed twice. skep missed the first deploy, and the second changed
-    // nothing.
+    // The current state is deployed twice. skep missed the first deploy, and the
+    // second changed nothing.
     let mut web = web;
     let equal = SpecVersion {
         exactly: false,

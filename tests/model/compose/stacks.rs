@@ -422,8 +422,8 @@ fn created_objects_are_distinguished_from_updated_objects() {
     assert!(written.is_all_new());
 }
 
-/// The update waits for the first new task, which never starts, so the other old task keeps
-/// running.
+/// The update waits for the first new task, which never starts, so the other old
+/// task keeps running.
 #[test]
 fn unschedulable_update_stops_only_the_first_batch() {
     let big = changed(|spec| {

@@ -196,8 +196,8 @@ pub fn scale_db(c: &mut Cluster, replicas: u64, age: i64) {
     c.tasks.retain(|task| task.service != id);
 }
 
-/// Fails every task except the database's with exit code 1, one per second, starting `age` seconds
-/// ago.
+/// Fails every task except the database's with exit code 1, one per second, starting
+/// `age` seconds ago.
 pub fn fail_dependents(c: &mut Cluster, age: i64) {
     let db = "id-of-shop_db".into();
     for (index, task) in (0..).zip(c.tasks.iter_mut().filter(|task| task.service != db)) {

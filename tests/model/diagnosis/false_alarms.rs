@@ -688,8 +688,8 @@ fn drain_does_not_revive_a_resolved_crash_loop() {
     assert_eq!(alerts(&c.task(1, TaskState::Running, "", 2)), []);
 }
 
-/// After a leader change, all nodes are in the unknown state for a few seconds but can still run
-/// tasks.
+/// After a leader change, all nodes are in the unknown state for a few seconds but can
+/// still run tasks.
 #[test]
 fn nodes_in_unknown_state_are_eligible_for_a_global_service() {
     let mut c = cluster().manager("m1").node("n2").service("agent", 0);

@@ -76,8 +76,8 @@ enum Harmless {
 
 #[derive(Clone, Debug)]
 struct Incident {
-    /// The client of each service. The first service is the site, and others without a client are
-    /// workers.
+    /// The client of each service. The first service is the site, and others without a
+    /// client are workers.
     clients: Vec<Option<usize>>,
     has_virtual_ips: bool,
     fault: Fault,
@@ -390,8 +390,8 @@ impl Incident {
     }
 
     /// Returns true if nothing could clear the harmless release of a failing service: it is the
-    /// faulty service itself, or the only other evidence is an error that a bad release would cause
-    /// too.
+    /// faulty service itself, or the only other evidence is an error that a bad release
+    /// would cause too.
     fn has_suspicious_release(&self, index: usize) -> bool {
         self.has(Harmless::Release, index)
             && self.chain.contains(&index)

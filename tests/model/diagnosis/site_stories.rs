@@ -159,8 +159,8 @@ fn is_outage_of(problem: &Problem, service: &str) -> bool {
         && problem.object == service
 }
 
-/// Asserts that the screen, the rows of Sites and the problems agree with the states. Returns the
-/// states.
+/// Asserts that the screen, the rows of Sites and the problems agree with the states.
+/// Returns the states.
 fn assert_agreement(driver: &Driver, screen: Screen) -> [SiteState; 2] {
     let cluster = driver.app.cluster();
     let text = driver.screen(110, 18);
@@ -218,8 +218,8 @@ fn assert_truth(story: &Story, address: &str, state: SiteState, second: i64) {
     }
 }
 
-/// Asserts that each outage has left one resolved problem and one pair of entries, with its real
-/// start.
+/// Asserts that each outage has left one resolved problem and one pair of entries, with
+/// its real start.
 fn assert_records(story: &Story, driver: &Driver, records: &[Problem]) {
     for (address, service) in [(SHOP, "shop_web"), (ADMIN, "admin_web")] {
         let first_failure = |period: &Range<i64>| {

@@ -234,8 +234,8 @@ fn bursts_of_errors_and_timeouts_are_one_outage_and_all_count_as_failed() {
     assert_eq!(row(&after_readings(&with_stream, [0])).figures().unwrap().failed_share, Some(0.0));
 }
 
-/// Returns the log of a site that has failed during the `outage`, and has worked before and after
-/// it.
+/// Returns the log of a site that has failed during the `outage`, and has worked before
+/// and after it.
 fn with_outage(outage @ (start, end): (i64, i64)) -> Log {
     [
         proxied("/", 200, 10, (400, start)),

@@ -132,8 +132,8 @@ impl Shop {
         self
     }
 
-    /// Records a change to the field at `pointer`, which had the value `old` until `age` seconds
-    /// ago.
+    /// Records a change to the field at `pointer`, which had the value `old` until
+    /// `age` seconds ago.
     fn changed(mut self, name: &str, age: i64, pointer: &str, old: Value) -> Self {
         let service = self.cluster.services.iter_mut().find(|s| *s.name == *name).unwrap();
         let mut previous: Value = serde_json::from_str(&service.spec).unwrap();

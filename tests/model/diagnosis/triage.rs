@@ -1,5 +1,5 @@
-//! Tests triage across a whole swarm and over time: grouping, ranking, history and incremental
-//! updates.
+//! Tests triage across a whole swarm and over time: grouping, ranking, history
+//! and incremental updates.
 
 use std::sync::Arc;
 
@@ -403,8 +403,8 @@ fn quorum_risk_escalates_to_lost_quorum_as_one_problem() {
     );
 }
 
-/// Two node lists in a row show the other managers as unreachable, which rules out a single missed
-/// message.
+/// Two node lists in a row show the other managers as unreachable, which rules out a
+/// single missed message.
 #[test]
 fn lost_quorum_is_reported_within_seconds() {
     let mut w = Simulation::new(healthy_cluster());
@@ -418,8 +418,8 @@ fn lost_quorum_is_reported_within_seconds() {
     assert_eq!(w.advance(6)[0].rule, RuleId::QuorumLost);
 }
 
-/// A new leader was elected because the old one stopped responding, which rules out a single missed
-/// message.
+/// A new leader was elected because the old one stopped responding, which rules out a
+/// single missed message.
 #[test]
 fn lost_leader_puts_quorum_at_risk_immediately() {
     let mut w = Simulation::new(healthy_cluster());

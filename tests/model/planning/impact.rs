@@ -430,8 +430,8 @@ fn start_fails_while_the_node_with_the_data_is_unavailable() {
 }
 
 impl Setup {
-    /// Returns the risks of a deploy that adds the service `renamed`, with the spec of `db` after
-    /// `edit`.
+    /// Returns the risks of a deploy that adds the service `renamed`, with the spec of
+    /// `db` after `edit`.
     fn risks_of_new_service(&self, edit: impl FnOnce(&mut Value)) -> Vec<Risk> {
         let mut spec = self.spec.clone();
         spec["Name"] = "renamed".into();

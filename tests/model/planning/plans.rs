@@ -150,8 +150,8 @@ fn scale_to_zero_and_bulk_changes_require_typed_confirmation() {
     assert!(set.approve(&grant, &Confirmation::Typed(" 2 services ".into())).is_ok());
 }
 
-/// This covers returning to an image that was just rejected, and starting more tasks of a failing
-/// spec.
+/// This covers returning to an image that was just rejected, and starting more tasks of
+/// a failing spec.
 #[test]
 fn plan_warns_before_repeating_a_recent_failure() {
     let mut c = swarm().update(UpdateState::Paused, "update paused");

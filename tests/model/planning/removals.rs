@@ -77,8 +77,8 @@ fn objects_in_use_are_rejected_and_secret_removal_requires_its_name() {
     assert_eq!(plan(StackObject::Network, "id-of-front").confirm, ConfirmMode::Yes);
 }
 
-/// After a secret is replaced, the previous spec refers to the removed secret and can't start
-/// tasks.
+/// After a secret is replaced, the previous spec refers to the removed secret and
+/// can't start tasks.
 #[test]
 fn missing_secret_is_rejected_and_edited_secret_name_is_resolved() {
     let spec = |secret: &str, name: &str| {

@@ -1,5 +1,5 @@
-//! Tests how plans describe work that runs again: jobs, one-shot and periodic services, and paused
-//! updates.
+//! Tests how plans describe work that runs again: jobs, one-shot and periodic services,
+//! and paused updates.
 
 use std::{sync::Arc, time::Duration};
 

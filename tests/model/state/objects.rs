@@ -390,8 +390,8 @@ fn relations_are_correct_for_a_large_swarm() {
     assert_eq!((relations.publishers(7).count(), relations.publishers(20_017).count()), (5_000, 1));
 }
 
-/// An unavailable list is null in a snapshot, as is anything derived from it. Other lists are
-/// unaffected.
+/// An unavailable list is null in a snapshot, as is anything derived from it.
+/// Other lists are unaffected.
 #[test]
 fn snapshot_distinguishes_unknown_from_empty() {
     let snapshot = |store: Store| -> serde_json::Value {

@@ -215,8 +215,8 @@ fn spec_history_keeps_versions_authors_and_finished_deploys() {
     }
 }
 
-/// If spec hashes changed, an upgrade would add a duplicate version to the history of every
-/// service.
+/// If spec hashes changed, an upgrade would add a duplicate version to the history
+/// of every service.
 #[test]
 fn unchanged_spec_is_not_stored_again() {
     let (_dir, history) = open_state();

@@ -28,8 +28,8 @@ const BAD: [(&str, &str, &str); 5] = [
     ("dies-later", PERL, "lost the queue"),
 ];
 
-/// The harmless releases, apart from those that involve PostgreSQL. Each program always logs
-/// errors.
+/// The harmless releases, apart from those that involve PostgreSQL.
+/// Each program always logs errors.
 const HARMLESS: [(&str, &str); 8] = [
     ("same-python", PYTHON),
     ("same-node", NODE),

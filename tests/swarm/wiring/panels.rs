@@ -1,5 +1,5 @@
-//! Finds the sites of hosting panels, whose routes are not in labels, behind a real Traefik and
-//! nginx.
+//! Finds the sites of hosting panels, whose routes are not in labels, behind a real
+//! Traefik and nginx.
 
 use std::{fs, process::Command};
 

@@ -83,8 +83,8 @@ impl fmt::Display for Unsupported {
     }
 }
 
-/// A Compose project converted to the stack format, plus the settings that the format can't
-/// express.
+/// A Compose project converted to the stack format, plus the settings that the
+/// format can't express.
 #[derive(Default)]
 pub struct Conversion {
     /// The file for `docker stack deploy`.

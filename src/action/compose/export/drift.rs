@@ -41,8 +41,8 @@ impl DriftOverride {
         let source = StackSource { stack, networks: networks.collect(), ..StackSource::default() };
         let mut exporter = Exporter::new(&source, ConfigStyle::External);
 
-        // Export the deployed specs first, so that their objects get the keys that the user's file
-        // uses.
+        // Export the deployed specs first, so that their objects get the keys that the
+        // user's file uses.
         let is_unchanged = |name: &str| drift.services.iter().all(|other| *other.name != *name);
         let members = store.services().filter(|s| s.stack.as_ref() == Some(&drift.stack));
         let unchanged = members.filter(|service| is_unchanged(&service.name));
@@ -138,8 +138,8 @@ impl Exporter<'_> {
 }
 
 /// Finds the rotated secrets and configs, which every service has replaced with another at the same
-/// path. Restores the old references in `new`, and returns `(section, old key, new key)` for each
-/// rotation.
+/// path. Restores the old references in `new`, and returns `(section, old key, new key)`
+/// for each rotation.
 fn undo_rotations(
     old: &[Value],
     new: &mut [Value],

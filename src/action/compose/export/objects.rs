@@ -124,8 +124,8 @@ impl Exporter<'_> {
         self.define("networks", name, settings)
     }
 
-    /// Defines the volume of `mount` and returns its key. Removes the exported options from
-    /// `mount`.
+    /// Defines the volume of `mount` and returns its key.
+    /// Removes the exported options from `mount`.
     pub(super) fn volume(&mut self, name: &str, mount: &mut Value) -> String {
         let Some(labels) = self.own_labels(&mount["VolumeOptions"]["Labels"]) else {
             return self.define("volumes", name, external());

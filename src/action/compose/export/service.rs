@@ -152,8 +152,8 @@ impl ServiceExporter<'_, '_> {
         }
     }
 
-    /// Converts each element of the list at `path` with `map`, which must remove the fields that it
-    /// exports.
+    /// Converts each element of the list at `path` with `map`, which must remove the fields
+    /// that it exports.
     fn each(
         &mut self,
         path: &str,

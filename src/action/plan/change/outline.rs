@@ -104,8 +104,8 @@ impl Plan {
         rows
     }
 
-    /// Returns true if some service has more than one task, so that a canary can protect the
-    /// others.
+    /// Returns true if some service has more than one task, so that a canary can
+    /// protect the others.
     pub fn has_several_tasks(&self) -> bool {
         self.effects.iter().any(|(_, tasks)| *tasks > 1)
     }

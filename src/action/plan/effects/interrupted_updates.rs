@@ -8,8 +8,8 @@ use skep_cluster::{Node, Service, ServiceId, Store, Task, TaskState};
 use super::reruns::monitor_period;
 use crate::plan::risk::{OnFailure, Risk};
 
-/// A monitor period of at least this length will still be running after the operator reads the
-/// plan.
+/// A monitor period of at least this length will still be running after the operator
+/// reads the plan.
 const LONG_MONITOR: Duration = Duration::from_secs(30);
 
 /// Returns a warning for each rollout that fails because tasks stop on `node`.

@@ -10,8 +10,8 @@ use skep_cluster::{
 use super::{SpecUpdate, running_tasks, volumes::stays_mounted};
 use crate::plan::risk::{OverlapCause, Risk};
 
-/// How long Swarm waits for a task to stop before it starts the replacement anyway (swarmkit
-/// `orchestrator/restart`).
+/// How long Swarm waits for a task to stop before it starts the replacement
+/// anyway (swarmkit `orchestrator/restart`).
 const MAX_WAIT_FOR_STOP: Duration = Duration::from_secs(60);
 
 /// Returns a warning if `update` runs a second copy next to the only one. `updated` is `service`

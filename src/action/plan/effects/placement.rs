@@ -179,8 +179,8 @@ fn cannot_finish(
     let rolls_out = is_replaced || count_outdated_in_unfinished_update(service, store).is_some();
     (is_short && rolls_out && !service.mode.is_job()).then(|| Risk::UpdateCannotFinish {
         is_rollback: update.is_rollback(),
-        // The engine does not wait for replicas that the same write adds, but they compete for
-        // room.
+        // The engine does not wait for replicas that the same write adds, but they
+        // compete for room.
         is_certain: update.replicas().0.is_none_or(|before| before > space.tasks),
         capacity: space.tasks,
         desired: space.desired,

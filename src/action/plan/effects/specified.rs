@@ -85,8 +85,8 @@ fn reserved(spec: &Value) -> Resources {
         memory: number("MemoryBytes"),
         generic: Vec::new(),
     };
-    // A service can reserve only a count of a generic resource, not a named unit (swarmkit
-    // `api/genericresource`).
+    // A service can reserve only a count of a generic resource, not a named
+    // unit (swarmkit `api/genericresource`).
     for resource in spec["GenericResources"].as_array().into_iter().flatten() {
         let resource = &resource["DiscreteResourceSpec"];
         if let (Some(kind), Some(n)) = (resource["Kind"].as_str(), resource["Value"].as_u64()) {

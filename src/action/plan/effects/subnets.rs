@@ -1,5 +1,5 @@
-//! The risks of an overlay network's subnets: conflicts with other addresses, and too few
-//! addresses.
+//! The risks of an overlay network's subnets: conflicts with other addresses, and
+//! too few addresses.
 
 use ipnet::IpNet;
 use serde_json::Value;

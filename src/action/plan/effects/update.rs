@@ -94,8 +94,8 @@ impl<'a> SpecUpdate<'a> {
         self.count_tasks(TaskMatch::Differs, service, store)
     }
 
-    /// Counts the running tasks that compare to the new spec as `expected`, and that the rollout
-    /// reaches.
+    /// Counts the running tasks that compare to the new spec as `expected`, and that
+    /// the rollout reaches.
     pub(super) fn count_tasks(self, expected: TaskMatch, service: &Service, store: &Store) -> u64 {
         let tasks = self.find_tasks(expected, service, store).into_iter();
         tasks.filter(|task| !is_skipped_by_updates(task, service, store)).count() as u64

@@ -202,8 +202,8 @@ pub(in crate::plan) fn bind_mount_risk(service: &Service, store: &Store) -> Opti
 }
 
 /// Warns about each service that gets to share a local volume with a service that may run on
-/// another node. `written` has the name and the new spec of each service, which is null for a
-/// removal.
+/// another node. `written` has the name and the new spec of each service, which is null
+/// for a removal.
 pub(in crate::plan) fn split_risks(written: &[(&str, &Value)], store: &Store) -> Vec<Risk> {
     let is_written = |service: &Service| written.iter().any(|(name, _)| *name == &*service.name);
     let to_service = |(name, spec): &(&str, &Value)| {

@@ -272,8 +272,8 @@ fn drops_https(old: &Router, new: &Router, topology: &Topology<'_>) -> bool {
         && !entry_points.iter().any(|entry| new.uses(entry) && (new.has_tls || entry.has_tls))
 }
 
-/// Compares the ports that routers newly lead to with the sockets of a service that keeps its
-/// tasks.
+/// Compares the ports that routers newly lead to with the sockets of a service that
+/// keeps its tasks.
 fn closed_ports(
     service: &Service,
     after: &Wiring,

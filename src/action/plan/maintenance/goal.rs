@@ -138,8 +138,8 @@ impl Goal {
                 Some(node) => self.continue_drain(node, wait.or(stuck), store),
                 None => Next::Fail(Failure::Changed(store.node_label(id))),
             },
-            // The node stays paused until no constraint excludes it, or the Swarm would evict
-            // tasks.
+            // The node stays paused until no constraint excludes it, or the Swarm
+            // would evict tasks.
             (Maintenance::Drain(id), Direction::Undo) => {
                 wait.unwrap_or(if store.node(id).is_some_and(Node::has_drain_label) {
                     Next::Write(id.clone().into(), MaintenanceWrite::ReleaseNode)

@@ -181,8 +181,8 @@ impl<'s> Handover<'s> {
     }
 
     /// Scales down as soon as that is safe. The drain has replaced the node's tasks once more.
-    /// While those replacements are still starting, the scale-down removes them and not an older
-    /// task.
+    /// While those replacements are still starting, the scale-down removes them and not
+    /// an older task.
     fn finish_after_drain(&self, node: &NodeId) -> HandoverStep {
         if !self.is_scaled_up() || self.unfinished_update().is_some() {
             self.cancel()

@@ -1,5 +1,5 @@
-//! Graceful drains and rebalances, which move tasks without reducing the number of running
-//! replicas.
+//! Graceful drains and rebalances, which move tasks without reducing the number
+//! of running replicas.
 //!
 //! These take several writes, and each depends on how the Swarm reacted to the one before. The user
 //! therefore approves a [`Goal`], and [`Goal::next`] derives each write from the cluster's state.

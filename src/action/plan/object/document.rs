@@ -89,8 +89,8 @@ impl Document {
         })
     }
 
-    /// Returns the replica count of a replicated service, or the total completions of a replicated
-    /// job.
+    /// Returns the replica count of a replicated service, or the total completions of
+    /// a replicated job.
     pub fn replicas(&self) -> Option<u64> {
         replicas(&self.spec)
     }

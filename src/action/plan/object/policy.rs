@@ -54,8 +54,8 @@ pub fn canary_policy(original: &Value, monitor: Duration) -> Value {
     policy.into()
 }
 
-/// Returns the duration of a canary rollout. The engine monitors the last task for one extra period
-/// (measured).
+/// Returns the duration of a canary rollout.
+/// The engine monitors the last task for one extra period (measured).
 pub fn canary_duration(tasks: u64, monitor: Duration) -> Duration {
     monitor.saturating_mul(u32::try_from(tasks.saturating_add(1)).unwrap_or(u32::MAX))
 }

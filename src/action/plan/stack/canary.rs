@@ -1,5 +1,5 @@
-//! Canary rollouts of stacks. All updated services roll out in parallel, each starting with one
-//! task.
+//! Canary rollouts of stacks. All updated services roll out in parallel, each starting
+//! with one task.
 
 use std::time::Duration;
 

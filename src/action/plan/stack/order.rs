@@ -151,8 +151,8 @@ impl Dependency {
 }
 
 impl Recording {
-    /// Returns true if Compose has resolved the files. Each service then has a list of
-    /// dependencies.
+    /// Returns true if Compose has resolved the files.
+    /// Each service then has a list of dependencies.
     pub(super) fn is_from_compose_spec(&self) -> bool {
         !self.dependencies.is_empty()
     }

@@ -216,8 +216,8 @@ pub(super) fn reverted_drift(change: &StackChange, drift: &Drift) -> Option<Stac
 }
 
 /// Notes if a service keeps an image that was set by hand. Unless the Docker CLI resolves every
-/// image, it keeps the current one for as long as the file's image equals the label of the last
-/// deploy.
+/// image, it keeps the current one for as long as the file's image equals the label of
+/// the last deploy.
 pub(super) fn kept_image(change: &StackChange) -> Option<StackWarning> {
     let image = image_of(&change.after)?;
     let in_file = change.after["Labels"][IMAGE_LABEL].as_str()?;

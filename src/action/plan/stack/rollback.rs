@@ -163,8 +163,8 @@ impl WrittenObject {
         format!("{} {}", self.kind.as_str(), self.name)
     }
 
-    /// An undo skips an updated migration. Restoring its spec would interrupt it or rerun the old
-    /// version.
+    /// An undo skips an updated migration. Restoring its spec would interrupt it or rerun
+    /// the old version.
     fn is_updated_migration(&self) -> bool {
         self.last_write.is_migration && !self.before.is_null()
     }
@@ -217,8 +217,8 @@ fn matches_step(step: &Step, current: &Value) -> bool {
 }
 
 impl Recording {
-    /// Builds the rollback of a deploy. `current_objects` holds the current state of each written
-    /// object.
+    /// Builds the rollback of a deploy. `current_objects` holds the current state of
+    /// each written object.
     pub fn rollback(stack: &str, written: &WrittenObjects, current_objects: &[ReadBack]) -> Self {
         let mut recording = Self {
             stack: stack.to_owned(),
@@ -264,8 +264,8 @@ impl Recording {
         recording
     }
 
-    /// Builds the rollback to an earlier deploy. `current_objects` holds the current state of its
-    /// services.
+    /// Builds the rollback to an earlier deploy. `current_objects` holds the current state
+    /// of its services.
     pub fn past_deploy(past: &PastDeploy, current_objects: &[ReadBack]) -> Self {
         let mut recording = Self {
             stack: past.stack.clone(),

@@ -99,8 +99,8 @@ impl StackPlan {
         self.is_deploy && self.undone.is_none()
     }
 
-    /// Returns the specs of the services that the deploy leaves unchanged, marked as part of
-    /// `deploy`.
+    /// Returns the specs of the services that the deploy leaves unchanged, marked as
+    /// part of `deploy`.
     pub fn unchanged_services(&self, deploy: &StackDeploy) -> Vec<CurrentSpec> {
         let unchanged = self.changes.iter().filter(|change| {
             self.is_new_deploy()

@@ -143,8 +143,8 @@ impl StackPlan {
         self.all_warnings().filter_map(StackWarning::risk)
     }
 
-    /// Returns true if some service has more than one task, so that a canary can protect the
-    /// others.
+    /// Returns true if some service has more than one task, so that a canary can
+    /// protect the others.
     pub fn has_several_tasks(&self) -> bool {
         self.changes.iter().any(|change| change.desired_tasks > 1)
     }

@@ -102,8 +102,8 @@ pub enum StackWarning {
     RemovedForPort { successor: String, port: u64 },
     /// A service is recreated in another mode.
     ModeChange { from: &'static str, to: &'static str },
-    /// The deploy reverts changes that were made since the last deploy. `by` has the last one's
-    /// author.
+    /// The deploy reverts changes that were made since the last deploy. `by` has the
+    /// last one's author.
     RevertsDrift { changes: Vec<String>, by: Option<String> },
     /// The deploy starts a stopped service.
     StartsStoppedService,

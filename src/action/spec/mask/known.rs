@@ -126,8 +126,8 @@ pub(super) fn mask_in_strings(value: &mut Value, secrets: &[String], mask: MaskF
     }
 }
 
-/// Masks every occurrence of `secrets` in `text`. Placeholders stay intact, so that they can be
-/// restored.
+/// Masks every occurrence of `secrets` in `text`.
+/// Placeholders stay intact, so that they can be restored.
 pub(super) fn mask_in_text(text: &str, secrets: &[String], mask: MaskFn<'_>) -> String {
     let secrets = Vec::from_iter(secrets.iter().filter(|secret| text.contains(secret.as_str())));
     if secrets.is_empty() {

@@ -139,8 +139,8 @@ fn check_ports(endpoint: &Value, found: &mut Vec<Rejection>) {
     }
 }
 
-/// Returns the total length of the strings in a spec, which approximates its encoded size from
-/// below.
+/// Returns the total length of the strings in a spec, which approximates its encoded
+/// size from below.
 fn text_bytes(value: &Value) -> usize {
     match value {
         Value::String(text) => text.len(),

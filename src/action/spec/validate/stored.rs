@@ -1,7 +1,7 @@
 //! Predicts the spec that the engine stores, which can differ from the spec that it receives.
 //!
-//! The prediction depends only on the API version (moby `daemon/cluster/convert` and
-//! `daemon/server/router/swarm/helpers.go`).
+//! The prediction depends only on the API version (moby
+//! `daemon/cluster/convert` and `daemon/server/router/swarm/helpers.go`).
 
 use std::fmt;
 
@@ -76,8 +76,8 @@ impl fmt::Display for Adjustment {
 
 /// Changes a service's `spec` to the form that the engine will store, and returns the changes.
 ///
-/// A field that is set in the `current` spec is never dropped, since the engine evidently stores
-/// it.
+/// A field that is set in the `current` spec is never dropped, since the engine
+/// evidently stores it.
 pub fn adjust(spec: &mut Value, current: &Value, api: Option<ApiVersion>) -> Vec<Adjustment> {
     let mut adjustments = Vec::new();
     for (path, field) in Field::all() {

@@ -68,8 +68,8 @@ pub(super) fn check(text: &str) -> Result<(), TemplateError> {
         (tokens, rest) = tokenize(action)?;
         tokens.pop_if(|last| *last == "-");
         check_action(&tokens, depth == 0, text)?;
-        // Blocks may be skipped or rebind the dot. `and` and `or` may stop after their first
-        // operand.
+        // Blocks may be skipped or rebind the dot. `and` and `or` may stop after
+        // their first operand.
         let operator = tokens.iter().position(|word| matches!(*word, "and" | "or"));
         let evaluated = if depth == 0 { operator.map_or(tokens.len(), |at| at + 2) } else { 0 };
         match *tokens.first().ok_or(TemplateError::Syntax)? {

@@ -241,8 +241,8 @@ impl<'a> Backend<'a> {
         self.service.wants_tasks() && !self.ignored.as_ref().is_some_and(is_dropped)
     }
 
-    /// Returns the reason that a proxy can't always connect to the address that it picks for a
-    /// task.
+    /// Returns the reason that a proxy can't always connect to the address that it picks
+    /// for a task.
     pub fn network_fault(
         &self,
         topology: &Topology<'_>,

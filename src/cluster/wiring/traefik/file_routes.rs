@@ -56,8 +56,8 @@ impl<'a> Configuration<'a> {
         routes
     }
 
-    /// Returns the routes that replace `route`, if its labels name a service with members in a
-    /// file.
+    /// Returns the routes that replace `route`, if its labels name a service with members
+    /// in a file.
     pub(super) fn member_routes<'n>(
         &self,
         route: &Route,

@@ -19,8 +19,8 @@ pub const MAX_PROXY_FILES: usize = 500;
 pub const MAX_PROXY_FILE_BYTES: usize = 256 << 10;
 const MAX_OBJECTS: usize = 5_000;
 pub(super) const AUTH_ADDRESS: &str = "forwardauth.address";
-/// Not an option of Traefik: the services that share the requests of a service, largest share
-/// first.
+/// Not an option of Traefik: the services that share the requests of a service,
+/// largest share first.
 pub(super) const MEMBERS: &str = "members";
 pub(super) const FALLBACK: &str = "failover.fallback";
 /// The options whose values are stored. Of any other option, only the first part of the key is.

@@ -28,8 +28,8 @@ pub enum RuleError {
     /// skep can't compile a regular expression, but Go's dialect differs slightly.
     DoubtfulPattern(&'static str),
     HostWithoutTls,
-    /// A host pattern such as `{name:[a-z]+}`. With `is_required`, no other part of the rule can
-    /// match.
+    /// A host pattern such as `{name:[a-z]+}`.
+    /// With `is_required`, no other part of the rule can match.
     Version2Pattern {
         is_required: bool,
     },
@@ -91,8 +91,8 @@ pub(super) fn check(
     Ok(())
 }
 
-/// Finds a matcher by one of its four spellings: `PathPrefix`, `Pathprefix`, `pathprefix` or
-/// `PATHPREFIX`.
+/// Finds a matcher by one of its four spellings: `PathPrefix`, `Pathprefix`,
+/// `pathprefix` or `PATHPREFIX`.
 fn find_matcher(name: &str, matchers: &'static [Matcher]) -> Result<&'static Matcher, RuleError> {
     let has_plain_case =
         !name.contains(char::is_lowercase) || !name.chars().skip(1).any(char::is_uppercase);
@@ -130,8 +130,8 @@ fn check_argument(matcher: &'static str, argument: &str, syntax: Syntax) -> Resu
     }
 }
 
-/// Returns true for a host pattern with a variable. Traefik 3 looks for its braces in the host
-/// name.
+/// Returns true for a host pattern with a variable.
+/// Traefik 3 looks for its braces in the host name.
 fn is_version_2_pattern(matcher: &str, arguments: &[String]) -> bool {
     let has_variable = |pattern: &String| {
         pattern.split_once('{').is_some_and(|(before, after)| {

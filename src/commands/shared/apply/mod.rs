@@ -377,8 +377,8 @@ impl PlanApplier {
         self.reviewer.fail_on = FailOn::Never;
     }
 
-    /// Warns about routes that lead to a closed port of a service that the last plan has rolled
-    /// out.
+    /// Warns about routes that lead to a closed port of a service that the last plan
+    /// has rolled out.
     pub async fn warn_about_closed_ports(&mut self) {
         let changed = self.runner.tracker.services.iter().filter(|s| s.step().may_change_ports());
         let changed: Vec<&str> = changed.map(|service| service.name.as_str()).collect();

@@ -36,8 +36,8 @@ pub fn print_plan(plan: &PlanOutline) -> anyhow::Result<()> {
     ])
 }
 
-/// Formats a plan: its verdict, blockers and warnings, then its changes, details, notes and
-/// commands.
+/// Formats a plan: its verdict, blockers and warnings, then its changes, details,
+/// notes and commands.
 pub fn plan_text(plan: &PlanOutline) -> String {
     let (level, headline) = plan.headline();
     let mut head = vec![format!("Plan: {}", plan.title), format!("{} {headline}", level.symbol())];

@@ -135,8 +135,8 @@ impl Verifier {
             }
             session.next_event(self).await?;
         }
-        // These lists show which services depend on the release, and they can arrive after the
-        // tasks.
+        // These lists show which services depend on the release, and they can arrive
+        // after the tasks.
         let is_pending = |store: &Store, part| {
             !store.has_list(part) && store.unavailable().reason(part).is_none()
         };

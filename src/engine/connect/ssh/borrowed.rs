@@ -35,8 +35,8 @@ pub(super) async fn check(control: &Path, target: &SshTarget) -> MasterState {
     }
 }
 
-/// Waits until the master on the socket `control` exits. Meanwhile, `ControlPersist` doesn't
-/// expire.
+/// Waits until the master on the socket `control` exits.
+/// Meanwhile, `ControlPersist` doesn't expire.
 pub(super) async fn wait_for_exit(control: &Path) -> io::Result<()> {
     let mut master = UnixStream::connect(control).await?;
     tokio::io::copy(&mut master, &mut tokio::io::sink()).await.map(drop)

@@ -73,8 +73,8 @@ enum Job {
     Borrow { control: PathBuf, remote: String },
 }
 
-/// Waits for the login, and returns the master's directory. Returns `None` if the helper exits
-/// first.
+/// Waits for the login, and returns the master's directory.
+/// Returns `None` if the helper exits first.
 pub(in crate::connect) async fn read_socket_dir(stdout: ChildStdout) -> Option<PathBuf> {
     let mut path = Vec::new();
     BufReader::new(stdout).read_until(0, &mut path).await.ok()?;

@@ -75,8 +75,8 @@ impl Host {
         lock(&self.state).master.upgrade().filter(|master| master.is_alive())
     }
 
-    /// Returns true if the last login has failed or is held up, and an interactive login might
-    /// succeed.
+    /// Returns true if the last login has failed or is held up, and an interactive
+    /// login might succeed.
     pub fn needs_prompt(&self) -> bool {
         let state = lock(&self.state);
         state.attempts.failure.as_ref().is_some_and(SshError::needs_prompt)
@@ -93,8 +93,8 @@ impl Host {
             SshPrompts::Terminal => Ok(()),
             SshPrompts::Never => lock(&self.state).attempts.check(Instant::now()),
         };
-        // The first check avoids waiting for a prompt. The second one sees the previous turn's
-        // result.
+        // The first check avoids waiting for a prompt.
+        // The second one sees the previous turn's result.
         check_backoff()?;
         let _turn = self.turn.lock().await;
         if let Some(master) = self.master() {
@@ -198,8 +198,8 @@ impl Host {
             let output = Arc::<SshOutput>::default();
             // The timeout keeps running while a jump host prompts, so a user's login has none.
             if is_unasked {
-                // A firewall may drop the inherited port, which must not hold up the node's own
-                // port.
+                // A firewall may drop the inherited port, which must not hold up the
+                // node's own port.
                 let timeout = if options.port.is_some() && is_first_attempt { 2 } else { 10 };
                 args.extend(["-o".into(), format!("ConnectTimeout={timeout}")]);
                 lock(&self.state).attempt_output = Some(Arc::clone(&output));

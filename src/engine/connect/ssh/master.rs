@@ -317,8 +317,8 @@ pub(super) fn multiplexed_ssh(control: &Path, target: &SshTarget) -> Command {
     ssh
 }
 
-/// Returns an ssh that asks the master in `dir` to `forward` the `remote` socket, or to `cancel`
-/// that.
+/// Returns an ssh that asks the master in `dir` to `forward` the `remote` socket, or
+/// to `cancel` that.
 pub(super) fn forward_request(request: &str, dir: &Path, remote: &str) -> Command {
     let forward = format!("{}:{remote}", dir.join(ENGINE_SOCKET).display());
     // `-O forward` also requests every forward in the user's config, and `ClearAllForwardings`

@@ -126,8 +126,8 @@ impl Ssh {
         Ok(SshSessions::of(&self.host, &master))
     }
 
-    /// Returns the transport, or the generic [`Transport::Ssh`] if the route hasn't been detected
-    /// yet.
+    /// Returns the transport, or the generic [`Transport::Ssh`] if the route hasn't
+    /// been detected yet.
     pub fn transport(&self) -> Transport {
         match self.last_master().as_ref().and_then(|master| master.route.get()) {
             None => Transport::Ssh,

@@ -141,8 +141,8 @@ impl SshSessions {
         Ok(master.shell(command)?.holding((session, permit)))
     }
 
-    /// Opens an unpooled channel to the engine, with a heartbeat on its connection if there is
-    /// room.
+    /// Opens an unpooled channel to the engine, with a heartbeat on its connection if
+    /// there is room.
     pub(in crate::connect) async fn dial_for_upload(&self) -> Result<Process, SshError> {
         let (Self { master, budget, .. }, permit) = self.admit(SessionUse::Operation).await?;
         let session = budget.pool.reserve().await;

@@ -159,8 +159,8 @@ impl ShellCleaner {
         }
     }
 
-    /// Retries the cleanup until it finishes or skep exits. The next run picks up any remaining
-    /// records.
+    /// Retries the cleanup until it finishes or skep exits.
+    /// The next run picks up any remaining records.
     pub async fn retry_until_done(self, mut record: LockedShell, reporter: ShellReporter) {
         let mut delay = INITIAL_RETRY_DELAY;
         while let Err((returned, reason)) = self.try_once(record, &reporter).await {

@@ -150,8 +150,8 @@ impl Run<'_> {
         let volume = find_volume(&helper.engine, &helper.volume).await?;
         let is_plain = volume.is_some_and(|volume| volume.is_plain);
         for (path, mode) in &manifest.empty_directories {
-            // Save a request. The engine can always read a world-readable directory on a local
-            // disk.
+            // Save a request. The engine can always read a world-readable directory on
+            // a local disk.
             if is_plain && mode & 0o005 == 0o005 {
                 continue;
             }

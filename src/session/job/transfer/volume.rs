@@ -20,8 +20,8 @@ use super::{Run, on_site, owner::Owner};
 const SAFETY_LABEL: &str = "skep.safety-copy";
 /// How long Swarm may take to remove the containers of a service that has stopped.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long a node may take to notice a lost connection. TCP retransmits at least every two
-/// minutes.
+/// How long a node may take to notice a lost connection.
+/// TCP retransmits at least every two minutes.
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// A container that gives access to a volume. It is never started.

@@ -22,8 +22,8 @@ use crate::{
 const INPUT_FULL_WARNING: &str = "\r\nskep: the program is not reading its input, so input beyond \
     8 MiB is discarded. To disconnect, press Enter and type ~.\r\n";
 
-/// Returns the I/O options for a command. A TTY is requested if stdin and stdout are both
-/// terminals.
+/// Returns the I/O options for a command. A TTY is requested if stdin and stdout
+/// are both terminals.
 pub fn shell_io_options() -> ShellIo {
     let is_terminal = io::stdin().is_terminal() && io::stdout().is_terminal();
     ShellIo { size: is_terminal.then(terminal_size), stdin: true }
@@ -52,8 +52,8 @@ pub async fn relay_io(
     let mut stdin = StdinReader::new()?;
     let writer = OutputWriter::new()?;
     let mut resized = signal(SignalKind::window_change())?;
-    // Always read from a terminal so that the escape sequence works. A pipe gets backpressure
-    // instead.
+    // Always read from a terminal so that the escape sequence works.
+    // A pipe gets backpressure instead.
     let mut escape = terminal.as_ref().map(|_| Escape::default());
     let mut pending_input = InputBuffer::default();
     let mut pending_output = None;

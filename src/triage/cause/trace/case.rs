@@ -83,8 +83,8 @@ pub(super) enum Sign {
 }
 
 impl Sign {
-    /// Returns false if a faulty client is enough to produce this sign, for example with a bad
-    /// query.
+    /// Returns false if a faulty client is enough to produce this sign, for example with
+    /// a bad query.
     pub fn is_independent_of_client(&self) -> bool {
         match self {
             Self::Logged(_) => self.is_exhaustion(),

@@ -102,8 +102,8 @@ impl Case<'_> {
     }
 
     /// Returns the service with the most connections to `server`, their number, and the total. They
-    /// are counted in the clients, because a server behind a virtual IP sees only the load
-    /// balancer.
+    /// are counted in the clients, because a server behind a virtual IP sees only
+    /// the load balancer.
     fn largest_client(&self, server: &Service) -> Option<(&Service, u64, u64)> {
         let counts = Vec::from_iter(neighbors(self.store, server).map(|client| {
             let own =

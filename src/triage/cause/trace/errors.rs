@@ -79,8 +79,8 @@ impl OnsetError {
 }
 
 impl Case<'_> {
-    /// Returns the errors and warnings of a suspect that belong to the symptom, most relevant
-    /// first.
+    /// Returns the errors and warnings of a suspect that belong to the symptom,
+    /// most relevant first.
     pub fn onset_errors(&self, index: usize) -> Vec<OnsetError> {
         if let Some(reason) = self.symptom.crash_reason.filter(|_| index == 0) {
             let peer = self.peer_of(index, reason, reason.host.as_deref(), None);

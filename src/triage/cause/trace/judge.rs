@@ -13,8 +13,8 @@ const MAX_LEADS: usize = 3;
 /// A cause, up to three leads, or nothing. Numbers are the indexes of suspects.
 #[derive(Clone, Debug)]
 pub(super) struct Verdict {
-    /// The suspects from the symptom to the cause, or else to the deepest one that is known to
-    /// fail.
+    /// The suspects from the symptom to the cause, or else to the deepest one that is
+    /// known to fail.
     pub path: Vec<usize>,
     pub cause: Option<Sign>,
     pub leads: Vec<(usize, Sign)>,
@@ -70,8 +70,8 @@ impl<'a> Judge<'a> {
     }
 
     /// Returns a verdict for each link of `client`. `failing` is the last service that is known to
-    /// fail. It is the client itself, unless the client passes requests on without logging
-    /// anything.
+    /// fail. It is the client itself, unless the client passes requests on
+    /// without logging anything.
     fn follow_links(&mut self, client: usize, failing: usize) -> Vec<Verdict> {
         let facts = &self.suspects[client];
         let outside = facts
@@ -88,8 +88,8 @@ impl<'a> Judge<'a> {
                 _ if self.callers.contains(&to.server) => continue,
                 Some(link) => vec![self.follow(to.server, Some(link))],
                 None if may_pass_requests_on => {
-                    // A link behind a silent service shows that the failing requests pass through
-                    // it.
+                    // A link behind a silent service shows that the failing requests
+                    // pass through it.
                     let onward = self.follow_links(to.server, failing);
                     match server.change.as_ref().filter(|_| !onward.is_empty()) {
                         Some(change) => vec![self.weigh_change(to.server, change, onward)],
@@ -146,8 +146,8 @@ impl<'a> Judge<'a> {
     /// Decides between the `change` in a failing service and the `onward` verdicts on its servers.
     fn weigh_change(&self, index: usize, change: &Sign, onward: Vec<Verdict>) -> Verdict {
         let overrules = |verdict: &&Verdict| match &verdict.cause {
-            // A deploy often covers a whole stack. A 5xx status puts the fault on the server's
-            // side.
+            // A deploy often covers a whole stack.
+            // A 5xx status puts the fault on the server's side.
             Some(Sign::Changed(_)) => self.suspects[verdict.end()].fails_requests,
             cause => cause.as_ref().is_some_and(Sign::is_absence),
         };

@@ -30,8 +30,8 @@ pub(super) struct KnownCause {
 }
 
 impl KnownCause {
-    /// Returns the cause of `verdict`, if it rests on readings. The state of tasks is always
-    /// current.
+    /// Returns the cause of `verdict`, if it rests on readings.
+    /// The state of tasks is always current.
     pub fn of(verdict: &Verdict, case: &Case<'_>) -> Option<Self> {
         let sign = verdict.cause.clone().filter(|sign| !sign.is_absence())?;
         let path = verdict.path.iter().map(|index| case.suspects[*index].service.id.clone());

@@ -332,8 +332,8 @@ fn find_parents(traces: &[Traced<'_>], problems: &[Arc<Problem>]) -> Vec<Option<
     parents
 }
 
-/// Returns `group` with its `trace`, followed by the grouped problems whose key differs from its
-/// own.
+/// Returns `group` with its `trace`, followed by the grouped problems whose key differs
+/// from its own.
 fn flatten(group: &Problem, trace: Option<Arc<Trace>>) -> Vec<Arc<Problem>> {
     let mut head = Problem { trace, ..group.clone() };
     let key = group.key();

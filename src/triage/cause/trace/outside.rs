@@ -1,5 +1,5 @@
-//! Finds the causes that are not services: the network, a host outside the Swarm, or a name that is
-//! gone.
+//! Finds the causes that are not services: the network, a host outside the Swarm, or a name
+//! that is gone.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -117,8 +117,8 @@ impl Case<'_> {
     fn lost_packets(&self, service: &Service, peer: &Service) -> Option<Sign> {
         let lost = |sender: &Service, receiver: &Service| {
             socket_tables(self.store, receiver, self.now).next()?;
-            // A full accept queue drops requests too, but not the responses to the receiver's own
-            // requests.
+            // A full accept queue drops requests too, but not the responses to the
+            // receiver's own requests.
             let may_drop_requests = self.queued_at(receiver) > 0;
             self.store.vitals(&sender.id, self.now).find_map(|(from, vitals)| {
                 let table = vitals.sockets.as_ref()?;

@@ -45,8 +45,8 @@ impl Case<'_> {
         is_to_blame.then_some(change)
     }
 
-    /// Returns the change to `service` that coincides with the onset, even if it was overwritten
-    /// since.
+    /// Returns the change to `service` that coincides with the onset, even if it
+    /// was overwritten since.
     pub fn change_at_onset(&self, service: &Service) -> Option<SpecChange> {
         let store = self.store;
         let onset = self.symptom.onset?;
@@ -58,8 +58,8 @@ impl Case<'_> {
         changes.into_iter().flatten().find(|change| change.coincides_with(onset))
     }
 
-    /// Returns a release from before the onset whose tasks may have used up a pool or a limit
-    /// since.
+    /// Returns a release from before the onset whose tasks may have used up a pool or
+    /// a limit since.
     pub fn recent_release(&self, service: &Service) -> Option<SpecChange> {
         let onset = self.symptom.onset.map_or(self.now, |onset| onset.latest);
         let current = SpecChange::of(service, self.store, self.now).filter(|change| {

@@ -156,8 +156,8 @@ pub(super) fn onset_of_error(
     (read_from.age(onset.earliest) >= QUIET_PERIOD).then_some(onset)
 }
 
-/// Dates a symptom by the access log of a server, or else by an error of the failing service or its
-/// proxy.
+/// Dates a symptom by the access log of a server, or else by an error of the failing service
+/// or its proxy.
 pub(super) fn onset_in_logs(store: &Store, suspects: &[Suspect<'_>]) -> Option<OnsetWindow> {
     let by_requests = suspects.iter().filter(|suspect| !suspect.is_guess).find_map(|suspect| {
         let requests = store.failing_requests(&suspect.service.id)?;

@@ -29,8 +29,8 @@ impl Diagnosis<'_> {
         self.untested.entry(reason.into()).or_default().insert(subject.into());
     }
 
-    /// Adds an issue whose message is the node's name, `predicate` and `items`, unless there are no
-    /// items.
+    /// Adds an issue whose message is the node's name, `predicate` and `items`, unless there
+    /// are no items.
     pub fn add_issue(&mut self, kind: IssueKind, node: &NodeId, predicate: &str, items: &[String]) {
         if !items.is_empty() {
             let node = self.store.node_label(node);

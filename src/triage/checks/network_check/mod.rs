@@ -78,8 +78,8 @@ impl<'s> Survey<'s> {
         found
     }
 
-    /// Returns the unreadable nodes that others have lost, which may be because they are going
-    /// down.
+    /// Returns the unreadable nodes that others have lost, which may be because they
+    /// are going down.
     pub fn suspects(&self, found: &BTreeSet<Discrepancy>) -> Vec<NodeId> {
         let lost: BTreeSet<&NodeId> = found.iter().filter_map(Discrepancy::lost_node).collect();
         let is_unreadable = |node: &&NodeId| self.views.get(*node).is_none_or(Result::is_err);

@@ -67,8 +67,8 @@ pub(super) fn compare(
 }
 
 impl<'s> Diagnosis<'s> {
-    /// Records the peers and stale entries of `observer`, whose confirmed discrepancies are
-    /// `found`.
+    /// Records the peers and stale entries of `observer`, whose confirmed
+    /// discrepancies are `found`.
     pub(super) fn add_view<'d>(
         &mut self,
         observer: &'s NodeId,
@@ -100,8 +100,8 @@ impl<'s> Diagnosis<'s> {
         self.add_issue(IssueKind::StaleEntry, observer, "still lists stopped tasks:", &stale);
     }
 
-    /// Reports the missing entries that a missing peer does not explain. All views must have been
-    /// added.
+    /// Reports the missing entries that a missing peer does not explain.
+    /// All views must have been added.
     pub(super) fn add_missing_entries(&mut self, found: &BTreeSet<Discrepancy>) {
         let store = self.store;
         for observer in self.paths.nodes.clone() {

@@ -1,8 +1,8 @@
 //! Lists what happened in a period, whether or not a rule can explain it.
 //!
 //! `observe` lists the observations of one service, `focus` finds the moment and the services that
-//! matter most, and `rank` orders the rows. The list never changes a problem, an exit code or an
-//! alert.
+//! matter most, and `rank` orders the rows.
+//! The list never changes a problem, an exit code or an alert.
 
 mod describe;
 pub(crate) mod observe;

@@ -171,8 +171,8 @@ fn requests_link(cx: &Context<'_>, symptom: &Problem, target: &Target) -> Option
     let service = symptom.subject.service()?;
     let Some(requests) = failing_requests(cx, service) else { return site };
     let mut sites = cx.store.wiring().sites().iter().filter(|site| site.service == *service);
-    // A service's own log rarely names the host, so it counts only if the service has a single
-    // site.
+    // A service's own log rarely names the host, so it counts only if the service has
+    // a single site.
     let name = sites
         .next()
         .filter(|_| sites.next().is_none())
@@ -211,8 +211,8 @@ fn site_link(cx: &Context<'_>, root: &Problem, problem: &Problem, target: &Targe
     if !problem.is_service_down() {
         // The message about a faulty route already starts with its site.
         let names_site = problem.family() == Family::Wiring;
-        // Another problem of the same service is not the cause unless an edge has put both in one
-        // group.
+        // Another problem of the same service is not the cause unless an edge has put both
+        // in one group.
         let is_cause = (root.with_related().flat_map(Problem::own_findings))
             .any(|other| other.rule == RuleId::SiteFailing && other.subject == problem.subject);
         return failing_site_link(cx, service, target).filter(|_| is_cause && !names_site);
@@ -356,8 +356,8 @@ fn inactive_node_link(cx: &Context<'_>, node: &Node) -> Option<Link> {
 }
 
 impl Link {
-    /// Returns the clause that follows "because". It doesn't repeat the name that `effect` starts
-    /// with.
+    /// Returns the clause that follows "because".
+    /// It doesn't repeat the name that `effect` starts with.
     fn as_cause_of(&self, effect: &Self) -> String {
         let name = format!("{} ", effect.object);
         match self.as_cause.strip_prefix(&name) {

@@ -29,8 +29,8 @@ pub enum LineStyle {
 pub struct Page {
     pub lines: Vec<(LineStyle, String)>,
     pub width: usize,
-    /// The number of lines that a quote may take. With fewer than three, blank lines are left out
-    /// too.
+    /// The number of lines that a quote may take.
+    /// With fewer than three, blank lines are left out too.
     pub quote_lines: usize,
     /// The text in front of the word `why` in a hint: `skep ` in a shell, and a key in the UI.
     pub prompt: String,

@@ -37,8 +37,8 @@ impl UntestedSite {
         sites.iter().filter(is_untested).map(describe).collect()
     }
 
-    /// Returns the hosts in Traefik's files whose server was removed, is misspelled or runs
-    /// elsewhere.
+    /// Returns the hosts in Traefik's files whose server was removed, is misspelled
+    /// or runs elsewhere.
     pub(super) fn without_service(store: &Store) -> impl Iterator<Item = Self> {
         let files = store.proxies_with_files().filter_map(|proxy| store.proxy_files(&proxy.id));
         let mut hosts = BTreeSet::from_iter(files.flat_map(ProxyFiles::hosts));

@@ -168,8 +168,8 @@ impl<'a> ServiceContext<'a> {
         context
     }
 
-    /// Returns all tasks that the manager retains. For a job, these are the tasks of the latest
-    /// run.
+    /// Returns all tasks that the manager retains.
+    /// For a job, these are the tasks of the latest run.
     pub fn tasks(&self) -> &[&'a Task] {
         self.history.tasks.tasks()
     }
@@ -189,8 +189,8 @@ impl<'a> ServiceContext<'a> {
     /// Collects the tasks that explain the service's state: waiting tasks with an error, failures
     /// in empty slots, and recent failures.
     ///
-    /// Failures that are resolved or have an old spec are ignored, unless they belong to a failed
-    /// update.
+    /// Failures that are resolved or have an old spec are ignored, unless they belong to
+    /// a failed update.
     fn find_task_errors(&mut self) {
         self.has_problem_after_rollback = self.has_problem_after_rollback();
         let mut task_errors: Vec<(&Task, ErrorClass)> =

@@ -50,8 +50,8 @@ impl LogReach {
         self.start.map(|start| self.sampled_since.unwrap_or(start))
     }
 
-    /// Returns the time from which a line can be called new. A busy log shows its usual lines
-    /// sooner.
+    /// Returns the time from which a line can be called new.
+    /// A busy log shows its usual lines sooner.
     pub fn comparable_since(&self) -> Option<Timestamp> {
         let baseline = if self.sampled_since.is_some() { 2 } else { 30 };
         Some(self.first_line()?.saturating_add(Duration::from_secs(baseline)))

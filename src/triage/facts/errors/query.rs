@@ -89,8 +89,8 @@ pub struct ErrorQuery {
     pub(crate) is_for_baseline: bool,
     /// True if the query covers only the new tasks of a rollout.
     pub(crate) is_for_release: bool,
-    /// The services whose sites may pass a request on to this service, including the service
-    /// itself.
+    /// The services whose sites may pass a request on to this service, including
+    /// the service itself.
     pub(crate) fronts: HashSet<ServiceId>,
     pub(crate) name: Arc<str>,
     pub(crate) secrets: SpecSecrets,

@@ -1,5 +1,5 @@
-//! Recognizes the errors that skep, a scanner or a bot causes. They don't show that users are
-//! harmed.
+//! Recognizes the errors that skep, a scanner or a bot causes.
+//! They don't show that users are harmed.
 
 use skep_cluster::logs::{ErrorGroup, LoggedRequest};
 
@@ -47,8 +47,8 @@ fn follows_own_requests(error: &ErrorGroup, series: &OwnSeries) -> bool {
     };
     let times = error.recurrence.times();
     let matched = times.iter().filter(|at| series.iter().any(|request| is_during(at, request)));
-    // skep always sends the same request, so the requests between the occurrences must cause it
-    // too.
+    // skep always sends the same request, so the requests between the occurrences must
+    // cause it too.
     let is_reproducible = || {
         let between = series.iter().filter(|[start, _]| (times[0]..error.last).contains(start));
         let with_error =

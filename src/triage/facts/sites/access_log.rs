@@ -80,8 +80,8 @@ impl AccessLogQuery {
                 .and_then(|position| position.last_line)
                 .map(|at| at.add_nanos(1))
                 .or(log.since);
-            // An engine decodes as many lines as it is asked for, even if it then drops them as too
-            // old.
+            // An engine decodes as many lines as it is asked for, even if it then drops them
+            // as too old.
             let expected = position
                 .map_or(share, |position| (3.0 * position.lines_per_second * seconds) as usize);
             expected.min(share).max(MIN_LINES)

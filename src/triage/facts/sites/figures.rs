@@ -137,8 +137,8 @@ impl SiteTraffic {
     ) -> Option<Self> {
         let wiring = store.wiring();
         let sites = wiring.sites().iter().filter(|site| site.service == *service);
-        // Only one log counts, because a request can be in the proxy's log and in the service's
-        // own.
+        // Only one log counts, because a request can be in the proxy's log and in
+        // the service's own.
         let main = sites
             .filter_map(|site| wiring.route_of(site))
             .max_by_key(|route| route.router().is_some())?;
@@ -394,8 +394,8 @@ impl<'a> Counter<'a> {
         }
     }
 
-    /// Returns the figures for each key: first by their failures, then by the time that they cost
-    /// users.
+    /// Returns the figures for each key: first by their failures, then by the time that
+    /// they cost users.
     fn split<K: Ord>(
         &self,
         requests: &[&LoggedRequest],

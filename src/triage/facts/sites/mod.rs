@@ -1,8 +1,8 @@
 //! Decides the state of each site, and computes the figures of its requests.
 //!
 //! `access_log` reads the logs, and `traffic` finds the failures in them. `signals` combines those
-//! with skep's own request and the route, and `state` advances the state that every front end
-//! shows.
+//! with skep's own request and the route, and `state` advances the state that every
+//! front end shows.
 
 mod access_log;
 mod figures;

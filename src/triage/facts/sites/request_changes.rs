@@ -77,8 +77,8 @@ impl Traffic {
             return found;
         };
         let threshold = before.saturating_mul(MIN_FACTOR).max(MIN_SLOW_TIME);
-        // A path that has always been slow, such as an export or a long poll, has not become
-        // slower.
+        // A path that has always been slow, such as an export or a long poll, has
+        // not become slower.
         let kind_of = |r: &LoggedRequest| {
             r.section.filter(|id| self.usual_paths.contains(id)).unwrap_or(r.path)
         };
@@ -112,8 +112,8 @@ impl Traffic {
         let mut earlier = 0;
         let (start, before) =
             spans.windows(MIN_SPANS).enumerate().find_map(|(index, window)| {
-                // Spans without a request are not counted, because they may lie between two
-                // samples.
+                // Spans without a request are not counted, because they may lie
+                // between two samples.
                 let usual = earlier / index.max(1) as u64;
                 earlier += rate(window[0]);
                 let is_unbroken =

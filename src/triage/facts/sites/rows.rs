@@ -111,8 +111,8 @@ impl SiteRow {
         }
     }
 
-    /// Returns a key that sorts outages first by their traffic, then other trouble, and bare ports
-    /// last.
+    /// Returns a key that sorts outages first by their traffic, then other trouble, and
+    /// bare ports last.
     fn rank(&self) -> impl Ord + use<> {
         let is_bare_port = self.site_state.is_none() && self.status.route.router().is_none();
         (
@@ -139,8 +139,8 @@ impl SiteRow {
         self.traffic.as_ref().map(|traffic| &traffic.figures)
     }
 
-    /// Returns the chart of the rate, or else the note. `▲` marks a release, and a blank was not
-    /// read.
+    /// Returns the chart of the rate, or else the note. `▲` marks a release, and a blank
+    /// was not read.
     pub fn chart(&self, now: Timestamp) -> String {
         let Some(traffic) = &self.traffic else { return self.note.clone() };
         let mut rates = Vec::from_iter(

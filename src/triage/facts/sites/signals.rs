@@ -32,8 +32,8 @@ pub(super) struct Signals<'s> {
 pub(super) enum RequestOutcome {
     Succeeded,
     Failed,
-    /// The request has probably not reached the application. That starts no outage, but prolongs
-    /// one.
+    /// The request has probably not reached the application.
+    /// That starts no outage, but prolongs one.
     NotServed,
     /// The response, such as a 401, may be the usual one.
     Inconclusive,
@@ -180,8 +180,8 @@ impl LogSignal {
         }
     }
 
-    /// Adds the failures in the service's `own` log, if the proxy's log was read too early to show
-    /// them.
+    /// Adds the failures in the service's `own` log, if the proxy's log was read too early
+    /// to show them.
     fn with_newer_failures(self, own: Self) -> Self {
         let are_newer =
             own.failures.is_some_and(|failures| failures.first.age(self.read_at) < DETECTION_TIME);

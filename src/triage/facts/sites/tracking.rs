@@ -63,8 +63,8 @@ fn next_event(
                 (SiteEvent::OutageFoundOver, now.max(start.add_nanos(1)))
             })
         }
-        // The wait lets the first reading of the access log arrive, which may show that the outage
-        // continues.
+        // The wait lets the first reading of the access log arrive, which may show that
+        // the outage continues.
         (Some((SiteEvent::OutageStarted, start)), None) => {
             let has_waited = store.site_check(site)?.at.age(now) >= RELAPSE_WINDOW;
             (has_waited && status.state.is_up() && now > start)
@@ -74,8 +74,8 @@ fn next_event(
             let last_end = last.map(|(_, at)| at);
             let is_due = match outage.ended_at {
                 None => !outage.is_start_provisional,
-                // The upper limit keeps an outage from being recorded again after its entries were
-                // pruned.
+                // The upper limit keeps an outage from being recorded again after its
+                // entries were pruned.
                 Some(end) => {
                     Some(end) > last_end
                         && (RELAPSE_WINDOW..4 * RELAPSE_WINDOW).contains(&end.age(now))

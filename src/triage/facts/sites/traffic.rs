@@ -36,8 +36,8 @@ pub(crate) type OwnSeries = Vec<[i64; 2]>;
 #[derive(Clone, Debug, Default)]
 pub struct Traffic {
     pub(crate) requests: Vec<LoggedRequest>,
-    /// The paths that have succeeded, and the sections with slugs. Scanners and bots ask for the
-    /// others.
+    /// The paths that have succeeded, and the sections with slugs.
+    /// Scanners and bots ask for the others.
     pub(crate) usual_paths: HashSet<NameId>,
     /// skep's own requests, according to the access log and to skep's records.
     pub(crate) own_requests: Vec<OwnSeries>,
@@ -192,8 +192,8 @@ impl Traffic {
             .count()
     }
 
-    /// Returns the counts of `earlier` and of this log, if clearly more requests fail from `start`
-    /// on.
+    /// Returns the counts of `earlier` and of this log, if clearly more requests fail
+    /// from `start` on.
     pub(crate) fn rise_over(
         &self,
         earlier: &Self,
@@ -345,8 +345,8 @@ fn last_episode(
     let positions = requests.iter().enumerate().filter(|(_, request)| has_failed(request));
     let positions = Vec::from_iter(positions.map(|(position, _)| position));
     let mut failures = &positions[..];
-    // Timeouts and overloads fail requests in bursts, so a short pause after a burst is no
-    // recovery.
+    // Timeouts and overloads fail requests in bursts, so a short pause after a burst
+    // is no recovery.
     let is_pause = |last: usize, next: usize| {
         let earlier = &requests[last.saturating_sub(2 * (next - last))..=last];
         requests[next].at - requests[last].at < MAX_PAUSE_NANOS

@@ -112,8 +112,8 @@ impl PlanPopup {
     }
 }
 
-/// Returns an empty prompt for `outline`. It has the mode `fallback` if there is nothing to
-/// confirm.
+/// Returns an empty prompt for `outline`. It has the mode `fallback` if there is
+/// nothing to confirm.
 fn prompt_for(outline: &PlanOutline, fallback: ConfirmMode, cluster: &Cluster) -> ConfirmPrompt {
     let mode = outline.confirm_mode(cluster.settings.grant.as_ref()).unwrap_or(fallback);
     ConfirmPrompt { verb: outline.verb, ..ConfirmPrompt::new(mode) }

@@ -61,8 +61,8 @@ pub struct ClusterProblem {
     pub object: String,
     pub message: String,
     pub brief: String,
-    /// Whether the problem sorts first within its severity, because it is new or blocks all other
-    /// data.
+    /// Whether the problem sorts first within its severity, because it is new or blocks
+    /// all other data.
     pub is_prioritized: bool,
     pub since: String,
     pub subject: Subject,

@@ -1,5 +1,5 @@
-//! Renders one line of a log. Each task has its own label color, and a ruler marks where a task
-//! ended.
+//! Renders one line of a log. Each task has its own label color, and a ruler marks where
+//! a task ended.
 
 use std::{borrow::Cow, ops::Range};
 
@@ -318,8 +318,8 @@ fn scroll_to_match<'a>(search: &Filter, spans: &[Span<'a>], width: usize) -> Opt
     let plain = String::from_iter(spans.iter().map(|span| &*span.content));
     let found = search.match_ranges(&plain).into_iter().next()?;
     let [start, end] = [found.start, found.end].map(|offset| text::width(&plain[..offset]));
-    // A pattern usually selects the requests of a site, whose path and status matter more than the
-    // match.
+    // A pattern usually selects the requests of a site, whose path and status matter more
+    // than the match.
     if end < width || search.text.starts_with('/') && ParsedLine::parse(&plain).request.is_some() {
         return None;
     }

@@ -36,8 +36,8 @@ pub struct Logs {
     last_search: Token,
     /// The searches that the session was last asked to run.
     requested_searches: Vec<Token>,
-    /// Whether the log is off screen and has closed its streams. It later resumes after its last
-    /// line.
+    /// Whether the log is off screen and has closed its streams.
+    /// It later resumes after its last line.
     is_suspended: bool,
 }
 
@@ -360,8 +360,8 @@ impl Logs {
         }
     }
 
-    /// Moves to the next or previous match of the highlight, or of the filter if nothing is
-    /// highlighted.
+    /// Moves to the next or previous match of the highlight, or of the filter if
+    /// nothing is highlighted.
     fn find(&mut self, forward: bool, cluster: &mut Cluster) {
         let Some(log) = self.require_log(cluster) else { return };
         let pattern =

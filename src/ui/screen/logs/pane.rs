@@ -258,8 +258,8 @@ impl LogFilter {
 #[derive(Clone, Debug, Default)]
 pub struct LogWriter {
     pub name: String,
-    /// The prefix for each line: the name, or just the slot and node if the title names the
-    /// service.
+    /// The prefix for each line: the name, or just the slot and node if the title
+    /// names the service.
     label: String,
     /// During a rollout, the name of the task's version. It replaces the node in the label.
     pub version: Option<String>,
@@ -613,8 +613,8 @@ impl LogPane {
         format!("{at}{name} {}\n", sanitize_multiline(&ansi::strip_escapes(&line.text)))
     }
 
-    /// Continues any incremental filtering and pending seek. Returns true if there is more to
-    /// filter.
+    /// Continues any incremental filtering and pending seek.
+    /// Returns true if there is more to filter.
     pub fn run_pending_work(&mut self) -> bool {
         if self.followed.is_filtering() {
             self.followed.filter_batch(FILTER_BATCH_SIZE, |line| self.filter.passes(line));
@@ -769,8 +769,8 @@ impl LogPane {
         std::mem::take(&mut self.older_requested)
     }
 
-    /// Moves to the next or previous line that satisfies `predicate`. Returns false if there is
-    /// none.
+    /// Moves to the next or previous line that satisfies `predicate`.
+    /// Returns false if there is none.
     pub fn find(&mut self, forward: bool, predicate: impl Fn(&Line<LogSourceId>) -> bool) -> bool {
         let Some(mut index) = self.cursor_index() else { return false };
         // When following, a backward search includes the newest line.

@@ -44,8 +44,8 @@ impl LogPane {
 
 impl Workspace<'_> {
     /// Performs an action on the selection. In a log, that is the task or the service of the
-    /// selected line. If the log has several services and no selected line, the user is asked for
-    /// one.
+    /// selected line. If the log has several services and no selected line, the user is
+    /// asked for one.
     pub(crate) fn act_on_selection(&mut self, act: ActionKind) {
         let state = self.view_state();
         let store = self.cluster.model.store();

@@ -247,8 +247,8 @@ impl MapView<'_> {
         ])
     }
 
-    /// Returns the cell pitch and the number of tasks per cell with which every node fits in
-    /// `area`.
+    /// Returns the cell pitch and the number of tasks per cell with which every node
+    /// fits in `area`.
     fn scale(&self, area: Rect) -> ((u16, u16), usize) {
         let capacity = |pitch| {
             let (columns, rows) = cell_grid(pitch, area);

@@ -57,8 +57,8 @@ fn steps_in(time: Duration) -> usize {
 }
 
 fn request_series(traffic: &SiteTraffic, service: &Service, now: Timestamp) -> Vec<Series> {
-    // The chart of the traffic ends when the log was read, and may start before the service
-    // existed.
+    // The chart of the traffic ends when the log was read, and may start before
+    // the service existed.
     let mut spans =
         Vec::from_iter(traffic.chart.iter().copied().skip(steps_in(traffic.read_at.age(now))));
     spans.resize(USAGE_HISTORY_LEN, None);

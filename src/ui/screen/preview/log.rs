@@ -77,8 +77,8 @@ impl PreviewLog {
     pub fn push(&mut self, task: &LogSourceId, mut frames: Vec<LogFrame>) {
         for frame in &mut frames {
             let text = String::from_utf8_lossy(&frame.text);
-            // A color can separate a name from its value. A line without credentials keeps its
-            // colors.
+            // A color can separate a name from its value.
+            // A line without credentials keeps its colors.
             let plain = ansi::strip_escapes(&text);
             let mut masked = mask_credentials(&plain).to_string();
             for secret in self.secrets.iter().filter(|secret| plain.contains(*secret)) {

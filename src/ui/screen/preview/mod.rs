@@ -138,8 +138,8 @@ impl Preview {
         }
     }
 
-    /// Shows the list again. Keys can't scroll the preview there, so it returns to its initial
-    /// position.
+    /// Shows the list again. Keys can't scroll the preview there, so it returns to
+    /// its initial position.
     pub fn unzoom(&mut self) {
         self.is_zoomed = false;
         self.reset_position();

@@ -458,8 +458,8 @@ impl Problems {
             |height| detail::content(cluster, detail, area.width.saturating_sub(2).into(), height);
         let mut lines = content(usize::MAX).lines;
         lines.retain(|line| line.width() > 1);
-        // The minimum height of the list depends on neither the selected problem nor the Actions
-        // panel.
+        // The minimum height of the list depends on neither the selected problem nor
+        // the Actions panel.
         let full_height = frame.area().bottom().saturating_sub(area.y + 1);
         let max_height = (full_height / 3).max(full_height.saturating_sub(DETAIL_HEIGHT));
         let unused_by_detail = usize::from(area.height).saturating_sub(lines.len() + 2) as u16;

@@ -104,8 +104,8 @@ pub fn sort_tasks<'s>(
         (service, task.slot, position)
     };
     // Within a slot, sort desired tasks first, then running tasks, then the newest. A start-first
-    // update has two desired tasks: the old one that is serving, and a new one that may be
-    // unschedulable.
+    // update has two desired tasks: the old one that is serving, and a new one that
+    // may be unschedulable.
     let mut ranked: Vec<_> = tasks
         .map(|(position, t)| {
             let node = t.node.as_ref().map_or(TaskEntry::NO_NODE, |node| {

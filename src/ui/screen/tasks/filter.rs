@@ -137,8 +137,8 @@ impl<'s> TaskFilter<'s> {
         results.collect()
     }
 
-    /// Like [`Self::passes`], but for a task of the current service, using the results from
-    /// [`Self::match_shared_fields`].
+    /// Like [`Self::passes`], but for a task of the current service, using the
+    /// results from [`Self::match_shared_fields`].
     pub fn passes_line(
         &mut self,
         line: &TaskEntry,

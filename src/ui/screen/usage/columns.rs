@@ -145,8 +145,8 @@ fn shows_usage<T: Row, R>(cx: Cx<'_>, table: &Table<T>, columns: &[Column<R>]) -
     (has_usage && cx.is_full_size) || is_sorted_by_usage(table, columns)
 }
 
-/// Returns the rows to sample: the visible ones, followed by all others if the table is sorted by
-/// usage.
+/// Returns the rows to sample: the visible ones, followed by all others if the table is
+/// sorted by usage.
 pub(crate) fn sampled_rows<'t, T: Row, R>(
     cx: Cx<'_>,
     table: &'t Table<T>,

@@ -99,8 +99,8 @@ impl Alarms {
         self.findings.values_mut().for_each(|finding| finding.is_reported = true);
     }
 
-    /// Returns the bell and hook effects for the worst unreported finding, subject to rate
-    /// limiting.
+    /// Returns the bell and hook effects for the worst unreported finding, subject
+    /// to rate limiting.
     pub fn fire_alerts(&mut self, settings: &WallSettings, now: Timestamp) -> Vec<Effect> {
         let is_due =
             |f: &Finding| f.is_current && !f.is_reported && f.since.age(now) >= f.alert_delay;

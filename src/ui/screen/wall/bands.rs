@@ -170,8 +170,8 @@ impl<'a> Bands<'a> {
         let mut nodes_height = nodes.claim(&mut spare);
         let mut sites_height = sites.claim(&mut spare);
 
-        // Sites and nodes get tiles that are tall enough to read from afar. The services get the
-        // rest.
+        // Sites and nodes get tiles that are tall enough to read from afar.
+        // The services get the rest.
         let tall_height = (area.height / 6).clamp(2, 4);
         let has_site_tiles = tiles.sites.as_ref().is_some_and(|sites| !sites.tiles.is_empty());
         for (height, can_grow) in [(&mut sites_height, has_site_tiles), (&mut nodes_height, true)] {

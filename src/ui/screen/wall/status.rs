@@ -280,8 +280,8 @@ impl<'a> Assessment<'a> {
         self.sites.iter().copied().filter(|(_, state)| state.is_outage())
     }
 
-    /// Either of two rules can report an outage, so the state of the site chooses between their
-    /// labels.
+    /// Either of two rules can report an outage, so the state of the site chooses
+    /// between their labels.
     fn rule_to_show(&self, problem: &Problem) -> RuleId {
         if !matches!(problem.rule, RuleId::SiteFailing | RuleId::RequestsFailing) {
             return problem.rule;

@@ -40,8 +40,8 @@ pub(super) struct Tile {
     pub state: String,
     /// Further facts such as task counts, longest first. The first one that fits is shown.
     pub details: Vec<String>,
-    /// Whether the tile stands for several objects. Its state then has a count, and is always
-    /// shown.
+    /// Whether the tile stands for several objects.
+    /// Its state then has a count, and is always shown.
     is_summary: bool,
 }
 

@@ -63,8 +63,8 @@ impl Operation for Remove {
         if store.relations().is_used_by_previous_spec(document.target.id()) {
             risks.push(Risk::RollbackNeedsObject { kind });
         }
-        // A secret can't be read back from the Swarm, and a config's source file may no longer
-        // exist.
+        // A secret can't be read back from the Swarm, and a config's source file may
+        // no longer exist.
         if kind != StackObject::Network.as_str() {
             risks.push(Risk::ContentLost { kind });
         }

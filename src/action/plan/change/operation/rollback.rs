@@ -23,8 +23,8 @@ fn profile(request: Request) -> Profile {
     }
 }
 
-/// Checks that every network, secret and config in `spec` still exists. Otherwise, no task could
-/// start.
+/// Checks that every network, secret and config in `spec` still exists.
+/// Otherwise, no task could start.
 fn check_references(spec: &Value, store: &Store) -> Result<(), Refusal> {
     let missing = missing_references(spec, store);
     if missing.is_empty() { Ok(()) } else { Err(Refusal::MissingReferences(missing)) }
@@ -54,8 +54,8 @@ impl Operation for Rollback {
             }
             return check_references(previous, store);
         }
-        // The engine discards the previous spec when it automatically rolls back a failed update
-        // (measured).
+        // The engine discards the previous spec when it automatically rolls back a
+        // failed update (measured).
         let service = document.target.service().and_then(|id| store.service(id));
         let state = service.and_then(|service| Some(&service.update.as_ref()?.state));
         Err(Refusal::NoPreviousSpec(match state {

@@ -104,8 +104,8 @@ pub(in crate::plan) fn restore_ids(
     Ok(())
 }
 
-/// Returns the target to send for a network. A new network keeps its name, so that the plan shows
-/// it.
+/// Returns the target to send for a network.
+/// A new network keeps its name, so that the plan shows it.
 fn resolve_network(target: &Value, joined: &[&Value], store: &Store) -> Option<Value> {
     let text = target.as_str()?;
     if let Some(old) =

@@ -142,8 +142,8 @@ impl UpdateFlag {
 
     /// Keeps the other fields of the flag's section from changing their meaning.
     fn prepare_section(&self, spec: &mut Value) -> Result<(), FlagError> {
-        // A policy without a parallelism replaces all tasks at once, unlike having no policy at
-        // all.
+        // A policy without a parallelism replaces all tasks at once, unlike having no
+        // policy at all.
         if let Some((policy @ ("UpdateConfig" | "RollbackConfig"), _)) = self.path.split_once('.')
             && value_at(spec, policy).is_null()
         {

@@ -1,5 +1,5 @@
-//! What the Swarm offers for a row of the form: objects to pick, and the nodes that constraints
-//! match.
+//! What the Swarm offers for a row of the form: objects to pick, and the nodes
+//! that constraints match.
 
 use std::collections::BTreeSet;
 

@@ -145,8 +145,8 @@ impl Draft {
         self.rows(&FORM_SECTIONS[0]).into_iter().find(|row| row.setting().path == IMAGE)
     }
 
-    /// Returns the first row that a new service needs and that is still empty. It is in the first
-    /// section.
+    /// Returns the first row that a new service needs and that is still empty.
+    /// It is in the first section.
     pub fn missing_row(&self) -> Option<FormRow> {
         let is_missing = |row: &FormRow| {
             [NAME, IMAGE].contains(&row.setting().path) && self.text(*row).is_empty()

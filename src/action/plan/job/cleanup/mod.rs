@@ -1,5 +1,5 @@
-//! Plans for freeing disk space on nodes: pruning images and the build cache, and removing a
-//! volume.
+//! Plans for freeing disk space on nodes: pruning images and the build cache, and
+//! removing a volume.
 //!
 //! Cleanup has its own plan and grant, because these objects belong to the engine of one node, have
 //! no spec or version, and need no time to converge.

@@ -229,8 +229,8 @@ impl ApprovedProbes {
         Some(format!("set -- {address} {}\n{NODE_SCRIPT}", ports.join(" ")))
     }
 
-    /// Returns the command of a probe. If `debug_image` is set, the command runs in a debug
-    /// container.
+    /// Returns the command of a probe. If `debug_image` is set, the command runs in
+    /// a debug container.
     ///
     /// # Errors
     /// Returns the reason that the probe can't run.

@@ -183,8 +183,8 @@ fn sole_user<'s>(store: &'s Store, volume: &str) -> Option<&'s Service> {
 }
 
 /// Notes the idle copies that may be older than `copy`, and the `unread` nodes that are down.
-/// Returns true if there are any. Unlike [`check_other_copies`], this needs no history of the
-/// service.
+/// Returns true if there are any. Unlike [`check_other_copies`], this needs no history
+/// of the service.
 fn check_older_copies(
     draft: &mut Draft<'_>,
     (copy, site): (&VolumeCopy, &Site),
@@ -227,8 +227,8 @@ fn list_other_copies(draft: &Draft<'_>, volume: &str, site: &Site) -> (Vec<Linea
     (copies, unread)
 }
 
-/// Warns about the services that mount `volume` and don't use `site`. Returns true if there are
-/// any.
+/// Warns about the services that mount `volume` and don't use `site`.
+/// Returns true if there are any.
 fn warn_about_other_nodes(draft: &mut Draft<'_>, volume: &str, site: &Site) -> bool {
     let users = VolumeUse::new(volume, draft.store).users_on(&site.id);
     let mut absent = Vec::from_iter(draft.store.services().filter(|s| s.volume(volume).is_some()));

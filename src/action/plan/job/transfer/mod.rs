@@ -2,8 +2,8 @@
 //! volumes, and the copy of an image.
 //!
 //! A transfer depends on the volumes and images on the nodes, so it is planned twice. The first
-//! plan only has a query for the nodes. The second plan uses the results, and is either complete or
-//! blocked.
+//! plan only has a query for the nodes. The second plan uses the results, and is either
+//! complete or blocked.
 
 mod archive;
 mod draft;

@@ -194,8 +194,8 @@ fn find_source(
     }
     match (resumed.as_ref().or(location.node()), from, &location) {
         (Some(current), Some(from), _) if current != from => {
-            // A failed move returns the service to its current copy, so that one must not be
-            // replaced.
+            // A failed move returns the service to its current copy, so that one must
+            // not be replaced.
             if current != target && store.nodes_that_used(volume).contains(from) {
                 return Ok(draft.site(from));
             }

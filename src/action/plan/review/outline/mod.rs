@@ -163,8 +163,8 @@ impl PlanOutline {
         worst.map_or((self.verdict.severity, &self.verdict.text), |(level, text)| (*level, text))
     }
 
-    /// Returns the confirmation that the plan requires under `grant`, or `None` if nothing can be
-    /// applied.
+    /// Returns the confirmation that the plan requires under `grant`, or `None` if nothing
+    /// can be applied.
     pub fn confirm_mode<K>(&self, grant: Option<&Grant<K>>) -> Option<ConfirmMode> {
         let mode = self.confirm.as_ref()?;
         Some(match grant.zip(self.confirm_name.as_deref()) {

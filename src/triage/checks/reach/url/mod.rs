@@ -241,8 +241,8 @@ impl<'s> UrlTrace<'s> {
             Some(container) => Step::standalone_proxy(container, store),
             None => Step::tasks(kind, front, store),
         });
-        // The request is sent even to a stopped container's port, which another proxy may have
-        // taken.
+        // The request is sent even to a stopped container's port, which another proxy
+        // may have taken.
         let node =
             store.entry_node(&front.id, port).filter(|_| container.is_some() || !self.has_failed());
         let number = u16::try_from(port.published).ok();
@@ -321,8 +321,8 @@ impl<'s> UrlTrace<'s> {
         );
     }
 
-    /// Reports that no router matches. `entry` is set if some router matches on another entry
-    /// point.
+    /// Reports that no router matches. `entry` is set if some router matches on
+    /// another entry point.
     fn add_missing_router(
         &mut self,
         (front, proxy): (&Service, &Proxy),

@@ -12,8 +12,8 @@ const MAX_UNATTRIBUTED_ERRORS: usize = 3;
 type Logged<'l> = (Timestamp, ProxyError<'l>);
 
 impl<'s> UrlTrace<'s> {
-    /// Returns the proxy and the node that received the request, if its log may explain the
-    /// response.
+    /// Returns the proxy and the node that received the request, if its log may
+    /// explain the response.
     pub fn proxy_to_read(&self) -> Option<(&'s Service, &'s Node)> {
         let is_needed =
             self.lacks_router_for_unknown_reason() || self.certificate_error().is_some();

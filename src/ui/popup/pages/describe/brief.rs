@@ -31,8 +31,8 @@ pub(crate) fn settings(cluster: &Cluster, service: &Service, width: usize) -> Ve
     without_blank_lines(page)
 }
 
-/// Returns what each of the stored `specs` changed, and the service's events. Both are newest
-/// first.
+/// Returns what each of the stored `specs` changed, and the service's events.
+/// Both are newest first.
 pub(crate) fn changes(
     cluster: &Cluster,
     service: &Service,

@@ -96,8 +96,8 @@ pub(crate) fn lines(
         Subject::Container(node, id) => page.container(node, id),
         Subject::Other => {}
     }
-    // Usage goes between the object's summary and its first section. A stack has it below its
-    // drift.
+    // Usage goes between the object's summary and its first section.
+    // A stack has it below its drift.
     if !matches!(subject, Subject::Stack(_)) {
         let summary_len = page.lines.iter().position(|line| line.width() == 0);
         let sections = page.lines.split_off(summary_len.unwrap_or(page.lines.len()));

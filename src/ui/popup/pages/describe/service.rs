@@ -446,8 +446,8 @@ impl PageBuilder<'_> {
             self.field("started", self.format_time(update.started));
             self.field("completed", self.format_time(update.completed));
         } else if s.previous.is_some() {
-            // The engine clears the status with each update, and sets it only if tasks are
-            // replaced.
+            // The engine clears the status with each update, and sets it only if
+            // tasks are replaced.
             self.field("state", "no rollout since the last change");
         } else {
             self.field("state", "never updated");

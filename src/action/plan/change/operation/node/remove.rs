@@ -26,8 +26,8 @@ impl NodeOperation for Remove {
 
     fn check(&self, node: &Node, _: &Store) -> Result<(), Refusal> {
         // As in Docker, a node that has left the Raft cluster can be removed regardless of its role
-        // (swarmkit `controlapi/node.go`). This applies to the old managers after
-        // `--force-new-cluster`.
+        // (swarmkit `controlapi/node.go`). This applies to the old
+        // managers after `--force-new-cluster`.
         if node.manager.is_some() {
             return Err(Refusal::NodeIsManager);
         }
