@@ -299,7 +299,7 @@ impl ActionTracker {
     pub fn note(&self) -> Option<&str> {
         match &self.progress {
             Progress::Service { rollout, .. } => rollout.note.as_deref(),
-            Progress::Node(node) => node.note.as_deref(),
+            Progress::Node(node) => node.shortfall.as_deref().or(node.replacements.as_deref()),
             Progress::Immediate => None,
         }
     }
@@ -307,7 +307,10 @@ impl ActionTracker {
     /// Names the services that a change to a node has left with too few tasks. The change is then
     /// in effect, but is no success.
     pub fn shortfall(&self) -> Option<&str> {
-        self.note().filter(|_| matches!(self.progress, Progress::Node(_)))
+        match &self.progress {
+            Progress::Node(node) => node.shortfall.as_deref(),
+            Progress::Service { .. } | Progress::Immediate => None,
+        }
     }
 
     /// Returns the reason why an activated node accepts no tasks yet.

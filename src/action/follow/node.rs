@@ -48,7 +48,9 @@ pub(super) struct NodeProgress {
     /// Number of tasks that are expected to move.
     pub to_move: u64,
     /// Lists the services that are left with too few tasks.
-    pub note: Option<String>,
+    pub shortfall: Option<String>,
+    /// Lists the services whose tasks Swarm goes on to replace. That is no failure.
+    pub replacements: Option<String>,
     /// The reason why an activated node accepts no tasks yet.
     pub unready: Option<Unready>,
     change: NodeChange,
@@ -61,7 +63,16 @@ impl NodeProgress {
     pub fn new(change: &NodeChange, leaving: &[EvictionImpact], started_at: Timestamp) -> Self {
         let change = change.clone();
         let leaving = leaving.to_vec();
-        Self { moved: 0, to_move: 0, note: None, unready: None, change, leaving, started_at }
+        Self {
+            moved: 0,
+            to_move: 0,
+            shortfall: None,
+            replacements: None,
+            unready: None,
+            change,
+            leaving,
+            started_at,
+        }
     }
 
     /// Updates the progress and returns the new phase. `node` is `None` if it has been removed.
@@ -79,7 +90,7 @@ impl NodeProgress {
         let activates = self.change == NodeChange::Availability(Availability::Active);
         self.unready = Unready::of(node, store).filter(|_| activates);
         if activates {
-            self.note = describe_replacements(node, store);
+            self.replacements = describe_replacements(node, store);
         }
         if is_done && self.unready.is_none() { Phase::Done } else { Phase::Converging }
     }
@@ -129,7 +140,7 @@ impl NodeProgress {
         }
         self.to_move = self.leaving.iter().map(EvictionImpact::successful_moves).sum();
         self.moved = done;
-        self.note = (!warnings.is_empty()).then(|| warnings.join("; "));
+        self.shortfall = (!warnings.is_empty()).then(|| warnings.join("; "));
         remaining == 0 && self.moved >= self.to_move
     }
 

@@ -100,7 +100,9 @@ impl PlanApplier {
         if let Some(problem) = tracker.phase.failure().or(tracker.shortfall()) {
             bail!("{problem}");
         }
-        log.print_line(&format!("✓ {name}: {result}"));
+
+        let note = tracker.note().map(|note| format!("; {note}")).unwrap_or_default();
+        log.print_line(&format!("✓ {name}: {result}{note}"));
         Ok(ApplyOutcome::Converged)
     }
 }
