@@ -199,7 +199,7 @@ pub fn updates_private_image(lab: &Lab) {
     tui.wait_for_line(LONG_TIMEOUT, &["✓", "private"]);
     tui.keys("u");
     tui.wait_for_text(LONG_TIMEOUT, "2 tags");
-    tui.keys("\x1b[B\r");
+    tui.keys("\x1b[A\r");
     tui.wait_for_text(LONG_TIMEOUT, "Plan: update image of private");
     tui.keys("y");
     wait_for_tasks(lab, &format!("{next}@{third}"));
