@@ -12,7 +12,7 @@ const PRE_RELEASES: [&str; 17] = [
 /// The labels of the counters with which a packager numbers its builds of one version.
 const REVISIONS: [&str; 4] = ["r", "rev", "build", "ls"];
 
-/// The beginnings of the words that name an operating system or an architecture.
+/// The prefixes of the names of operating systems and architectures.
 const PLATFORMS: [&str; 14] = [
     "windows",
     "nanoserver",

@@ -24,8 +24,8 @@ impl Operator<'_> {
         }
     }
 
-    /// Opens the form or the YAML editor, as `act` says. If the selection has several services,
-    /// asks which one to edit.
+    /// Opens the form if `act` is `Form`, and the YAML editor otherwise. If the selection has
+    /// several services, a menu lets the user choose one.
     pub(crate) fn edit(&mut self, selection: &[Subject], act: ActionKind) {
         let Some(targets) = self.targets(selection, Targets::Services) else { return };
         let services = services_in(selection, self.cluster.model.store());
