@@ -6,12 +6,15 @@ use std::{
 };
 
 use skep_base::sort::SharedSort;
-use skep_cluster::{Service, Store, Timestamp, wiring::Probe};
+use skep_cluster::{
+    Service, ServiceId, Store, Timestamp,
+    wiring::{Probe, Site},
+};
 
 use super::{
     EvidenceKey, EvidenceRequest, Situation, investigation::Plan, request::follows_a_change,
 };
-use crate::facts::sites::AccessLogQuery;
+use crate::facts::sites::{AccessLogQuery, state::may_continue};
 
 /// The pause between two readings of an access log while its requests fail or are slow.
 const INCIDENT_PAUSE: Duration = Duration::from_secs(15);
@@ -31,6 +34,20 @@ pub(super) fn sources(store: &Store) -> Vec<&Service> {
         routes.flat_map(|route| [store.proxy_of(route), store.traffic_source(route)]).flatten();
     let allowed = all.filter(|service| service.probe() != Some(Probe::Off));
     BTreeMap::from_iter(allowed.map(|service| (&service.id, service))).into_values().collect()
+}
+
+/// Returns the services whose logs have the requests of a site that fails, or has just recovered.
+///
+/// If only some requests fail, an outage can seem to end before its log has enough failures to
+/// detect. The next reading must come in time to reopen it.
+fn sources_with_outage(store: &Store, now: Timestamp) -> BTreeSet<&ServiceId> {
+    let last_outage = |site: &Site| store.tracked_site(&site.address)?.last_outage.as_ref();
+    let sites = store.wiring().sites().iter();
+    sites
+        .filter(|site| last_outage(site).is_some_and(|outage| may_continue(outage, now)))
+        .filter_map(|site| store.wiring().route_of(site))
+        .filter_map(|route| Some(&store.traffic_source(route)?.id))
+        .collect()
 }
 
 /// Reads each access log once, from `since` on.
@@ -56,15 +73,7 @@ pub(super) fn read_traffic(plan: &mut Plan<'_>, is_shown: bool) {
     let tasks = u32::try_from(tasks).unwrap_or(u32::MAX).max(TASKS_PER_PAUSE);
     let rotation = VIEW_PAUSE * tasks / TASKS_PER_PAUSE;
     let pending = sources.extract_if(.., |service| plan.is_pending(&key(service))).count();
-    let failing_routes = store
-        .wiring()
-        .sites()
-        .iter()
-        .filter(|site| store.has_tracked_outage(site))
-        .filter_map(|site| store.wiring().route_of(site));
-    let with_outage = BTreeSet::from_iter(
-        failing_routes.filter_map(|route| Some(&store.traffic_source(route)?.id)),
-    );
+    let with_outage = sources_with_outage(store, now);
     // An outage ends only once its log shows the recovery.
     let awaits_recovery = !with_outage.is_empty() && follows_a_change(&plan.cx);
     // A static file may show that the log is filtered, which must be known before any alarm.

@@ -266,10 +266,15 @@ fn take_requests(driver: &mut Driver) -> Vec<EvidenceRequest> {
 }
 
 #[allow(clippy::print_stdout, reason = "a failure has to name its story")]
-fn play(seed: u64, screen: Screen) {
+fn play_seed(seed: u64, screen: Screen) {
     let rng = &mut Rng::with_seed(seed);
     let story = Story::new(rng);
     println!("seed {seed}: {story:?}");
+    play(&story, rng, screen);
+}
+
+/// Plays `story`, with delays and an order of the readings that `rng` chooses.
+fn play(story: &Story, rng: &mut Rng, screen: Screen) {
     let admin = with_labels(
         site("admin_web", &["proxy"], "admin"),
         &[("http.routers.admin.rule", "Host(`admin.example`)")],
@@ -284,7 +289,7 @@ fn play(seed: u64, screen: Screen) {
     });
     let mut in_transit = Vec::new();
     let mut records = Vec::new();
-    for second in 1..story.0[2].1.end + 90 {
+    for second in 1..story.0.last().unwrap().1.end + 90 {
         for request in take_requests(&mut driver) {
             let reading = story.answer(driver.app.cluster().model.store(), &request, second - 1);
             in_transit.push((
@@ -304,7 +309,7 @@ fn play(seed: u64, screen: Screen) {
             [SHOP, ADMIN]
                 .into_iter()
                 .zip(states)
-                .for_each(|(address, state)| assert_truth(&story, address, state, second));
+                .for_each(|(address, state)| assert_truth(story, address, state, second));
         }
         // A problem that stays resolved for this long can no longer be reopened.
         let resolved = driver
@@ -315,15 +320,23 @@ fn play(seed: u64, screen: Screen) {
             .filter(|problem| problem.resolved_at == Some(time(second - 31)));
         records.extend(resolved.map(|problem| Problem::clone(problem)));
     }
-    assert_records(&story, &driver, &records);
+    assert_records(story, &driver, &records);
 }
 
 #[test]
 fn all_screens_agree_throughout_each_outage() {
     let screens = [(0..12, Screen::Overview), (12..24, Screen::Sites), (24..36, Screen::Wall)];
     for (seeds, screen) in Sweep::Essential.one_in(3, screens) {
-        Sweep::Ordinary.one_in(12, seeds).into_iter().for_each(|seed| play(seed, screen));
+        Sweep::Ordinary.one_in(12, seeds).into_iter().for_each(|seed| play_seed(seed, screen));
     }
+}
+
+#[test]
+fn partial_failure_is_one_outage_if_a_request_finds_it_before_the_log_can() {
+    // skep's request at second 60 fails, and the next one succeeds. The reading of the log between
+    // them has too few failures to detect.
+    let story = Story(vec![(Trouble::PartialFailure, 56..170)]);
+    play(&story, &mut Rng::with_seed(7), Screen::Overview);
 }
 
 /// What an observer has done during an outage of the shop.

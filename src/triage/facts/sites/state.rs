@@ -41,6 +41,11 @@ pub(super) fn advance(last: &SiteStatus, signals: &Signals<'_>, now: Timestamp) 
     SiteStatus { state: state_without_outage(last_outage.as_ref(), signals, now), last_outage }
 }
 
+/// Returns true if `outage` is going on, or has ended so recently that a failure would reopen it.
+pub(crate) fn may_continue(outage: &SiteOutage, now: Timestamp) -> bool {
+    outage.ended_at.is_none_or(|end| end.age(now) < RELAPSE_WINDOW)
+}
+
 /// Starts an outage, or reopens the `previous` one, if a reading since its end shows a failure.
 fn start_outage(
     previous: Option<&SiteOutage>,
@@ -55,8 +60,8 @@ fn start_outage(
         .map(|log| log.read_at);
     let by_route = signals.faulty_service.map(|_| now);
     let seen_at = by_request.max(by_log).max(by_route).filter(|at| Some(*at) > previous_end)?;
-    if previous_end.is_some_and(|end| end.age(now) < RELAPSE_WINDOW) {
-        return Some(SiteOutage { ended_at: None, last_seen: seen_at, ..previous?.clone() });
+    if let Some(outage) = previous.filter(|outage| may_continue(outage, now)) {
+        return Some(SiteOutage { ended_at: None, last_seen: seen_at, ..outage.clone() });
     }
     let worked_at = signals.request.and_then(|(_, check)| check.worked_at);
     Some(SiteOutage {
