@@ -17,7 +17,7 @@ use super::{
     Located,
     keys::KeyConfig,
     lists,
-    monitor::{MonitorConfig, NotifyConfig, trim_pasted},
+    monitor::{MonitorConfig, NotifyConfig, expand_path, trim_pasted},
     nodes::NodesConfig,
     plugins::PluginConfig,
     triage::TriageConfig,
@@ -194,7 +194,7 @@ pub struct ClusterConfig {
     #[serde(default, alias = "color")]
     pub colour: Option<String>,
     /// The directory with `ca.pem`, `cert.pem` and `key.pem` for `tcp://` endpoints.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "expanded_path")]
     pub tls_dir: Option<PathBuf>,
     /// Encrypts the connection without verifying the engine's certificate.
     #[serde(default)]
@@ -217,6 +217,10 @@ fn plugin_tables<'de, D: serde::Deserializer<'de>>(d: D) -> Result<Vec<PluginCon
 
 fn notify_tables<'de, D: serde::Deserializer<'de>>(d: D) -> Result<Vec<NotifyConfig>, D::Error> {
     lists::tables(d, "notify")
+}
+
+fn expanded_path<'de, D: serde::Deserializer<'de>>(d: D) -> Result<Option<PathBuf>, D::Error> {
+    Ok(Some(expand_path(&String::deserialize(d)?)))
 }
 
 /// Deserializes the URL of an HTTP server. The error omits the URL, which may contain a password.
@@ -391,6 +395,15 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
+
+    #[test]
+    fn tls_dir_may_start_with_a_tilde() {
+        let text = "[[cluster]]\nname = 'a'\nendpoints = ['tcp://a:2376']\ntls_dir = '~/certs'";
+
+        let config = ConfigFile::parse(text).unwrap();
+
+        assert_eq!(config.clusters[0].tls_dir, Some(std::env::home_dir().unwrap().join("certs")));
+    }
 
     #[test]
     fn parse_errors_include_line_number() {

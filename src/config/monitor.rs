@@ -61,7 +61,7 @@ pub fn trim_pasted(text: &str) -> &str {
 }
 
 /// Trims a path, and replaces a leading `~` with the home directory.
-fn expand_path(text: &str) -> PathBuf {
+pub(crate) fn expand_path(text: &str) -> PathBuf {
     let path = Path::new(trim_pasted(text));
     let in_home = path.strip_prefix("~").ok().zip(std::env::home_dir());
     in_home.map_or_else(|| path.to_owned(), |(rest, home)| home.join(rest))
