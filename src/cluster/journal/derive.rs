@@ -251,7 +251,6 @@ impl Store {
             if let Some(started) = update.started
                 && !description.is_empty()
                 && !is_rollback
-                && !service.last_write_was_move()
             {
                 let text = description.join(", ");
                 if service.previous_template.is_some_and(|before| before != service.template) {
@@ -285,7 +284,7 @@ impl Store {
                 service.updated.filter(|at| *at > last_recorded.at && service.update.is_none())?;
             let text = self.last_changes(service).join(", ");
             let is_new = !text.is_empty() && *text != *last_recorded.text;
-            (is_new && !service.last_write_was_move()).then(|| Entry {
+            is_new.then(|| Entry {
                 seq: 0,
                 kept: false,
                 at,

@@ -31,9 +31,9 @@ impl Store {
     }
 
     /// Describes the differences between a service's previous and current specs. Returns an empty
-    /// list if there is no previous spec.
+    /// list if there is no previous spec, or if only a drain or a rebalance has changed it.
     pub fn last_changes(&self, service: &Service) -> Vec<String> {
-        let previous = service.previous.as_ref();
+        let previous = service.previous.as_ref().filter(|_| !service.last_write_was_move());
         previous.map(|previous| self.changes(previous, &service.spec)).unwrap_or_default()
     }
 

@@ -168,6 +168,9 @@ fn kind_of_change(service: &Service) -> Option<ChangeKind> {
     let Some(previous) = &service.previous else {
         return service.update.is_none().then_some(ChangeKind::Created);
     };
+    if service.last_write_was_move() {
+        return None;
+    }
     if !differences(&behavior(previous), &behavior(&service.spec)).is_empty() {
         return Some(ChangeKind::Released);
     }

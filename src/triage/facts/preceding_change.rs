@@ -129,7 +129,7 @@ fn own_change(
     {
         let description = if service.was_auto_rolled_back() {
             describe_rolled_back_update(store, service, started)
-        } else if update.is_rollback() || service.last_write_was_move() {
+        } else if update.is_rollback() {
             String::new()
         } else {
             store.last_changes(service).join(", ")

@@ -1,5 +1,6 @@
 //! Tests what `why` lists for a period, and what it leaves out.
 
+use serde_json::json;
 use skep::{
     cluster::{
         Delta,
@@ -66,6 +67,23 @@ fn changes_and_ended_errors_are_listed_without_a_symptom_newest_first() {
         (rows(&answer), answer.severity()),
         (vec![(APP, "changed"), (DB, "new-line")], None)
     );
+}
+
+#[test]
+fn temporary_spec_of_a_rebalance_is_not_listed_as_a_change() {
+    let lists_a_change_after_removal_of = |label: &str| {
+        let mut c = cluster().manager("m1").service("web", 1);
+        let service = c.last();
+        let spec = |labels| json!({ "Labels": labels, "TaskTemplate": {} }).to_string().into();
+        service.previous = Some(spec(json!({ label: "{}" })));
+        service.spec = spec(json!({}));
+        service.updated = Some(ago(60));
+
+        rows(&why(&c.store(), &Target::Cluster)).contains(&("web", "changed"))
+    };
+
+    assert!(!lists_a_change_after_removal_of("skep.move"));
+    assert!(lists_a_change_after_removal_of("team"));
 }
 
 #[test]
