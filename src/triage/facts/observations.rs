@@ -10,6 +10,9 @@ use skep_cluster::{
 
 const MAX_TASKS: usize = 500;
 
+/// The exit code of a process that has stopped because it received SIGTERM.
+pub(crate) const SIGTERM_EXIT_CODE: i64 = 143;
+
 /// Crashes that are at most this far apart are one incident.
 const CRASH_GAP: Duration = Duration::from_secs(180);
 
@@ -100,7 +103,11 @@ pub(crate) fn crashes(store: &Store, service: &Service) -> Vec<Observation> {
     let failed = tasks_of(store, service).filter(|task| task.failed() && !task.never_started());
     let mut failed = Vec::from_iter(failed.filter_map(|task| Some((task.since?, task))));
     failed.shared_sort_by_key(|(at, _)| *at);
-    let series = failed.chunk_by(|(earlier, _), (later, _)| earlier.age(*later) <= CRASH_GAP);
+    // A task that was asked to stop, for example by a restart, is not part of a series of crashes.
+    let was_terminated = |task: &Task| task.exit_code == Some(SIGTERM_EXIT_CODE);
+    let series = failed.chunk_by(|(earlier_at, earlier), (later_at, later)| {
+        earlier_at.age(*later_at) <= CRASH_GAP && was_terminated(earlier) == was_terminated(later)
+    });
     let observations = series.map(|series| {
         let (ended_at, last) = series[series.len() - 1];
         let fact = Fact::Crashed { count: series.len(), exit_code: last.exit_code };

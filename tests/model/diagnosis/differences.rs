@@ -3,7 +3,7 @@
 use serde_json::json;
 use skep::{
     cluster::{
-        Delta,
+        Delta, TaskState,
         evidence::{Confinement, Fact, Reading, Vitals},
     },
     triage::{
@@ -84,6 +84,27 @@ fn temporary_spec_of_a_rebalance_is_not_listed_as_a_change() {
 
     assert!(!lists_a_change_after_removal_of("skep.move"));
     assert!(lists_a_change_after_removal_of("team"));
+}
+
+#[test]
+fn task_that_was_asked_to_stop_is_not_counted_among_the_crashes() {
+    let mut c = cluster()
+        .manager("m1")
+        .service("web", 1)
+        .task(1, TaskState::Failed, "task: non-zero exit (1)", 500)
+        .task(1, TaskState::Failed, "task: non-zero exit (1)", 480)
+        .task(1, TaskState::Failed, "task: non-zero exit (143)", 400);
+    c.last().updated = Some(ago(600));
+
+    let answer = why(&c.store(), &Target::Cluster);
+
+    let facts = Vec::from_iter(answer.differences.rows.iter().map(|row| &row.observation.fact));
+    let stopped = Fact::Crashed { count: 1, exit_code: Some(143) };
+    let crashed = Fact::Crashed { count: 2, exit_code: Some(1) };
+    assert_eq!(facts, [&stopped, &crashed]);
+    insta::assert_snapshot!(
+        Vec::from_iter(answer.lines(80).into_iter().map(|(_, line)| line)).join("\n")
+    );
 }
 
 #[test]

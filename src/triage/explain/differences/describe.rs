@@ -8,7 +8,10 @@ use skep_cluster::{
 };
 
 use crate::{
-    facts::{observations::task_of, upstream::services_at},
+    facts::{
+        observations::{SIGTERM_EXIT_CODE, task_of},
+        upstream::services_at,
+    },
     problem::wording::format_optional,
 };
 
@@ -101,7 +104,9 @@ pub(super) fn describe(
         Fact::Changed(text) => truncate_end(text, MAX_CHANGE_CHARS),
         Fact::Crashed { count, exit_code } => {
             let exit = exit_code.map(|code| format!(" (exit {code})")).unwrap_or_default();
-            format!("crashed {}{exit}", times(*count as u64))
+            let verb =
+                if *exit_code == Some(SIGTERM_EXIT_CODE) { "was stopped" } else { "crashed" };
+            format!("{verb} {}{exit}", times(*count as u64))
         }
         Fact::Restarted(id) => format!("{} was started", task(id)),
         Fact::FileWritten { path, node } => format!("{path} on {node} was written"),
