@@ -369,6 +369,15 @@ fn connecting_screen_does_not_look_like_an_empty_cluster() {
 }
 
 #[test]
+fn empty_services_list_names_the_key_that_creates_one_unless_changes_are_disabled() {
+    for (name, read_only) in [("services_empty", false), ("services_empty_read_only", true)] {
+        let mut driver = Driver::new(&cluster().manager("m1"), read_only);
+        driver.keys("2");
+        insta::assert_snapshot!(name, driver.screen(80, 24));
+    }
+}
+
+#[test]
 fn keys_are_harmless_before_data_is_loaded() {
     for view in ["1", "2", "3", "4", "5", "6", "7"] {
         for keys in [

@@ -12,6 +12,7 @@ use skep_config::Slot;
 use skep_triage::{Severity, facts::sites::Figures};
 
 use crate::{
+    actions::ActionKind,
     pane::{draw_border, draw_empty, title, unavailable_message},
     screen::{
         Count, Cx, Screen,
@@ -549,9 +550,14 @@ impl Screen for Services {
         }
         let inner = draw_border(cluster, frame, area, heading, cx.focused);
         if table.rows().is_empty() {
+            let how_to_create = format!(
+                "no services yet; press {} to create one",
+                cluster.key_hint(ActionKind::Create)
+            );
             let empty_message = match (&unknown, &self.scope) {
                 (Some(unknown), _) => unknown,
-                (None, None) => "no services yet; create one with docker service create",
+                (None, None) if cluster.is_read_only() => "no services yet",
+                (None, None) => &how_to_create,
                 (None, Some(_)) => "not used by any service",
             };
             let hidden = table.hidden_rows("services", SEARCH_FIELDS);
