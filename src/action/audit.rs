@@ -60,7 +60,7 @@ impl AuditRecord {
 impl From<&Step> for AuditRecord {
     fn from(step: &Step) -> Self {
         let kind = step.target.kind();
-        let record = Self::new(step.change.audit_name(), step.command.clone())
+        let record = Self::new(step.change.audit_name(), step.stored_command())
             .with("version", step.version)
             .with("diff", json!(step.audit_diff()))
             .with(kind, step.name.as_str());

@@ -1,13 +1,13 @@
 //! Resolves writes whose outcome was never recorded because skep exited first.
 
 use serde_json::Value;
-use skep_cluster::AuditResult;
+use skep_cluster::{AuditResult, SECRET_PLACEHOLDER};
 
 use super::{
     execute::{Executor, find},
     plan::{Document, ReadBack, Target},
 };
-use crate::spec::{StackObject, mask_document, to_yaml};
+use crate::spec::{PrivateValues, StackObject, mask_document, to_yaml};
 
 /// The current state doesn't prove that this write succeeded: a later one may have done the same.
 const ATTRIBUTION_CAVEAT: &str = "by this write or a later one";
@@ -79,6 +79,10 @@ fn infer_outcome(line: &Value, target: &Target, found: &ReadBack) -> Option<(Aud
                 current.version
             ),
         ),
+        ReadBack::Found(_) if line["diff"].to_string().contains(SECRET_PLACEHOLDER) => (
+            AuditResult::Unknown,
+            format!("the record has no values to compare; check the {kind} before you retry"),
+        ),
         ReadBack::Found(_) => (
             AuditResult::Unknown,
             format!("the {kind} does not match the plan; check it before you retry"),
@@ -89,9 +93,13 @@ fn infer_outcome(line: &Value, target: &Target, found: &ReadBack) -> Option<(Aud
 /// Returns true if the spec contains every line that the write's diff adds and none
 /// that it removes.
 fn matches_plan(line: &Value, current: &Document) -> bool {
-    let mut spec = current.spec.clone();
-    mask_document(&mut spec);
-    let yaml = to_yaml(&spec);
+    // Earlier releases recorded all values that didn't look like secrets.
+    let (hidden, _) = PrivateValues::default().hide_in_specs(&current.spec, &Value::Null);
+    let mut yaml = String::new();
+    for mut spec in [hidden, current.spec.clone()] {
+        mask_document(&mut spec);
+        yaml += &to_yaml(&spec);
+    }
     let contains_line = |expected: &str| yaml.lines().any(|line| line == expected);
     let diff = || line["diff"].as_array().into_iter().flatten().filter_map(Value::as_str);
     let added: Vec<&str> = diff().filter_map(|line| line.strip_prefix('+')).collect();

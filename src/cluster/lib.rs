@@ -66,7 +66,7 @@ pub use quorum::{
 };
 pub use registry::{Manifest, PullFailure, RegistryError, TagError, TagList};
 pub use relations::{Publisher, Relations};
-pub use secret_detection::{SECRET_PLACEHOLDER, SpecSecrets, looks_secret};
+pub use secret_detection::{SECRET_PLACEHOLDER, SpecSecrets, is_harmless_variable, looks_secret};
 pub use silence::{
     MAX_SILENCE_DURATION, MAX_SILENCE_FIELD_BYTES, SILENCE_LABEL, Silence, SilenceScope,
 };

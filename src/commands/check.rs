@@ -19,6 +19,7 @@ use skep_triage::{
 use crate::{
     ClusterSnapshot,
     shared::{
+        disclosure::{disclosed_json_text, disclosed_text},
         error::{UNKNOWN, USAGE, WithExitCode},
         output::{print, print_notices},
         read_swarms::read_swarms,
@@ -54,6 +55,9 @@ pub async fn run(
     let invalid = choice.notices.into_iter().map(|notice| Err(CheckError::Configuration(notice)));
     let snapshots: Vec<_> = snapshots.chain(invalid).collect();
     let (verdict, mut text) = check(&snapshots, json);
+    if !json {
+        text = disclosed_text(&text);
+    }
     if !json && verdict != Verdict::Unknown && std::io::stdout().is_terminal() {
         text += "Run skep why to also examine the sites, the logs and the nodes.\n";
     }
@@ -120,7 +124,7 @@ pub fn check(snapshots: &[CheckInput], as_json: bool) -> (Verdict, String) {
     let verdict =
         snapshots.iter().map(cluster_verdict).max_by_key(|v| v.rank()).unwrap_or(Verdict::Unknown);
     if as_json {
-        return (verdict, crate::shared::table::json_text(&check_json(snapshots, verdict)));
+        return (verdict, disclosed_json_text(check_json(snapshots, verdict)));
     }
     let has_multiple = snapshots.len() > 1;
     let summaries: Vec<String> =

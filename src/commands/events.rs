@@ -21,6 +21,7 @@ use crate::{
     monitor::read_only_session,
     parse_time,
     shared::{
+        disclosure::{self, disclosed_text},
         error::{UNKNOWN, USAGE, WithExitCode},
         output::{check_write, flush_stdout, print_notices},
         read_swarms::{now, read_swarms, single_cluster},
@@ -189,7 +190,8 @@ fn print_entries(
 
 fn to_text(entry: &Entry) -> String {
     let at = entry.at.format_utc();
-    clean(&format!("{at} {:<7} {}: {}", entry.kind, entry.name, entry.description())).into_owned()
+    let description = disclosed_text(&entry.description());
+    clean(&format!("{at} {:<7} {}: {description}", entry.kind, entry.name)).into_owned()
 }
 
 /// Returns an entry as JSON. Fields may be added but never renamed.
@@ -200,7 +202,7 @@ fn to_json(entry: &Entry, store: &Store) -> String {
         "kind": entry.kind,
         "name": entry.name,
         "service": service.map(|service| &service.name),
-        "message": entry.text,
+        "message": disclosure::for_documents().apply(&entry.text),
         "failure": entry.gravity == EntryLevel::Bad,
         "user": entry.who,
     });

@@ -60,7 +60,7 @@ use skep_cluster::{Since, Timestamp};
 use skep_config::{ConfigFile, NodeConfig, default_path, shadowed_path, state_dir};
 use skep_engine::connect::{
     ClusterSelection, ClusterTarget, CredentialStore, DockerDir, Endpoint, choose,
-    prompts::prompt_in_command, unopened_clusters,
+    configured_clusters, prompts::prompt_in_command, unopened_clusters,
 };
 use skep_session::terminal::signals::is_in_background;
 use skep_state::{History, Retention, SpecHistory};
@@ -69,6 +69,7 @@ use skep_triage::SiteRequests;
 use self::shared::{
     error::{USAGE, WithExitCode},
     output::{install_panic_hook, log_to_file, print, print_error, print_notices},
+    target::TargetResolver,
 };
 pub use self::{
     check::{CheckError, Verdict, check},
@@ -95,6 +96,9 @@ pub use skep_action::plan::task::find_task;
 pub fn run(cli: Cli) -> u8 {
     install_panic_hook();
     skep_state::prepare_file_access();
+    if cli.reveal {
+        shared::disclosure::reveal_values();
+    }
     run_offline_command(&cli)
         .and_then(|code| code.map_or_else(|| run_cluster_command(cli), Ok))
         .unwrap_or_else(|error| print_error(&error))
@@ -228,55 +232,57 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
     if choice.clusters.is_empty() {
         return Err(anyhow!(choice.notices.join("; "))).exit_code(USAGE);
     }
+    let mut resolver = TargetResolver::new(cli.coverage());
+    resolver.apply_environment(&mut choice).await?;
     // In demo mode, don't offer the real clusters that are configured on this machine.
     let mut unopened =
         if demo.is_none() { unopened_clusters(&choice, &file, &docker) } else { Vec::new() };
     let others = unopened.iter_mut().filter_map(|entry| entry.target.as_mut().ok());
     for cluster in choice.clusters.iter_mut().chain(others) {
-        cluster.read_only |=
-            cli.read_only || cli.wall || file.read_only || is_read_only_by_environment();
+        cluster.read_only |= cli.is_read_only() || file.read_only || is_read_only_by_environment();
         cluster.fail_on = file.fail_on;
-        cluster.timeline = history(&file, demo.as_ref()).timeline;
+        cluster.timeline = history(&file, demo.as_ref(), cluster.read_only).timeline;
     }
+    if cli.may_write() && demo.is_none() {
+        let configured = configured_clusters(&file, &docker);
+        for cluster in &mut choice.clusters {
+            resolver.guard_writes(cluster, &configured).await?;
+        }
+    }
+    let is_read_only = choice.clusters.iter().all(|cluster| cluster.read_only);
+    let history = history(&file, demo.as_ref(), is_read_only);
     let thresholds = file.triage.thresholds();
     let run_job = |choice: ClusterSelection, request: TaskRequest, confirm: ConfirmArgs| {
-        let demo = demo.as_ref();
-        shared::job::run(choice, history(&file, demo), credential_store(demo), request, confirm)
+        shared::job::run(choice, history.clone(), credential_store(demo.as_ref()), request, confirm)
     };
     match &cli.command {
         Some(CliCommand::Check { json, only, ignore, .. }) => {
-            check::run(choice, &history(&file, demo.as_ref()), thresholds, *json, only, ignore)
-                .await
+            check::run(choice, &history, thresholds, *json, only, ignore).await
         }
         Some(CliCommand::Monitor(args)) => {
             // The path of the demo's socket is different in every run.
             if let (Some(_), [cluster]) = (&demo, choice.clusters.as_mut_slice()) {
                 cluster.name = Some("demo".to_owned());
             }
-            monitor::run(choice, &file, history(&file, demo.as_ref()), settings.budget, args).await
+            monitor::run(choice, &file, history, settings.budget, args).await
         }
-        Some(CliCommand::Why(args)) => {
-            why::run(choice, &file, &history(&file, demo.as_ref()), args).await
-        }
+        Some(CliCommand::Why(args)) => why::run(choice, &file, &history, args).await,
         Some(CliCommand::Logs(args)) => logs::run(choice, args).await,
         Some(CliCommand::Errors(args)) => errors::run(choice, args).await,
         Some(CliCommand::Events(args)) => {
-            events::run(choice, thresholds, history(&file, demo.as_ref()), settings.budget, args)
-                .await
+            events::run(choice, thresholds, history, settings.budget, args).await
         }
         Some(CliCommand::Report { since, out }) => {
             let since = parse_time("--since", since)?;
-            report::run(choice, &thresholds, history(&file, demo.as_ref()), since, out.as_deref())
-                .await
+            report::run(choice, &thresholds, history, since, out.as_deref()).await
         }
         Some(CliCommand::Sites { since, json }) => {
-            sites::run(choice, &thresholds, &history(&file, demo.as_ref()), since.as_deref(), *json)
-                .await
+            sites::run(choice, &thresholds, &history, since.as_deref(), *json).await
         }
         Some(CliCommand::Routes { json }) => routes::run(choice, *json).await,
         Some(CliCommand::Reach { from, to, json }) => {
             let arguments: Vec<&str> = [from].into_iter().chain(to).map(String::as_str).collect();
-            reach::run(choice, &history(&file, demo.as_ref()), &arguments, *json).await
+            reach::run(choice, &history, &arguments, *json).await
         }
         Some(CliCommand::Top { by, sort, json }) => top::run(choice, *by, *sort, *json).await,
         Some(CliCommand::Nodes { login, json }) => nodes::run(choice, *login, *json).await,
@@ -284,11 +290,9 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
             node::logs::run(choice, args).await
         }
         Some(CliCommand::Node { command: NodeCommand::Availability(command) }) => {
-            node::run(choice, history(&file, demo.as_ref()), command).await
+            node::run(choice, history, command).await
         }
-        Some(CliCommand::Rebalance(args)) => {
-            rebalance::run(choice, history(&file, demo.as_ref()), args).await
-        }
+        Some(CliCommand::Rebalance(args)) => rebalance::run(choice, history, args).await,
         Some(CliCommand::Images { outdated: true, newer, json }) => {
             let credentials = credential_store(demo.as_ref());
             let listing = match (newer, file.no_tag_list) {
@@ -299,23 +303,21 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
             images::outdated::run(choice, &credentials, listing, *json).await
         }
         Some(CliCommand::Images { outdated: false, json, .. }) => {
-            images::run(choice, &history(&file, demo.as_ref()).versions, *json).await
+            images::run(choice, &history.versions, *json).await
         }
         Some(CliCommand::Df { nodes, json }) => df::run(choice, nodes, *json).await,
-        Some(CliCommand::Prune(args)) => {
-            prune::run(choice, history(&file, demo.as_ref()), args).await
-        }
+        Some(CliCommand::Prune(args)) => prune::run(choice, history, args).await,
         Some(CliCommand::Network { command: NetworkCommand::Check(args) }) => {
-            network::check::run(choice, &history(&file, demo.as_ref()), args).await
+            network::check::run(choice, &history, args).await
         }
         Some(CliCommand::Network { command: NetworkCommand::Ls(args) }) => {
             network::list(choice, args).await
         }
         Some(CliCommand::Network { command: NetworkCommand::Create(args) }) => {
-            network::create(choice, history(&file, demo.as_ref()), args).await
+            network::create(choice, history, args).await
         }
         Some(CliCommand::Network { command: NetworkCommand::Rm { names, options } }) => {
-            network::remove(choice, history(&file, demo.as_ref()), names, options).await
+            network::remove(choice, history, names, options).await
         }
         Some(CliCommand::Task { command }) => {
             let (request, confirm) = task::request(command);
@@ -328,7 +330,7 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
             volume::list(choice, *json).await
         }
         Some(CliCommand::Volume { command: VolumeCommand::Rm { name, node, confirm } }) => {
-            volume::remove(choice, history(&file, demo.as_ref()), (name, node), *confirm).await
+            volume::remove(choice, history, (name, node), *confirm).await
         }
         Some(CliCommand::Volume { command: VolumeCommand::Backup(args) }) => {
             run_job(choice, TaskRequest::Transfer(volume::backup_request(args)?), args.confirm)
@@ -352,33 +354,25 @@ async fn dispatch(cli: Cli, file: ConfigFile) -> Result<u8> {
         }
         Some(CliCommand::Exec { task, command, yes, debug, .. }) => {
             let options = exec::ExecOptions { task, command, yes: *yes, debug: *debug };
-            exec::run(choice, &history(&file, demo.as_ref()), &options).await
+            exec::run(choice, &history, &options).await
         }
-        Some(CliCommand::PortForward(args)) => {
-            port_forward::run(choice, &history(&file, demo.as_ref()), args).await
-        }
-        Some(CliCommand::Silence { command }) => {
-            silence::run(choice, history(&file, demo.as_ref()), command).await
-        }
-        Some(CliCommand::Secret { command }) => {
-            secret::run(choice, history(&file, demo.as_ref()), command).await
-        }
+        Some(CliCommand::PortForward(args)) => port_forward::run(choice, &history, args).await,
+        Some(CliCommand::Silence { command }) => silence::run(choice, history, command).await,
+        Some(CliCommand::Secret { command }) => secret::run(choice, history, command).await,
         Some(CliCommand::Config { command: Some(command), .. }) => {
-            config::run(choice, history(&file, demo.as_ref()), command).await
+            config::run(choice, history, command).await
         }
         Some(CliCommand::Service { command }) => {
-            let history = history(&file, demo.as_ref());
             let credentials = credential_store(demo.as_ref());
             let canary_watch = file.rollout.watch.max(tui::MIN_CANARY_WATCH);
             service::run(choice, history, command, credentials, canary_watch, &thresholds).await
         }
         Some(CliCommand::Stack { command, .. }) => {
             let canary_watch = file.rollout.watch.max(tui::MIN_CANARY_WATCH);
-            stack::run(choice, command, history(&file, demo.as_ref()), canary_watch, &thresholds)
-                .await
+            stack::run(choice, command, history, canary_watch, &thresholds).await
         }
         Some(CliCommand::Snapshot { json }) => {
-            snapshot::run(choice, &history(&file, demo.as_ref()), &thresholds, *json).await
+            snapshot::run(choice, &history, &thresholds, *json).await
         }
         _ => tui::run(&cli, &file, (choice, unopened), demo.as_ref(), settings).await,
     }
@@ -440,13 +434,21 @@ fn credential_store(demo: Option<&skep_demo::Demo>) -> CredentialStore {
 
 /// Returns the locations of the persistent history. A demo's history is temporary, because its
 /// Swarm is recreated on every run.
-fn history(file: &ConfigFile, demo: Option<&skep_demo::Demo>) -> History {
+fn history(file: &ConfigFile, demo: Option<&skep_demo::Demo>, is_read_only: bool) -> History {
     let demo = demo.and_then(|demo| demo.socket().parent());
     let dir = demo.map_or_else(state_dir, Path::to_owned);
+
+    // Specs contain the values of variables, and a read-only run can't roll back to them.
+    let specs = SpecHistory::new(Some(dir.join("versions")));
+    let versions = match file.history.specs {
+        Some(false) => SpecHistory::new(None),
+        None if is_read_only && demo.is_none() => specs.in_memory(),
+        Some(true) | None => specs,
+    };
     History {
         timeline: demo.is_none().then(|| dir.join("timeline")),
         audit: dir.join("audit.jsonl"),
-        versions: SpecHistory::new(file.history.specs.then(|| dir.join("versions"))),
+        versions,
         retention: Retention {
             max_age: file.history.retention,
             max_bytes: file.history.max_size_mib.saturating_mul(1 << 20),

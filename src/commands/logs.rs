@@ -13,7 +13,7 @@ use skep_cluster::{
     TaskId, Timestamp,
     logs::{Criteria, LineKind, LogLevel, SelectedLine, ansi},
 };
-use skep_engine::connect::{ClusterSelection, Connector};
+use skep_engine::connect::{ClusterSelection, ClusterTarget, Connector};
 use skep_session::{
     LogEvent, LogLine, LogQuery, LogSelection, RespondsToLists, read_logs, select_manager,
 };
@@ -24,12 +24,12 @@ use crate::{
     shared::{
         error::{FAILED, USAGE, WithExitCode},
         output::{check_write, flush_stdout, print_notices},
-        read_swarms::now,
+        read_swarms::{now, single_cluster},
     },
 };
 
-/// The number of lines that are read from each log unless a period is given.
-pub const DEFAULT_TAIL: usize = 1_000;
+/// The number of lines that are read from each log for a glance at a terminal, or before following.
+const DEFAULT_TAIL: usize = 1_000;
 /// The line between two groups of context lines, as in grep.
 pub const GROUP_SEPARATOR: &str = "--";
 
@@ -63,13 +63,20 @@ pub fn parse_selection(args: &SelectArgs) -> Result<LogSelection> {
     Ok(selection)
 }
 
+/// Returns the number of lines to read from the end of each log, or `None` for all of them.
+pub fn default_tail(args: &SelectArgs) -> Option<usize> {
+    let has_period = args.since.is_some() || args.until.is_some();
+    let is_search = args.grep.is_some() || args.level.is_some();
+    let is_glance = io::stdout().is_terminal() && !is_search;
+    if !has_period && (is_glance || args.follow) { Some(DEFAULT_TAIL) } else { None }
+}
+
 /// Prints logs until they end or stdout is closed.
 pub async fn run(choice: ClusterSelection, args: &LogsArgs) -> Result<u8> {
     let selection = parse_selection(&args.select)?;
     let tail = match &args.tail {
         Some(tail) => parse_tail(tail)?,
-        None if selection.since.or(selection.until).is_some() => None,
-        None => Some(DEFAULT_TAIL),
+        None => default_tail(&args.select),
     };
     let mut printer = LogPrinter {
         json: args.json,
@@ -81,9 +88,7 @@ pub async fn run(choice: ClusterSelection, args: &LogsArgs) -> Result<u8> {
     let services = args.services.clone();
     let follow = args.select.follow;
     let query = LogQuery { services, selection, tail, follow, route: args.route };
-    let managers =
-        choice.clusters.iter().flat_map(|c| c.endpoints.iter().map(|e| (e.clone(), &c.nodes)));
-    let (mut endpoints, mut node_settings): (Vec<_>, Vec<_>) = managers.unzip();
+    let ClusterTarget { mut endpoints, nodes, .. } = single_cluster(choice.clusters, "logs")?;
     let all_managers: Vec<Connector> = endpoints.iter().cloned().map(Connector::new).collect();
     let mut reason = choice.notices.join("; ");
     check_write(flush_stdout())?;
@@ -98,7 +103,6 @@ pub async fn run(choice: ClusterSelection, args: &LogsArgs) -> Result<u8> {
         };
         let (event, mut lines) = tokio::sync::mpsc::channel(256);
         let connector = Connector::new(endpoints.remove(index));
-        let nodes = node_settings.remove(index);
         let read = read_logs(connector, all_managers.clone(), nodes.clone(), query.clone(), event);
         let reader = tokio::spawn(read);
         let mut out = std::io::BufWriter::new(std::io::stdout().lock());

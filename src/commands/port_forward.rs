@@ -27,7 +27,6 @@ use crate::{
         grants::command_grant,
         output::{print, print_notices},
         read_swarms::{LoadedCluster, first_manager, now, single_cluster},
-        target,
     },
 };
 
@@ -42,10 +41,9 @@ pub async fn run(
 ) -> Result<u8> {
     print_notices(&choice.notices);
     let cluster = single_cluster(choice.clusters, "port-forward")?;
-    let grant = command_grant(&cluster, args.yes)
+    let grant = command_grant(&cluster)
         .context("port forwarding is disabled in read-only mode")
         .exit_code(READ_ONLY)?;
-    target::warn_about_ignored_variables(&cluster);
     let LoadedCluster { engine, probe, store, .. } = load(&cluster).await?;
     let target = ForwardTarget::find(&args.target, &store);
     if let (Err(_), Some(missing)) = (&target, store.unavailable().essential_summary()) {

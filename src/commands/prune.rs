@@ -2,7 +2,7 @@
 
 use std::io::{IsTerminal, Write};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use serde_json::{Value, json};
 use skep_action::{
     audit::Audit,
@@ -15,7 +15,7 @@ use skep_action::{
         },
     },
 };
-use skep_base::text::{bar, parse_duration};
+use skep_base::text::{bar, name_list, parse_duration};
 use skep_cluster::grant::ClusterNo;
 use skep_engine::connect::ClusterSelection;
 use skep_session::{access::NodeEngines, job::start_cleanup};
@@ -37,7 +37,8 @@ use crate::{
 /// The width of the progress bar in columns.
 const BAR_WIDTH: usize = 30;
 
-/// Plans a prune and applies it after confirmation. Exits with [`FAILED`] if any removal fails.
+/// Plans a prune and applies it after confirmation. Exits with [`FAILED`] if any removal fails,
+/// or if a node was skipped.
 pub async fn run(choice: ClusterSelection, history: History, args: &PruneArgs) -> Result<u8> {
     print_notices(&choice.notices);
     let mut cluster = single_cluster(choice.clusters, "prune")?;
@@ -78,11 +79,19 @@ pub async fn run(choice: ClusterSelection, history: History, args: &PruneArgs) -
     if args.json {
         print(&json_text(&to_json(&plan, progress.as_ref())))?;
     }
-    let Some(progress) = progress else { return Ok(0) };
-    if !args.json {
+    if let Some(progress) = &progress
+        && !args.json
+    {
         print(&format!("{}\n", progress.summary()))?;
     }
-    Ok(if progress.is_success() { 0 } else { FAILED })
+
+    if !plan.skipped.is_empty() && !args.confirm.dry_run {
+        let nodes = name_list(plan.skipped.iter().map(|node| node.host.as_str()));
+        bail!(
+            "the prune is incomplete, because {nodes} can't be read. Run 'skep nodes' for details."
+        );
+    }
+    Ok(if progress.is_none_or(|progress| progress.is_success()) { 0 } else { FAILED })
 }
 
 /// Runs the removals, with a progress bar if stderr is a terminal, and prints the failures.

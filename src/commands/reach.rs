@@ -54,7 +54,7 @@ pub(super) async fn trace(
         session = session.with_evidence(depth).await;
         print_notices(&session.loaded.store.skipped_route_files());
     }
-    let grant = command_grant(cluster, false);
+    let grant = command_grant(cluster);
     let shells = grant.map(|grant| session.shells(grant, cluster, history));
     let tracer = Tracer {
         store: &session.loaded.store,

@@ -30,6 +30,7 @@ use crate::{
     shared::{
         error::{FAILED, USAGE, WithExitCode},
         output::print_notices,
+        target::protection_notice,
         user::whoami,
     },
 };
@@ -156,14 +157,12 @@ pub(super) async fn run(
     let mut endpoints = choice.clusters.iter().flat_map(|cluster| &cluster.endpoints);
     let is_local_only = endpoints.all(|endpoint| matches!(endpoint, Endpoint::Unix(_)));
     let mut notices = choice.notices;
-    let mut clusters = choice.clusters;
-    notices.extend(clusters.iter_mut().filter_map(ClusterTarget::adopt_protection));
+    let clusters = choice.clusters;
+    notices.extend(clusters.iter().filter_map(protection_notice));
     let mut open_clusters = Vec::new();
     let mut sessions = Vec::new();
     let mut spares = Vec::new();
-    let mut prepare = |index: usize, mut cluster: ClusterTarget| {
-        // A Docker context that is opened later may also lead to a protected cluster.
-        cluster.adopt_protection();
+    let mut prepare = |index: usize, cluster: ClusterTarget| {
         let color = cluster.color.as_deref().map(|c| badge_style(c, depth)).transpose();
         let color = color.unwrap_or_else(|reason| {
             notices.push(format!("config: {reason}"));
@@ -176,7 +175,7 @@ pub(super) async fn run(
             allow_multiple_swarms: cluster.may_span_clusters,
             grant: grant.clone(),
             shell: shell.clone(),
-            history: history(file, demo),
+            history: history(file, demo, cluster.read_only),
             user: whoami(),
             budget,
             nodes: cluster.nodes.clone(),

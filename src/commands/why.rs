@@ -29,10 +29,10 @@ use crate::{
     monitor::command_target,
     parse_time,
     shared::{
+        disclosure::{disclosed_json_text, disclosed_text},
         error::{UNKNOWN, USAGE, WithExitCode},
         output::{print, print_notices},
         read_swarms::{read_swarms, single_cluster},
-        table::json_text,
     },
 };
 
@@ -84,8 +84,11 @@ pub async fn run(
             options.add_options(&mut copy.command, Some(&snapshot.endpoint));
         }
     }
-    let text =
-        if args.json { json_text(&to_json(&explanation, &cx)) } else { to_text(&explanation) };
+    let text = if args.json {
+        disclosed_json_text(to_json(&explanation, &cx))
+    } else {
+        disclosed_text(&to_text(&explanation))
+    };
     print(&text).exit_code(UNKNOWN)?;
     Ok(verdict(&explanation).code())
 }

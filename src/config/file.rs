@@ -37,7 +37,7 @@ pub struct ConfigFile {
     /// Contacts nothing but the given managers, unless the user starts an action that needs more.
     pub manager_only: bool,
     /// The default of `--fail-on`.
-    pub fail_on: FailOn,
+    pub fail_on: Option<FailOn>,
     /// The maximum percentage of a manager's time that polling may use.
     pub budget: Option<f64>,
     /// Requests less data and redraws less often, for very slow connections.
@@ -81,12 +81,12 @@ pub struct ConfigFile {
 }
 
 /// The least severe warning that keeps a command from applying its plan.
-#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum FailOn {
     Warning,
     Danger,
-    #[default]
+    Loss,
     Never,
 }
 
@@ -154,8 +154,8 @@ impl Default for WallConfig {
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq)]
 #[serde(default, deny_unknown_fields)]
 pub struct HistoryConfig {
-    /// Stores previous service specs for rollbacks.
-    pub specs: bool,
+    /// Stores previous service specs for rollbacks. By default, only a run that can write does.
+    pub specs: Option<bool>,
     /// How long the timeline is retained.
     #[serde(deserialize_with = "super::triage::duration")]
     pub retention: std::time::Duration,
@@ -166,7 +166,7 @@ pub struct HistoryConfig {
 impl Default for HistoryConfig {
     fn default() -> Self {
         Self {
-            specs: true,
+            specs: None,
             retention: std::time::Duration::from_secs(7 * 86_400),
             max_size_mib: 256,
         }
@@ -490,7 +490,7 @@ mod tests {
         assert_eq!(all.clusters.len(), 2);
         assert!(all.clusters[0].production && all.theme.is_some() && all.nodes.is_set());
         assert_eq!(all.clusters[0].colour.as_deref(), Some("red"));
-        assert!(!all.history.specs && ConfigFile::default().history.specs);
+        assert_eq!((all.history.specs, ConfigFile::default().history.specs), (Some(true), None));
         assert!(all.clusters[0].nodes.overrides.contains_key("node3"));
         assert_eq!(all.triage.thresholds().grace.as_secs(), 30);
     }

@@ -27,7 +27,8 @@ pub(super) fn create_volume(sim: &mut Sim, node: &str, body: &[u8]) -> ApiResult
 pub(super) fn create_helper(sim: &mut Sim, node: &str, name: &str, body: &[u8]) -> ApiResult {
     let spec = parse(body)?;
     let mount = &spec["HostConfig"]["Mounts"][0];
-    let (Some(volume), Some(target)) = (mount["Source"].as_str(), mount["Target"].as_str()) else {
+    let [kind, volume, target] = ["Type", "Source", "Target"].map(|field| mount[field].as_str());
+    let (Some("volume"), Some(volume), Some(target)) = (kind, volume, target) else {
         return Err(api_error(501, "the simulated Swarm can't run this container"));
     };
     let storage = sim.storage_of_mut(node);

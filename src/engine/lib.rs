@@ -24,6 +24,7 @@ mod insecure_registries;
 mod json_array;
 mod lists;
 mod logs;
+mod membership;
 mod networks;
 mod node;
 mod overlay;
@@ -51,7 +52,11 @@ pub use images::Image;
 pub use json_array::DecodeErrors;
 pub use lists::{FILTERED_TASKS_TIMEOUT, TaskList};
 pub use logs::{LogDecodeError, LogFrame, LogReader, LogRequest, LogStream, Output};
-pub use node::{ArchiveStream, ContainerCounters, ContainerNetwork, HELPER_MOUNT, NodeInfo};
+pub use membership::Membership;
+pub use node::{
+    ArchiveStream, AttributeScan, ContainerCounters, ContainerNetwork, HELPER_MOUNT, HelperOutput,
+    NodeInfo, is_portable_attribute,
+};
 pub use node::{
     journal::{JournalKind, open_journal},
     log_file::RequiredText,

@@ -148,14 +148,14 @@ impl Engine {
         Err(EngineError::TwoSwarms { endpoint, first: short(first), second: short(second) })
     }
 
-    async fn info(&self) -> Result<WireInfo> {
+    pub(super) async fn info(&self) -> Result<WireInfo> {
         let response = self.get("/info", PROBE_TIMEOUT, Limits::OPTIONAL).await?;
         let body = response.read_body().await?;
         serde_json::from_slice(&body).map_err(|e| self.invalid_response("/info", &e.to_string()))
     }
 
     /// Checks that `/info` describes a working manager. The matched strings come from real engines.
-    fn check_manager(&self, info: &WireInfo) -> Result<()> {
+    pub(super) fn check_manager(&self, info: &WireInfo) -> Result<()> {
         let endpoint = self.endpoint().to_string();
         let swarm = &info.swarm;
         let message = truncate_message(&swarm.error).into_owned();

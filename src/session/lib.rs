@@ -31,6 +31,7 @@ pub mod terminal;
 
 pub use actor::{SessionConfig, documents::read_history};
 pub use connection::{
+    identify::{Identification, identify},
     leaderless::leaderless,
     load::{connect_and_probe, load_once},
     log_in::{LOGIN_TIMEOUT, try_logins},

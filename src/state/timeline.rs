@@ -18,7 +18,7 @@ use serde_json::Value;
 use skep_base::sort::SharedSort;
 use skep_cluster::{
     Entry, EntryCategory, EntryLevel, Journal, Period, ProblemOnset, Subject, Timestamp,
-    volumes::Stay,
+    spec::Disclosure, volumes::Stay,
 };
 use skep_triage::SuppressedProblem;
 
@@ -208,7 +208,8 @@ impl History {
         let mut by_hour: HashMap<String, String> = HashMap::new();
         for entry in entries {
             let text = by_hour.entry(hour(entry.at)).or_default();
-            *text += &format::write(entry)?;
+            let public = Disclosure::HarmlessOnly.apply(&entry.text);
+            *text += &format::write(&Entry { text: public.into(), ..entry.clone() })?;
             text.push('\n');
         }
         ensure_private_dir(&dir)?;

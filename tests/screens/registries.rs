@@ -40,8 +40,13 @@ fn manifest() -> Manifest {
 fn resolve(driver: &mut Driver) {
     let (token, image) = driver.resolve_request().expect("the image should have been requested");
     let login = Ok(Some(Credentials("login".into())));
-    let resolved =
-        ResolvedImage { image, manifest: Some(Ok(manifest())), login, renews_login: false };
+    let resolved = ResolvedImage {
+        image,
+        manifest: Some(Ok(manifest())),
+        login,
+        needs_login: false,
+        stores_login: false,
+    };
     driver.send(Event::ImageResolved(token, Box::new(resolved)));
 }
 

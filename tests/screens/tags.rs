@@ -120,7 +120,8 @@ fn unchanged_field_keeps_the_digest_while_the_registry_is_down() {
         image: image.clone(),
         manifest: Some(Err(RegistryError::LoginRejected)),
         login: Ok(None),
-        renews_login: false,
+        needs_login: false,
+        stores_login: false,
     };
     let change = Change::Resolved(Box::new(Change::Image(image)), Box::new(resolved));
     let result = change.apply(&Document::from_service(&service).unwrap());

@@ -143,7 +143,8 @@ impl Driver {
                 image,
                 manifest: Some(manifest),
                 login: Ok(None),
-                renews_login: false,
+                needs_login: false,
+                stores_login: false,
             };
             self.send(Event::ImageResolved(token, Box::new(resolved)));
         }

@@ -167,5 +167,6 @@ pub(super) fn step_of_running_canary(service: &Service) -> Option<Step> {
         evictions: Vec::new(),
         is_migration: false,
         needed_by: Vec::new(),
+        private_values: Default::default(),
     })
 }

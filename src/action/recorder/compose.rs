@@ -12,18 +12,19 @@ use skep_base::text::{clean, truncate_message};
 use skep_engine::Engine;
 
 use super::{
-    BufferedInputs, CliError, DeployOptions,
+    BufferedInputs, CliError, DeployOptions, compose_texts,
     docker_cli::{docker_command, staged_path, warnings},
     encoding::is_active,
     input::display_name,
     query::{NO_SOCKET, QueryOutput, capture},
     record_files,
     socket::RecordingSocket,
+    unset_references,
     variables::Variables,
 };
 use crate::{
     compose::{Attachment, Conversion},
-    plan::{Recording, StackWarning},
+    plan::{ComposeSetting, Recording, StackWarning, UnsetReference},
 };
 
 /// The project name for a stack whose own name Compose would reject, such as `Shop`. It is replaced
@@ -126,6 +127,7 @@ pub(super) async fn record(
         let names = all.stdout.lines().map(|key| format!("{}_{}", deploy.stack, key.trim()));
         recording.keep_inactive(&names.collect::<BTreeSet<_>>());
     }
+    recording.unset_references = compose.unset_references(&output.stderr).await;
     // Compose calls `version` obsolete, but files for `docker stack deploy` may need it.
     let notices = compose.messages(&output.stderr).into_iter();
     let notices: BTreeSet<String> = notices.filter(|line| !line.contains("is obsolete")).collect();
@@ -154,6 +156,16 @@ async fn attachments(
         files.insert(file.into(), content.into());
     }
     Ok(files)
+}
+
+/// Returns true if the settings of a file's services may come from elsewhere.
+fn may_use_other_files(file: &str) -> bool {
+    file.contains("include") || file.contains("extends")
+}
+
+/// Returns true if `text` has the variable `name` as a whole word.
+fn mentions(text: &str, name: &str) -> bool {
+    text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').any(|word| word == name)
 }
 
 /// Runs the Compose plugin for one deploy.
@@ -207,6 +219,24 @@ impl Compose<'_> {
         }
         version_with(self.variables).await.ok_or(CliError::ComposeMissing)?;
         Err(self.invalid(truncate_message(&self.messages(&output.stderr).join(" ")).into_owned()))
+    }
+
+    /// Returns the settings whose variables are unset. `warnings` is Compose's error output.
+    async fn unset_references(&self, warnings: &str) -> Vec<UnsetReference> {
+        let mut files = compose_texts(self.deploy).await;
+        let has_other_files = files.iter().any(|file| may_use_other_files(file));
+        if has_other_files
+            && let Ok(merged) = self.config(&self.deploy.profiles, "--no-interpolate").await
+        {
+            files.push(merged.stdout);
+        }
+
+        // An included project has its own env files, so only Compose knows what it lacks.
+        let is_unset = |setting: &ComposeSetting, name: &str| {
+            let is_passed = matches!(setting, ComposeSetting::PassedVariable(_));
+            self.variables.is_unset(name) && (is_passed || mentions(warnings, name))
+        };
+        unset_references::find(&self.deploy.stack, &files, is_unset)
     }
 
     /// Returns the warnings and errors that Compose printed, without the values of variables.

@@ -15,6 +15,7 @@ mod pending_removal;
 mod query;
 mod request_log;
 mod socket;
+mod unset_references;
 mod variables;
 
 use std::{io, sync::Arc};
@@ -34,7 +35,7 @@ use self::{
     input::display_name,
     pending_removal::{foreign_networks, wait_for_pending_removal},
     socket::RecordingSocket,
-    variables::Variables,
+    variables::{Variables, private_values},
 };
 use crate::{
     compose::compose_spec_keys,
@@ -58,8 +59,10 @@ pub async fn record(engine: &Engine, deploy: &DeployOptions) -> Result<Recording
     encoding::check_env_files(deploy, variables).await?;
     if deploy.compose_spec {
         let recording = compose::record(engine, deploy, variables).await?;
-        let container_names = container_names(&deploy.stack, &compose_texts(deploy).await);
-        return Ok(Recording { container_names, ..recording });
+        let files = compose_texts(deploy).await;
+        let container_names = container_names(&deploy.stack, &files);
+        let private_values = private_values(variables.with_dot_env(deploy).await.0, &files);
+        return Ok(Recording { container_names, private_values, ..recording });
     }
     let recorded = record_files(engine, deploy, variables).await;
     let files = compose_texts(deploy).await;
@@ -74,6 +77,10 @@ pub async fn record(engine: &Engine, deploy: &DeployOptions) -> Result<Recording
     recording.note_env_files(&files);
     let unset = variables.find_unset(deploy, &files).await;
     recording.warnings.extend((!unset.is_empty()).then_some(StackWarning::UnsetVariables(unset)));
+    recording.unset_references =
+        unset_references::find(&deploy.stack, &files, |_, name| variables.is_unset(name));
+    let loaded = variables.iter().map(|(name, value)| (name.clone(), value.clone()));
+    recording.private_values = private_values(loaded.collect(), &files);
     recording.command = deploy.command();
     recording.container_names = container_names(&deploy.stack, &files);
     Ok(recording)

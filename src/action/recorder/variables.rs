@@ -13,7 +13,10 @@ use super::{
     input::unreadable,
     interpolation::{Token, tokens},
 };
-use crate::plan::{DotEnv, UnsetVariables};
+use crate::{
+    plan::{DotEnv, UnsetVariables},
+    spec::PrivateValues,
+};
 
 /// Shorter values, such as `1`, appear in messages by chance, so they are redacted only if quoted.
 const MIN_UNQUOTED_LEN: usize = 4;
@@ -88,6 +91,11 @@ impl Variables {
         })
     }
 
+    /// Returns true if neither the env files nor skep's environment have the variable `name`.
+    pub fn is_unset(&self, name: &str) -> bool {
+        !self.0.contains_key(name) && inherited(name).is_none()
+    }
+
     /// Finds the unset variables that `compose_files` refer to.
     pub async fn find_unset(
         &self,
@@ -95,7 +103,7 @@ impl Variables {
         compose_files: &[String],
     ) -> UnsetVariables {
         let mut references = References::from_files(compose_files);
-        let is_unset = |name: &String| !self.0.contains_key(name) && inherited(name).is_none();
+        let is_unset = |name: &String| self.is_unset(name);
         references.required.retain(is_unset);
         references.optional.retain(is_unset);
 
@@ -117,9 +125,22 @@ pub(super) fn inherited(name: &str) -> Option<String> {
     std::env::var_os(name).map(|value| value.to_string_lossy().into_owned())
 }
 
+/// Returns the private values of the variables that were `loaded` from env files, and of those that
+/// `compose_files` take from skep's environment.
+pub(super) fn private_values(
+    mut loaded: BTreeMap<String, String>,
+    compose_files: &[String],
+) -> PrivateValues {
+    let References { required, optional } = References::from_files(compose_files);
+    for name in required.into_iter().chain(optional) {
+        loaded.extend(inherited(&name).map(|value| (name, value)));
+    }
+    PrivateValues::new(loaded)
+}
+
 /// The variables that Compose files refer to.
 #[derive(Default)]
-struct References {
+pub(super) struct References {
     /// Variables that become empty if they are unset.
     required: BTreeSet<String>,
     /// Variables that have a default, or that a service passes through as `environment: [NAME]`.
@@ -127,6 +148,13 @@ struct References {
 }
 
 impl References {
+    /// Returns the variables without a default that `value` refers to.
+    pub fn required_in(value: &Value) -> BTreeSet<String> {
+        let mut references = Self::default();
+        references.scan(value);
+        references.required
+    }
+
     fn from_files(compose_files: &[String]) -> Self {
         let mut references = Self::default();
         for text in compose_files {

@@ -58,6 +58,11 @@ pub fn tagged_name(image: &str) -> Option<String> {
     Some(format!("{name}:{tag}"))
 }
 
+/// Returns true if two references differ at most in their tags and digests.
+pub fn is_same_repository(first: &str, second: &str) -> bool {
+    ImageReference::parse(first).name == ImageReference::parse(second).name
+}
+
 /// Pins `image` to `digest`, unless it already has a digest.
 pub fn with_digest(image: &str, digest: &str) -> String {
     match tagged_name(image).filter(|_| !image.contains('@')) {

@@ -19,7 +19,9 @@ pub use facts::{
 };
 pub use machine::{Disk, Inodes, Machine, Pressures};
 pub use outage::{Outage, OutageCause, OutageVerdict};
-pub use plan_facts::{ContainerStorage, ImageNeed, NodeContents, NodeFacts, NodeQuery, Pull};
+pub use plan_facts::{
+    ContainerStorage, ImageNeed, MountedVolume, NodeContents, NodeFacts, NodeQuery, Pull,
+};
 pub use storage::{
     ImageInUse, NodeListings, StoredImage, StoredVolume, is_image_id, reference_key,
 };

@@ -32,8 +32,12 @@ pub struct NodeQuery {
     pub inspections: BTreeMap<NodeId, BTreeSet<Arc<str>>>,
     /// The IDs of the containers whose memory usage is read on each node.
     pub memory: BTreeMap<NodeId, BTreeSet<Arc<str>>>,
+    /// The IDs of the containers that stop. Their anonymous volumes are checked for files.
+    pub stopping: BTreeSet<Arc<str>>,
     /// What a backup, a restore, a move or an image copy needs to know.
     pub survey: Option<SurveyQuery>,
+    /// The surveyed nodes on which a transfer looks for extended attributes and ACLs.
+    pub attributes: BTreeSet<NodeId>,
     /// The tasks whose listening sockets are read.
     pub sockets: Vec<SocketQuery>,
 }
@@ -71,6 +75,8 @@ pub struct NodeContents {
     pub paths: BTreeMap<Arc<str>, bool>,
     /// The requested paths that are on a network or cluster file system.
     pub shared_paths: BTreeSet<Arc<str>>,
+    /// The requested paths that are directories without any files.
+    pub empty_paths: BTreeSet<Arc<str>>,
     /// The platform of each inspected image.
     pub image_platforms: BTreeMap<Arc<str>, Platform>,
     /// The `USER` of each inspected image. Empty means root.
@@ -83,8 +89,27 @@ pub struct NodeContents {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ContainerStorage {
     pub image_id: Arc<str>,
-    /// The paths at which writable volumes are mounted.
-    pub volume_paths: Vec<Arc<str>>,
+    /// The writable volumes.
+    pub volumes: Vec<MountedVolume>,
+}
+
+/// A volume of a container.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MountedVolume {
+    /// The path in the container.
+    pub path: Arc<str>,
+    /// The volume's directory on the host, if it is an anonymous local volume.
+    pub anonymous_source: Option<Arc<str>>,
+    /// True if the volume is known to have no files.
+    pub is_empty: bool,
+}
+
+impl ContainerStorage {
+    /// Returns true if the volume at `path` is known to have no files.
+    pub fn is_volume_empty(&self, path: &str) -> bool {
+        let path = path.trim_end_matches('/');
+        self.volumes.iter().any(|volume| volume.is_empty && *volume.path == *path)
+    }
 }
 
 /// Whether a node can pull an image. The text is the reason.
@@ -128,6 +153,8 @@ impl NodeQuery {
         self.nodes.extend(other.nodes);
         self.sockets.extend(other.sockets);
         self.data_paths.extend(other.data_paths);
+        self.stopping.extend(other.stopping);
+        self.attributes.extend(other.attributes);
         self.survey = self.survey.take().or(other.survey);
         for (node, paths) in other.paths {
             self.paths.entry(node).or_default().extend(paths);
@@ -162,6 +189,9 @@ impl NodeQuery {
         };
         let mut gaps = Vec::from_iter(describe("images and volumes", unread.collect()));
         gaps.extend(describe("bind sources", unchecked.map(|(node, _)| node).collect()));
+        let has_gnu_tar = |node: &NodeId| matches!(facts.surveys.get(node), Some(Ok(survey)) if survey.has_gnu_tar);
+        let without_tar = self.attributes.iter().filter(|node| !has_gnu_tar(node));
+        gaps.extend(describe("extended attributes and ACLs", without_tar.collect()));
         let unsampled = self.memory.iter().filter(|(node, containers)| {
             let sampled = facts.nodes.get(*node).map(|contents| &contents.memory);
             !sampled.is_some_and(|sampled| containers.iter().all(|id| sampled.contains_key(id)))
@@ -223,6 +253,11 @@ impl NodeFacts {
 }
 
 impl NodeContents {
+    /// Returns true if the host path was checked, and is a file or has files.
+    pub fn has_files_in(&self, path: &str) -> bool {
+        self.paths.get(path) == Some(&true) && !self.empty_paths.contains(path)
+    }
+
     /// Returns the image that the engine resolves `reference` to. The reference may be an ID.
     pub fn image(&self, reference: &str) -> Option<&StoredImage> {
         let key = reference_key(reference);

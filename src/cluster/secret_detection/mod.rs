@@ -1,5 +1,6 @@
 //! Detects values that look like secrets, so that they can be masked before display.
 
+mod harmless;
 mod name;
 mod value;
 
@@ -7,6 +8,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
+pub use self::harmless::is_harmless_variable;
 use self::name::{Meaning, Name};
 use super::Service;
 use crate::logs::Quote;

@@ -75,7 +75,11 @@ impl Name {
         }
     }
 
-    fn last_word(&self) -> &str {
+    pub fn words(&self) -> impl Iterator<Item = &str> {
+        self.words.iter().map(String::as_str)
+    }
+
+    pub fn last_word(&self) -> &str {
         self.words.last().map_or("", String::as_str)
     }
 

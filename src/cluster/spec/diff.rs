@@ -396,7 +396,8 @@ fn describe_transition(
     [old, new]: [&str; 2],
     quote: fn(&str) -> String,
 ) -> String {
-    if looks_secret(name, old) || looks_secret(name, new) {
+    let is_masked = |value: &str| value.contains(SECRET_PLACEHOLDER) || looks_secret(name, value);
+    if is_masked(old) || is_masked(new) {
         format!("{label} changed (masked)")
     } else if old.len().max(new.len()) > MAX_VALUE_LEN {
         format!("{label} changed")

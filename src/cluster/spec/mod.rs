@@ -44,7 +44,7 @@ pub use self::{
     },
     temporary::without_temporary_changes,
     units::{ParseQuantityError, Quantity, Unit},
-    variable_values::without_variable_values,
+    variable_values::{Disclosure, without_variable_values},
     version::{
         AUTO_ROLLBACK_ACTION, CurrentSpec, ROLLBACK_ACTION, SpecStart, SpecVersion,
         detect_identical_deploy, without_scale,

@@ -1,14 +1,15 @@
-//! Removes the values of variables from the description of a change, for the wall
-//! and for notifications.
+//! Removes the values of variables from the description of a change, for text that leaves the
+//! operator's screen.
 //!
 //! A description is stored as text and quoted in other sentences, so the values are removed from
 //! the text. [`quote_value`] writes them in a form whose end can be found again.
 
 use std::{borrow::Cow, sync::LazyLock};
 
-use regex::Regex;
+use regex::{Captures, Regex};
+use skep_base::text::shell_quote;
 
-use crate::SECRET_PLACEHOLDER;
+use crate::{SECRET_PLACEHOLDER, is_harmless_variable};
 
 /// The word that precedes a variable's name in a description.
 pub(super) const VARIABLE_NOUN: &str = "env";
@@ -17,15 +18,68 @@ pub(super) const VARIABLE_NOUN: &str = "env";
 static START: LazyLock<Option<Regex>> = LazyLock::new(|| {
     let old = r#"(?:"(?:[^"\\]|\\.)*"|.{0,40}?)"#;
     let without_value = "(?<plain> (?:added|removed|changed)(?:$|[.,;)]| [^→]))";
-    Regex::new(&format!("(?:^|[ (]){VARIABLE_NOUN} (?<name>[^ =]+)(?:{without_value}|=| {old} → )"))
-        .ok()
+    // A shortened description may end inside the old value.
+    let cut = "(?<cut> [^→]{0,90}?→?…)";
+    let rest = format!("(?:{without_value}|=| (?<old>{old}) → |{cut})");
+    Regex::new(&format!("(?:^|[ (]){VARIABLE_NOUN} (?<name>[^ =]+){rest}")).ok()
 });
 
 /// Matches the last value of a change, and what shows that the value has ended.
 static LAST_VALUE: LazyLock<Option<Regex>> = LazyLock::new(|| {
     let value = r#"(?:"(?:[^"\\]|\\.)*"|[^ ",]*[^ ",.;:)])"#;
-    Regex::new(&format!(r"^{value}(?: added)?(?<end>[.,;:)]*$|[.,;:)]+ | \(| by )")).ok()
+    Regex::new(&format!(r"^(?<value>{value})(?: added)?(?<end>[.,;:)]*$|[.,;:)]+ | \(| by |  )"))
+        .ok()
 });
+
+/// Matches a flag of a `docker` command that sets a variable, with its quoted argument.
+static FLAG: LazyLock<Option<Regex>> = LazyLock::new(|| {
+    // The last part may lack its closing quote if the command was shortened.
+    let word = r"(?:\$'(?:[^'\\]|\\.)*'?|'[^']*'?|\\.|[^\s'\\])+";
+    Regex::new(&format!("(?<flag> --env(?:-add)? )(?<word>{word})")).ok()
+});
+
+/// The values of variables that a text may show.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Disclosure {
+    /// All values that don't look like secrets, as on a screen.
+    AsOnScreen,
+    /// Only the values that are known to be harmless.
+    #[default]
+    HarmlessOnly,
+}
+
+impl Disclosure {
+    /// Removes the values that must not be shown from the descriptions and the commands in `text`.
+    pub fn apply(self, text: &str) -> Cow<'_, str> {
+        if self == Self::AsOnScreen || !text.contains(VARIABLE_NOUN) {
+            return text.into();
+        }
+
+        let is_shown = |name: &str, value: &str| {
+            value == SECRET_PLACEHOLDER || is_harmless_variable(name, value)
+        };
+        let filter = |line| remove_values(&hide_flag_values(line), is_shown).into_owned();
+        Vec::from_iter(text.split('\n').map(filter)).join("\n").into()
+    }
+}
+
+/// Turns `--env-add A=1` into `--env-add 'A=<hidden>'`, unless the value is harmless.
+fn hide_flag_values(text: &str) -> Cow<'_, str> {
+    let Some(flag) = FLAG.as_ref() else { return "".into() };
+    flag.replace_all(text, |found: &Captures<'_>| {
+        let assignment = found["word"].trim_start_matches('$').trim_matches('\'');
+        match assignment.split_once('=') {
+            Some((name, value)) if !is_harmless_variable(name, value) => {
+                format!(
+                    "{}{}",
+                    &found["flag"],
+                    shell_quote(&format!("{name}={SECRET_PLACEHOLDER}"))
+                )
+            }
+            _ => found[0].to_owned(),
+        }
+    })
+}
 
 /// Puts a value in quotes unless it is a single word that doesn't end in punctuation.
 pub(super) fn quote_value(value: &str) -> String {
@@ -40,6 +94,11 @@ pub(super) fn quote_value(value: &str) -> String {
 /// If the end of a value can't be found, the rest of the text is dropped. Earlier releases stored
 /// values without quotes.
 pub fn without_variable_values(text: &str) -> Cow<'_, str> {
+    remove_values(text, |_, _| false)
+}
+
+/// Removes the values of each change, unless `is_shown` accepts the name with all of its values.
+fn remove_values(text: &str, is_shown: impl Fn(&str, &str) -> bool) -> Cow<'_, str> {
     let (Some(start), Some(last_value)) = (START.as_ref(), LAST_VALUE.as_ref()) else {
         return "".into();
     };
@@ -55,10 +114,26 @@ pub fn without_variable_values(text: &str) -> Cow<'_, str> {
             rest = &rest[name_end..];
             continue;
         }
-        public += if found[0].ends_with('=') { " added" } else { " changed" };
-        let value = &rest[found.get_match().end()..];
-        let end = last_value.captures(value).and_then(|found| found.name("end"));
-        rest = end.map_or("", |end| &value[end.start()..]);
+
+        let value_start = found.get_match().end();
+        if found.name("cut").is_some() {
+            public += " changed…";
+            rest = &rest[value_start..];
+            continue;
+        }
+
+        let last = last_value.captures(&rest[value_start..]);
+        let end = last.as_ref().and_then(|last| last.name("end"));
+        let end = end.map_or(rest.len(), |end| value_start + end.start());
+
+        let is_shown = |value: &str| is_shown(&found["name"], value.trim_matches('"'));
+        let shows_old = found.name("old").is_none_or(|old| is_shown(old.as_str()));
+        if shows_old && last.is_some_and(|last| is_shown(&last["value"])) {
+            public += &rest[name_end..end];
+        } else {
+            public += if found[0].ends_with('=') { " added" } else { " changed" };
+        }
+        rest = &rest[end..];
     }
     (public + rest).into()
 }
@@ -104,6 +179,29 @@ mod tests {
                     "{changes}"
                 );
             }
+        }
+    }
+
+    #[test]
+    fn only_harmless_values_remain_in_stored_text() {
+        let text = "env LOG info → debug, env SENHA a → \"b, c\", env DB_PORT=5432 added, env PIN_2=48 \
+            added (by ann)\nupdate: docker service update --env-add LOG=debug --env-add 'A=it'\\''s a' \
+            --env-add $'B=x\\ny' --env-add C=plum web";
+        assert_eq!(Disclosure::AsOnScreen.apply(text), text);
+        assert_eq!(
+            Disclosure::HarmlessOnly.apply(text),
+            "env LOG info → debug, env SENHA changed, env DB_PORT=5432 added, env PIN_2 added (by ann)\n\
+             update: docker service update --env-add LOG=debug --env-add 'A=<hidden>' \
+             --env-add 'B=<hidden>' --env-add 'C=<hidden>' web"
+        );
+    }
+
+    #[test]
+    fn shortened_description_shows_no_part_of_a_value() {
+        let text = "env SENHA plum-Orchard7 → \"quince 8\"";
+        for end in text.char_indices().map(|(index, _)| index) {
+            let public = without_variable_values(&format!("{}…", &text[..end])).into_owned();
+            assert!(!public.contains("pl") && !public.contains("qu"), "{public}");
         }
     }
 

@@ -36,6 +36,8 @@ pub struct NodeSurvey {
     /// The free bytes on the disk that takes the copy, if the host's metrics can be read.
     pub free: Option<u64>,
     pub engine: EngineSetup,
+    /// True if the node is known to have the tar that can copy extended attributes and ACLs.
+    pub has_gnu_tar: bool,
 }
 
 /// The settings of an engine that affect a transfer.
@@ -55,6 +57,8 @@ pub struct VolumeCopy {
     pub is_plain: bool,
     /// The storage behind a volume that is not plain.
     pub storage: Option<Storage>,
+    /// The volume's directory on its node.
+    pub mountpoint: Option<String>,
     pub labels: BTreeMap<String, String>,
     /// The creation time, which is stable only from Engine 23.
     pub created: Option<Timestamp>,

@@ -13,8 +13,8 @@ pub struct LogsArgs {
     /// Which lines are shown.
     #[command(flatten)]
     pub select: SelectArgs,
-    /// Number of lines to read from the end of each task's log, or "all" [default: 1000, or all
-    /// with --since or --until]
+    /// Number of lines to read from the end of each task's log, or "all" [default: all, or 1000
+    /// with --follow or on a terminal without a search or a period]
     #[arg(long, short = 'n', value_name = "N")]
     pub tail: Option<String>,
     /// Print one JSON object per line

@@ -1,5 +1,6 @@
 //! Command-line arguments. Doc comments on the arguments are their `--help` text.
 
+mod effects;
 mod logs;
 mod service;
 mod transfer;
@@ -31,7 +32,8 @@ pub struct Cli {
     /// An endpoint is unix:///path, tcp://host:port, ssh://user@host or one of
     /// Docker's short forms (host:2375, :2375, unix://, /path). Repeat it to add more managers of
     /// one Swarm, or more Swarms. By default, skep tries the config file, DOCKER_HOST,
-    /// DOCKER_CONTEXT, the current Docker context and the local socket, in that order.
+    /// DOCKER_CONTEXT, the current Docker context and the local socket, in that order. The two
+    /// variables choose among the clusters of the config file.
     #[arg(short = 'H', long = "host", value_name = "ENDPOINT", global = true, help_heading = GLOBAL)]
     pub hosts: Vec<String>,
     /// Docker context or cluster (can be repeated)
@@ -47,6 +49,9 @@ pub struct Cli {
     /// 'skep help contacts'.
     #[arg(long, global = true, help_heading = GLOBAL)]
     pub manager_only: bool,
+    /// Show the values of variables in redirected output, JSON and reports, as on a screen
+    #[arg(long, global = true, help_heading = GLOBAL)]
+    pub reveal: bool,
     /// Color theme: dark, light, high-contrast, color-blind, nord, gruvbox, solarized, dracula,
     /// sixteen, mono or a custom theme [default: dark or light, to match the terminal]
     #[arg(long, value_name = "NAME")]
@@ -444,6 +449,7 @@ pub struct ConfirmArgs {
     #[arg(long, short)]
     pub yes: bool,
     /// Exit with 1 before the first write if the plan has a warning of this severity or worse
+    /// [default with --yes: loss]
     #[arg(long, value_name = "SEVERITY")]
     pub fail_on: Option<FailOn>,
 }
@@ -955,7 +961,9 @@ pub struct DeployArgs {
     #[arg(long, value_name = "DURATION", value_parser = parse_verify_duration)]
     pub verify: Option<Duration>,
     /// Compare existing secrets with their files even if nothing else has changed
-    #[arg(long)]
+    #[arg(long, action = ArgAction::Set, value_name = "BOOL", value_parser = BoolishValueParser::new())]
+    #[arg(num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true")]
+    #[arg(hide_possible_values = true)]
     pub check_secrets: bool,
     /// How long to wait for convergence after the last write, such as 90s, 15m or 2h
     #[arg(long, value_name = "TIME", default_value = "15m")]

@@ -101,7 +101,7 @@ pub struct UpdateArgs {
     /// Don't query the registry for the image's digest
     #[arg(long)]
     pub no_resolve_image: bool,
-    /// Store your registry login in the service, even if nothing else changes
+    /// Store your registry login in the service, so that nodes can pull its image
     #[arg(long)]
     pub with_registry_auth: bool,
     /// Restore the previous spec, like 'skep service rollback'

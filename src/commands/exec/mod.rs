@@ -33,7 +33,6 @@ use crate::shared::{
     grants::command_grant,
     output::print_notices,
     read_swarms::{LoadedCluster, load_cluster, single_cluster},
-    target::warn_about_ignored_variables,
     user::whoami,
 };
 
@@ -62,11 +61,10 @@ pub async fn run(
 ) -> Result<u8> {
     print_notices(&choice.notices);
     let cluster = single_cluster(choice.clusters, "exec")?;
-    let grant = command_grant(&cluster, options.yes);
+    let grant = command_grant(&cluster);
     let grant =
         grant.context("can't run commands in containers in read-only mode").exit_code(READ_ONLY)?;
     // The target is not announced, because stderr belongs to the command.
-    warn_about_ignored_variables(&cluster);
     let mut signals = ExitSignals::new()?;
     let (open_shells, mut events) = OpenShells::new();
     let code = tokio::select! {

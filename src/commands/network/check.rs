@@ -39,7 +39,7 @@ pub async fn run(
 ) -> Result<u8> {
     print_notices(&choice.notices);
     let cluster = single_cluster(choice.clusters, "network check")?;
-    let grant = args.probe.then(|| command_grant(&cluster, args.yes)).flatten();
+    let grant = args.probe.then(|| command_grant(&cluster)).flatten();
     if args.probe && grant.is_none() {
         let error = anyhow!("read-only: probes run commands in containers. Omit --probe.");
         return Err(error).exit_code(READ_ONLY);

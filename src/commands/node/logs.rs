@@ -9,7 +9,7 @@ use skep_session::{LogAccess, LogSourceId};
 
 use crate::{
     cli::NodeLogsArgs,
-    logs::{DEFAULT_TAIL, GROUP_SEPARATOR, parse_selection, write_message},
+    logs::{GROUP_SEPARATOR, default_tail, parse_selection, write_message},
     shared::{
         error::{USAGE, WithExitCode},
         node_names::select_nodes,
@@ -40,7 +40,7 @@ pub async fn run(choice: ClusterSelection, args: &NodeLogsArgs) -> Result<u8> {
     let is_search = criteria.filters_content() || criteria.since.or(criteria.until).is_some();
     let mut request = LogRequest {
         follow: args.select.follow && is_search,
-        tail: (!is_search).then_some(DEFAULT_TAIL),
+        tail: if is_search { None } else { default_tail(&args.select) },
         since: criteria.since.map(Timestamp::from_nanos),
     };
     let read_error =
@@ -72,10 +72,8 @@ pub async fn run(choice: ClusterSelection, args: &NodeLogsArgs) -> Result<u8> {
                 return check_write(written).map(|()| 0);
             }
         }
-        if request.tail.is_some() && count >= DEFAULT_TAIL {
-            print_notices(&[format!(
-                "Showing the last {DEFAULT_TAIL} entries. Use --since for more."
-            )]);
+        if let Some(tail) = request.tail.filter(|tail| count >= *tail) {
+            print_notices(&[format!("Showing the last {tail} entries. Use --since for more.")]);
         }
         if newest.is_none() && request.since.is_none() {
             print_notices(&[format!("The journal has no entries from the {}.", kind.as_str())]);

@@ -128,7 +128,7 @@ fn registry_use(args: &UpdateArgs, fail_on: FailOn) -> RegistryUse {
     RegistryUse::Always(RegistryOptions {
         resolves_tag,
         requires_digest: fail_on == FailOn::Warning,
-        renews_login: args.with_registry_auth,
+        stores_login: args.with_registry_auth,
         queries_registry: !args.no_resolve_image,
     })
 }

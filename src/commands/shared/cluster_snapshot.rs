@@ -7,6 +7,8 @@ use skep_monitor::notify::CommandTarget;
 use skep_session::observer::Observer;
 use skep_triage::{Problem, RuleId, Thresholds, explain::incident::Incident, rank};
 
+use super::disclosure;
+
 /// The state of a Swarm at one point in time.
 pub struct ClusterSnapshot {
     /// The cluster's objects.
@@ -107,6 +109,7 @@ impl ClusterSnapshot {
     /// Returns the data for an incident report. A relative `since` uses the manager's clock.
     pub fn incident(&self, since: Since) -> Incident<'_> {
         Incident {
+            disclosure: disclosure::for_documents(),
             name: &self.title,
             endpoint: &self.endpoint,
             store: &self.store,

@@ -1,11 +1,9 @@
 //! Creates grants. No other module may do so.
 
-use std::io::IsTerminal;
-
 use skep_cluster::grant::{CleanupGrant, ClusterNo, Grant, ShellGrant, WriteGrant};
 use skep_engine::connect::ClusterTarget;
 
-use super::output::print_notices;
+use super::{output::print_notices, target::protection_notice};
 
 /// Returns the write grant for a cluster, or `None` if it is read-only. A grant for a production
 /// cluster requires typed confirmation for every plan.
@@ -27,35 +25,15 @@ pub fn cleanup_grant(
     mint_grant(cluster, read_only, production)
 }
 
-/// Returns a command's grant for `cluster`, or `None` if that is read-only. `yes` is `--yes`.
-pub(crate) fn command_grant<K>(cluster: &ClusterTarget, yes: bool) -> Option<Grant<K>> {
-    let cluster = protected_for_command(cluster, yes);
+/// Returns a command's grant for `cluster`, or `None` if that is read-only.
+pub(crate) fn command_grant<K>(cluster: &ClusterTarget) -> Option<Grant<K>> {
+    print_notices(protection_notice(cluster).as_slice());
     mint_grant(ClusterNo(0), cluster.read_only, cluster.production)
 }
 
 /// Like [`command_grant`], for a job, which both writes and runs commands.
-pub(crate) fn command_grants(
-    cluster: &ClusterTarget,
-    yes: bool,
-) -> Option<(WriteGrant, ShellGrant)> {
-    let ClusterTarget { read_only, production, .. } = protected_for_command(cluster, yes);
-    write_grant(ClusterNo(0), read_only, production).zip(shell_grant(
-        ClusterNo(0),
-        read_only,
-        production,
-    ))
-}
-
-/// Applies the protection of the configured cluster that `cluster` shares an endpoint with. A
-/// script may rely on `-H` to get past that protection, so it only gets a warning.
-fn protected_for_command(cluster: &ClusterTarget, yes: bool) -> ClusterTarget {
-    let mut cluster = cluster.clone();
-    if std::io::stdin().is_terminal() && !yes {
-        print_notices(cluster.adopt_protection().as_slice());
-    } else if let Some(protection) = cluster.protection.as_ref().filter(|_| !cluster.read_only) {
-        print_notices(&[format!("Warning: {protection}. This command bypasses that.")]);
-    }
-    cluster
+pub(crate) fn command_grants(cluster: &ClusterTarget) -> Option<(WriteGrant, ShellGrant)> {
+    command_grant(cluster).zip(shell_grant(ClusterNo(0), cluster.read_only, cluster.production))
 }
 
 fn mint_grant<K>(cluster: ClusterNo, read_only: bool, production: bool) -> Option<Grant<K>> {

@@ -62,7 +62,7 @@ pub async fn run(
     };
     print_notices(&choice.notices);
     let cluster = single_cluster(choice.clusters, name)?;
-    let grants = if args.dry_run { None } else { command_grants(&cluster, args.yes) };
+    let grants = if args.dry_run { None } else { command_grants(&cluster) };
     if grants.is_none() && !args.dry_run {
         let error = anyhow!("'skep {name}' is disabled in read-only mode");
         return Err(error).exit_code(READ_ONLY);
@@ -88,7 +88,6 @@ pub async fn run(
     match &grants {
         None => {}
         Some((grant, _)) if is_routine(&plan) && !grant.requires_typed_confirmation() => {
-            target::warn_about_ignored_variables(&cluster);
             print_notices(&plan.warnings.iter().map(ToString::to_string).collect::<Vec<_>>());
             reviewer.output = PlanOutput::Hidden;
             reviewer.yes = true;
@@ -103,6 +102,9 @@ pub async fn run(
     let mut plans = 0;
     let (approved, doubt) = loop {
         reviewer.fail_on = fail_on;
+        if args.fail_on.or(cluster.fail_on) == Some(FailOn::Never) {
+            plan.accept_losses();
+        }
         let doubt = defer_doubt(&mut reviewer, &plan, &loaded.store);
         let approve = |grant: &_, answer: &_| plan.clone().approve(grant, answer);
         let approved = reviewer.review(&plan.outline(&loaded.store), grant, approve).await?;

@@ -3,6 +3,7 @@
 pub(super) mod apply;
 pub(super) mod cluster_snapshot;
 pub(super) mod content;
+pub(super) mod disclosure;
 pub(super) mod error;
 pub(super) mod grants;
 pub(super) mod investigate;

@@ -22,6 +22,7 @@ use tracing_subscriber::{
 use unicode_width::UnicodeWidthStr;
 
 use super::{
+    disclosure,
     error::{USAGE, exit_code_of},
     read_swarms::now,
 };
@@ -101,8 +102,9 @@ pub fn flush_stdout() -> io::Result<()> {
 
 /// Prints each notice to stderr on its own line, prefixed with `skep:`.
 pub fn print_notices(notices: &[String]) {
+    let disclosure = disclosure::for_stream(&io::stderr());
     for notice in notices {
-        let _ = writeln!(io::stderr(), "skep: {}", clean(notice));
+        let _ = writeln!(io::stderr(), "skep: {}", clean(&disclosure.apply(notice)));
     }
 }
 

@@ -1,28 +1,210 @@
-//! Reports which cluster a command is about to change.
+//! Makes sure that a command works on the cluster that the user meant, with that cluster's
+//! protections.
 
-use skep_config::ConfigFile;
-use skep_engine::connect::{ClusterTarget, DockerDir, choose};
+use anyhow::{Result, anyhow};
+use futures_util::future::{join, join_all};
+use skep_engine::connect::{
+    ClusterSelection, ClusterTarget, Connector, Endpoint, EnvironmentChoice,
+    prompts::{prompt, prompt_for_manager},
+};
+use skep_session::{Identification, identify};
 
-use super::output::print_notices;
+use super::{
+    error::{USAGE, WithExitCode},
+    output::print_notices,
+};
 
-/// Environment variables with which the Docker CLI selects an engine.
-const SELECTORS: [&str; 2] = ["DOCKER_HOST", "DOCKER_CONTEXT"];
-
-/// Prints the target cluster to stderr, with a warning if the environment selects a different one.
-pub fn announce(cluster: &ClusterTarget) {
-    print_notices(&[format!("Target cluster: {}", describe(cluster))]);
-    warn_about_ignored_variables(cluster);
+/// The clusters that a command covers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Coverage {
+    OneCluster,
+    AllClusters,
+    /// All clusters, of which the first is on screen.
+    Ui,
 }
 
-/// Warns if `DOCKER_HOST` or `DOCKER_CONTEXT` selects something other than `cluster`.
-pub fn warn_about_ignored_variables(cluster: &ClusterTarget) {
-    let env = |name: &str| std::env::var(name).ok();
-    for name in ignored_variables(cluster, &DockerDir::find(env), env) {
-        print_notices(&[format!(
-            "Warning: {name} is set but ignored. Using {}.",
-            describe(cluster)
-        )]);
+/// Asks engines for their Swarms, and keeps their SSH connections open for the command.
+pub struct TargetResolver {
+    coverage: Coverage,
+    connections: Vec<Connector>,
+}
+
+/// How the engine that the environment names relates to the configured clusters.
+enum Relation {
+    NoSwarm,
+    /// The engine belongs to the configured cluster with this index. The cluster is narrowed to
+    /// that engine's Swarm.
+    Configured(usize, Box<ClusterTarget>),
+    /// The engine belongs to no configured cluster that responds. The text says what is known.
+    Unmatched(String),
+}
+
+impl TargetResolver {
+    pub fn new(coverage: Coverage) -> Self {
+        Self { coverage, connections: Vec::new() }
     }
+
+    /// Reconciles `DOCKER_HOST` or `DOCKER_CONTEXT` with the clusters from the config file.
+    ///
+    /// # Errors
+    /// Fails with [`USAGE`] if the command is about one cluster, and the two disagree.
+    pub async fn apply_environment(&mut self, selection: &mut ClusterSelection) -> Result<()> {
+        let Some(EnvironmentChoice { setting, target }) = selection.environment.take() else {
+            return Ok(());
+        };
+        let relation = match &target {
+            Ok(target) => self.relate(target, &selection.clusters).await,
+            Err(reason) => Relation::Unmatched(format!("can't be used ({reason})")),
+        };
+
+        let clusters = &mut selection.clusters;
+        match (relation, self.coverage, target) {
+            (Relation::NoSwarm, ..) | (Relation::Configured(..), Coverage::AllClusters, _) => {}
+            (Relation::Configured(_, cluster), Coverage::OneCluster, _) => {
+                *clusters = vec![*cluster]
+            }
+            (Relation::Configured(index, _), Coverage::Ui, _) => clusters[..=index].rotate_right(1),
+            (Relation::Unmatched(finding), Coverage::OneCluster, _) => {
+                let configured = Vec::from_iter(clusters.iter().map(describe)).join(" and ");
+                let error = anyhow!(
+                    "{setting} {finding}, and the config file has {configured}. Choose a cluster \
+                     with -H or -c."
+                );
+                return Err(error).exit_code(USAGE);
+            }
+            (Relation::Unmatched(_), Coverage::AllClusters, Ok(target)) => clusters.push(target),
+            (Relation::Unmatched(_), Coverage::Ui, Ok(target)) => clusters.insert(0, target),
+            (Relation::Unmatched(finding), _, Err(_)) => {
+                selection.notices.push(format!("{setting} {finding}"));
+            }
+        }
+        Ok(())
+    }
+
+    async fn relate(&mut self, target: &ClusterTarget, configured: &[ClusterTarget]) -> Relation {
+        for (index, cluster) in configured.iter().enumerate() {
+            if let Some(endpoint) = cluster.shared_endpoint(target) {
+                return Relation::Configured(index, narrowed(cluster, vec![endpoint.clone()]));
+            }
+        }
+
+        let named = self.identify_selected(target).await;
+        if named.members.is_empty() {
+            return match named.error {
+                Some(error) => Relation::Unmatched(format!("can't be reached ({error})")),
+                None => Relation::NoSwarm,
+            };
+        }
+
+        let found = self.identify_configured(configured.iter()).await;
+        for (index, (cluster, found)) in configured.iter().zip(&found).enumerate() {
+            let shared = Vec::from_iter(found.shared_with(&named).map(|c| c.endpoint().clone()));
+            if !shared.is_empty() {
+                return Relation::Configured(index, narrowed(cluster, shared));
+            }
+        }
+        let is_certain = found.iter().all(|found| !found.members.is_empty());
+        let finding = if is_certain { "is another Swarm" } else { "may be another Swarm" };
+        Relation::Unmatched(finding.to_owned())
+    }
+
+    /// Prepares `cluster` for writes. It gets the protections of each `configured` cluster that is
+    /// the same Swarm under another address.
+    ///
+    /// # Errors
+    /// Fails with [`USAGE`] if the command is about one cluster, and its endpoints lead to several.
+    pub async fn guard_writes(
+        &mut self,
+        cluster: &mut ClusterTarget,
+        configured: &[ClusterTarget],
+    ) -> Result<()> {
+        let is_configured = configured.iter().any(|other| other.shared_endpoint(cluster).is_some());
+        let has_several_hosts = cluster.may_span_clusters && cluster.endpoints.len() > 1;
+        let mut stricter = Vec::new();
+        if !is_configured || has_several_hosts {
+            stricter.extend(configured.iter().filter(|other| other.is_stricter_than(cluster)));
+        }
+        let must_be_one_swarm = has_several_hosts && self.coverage == Coverage::OneCluster;
+        if cluster.read_only || stricter.is_empty() && !must_be_one_swarm {
+            return Ok(());
+        }
+
+        let mut others = Self::new(self.coverage);
+        let identify_others = others.identify_configured(stricter.iter().copied());
+        let (selected, found) = join(self.identify_selected(cluster), identify_others).await;
+        if must_be_one_swarm && let Some([first, second]) = selected.different_swarms() {
+            let error = anyhow!(
+                "{} and {} belong to different Swarms. Choose one with -H.",
+                first.endpoint(),
+                second.endpoint()
+            );
+            return Err(error).exit_code(USAGE);
+        }
+
+        for (other, found) in stricter.into_iter().zip(&found) {
+            if found.shared_with(&selected).next().is_some() {
+                cluster.adopt_protection(other);
+            } else if found.members.is_empty()
+                && let Some(error) = &found.error
+            {
+                let name = describe(other);
+                print_notices(&[format!("Not checked: whether this Swarm is {name}: {error}")]);
+            }
+        }
+        Ok(())
+    }
+
+    /// Identifies a cluster that the user has selected, and prompts for a login if necessary.
+    async fn identify_selected(&mut self, cluster: &ClusterTarget) -> Identification {
+        let connectors = self.connect(cluster);
+        let found = identify(&connectors).await;
+        if !found.members.is_empty() {
+            return found;
+        }
+
+        let logins = Vec::from_iter(connectors.iter().filter_map(Connector::pending_login));
+        let has_logged_in = if self.coverage == Coverage::Ui {
+            !logins.is_empty() && skep_ui::is_terminal() && prompt(logins).await
+        } else {
+            prompt_for_manager(&connectors).await
+        };
+        if has_logged_in { identify(&connectors).await } else { found }
+    }
+
+    async fn identify_configured<'c>(
+        &mut self,
+        clusters: impl Iterator<Item = &'c ClusterTarget>,
+    ) -> Vec<Identification> {
+        let connectors = Vec::from_iter(clusters.map(|cluster| self.connect(cluster)));
+        join_all(connectors.iter().map(|connectors| identify(connectors))).await
+    }
+
+    fn connect(&mut self, cluster: &ClusterTarget) -> Vec<Connector> {
+        let connectors = Vec::from_iter(cluster.endpoints.iter().cloned().map(Connector::new));
+        self.connections.extend(connectors.iter().cloned());
+        connectors
+    }
+}
+
+/// Returns `cluster`, with only `endpoints` if its others may lead to another Swarm.
+fn narrowed(cluster: &ClusterTarget, endpoints: Vec<Endpoint>) -> Box<ClusterTarget> {
+    let mut cluster = Box::new(cluster.clone());
+    if cluster.may_span_clusters {
+        cluster.endpoints = endpoints;
+    }
+    cluster
+}
+
+/// Prints the target cluster to stderr.
+pub fn announce(cluster: &ClusterTarget) {
+    print_notices(&[format!("Target cluster: {}", describe(cluster))]);
+}
+
+/// Explains why `cluster` is protected, if its protections are those of another cluster.
+pub fn protection_notice(cluster: &ClusterTarget) -> Option<String> {
+    let name = cluster.protected_as.as_ref()?;
+    let mark = if cluster.read_only { "read-only" } else { "production" };
+    Some(format!("Note: the config file marks this cluster ({name}) as {mark}."))
 }
 
 fn describe(cluster: &ClusterTarget) -> String {
@@ -31,48 +213,5 @@ fn describe(cluster: &ClusterTarget) -> String {
     match &cluster.name {
         Some(name) => format!("{name} ({endpoints})"),
         None => endpoints,
-    }
-}
-
-fn ignored_variables(
-    cluster: &ClusterTarget,
-    docker: &DockerDir,
-    env: impl Fn(&str) -> Option<String>,
-) -> Vec<&'static str> {
-    let selects_cluster = |selector: &str| {
-        let only_selector =
-            |name: &str| env(name).filter(|_| name == selector || !SELECTORS.contains(&name));
-        let choice = choose(&[], &[], &ConfigFile::default(), docker, only_selector);
-        let selected = choice.into_iter().flat_map(|choice| choice.clusters);
-        // Endpoints are compared as text because their TLS settings may come from different places.
-        selected.flat_map(|selected| selected.endpoints).any(|selected| {
-            cluster.endpoints.iter().any(|endpoint| endpoint.to_string() == selected.to_string())
-        })
-    };
-    let is_set = |name: &str| env(name).is_some_and(|value| !value.is_empty());
-    SELECTORS.into_iter().filter(|name| is_set(name) && !selects_cluster(name)).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use skep_engine::connect::Endpoint;
-
-    use super::*;
-
-    #[test]
-    fn only_variables_that_select_another_engine_count_as_ignored() {
-        let endpoints = vec![Endpoint::parse("tcp://prod:2375", None).unwrap()];
-        let cluster = ClusterTarget { endpoints, ..ClusterTarget::default() };
-        let ignored = |host: &str, context: &str| {
-            ignored_variables(&cluster, &DockerDir::at("/nowhere"), |name| match name {
-                "DOCKER_HOST" => Some(host.into()),
-                "DOCKER_CONTEXT" => Some(context.into()),
-                _ => None,
-            })
-        };
-        assert!(ignored("", "").is_empty());
-        assert!(ignored("tcp://prod", "").is_empty());
-        assert_eq!(ignored("tcp://staging", ""), ["DOCKER_HOST"]);
-        assert_eq!(ignored("tcp://prod", "staging"), ["DOCKER_CONTEXT"]);
     }
 }

@@ -17,10 +17,11 @@ pub use self::objects::network_json;
 use crate::{
     ClusterSnapshot,
     shared::{
+        disclosure::{disclosed_json_text, disclosed_text},
         error::{UNKNOWN, WithExitCode},
         output::{print, print_notices},
         read_swarms::read_swarms,
-        table::{format_columns, json_text},
+        table::format_columns,
     },
 };
 
@@ -48,7 +49,11 @@ pub(crate) async fn run(
         return Err(anyhow!(missing.join("; "))).exit_code(UNKNOWN);
     }
     print_notices(&missing);
-    print(&if json { snapshot_json(&snapshots) } else { snapshot_text(&snapshots) })?;
+    print(&if json {
+        snapshot_json(&snapshots)
+    } else {
+        disclosed_text(&snapshot_text(&snapshots))
+    })?;
     Ok(if missing.is_empty() { 0 } else { UNKNOWN })
 }
 
@@ -170,8 +175,8 @@ pub fn task_json(store: &Store, t: &Task) -> Value {
 /// Formats the snapshots as JSON.
 pub fn snapshot_json(snapshots: &[ClusterSnapshot]) -> String {
     let at = snapshots.iter().map(|t| t.at).max();
-    json_text(
-        &json!({ "taken_at": time_json(at), "clusters": snapshots.iter().map(cluster).collect::<Vec<_>>() }),
+    disclosed_json_text(
+        json!({ "taken_at": time_json(at), "clusters": snapshots.iter().map(cluster).collect::<Vec<_>>() }),
     )
 }
 

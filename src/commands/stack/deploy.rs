@@ -10,7 +10,7 @@ use skep_config::FailOn;
 use skep_engine::connect::ClusterTarget;
 use skep_session::{
     StackRequest,
-    lifecycle::{Request, StackOptions},
+    lifecycle::{Operation, Proposal, Request, StackOptions},
     terminal::Interrupted,
 };
 use skep_state::History;
@@ -41,9 +41,41 @@ pub(super) async fn run(
     applier.verifier = options.verify.map(|period| Verifier::new(period, thresholds));
 
     let deploy = StackOptions { request, canary, checks_secrets: options.check_secrets };
-    let mut result = applier.run(|_| Ok(Request::Stack(deploy))).await;
+    let result = applier.run(|_| Ok(Request::Stack(deploy))).await;
+    let kept_builds = services_with_kept_build(&applier);
+    let code = finish(applier, result, &files.name, options).await?;
+
+    if code == 0 && !kept_builds.is_empty() {
+        bail!(
+            "the deploy is incomplete, because the registry returned no digest. These services \
+             keep their current builds: {}. Deploy again once the registry responds, or pass \
+             --resolve-image changed.",
+            kept_builds.join(", ")
+        );
+    }
+    Ok(code)
+}
+
+/// Returns the services whose tags the applied deploy could not resolve.
+fn services_with_kept_build(applier: &PlanApplier) -> Vec<String> {
+    let proposal = applier.operation.as_ref().and_then(Operation::proposal);
+    match proposal {
+        Some(Proposal::Stack(plan)) if !applier.is_dry_run() => {
+            plan.services_with_kept_build().into_iter().map(str::to_owned).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// Verifies a deploy that has ended with `result`, and completes or undoes it. Returns the exit code.
+async fn finish(
+    mut applier: PlanApplier,
+    mut result: Result<ApplyOutcome>,
+    stack: &str,
+    options: &DeployArgs,
+) -> Result<u8> {
     if let Ok(outcome) = result {
-        let is_in_stack = |service: &Service| service.stack.as_deref() == Some(&files.name);
+        let is_in_stack = |service: &Service| service.stack.as_deref() == Some(stack);
         result = applier.verify(outcome, is_in_stack).await;
     }
     if result.as_ref().is_err_and(anyhow::Error::is::<Interrupted>) {
@@ -54,7 +86,7 @@ pub(super) async fn run(
     let policies = applier.operation.iter().flat_map(|operation| operation.original_policies());
     let policies: Vec<OriginalPolicy> = policies.cloned().collect();
     if matches!(result, Ok(ApplyOutcome::Converged)) && !policies.is_empty() {
-        return restore_policies(&mut applier, &files.name, policies).await;
+        return restore_policies(&mut applier, stack, policies).await;
     }
 
     let has_failed = matches!(result, Ok(ApplyOutcome::Failed) | Err(_));
@@ -67,7 +99,7 @@ pub(super) async fn run(
     if let Err(error) = result {
         print_error(&error);
     }
-    rollback::offer_rollback(applier, &files.name, options.rollback_on_failure).await
+    rollback::offer_rollback(applier, stack, options.rollback_on_failure).await
 }
 
 /// Restores the update policies of the Compose files after a successful canary rollout.

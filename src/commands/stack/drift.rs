@@ -3,8 +3,9 @@
 use anyhow::Result;
 use serde_json::{Value, json};
 use skep_action::compose::DriftOverride;
+use skep_action::plan::hide_private_drift;
 use skep_base::text::{clean, format_age, pluralize};
-use skep_cluster::{Drift, ServiceDrift, Timestamp, UnfinishedDeploy};
+use skep_cluster::{Drift, ServiceDrift, Timestamp, UnfinishedDeploy, spec::Disclosure};
 use skep_engine::connect::ClusterTarget;
 use skep_session::compare_with_deploys;
 use skep_state::SpecHistory;
@@ -15,6 +16,7 @@ use super::{
 };
 use crate::{
     shared::{
+        disclosure,
         error::FAILED,
         output::{print, print_notices},
         table::json_text,
@@ -37,8 +39,13 @@ pub(super) async fn run(
     if let (Some(name), []) = (name, stacks.as_slice()) {
         return Err(stack_not_found(name, &store));
     }
-    let (drifts, read_errors) =
+    let (mut drifts, read_errors) =
         compare_with_deploys(&store, stacks.into_iter(), (history, &store.info().id), now);
+    let disclosure =
+        if json { disclosure::for_documents() } else { disclosure::for_stream(&std::io::stdout()) };
+    if disclosure == Disclosure::HarmlessOnly && !yaml {
+        drifts.iter_mut().for_each(hide_private_drift);
+    }
     let text = match (json, drifts.as_slice()) {
         (_, [drift]) if yaml => {
             let DriftOverride { text, manual_edits } = DriftOverride::new(drift, &store, true);

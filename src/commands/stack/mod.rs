@@ -21,7 +21,7 @@ use skep_action::{
     plan::{Change, PlanOutline, Rotation, StackPlan},
     recorder::DeployOptions,
 };
-use skep_cluster::grant::ClusterNo;
+use skep_cluster::{grant::ClusterNo, spec::Disclosure};
 use skep_engine::connect::ClusterSelection;
 use skep_session::{
     StackRequest,
@@ -31,10 +31,11 @@ use skep_session::{
 use skep_state::History;
 use skep_triage::Thresholds;
 
-use super::shared::apply::{ROTATE_HINT, Reader, Reviewer, Sources, print_plan};
+use super::shared::apply::{Reader, Reviewer, Sources, print_plan, printable_outline};
 use crate::{
     cli::{ConfirmArgs, StackCommand, StackFiles},
     shared::{
+        disclosure,
         error::{FAILED, USAGE, WithExitCode},
         output::{print, print_notices},
         read_swarms::single_cluster,
@@ -66,7 +67,11 @@ pub(super) async fn run(
             let sources = Sources::new(&cluster, &history.versions);
             let (outline, plan) = signals.or_exit(plan(files, canary, sources)).await??;
             if *json {
-                print(&json_text(&stack_plan_json(&plan)))?;
+                let document = match disclosure::for_documents() {
+                    Disclosure::AsOnScreen => stack_plan_json(&plan),
+                    Disclosure::HarmlessOnly => stack_plan_json(&plan.for_storage()),
+                };
+                print(&json_text(&document))?;
             } else {
                 print_plan(&outline)?;
             }
@@ -138,13 +143,15 @@ async fn plan(
     canary: Option<Duration>,
     sources: Sources,
 ) -> Result<(PlanOutline, StackPlan)> {
-    let request = Request::Stack(StackOptions { canary, ..request(files).await?.into() });
+    // Only a write can compare a secret.
+    let options = StackOptions { request: request(files).await?, canary, checks_secrets: false };
+    let request = Request::Stack(options);
     let mut reader = Reader::connect(sources).await?;
     let store = &reader.loaded.store;
     let mut operation = Operation::new(ClusterNo(0), request, Attendance::Unattended, store.into());
     reader.serve(&mut operation).await;
 
-    let outline = operation.outline(&reader.loaded.store, ROTATE_HINT);
+    let outline = printable_outline(&operation, &reader.loaded.store);
     match (operation.state(), outline, operation.proposal()) {
         (State::Failed(error), ..) => Err(error.clone().into()),
         (_, Some(outline), Some(Proposal::Stack(plan))) => Ok((outline, (**plan).clone())),

@@ -30,8 +30,10 @@ pub use endpoint::{Endpoint, EndpointError, SshTarget};
 pub use node_endpoint::{NodeAddress, NodeRoute, NodeSettings, RouteError, node_route};
 pub use node_network::Tunnel;
 pub use process::Process;
-pub use protection::Protection;
-pub use selection::{ClusterSelection, ClusterTarget, UnopenedCluster, choose, unopened_clusters};
+pub use selection::{
+    ClusterSelection, ClusterTarget, EnvironmentChoice, UnopenedCluster, choose,
+    configured_clusters, unopened_clusters,
+};
 pub use socket_dir::{create_private_dir, private_dirs};
 pub use ssh::error::{SshError, SshErrorKind};
 pub use ssh::holder::run_ssh_holder;

@@ -1,58 +1,38 @@
-//! Finds the configured cluster whose `read_only` and `production` also cover an endpoint that was
-//! selected in another way, such as with `-H`.
-
-use std::fmt;
+//! Applies the `read_only` and `production` of a configured cluster to a target that was selected in
+//! another way, such as with `-H`.
 
 use super::{ClusterTarget, Endpoint};
 
 const SSH_PORT: u16 = 22;
 
-/// The protections of a configured cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Protection {
-    /// The name of the cluster in the config file.
-    pub cluster: String,
-    pub read_only: bool,
-    pub production: bool,
-}
-
-impl fmt::Display for Protection {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let marks = match (self.read_only, self.production) {
-            (true, true) => "read-only and as production",
-            (true, false) => "read-only",
-            (false, _) => "production",
-        };
-        write!(f, "the config file marks this cluster ({}) as {marks}", self.cluster)
-    }
-}
-
 impl ClusterTarget {
-    /// Records the protections that this target lacks, but that one of the `configured` clusters
-    /// has for the same engine.
-    pub(super) fn find_protection(&mut self, configured: &[Self]) {
-        let shares_engine = |other: &&Self| {
-            self.endpoints.iter().any(|own| other.endpoints.iter().any(|e| is_same_engine(own, e)))
-        };
-        let adds_protection = |other: &&Self| {
-            other.read_only && !self.read_only || other.production && !self.production
-        };
-        let matches =
-            Vec::from_iter(configured.iter().filter(shares_engine).filter(adds_protection));
-
-        self.protection = matches.first().map(|first| Protection {
-            cluster: first.name.clone().unwrap_or_default(),
-            read_only: matches.iter().any(|other| other.read_only),
-            production: matches.iter().any(|other| other.production),
-        });
+    /// Returns true if this cluster has a protection that `other` lacks.
+    pub fn is_stricter_than(&self, other: &Self) -> bool {
+        self.read_only && !other.read_only || self.production && !other.production
     }
 
-    /// Applies the configured cluster's protections. Returns a notice that names that cluster.
-    pub fn adopt_protection(&mut self) -> Option<String> {
-        let protection = self.protection.take()?;
-        self.read_only |= protection.read_only;
-        self.production |= protection.production;
-        Some(format!("Note: {protection}."))
+    /// Takes over the protections of `configured`, which is the same Swarm.
+    pub fn adopt_protection(&mut self, configured: &Self) {
+        if configured.is_stricter_than(self) {
+            self.read_only |= configured.read_only;
+            self.production |= configured.production;
+            self.protected_as.clone_from(&configured.name);
+        }
+    }
+
+    /// Takes over the protections of each of the `configured` clusters that shares an endpoint.
+    pub(super) fn adopt_protections_by_address(&mut self, configured: &[Self]) {
+        for other in configured {
+            if self.shared_endpoint(other).is_some() {
+                self.adopt_protection(other);
+            }
+        }
+    }
+
+    /// Returns an endpoint of this cluster whose address `other` has too.
+    pub fn shared_endpoint(&self, other: &Self) -> Option<&Endpoint> {
+        let is_shared = |own: &&Endpoint| other.endpoints.iter().any(|e| is_same_engine(own, e));
+        self.endpoints.iter().find(is_shared)
     }
 }
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use skep_config::{ClusterConfig, ConfigFile, FailOn};
 
-use super::{Endpoint, EndpointError, NodeSettings, Protection, context::DockerDir, tls::TlsFiles};
+use super::{Endpoint, EndpointError, NodeSettings, context::DockerDir, tls::TlsFiles};
 
 /// A cluster to open, with its manager endpoints and settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,11 +19,11 @@ pub struct ClusterTarget {
     /// Disables all changes to the cluster.
     pub read_only: bool,
     /// The default of `--fail-on`.
-    pub fail_on: FailOn,
+    pub fail_on: Option<FailOn>,
     /// Shows a banner and requires typed confirmation for every plan.
     pub production: bool,
-    /// The protections that a configured cluster with the same endpoint has, and this one lacks.
-    pub protection: Option<Protection>,
+    /// The name of another configured cluster whose protections this one has taken over.
+    pub protected_as: Option<String>,
     /// The color of the cluster's badge.
     pub color: Option<String>,
     /// Node access settings.
@@ -53,6 +53,18 @@ pub struct ClusterSelection {
     pub clusters: Vec<ClusterTarget>,
     /// A one-line message for each skipped endpoint or cluster.
     pub notices: Vec<String>,
+    /// The engine that the environment names, if the clusters come from the config file. Only a
+    /// request can show whether it belongs to one of them.
+    pub environment: Option<EnvironmentChoice>,
+}
+
+/// The engine that `DOCKER_HOST` or `DOCKER_CONTEXT` names.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EnvironmentChoice {
+    /// The variable with its value, such as `DOCKER_CONTEXT=staging`.
+    pub setting: String,
+    /// The engine, or the reason why the value is invalid.
+    pub target: Result<ClusterTarget, String>,
 }
 
 impl ClusterSelection {
@@ -91,15 +103,16 @@ pub fn choose(
 ) -> Result<ClusterSelection, EndpointError> {
     let mut selection = select_clusters(hosts, contexts, config, docker, env)?;
     let configured = configured_clusters(config, docker);
-    for cluster in &mut selection.clusters {
+    let from_environment = selection.environment.iter_mut().flat_map(|choice| &mut choice.target);
+    for cluster in selection.clusters.iter_mut().chain(from_environment) {
         cluster.inherit_node_settings(config);
-        cluster.find_protection(&configured);
+        cluster.adopt_protections_by_address(&configured);
     }
     Ok(selection)
 }
 
 /// Returns each cluster of the config file with all of its valid endpoints.
-fn configured_clusters(config: &ConfigFile, docker: &DockerDir) -> Vec<ClusterTarget> {
+pub fn configured_clusters(config: &ConfigFile, docker: &DockerDir) -> Vec<ClusterTarget> {
     let resolve = |cluster| {
         let mut found = ClusterSelection::default();
         add_configured_cluster(cluster, docker, &mut found);
@@ -157,6 +170,16 @@ fn select_clusters(
         }
     }
     if !selection.clusters.is_empty() || !config.clusters.is_empty() || !config.hosts.is_empty() {
+        if let Some(host) = env("DOCKER_HOST") {
+            let endpoint = Endpoint::parse(&host, tls.as_ref()).map_err(|error| error.to_string());
+            let setting = format!("DOCKER_HOST={host}");
+            selection.environment =
+                Some(EnvironmentChoice { setting, target: endpoint.map(single_target) });
+        } else if let Some(name) = env("DOCKER_CONTEXT") {
+            let setting = format!("DOCKER_CONTEXT={name}");
+            selection.environment =
+                Some(EnvironmentChoice { setting, target: docker_context(&name, docker) });
+        }
         return Ok(selection);
     }
     if let Some(host) = env("DOCKER_HOST") {
@@ -191,7 +214,7 @@ pub fn unopened_clusters(
     let mut add = |name: &str, source, mut target: Result<ClusterTarget, String>| {
         if let Ok(target) = &mut target {
             target.inherit_node_settings(config);
-            target.find_protection(&configured);
+            target.adopt_protections_by_address(&configured);
         }
         // Compare endpoints, because the cluster may be open under another name.
         let is_open = |endpoint: &Endpoint| {
@@ -232,18 +255,23 @@ fn add_named_cluster(
     if let Some(cluster) = config.clusters.iter().find(|c| c.name == name) {
         return add_configured_cluster(cluster, docker, selection);
     }
-    let endpoint = match name {
-        "default" => Ok(Endpoint::default_socket()),
-        name => docker.context(name),
-    };
-    match endpoint {
-        Ok(endpoint) => selection.add(ClusterTarget {
-            name: Some(name.into()),
-            endpoints: vec![endpoint],
-            ..ClusterTarget::default()
-        }),
-        Err(error) => selection.notices.push(error.to_string()),
+    match docker_context(name, docker) {
+        Ok(target) => selection.add(target),
+        Err(reason) => selection.notices.push(reason),
     }
+}
+
+/// Returns the Docker context called `name`, or the reason why it can't be used.
+fn docker_context(name: &str, docker: &DockerDir) -> Result<ClusterTarget, String> {
+    let endpoint = match name {
+        "default" => Endpoint::default_socket(),
+        name => docker.context(name).map_err(|error| error.to_string())?,
+    };
+    Ok(ClusterTarget {
+        name: Some(name.into()),
+        endpoints: vec![endpoint],
+        ..ClusterTarget::default()
+    })
 }
 
 fn add_configured_cluster(
@@ -277,9 +305,9 @@ fn add_configured_cluster(
         endpoints,
         may_span_clusters: false,
         read_only: cluster.read_only,
-        fail_on: FailOn::default(),
+        fail_on: None,
         production: cluster.production,
-        protection: None,
+        protected_as: None,
         color: cluster.colour.clone(),
         nodes: NodeSettings {
             config: cluster.nodes.clone(),
@@ -320,11 +348,14 @@ mod tests {
     }
 
     #[test]
-    fn flags_override_config_and_config_overrides_environment() {
+    fn flags_override_config_and_environment() {
         let config = "hosts = [\"tcp://conf:1\"]";
         let env = [("DOCKER_HOST", "tcp://env:1")];
         assert_eq!(endpoint_strings(&pick(&["tcp://flag:1"], config, &env)), ["tcp://flag:1"]);
-        assert_eq!(endpoint_strings(&pick(&[], config, &env)), ["tcp://conf:1"]);
+        assert_eq!(pick(&["tcp://flag:1"], config, &env).environment, None);
+        let unsettled = pick(&[], config, &env);
+        assert_eq!(endpoint_strings(&unsettled), ["tcp://conf:1"]);
+        assert_eq!(unsettled.environment.unwrap().setting, "DOCKER_HOST=tcp://env:1");
         assert_eq!(endpoint_strings(&pick(&[], "", &env)), ["tcp://env:1"]);
         assert_eq!(endpoint_strings(&pick(&[], "", &[])), ["unix:///var/run/docker.sock"]);
         // Enabling TLS doesn't change the default port (verified against the Docker CLI).

@@ -114,6 +114,8 @@ pub const ALLOWED_TRANSFER_REQUESTS: &[(Method, &str)] = &[
     (Method::POST, "/containers/create"),
     (Method::GET, "/containers/{id}/archive"),
     (Method::PUT, "/containers/{id}/archive"),
+    (Method::POST, "/containers/{id}/attach"),
+    (Method::POST, "/containers/{id}/start"),
     (Method::DELETE, "/containers/{id}"),
     (Method::POST, "/volumes/create"),
     (Method::DELETE, "/volumes/{id}"),

@@ -1,5 +1,5 @@
-//! Checks whether paths exist on the host of an engine, and whether they are on shared storage. The
-//! engine has no API for that.
+//! Checks whether paths exist on the host of an engine, whether they have files, and whether they
+//! are on shared storage. The engine has no API for that.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,7 +10,7 @@ use std::{
 
 use skep_base::text::shell_quote;
 
-use super::host_metrics::{engine_pid, run_remote};
+use super::host_metrics::engine_pid;
 use crate::{Engine, connect::Endpoint};
 
 /// The maximum number of paths that are checked on one host.
@@ -19,7 +19,8 @@ const MAX_PATHS: usize = 64;
 const MAX_PATH_BYTES: usize = 1_024;
 /// Defines `check INDEX PATH`. Unlike `test -e`, `ls` tells a missing path from an unreadable one.
 const DEFINE_CHECK: &str = "echo; check() { case $(LC_ALL=C ls -dL \"$2\" 2>&1 >/dev/null) in \
-    '') echo \"@present $1 $(readlink -f \"$2\")\";; \
+    '') echo \"@present $1 $(readlink -f \"$2\")\"; \
+    [ \"$(find -H \"$2\" ! -type d -print -quit 2>&1)\" ] || echo \"@empty $1\";; \
     *': No such file or directory') echo \"@missing $1\";; esac; }";
 /// Prints the host's mounts, without those that each container adds.
 const LIST_MOUNTS: &str = "; grep -Ev ' - (overlay|nsfs) ' /proc/self/mountinfo; true";
@@ -45,6 +46,8 @@ pub struct HostPaths {
     pub exists: BTreeMap<Arc<str>, bool>,
     /// The paths on a network or cluster file system.
     pub shared: BTreeSet<Arc<str>>,
+    /// The directories that contain nothing but directories.
+    pub empty: BTreeSet<Arc<str>>,
 }
 
 impl Engine {
@@ -57,28 +60,20 @@ impl Engine {
                 && !path.contains(char::is_control)
         };
         let paths: Vec<&Arc<str>> = paths.iter().filter(is_supported).take(MAX_PATHS).collect();
-        let mut found = HostPaths::default();
-        match self.endpoint() {
-            _ if paths.is_empty() => {}
-            Endpoint::Unix(socket) if shares_mounts(socket).await => {
-                let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-                for path in paths {
-                    let exists = tokio::fs::try_exists(&**path).await.ok();
-                    found.exists.extend(exists.map(|exists| (Arc::clone(path), exists)));
-                    if tokio::fs::canonicalize(&**path)
-                        .await
-                        .is_ok_and(|real| is_shared(&real, &mounts))
-                    {
-                        found.shared.insert(Arc::clone(path));
-                    }
-                }
-            }
-            Endpoint::Unix(_) => {}
-            _ => {
-                found = parse(&run_remote(self, &command(&paths)).await.unwrap_or_default(), &paths)
-            }
+        if paths.is_empty() || !self.shell_sees_host_files().await {
+            return HostPaths::default();
         }
-        found
+        let output = self.connector().run_on_host(&command(&paths)).await;
+        parse(&output.unwrap_or_default(), &paths)
+    }
+
+    /// Returns true if skep can run a shell that sees the same files as this engine.
+    pub(super) async fn shell_sees_host_files(&self) -> bool {
+        match self.endpoint() {
+            Endpoint::Unix(socket) => shares_mounts(socket).await,
+            Endpoint::Ssh(_) => true,
+            Endpoint::Tcp { .. } | Endpoint::Tls { .. } => false,
+        }
     }
 }
 
@@ -104,9 +99,13 @@ fn command(paths: &[&Arc<str>]) -> String {
 fn parse(output: &str, paths: &[&Arc<str>]) -> HostPaths {
     let mut found = HostPaths::default();
     for mut fields in output.lines().map(|line| line.splitn(3, ' ')) {
-        let Some(state @ ("@present" | "@missing")) = fields.next() else { continue };
+        let Some(state @ ("@present" | "@missing" | "@empty")) = fields.next() else { continue };
         let index = fields.next().and_then(|index| index.parse::<usize>().ok());
         let Some(path) = index.and_then(|index| paths.get(index)) else { continue };
+        if state == "@empty" {
+            found.empty.insert(Arc::clone(path));
+            continue;
+        }
         found.exists.insert(Arc::clone(path), state == "@present");
         if fields.next().is_some_and(|real| is_shared(Path::new(real), output)) {
             found.shared.insert(Arc::clone(path));
@@ -141,6 +140,22 @@ mod tests {
             4 3 8:2 / /mnt/a\\040b/local rw - xfs /dev/sdb rw";
         let paths = ["/link", "/nested", "/sibling"].map(Arc::<str>::from);
         assert_eq!(parse(output, &paths.each_ref()).shared, BTreeSet::from(["/link".into()]));
+    }
+
+    #[test]
+    fn directory_is_empty_only_if_no_file_is_below_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = |name: &str| Arc::<str>::from(format!("{}/{name}", dir.path().display()));
+        std::fs::create_dir_all(&*path("empty/mount-point")).unwrap();
+        std::fs::create_dir_all(&*path("full/base")).unwrap();
+        std::fs::write(&*path("full/base/rows"), "").unwrap();
+        std::os::unix::fs::symlink("empty", &*path("link")).unwrap();
+
+        let paths = ["empty", "link", "full", "full/base/rows", "missing"].map(path);
+        let paths = paths.each_ref();
+        let output = std::process::Command::new("sh").args(["-c", &command(&paths)]).output();
+        let found = parse(&String::from_utf8(output.unwrap().stdout).unwrap(), &paths);
+        assert_eq!(found.empty, BTreeSet::from([path("empty"), path("link")]));
     }
 
     #[test]

@@ -3,6 +3,7 @@
 
 mod address;
 mod archive;
+mod attributes;
 mod command;
 mod containers;
 mod disk_usage;
@@ -23,7 +24,12 @@ use serde::Deserialize;
 use skep_base::text::truncate_message;
 use skep_cluster::{Node, NodeId, Timestamp, hosts::Machine, volumes::EngineSetup};
 
-pub use self::{archive::ArchiveStream, stats::ContainerCounters, transfer::HELPER_MOUNT};
+pub use self::{
+    archive::ArchiveStream,
+    attributes::{AttributeScan, HelperOutput, is_portable_attribute},
+    stats::ContainerCounters,
+    transfer::HELPER_MOUNT,
+};
 use super::{
     client::Engine, error::Result, gate::Limits, lists::percent_encode, probe::PROBE_TIMEOUT,
     wire::decode_nodes,

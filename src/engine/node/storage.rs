@@ -7,7 +7,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use bollard::{
     Docker,
-    models::{ContainerSummary, ImageSummary},
+    models::{ContainerSummary, ImageSummary, MountPoint},
     query_parameters::{
         ListContainersOptions, ListImagesOptions, ListVolumesOptions, RemoveImageOptions,
         RemoveVolumeOptions,
@@ -15,7 +15,7 @@ use bollard::{
 };
 use skep_cluster::{
     Timestamp,
-    hosts::{ContainerStorage, ImageInUse, NodeContents, StoredImage, StoredVolume},
+    hosts::{ContainerStorage, ImageInUse, MountedVolume, NodeContents, StoredImage, StoredVolume},
 };
 
 use crate::{
@@ -93,10 +93,9 @@ impl Engine {
             let volumes = container.mounts.into_iter().flatten().filter(|mount| {
                 mount.name.as_ref().is_some_and(|name| !name.is_empty()) && mount.rw == Some(true)
             });
-            let volume_paths =
-                volumes.filter_map(|mount| mount.destination.map(Arc::from)).collect();
+            let volumes = volumes.filter_map(mounted_volume).collect();
             let image_id = container.image_id?.into();
-            Some((container.id?.into(), ContainerStorage { image_id, volume_paths }))
+            Some((container.id?.into(), ContainerStorage { image_id, volumes }))
         };
         Ok(NodeContents {
             images: images.iter().map(stored_image).collect(),
@@ -196,6 +195,20 @@ impl Engine {
 /// API versions omit the descriptor.
 fn is_in_containerd_store(image: &ImageSummary) -> bool {
     image.descriptor.is_some() || image.repo_digests.iter().any(|name| name.ends_with(&image.id))
+}
+
+fn mounted_volume(mount: MountPoint) -> Option<MountedVolume> {
+    // The engine names an anonymous volume with 64 hexadecimal digits.
+    let is_anonymous = mount.name.is_some_and(|name| {
+        name.len() == 64 && name.bytes().all(|digit| digit.is_ascii_hexdigit())
+    });
+    let is_local = mount.driver.as_deref() == Some("local");
+    let source = if is_anonymous && is_local { mount.source } else { None };
+    Some(MountedVolume {
+        path: mount.destination?.into(),
+        anonymous_source: source.map(Arc::from),
+        is_empty: false,
+    })
 }
 
 fn stored_image(image: &ImageSummary) -> StoredImage {

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, io, time::Duration};
 use bytes::Bytes;
 use hyper::Method;
 use serde::{Deserialize, de::DeserializeOwned};
-use serde_json::json;
+use serde_json::{Value, json};
 use skep_base::text::truncate_message;
 use skep_cluster::{
     Timestamp,
@@ -28,7 +28,7 @@ const SAVE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 pub const HELPER_MOUNT: &str = "skep-volume";
 /// The label of a helper container. Its value identifies the process that created the container.
 const HELPER_LABEL: &str = "skep.helper";
-/// The image of helper containers. It has no files, because a helper is never started.
+/// The image of helper containers. It has no files.
 const HELPER_IMAGE: &str = "skep-helper:empty";
 /// The maximum number of attempts to import the helper image. Another transfer's cleanup can remove
 /// the image before a container uses it.
@@ -47,6 +47,7 @@ struct WireVolumes {
 struct WireVolume {
     name: String,
     driver: String,
+    mountpoint: Option<String>,
     created_at: Option<String>,
     labels: Option<BTreeMap<String, String>>,
     options: Option<BTreeMap<String, String>>,
@@ -147,6 +148,7 @@ impl Engine {
         let to_copy = |volume: WireVolume| VolumeCopy {
             is_plain: volume.is_plain(),
             storage: (!volume.is_plain()).then(|| volume.storage()),
+            mountpoint: volume.mountpoint,
             labels: volume.labels.unwrap_or_default(),
             created: volume.created_at.as_deref().and_then(Timestamp::parse),
             size: None,
@@ -179,19 +181,21 @@ impl Engine {
     /// # Errors
     /// Fails if the engine rejects a request.
     pub async fn create_helper(&self, volume: &str, owner: &str, writes: bool) -> Result<String> {
-        let mount = json!({
-            "Type": "volume",
-            "Source": volume,
-            "Target": format!("/{HELPER_MOUNT}"),
-            "ReadOnly": !writes,
-            "VolumeOptions": { "NoCopy": true },
-        });
-        let body = json!({
-            "Image": HELPER_IMAGE,
+        let config = json!({
             "Entrypoint": ["/none"],
-            "Labels": { HELPER_LABEL: owner },
-            "HostConfig": { "NetworkMode": "none", "Mounts": [mount] },
+            "HostConfig": { "NetworkMode": "none", "Mounts": [volume_mount(volume, writes)] },
         });
+        self.create_helper_container(config, owner).await
+    }
+
+    /// Creates a container from the helper image with the settings in `body`, and returns its name.
+    pub(super) async fn create_helper_container(
+        &self,
+        mut body: Value,
+        owner: &str,
+    ) -> Result<String> {
+        body["Image"] = HELPER_IMAGE.into();
+        body["Labels"] = json!({ HELPER_LABEL: owner });
         let name = format!("skep-helper-{:016x}", fastrand::u64(..));
         let path = format!("/containers/create?name={name}");
         let create = || self.post(&path, body.to_string().into(), REQUEST_TIMEOUT);
@@ -264,6 +268,17 @@ impl Engine {
         let response = self.gate.send_archive(Method::POST, path, chunks).await?;
         check_progress(&response.read_body().await?)
     }
+}
+
+/// Returns the mount with which a helper container gets `volume`.
+pub(super) fn volume_mount(volume: &str, writes: bool) -> Value {
+    json!({
+        "Type": "volume",
+        "Source": volume,
+        "Target": format!("/{HELPER_MOUNT}"),
+        "ReadOnly": !writes,
+        "VolumeOptions": { "NoCopy": true },
+    })
 }
 
 /// Returns the error in a stream of progress messages. Its status is 200 even after a failure.

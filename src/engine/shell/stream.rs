@@ -39,7 +39,7 @@ pub struct ShellWriter {
 impl ShellStream {
     /// Wraps an upgraded connection to `endpoint`. The output is raw if `tty` is true and
     /// multiplexed into frames otherwise.
-    pub(super) fn new(upgraded: Upgraded, tty: bool, endpoint: String) -> Self {
+    pub(crate) fn new(upgraded: Upgraded, tty: bool, endpoint: String) -> Self {
         let (reader, writer) = tokio::io::split(TokioIo::new(upgraded));
         let frames = (!tty).then(OutputFrames::default);
         Self {

@@ -57,6 +57,7 @@ impl Actor {
 /// Returns the response for an image that no manager could be asked about.
 pub(super) fn unresolved(token: Token, image: String, reason: &str) -> Event {
     let manifest = Some(Err(RegistryError::Failed(reason.to_owned())));
-    let resolved = ResolvedImage { image, manifest, login: Ok(None), renews_login: false };
+    let resolved =
+        ResolvedImage { image, manifest, login: Ok(None), needs_login: false, stores_login: false };
     Event::ImageResolved(token, Box::new(resolved))
 }

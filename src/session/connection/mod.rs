@@ -1,6 +1,7 @@
 //! Manages the connection to a Swarm: manager selection, failover, and loading it once.
 
 pub(crate) mod failover;
+pub(crate) mod identify;
 pub(crate) mod leaderless;
 pub(crate) mod load;
 pub(super) mod log_in;

@@ -164,16 +164,16 @@ impl ChangeDraft {
 
         let registry = registry_of(&resolved.image).to_owned();
         match &resolved.login {
-            Err(reason) if options.renews_login => {
+            Err(reason) if options.stores_login => {
                 return Err(OperationError::LoginUnreadable { registry, reason: reason.clone() });
             }
-            Ok(None) if options.renews_login => {
+            Ok(None) if options.stores_login => {
                 self.notices
                     .push(format!("No login is sent, because you have none for {registry}."));
             }
             _ => {}
         }
-        self.image = Some(ResolvedImage { renews_login: options.renews_login, ..resolved });
+        self.image = Some(ResolvedImage { stores_login: options.stores_login, ..resolved });
         Ok(())
     }
 
@@ -217,6 +217,9 @@ impl ChangeDraft {
             }
         }
 
+        if let Intent::Flags(flags) = &self.request.intent {
+            plan.requested_unmounts = flags.unmounted_targets();
+        }
         self.report_unmatched_removals(&mut plan, situation.store);
         Ok(if self.names_targets() { plan } else { plan.for_members_of_stack() })
     }
@@ -282,6 +285,10 @@ impl ChangeDraft {
                 self.documents.retain(|document| is_written(&document.target));
                 self.keep_only_documents();
             }
+            Adjustment::StoreLogin => match &mut self.image {
+                Some(image) if shown.may_need_login() => image.stores_login = true,
+                _ => return Err(OperationError::NotAdjustable),
+            },
             Adjustment::RotateConfigs => return Err(OperationError::NotAdjustable),
         }
         Ok(())

@@ -143,6 +143,18 @@ impl Operation {
         })
     }
 
+    /// Like [`Self::outline`], for text that is stored or passed on. It shows the value of a variable
+    /// only if that is known to be harmless.
+    pub fn outline_for_storage(&self, store: &Store, rotate_hint: &str) -> Option<PlanOutline> {
+        Some(match self.proposal.as_ref()? {
+            Proposal::Change(plan) => plan.outline_for_storage(store),
+            Proposal::Stack(plan) => {
+                self.stack_request()?.outline(&plan.for_storage(), rotate_hint)
+            }
+            Proposal::Maintenance(plan) => plan.outline(store),
+        })
+    }
+
     /// Returns the request if the operation concerns a whole stack, a secret or a config.
     pub fn stack_request(&self) -> Option<&StackRequest> {
         self.draft.stack().map(|draft| &draft.options.request)

@@ -87,8 +87,8 @@ pub struct RegistryOptions {
     pub resolves_tag: bool,
     /// Fail if a registry error leaves nothing to write.
     pub requires_digest: bool,
-    /// Send the login even if the spec stays the same.
-    pub renews_login: bool,
+    /// Store the login in the service, even if the spec stays the same.
+    pub stores_login: bool,
     /// Query the registry. Otherwise the login is sent without being checked.
     pub queries_registry: bool,
 }
@@ -104,7 +104,8 @@ pub struct StackOptions {
 
 impl From<StackRequest> for StackOptions {
     fn from(request: StackRequest) -> Self {
-        Self { request, canary: None, checks_secrets: false }
+        let checks_secrets = matches!(request, StackRequest::Deploy(..));
+        Self { request, canary: None, checks_secrets }
     }
 }
 
@@ -128,4 +129,6 @@ pub enum Adjustment {
     Fix(Fix),
     /// Gives the changed configs of a deploy new names.
     RotateConfigs,
+    /// Stores the user's registry login in the service, as `--with-registry-auth` does.
+    StoreLogin,
 }

@@ -29,14 +29,24 @@ pub async fn resolve_image(
 ) -> ResolvedImage {
     let resolved = read_login(credentials, image).await;
     let header = resolved.login.iter().flatten().next().map(|login| login.0.as_str());
-    ResolvedImage { manifest: Some(engine.manifest(&resolved.image, header).await), ..resolved }
+
+    // The nodes don't get the user's login, so find out whether they can do without one.
+    let anonymous = async {
+        header?;
+        engine.manifest(&resolved.image, None).await.err()
+    };
+    let (manifest, anonymous_error) =
+        tokio::join!(engine.manifest(&resolved.image, header), anonymous);
+    let needs_login = manifest.is_ok()
+        && matches!(anonymous_error, Some(RegistryError::LoginRequired | RegistryError::NotFound));
+    ResolvedImage { manifest: Some(manifest), needs_login, ..resolved }
 }
 
 /// Looks up the login for the registry of `image`, without querying the registry.
 pub async fn read_login(credentials: &CredentialStore, image: String) -> ResolvedImage {
     let login = credentials.lookup(&image).await.map_err(|error| error.to_string());
     let login = login.map(|login| login.map(|auth| Credentials(auth.header().to_owned())));
-    ResolvedImage { image, manifest: None, login, renews_login: false }
+    ResolvedImage { image, manifest: None, login, needs_login: false, stores_login: false }
 }
 
 fn header(login: &Result<Option<RegistryAuth>, CredentialError>) -> Option<&str> {

@@ -11,6 +11,7 @@
 mod credentials;
 mod deploys;
 mod file;
+mod memory;
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -27,7 +28,10 @@ use skep_cluster::{
 };
 
 pub use self::deploys::DeployProgressFile;
-use self::file::{decode, encode, hash, newest_hash, prune};
+use self::{
+    file::{decode, encode, hash, newest_hash, prune},
+    memory::MemoryFiles,
+};
 use super::{
     ensure_private_dir,
     own_file::{open_private, read_bytes, replace},
@@ -51,12 +55,21 @@ const LOCK_ATTEMPTS: usize = 50;
 #[derive(Clone, Debug, Default)]
 pub struct SpecHistory {
     dir: Option<PathBuf>,
+    /// Takes the place of the disk for new specs, if they must not be stored.
+    memory: Option<MemoryFiles>,
 }
 
 impl SpecHistory {
     /// Creates a history that is stored in `dir`, or a disabled one if `dir` is `None`.
     pub fn new(dir: Option<PathBuf>) -> Self {
-        Self { dir }
+        Self { dir, memory: None }
+    }
+
+    /// Returns a history that reads the stored specs, and keeps new ones only in memory. Drift
+    /// detection needs those to recognize a deploy.
+    #[must_use]
+    pub fn in_memory(self) -> Self {
+        Self { memory: Some(MemoryFiles::default()), ..self }
     }
 
     /// Returns true if the history is enabled.
@@ -73,7 +86,7 @@ impl SpecHistory {
         let Some(file) = self.dir(swarm).and_then(|dir| file(&dir, service)) else {
             return Ok(Vec::new());
         };
-        let bytes = read_bytes(&file, MAX_FILE_SIZE)?;
+        let bytes = self.read(&file)?;
         let versions = decode(&bytes);
         if versions.is_empty() && !bytes.is_empty() {
             let message = format!("{}: contains no readable spec", file.display());
@@ -112,7 +125,8 @@ impl SpecHistory {
             Some(service) => file(&dir, service)?,
             None => dir,
         };
-        path.metadata().and_then(|metadata| metadata.modified()).ok()
+        let in_memory = self.memory.as_ref().and_then(|memory| memory.modified_at(&path));
+        modified_on_disk(&path).max(in_memory)
     }
 
     /// Stores the current specs of services. A spec that is already stored costs only a file read.
@@ -121,20 +135,57 @@ impl SpecHistory {
     /// Fails on an I/O error, or if another skep process holds the lock.
     pub fn add(&self, swarm: &str, seen: &[CurrentSpec], now: Timestamp) -> io::Result<()> {
         let Some(dir) = self.dir(swarm) else { return Ok(()) };
+        if let Some(memory) = &self.memory {
+            return self.add_each(&dir, seen, now, |file, bytes| {
+                memory.write(file, bytes);
+                Ok(())
+            });
+        }
+
         ensure_private_dir(&dir)?;
         let _lock = lock(&dir.join("lock"))?;
-        let mut changed = false;
+        let mut has_changed = false;
+        self.add_each(&dir, seen, now, |file, bytes| {
+            has_changed = true;
+            replace(file, bytes)
+        })?;
+        if has_changed { prune(&dir, MAX_TOTAL_SIZE) } else { Ok(()) }
+    }
+
+    /// Adds each of `seen` to its service's file in `dir`, and passes the changed files to `write`.
+    fn add_each(
+        &self,
+        dir: &Path,
+        seen: &[CurrentSpec],
+        now: Timestamp,
+        mut write: impl FnMut(&Path, Vec<u8>) -> io::Result<()>,
+    ) -> io::Result<()> {
         for entry in seen {
-            let Some(file) = file(&dir, &entry.service) else { continue };
-            changed |= add(&file, &entry.without_temporary_changes(), now)?;
+            let Some(file) = file(dir, &entry.service) else { continue };
+            if let Some(bytes) = add(&self.read(&file)?, &entry.without_temporary_changes(), now)? {
+                write(&file, bytes)?;
+            }
         }
-        if changed { prune(&dir, MAX_TOTAL_SIZE) } else { Ok(()) }
+        Ok(())
+    }
+
+    /// Reads a service's file. Another skep may have written a newer one than that in memory.
+    fn read(&self, file: &Path) -> io::Result<Vec<u8>> {
+        let memory = self.memory.as_ref();
+        match memory.and_then(|memory| memory.read_if_newer(file, modified_on_disk(file))) {
+            Some(bytes) => Ok(bytes),
+            None => read_bytes(file, MAX_FILE_SIZE),
+        }
     }
 
     fn dir(&self, swarm: &str) -> Option<PathBuf> {
         // The ID comes from the engine, so guard against path traversal.
         self.dir.as_ref().filter(|_| is_safe_id(swarm)).map(|dir| dir.join(swarm))
     }
+}
+
+fn modified_on_disk(path: &Path) -> Option<SystemTime> {
+    path.metadata().and_then(|metadata| metadata.modified()).ok()
 }
 
 fn is_safe_id(id: &str) -> bool {
@@ -160,24 +211,22 @@ fn lock(path: &Path) -> io::Result<File> {
     Err(io::Error::new(io::ErrorKind::WouldBlock, message))
 }
 
-/// Adds a spec to a service's file. Returns true if the file changed.
-fn add(file: &Path, seen: &CurrentSpec, now: Timestamp) -> io::Result<bool> {
-    let Ok(spec) = serde_json::from_str::<Value>(&seen.spec) else { return Ok(false) };
+/// Adds a spec to the `bytes` of a service's file. Returns the new content if that has changed.
+fn add(bytes: &[u8], seen: &CurrentSpec, now: Timestamp) -> io::Result<Option<Vec<u8>>> {
+    let Ok(spec) = serde_json::from_str::<Value>(&seen.spec) else { return Ok(None) };
     let hash = hash(&spec);
-    let bytes = read_bytes(file, MAX_FILE_SIZE)?;
     let has_metadata = seen.applied_by.is_some() || seen.deployed.is_some();
-    if !has_metadata && newest_hash(&bytes).as_deref() == Some(hash.as_bytes()) {
-        return Ok(false);
+    if !has_metadata && newest_hash(bytes).as_deref() == Some(hash.as_bytes()) {
+        return Ok(None);
     }
-    let mut versions = decode(&bytes);
+    let mut versions = decode(bytes);
     if !insert(&mut versions, seen, (hash, spec), now) {
-        return Ok(false);
+        return Ok(None);
     }
     while versions.len() > MAX_VERSIONS {
         versions.remove(eviction_index(&versions));
     }
-    replace(file, encode(&versions)?)?;
-    Ok(true)
+    encode(&versions).map(Some)
 }
 
 /// Inserts a spec in version order. Returns true if this added any information.

@@ -12,7 +12,7 @@ use skep_base::{
 };
 use skep_cluster::{
     EnteredState, Entry, EntryCategory, EntryLevel, NodeState, Period, ServiceId, Since, StatePart,
-    Store, Subject, Timestamp, describe_clock_skew,
+    Store, Subject, Timestamp, describe_clock_skew, spec::Disclosure,
 };
 
 use super::why::{Chain, Explanation, Page, Target};
@@ -41,6 +41,8 @@ pub struct Incident<'a> {
     /// A description of the connection state, if the connection is unhealthy.
     pub connection_status: Option<&'a str>,
     pub thresholds: &'a Thresholds,
+    /// The values of variables that the report shows.
+    pub disclosure: Disclosure,
 }
 
 /// The maximum number of timeline rows. The oldest rows are dropped first.
@@ -132,11 +134,11 @@ impl Incident<'_> {
     fn summary(&self, out: &mut String) {
         let store = self.store;
         let info = store.info();
-        let _ = writeln!(out, "# Incident report: {}\n", escape_markdown(self.name));
+        let _ = writeln!(out, "# Incident report: {}\n", self.escape(self.name));
         let _ = writeln!(out, "| | |\n|---|---|");
         let span = format_duration(self.since.age(self.now));
         let mut row = |key: &str, value: String| {
-            let _ = writeln!(out, "| {key} | {} |", escape_markdown(&value));
+            let _ = writeln!(out, "| {key} | {} |", self.escape(&value));
         };
         let written = self.generated_at().format_utc();
         row("generated", format!("{written} by skep {}", env!("CARGO_PKG_VERSION")));
@@ -220,7 +222,7 @@ impl Incident<'_> {
                 out,
                 "- **{}**: {}{since}",
                 problem.severity.as_str(),
-                escape_markdown(&problem.message_with_log_line())
+                self.escape(&problem.message_with_log_line())
             );
         }
     }
@@ -239,7 +241,7 @@ impl Incident<'_> {
                 out,
                 "\n### {}: {}\n",
                 problem.severity.as_str(),
-                escape_markdown(&problem.message)
+                self.escape(&problem.message)
             );
             self.chain(out, problem);
             let cause = problem.cause.map_or(String::new(), |c| format!(", cause `{c}`"));
@@ -261,14 +263,14 @@ impl Incident<'_> {
                 // The message of a broken route has its cause, which leaves the fix to explain.
                 let label =
                     if problem.family() == Family::Wiring { "fix" } else { "probable cause" };
-                add_item(out, &format!("{label}: {}", problem.explanation));
+                self.add_item(out, &format!("{label}: {}", problem.explanation));
             }
             if let Some(before) = &problem.preceding_change {
                 let at = before.at.format_utc();
-                add_item(out, &format!("preceding change at {at}: {}", before.text));
+                self.add_item(out, &format!("preceding change at {at}: {}", before.text));
             }
             for step in super::next_steps::next_steps(self.store, problem) {
-                add_item(out, &format!("next step: {}", step.text()));
+                self.add_item(out, &format!("next step: {}", step.text()));
             }
             self.log_tail(out, problem);
             let mut listed = HashSet::new();
@@ -280,13 +282,14 @@ impl Incident<'_> {
                         1 => String::new(),
                         count => format!(" ({count} times)"),
                     };
-                let _ = writeln!(out, "- evidence: {at}{}{repeats}", inline_code(&evidence.text));
+                let text = inline_code(&self.disclosure.apply(&evidence.text));
+                let _ = writeln!(out, "- evidence: {at}{text}{repeats}");
             }
             for folded in &problem.related {
                 let _ = writeln!(
                     out,
                     "- related: {} (`{}`)",
-                    escape_markdown(&folded.message_with_log_line()),
+                    self.escape(&folded.message_with_log_line()),
                     folded.rule
                 );
             }
@@ -337,10 +340,12 @@ impl Incident<'_> {
             None => Err("they were not read within the limits of a report"),
         };
         match read {
-            Err(reason) => add_item(out, &format!("logs of {name} are unavailable: {reason}")),
-            Ok(lines) if lines.is_empty() => add_item(out, &format!("logs of {name} are empty")),
+            Err(reason) => self.add_item(out, &format!("logs of {name} are unavailable: {reason}")),
+            Ok(lines) if lines.is_empty() => {
+                self.add_item(out, &format!("logs of {name} are empty"))
+            }
             Ok(lines) => {
-                add_item(out, &format!("last log lines of {name}:"));
+                self.add_item(out, &format!("last log lines of {name}:"));
                 for (at, line) in lines {
                     add_quote(out, *at, &truncate_message(line));
                 }
@@ -360,7 +365,7 @@ impl Incident<'_> {
         }
         for (hostname, cause) in causes {
             let at = cause.lost_at.format_utc();
-            add_item(out, &format!("{at} {hostname} went down: {}", cause.verdict.describe()));
+            self.add_item(out, &format!("{at} {hostname} went down: {}", cause.verdict.describe()));
             for (at, quote) in &cause.quotes {
                 add_quote(out, *at, quote);
             }
@@ -372,7 +377,7 @@ impl Incident<'_> {
         let is_action = |e: &&Entry| e.meaning == EntryCategory::Action && e.at >= self.since;
         let actions = Vec::from_iter(self.store.journal().iter().filter(is_action));
         for e in &actions {
-            add_item(out, &format!("{} {}: {}", e.at.format_utc(), e.name, e.description()));
+            self.add_item(out, &format!("{} {}: {}", e.at.format_utc(), e.name, e.description()));
         }
         if actions.is_empty() {
             let _ = writeln!(out, "None.");
@@ -448,19 +453,19 @@ impl Incident<'_> {
                 (n, false) => format!(" ({n} times until {}, latest shown)", format_utc_time(e.at)),
             };
             let at = row.first.format_utc();
-            let kind = escape_markdown(&e.kind);
-            let name = escape_markdown(&e.name);
+            let kind = self.escape(&e.kind);
+            let name = self.escape(&e.name);
             let _ = writeln!(
                 out,
                 "| {at} | {kind} | {name} | {bad}{}{repeats} |",
-                escape_markdown(&e.description())
+                self.escape(&e.description())
             );
         }
     }
 
     fn advice(&self, out: &mut String) {
         let advice = self.problems.iter().filter(|p| p.severity == Severity::Advice);
-        add_section(out, "Advice", &Vec::from_iter(advice.map(|p| p.message_with_log_line())));
+        self.add_section(out, "Advice", &Vec::from_iter(advice.map(|p| p.message_with_log_line())));
     }
 
     fn versions(&self, out: &mut String) {
@@ -477,21 +482,26 @@ impl Incident<'_> {
         if !api.is_empty() {
             rows.push(format!("API {api}"));
         }
-        add_section(out, "Versions", &rows);
+        self.add_section(out, "Versions", &rows);
     }
-}
 
-/// Writes a list under a heading, unless the list is empty.
-fn add_section(out: &mut String, heading: &str, items: &[String]) {
-    if !items.is_empty() {
-        let _ = writeln!(out, "\n## {heading}\n");
+    /// Writes a heading and its list items, unless there are none.
+    fn add_section(&self, out: &mut String, heading: &str, items: &[String]) {
+        if !items.is_empty() {
+            let _ = writeln!(out, "\n## {heading}\n");
+        }
+        items.iter().for_each(|item| self.add_item(out, item));
     }
-    items.iter().for_each(|item| add_item(out, item));
-}
 
-/// Writes untrusted text as a list item.
-fn add_item(out: &mut String, text: &str) {
-    let _ = writeln!(out, "- {}", escape_markdown(text));
+    /// Writes untrusted text as a list item.
+    fn add_item(&self, out: &mut String, text: &str) {
+        let _ = writeln!(out, "- {}", self.escape(text));
+    }
+
+    /// Escapes untrusted text, and removes the values of variables that the report must not show.
+    fn escape(&self, text: &str) -> String {
+        escape_markdown(&self.disclosure.apply(text))
+    }
 }
 
 /// Writes a log line below the last list item.

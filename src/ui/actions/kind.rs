@@ -122,6 +122,7 @@ pub enum ActionKind {
     PinToNode,
     UseStopFirst,
     UseEarlierBuild,
+    StoreLogin,
     OtherVersions,
     FollowSuggestion,
     PruneLocal,

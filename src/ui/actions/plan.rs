@@ -87,6 +87,14 @@ pub(super) fn actions() -> Vec<Action> {
             Nothing,
         ))),
         mutating(overridable(row(
+            ActionKind::StoreLogin,
+            "store-login",
+            &["Ctrl-r"],
+            "store your registry login in the service",
+            &[Plan],
+            Nothing,
+        ))),
+        mutating(overridable(row(
             ActionKind::FollowSuggestion,
             "follow-suggestion",
             &["Ctrl-g"],

@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use skep_cluster::Since;
+use skep_cluster::{Since, spec::Disclosure};
 use skep_session::observer::ConnectionState;
 use skep_triage::{evidence::Scope, explain::incident::Incident, rank};
 
@@ -42,6 +42,7 @@ impl Cluster {
         let mut problems = self.problems().to_vec();
         rank(&mut problems);
         let incident = Incident {
+            disclosure: Disclosure::HarmlessOnly,
             name: &self.settings.name,
             endpoint: &endpoint,
             store: self.model.live(),

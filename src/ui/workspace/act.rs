@@ -365,6 +365,7 @@ impl Workspace<'_> {
             | ActionKind::PinToNode
             | ActionKind::UseStopFirst
             | ActionKind::UseEarlierBuild
+            | ActionKind::StoreLogin
             | ActionKind::OtherVersions
             | ActionKind::FollowSuggestion
             | ActionKind::PruneLocal

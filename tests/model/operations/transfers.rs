@@ -15,7 +15,7 @@ use skep::{
     },
     cluster::{
         Availability, Delta, ListId, ListScope, Mode, NodeId, Store, TaskState,
-        hosts::{ContainerStorage, NodeContents, NodeFacts, StoredVolume},
+        hosts::{ContainerStorage, MountedVolume, NodeContents, NodeFacts, StoredVolume},
         volumes::{
             CopyState, EngineSetup, ImageBuild, Lineage, NodeSurvey, Repin, StaleCopy, Staleness,
             Storage, Stray, VolumeCopy, VolumeUser,
@@ -110,7 +110,8 @@ fn in_use() -> NodeSurvey {
 }
 
 fn store_with(swarm: &Cluster, [first, second]: [NodeSurvey; 2]) -> Store {
-    let storage = ContainerStorage { image_id: "id".into(), volume_paths: vec!["/data".into()] };
+    let volume = MountedVolume { path: "/data".into(), ..MountedVolume::default() };
+    let storage = ContainerStorage { image_id: "id".into(), volumes: vec![volume] };
     let containers = [("c0ffee00c0ffee00".into(), storage)].into();
     let facts = NodeFacts {
         nodes: BTreeMap::from([(node("n1"), NodeContents { containers, ..Default::default() })]),
@@ -612,8 +613,16 @@ fn engine_with_remapped_users_is_refused() {
     let engine = EngineSetup { remaps_users: true, ..Default::default() };
     let store = store_with(&swarm(), [in_use(), NodeSurvey { engine, ..survey(vec![]) }]);
     assert_eq!(plan(&store, move_to_n2()).err(), Some(TransferRefusal::RemapsUsers("n2".into())));
-    let (_, plan) = plan(&store, restore(true)).unwrap();
-    assert!(plan.warnings.contains(&TaskWarning::Transfer(TransferWarning::AclsLost)));
+}
+
+#[test]
+fn attributes_are_listed_as_not_checked_unless_the_node_has_gnu_tar() {
+    for has_gnu_tar in [true, false] {
+        let store = store_with(&swarm(), [NodeSurvey { has_gnu_tar, ..in_use() }, survey(vec![])]);
+        let (_, plan) = plan(&store, restore(true)).unwrap();
+        let gaps = plan.outline(&store).not_checked.unwrap_or_default();
+        assert_eq!(gaps.contains("extended attributes and ACLs on n1"), !has_gnu_tar, "{gaps}");
+    }
 }
 
 #[test]

@@ -20,7 +20,7 @@ use skep::{
     },
     cluster::{
         Availability, Delta, Mode, Mount, NodeId, Store, TaskState,
-        hosts::{ContainerStorage, NodeContents, NodeFacts, Pull, StoredImage},
+        hosts::{ContainerStorage, MountedVolume, NodeContents, NodeFacts, Pull, StoredImage},
         spec::template_fingerprint,
         volumes::{NodeSurvey, VolumeCopy},
     },
@@ -138,10 +138,10 @@ impl Setup {
 
     /// Records a container on `w1`, whose images must be recorded already.
     fn container(mut self, id: &str, image_id: &str, volume_paths: &[&str]) -> Self {
-        let volume_paths = volume_paths.iter().map(|path| Arc::from(*path)).collect();
+        let volume = |path: &&str| MountedVolume { path: (*path).into(), ..Default::default() };
+        let volumes = volume_paths.iter().map(volume).collect();
         let node = self.facts.nodes.get_mut(&NodeId::from("id-of-w1")).unwrap();
-        node.containers
-            .insert(id.into(), ContainerStorage { image_id: image_id.into(), volume_paths });
+        node.containers.insert(id.into(), ContainerStorage { image_id: image_id.into(), volumes });
         self
     }
 

@@ -61,7 +61,13 @@ fn resolve(
     let plan = Plan::new(ClusterNo(0), &[document(current)], change, &store);
     let image = plan.unresolved_image().expect("the plan should set an image").to_owned();
     let login = Ok(login.map(|login| Credentials(login.into())));
-    let resolved = ResolvedImage { image, manifest: Some(manifest), login, renews_login: false };
+    let resolved = ResolvedImage {
+        image,
+        manifest: Some(manifest),
+        login,
+        needs_login: false,
+        stores_login: false,
+    };
     let change = Change::Resolved(Box::new(change.clone()), Box::new(resolved));
     let plan = Plan::new(ClusterNo(0), &[document(current)], &change, &store);
     assert_eq!(plan.unresolved_image(), None);
@@ -227,7 +233,7 @@ fn unpinned_service_is_compared_through_its_containers() {
 
 #[test]
 fn login_is_sent_with_an_unchanged_spec_only_if_it_is_renewed_and_usable() {
-    for (renews_login, manifest, expected) in [
+    for (stores_login, manifest, expected) in [
         (true, None, Some(LOGIN)),
         (true, Some(unreachable()), Some(LOGIN)),
         (true, Some(Err(RegistryError::LoginRejected)), None),
@@ -235,7 +241,13 @@ fn login_is_sent_with_an_unchanged_spec_only_if_it_is_renewed_and_usable() {
     ] {
         let image = "app:1".to_owned();
         let login = Ok(Some(Credentials(LOGIN.into())));
-        let resolved = ResolvedImage { image: image.clone(), manifest, login, renews_login };
+        let resolved = ResolvedImage {
+            image: image.clone(),
+            manifest,
+            login,
+            needs_login: false,
+            stores_login,
+        };
         let change = Change::Resolved(Box::new(Change::Image(image)), Box::new(resolved));
         let plan = Plan::new(ClusterNo(0), &[document("app:1")], &change, &swarm().store());
         assert_eq!(plan.steps.first().and_then(|step| step.credentials()), expected);

@@ -281,7 +281,7 @@ fn config_keeps_general_settings() {
     assert_eq!(config.wall.turn, Duration::from_secs(20));
     assert!(config.wall.bell);
     assert_eq!(config.wall.on_critical, ["/usr/local/bin/page-me", "--from", "skep"]);
-    assert!(!config.history.specs);
+    assert_eq!(config.history.specs, Some(false));
     assert_eq!(config.rollout.watch.as_secs(), 7 * 60);
 
     let themes = Themes::embedded(TerminalColors { depth: ColorDepth::True, dark: None });

@@ -2,15 +2,16 @@
 
 use skep_cluster::Store;
 
-use super::{Plan, Step};
+use super::{Change, Plan, Step};
 use crate::{
     plan::{
         effects::Uptime,
+        object::document::runs_no_tasks,
         review::{
             OutlineLine, PlanOutline, ServiceRow, Suggestion, Verdict,
             outline::{object_names, sort_rows},
         },
-        risk::notices,
+        risk::{Loss, Warning, notices},
     },
     spec::StackObject,
 };
@@ -22,6 +23,7 @@ impl Plan {
         let mut outline = PlanOutline {
             verdict: Verdict::new(&services, risks(), store),
             warnings: notices(self.warnings.iter().cloned()),
+            losses: self.losses(),
             suggestion: Suggestion::find(risks()),
             not_checked: self.query.describe_gaps(store),
             commands: self.steps.iter().map(|step| step.command.clone()).collect(),
@@ -71,6 +73,30 @@ impl Plan {
             }
         }
         outline
+    }
+
+    /// Like [`Self::outline`], with only the values of variables that are known to be harmless.
+    pub fn outline_for_storage(&self, store: &Store) -> PlanOutline {
+        let mut plan = self.clone();
+        plan.steps.iter_mut().for_each(Step::hide_private_values);
+        plan.outline(store)
+    }
+
+    fn losses(&self) -> Vec<Loss> {
+        let side_effects = self.warnings.iter().filter(|warning| !self.is_requested(warning));
+        side_effects.filter_map(|warning| warning.risk.loss()).collect()
+    }
+
+    /// Returns true if `warning` only describes what the user has asked for.
+    fn is_requested(&self, warning: &Warning) -> bool {
+        let mut services = self.steps.iter().filter(|step| step.is_for_service());
+        let Some(step) = services.find(|step| Some(&step.name) == warning.risk.service()) else {
+            return false;
+        };
+
+        runs_no_tasks(&step.after)
+            || matches!(step.change, Change::StartUnpinned)
+            || warning.risk.follows_from_unmounting(&self.requested_unmounts)
     }
 
     /// Returns a row for each service that the plan writes, evicts or restarts, worst first.

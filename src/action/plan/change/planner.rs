@@ -13,7 +13,7 @@ use skep_cluster::{
     hosts::NodeQuery,
 };
 
-use super::{Change, Step, outdated::TaskImpact};
+use super::{Change, ResolvedImage, Step, outdated::TaskImpact};
 use crate::{
     plan::{
         effects::{Uptime, WiringChange, volumes::split_risks},
@@ -24,7 +24,7 @@ use crate::{
         review::{ApprovalError, Approved, ConfirmMode, Confirmation, churn::Churn},
         risk::{Risk, Severity, Warning, WarningKey},
     },
-    spec::{Adjustment, StackObject, VolumeChange, diff},
+    spec::{Adjustment, PrivateValues, StackObject, VolumeChange, diff, image::image_of},
 };
 
 /// A change to one or more objects, awaiting confirmation.
@@ -56,6 +56,8 @@ pub struct Plan {
     pub query: NodeQuery,
     /// The objects that the change does not apply to.
     pub skipped: Vec<Skipped>,
+    /// The targets of the mounts that the user has named for removal.
+    pub requested_unmounts: Vec<String>,
     pub confirm: ConfirmMode,
 }
 
@@ -103,6 +105,7 @@ impl Plan {
             warnings: Vec::new(),
             query: NodeQuery::default(),
             skipped: Vec::new(),
+            requested_unmounts: Vec::new(),
             confirm: ConfirmMode::Yes,
         };
         // Simulate node changes in a copy of the store, so that each node's prediction accounts for
@@ -169,6 +172,7 @@ impl Plan {
                 evictions: prediction.leaving,
                 is_migration: false,
                 needed_by: Vec::new(),
+                private_values: PrivateValues::default(),
             });
             if let Some((change, simulated)) = &mut simulated {
                 change.simulate(std::slice::from_ref(document), simulated);
@@ -189,8 +193,8 @@ impl Plan {
         for risk in wiring.risks(store, &mut plan.query).into_iter().chain(splits) {
             plan.warn(risk);
         }
-        if let Some(resolved) = change.resolved_image().filter(|_| !plan.is_empty()) {
-            plan.warnings.splice(0..0, resolved.risks().into_iter().map(Warning::from));
+        if let Some(resolved) = change.resolved_image() {
+            plan.warn_about_registry(resolved, store);
         }
         if let Some(lists) = store.unavailable().essential_names() {
             plan.warnings.insert(0, Risk::IncompleteData { lists }.into());
@@ -230,6 +234,26 @@ impl Plan {
         }
         self.warnings.push(risk.into());
         self.warnings.shared_sort_by_key(|warning| Reverse(warning.severity()));
+    }
+
+    /// Adds the risks that follow from the registry's response for the plan's image.
+    fn warn_about_registry(&mut self, resolved: &ResolvedImage, store: &Store) {
+        let Some(step) = self.steps.first() else { return };
+        let image = image_of(&step.after).unwrap_or_default();
+        let has_image = |node| store.node_facts().has_image(node, image) == Some(true);
+        let is_on_all_nodes =
+            !self.query.nodes.is_empty() && self.query.nodes.iter().all(has_image);
+
+        let risks = resolved.risks(&step.before, is_on_all_nodes);
+        if risks.iter().any(|risk| risk.severity() == Severity::Danger) {
+            self.confirm = ConfirmMode::Type(self.confirm_name());
+        }
+        self.warnings.splice(0..0, risks.into_iter().map(Warning::from));
+    }
+
+    /// Returns true if the nodes may need the user's login, which the plan doesn't store.
+    pub fn may_need_login(&self) -> bool {
+        self.warnings.iter().any(|warning| matches!(warning.risk, Risk::LoginNotStored { .. }))
     }
 
     /// Returns the phrase that precedes an object's name in a title, such as `update image of`.

@@ -1,4 +1,4 @@
-//! Applies a registry's response to a spec, as `docker service update --with-registry-auth` does.
+//! Applies a registry's response to a spec, as `docker service update` does.
 
 use serde_json::{Map, Value};
 use skep_cluster::{Manifest, Platform, RegistryError};
@@ -6,9 +6,9 @@ use skep_cluster::{Manifest, Platform, RegistryError};
 use crate::{
     plan::{
         object::{Credentials, Refusal, document::set_field},
-        risk::Risk,
+        risk::{OwnLogin, Risk},
     },
-    spec::image::{drops_only_digest, image_of, registry_name, with_digest},
+    spec::image::{drops_only_digest, image_of, is_same_repository, registry_name, with_digest},
 };
 
 const IMAGE_PATH: [&str; 3] = ["TaskTemplate", "ContainerSpec", "Image"];
@@ -25,8 +25,10 @@ pub struct ResolvedImage {
     pub manifest: Option<Result<Manifest, RegistryError>>,
     /// The user's login for the registry, or the reason why it can't be read.
     pub login: Result<Option<Credentials>, String>,
-    /// True to send the login even if the spec stays the same.
-    pub renews_login: bool,
+    /// True if the registry serves the image with that login, but not without one.
+    pub needs_login: bool,
+    /// True if the user has asked to store the login in the service.
+    pub stores_login: bool,
 }
 
 impl ResolvedImage {
@@ -42,7 +44,7 @@ impl ResolvedImage {
             result => result?,
         };
         self.pin(before, &mut after)?;
-        if after != *before || self.renews_login && self.usable_login().is_some() {
+        if after != *before || self.login_to_store().is_some() {
             return Ok(after);
         }
         let image = &self.image;
@@ -87,9 +89,11 @@ impl ResolvedImage {
 
     /// Returns the login to store in the service. A login that the registry rejected must not
     /// replace one that may work.
-    fn usable_login(&self) -> Option<&Credentials> {
-        let login = self.login.as_ref().ok()?.as_ref();
-        login.filter(|_| self.manifest != Some(Err(RegistryError::LoginRejected)))
+    fn login_to_store(&self) -> Option<&Credentials> {
+        if !self.stores_login || self.manifest == Some(Err(RegistryError::LoginRejected)) {
+            return None;
+        }
+        self.login.as_ref().ok()?.as_ref()
     }
 
     /// Returns the credentials to send to a service with the spec `before`, or `None` if it keeps
@@ -98,7 +102,7 @@ impl ResolvedImage {
         // Nodes would otherwise offer the old registry's credentials to the new one.
         let changes_registry =
             image_of(before).is_some_and(|old| registry_name(old) != registry_name(&self.image));
-        let login = self.usable_login().map(|login| login.0.as_str());
+        let login = self.login_to_store().map(|login| login.0.as_str());
         login.or(changes_registry.then_some(NO_CREDENTIALS))
     }
 
@@ -122,10 +126,15 @@ impl ResolvedImage {
             ["docker service update", "docker service create"].iter().find_map(|verb| {
                 Some(format!("{verb} --with-registry-auth{}", command.strip_prefix(verb)?))
             });
-        with_auth.filter(|_| self.credentials(before).is_some()).unwrap_or(command)
+        match with_auth {
+            Some(with_auth) if self.login_to_store().is_some() => with_auth,
+            _ => command,
+        }
     }
 
-    pub(in crate::plan) fn risks(&self) -> Vec<Risk> {
+    /// Returns the risks for a service with the spec `before`. `is_on_all_nodes` is true if every
+    /// node that may get a task is known to have the image.
+    pub(in crate::plan) fn risks(&self, before: &Value, is_on_all_nodes: bool) -> Vec<Risk> {
         let registry = || registry_name(&self.image).to_owned();
         let mut risks = Vec::new();
         if let Some(Err(error)) = &self.manifest {
@@ -136,10 +145,25 @@ impl ResolvedImage {
         if let Err(reason) = &self.login {
             risks.push(Risk::LoginUnreadable { registry: registry(), reason: reason.clone() });
         }
-        if self.usable_login().is_some() {
+        if self.login_to_store().is_some() {
             risks.push(Risk::LoginStored { registry: registry() });
+        } else if self.needs_login && !is_on_all_nodes {
+            let own_login = self.own_login(before);
+            risks.push(Risk::LoginNotStored { image: self.image.clone(), own_login });
         }
         risks
+    }
+
+    /// Judges whether a service with the spec `before` can pull this image with its own login.
+    fn own_login(&self, before: &Value) -> OwnLogin {
+        let Some(current) = image_of(before) else { return OwnLogin::Missing };
+        if is_same_repository(current, &self.image) {
+            OwnLogin::Likely
+        } else if registry_name(current) == registry_name(&self.image) {
+            OwnLogin::Possible
+        } else {
+            OwnLogin::Missing
+        }
     }
 }
 

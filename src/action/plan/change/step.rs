@@ -6,7 +6,7 @@ use skep_cluster::{Store, scheduling::EvictionImpact, spec::same_spec};
 use super::Change;
 use crate::{
     plan::object::{Document, Target},
-    spec::{DiffLine, diff},
+    spec::{DiffLine, PrivateValues, diff},
 };
 
 /// The planned change to a single object.
@@ -36,13 +36,31 @@ pub struct Step {
     pub is_migration: bool,
     /// The names of the migrations that depend on this service.
     pub needed_by: Vec<String>,
+    /// The values that a deploy has substituted into `after`.
+    pub private_values: PrivateValues,
 }
 
 impl Step {
     /// Returns the diff for the audit file. A deploy records none for the objects that it creates
     /// or removes.
     pub(crate) fn audit_diff(&self) -> Vec<String> {
-        if self.diff.is_empty() { Vec::new() } else { diff::audit_lines(&self.before, &self.after) }
+        if self.diff.is_empty() {
+            return Vec::new();
+        }
+        let (before, after) = self.private_values.hide_in_specs(&self.before, &self.after);
+        diff::audit_lines(&before, &after)
+    }
+
+    /// Returns the `docker` command with only the values that are known to be harmless.
+    pub fn stored_command(&self) -> String {
+        self.private_values.hide_in_command(&self.command, &self.before, &self.after)
+    }
+
+    /// Removes the values that are not known to be harmless. The step can then only be shown.
+    pub(super) fn hide_private_values(&mut self) {
+        self.command = self.stored_command();
+        (self.before, self.after) = self.private_values.hide_in_specs(&self.before, &self.after);
+        self.diff = diff::specs(&self.before, &self.after);
     }
 
     /// Returns a step that is never sent. It lets a plan wait for a service that needs no write.
@@ -61,6 +79,7 @@ impl Step {
             evictions: Vec::new(),
             is_migration: false,
             needed_by: Vec::new(),
+            private_values: PrivateValues::default(),
         }
     }
 

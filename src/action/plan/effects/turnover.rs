@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use skep_cluster::{
     Node, NodeId, Service, Store, Task,
-    hosts::{ImageNeed, NodeQuery, Pull},
+    hosts::{ContainerStorage, ImageNeed, NodeQuery, Pull},
     scheduling::{may_run, supports_platform},
 };
 
@@ -58,17 +58,10 @@ impl<'a> Turnover<'a> {
             .extend(nodes.min_by_key(|id| id.as_str() != &*store.info().manager_id).cloned());
         let mut paths = BTreeSet::new();
         for task in &self.stopping {
-            let mounts = || task.spec.mounts.iter();
-            let in_spec =
-                mounts().filter(|mount| mount.is_anonymous_volume() && mount.holds_data());
-            paths.extend(in_spec.map(|mount| &*mount.target));
-            let is_in_spec = |path: &str| {
-                mounts()
-                    .any(|mount| mount.target.trim_end_matches('/') == path.trim_end_matches('/'))
-            };
+            query.stopping.extend(task.container.clone());
             let container = store.node_facts().container_of(task);
-            let mounted = container.into_iter().flat_map(|container| &container.volume_paths);
-            paths.extend(mounted.map(|path| &**path).filter(|path| !is_in_spec(path)));
+            let is_empty = |path: &str| container.is_some_and(|c| c.is_volume_empty(path));
+            paths.extend(anonymous_volume_paths(task, container).filter(|path| !is_empty(path)));
         }
         (!paths.is_empty()).then(|| Risk::AnonymousVolumeLost {
             service: self.service.name.to_string(),
@@ -145,6 +138,22 @@ impl<'a> Turnover<'a> {
         };
         store.nodes().filter(is_candidate).collect()
     }
+}
+
+/// Returns the paths of the anonymous volumes of `task`, from its spec and from its image.
+fn anonymous_volume_paths<'t>(
+    task: &'t Task,
+    container: Option<&'t ContainerStorage>,
+) -> impl Iterator<Item = &'t str> {
+    let mounts = || task.spec.mounts.iter();
+    let in_spec = mounts().filter(|mount| mount.is_anonymous_volume() && mount.holds_data());
+
+    let is_in_spec = move |path: &str| {
+        mounts().any(|mount| mount.target.trim_end_matches('/') == path.trim_end_matches('/'))
+    };
+    let mounted = container.into_iter().flat_map(|container| &container.volumes);
+    let in_image = mounted.map(|volume| &*volume.path).filter(move |path| !is_in_spec(path));
+    in_spec.map(|mount| &*mount.target).chain(in_image)
 }
 
 /// Returns the risks of replacing the tasks of `service` on `node` with tasks on other nodes.

@@ -55,11 +55,11 @@ pub(super) fn eviction_risks(
         pin: None,
         other_copies: Vec::new(),
     });
-    let bind = service
-        .mounts
-        .iter()
-        .any(|mount| may_stay_behind(mount, service, store))
-        .then(|| Risk::BindMountsStay { services: vec![name()] });
+    let has_bind = service.mounts.iter().any(|mount| may_stay_behind(mount, service, store));
+    let bind = has_bind.then(|| match empty_bind_mount(service, store) {
+        Some((path, nodes)) => Risk::BindMountEmpty { service: name(), path, nodes, pin: None },
+        None => Risk::BindMountsStay { services: vec![name()] },
+    });
     volume.into_iter().chain(bind).collect()
 }
 
@@ -104,7 +104,7 @@ pub(super) fn volume_risk(
         let has_run_elsewhere = |node: &&Node| {
             started_tasks(service, store).any(|task| task.node.as_ref() != Some(&node.id))
         };
-        is_stopped_spec(&update.document.spec) && candidates.len() > 1
+        is_idle_after_running(update, service) && candidates.len() > 1
             || candidates.iter().any(has_run_elsewhere)
     } else {
         is_per_task || candidates.iter().any(|node| !homes.contains(&node.id))
@@ -150,6 +150,12 @@ fn is_refilling_nodes(service: &Service, updated: &Service, nodes: usize, store:
     is_degraded && replicas >= nodes as u64 && service.constraints == updated.constraints
 }
 
+/// Returns true if the service has been stopped or scaled to 0 before `update`.
+fn is_idle_after_running(update: SpecUpdate<'_>, service: &Service) -> bool {
+    let has_run = is_stopped_spec(&update.document.spec) || service.previous_replicas() > Some(0);
+    has_run && update.replicas().0 == Some(0)
+}
+
 /// Returns a volume that a service had before it was stopped, and that none of `nodes` has now.
 fn missing_volume<'s>(
     update: SpecUpdate<'_>,
@@ -157,8 +163,7 @@ fn missing_volume<'s>(
     nodes: &[&Node],
     store: &Store,
 ) -> Option<&'s Mount> {
-    let has_run = is_stopped_spec(&update.document.spec) || service.previous_replicas() > Some(0);
-    if update.replicas().0 != Some(0) || !has_run || nodes.is_empty() {
+    if !is_idle_after_running(update, service) || nodes.is_empty() {
         return None;
     }
     movable_volumes(service).filter(|volume| !volume.source.contains("{{")).find(|volume| {
@@ -195,10 +200,51 @@ pub(in crate::plan) fn bind_mount_risk(service: &Service, store: &Store) -> Opti
     let homes = nodes_with_data(service, store);
     let is_candidate =
         |node: &&Node| may_run(service, node) && supports_platform(&service.platforms, node);
-    let others = store.nodes().filter(is_candidate).filter(|node| !homes.contains(&node.id));
+    let (candidate_homes, others): (Vec<&Node>, Vec<&Node>) =
+        store.nodes().filter(is_candidate).partition(|node| homes.contains(&node.id));
     // If the node with the files is unknown, a single candidate is assumed to be that node.
-    (others.count() > usize::from(homes.is_empty()))
-        .then(|| Risk::BindMountsStay { services: vec![service.name.to_string()] })
+    if others.len() <= usize::from(homes.is_empty()) {
+        return None;
+    }
+
+    let name = service.name.to_string();
+    let Some((path, nodes)) = empty_bind_mount(service, store) else {
+        return Some(Risk::BindMountsStay { services: vec![name] });
+    };
+    let pin = match candidate_homes.as_slice() {
+        [home] if !service.has_several_replicas() => Some(pin_constraint(home, store)),
+        _ => None,
+    };
+    Some(Risk::BindMountEmpty { service: name, path, nodes, pin })
+}
+
+/// Returns a host path in which `service` has files of its own, and the nodes on which a new task
+/// would find that directory empty. A node without the directory can't start the task at all.
+fn empty_bind_mount(service: &Service, store: &Store) -> Option<(String, Vec<String>)> {
+    if service.mode.is_global() {
+        return None;
+    }
+    let facts = &store.node_facts().nodes;
+    let homes = nodes_with_data(service, store);
+
+    for path in service.exclusive_mounts().filter_map(Mount::host_path) {
+        let mut home_contents = homes.iter().filter_map(|home| facts.get(home));
+        if !home_contents.any(|contents| contents.has_files_in(path)) {
+            continue;
+        }
+
+        let is_empty_there = |node: &&Node| {
+            may_run(service, node)
+                && facts.get(&node.id).is_some_and(|contents| contents.empty_paths.contains(path))
+        };
+        let empty = store.nodes().filter(is_empty_there);
+        let mut nodes = Vec::from_iter(empty.map(|node| store.node_label(&node.id)));
+        nodes.sort_unstable();
+        if !nodes.is_empty() {
+            return Some((path.to_owned(), nodes));
+        }
+    }
+    None
 }
 
 /// Warns about each service that gets to share a local volume with a service that may run on

@@ -15,13 +15,14 @@ use super::{
 use crate::plan::{
     effects::Uptime,
     review::{OutlineLine, PlanOutline, ServiceRow, Suggestion, Verdict, outline::sort_rows},
-    risk::{Severity, Warning, notices},
+    risk::{Risk, Severity, Warning, notices},
 };
 
 impl MaintenancePlan {
     pub fn outline(&self, store: &Store) -> PlanOutline {
         let mut outline = PlanOutline {
             warnings: self.warnings(store),
+            losses: self.risks.iter().filter_map(Risk::loss).collect(),
             not_checked: self.query.describe_gaps(store),
             services: self.service_rows(store),
             suggestion: Suggestion::find(&self.risks),

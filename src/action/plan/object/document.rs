@@ -274,3 +274,8 @@ pub fn id_of(object: &Value) -> &str {
 pub fn name_of(object: &Value) -> &str {
     object["Spec"]["Name"].as_str().or_else(|| object["Name"].as_str()).unwrap_or_default()
 }
+
+/// Returns true if the service with `spec` is removed, stopped or scaled to 0.
+pub(in crate::plan) fn runs_no_tasks(spec: &Value) -> bool {
+    spec.is_null() || replicas(spec) == Some(0) || skep_cluster::spec::is_stopped_spec(spec)
+}

@@ -1,6 +1,6 @@
 //! Classifies risks by what users would notice, which decides a plan's verdict.
 
-use super::{Impact, Risk, Severity};
+use super::{Impact, OwnLogin, Risk, Severity};
 
 /// The kind of harm that a risk stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +27,7 @@ impl Risk {
             }
 
             Self::VolumeMayMove { .. }
+            | Self::BindMountEmpty { .. }
             | Self::EarlierCopyUsed { .. }
             | Self::VolumeGone { .. }
             | Self::VolumeUnmounted { .. }
@@ -41,6 +42,7 @@ impl Risk {
             Self::ImageUnavailable { .. }
             | Self::ImageForOtherPlatform { .. }
             | Self::ImageFailedBefore { .. }
+            | Self::LoginNotStored { own_login: OwnLogin::Missing, .. }
             | Self::BindSourceMissing { .. }
             | Self::FaultInSpec { .. }
             | Self::MemoryLimitTooLow { .. }
@@ -115,6 +117,7 @@ impl Risk {
             | Self::ImageUnresolved { .. }
             | Self::LoginUnreadable { .. }
             | Self::LoginStored { .. }
+            | Self::LoginNotStored { .. }
             | Self::ImageNotRunning { .. }
             | Self::RollbackChangesScale { .. }
             | Self::DeployRecreatesService { .. }

@@ -5,7 +5,7 @@ use std::fmt;
 use skep_base::text::{format_bytes, format_duration_exact, name_list, pluralize};
 use skep_cluster::{RegistryError, UpdateState};
 
-use super::{Impact, OnFailure, OverlapCause, Risk, SHORT_DIGEST_LEN, Starts, Warning};
+use super::{Impact, OnFailure, OverlapCause, OwnLogin, Risk, SHORT_DIGEST_LEN, Starts, Warning};
 use crate::plan::object::command::quote_arg;
 
 impl fmt::Display for Warning {
@@ -95,17 +95,25 @@ impl Risk {
                     None if other_copies.is_empty() => {
                         " To take the data along, use 'skep service move'.".to_owned()
                     }
-                    None => {
-                        format!(" Its data may be on {}, where it ran before.", list(other_copies))
-                    }
+                    None => format!(
+                        " Its data may be on {}, where it ran before. Pin it to the node with the \
+                         data.",
+                        list(other_copies)
+                    ),
                 };
                 format!(
                     "{service} uses the local volume {volume} and starts empty if it moves.{hint}"
                 )
             }
+            Self::BindMountEmpty { service, path, nodes, pin } => format!(
+                "{service} starts without its files if it moves, because {path} is empty on {}. {}",
+                list(nodes),
+                pin.as_ref()
+                    .map_or("Copy the files first.".into(), |pin| format!("Pin it with {pin}."))
+            ),
             Self::EarlierCopyUsed { service, volume, node } => format!(
                 "{service} returns to its earlier data in {volume} on {node}. Writes made since \
-                 then stay on the node that it leaves."
+                 then stay behind. To take them along, use 'skep service move'."
             ),
             Self::VolumeGone { service, volume } => format!(
                 "{service} starts empty, because its volume {volume} is gone. Restore a backup \
@@ -113,12 +121,14 @@ impl Risk {
             ),
             Self::VolumeUnmounted { service, volume, path } => format!(
                 "{service} no longer finds its data in {path}. The data stays in the volume \
-                 {volume}."
+                 {volume}. To use it, keep that mount."
             ),
             Self::VolumeExistsElsewhere { service, volume, nodes, pin } => format!(
-                "{service} may start empty, because the local volume {volume} exists only on {}.{}",
+                "{service} may start empty, because the local volume {volume} exists only on {}. {}",
                 list(nodes),
-                pin.as_ref().map(|pin| format!(" Pin it with {pin}.")).unwrap_or_default()
+                pin.as_ref().map_or("Pin it to the node with its data.".into(), |pin| format!(
+                    "Pin it with {pin}."
+                ))
             ),
             Self::VolumeSplit { service, volume, others, pin } => format!(
                 "{service} and {} get separate copies of the local volume {volume} on different \
@@ -325,6 +335,14 @@ impl Risk {
             Self::LoginStored { registry } => {
                 format!("The service stores your login for {registry}, so that nodes can pull.")
             }
+            Self::LoginNotStored { image, own_login: OwnLogin::Missing } => format!(
+                "The nodes can't pull {image}, because it needs a login and the service has none. \
+                 Store yours with --with-registry-auth."
+            ),
+            Self::LoginNotStored { image, .. } => format!(
+                "The nodes can't pull {image} unless the service has a login for it. To store \
+                 yours, use --with-registry-auth."
+            ),
             Self::ImageNotRunning { image } => {
                 format!("No task runs {image}. New tasks fail if nodes can't pull it.")
             }

@@ -5,6 +5,7 @@
 
 mod causes;
 mod consequence;
+mod loss;
 pub(super) mod message;
 mod notices;
 mod severity;
@@ -26,6 +27,7 @@ pub(super) use self::notices::notices;
 pub use self::{
     causes::{NewFault, OverlapCause, Starts},
     consequence::Consequence,
+    loss::{Loss, Waiver},
     shortage::Shortage,
 };
 use crate::spec::{Adjustment, VolumeChange};
@@ -89,6 +91,17 @@ pub enum Impact {
 pub enum OnFailure {
     Pause,
     RollBack,
+}
+
+/// Whether a service has a login of its own for a new image. The engine never reveals that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OwnLogin {
+    /// The service is new, or its current image is from another registry.
+    Missing,
+    /// The current image is from another repository of the same registry.
+    Possible,
+    /// The current image is from the same repository.
+    Likely,
 }
 
 /// A consequence of a change that the operator should know before applying it.
@@ -283,6 +296,13 @@ pub enum Risk {
     BindMountsStay {
         services: Vec<String>,
     },
+    /// A replacement task may start on `nodes`, where the bind-mounted directory `path` is empty.
+    BindMountEmpty {
+        service: String,
+        path: String,
+        nodes: Vec<String>,
+        pin: Option<String>,
+    },
     /// Running tasks keep their old ports. The orchestrator does not replace a task that differs
     /// from the spec only in its placement, even if the ports changed too.
     PortsNotApplied {
@@ -379,6 +399,11 @@ pub enum Risk {
     /// The user's registry credentials are sent with the write.
     LoginStored {
         registry: String,
+    },
+    /// The registry serves `image` only with a login, and the write stores none.
+    LoginNotStored {
+        image: String,
+        own_login: OwnLogin,
     },
     ImageNotRunning {
         image: String,
@@ -527,6 +552,7 @@ impl Risk {
             | Self::MovableWithData { service }
             | Self::FaultInSpec { service, .. }
             | Self::BindSourceMissing { service, .. }
+            | Self::BindMountEmpty { service, .. }
             | Self::ImageForOtherPlatform { service, .. }
             | Self::MemoryLimitTooLow { service, .. }
             | Self::PinRemoved { service, .. }
@@ -586,6 +612,7 @@ impl Risk {
             | Self::ImageUnresolved { .. }
             | Self::LoginUnreadable { .. }
             | Self::LoginStored { .. }
+            | Self::LoginNotStored { .. }
             | Self::ImageNotRunning { .. }
             | Self::ImageFailedBefore { .. }
             | Self::RollbackKeepsFailingImage { .. }

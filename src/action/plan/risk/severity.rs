@@ -1,6 +1,6 @@
 //! Decides how much attention each risk needs.
 
-use super::{Impact, OverlapCause, Risk, Severity, Starts};
+use super::{Impact, OverlapCause, OwnLogin, Risk, Severity, Starts};
 
 impl Risk {
     #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
@@ -23,6 +23,7 @@ impl Risk {
             | Self::SecondServer { .. }
             | Self::DownUntilStarted
             | Self::VolumeMayMove { .. }
+            | Self::BindMountEmpty { .. }
             | Self::EarlierCopyUsed { .. }
             | Self::VolumeGone { .. }
             | Self::UpdateCausesOutage
@@ -100,6 +101,12 @@ impl Risk {
             | Self::MovableWithData { .. }
             | Self::VolumesRemain { .. }
             | Self::ConnectionMoves { .. } => Severity::Note,
+
+            Self::LoginNotStored { own_login, .. } => match own_login {
+                OwnLogin::Missing => Severity::Danger,
+                OwnLogin::Possible => Severity::Caution,
+                OwnLogin::Likely => Severity::Note,
+            },
 
             Self::Miswired(new) if new.is_regression => Severity::Danger,
             Self::Miswired(_) | Self::Affects(_) => Severity::Caution,

@@ -5,17 +5,20 @@ mod blocker;
 mod canary;
 mod content;
 mod credentials;
+mod emptied_values;
 mod env_files;
 mod fix;
 mod goal;
 mod history;
 mod ignored_keys;
 mod images;
+mod losses;
 mod network;
 mod order;
 mod outdated;
 mod plan_risks;
 mod ports;
+mod private;
 mod recording;
 mod rollback;
 mod rotate;
@@ -32,12 +35,14 @@ pub use content::{
     Content, ContentAction, ContentError, ContentKind, ContentRequest, ContentSource, config_in_use,
 };
 pub use credentials::CredentialHasher;
+pub use emptied_values::{ComposeSetting, EmptiedValue, UnsetReference};
 pub use goal::StackGoal;
 pub use history::{PastDeploy, PastService, SpecHistorySource, detect_drift, past_deploys};
 pub use ignored_keys::{
     container_names, ignored_key_warnings, separate_harmless_keys, unused_networks,
 };
 pub use order::{Condition, Dependency, DependencyFailure, Gate, Readiness, Stage};
+pub use private::hide_private_drift;
 pub use recording::{ForeignNetwork, KnownObjects, RecordedWrite, Recording, WriteTarget};
 pub use rollback::WrittenObjects;
 pub use rotate::Rotation;
@@ -67,7 +72,10 @@ use crate::{
         review::{ConfirmMode, ServiceRow, StackAction, Verdict, churn::Churn},
         risk::{Risk, Severity},
     },
-    spec::{Adjustment, ApiVersion, DiffLine, StackObject, diff, fields::fields, validate::adjust},
+    spec::{
+        Adjustment, ApiVersion, DiffLine, PrivateValues, StackObject, diff, fields::fields,
+        validate::adjust,
+    },
 };
 
 /// The planned change to one object of a stack.
@@ -147,6 +155,8 @@ pub struct StackPlan {
     verdict: Verdict,
     /// The closest equivalent Docker command, which may write more than this plan does.
     command: String,
+    /// The values that were substituted into the Compose files.
+    private_values: PrivateValues,
     /// Whether secrets are compared with their files even if nothing else is written.
     checks_secrets: bool,
     /// How long each task is monitored, if this is a canary rollout.
@@ -184,6 +194,7 @@ impl StackPlan {
             rows: Vec::new(),
             verdict: Verdict::neutral(""),
             command: recording.command.clone(),
+            private_values: recording.private_values.clone(),
             checks_secrets: false,
             monitor: recording.watch,
             is_deploy: !recording.restores_policies && !recording.is_standalone,
@@ -237,6 +248,7 @@ impl StackPlan {
             change.warnings.extend(plan_risks::started_service(&change));
             change.warnings.extend(plan_risks::new_object_warnings(&change, recording, store));
             change.warnings.extend(env_files::kept_quotes(&change, recording));
+            change.warnings.extend(emptied_values::emptied_values(&change, recording));
             plan.changes.push(change);
         }
         plan.blockers.extend(order::plan_waits(&mut plan.changes, recording, store));
@@ -323,6 +335,13 @@ impl StackPlan {
     /// Returns true if the content of any config has changed, which requires a new config.
     pub fn changes_config_content(&self) -> bool {
         self.changes.iter().any(StackChange::is_config_content_change)
+    }
+
+    /// Returns the services that keep their current builds, because their tags can't be resolved.
+    pub fn services_with_kept_build(&self) -> Vec<&str> {
+        let is_kept = |warning: &StackWarning| matches!(warning, StackWarning::DigestKept { .. });
+        let kept = self.changes.iter().filter(|change| change.warnings.iter().any(is_kept));
+        kept.map(|change| change.name.as_str()).collect()
     }
 
     /// Returns how long each task is monitored, if this is a canary rollout.

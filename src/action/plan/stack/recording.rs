@@ -9,10 +9,10 @@ use serde_json::Value;
 use skep_base::{sort::SharedSort, text::shell_quote};
 use skep_cluster::{Drift, STACK_LABEL, ServiceId};
 
-use super::{Blocker, Dependency, StackWarning};
+use super::{Blocker, Dependency, StackWarning, UnsetReference};
 use crate::{
     plan::object::{Credentials, id_of, name_of},
-    spec::StackObject,
+    spec::{PrivateValues, StackObject},
 };
 
 /// The object that a recorded write applies to.
@@ -116,6 +116,10 @@ pub struct Recording {
     pub inactive_services: Vec<String>,
     /// The services whose `env_file` Docker reads, each with the names in its `environment`.
     pub env_file_users: BTreeMap<String, BTreeSet<String>>,
+    /// The values that were substituted into the Compose files.
+    pub private_values: PrivateValues,
+    /// The settings whose variables are not set.
+    pub unset_references: Vec<UnsetReference>,
     /// The IDs of services that are known to have the recorded registry credentials already.
     pub current_credentials: HashSet<String>,
     /// How the stack differed from its last deploy when it was read, if it did.

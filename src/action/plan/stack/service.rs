@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use skep_base::text::pluralize;
-use skep_cluster::{IMAGE_LABEL, Store};
+use skep_cluster::Store;
 
 use super::{RecordedWrite, Recording, StackChange, StackWarning, WriteTarget};
 use crate::plan::review::outline::new_service;
@@ -17,7 +17,7 @@ use crate::{
         review::{StackAction, outline::named_differences},
         risk::Risk,
     },
-    spec::StackObject,
+    spec::{StackObject, image::drops_only_digest},
 };
 
 /// Plans the change to a service. Returns `None` if an existing service is missing from the
@@ -201,9 +201,8 @@ fn keep_digest(
         |spec: &Value| spec["TaskTemplate"]["ContainerSpec"]["Image"].as_str().map(str::to_owned);
     let requested = image(submitted)?;
     let current = image(before)?;
-    let (tag, digest) = current.split_once('@')?;
-    let label = |spec: &Value| spec["Labels"][IMAGE_LABEL].clone();
-    if tag != requested || label(submitted) != label(before) {
+    let (_, digest) = current.split_once('@')?;
+    if !drops_only_digest(&current, &requested) {
         return None;
     }
     let (_, reason) = recording.unresolved.iter().find(|(name, _)| *name == requested)?;

@@ -203,6 +203,7 @@ impl StackPlan {
             evictions: Vec::new(),
             is_migration: change.is_migration,
             needed_by: change.needed_by.clone(),
+            private_values: self.private_values.clone(),
         }
     }
 }

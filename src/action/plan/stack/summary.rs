@@ -37,6 +37,7 @@ impl StackPlan {
         let mut outline = PlanOutline {
             blockers: self.blockers.iter().map(blocker).collect(),
             warnings: self.notices(),
+            losses: self.losses(),
             not_checked: self.not_checked.clone(),
             services: self.rows.clone(),
             suggestion: Suggestion::find(self.risks()),
@@ -159,6 +160,9 @@ impl StackPlan {
         }
         if !self.has_changes() && self.changes.iter().any(StackChange::is_written) {
             return "nothing to change; a deploy only records the current images".into();
+        }
+        if !self.has_changes() && self.can_be_applied() {
+            return "nothing to change unless a secret differs from its file".into();
         }
         if !self.has_changes() {
             return "nothing to change".into();

@@ -10,7 +10,7 @@ use serde::{Serialize, Serializer};
 use skep_base::text::{format_duration_exact, pluralize};
 use skep_cluster::{UnfinishedDeploy, hosts::NetworkInUse, spec::QuotedVariables};
 
-use super::{UnsetVariables, ignored_keys::unsupported_key};
+use super::{EmptiedValue, UnsetVariables, ignored_keys::unsupported_key};
 use crate::{
     plan::risk::{Risk, Severity, Warning, WarningKey},
     spec::StackObject,
@@ -38,6 +38,8 @@ pub enum StackWarning {
     Docker(String),
     /// The Compose files use variables that are not set.
     UnsetVariables(UnsetVariables),
+    /// A value that is set now loses the part that unset variables stand for.
+    ValueEmptied(EmptiedValue),
     /// The Compose file binds a port to one address, which Swarm ignores.
     PortOnAllAddresses { port: String },
     /// Docker ignores a Compose key without a warning.
@@ -225,6 +227,7 @@ impl StackWarning {
         match self {
             Self::Service(warning) => warning.severity(),
             Self::PortOnAllAddresses { .. }
+            | Self::ValueEmptied(_)
             | Self::UndoesRotation { .. }
             | Self::NeverCompletes { .. }
             | Self::InterruptsMigration
@@ -301,6 +304,7 @@ impl StackWarning {
             | Self::CredentialsLost { service: name }
             | Self::ReferencesRenewed { service: name, .. }
             | Self::RemovedForPort { successor: name, .. } => name.clone(),
+            Self::ValueEmptied(value) => value.settings.join(","),
             Self::Skipped { kind, name, .. } => format!("{}/{name}", kind.path()),
             Self::NoDigest { images: names, .. } | Self::CredentialsSkipped { services: names } => {
                 names.join(",")
@@ -329,12 +333,13 @@ impl fmt::Display for StackWarning {
         match self {
             Self::Service(warning) => warning.fmt(f),
             Self::UnsetVariables(variables) => variables.fmt(f),
+            Self::ValueEmptied(value) => value.fmt(f),
             Self::NetworkInUse(network) => network.fmt(f),
             Self::Docker(text) | Self::CanarySkipped(text) => f.write_str(text),
             Self::PortOnAllAddresses { port } => write!(
                 f,
                 "{port} is published on EVERY address of every node. Swarm can't bind a port to \
-                 one address. Use a firewall, or don't publish it."
+                 one address. Remove the port, and use 'skep port-forward' to reach it."
             ),
             Self::IgnoredKey { key, services, effect } => {
                 write!(f, "Docker ignores {key} in {}. {effect}", list(services))

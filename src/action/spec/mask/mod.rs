@@ -3,13 +3,17 @@
 mod clients;
 mod file;
 mod known;
+mod private;
 
 use serde_json::{Map, Value};
 use skep_base::text::shell_quote;
 use skep_cluster::{SECRET_PLACEHOLDER, looks_secret};
 
 use self::clients::ClientArguments;
-pub use self::file::mask_file;
+pub use self::{
+    file::mask_file,
+    private::{PLACEHOLDER_HINT, PrivateValues},
+};
 
 /// The fields of services, tasks and containers that hold the words of a command.
 const COMMAND_FIELDS: [&str; 5] = ["Args", "Command", "Test", "Cmd", "Entrypoint"];

@@ -1,10 +1,13 @@
 //! Shows a plan, and decides from the flags and the user's answer whether it is applied.
 
-use std::io::{BufRead, IsTerminal, Write};
+use std::{
+    collections::BTreeSet,
+    io::{BufRead, IsTerminal, Write},
+};
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, bail};
 use rustix::termios::{QueueSelector, tcflush};
-use skep_action::plan::{ApprovalError, ConfirmMode, Confirmation, PlanOutline, Severity};
+use skep_action::plan::{ApprovalError, ConfirmMode, Confirmation, Loss, PlanOutline, Severity};
 use skep_base::text::clean;
 use skep_cluster::grant::Grant;
 use skep_config::FailOn;
@@ -15,6 +18,9 @@ use crate::{
     cli::ConfirmArgs,
     shared::error::{FAILED, WithExitCode},
 };
+
+/// The maximum number of losses in an error message.
+const MAX_DESCRIBED_LOSSES: usize = 3;
 
 /// Where a plan is printed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -41,9 +47,11 @@ pub(crate) struct Reviewer {
 
 impl Reviewer {
     pub fn new(cluster: &ClusterTarget, args: ConfirmArgs) -> Self {
+        // At a prompt, the user sees a loss and confirms it by typing a name.
+        let default = if args.yes { FailOn::Loss } else { FailOn::Never };
         Self {
             yes: args.yes,
-            fail_on: args.fail_on.unwrap_or(cluster.fail_on),
+            fail_on: args.fail_on.or(cluster.fail_on).unwrap_or(default),
             output: PlanOutput::Stdout,
             refusal: NOT_APPLIED.to_owned(),
             refusal_code: FAILED,
@@ -96,18 +104,39 @@ impl Reviewer {
     /// Checks the warnings of `outline` against `--fail-on`.
     ///
     /// # Errors
-    /// Fails with the worst warning if it is severe enough.
+    /// Fails with the losses, or else with the worst warning if it is severe enough.
     pub fn check_warnings(&self, outline: &PlanOutline) -> Result<()> {
         let (limit, name) = match self.fail_on {
-            FailOn::Warning => (Severity::Caution, "warning"),
-            FailOn::Danger => (Severity::Danger, "danger"),
+            FailOn::Warning => (Some(Severity::Caution), "warning"),
+            FailOn::Danger => (Some(Severity::Danger), "danger"),
+            FailOn::Loss => (None, "loss"),
             FailOn::Never => return Ok(()),
         };
-        match outline.worst_warning() {
-            (severity, _) if severity < limit => Ok(()),
-            (_, worst) => Err(anyhow!("{} (--fail-on {name}): {worst}", self.refusal)),
+        if !outline.losses.is_empty() {
+            bail!("{} (--fail-on {name}): {}", self.refusal, describe_losses(&outline.losses));
         }
+
+        let (severity, worst) = outline.worst_warning();
+        if limit.is_some_and(|limit| severity >= limit) {
+            bail!("{} (--fail-on {name}): {worst}", self.refusal);
+        }
+        Ok(())
     }
+}
+
+/// Describes `losses` and how to avoid them, and then how to accept them.
+fn describe_losses(losses: &[Loss]) -> String {
+    let mut sentences = Vec::from_iter(losses.iter().map(|loss| loss.message.clone()));
+    sentences.dedup();
+    if sentences.len() > MAX_DESCRIBED_LOSSES {
+        let more = sentences.split_off(MAX_DESCRIBED_LOSSES).len();
+        sentences.push(format!("The plan lists {more} more."));
+    }
+
+    let waivers = BTreeSet::from_iter(losses.iter().filter_map(|loss| loss.waiver));
+    sentences.extend(waivers.into_iter().map(|waiver| waiver.advice().to_owned()));
+    sentences.push("To go ahead anyway, pass --fail-on never.".to_owned());
+    sentences.join(" ")
 }
 
 /// Prompts for confirmation on the terminal.

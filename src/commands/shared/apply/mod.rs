@@ -14,11 +14,12 @@ mod verify;
 mod verify_report;
 
 use anyhow::{Context, Error, Result, anyhow};
-use skep_action::plan::{Change, FlagError, Target, maintenance::MaintenanceError};
+use skep_action::plan::{Change, FlagError, PlanOutline, Target, maintenance::MaintenanceError};
 use skep_base::text::parse_ago;
 use skep_cluster::{
     NodeId, Service, Store,
     grant::{ClusterNo, Grant, WriteGrant},
+    spec::Disclosure,
 };
 use skep_config::FailOn;
 use skep_engine::connect::{ClusterSelection, ClusterTarget, Connector, CredentialStore};
@@ -44,6 +45,7 @@ pub(crate) use self::{
 use crate::{
     cli::{ApplyArgs, ConfirmArgs},
     shared::{
+        disclosure,
         error::{FAILED, READ_ONLY, USAGE, WithExitCode},
         grants::command_grant,
         output::print_notices,
@@ -57,7 +59,7 @@ use crate::{
 pub(crate) const NOT_APPLIED: &str = "nothing was applied";
 
 /// How to get past a config whose content has changed.
-pub(crate) const ROTATE_HINT: &str = "Use --rotate to create a new version, or rename it.";
+const ROTATE_HINT: &str = "Use --rotate to create a new version, or rename it.";
 
 /// Runs the operations of one command.
 pub(crate) struct PlanApplier {
@@ -229,7 +231,7 @@ impl PlanApplier {
             let reason = "--detach can't be used, because this deploy has to wait for depends_on";
             return Err(anyhow!(reason)).exit_code(USAGE);
         }
-        let Some(outline) = operation.outline(store, ROTATE_HINT) else { return Ok(false) };
+        let Some(outline) = printable_outline(operation, store) else { return Ok(false) };
         if let Some(revision) = operation.revision() {
             print_notices(&[format!("{revision} New plan:")]);
         }
@@ -330,7 +332,10 @@ impl PlanApplier {
                 return Err(error.into());
             }
             OperationError::Flags(
-                FlagError::Refused(_) | FlagError::Malformed(_) | FlagError::NotReplicatedJob,
+                FlagError::Refused(_)
+                | FlagError::Malformed(_)
+                | FlagError::NotReplicatedJob
+                | FlagError::OtherValue { .. },
             ) => FAILED,
             OperationError::Flags(_) => USAGE,
             _ => FAILED,
@@ -420,6 +425,14 @@ impl PlanApplier {
     }
 }
 
+/// Returns the outline of the operation's plan, with the values that standard output may show.
+pub(crate) fn printable_outline(operation: &Operation, store: &Store) -> Option<PlanOutline> {
+    match disclosure::for_stream(&std::io::stdout()) {
+        Disclosure::AsOnScreen => operation.outline(store, ROTATE_HINT),
+        Disclosure::HarmlessOnly => operation.outline_for_storage(store, ROTATE_HINT),
+    }
+}
+
 /// Returns the grant for a command, and announces the cluster. A dry run gets no grant.
 ///
 /// # Errors
@@ -428,7 +441,7 @@ pub(crate) fn grant_for<K>(cluster: &ClusterTarget, args: ConfirmArgs) -> Result
     if args.dry_run {
         return Ok(None);
     }
-    let grant = command_grant(cluster, args.yes)
+    let grant = command_grant(cluster)
         .context("read-only: changes are disabled. Use --dry-run to preview the change.")
         .exit_code(READ_ONLY)?;
     target::announce(cluster);

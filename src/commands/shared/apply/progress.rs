@@ -13,7 +13,10 @@ use skep_action::{
 };
 use skep_base::text::{clean, format_elapsed, pluralize};
 
-use crate::shared::output::{print, print_error, print_notices};
+use crate::shared::{
+    disclosure::disclosed_text,
+    output::{print, print_error, print_notices},
+};
 
 /// How long to wait for the reason of a failure before printing the failure without one.
 const REASON_TIMEOUT: Duration = Duration::from_secs(3);
@@ -128,7 +131,7 @@ impl ProgressLog {
 
     /// Prints a line. The operation continues if printing fails, for example on a full disk.
     pub fn print_line(&mut self, line: &str) {
-        if let Err(error) = print(&format!("{}\n", clean(line)))
+        if let Err(error) = print(&format!("{}\n", clean(&disclosed_text(line))))
             && !std::mem::replace(&mut self.has_print_failed, true)
         {
             print_error(&error);
@@ -238,6 +241,7 @@ mod tests {
             evictions: Vec::new(),
             is_migration: false,
             needed_by: Vec::new(),
+            private_values: Default::default(),
         };
         let mut service = ActionTracker::new(&step, Timestamp::from_nanos(0));
         service.phase = Phase::Failed("update paused".into());

@@ -40,6 +40,7 @@ pub async fn read_node_facts(engines: NodeEngines, query: NodeQuery) -> NodeFact
         paths.extend(query.data_paths.iter().cloned());
         let images = query.inspections.get(&node).cloned().unwrap_or_default();
         let containers = query.memory.get(&node).cloned().unwrap_or_default();
+        let stopping = &query.stopping;
         async move {
             let engine = timeout_at(deadline, engines.engine(&node)).await.ok()?.ok()?;
             let (contents, paths, memory) = tokio::join!(
@@ -51,7 +52,10 @@ pub async fn read_node_facts(engines: NodeEngines, query: NodeQuery) -> NodeFact
             let paths = paths.unwrap_or_default();
             contents.paths = paths.exists;
             contents.shared_paths = paths.shared;
+            contents.empty_paths = paths.empty;
             contents.memory = memory;
+            let _ =
+                timeout_at(deadline, find_empty_volumes(&engine, stopping, &mut contents)).await;
             let _ = timeout_at(deadline, inspect_images(&engine, images, &mut contents)).await;
             Some((node, contents))
         }
@@ -106,6 +110,23 @@ async fn read_memory(
     };
     let reads = stream::iter(containers).map(read).buffer_unordered(engine.stats_concurrency());
     reads.filter_map(std::future::ready).collect().await
+}
+
+/// Marks the anonymous volumes of the `stopping` containers that have no files. Images often declare
+/// volumes that their programs never use.
+async fn find_empty_volumes(
+    engine: &Engine,
+    stopping: &BTreeSet<Arc<str>>,
+    contents: &mut NodeContents,
+) {
+    let containers = contents.containers.iter_mut().filter(|(id, _)| stopping.contains(*id));
+    let volumes = Vec::from_iter(containers.flat_map(|(_, container)| &mut container.volumes));
+    let sources = volumes.iter().filter_map(|volume| volume.anonymous_source.clone()).collect();
+
+    let empty = engine.check_paths(&sources).await.empty;
+    for volume in volumes {
+        volume.is_empty = volume.anonymous_source.as_ref().is_some_and(|path| empty.contains(path));
+    }
 }
 
 /// Adds the platform and the user of each of `images` that the node has to `contents`.

@@ -50,14 +50,17 @@ async fn survey_node(
             image,
             free,
             engine: setup,
+            has_gnu_tar: false,
         });
     }
     let mut volumes = engine.volume_copies().await.map_err(|error| error.brief())?;
-    if let Ok(Ok(measured)) = timeout(MEASURE_TIMEOUT, engine.stored_volumes(true)).await {
+    let (measured, has_gnu_tar) =
+        tokio::join!(timeout(MEASURE_TIMEOUT, engine.stored_volumes(true)), engine.has_gnu_tar());
+    if let Ok(Ok(measured)) = measured {
         let sizes: BTreeMap<&str, _> = measured.iter().map(|v| (&*v.name, v.size)).collect();
         for volume in &mut volumes {
             volume.size = sizes.get(&*volume.name).copied().flatten();
         }
     }
-    Ok(NodeSurvey { volumes, is_for_image: false, image: None, free, engine: setup })
+    Ok(NodeSurvey { volumes, is_for_image: false, image: None, free, engine: setup, has_gnu_tar })
 }

@@ -11,6 +11,7 @@ use std::{
 use ring::digest::{Context, SHA256, digest};
 use skep_action::plan::transfer::ArchiveInfo;
 use skep_cluster::volumes::Lineage;
+use skep_engine::is_portable_attribute;
 use tar::{EntryType, Header};
 
 const BLOCK_LEN: usize = 512;
@@ -27,6 +28,9 @@ const MAX_TOP_LEVEL: usize = 1_000;
 const APPLE_DOUBLE: &str = "._";
 /// The start of the root entry's PAX comment, which holds the archive's [`Lineage`] as JSON.
 const LINEAGE_PREFIX: &[u8] = b"skep.source=";
+/// The start of the key of a PAX record that holds an extended attribute.
+const ATTRIBUTE_PREFIX: &[u8] = b"SCHILY.xattr.";
+const DEFAULT_ACL_KEY: &[u8] = b"SCHILY.xattr.system.posix_acl_default";
 
 /// The first half of a SHA-256 hash.
 type Hash = [u8; 16];
@@ -44,6 +48,10 @@ impl Root {
 #[derive(Debug, Default)]
 pub struct Manifest {
     entries: HashMap<Hash, Node>,
+    /// The hash of the extended attributes and ACLs of each entry that has any.
+    attributes: HashMap<Hash, Hash>,
+    /// True if an entry has its ACL only as text, which the engine doesn't restore.
+    pub has_text_acls: bool,
     /// The total size of the regular files.
     pub bytes: u64,
     /// The first `MAX_TOP_LEVEL` top-level names. A directory's name ends with a slash.
@@ -108,6 +116,7 @@ enum Node {
 }
 
 /// A header with its extensions applied.
+#[derive(Clone)]
 struct Entry {
     header: Header,
     path: Vec<u8>,
@@ -193,11 +202,32 @@ impl Manifest {
         Self::copy_entries(input, (Root::CONTENTS, strip), output, to, |_, _| Ok(()))
     }
 
+    /// Returns true if any entry has extended attributes or ACLs.
+    pub fn has_attributes(&self) -> bool {
+        !self.attributes.is_empty()
+    }
+
     /// Checks that the archive `input` has the same names, types, owners, modes and contents.
     ///
     /// # Errors
     /// Fails at the first difference, or as [`Self::copy`] does.
     pub fn verify(&self, input: impl Read, root: Root) -> io::Result<()> {
+        self.compare(input, root).map(drop)
+    }
+
+    /// Like [`Self::verify`], but also compares the extended attributes and ACLs.
+    ///
+    /// # Errors
+    /// Fails if they differ, or as [`Self::verify`] does.
+    pub fn verify_with_attributes(&self, input: impl Read, root: Root) -> io::Result<()> {
+        if self.compare(input, root)?.attributes != self.attributes {
+            return Err(invalid("the extended attributes or ACLs differ from the original"));
+        }
+        Ok(())
+    }
+
+    /// Returns the manifest of `input` if it has the same entries.
+    fn compare(&self, input: impl Read, root: Root) -> io::Result<Self> {
         let compare = |path: &[u8], found: Node| match (self.entries.get(&key(path)), found) {
             (Some(Node::Implied), Node::Directory(_)) => Ok(()),
             (Some(expected), _) if *expected == found => Ok(()),
@@ -206,7 +236,7 @@ impl Manifest {
         };
         let found = Self::copy_entries(input, (root, 0), io::sink(), root, compare)?;
         match self.len().saturating_sub(found.len()) {
-            0 => Ok(()),
+            0 => Ok(found),
             missing => Err(invalid(format!("{missing} of {} entries are missing", self.len()))),
         }
     }
@@ -256,6 +286,22 @@ impl Manifest {
         Ok(())
     }
 
+    fn record_attributes(&mut self, entry: &Entry) {
+        // Only the first name of a file with several has its attributes.
+        let hash = if entry.header.entry_type() == EntryType::Link {
+            self.attributes.get(&key(&entry.link)).copied()
+        } else {
+            entry.hash_attributes()
+        };
+        self.attributes.extend(hash.map(|hash| (key(&entry.path), hash)));
+
+        let has_text =
+            entry.has_record(b"SCHILY.acl.access") || entry.has_record(b"SCHILY.acl.default");
+        let has_binary = entry.has_record(b"SCHILY.xattr.system.posix_acl_access")
+            || entry.has_record(DEFAULT_ACL_KEY);
+        self.has_text_acls |= has_text && !has_binary;
+    }
+
     fn copy_entries(
         mut input: impl Read,
         (from, strip): (Root, usize),
@@ -266,6 +312,7 @@ impl Manifest {
         let mut manifest =
             Self { entries: HashMap::from([(key(b""), Node::Implied)]), ..Self::default() };
         let mut buffer = vec![0; BUFFER_LEN];
+        let mut deferred = Vec::new();
         while let Some(mut entry) = Entry::read(&mut input)? {
             let kind = entry.header.entry_type();
             let path = relative_path(&entry.path, from)?;
@@ -293,7 +340,13 @@ impl Manifest {
             };
             manifest.register_path(&entry.path, kind.is_dir())?;
             manifest.record_layout(&entry)?;
+            manifest.record_attributes(&entry);
             let mut hash = entry.hash_metadata()?;
+            // Files inherit the default ACL of their directory, so the engine must set it last.
+            if to.0 != Root::CONTENTS.0 && kind.is_dir() && entry.has_record(DEFAULT_ACL_KEY) {
+                deferred.push(entry.clone());
+                entry.records.retain(|(key, _)| key != DEFAULT_ACL_KEY);
+            }
             entry.write_header(&mut output, to)?;
             let mut remaining = entry.size;
             while remaining > 0 {
@@ -320,6 +373,9 @@ impl Manifest {
                 return Err(invalid("the archive has data after its end"));
             }
             length = input.read(&mut buffer)?;
+        }
+        for directory in deferred {
+            directory.write_header(&mut output, to)?;
         }
         output.write_all(&[0; 2 * BLOCK_LEN])?;
         output.flush()?;
@@ -435,8 +491,8 @@ impl Entry {
                 b"uid" => header.set_uid(number()?),
                 b"gid" => header.set_gid(number()?),
                 name if name.starts_with(b"GNU.sparse.") => is_sparse = true,
+                name if is_foreign_attribute(name) => {}
                 // Linux can't set the attributes of macOS.
-                name if name.starts_with(b"SCHILY.xattr.com.apple.") => {}
                 name if name.starts_with(b"LIBARCHIVE.xattr.com.apple.") => {}
                 _ => records.push((key, value)),
             }
@@ -454,6 +510,25 @@ impl Entry {
         header.set_entry_type(kind);
         let size = if kind == EntryType::Regular { size } else { 0 };
         Ok(Self { header, path, link, size, records })
+    }
+
+    fn has_record(&self, key: &[u8]) -> bool {
+        self.records.iter().any(|(other, _)| other == key)
+    }
+
+    /// Hashes the entry's extended attributes and ACLs. Returns `None` if it has none.
+    fn hash_attributes(&self) -> Option<Hash> {
+        let is_attribute =
+            |key: &[u8]| key.strip_prefix(ATTRIBUTE_PREFIX).is_some_and(is_portable_attribute);
+        let attributes =
+            BTreeSet::from_iter(self.records.iter().filter(|(key, _)| is_attribute(key)));
+        if attributes.is_empty() {
+            return None;
+        }
+
+        let mut records = Vec::new();
+        attributes.into_iter().for_each(|(key, value)| push_record(&mut records, key, value));
+        Some(key(&records))
     }
 
     /// Hashes the entry's metadata. The caller adds the content to the returned hash.
@@ -520,6 +595,13 @@ impl Entry {
         header.set_cksum();
         output.write_all(header.as_bytes())
     }
+}
+
+/// Returns true for the PAX key of an attribute that belongs to another system, as an SELinux label
+/// does.
+fn is_foreign_attribute(key: &[u8]) -> bool {
+    let is_kept = |name: &[u8]| is_portable_attribute(name) || name == b"security.capability";
+    key.strip_prefix(ATTRIBUTE_PREFIX).is_some_and(|name| !is_kept(name))
 }
 
 fn parse_number(digits: &[u8]) -> Option<u64> {

@@ -25,12 +25,20 @@ use tokio::task::spawn_blocking;
 use super::{
     Run,
     archive::{Manifest, Root},
+    attributes::Examination,
     restore::read_file_info,
     stream::{CHUNK_LEN, HELPER_ROOT, Pipes},
 };
 
 const PARTIAL_PREFIX: &str = ".skep-";
 const PARTIAL_SUFFIX: &str = ".partial";
+
+/// An archive that has been read from a volume.
+struct Written {
+    manifest: Manifest,
+    /// Describes what the archive lacks or may lack.
+    gaps: Vec<String>,
+}
 
 /// Describes the contents of an archive or a volume.
 pub(super) fn describe(manifest: &Manifest) -> String {
@@ -140,7 +148,7 @@ impl Run<'_> {
         let written = self.write_archive(backup, file).await;
         let mut holds = holds.clone();
         let is_suspect = match &written {
-            Ok(manifest) if !manifest.has_files() => {
+            Ok(Written { manifest, .. }) if !manifest.has_files() => {
                 !matches!(find_second_file(backup, false).await, Ok(None))
             }
             _ => second.is_some(),
@@ -153,8 +161,8 @@ impl Run<'_> {
             self.context.mark_undone();
         }
         self.clean_up_helpers(site).await;
-        let manifest = match written {
-            Ok(manifest) => Arc::new(manifest),
+        let (manifest, gaps) = match written {
+            Ok(Written { manifest, gaps }) => (Arc::new(manifest), gaps),
             Err(error) => {
                 self.warn_on_error(started).await;
                 return Err(error.context("the backup has failed"));
@@ -166,7 +174,7 @@ impl Run<'_> {
             let expected = Arc::clone(&manifest);
             let verify = move |pipes: Pipes| {
                 let archive = MultiGzDecoder::new(BufReader::with_capacity(CHUNK_LEN, file));
-                expected.verify(pipes.meter.count(archive), Root::CONTENTS)
+                expected.verify_with_attributes(pipes.meter.count(archive), Root::CONTENTS)
             };
             // The downtime has been spent, so an interruption must not discard the archive.
             let run = self.uncancelable();
@@ -191,16 +199,16 @@ impl Run<'_> {
             bail!(backup.describe_diversion(&second));
         }
         started.context("the backup is complete")?;
-        let caveat = if backup.may_omit_directories {
-            ", except any directory that its engine can't read"
-        } else {
-            ""
-        };
-        Ok(format!("backed up {volume} from {} ({}){caveat}", site.name, describe(&manifest)))
+        if !gaps.is_empty() {
+            let accepted = self.require_consent(gaps.join(", and ")).await;
+            accepted.context("the archive is written, but may be incomplete")?;
+        }
+        Ok(format!("backed up {volume} from {} ({})", site.name, describe(&manifest)))
     }
 
-    async fn write_archive(self, backup: &Backup, file: File) -> Result<Manifest> {
-        let helper = self.open(&backup.volume, &backup.site).await?;
+    async fn write_archive(self, backup: &Backup, file: File) -> Result<Written> {
+        let mut helper = self.open(&backup.volume, &backup.site).await?;
+        let Examination { loss, is_readable } = self.examine(&mut helper).await?;
         let held = self.stop_all(&backup.holds, &[&helper]).await?;
         let before = helper.users().await?;
         if !backup.is_live {
@@ -218,8 +226,9 @@ impl Run<'_> {
         let manifest = self.stream((Some(&helper), None), backup.size, compress).await?;
         // The whole volume has been read, so the checks finish even after an interruption.
         let run = self.uncancelable();
-        run.require_complete(&helper, &manifest).await?;
-        let is_doubtful = backup.may_omit_directories && manifest.is_empty();
+        let unlisted = run.require_complete(&helper, &manifest).await?;
+        let may_omit_directories = backup.may_omit_directories && !is_readable;
+        let is_doubtful = may_omit_directories && manifest.is_empty();
         if let Some(path) = backup.output.as_ref().filter(|path| is_doubtful && path.exists()) {
             bail!(
                 "{} is empty, or the engine can't read its directories. To replace {} with an \
@@ -234,7 +243,18 @@ impl Run<'_> {
         for (hold, held) in backup.holds.iter().zip(&held) {
             run.require_held(hold, held).await?;
         }
-        Ok(manifest)
+
+        let mut gaps = Vec::from_iter(loss);
+        if may_omit_directories {
+            gaps.push(
+                "an engine before Docker 24 leaves out directories that it can't read".into(),
+            );
+        } else if let Some(directory) = unlisted
+            && !is_readable
+        {
+            gaps.push(format!("{directory} is empty, or the engine is not allowed to list it"));
+        }
+        Ok(Written { manifest, gaps })
     }
 }
 

@@ -7,6 +7,7 @@
 //! - A service never starts on a volume that is marked as incomplete.
 
 pub mod archive;
+mod attributes;
 mod backup;
 mod hold;
 mod image;
@@ -49,6 +50,8 @@ struct Run<'a> {
     id: &'a str,
     /// Identifies this process in labels.
     owner: &'a str,
+    /// True if the user accepts a copy without its extended attributes and ACLs.
+    accepts_losses: bool,
 }
 
 /// Checks a transfer's archive before the job starts. For a backup, checks that the path is
@@ -76,7 +79,8 @@ pub(super) async fn run(context: &JobContext, plan: &TransferPlan) -> JobOutcome
     };
     let (shielded, _never_canceled) = context.shielded();
     let owner = owner::current();
-    let run = Run { context, shielded: &shielded, id: &plan.id, owner: &owner };
+    let accepts_losses = plan.accepts_losses;
+    let run = Run { context, shielded: &shielded, id: &plan.id, owner: &owner, accepts_losses };
     let record = audit_record(context, transfer).with("transfer", plan.id.as_str());
     context.audit(&record, AuditResult::Sent, "").await;
     let result = match transfer {

@@ -69,7 +69,10 @@ impl Run<'_> {
         let Move { hold, source, target, .. } = plan;
         let mut originals = Vec::new();
         for volume in volume_names(plan) {
-            originals.push(self.open(volume, source).await?);
+            originals.push(self.open_original(volume, source).await?);
+        }
+        if originals.iter().any(|original| original.reads_attributes) {
+            self.require_attribute_support(target).await?;
         }
         let helpers = Vec::from_iter(&originals);
         let exits = subscribe_to_exits(&helpers).await;
@@ -86,7 +89,7 @@ impl Run<'_> {
         // Prepare all volumes before opening any of them, because replacing a volume removes this
         // process's helpers from the target.
         for volume in &plan.volumes {
-            self.prepare_destination(&volume.destination).await?;
+            self.prepare_destination(&volume.destination, None).await?;
         }
         let mut copies = Vec::new();
         for (volume, original) in plan.volumes.iter().zip(&originals) {

@@ -202,13 +202,21 @@ impl Run<'_> {
     ) -> Result<()> {
         let Destination { volume, site, existing, .. } = &restore.destination;
         let old = match existing {
-            Existing::Data { .. } => Some(self.open(volume, site).await?),
+            Existing::Data { .. } => Some(self.open_original(volume, site).await?),
             Existing::Nothing | Existing::Leftover => None,
         };
+        if manifest.has_text_acls {
+            let loss = "the archive has ACLs only as text, which the engine doesn't restore. Create \
+                it with tar --xattrs --xattrs-include='*'";
+            self.require_consent(loss.to_owned()).await?;
+        }
+        if manifest.has_attributes() {
+            self.require_attribute_support(site).await?;
+        }
         let input = file.try_clone()?;
         let archive = spawn_blocking(move || read_file_info(input)).await??;
         self.stop_all(&restore.holds, Vec::from_iter(&old).as_slice()).await?;
-        self.prepare_destination(&restore.destination_for(archive)).await?;
+        self.prepare_destination(&restore.destination_for(archive), old).await?;
         let helper = self.open_for_writing(volume, site).await?;
         helper.require_unused(&[]).await?;
         self.status(format!("writing {volume} on {}", site.name)).await;
@@ -235,7 +243,7 @@ impl Run<'_> {
         };
         let put_back = async {
             if self.remove_incomplete(volume, site).await? {
-                let saved = self.open(safety, site).await?;
+                let saved = self.open_original(safety, site).await?;
                 self.create(volume, site, labels).await?;
                 self.copy_volume(&saved, &self.open_for_writing(volume, site).await?, *size)
                     .await?;

@@ -21,7 +21,7 @@ use super::{
     archive::{Manifest, Root},
     volume::{Helper, find_volume},
 };
-use crate::job::copy::{monitor, unpack::ChunkReader};
+use crate::job::copy::{Interrupted, monitor, unpack::ChunkReader};
 
 /// The layout of the archives that a helper container sends and accepts.
 pub(super) const HELPER_ROOT: Root = Root(HELPER_MOUNT);
@@ -94,17 +94,8 @@ impl Run<'_> {
         };
         let receive = async move {
             let Some(helper) = from else { return Ok(()) };
-            let receive = async {
-                let path = format!("/{HELPER_MOUNT}");
-                let mut archive = helper.engine.read_archive(&helper.name, &path).await?;
-                while let Some(chunk) = archive.next().await? {
-                    if downloaded.send(chunk).await.is_err() {
-                        break;
-                    }
-                }
-                anyhow::Ok(())
-            };
-            receive.await.with_context(|| format!("can't read from {}", helper.host))
+            let received = self.download(helper, &downloaded).await;
+            received.with_context(|| format!("can't read from {}", helper.host))
         };
         let send = async move {
             let Some(helper) = to else { return Ok(()) };
@@ -124,6 +115,24 @@ impl Run<'_> {
         Ok(output)
     }
 
+    /// Sends the archive of the volume of `helper` to `chunks`, until their receiver is dropped.
+    async fn download(self, helper: &Helper, chunks: &mpsc::Sender<Bytes>) -> Result<()> {
+        if helper.reads_attributes {
+            let mut archive =
+                helper.engine.read_with_attributes(&helper.volume, self.owner).await?;
+            while let Some(chunk) = archive.next().await?
+                && chunks.send(chunk).await.is_ok()
+            {}
+        } else {
+            let path = format!("/{HELPER_MOUNT}");
+            let mut archive = helper.engine.read_archive(&helper.name, &path).await?;
+            while let Some(chunk) = archive.next().await?
+                && chunks.send(chunk).await.is_ok()
+            {}
+        }
+        Ok(())
+    }
+
     /// Copies the volume of `from` to the empty volume of `to`, and verifies the copy.
     pub(super) async fn copy_volume(
         self,
@@ -138,6 +147,7 @@ impl Run<'_> {
             Manifest::copy(meter.count(download), HELPER_ROOT, upload, HELPER_ROOT)
         };
         let manifest = Arc::new(self.stream((Some(from), Some(to)), size, copy).await?);
+        // Only a plain volume is copied, so no directory is in doubt.
         self.require_complete(from, &manifest).await?;
         self.verify(to, &manifest).await?;
         Ok(manifest)
@@ -146,7 +156,14 @@ impl Run<'_> {
     /// Fails if a directory is empty in `manifest` only because the engine can't read it, as on NFS
     /// with `root_squash`. The engine archives such a directory without an error, but fails to look
     /// up a path inside it.
-    pub(super) async fn require_complete(self, helper: &Helper, manifest: &Manifest) -> Result<()> {
+    ///
+    /// Returns an empty directory that the engine may enter but perhaps not list, if there is one.
+    pub(super) async fn require_complete(
+        self,
+        helper: &Helper,
+        manifest: &Manifest,
+    ) -> Result<Option<String>> {
+        let mut doubtful = None;
         let volume = find_volume(&helper.engine, &helper.volume).await?;
         let is_plain = volume.is_some_and(|volume| volume.is_plain);
         for (path, mode) in &manifest.empty_directories {
@@ -161,20 +178,33 @@ impl Run<'_> {
             let place = format!("{} in {} on {}", clean(&path), helper.volume, helper.host);
             found.with_context(|| format!("the engine can't read {place}"))?;
             if !is_plain && mode & 0o005 == 0o001 {
-                let message = format!("{place} is empty, or the engine is not allowed to list it");
-                self.context.warn(message).await;
+                doubtful = Some(place);
             }
         }
-        Ok(())
+        Ok(doubtful)
     }
 
     /// Reads the volume of `helper` and compares it with `manifest`.
     pub(super) async fn verify(self, helper: &Helper, manifest: &Arc<Manifest>) -> Result<()> {
         self.status(format!("verifying {} on {}", helper.volume, helper.host)).await;
+        let failure = format!("{} on {} is not verified", helper.volume, helper.host);
+        if manifest.has_attributes() {
+            let helper = Helper { reads_attributes: true, ..helper.clone() };
+            let expected = Arc::clone(manifest);
+            let verify = move |pipes: Pipes| {
+                expected.verify_with_attributes(pipes.meter.count(pipes.download), HELPER_ROOT)
+            };
+            match self.stream((Some(&helper), None), Some(manifest.bytes), verify).await {
+                Err(error) if self.accepts_losses && !error.is::<Interrupted>() => {
+                    self.context.warn(format!("{failure} with its attributes: {error:#}")).await;
+                }
+                verified => return verified.context(failure),
+            }
+        }
+
         let expected = Arc::clone(manifest);
         let verify =
             move |pipes: Pipes| expected.verify(pipes.meter.count(pipes.download), HELPER_ROOT);
-        let verified = self.stream((Some(helper), None), Some(manifest.bytes), verify).await;
-        verified.with_context(|| format!("{} on {} is not verified", helper.volume, helper.host))
+        self.stream((Some(helper), None), Some(manifest.bytes), verify).await.context(failure)
     }
 }

@@ -25,11 +25,14 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(20);
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// A container that gives access to a volume. It is never started.
+#[derive(Clone)]
 pub(super) struct Helper {
     pub engine: Engine,
     pub name: String,
     pub volume: String,
     pub host: String,
+    /// True if downloads use the host's tar, because the engine's archives lack the attributes.
+    pub reads_attributes: bool,
 }
 
 /// Returns the volume `name` as it is on the node now.
@@ -103,6 +106,13 @@ impl Run<'_> {
     async fn remove_helper(self, engine: &Engine, site: &Site, id: &str) -> Result<()> {
         let started_at = Instant::now();
         let mut removed = self.interruptible(engine.remove_container(id)).await?;
+        // A helper that runs tar removes itself, a moment after its input has ended.
+        while matches!(removed, Err(EngineError::Api { status: 409, .. }))
+            && started_at.elapsed() < REMOVAL_TIMEOUT
+        {
+            self.pause().await?;
+            removed = self.interruptible(engine.remove_container(id)).await?;
+        }
         if removed.as_ref().is_err_and(EngineError::is_timeout) {
             let message = format!("waiting for {} to close an interrupted upload", site.name);
             self.status(message).await;
@@ -151,7 +161,8 @@ impl Run<'_> {
     ) -> Result<Helper> {
         let name = engine.create_helper(volume, self.owner, writes).await;
         let name = name.with_context(|| format!("can't open {volume} on {}", site.name))?;
-        Ok(Helper { engine, name, volume: volume.to_owned(), host: site.name.clone() })
+        let host = site.name.clone();
+        Ok(Helper { engine, name, volume: volume.to_owned(), host, reads_attributes: false })
     }
 
     /// Creates an empty volume that is marked as incomplete.
@@ -171,8 +182,12 @@ impl Run<'_> {
     }
 
     /// Creates the volume of `destination`, replacing any volume with that name. Existing data is
-    /// first copied to a safety volume and verified.
-    pub(super) async fn prepare_destination(self, destination: &Destination) -> Result<()> {
+    /// first copied to a safety volume and verified. `old` has that data, if it is already open.
+    pub(super) async fn prepare_destination(
+        self,
+        destination: &Destination,
+        old: Option<Helper>,
+    ) -> Result<()> {
         let Destination { volume, site, labels, existing } = destination;
         match existing {
             Existing::Nothing => {}
@@ -180,7 +195,10 @@ impl Run<'_> {
                 self.remove_incomplete(volume, site).await?;
             }
             Existing::Data { safety, safety_labels, size, containers } => {
-                let old = self.open(volume, site).await?;
+                let old = match old {
+                    Some(old) => old,
+                    None => self.open_original(volume, site).await?,
+                };
                 let saved =
                     self.create_safety_copy(&old, site, safety, safety_labels.clone(), *size);
                 if let Err(error) = saved.await {

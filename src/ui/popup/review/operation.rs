@@ -165,6 +165,10 @@ impl Review for OperationReview {
         let fixes = FIXES.into_iter().filter(|(fix, ..)| is_offered(*fix));
         let mut keys = Vec::from_iter(fixes.map(|(_, action, label)| (action, label.to_owned())));
 
+        if matches!(self.operation.proposal(), Some(Proposal::Change(plan)) if plan.may_need_login())
+        {
+            keys.push((ActionKind::StoreLogin, "store your login".into()));
+        }
         if self.versions.is_some() {
             keys.push((ActionKind::OtherVersions, "other versions".into()));
         }
@@ -188,6 +192,7 @@ impl Review for OperationReview {
                 None => Adjustment::ToggleCanary(cluster.settings.canary_duration),
             },
             ActionKind::RotateConfigs => Adjustment::RotateConfigs,
+            ActionKind::StoreLogin => Adjustment::StoreLogin,
             _ => Adjustment::Fix(FIXES.into_iter().find(|(_, bound, _)| *bound == action)?.0),
         };
 

@@ -265,9 +265,9 @@ impl Change {
         name: &str,
         after: &Value,
     ) -> String {
-        let renews_login = self.resolved_image().is_some_and(|resolved| resolved.renews_login);
+        let stores_login = self.resolved_image().is_some_and(|resolved| resolved.stores_login);
         let build = |after: &Value| {
-            if self.is_canary() || renews_login {
+            if self.is_canary() || stores_login {
                 // The operation's own command may have no flags for the update policy or the login.
                 update_command(document, name, after)
             } else {

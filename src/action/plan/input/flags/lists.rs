@@ -19,7 +19,10 @@ pub(super) fn edit_map(flag: &UpdateFlag, old: &Value, text: &str) -> Result<Val
     let mut map = old.as_object().cloned().unwrap_or_default();
     let (key, value) = text.split_once('=').unwrap_or((text, ""));
     if flag.usage == FlagUsage::Remove {
-        map.shift_remove(key);
+        let removed = map.shift_remove(key);
+        if text.contains('=') && removed.is_some_and(|current| current != value) {
+            return Err(FlagError::OtherValue { flag: flag.name, key: key.to_owned() });
+        }
     } else if key.is_empty() || key.contains(char::is_whitespace) {
         return Err(flag.expected("KEY=value, with no spaces in the key"));
     } else {
@@ -43,6 +46,7 @@ pub(super) fn edit_list(
         let text = network.map_or(&*text, |network| &network.name);
         if flag.usage == FlagUsage::Remove {
             let key = removal_key(flag, element, text)?;
+            check_removed_value(flag, element, &list, text)?;
             match element {
                 Element::Host => list.retain_mut(|line| remove_host(line, &key)),
                 _ => list.retain(|item| element.key(item) != key),
@@ -119,6 +123,26 @@ fn removal_key(flag: &UpdateFlag, element: Element, text: &str) -> Result<String
         }
         _ => text.to_owned(),
     })
+}
+
+/// Rejects the removal of `KEY=VALUE` if the key has another value.
+fn check_removed_value(
+    flag: &UpdateFlag,
+    element: Element,
+    list: &[Value],
+    text: &str,
+) -> Result<(), FlagError> {
+    if !matches!(element, Element::Env | Element::Resource | Element::Ulimit) {
+        return Ok(());
+    }
+    let Some((key, _)) = text.split_once('=') else { return Ok(()) };
+
+    let named = element.docker_notation(&parse(flag, element, text)?);
+    let mut removed = list.iter().filter(|item| element.key(item) == key);
+    if removed.any(|item| element.docker_notation(item) != named) {
+        return Err(FlagError::OtherValue { flag: flag.name, key: key.to_owned() });
+    }
+    Ok(())
 }
 
 /// Removes `HOST` or `HOST:IP` from a line of a hosts file. Returns true if a name remains.

@@ -59,6 +59,10 @@ pub enum FlagError {
     Quantity(&'static str, ParseQuantityError),
     #[error("--{MAX_CONCURRENT} applies only to a replicated job")]
     NotReplicatedJob,
+    #[error(
+        "{key} has another value than --{flag} names. To remove it anyway, pass --{flag} {key}."
+    )]
+    OtherValue { flag: &'static str, key: String },
     #[error("two mounts have the target {0}")]
     DuplicateMount(String),
     #[error("--{0} can't be used with --{1}")]
@@ -187,6 +191,11 @@ impl UpdateFlags {
         self.0.iter().any(|(flag, text)| {
             flag.name == name && (flag.usage != FlagUsage::Switch || text == "true")
         })
+    }
+
+    /// Returns the targets of the mounts that the flags remove.
+    pub fn unmounted_targets(&self) -> Vec<String> {
+        self.values("mount-rm").map(str::to_owned).collect()
     }
 
     /// Returns the values of a flag, in the order of the command line.

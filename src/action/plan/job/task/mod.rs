@@ -119,6 +119,13 @@ impl TaskPlan {
         self.warnings.shared_sort_by_key(|warning| Reverse(warning.severity()));
     }
 
+    /// Lets a transfer continue if its copy turns out to lack extended attributes or ACLs.
+    pub fn accept_losses(&mut self) {
+        if let TaskOperation::Transfer(plan) = &mut self.operation {
+            plan.accepts_losses = true;
+        }
+    }
+
     /// Returns the lookups on the nodes that the warnings depend on.
     pub fn query(&self, store: &Store) -> NodeQuery {
         if let TaskOperation::Transfer(plan) = &self.operation {

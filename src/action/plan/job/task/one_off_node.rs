@@ -75,7 +75,8 @@ impl<'s> Placement<'s> {
         }
         let bind = mounts.iter().find(|m| m.host_path().is_some() && !m.source.ends_with(".sock"));
         let bind = bind.map(source).map(TaskWarning::MayLeaveBindMount);
-        volume.map(TaskWarning::MayLeaveVolume).into_iter().chain(bind).collect()
+        let volume = volume.map(|volume| TaskWarning::MayLeaveVolume { volume, pin: None });
+        volume.into_iter().chain(bind).collect()
     }
 }
 

@@ -58,6 +58,7 @@ impl TaskPlan {
         PlanOutline {
             verdict: verdict.unwrap_or_else(|| Verdict::neutral(&self.summary)),
             warnings: warnings.map(|warning| (warning.severity(), warning.to_string())).collect(),
+            losses: self.warnings.iter().filter_map(TaskWarning::loss).collect(),
             suggestion,
             not_checked: self.query(store).describe_gaps(store),
             changes: self.details.iter().map(field).chain(summary).collect(),
@@ -117,7 +118,7 @@ impl TaskPlan {
                 _ => Uptime::until_restarted(service, None, store),
             };
             let endangers_data =
-                self.warnings.iter().any(|w| matches!(w, TaskWarning::MayLeaveVolume(_)));
+                self.warnings.iter().any(|w| matches!(w, TaskWarning::MayLeaveVolume { .. }));
             rows.push(ServiceRow { endangers_data, ..row(&service.name, uptime) });
         }
         for risk in self.risks() {

@@ -14,7 +14,10 @@ use super::{
     warning::{TaskRefusal, TaskWarning},
 };
 use crate::plan::{
-    effects::{Prediction, Turnover, volumes::bind_mount_risk},
+    effects::{
+        Prediction, Turnover,
+        volumes::{bind_mount_risk, pin_constraint},
+    },
     job::shell::TaskContainer,
     review::ConfirmMode,
     risk::Starts,
@@ -47,7 +50,10 @@ pub(super) fn plan(
     let volume = service.local_volume().filter(|_| may_move && !service.is_disposable());
     let warnings = [
         (policy.condition == RestartCondition::OnFailure).then_some(TaskWarning::CleanExitIsFinal),
-        volume.map(|mount| TaskWarning::MayLeaveVolume(mount.source.to_string())),
+        volume.map(|mount| TaskWarning::MayLeaveVolume {
+            volume: mount.source.to_string(),
+            pin: pin_to_only_task(task, service, store),
+        }),
         (store.tally(&service.id).running == 1).then_some(TaskWarning::OnlyTask),
         (!store.is_up_to_date(task, service)).then_some(TaskWarning::SpecDiffers),
         (policy.max_attempts > 0).then_some(TaskWarning::UsesAttempt(policy.max_attempts)),
@@ -76,6 +82,14 @@ pub(super) fn plan(
             delay: policy.delay,
         }),
     })
+}
+
+/// Returns the constraint for the node of `task`, unless the service has other replicas.
+fn pin_to_only_task(task: &Task, service: &Service, store: &Store) -> Option<String> {
+    if service.has_several_replicas() {
+        return None;
+    }
+    Some(pin_constraint(store.node(task.node.as_ref()?)?, store))
 }
 
 /// Returns the risks of replacing `task`, and the lookups that they depend on.

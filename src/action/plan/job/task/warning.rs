@@ -10,7 +10,7 @@ use crate::plan::{
         ShellRefusal,
         transfer::{TransferRefusal, TransferWarning},
     },
-    risk::{Risk, Severity},
+    risk::{Loss, Risk, Severity},
 };
 
 /// The reason why an operation on tasks can't be planned.
@@ -75,8 +75,12 @@ pub enum TaskWarning {
     UsesAttempt(u64),
     /// The task is older than the service's spec.
     SpecDiffers,
-    /// The task uses this local volume, and another node is eligible.
-    MayLeaveVolume(String),
+    /// The task uses a local volume, and another node is eligible.
+    MayLeaveVolume {
+        volume: String,
+        /// The constraint that keeps the service on the task's node, if it has one replica.
+        pin: Option<String>,
+    },
     /// The one-off task has this bind mount, and may start on a node that the service didn't use.
     MayLeaveBindMount(String),
     /// Input is waiting on skep's standard input, which the command can't read.
@@ -101,13 +105,24 @@ impl TaskWarning {
         matches!(self, Self::OnlyTask | Self::Transfer(TransferWarning::Downtime(_)))
     }
 
+    /// Returns the loss that the warning stands for, if any.
+    pub(super) fn loss(&self) -> Option<Loss> {
+        match self {
+            Self::Replacement(risk) | Self::Transfer(TransferWarning::Replacement(risk)) => {
+                risk.loss()
+            }
+            Self::MayLeaveVolume { .. } => Some(Loss::of_data(self.to_string())),
+            _ => None,
+        }
+    }
+
     #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
     pub fn severity(&self) -> Severity {
         match self {
             Self::Replacement(risk) => risk.severity(),
             Self::Transfer(warning) => warning.severity(),
             Self::CleanExitIsFinal
-            | Self::MayLeaveVolume(_)
+            | Self::MayLeaveVolume { .. }
             | Self::EarlierRun { is_running: true, .. } => Severity::Danger,
             Self::OnlyTask
             | Self::SpecDiffers
@@ -137,9 +152,12 @@ impl fmt::Display for TaskWarning {
             Self::SpecDiffers => {
                 f.write_str("This task has an older spec. The new task uses the current one.")
             }
-            Self::MayLeaveVolume(volume) => write!(
+            Self::MayLeaveVolume { volume, pin } => write!(
                 f,
-                "The new task may start on another node, where the local volume {volume} is empty."
+                "The new task may start on another node, where the local volume {volume} is empty. \
+                 Pin the service {} first.",
+                pin.as_ref()
+                    .map_or("to the nodes with its data".into(), |pin| format!("with {pin}"))
             ),
             Self::MayLeaveBindMount(path) => {
                 write!(f, "The command may start on another node, where {path} has other files.")

@@ -75,9 +75,10 @@ pub(super) fn backup(
         node.engine_major().is_some_and(|major| major < FIRST_ENGINE_TO_LIST_UNREADABLE)
     };
     let may_omit_directories = !copy.is_plain && draft.store.node(&site.id).is_some_and(is_old);
-    if may_omit_directories {
+    if may_omit_directories && !draft.survey(&site)?.has_gnu_tar {
         draft.warnings.push(TransferWarning::OmissionsUndetectable(host.clone()));
     }
+    draft.query.attributes.insert(site.id.clone());
     draft.details.extend([
         ("volume", with_size(volume, copy.size)),
         ("node", host),
@@ -303,7 +304,7 @@ pub(super) fn restore(
     let given_up: Vec<String> = given_up.map(|service| service.name.to_string()).collect();
     draft.warnings.extend(given_up.iter().cloned().map(TransferWarning::StaysDown));
     let is_idle = warn_about_other_nodes(draft, volume, &site);
-    draft.warnings.push(TransferWarning::AclsLost);
+    draft.query.attributes.insert(site.id.clone());
     draft
         .details
         .extend(strip.map(|count| ("strip", pluralize(count, "directory", "directories"))));

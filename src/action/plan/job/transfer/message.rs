@@ -134,14 +134,12 @@ pub enum TransferWarning {
          directory is left out without a trace."
     )]
     OmissionsUndetectable(String),
-    #[error("POSIX ACLs and most extended attributes are not copied.")]
-    AclsLost,
     #[error(
         "No service may use this copy, because the data has moved to another node. To allow that, \
          remove the config {0}."
     )]
     StaysSuperseded(String),
-    #[error("{volume} on {node} is replaced. Its data is kept in the new volume {safety}.")]
+    #[error("{volume} on {node} is replaced. Its files are copied to the new volume {safety}.")]
     Replaced { volume: String, node: String, safety: String },
     #[error(
         "Another skep has left {0} unfinished, or is still working on it. This one takes over."
@@ -197,7 +195,6 @@ impl TransferWarning {
             | Self::OlderCopy(_)
             | Self::CopyOnLostNode(_)
             | Self::SecondFile(_)
-            | Self::AclsLost
             | Self::ImagePulled(_)
             | Self::SpaceUnknown(_) => Severity::Note,
         }

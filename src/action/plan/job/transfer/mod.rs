@@ -35,6 +35,9 @@ pub struct TransferPlan {
     pub id: String,
     pub query: NodeQuery,
     pub transfer: Result<Transfer, TransferRefusal>,
+    /// True if the user accepts a copy that lacks extended attributes or ACLs. Only the running
+    /// transfer can find those.
+    pub accepts_losses: bool,
 }
 
 /// Plans `request`. Returns the plan and its description.
@@ -69,7 +72,12 @@ pub(in crate::plan) fn plan<'s>(
     match transfer {
         Err(refusal) if draft.query.survey.is_none() => Err(refusal),
         transfer => {
-            let plan = TransferPlan { id: draft.id.clone(), query: draft.query.clone(), transfer };
+            let plan = TransferPlan {
+                id: draft.id.clone(),
+                query: draft.query.clone(),
+                transfer,
+                accepts_losses: false,
+            };
             Ok((plan, draft))
         }
     }

@@ -79,7 +79,7 @@ pub(super) fn plan(
     draft.check_space(&target, needed)?;
     let binds = service.mounts.iter().filter(|mount| mount.host_path().is_some());
     draft.warnings.extend(binds.map(|m| TransferWarning::BindMountStays(m.source.to_string())));
-    draft.warnings.push(TransferWarning::AclsLost);
+    draft.query.attributes.extend([source.id.clone(), target.id.clone()]);
     if service.stack.is_some() {
         draft.warnings.push(TransferWarning::UpdateComposeFile(pin.clone()));
     }

@@ -18,7 +18,10 @@ use skep_cluster::{
 use super::Document;
 use crate::spec::{
     image::image_of,
-    mask::{collect_secrets, mask_arguments, mask_document, mask_env, mask_known, mask_text},
+    mask::{
+        PLACEHOLDER_HINT, collect_secrets, mask_arguments, mask_document, mask_env, mask_known,
+        mask_text,
+    },
 };
 
 /// Returns the `docker service update` command that turns the service's spec into `after`. Changes
@@ -71,9 +74,8 @@ impl Flags {
     /// Returns a trailing comment about what the flags leave out, or an empty string.
     fn comment(&self) -> String {
         let mut notes = Vec::new();
-        // Docker would use a placeholder literally.
         if self.args.iter().any(|arg| arg.contains(SECRET_PLACEHOLDER)) {
-            notes.push(format!("write the values in place of {SECRET_PLACEHOLDER}"));
+            notes.push(PLACEHOLDER_HINT.to_owned());
         }
         if !self.unsupported.is_empty() {
             notes.push(format!("and, with no flag: {}", self.unsupported_paths()));

@@ -16,7 +16,7 @@ pub use self::{
 };
 use super::ConfirmMode;
 use crate::{
-    plan::risk::{Risk, Severity},
+    plan::risk::{Loss, Risk, Severity},
     spec::{DiffLine, StackObject},
 };
 
@@ -31,6 +31,8 @@ pub struct PlanOutline {
     pub blockers: Vec<String>,
     /// The warnings and notes, most severe first.
     pub warnings: Vec<(Severity, String)>,
+    /// The dangers that are side effects, which `--yes` doesn't confirm.
+    pub losses: Vec<Loss>,
     /// True if only dangers come before the changes. The warnings of a whole stack would bury them.
     pub leads_with_changes: bool,
     /// Names the checks that could not run.
@@ -124,6 +126,7 @@ impl PlanOutline {
             verdict: Verdict::neutral(summary),
             blockers: Vec::new(),
             warnings: Vec::new(),
+            losses: Vec::new(),
             leads_with_changes: false,
             not_checked: None,
             services: Vec::new(),

@@ -1,0 +1,71 @@
+//! Finds the side effects of a deploy that `--yes` doesn't confirm.
+
+use serde_json::Value;
+use skep_cluster::{Port, spec::items};
+
+use super::{StackChange, StackPlan, StackWarning};
+use crate::{
+    plan::{
+        object::document::runs_no_tasks,
+        risk::{Loss, Waiver},
+    },
+    spec::StackObject,
+};
+
+impl StackPlan {
+    pub(super) fn losses(&self) -> Vec<Loss> {
+        let mut losses = Vec::new();
+        for warning in &self.warnings {
+            if let StackWarning::PortOnAllAddresses { port } = warning
+                && self.opens_port(port)
+            {
+                losses.push(Loss { message: warning.to_string(), waiver: None });
+            }
+        }
+        losses.extend(self.changes.iter().flat_map(StackChange::losses));
+        losses
+    }
+
+    /// Returns true if the plan newly publishes `port`, which has the form `IP:PUBLISHED:TARGET/tcp`.
+    fn opens_port(&self, port: &str) -> bool {
+        // A value from an env file appears as its variable, so the target may be unknown.
+        let target = port.rsplit(':').next().and_then(|target| target.split('/').next());
+        let target: Option<u32> = target.and_then(|target| target.parse().ok());
+
+        let mut added = self.changes.iter().flat_map(StackChange::added_ports);
+        added.any(|added| target.is_none_or(|target| added.target == target))
+    }
+}
+
+impl StackChange {
+    fn losses(&self) -> Vec<Loss> {
+        // The user has asked for a removal or a stop, along with its effect on the service's data.
+        let is_stop = runs_no_tasks(&self.after);
+
+        let mut losses = Vec::new();
+        for warning in &self.warnings {
+            if let StackWarning::ValueEmptied(value) = warning {
+                let message = format!("{}: {value}", self.name);
+                losses.push(Loss { message, waiver: Some(Waiver::EmptyDefault) });
+            } else if !is_stop {
+                losses.extend(warning.risk().and_then(|risk| risk.loss()));
+            }
+        }
+        losses
+    }
+
+    /// Returns the ports that the service publishes only after the change.
+    fn added_ports(&self) -> Vec<Port> {
+        if self.kind != StackObject::Service {
+            return Vec::new();
+        }
+        let ports = |spec: &Value| {
+            Vec::from_iter(items(&spec["EndpointSpec"]["Ports"]).iter().map(Port::from_spec))
+        };
+
+        let before = ports(&self.before);
+        let mut added = ports(&self.after);
+        added.retain(|port| !before.contains(port));
+        added
+    }
+}

@@ -1,0 +1,64 @@
+//! What a command line does to clusters, as far as their selection depends on that.
+
+use super::{
+    Cli, CliCommand, NetworkCommand, NodeCommand, ServiceCommand, StackCommand, VolumeCommand,
+};
+use crate::shared::target::Coverage;
+
+impl Cli {
+    pub(crate) fn coverage(&self) -> Coverage {
+        match &self.command {
+            None => Coverage::Ui,
+            Some(
+                CliCommand::Check { .. }
+                | CliCommand::Monitor(_)
+                | CliCommand::Report { .. }
+                | CliCommand::Snapshot { .. }
+                | CliCommand::Nodes { .. },
+            ) => Coverage::AllClusters,
+            Some(_) => Coverage::OneCluster,
+        }
+    }
+
+    /// Returns true if the command line turns on read-only mode.
+    pub(crate) fn is_read_only(&self) -> bool {
+        self.read_only || self.wall || matches!(self.command, Some(CliCommand::Monitor(_)))
+    }
+
+    /// Returns false for the commands that are known to only read.
+    pub(crate) fn may_write(&self) -> bool {
+        let Some(command) = &self.command else { return true };
+        match command {
+            CliCommand::Service { command } => !matches!(
+                command,
+                ServiceCommand::Ls { .. }
+                    | ServiceCommand::Ps { .. }
+                    | ServiceCommand::Inspect { .. }
+                    | ServiceCommand::Logs { .. }
+            ),
+            CliCommand::Stack { command, .. } => !matches!(
+                command,
+                StackCommand::Ls { .. }
+                    | StackCommand::Ps { .. }
+                    | StackCommand::Services { .. }
+                    | StackCommand::Plan { .. }
+                    | StackCommand::Drift { .. }
+                    | StackCommand::Export { .. }
+            ),
+            CliCommand::Network { command: NetworkCommand::Check(args) } => args.probe,
+            CliCommand::Network { command: NetworkCommand::Ls(_) }
+            | CliCommand::Node { command: NodeCommand::Logs(_) }
+            | CliCommand::Volume { command: VolumeCommand::Ls { .. } }
+            | CliCommand::Why(_)
+            | CliCommand::Logs(_)
+            | CliCommand::Errors(_)
+            | CliCommand::Events(_)
+            | CliCommand::Sites { .. }
+            | CliCommand::Routes { .. }
+            | CliCommand::Top { .. }
+            | CliCommand::Images { .. }
+            | CliCommand::Df { .. } => false,
+            _ => self.coverage() == Coverage::OneCluster,
+        }
+    }
+}
