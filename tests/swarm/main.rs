@@ -49,6 +49,7 @@ mod lab;
 mod log_search;
 mod logins;
 mod logs;
+mod losses;
 mod maintenance;
 mod monitor;
 mod networks;

@@ -162,6 +162,8 @@ pub fn updates_private_image(lab: &Lab) {
     tui.keys("\x1b");
     fs::copy(registry.login_file(), docker_home.path().join("config.json")).unwrap();
     tui.keys("\r");
+    tui.wait_for_text(LONG_TIMEOUT, "The nodes can't pull");
+    tui.keys("\x12");
     tui.wait_for_text(LONG_TIMEOUT, "stores your login");
     tui.keys("y");
     tui.wait_for_line(LONG_TIMEOUT, &["✓", "private"]);

@@ -3,9 +3,10 @@
 use super::{
     basics, calm, causes, chains, cleanup, compose, containers, crashes, differential,
     drain_restarts, drift_override, form, forward, hostile, hosts, lab::Lab, log_search, logins,
-    logs, maintenance, monitor, networks, node_reach, nodes, notation, objects, plans, production,
-    proxy, quorum, reach, registry, releases, rollouts, rotation, sent, service_commands, shell,
-    stacks, swarm_page, tasks, triage, usage, versions, virtual_machine, volumes, wiring, writes,
+    logs, losses, maintenance, monitor, networks, node_reach, nodes, notation, objects, plans,
+    production, proxy, quorum, reach, registry, releases, rollouts, rotation, sent,
+    service_commands, shell, stacks, swarm_page, tasks, triage, usage, versions, virtual_machine,
+    volumes, wiring, writes,
 };
 
 pub struct Scenario {
@@ -84,6 +85,11 @@ pub const REGULAR: &[Scenario] = &[
     shared(
         "logs: handles unreadable drivers, older lines and malicious output",
         logs::handles_edge_cases,
+    ),
+    shared("losses: --yes keeps the data of a service", losses::yes_keeps_the_data_of_a_service),
+    shared(
+        "losses: --yes keeps the values and ports of a stack",
+        losses::yes_keeps_the_values_and_ports_of_a_stack,
     ),
     fresh(
         "maintenance: only a plain drain loses replicas, even if skep is killed",
@@ -242,6 +248,10 @@ pub const REGULAR: &[Scenario] = &[
     shared(
         "volumes: data survives a backup, a move and a restore",
         volumes::data_survives_backup_move_and_restore,
+    ),
+    shared(
+        "volumes: extended attributes and ACLs survive every transfer",
+        volumes::attributes_survive_every_transfer,
     ),
     shared(
         "volumes: a kill and a crash after the start are reported",

@@ -6,6 +6,8 @@ use std::{
     process::{Child, Stdio},
 };
 
+use rustix::fs::{XattrFlags, getxattr, setxattr};
+
 use super::{
     lab::Lab,
     node_reach::config,
@@ -153,6 +155,53 @@ pub fn data_survives_backup_move_and_restore(lab: &Lab) {
     session.finish("kept", &[1, 3]);
 }
 
+/// Returns an ACL in the kernel's format that also lets the user 1234 read.
+fn acl() -> Vec<u8> {
+    const NO_ID: u32 = u32::MAX;
+    let entries =
+        [(1_u16, 7_u16, NO_ID), (2, 4, 1234), (4, 5, NO_ID), (16, 5, NO_ID), (32, 0, NO_ID)];
+    let mut bytes = 2_u32.to_le_bytes().to_vec();
+    for (tag, permissions, id) in entries {
+        bytes.extend(tag.to_le_bytes());
+        bytes.extend(permissions.to_le_bytes());
+        bytes.extend(id.to_le_bytes());
+    }
+    bytes
+}
+
+pub fn attributes_survive_every_transfer(lab: &Lab) {
+    let session = Session::new(lab);
+    session.service("tagged", 1, "echo a >object");
+    let path = |node: u32, name| lab.path(&format!("n{node}/data/volumes/tagged/_data/{name}"));
+    let attributes = [
+        ("object", "user.meta", b"owner=7".to_vec()),
+        ("object", "trusted.id", vec![0, 255, 10]),
+        ("object", "system.posix_acl_access", acl()),
+        ("dir", "system.posix_acl_default", acl()),
+    ];
+    for (name, key, value) in &attributes {
+        setxattr(path(1, name), *key, value, XattrFlags::empty()).unwrap();
+    }
+    let assert_kept = |node: u32| {
+        for (name, key, value) in &attributes {
+            let mut found = [0; 64];
+            let len = getxattr(path(node, name), *key, &mut found).expect(key);
+            assert_eq!(&found[..len], value, "{key} on node{node}");
+        }
+    };
+
+    // The manager's socket is enough for a volume on the manager.
+    let file = session.ssh.path("tagged.tgz").display().to_string();
+    let backup = ["volume", "backup", "tagged", "--stop", "--yes", "-o", &file];
+    let (code, text) = lab.skep(1, &backup);
+    assert_eq!(code, 0, "{text}");
+    session.expect(0, &format!("volume restore tagged --replace {file}"));
+    assert_kept(1);
+    session.expect(0, "service move tagged --to node3");
+    assert_kept(3);
+    session.finish("tagged", &[1, 3]);
+}
+
 pub fn backup_of_a_stray_keeps_the_archive(lab: &Lab) {
     let session = Session::new(lab);
     let original = session.service("stray", 1, "true");
@@ -162,7 +211,7 @@ pub fn backup_of_a_stray_keeps_the_archive(lab: &Lab) {
         let flags = format!(
             "--constraint-rm node.hostname==node{from} --constraint-add node.hostname==node{to}"
         );
-        session.expect(0, &format!("service update stray {flags}"));
+        session.expect(0, &format!("service update stray {flags} --fail-on never"));
     };
     session.expect(0, &nightly);
     let good = fs::read(&file).unwrap();

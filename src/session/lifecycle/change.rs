@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use skep_action::{
     plan::{
-        CanaryError, Change, Document, NodeChange, Plan, ResolvedImage, Risk, ServiceHistory,
-        Target, update_policy,
+        CanaryError, Change, Document, FlagError, NodeChange, Plan, ResolvedImage, Risk,
+        ServiceHistory, Target, update_policy,
     },
     spec::image::{drops_only_digest, image_of},
 };
@@ -220,16 +220,20 @@ impl ChangeDraft {
         if let Intent::Flags(flags) = &self.request.intent {
             plan.requested_unmounts = flags.unmounted_targets();
         }
-        self.report_unmatched_removals(&mut plan, situation.store);
+        self.report_unmatched_removals(&mut plan, situation.store)?;
         Ok(if self.names_targets() { plan } else { plan.for_members_of_stack() })
     }
 
-    fn report_unmatched_removals(&mut self, plan: &mut Plan, store: &Store) {
+    fn report_unmatched_removals(
+        &mut self,
+        plan: &mut Plan,
+        store: &Store,
+    ) -> Result<(), FlagError> {
         let (Intent::Flags(flags), Some(document)) = (&self.request.intent, self.documents.first())
         else {
-            return;
+            return Ok(());
         };
-        for risk in flags.unmatched_removals(document, store) {
+        for risk in flags.unmatched_removals(document, store)? {
             // A plan that writes nothing is not shown.
             if !plan.is_empty() {
                 plan.warn(risk);
@@ -237,6 +241,7 @@ impl ChangeDraft {
                 self.notices.push(risk.to_string());
             }
         }
+        Ok(())
     }
 
     /// Fails if `plan` is empty only because the registry has not answered, and that matters.

@@ -2,6 +2,7 @@
 //! images, rebuilt tags, and the node that has a stopped service's data.
 
 mod everyday_changes;
+mod losses;
 mod verdict;
 
 use std::{sync::Arc, time::Duration};

@@ -172,7 +172,7 @@ impl Risk {
             }
             Self::AnonymousVolumeLost { service, paths, .. } => format!(
                 "{service} loses its data in {}. An anonymous volume does not outlast its task. \
-                 Use a named volume.",
+                 Save the data with 'skep cp', and use a named volume.",
                 list(paths)
             ),
             Self::ImageUnavailable {

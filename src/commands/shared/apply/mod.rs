@@ -335,7 +335,8 @@ impl PlanApplier {
                 FlagError::Refused(_)
                 | FlagError::Malformed(_)
                 | FlagError::NotReplicatedJob
-                | FlagError::OtherValue { .. },
+                | FlagError::OtherValue { .. }
+                | FlagError::NotRemoved(_),
             ) => FAILED,
             OperationError::Flags(_) => USAGE,
             _ => FAILED,

@@ -40,6 +40,8 @@ struct Copied {
     bytes: u64,
     /// The number of devices, sockets and pipes that were left out.
     skipped: usize,
+    /// The mount points whose files are missing from a download.
+    omitted: Vec<String>,
 }
 
 pub(super) async fn run(context: &JobContext, copy: &FileCopy) -> JobOutcome {
@@ -54,14 +56,22 @@ pub(super) async fn run(context: &JobContext, copy: &FileCopy) -> JobOutcome {
         CopyDirection::ToTask => ("to", upload(context, &engine, copy).await),
     };
     match result {
-        Ok(Copied { bytes, skipped }) => {
+        Ok(Copied { bytes, skipped, omitted }) => {
             context.audit(&record, AuditResult::Applied, "").await;
             if skipped > 0 {
                 let files = pluralize(skipped, "special file", "special files");
                 context.warn(format!("skipped {files}, such as devices and sockets")).await;
             }
             let name = &copy.container.name;
-            JobOutcome::Done(format!("copied {} {preposition} {name}", format_bytes(bytes)))
+            let copied = format!("copied {} {preposition} {name}", format_bytes(bytes));
+            if omitted.is_empty() {
+                return JobOutcome::Done(copied);
+            }
+            JobOutcome::Partial(format!(
+                "{copied}, but not the files in {}. Docker can't copy from a tmpfs. Use 'skep exec \
+                 TASK -- tar'",
+                omitted.join(", ")
+            ))
         }
         Err(error) => {
             let is_partial = error.downcast_ref::<PartialUpload>().is_some();
@@ -142,7 +152,8 @@ async fn download(context: &JobContext, engine: &Engine, copy: &FileCopy) -> Res
     let unpacked = unpacking.await?;
     transferred??;
     let unpacked = unpacked.context("nothing was copied")?;
-    let copied = Copied { bytes: unpacked.bytes, skipped: unpacked.skipped };
+    let omitted = copy.mounts.tmpfs_below(&source).map(|mount| mount.as_str().to_owned()).collect();
+    let copied = Copied { bytes: unpacked.bytes, skipped: unpacked.skipped, omitted };
     spawn_blocking(move || unpacked.install()).await?.context("the copy is incomplete")?;
     Ok(copied)
 }
@@ -173,7 +184,7 @@ async fn upload(context: &JobContext, engine: &Engine, copy: &FileCopy) -> Resul
         read_owners(engine, copy, &directory, &names).await
     };
     let owners = context.unless_canceled(inspect).await.ok_or(Interrupted)??;
-    let copied = Copied { bytes: manifest.bytes, skipped: manifest.skipped };
+    let copied = Copied { bytes: manifest.bytes, skipped: manifest.skipped, omitted: Vec::new() };
 
     let (chunks, receiver) = mpsc::channel(CHANNEL_CAPACITY);
     let sent = Arc::new(AtomicU64::new(0));

@@ -188,6 +188,7 @@ impl Run<'_> {
     pub(super) async fn verify(self, helper: &Helper, manifest: &Arc<Manifest>) -> Result<()> {
         self.status(format!("verifying {} on {}", helper.volume, helper.host)).await;
         let failure = format!("{} on {} is not verified", helper.volume, helper.host);
+        let mut attribute_failure = None;
         if manifest.has_attributes() {
             let helper = Helper { reads_attributes: true, ..helper.clone() };
             let expected = Arc::clone(manifest);
@@ -195,8 +196,8 @@ impl Run<'_> {
                 expected.verify_with_attributes(pipes.meter.count(pipes.download), HELPER_ROOT)
             };
             match self.stream((Some(&helper), None), Some(manifest.bytes), verify).await {
-                Err(error) if self.accepts_losses && !error.is::<Interrupted>() => {
-                    self.context.warn(format!("{failure} with its attributes: {error:#}")).await;
+                Err(error) if !error.is::<Interrupted>() => {
+                    attribute_failure = Some(format!("{failure}: {error:#}"));
                 }
                 verified => return verified.context(failure),
             }
@@ -205,6 +206,12 @@ impl Run<'_> {
         let expected = Arc::clone(manifest);
         let verify =
             move |pipes: Pipes| expected.verify(pipes.meter.count(pipes.download), HELPER_ROOT);
-        self.stream((Some(helper), None), Some(manifest.bytes), verify).await.context(failure)
+        self.stream((Some(helper), None), Some(manifest.bytes), verify).await.context(failure)?;
+
+        // The files are intact, so only their attributes are in doubt.
+        match attribute_failure {
+            Some(loss) => self.require_consent(loss).await,
+            None => Ok(()),
+        }
     }
 }

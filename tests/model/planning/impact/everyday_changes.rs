@@ -171,20 +171,32 @@ fn removal_that_matches_nothing_suggests_a_spelling_that_matches() {
     });
     let raw = json!({ "ID": "id-of-db", "Version": { "Index": 7 }, "Spec": spec });
     let document = Document::from_service(&raw).unwrap();
-    let notes = |flag, value: &str| {
-        let flags = UpdateFlags::from_pairs(&[(flag, value.to_owned())]);
-        flags.unmatched_removals(&document, &Store::default())
+    let check = |pairs: &[(&'static str, &str)]| {
+        let pairs = Vec::from_iter(pairs.iter().map(|(flag, value)| (*flag, (*value).to_owned())));
+        UpdateFlags::from_pairs(&pairs).unmatched_removals(&document, &Store::default())
     };
+    let notes = |flag, value: &str| check(&[(flag, value)]).unwrap();
+
+    // What these flags name exists, and would stay.
+    for (flag, value, key) in [
+        ("publish-rm", "18432", "mode=host,target=5432"),
+        ("secret-rm", "s1", "shop_key"),
+        ("secret-rm", "k", "shop_key"),
+        ("mount-rm", "data", "/data"),
+    ] {
+        let error = check(&[(flag, value)]).unwrap_err().to_string();
+        assert!(error.contains(&format!("--{flag} {key}?")), "{error}");
+        assert_eq!(notes(flag, key), [], "--{flag} {key}");
+    }
+    assert!(check(&[("publish-rm", "8080")]).is_err(), "another port has the same target");
+    let repeated = check(&[("secret-rm", "k"), ("secret-add", "source=shop_key,target=k")]);
+    assert_eq!(repeated.unwrap().len(), 1);
 
     for (flag, value, expected) in [
-        ("publish-rm", "18432", Some("mode=host,target=5432")),
         ("publish-rm", "7000-7009", Some("7000-7009/udp")),
         ("publish-rm", "80", None),
-        ("publish-rm", "8080", None),
         ("constraint-rm", "node.role==worker", Some("node.role == worker")),
-        ("secret-rm", "s1", Some("shop_key")),
         ("secret-rm", "key", Some("shop_key")),
-        ("mount-rm", "data", Some("/data")),
         ("env-rm", "VERBOS", Some("VERBOSE")),
         ("env-rm", "B", None),
         ("label-rm", "shop.teir", Some("shop.tier")),

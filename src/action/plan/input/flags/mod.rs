@@ -63,6 +63,9 @@ pub enum FlagError {
         "{key} has another value than --{flag} names. To remove it anyway, pass --{flag} {key}."
     )]
     OtherValue { flag: &'static str, key: String },
+    /// A removal names an element in a way that doesn't remove it.
+    #[error("{0}")]
+    NotRemoved(String),
     #[error("two mounts have the target {0}")]
     DuplicateMount(String),
     #[error("--{0} can't be used with --{1}")]

@@ -9,7 +9,7 @@ use skep_cluster::{
     spec::{Element, Kind, items, plain_text},
 };
 
-use super::{FlagUsage, UpdateFlag, UpdateFlags, names, value_at};
+use super::{FlagError, FlagUsage, UpdateFlag, UpdateFlags, names, value_at};
 use crate::plan::{
     object::{Document, command::take_port_ranges},
     risk::Risk,
@@ -20,17 +20,47 @@ const MAX_TYPOS: usize = 2;
 
 impl UpdateFlags {
     /// Returns a note for each removal that leaves the service in `document` as it is.
-    pub fn unmatched_removals(&self, document: &Document, store: &Store) -> Vec<Risk> {
+    ///
+    /// # Errors
+    /// Fails if a removal names something that the service has, in a way that doesn't remove it.
+    pub fn unmatched_removals(
+        &self,
+        document: &Document,
+        store: &Store,
+    ) -> Result<Vec<Risk>, FlagError> {
         // The references to secrets and configs keep their IDs, which the user may have typed.
         let mut spec = document.spec.clone();
         names::replace_network_ids(&mut spec, store);
 
-        let removals = self.0.iter().filter(|(flag, _)| flag.usage == FlagUsage::Remove);
-        removals.filter_map(|(flag, text)| flag.check_removal(text, &spec, store)).collect()
+        let mut notes = Vec::new();
+        for (flag, text) in self.0.iter().filter(|(flag, _)| flag.usage == FlagUsage::Remove) {
+            let Some(note) = flag.check_removal(text, &spec, store) else { continue };
+
+            // A repeated replacement finds the element that it has added.
+            let is_replacement = self
+                .0
+                .iter()
+                .any(|(other, _)| other.usage == FlagUsage::Add && other.path == flag.path);
+            if !is_replacement && flag.names_existing_element(text, &spec) {
+                return Err(FlagError::NotRemoved(note.to_string()));
+            }
+            notes.push(note);
+        }
+        Ok(notes)
     }
 }
 
 impl UpdateFlag {
+    /// Returns true if `text` is exactly another name of an element, such as a published port.
+    fn names_existing_element(&self, text: &str, spec: &Value) -> bool {
+        let list = items(value_at(spec, self.path));
+        match self.field.kind {
+            Kind::List(Element::Port) => list.iter().any(|port| is_number_of_port(text, port)),
+            Kind::List(_) => list.iter().any(|item| other_names(item).any(|name| name == text)),
+            _ => false,
+        }
+    }
+
     fn check_removal(&self, text: &str, spec: &Value, store: &Store) -> Option<Risk> {
         let mut edited = spec.clone();
         self.apply(text, &mut edited, store).ok()?;
@@ -53,6 +83,20 @@ impl UpdateFlag {
         };
         Some(Risk::RemovalMatchesNothing { flag: self.name, value: value.to_owned(), suggestion })
     }
+}
+
+/// Returns true if `text` is `NUMBER[/PROTOCOL]`, and `port` has that number on either side.
+fn is_number_of_port(text: &str, port: &Value) -> bool {
+    let (number, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
+    let Ok(number) = number.parse::<u64>() else { return false };
+    let has_number = port["PublishedPort"] == number || port["TargetPort"] == number;
+    has_number && port["Protocol"].as_str().unwrap_or("tcp") == protocol
+}
+
+/// Returns the names of a mount, a secret or a config by which Docker doesn't remove it.
+fn other_names(item: &Value) -> impl Iterator<Item = &str> {
+    let fields = [&item["SecretID"], &item["ConfigID"], &item["File"]["Name"], &item["Source"]];
+    fields.into_iter().filter_map(Value::as_str)
 }
 
 /// Suggests the ports that have one of the numbers in `text`. Docker matches only a target port,
@@ -78,12 +122,8 @@ fn suggest_ports(text: &str, ports: &[Value]) -> Option<String> {
 
 /// Suggests the key of the element that `text` names in another way, or misspells.
 fn suggest_element(text: &str, element: Element, list: &[Value]) -> Option<String> {
-    let is_named = |item: &&Value| {
-        let ids = [&item["SecretID"], &item["ConfigID"]].map(Value::as_str);
-        let others = [&item["File"]["Name"], &item["Source"]].map(Value::as_str);
-        let is_same = |name: &str| name == text || name.ends_with(&format!("_{text}"));
-        ids.contains(&Some(text)) || others.into_iter().flatten().any(is_same)
-    };
+    let is_same = |name: &str| name == text || name.ends_with(&format!("_{text}"));
+    let is_named = |item: &&Value| other_names(item).any(is_same);
     let key = |item: &Value| match element {
         // A line of a hosts file can have several names.
         Element::Host => plain_text(item).split_whitespace().nth(1).unwrap_or_default().to_owned(),

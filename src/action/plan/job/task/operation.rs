@@ -104,6 +104,12 @@ impl MountPoints {
         let (mount, is_tmpfs) = above.max_by_key(|(mount, _)| mount.0.len())?;
         is_tmpfs.then_some(mount)
     }
+
+    /// Returns the mount points of each tmpfs in `directory`.
+    pub fn tmpfs_below(&self, directory: &RemotePath) -> impl Iterator<Item = &RemotePath> {
+        let tmpfs = self.0.iter().filter(|(_, is_tmpfs)| *is_tmpfs).map(|(mount, _)| mount);
+        tmpfs.filter(|mount| Path::new(&mount.0).starts_with(&directory.0))
+    }
 }
 
 /// An absolute path in a container, without `.` or `..`.

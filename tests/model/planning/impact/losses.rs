@@ -1,0 +1,112 @@
+//! Tests of the side effects that `--yes` doesn't confirm, and of the changes that it does.
+
+use serde_json::json;
+use skep::{
+    action::plan::{Change, ConfirmMode, Plan, ScaleTo, Waiver},
+    cluster::{Mode, NodeId},
+};
+
+use super::{Setup, bind, volume};
+
+impl Setup {
+    fn waivers(&self, plan: &Plan) -> Vec<Option<Waiver>> {
+        plan.outline(&self.store()).losses.iter().map(|loss| loss.waiver).collect()
+    }
+
+    fn has_loss(&self, change: &Change) -> bool {
+        !self.waivers(&self.plan(change)).is_empty()
+    }
+}
+
+fn anonymous() -> Setup {
+    Setup::new(1, &[json!({ "Type": "volume", "Target": "/data" })])
+}
+
+#[test]
+fn side_effect_on_data_is_a_loss_that_needs_the_typed_name() {
+    let unpinned = Setup::new(1, &[volume()]);
+    let pinned = unpinned.clone().pinned();
+    let without_pin = Change::Spec(Box::new(unpinned.spec.clone()));
+    let second_replica = Change::Scale(ScaleTo::Exactly(2));
+    let disposable = Some(Waiver::Disposable);
+
+    for (name, setup, change, waiver) in [
+        ("anonymous volume", anonymous(), Change::Force, disposable),
+        ("unpinned volume", unpinned, Change::Force, disposable),
+        ("removed pin", pinned.clone(), without_pin, disposable),
+        ("start-first", pinned.clone().start_first(), Change::Force, None),
+        ("second replica", pinned, second_replica, None),
+    ] {
+        let plan = setup.plan(&change);
+        assert!(setup.waivers(&plan).contains(&waiver), "{name}");
+        assert!(matches!(plan.confirm, ConfirmMode::Type(_)), "{name}");
+    }
+}
+
+#[test]
+fn loss_of_a_local_volume_names_the_constraint_that_prevents_it() {
+    let setup = Setup::new(1, &[volume()]);
+    let losses = setup.plan(&Change::Force).outline(&setup.store()).losses;
+    assert!(losses[0].message.contains("node.hostname==w1"), "{losses:?}");
+}
+
+#[test]
+fn requested_change_is_no_loss() {
+    for setup in [anonymous(), Setup::new(1, &[volume()])] {
+        for change in [Change::Stop, Change::Remove, Change::Scale(ScaleTo::Exactly(0))] {
+            assert!(!setup.has_loss(&change), "{change:?}");
+        }
+    }
+    let stopped = Setup::new(1, &[volume()]).after(&Change::Stop);
+    assert!(!stopped.has_loss(&Change::Start));
+    assert!(!stopped.has_loss(&Change::StartUnpinned));
+}
+
+#[test]
+fn unmounting_a_volume_is_a_loss_unless_the_command_line_names_it() {
+    let setup = Setup::new(1, &[volume()]).pinned();
+    let change = setup.edit(|spec| spec["TaskTemplate"]["ContainerSpec"]["Mounts"] = json!([]));
+    let mut plan = setup.plan(&change);
+    assert_eq!(setup.waivers(&plan), [Some(Waiver::Disposable)]);
+
+    plan.requested_unmounts = vec!["/data/".into()];
+    assert_eq!(setup.waivers(&plan), []);
+}
+
+#[test]
+fn ordinary_update_of_a_service_with_data_is_no_loss() {
+    let with_volume = Setup::new(1, &[volume()]);
+    let mut global = with_volume.clone();
+    global.cluster.last().mode = Mode::Global;
+    global.spec["Mode"] = json!({ "Global": {} });
+    let mut single_node = with_volume.clone();
+    single_node.cluster.nodes.truncate(1);
+    single_node.cluster.tasks[0].node = Some("id-of-m1".into());
+
+    for (name, setup) in [
+        ("pinned", with_volume.clone().pinned()),
+        ("global", global),
+        ("single node", single_node),
+        ("disposable", with_volume.label("skep.disposable", "true")),
+        ("disposable anonymous volume", anonymous().label("skep.disposable", "true")),
+        ("no volume", Setup::new(1, &[])),
+    ] {
+        assert!(!setup.has_loss(&Change::Force), "{name}");
+    }
+}
+
+#[test]
+fn bind_mount_is_a_loss_only_if_another_node_has_it_empty() {
+    let mut setup =
+        Setup::new(1, &[bind("/srv/db")]).images("m1", Vec::new()).images("w1", Vec::new());
+    setup.facts.nodes.values_mut().for_each(|node| node.paths.extend([("/srv/db".into(), true)]));
+    assert!(!setup.has_loss(&Change::Force), "both nodes have files");
+
+    let mut empty_on = |node: &str| {
+        let contents = setup.facts.nodes.get_mut(&NodeId::from(node)).unwrap();
+        contents.empty_paths.insert("/srv/db".into());
+        setup.has_loss(&Change::Force)
+    };
+    assert!(empty_on("id-of-m1"));
+    assert!(!empty_on("id-of-w1"), "there are no files to leave behind");
+}

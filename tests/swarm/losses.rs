@@ -1,0 +1,116 @@
+//! Checks that `--yes` stops before a loss and applies what was asked for. skep has only the
+//! manager's socket.
+
+use std::fs;
+
+use super::{
+    lab::Lab,
+    support::{skep_with_env, wait},
+    tui::LONG_TIMEOUT,
+};
+
+const PIN: &str = "node.hostname==node1";
+
+#[track_caller]
+fn expect(lab: &Lab, expected: i32, line: &str) -> String {
+    let args = Vec::from_iter(line.split_whitespace().chain(["--yes"]));
+    let (code, text) = lab.skep(1, &args);
+    assert_eq!(code, expected, "{line}: {text}");
+    text
+}
+
+/// Checks that the command fails, and that `service` has not been written. Returns the output.
+#[track_caller]
+fn expect_stop(lab: &Lab, service: &str, command: impl FnOnce() -> String) -> String {
+    let spec = || lab.inspect(service, "{{json .Spec}}");
+    let before = spec();
+    let text = command();
+    assert_eq!(spec(), before, "{text}");
+    assert!(text.contains("--fail-on never"), "{text}");
+    text
+}
+
+fn remove_volumes(lab: &Lab, name: &str) {
+    for node in lab.nodes() {
+        wait(LONG_TIMEOUT, "the volume is removed", || {
+            lab.try_docker(node, &["volume", "rm", "--force", name]).status.success()
+        });
+    }
+}
+
+pub fn yes_keeps_the_data_of_a_service(lab: &Lab) {
+    lab.service("ledger", 1, &["--mount", "src=ledger,dst=/data", "--constraint", PIN]);
+    let stops = |line: &str| expect_stop(lab, "ledger", || expect(lab, 1, line));
+    stops(&format!("service update ledger --constraint-rm {PIN}"));
+    stops("service update ledger --update-order start-first --env-add A=1");
+    stops("service scale ledger=2");
+    expect(lab, 0, "service update ledger --env-add A=1");
+
+    // Without its pin, the service stays where it is until something replaces its task.
+    expect(lab, 0, &format!("service update ledger --constraint-rm {PIN} --fail-on never"));
+    for line in ["service update ledger --force", "task restart ledger.1", "node drain node1"] {
+        let text = stops(line);
+        assert!(text.contains("skep.disposable=true"), "{line}: {text}");
+    }
+    assert!(stops("service update ledger --force").contains(PIN));
+    expect(lab, 0, &format!("service update ledger --constraint-add {PIN} --force"));
+    expect(lab, 0, "service update ledger --mount-rm /data");
+
+    lab.service("scratch", 1, &["--mount", "type=volume,dst=/data", "--constraint", PIN]);
+    let container = lab.docker(1, &["ps", "--quiet", "--filter", "name=scratch"]);
+    lab.docker(1, &["exec", &container, "sh", "-c", "echo 1 >/data/row"]);
+    expect_stop(lab, "scratch", || expect(lab, 1, "service update scratch --force"));
+    assert_eq!(lab.docker(1, &["exec", &container, "cat", "/data/row"]), "1");
+    expect(lab, 0, "service scale scratch=0");
+
+    expect(lab, 0, "service rm ledger scratch");
+    remove_volumes(lab, "ledger");
+}
+
+pub fn yes_keeps_the_values_and_ports_of_a_stack(lab: &Lab) {
+    let dir = tempfile::tempdir().unwrap();
+    let (file, secret) = (dir.path().join("stack.yml"), dir.path().join("token"));
+    let endpoint = lab.endpoint(1);
+    let deploy = |expected: i32, settings: &str, password: Option<&str>, flags: &str| {
+        let text = format!(
+            "version: '3.8'\nservices:\n  api:\n    image: lab/app:1.0\n    secrets: [token]\n    \
+             deploy: {{ replicas: 0 }}\n    {settings}\nsecrets: {{ token: {{ file: token }} }}\n"
+        );
+        fs::write(&file, text).unwrap();
+        let line = format!(
+            "-H {endpoint} stack deploy vault -c {} --resolve-image never --yes {flags}",
+            file.display()
+        );
+        let env = Vec::from_iter(password.map(|value| ("PASSWORT".to_owned(), value.to_owned())));
+        let (code, text) = skep_with_env(&Vec::from_iter(line.split_whitespace()), &env);
+        assert_eq!(code, expected, "{settings} {flags}: {text}");
+        assert!(!text.contains("quince"), "{text}");
+        text
+    };
+    fs::write(&secret, "first").unwrap();
+
+    for settings in [
+        "environment: { PASSWORT: '${PASSWORT}' }",
+        "environment: { DSN: 'postgres://app:${PASSWORT}@db/app' }",
+        "environment: [PASSWORT]",
+    ] {
+        deploy(0, settings, Some("quince"), "");
+        let text = expect_stop(lab, "vault_api", || deploy(1, settings, None, ""));
+        assert!(text.contains("--env-file"), "{text}");
+    }
+    // An empty default is deliberate, and a value that is empty already is not lost.
+    deploy(0, "environment: { PASSWORT: '${PASSWORT:-}' }", None, "");
+    deploy(0, "environment: { PASSWORT: '${PASSWORT}', A: b }", None, "");
+
+    let loopback = "ports: ['127.0.0.1:15432:5432']";
+    expect_stop(lab, "vault_api", || deploy(1, loopback, None, ""));
+    deploy(0, loopback, None, "--fail-on never");
+    // The port is open already.
+    let settings = format!("{loopback}\n    hostname: api");
+    deploy(0, &settings, None, "");
+
+    fs::write(&secret, "second").unwrap();
+    assert!(deploy(1, &settings, None, "").contains("vault_token"));
+    deploy(0, &settings, None, "--check-secrets=false");
+    expect(lab, 0, "stack rm vault");
+}
