@@ -4,7 +4,7 @@ use std::{fs, path::Path};
 
 use crate::{
     host, serve,
-    support::{output, skep_command},
+    support::{output, skep_command, wait},
     tui::{LONG_TIMEOUT, Tui},
 };
 
@@ -35,7 +35,7 @@ async fn unknown_value_is_in_no_output_or_record_and_survives_a_rollback() {
     let run = async |line: &str| skep_in(dir.path(), &host, line).await;
     let update = format!("service update shop_web --env-add {VARIABLE} --env-add LOG_LEVEL=warn");
 
-    let plan = run(&format!("{update} --dry-run --full-diff")).await;
+    let plan = run(&format!("{update} --dry-run")).await;
     assert!(plan.contains("DB_PASSWORT") && plan.contains("warn"), "{plan}");
     assert!(!plan.contains("quince"), "{plan}");
     assert!(run(&format!("{update} --yes --reveal")).await.contains("quince"));
@@ -71,7 +71,7 @@ async fn terminal_shows_the_value_except_in_a_ci_job() {
         let host = host(&demo);
         let args = ["-H", &host, "service", "update", "shop_web", "--env-add", VARIABLE];
         for (ci, is_shown) in [("", true), ("true", false)] {
-            let mut command = Tui::start_with_env(120, 40, &args, &[("CI".into(), ci.into())]);
+            let command = Tui::start_with_env(120, 40, &args, &[("CI".into(), ci.into())]);
             command.wait_for_text(LONG_TIMEOUT, "[y/N]");
             assert_eq!(command.screen().contains("quince"), is_shown, "{}", command.screen());
         }
@@ -82,14 +82,22 @@ async fn terminal_shows_the_value_except_in_a_ci_job() {
 #[tokio::test(flavor = "multi_thread")]
 async fn read_only_run_stores_specs_only_if_the_config_file_asks_for_them() {
     let (demo, dir) = serve("calm", &[]);
-    let host = host(&demo);
-    let config = dir.path().join("config.toml");
-    let line = format!("--config {} --read-only stack drift shop", config.display());
+    let run = move || {
+        let config = dir.path().join("config.toml");
+        let args = ["--config", config.to_str().unwrap(), "-H", &host(&demo), "--read-only"];
+        let env = [("XDG_STATE_HOME".to_owned(), dir.path().display().to_string())];
+        let has_specs = || read_all(&dir.path().join("skep/versions")).contains("shop_web");
 
-    for (settings, is_stored) in [("", false), ("[history]\nspecs = true\n", true)] {
-        fs::write(&config, settings).unwrap();
-        skep_in(dir.path(), &host, &line).await;
-        let stored = read_all(&dir.path().join("skep/versions"));
-        assert_eq!(stored.contains("shop_web"), is_stored, "{settings}");
-    }
+        for settings in ["", "[history]\nspecs = true\n"] {
+            assert!(!has_specs());
+            fs::write(&config, settings).unwrap();
+            let tui = Tui::start_with_env(120, 40, &args, &env);
+            tui.wait_for_text(LONG_TIMEOUT, "● live");
+            if !settings.is_empty() {
+                wait(LONG_TIMEOUT, "the specs are stored", has_specs);
+            }
+            tui.quit();
+        }
+    };
+    tokio::task::spawn_blocking(run).await.unwrap();
 }

@@ -514,7 +514,11 @@ cases! {
     remove_a_stack: Case {
         keys: &[":stack rm STACK\r"],
         commands: &["stack rm STACK"],
-        other_writer: |swarm| swarm.create_in_stack("ledger_production_statement-exporter"),
+        other_writer: |swarm| {
+            swarm.create_in_stack("ledger_production_statement-exporter");
+            // A task that started only after the second plan would call for a third.
+            swarm.run("service scale ledger_production_statement-exporter=1");
+        },
         expected: [ASKS_ONCE, ASKS_AGAIN, (1, false)],
         ..ON_SERVICES
     },

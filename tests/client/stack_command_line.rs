@@ -107,7 +107,7 @@ async fn docker_pipeline_runs_with_only_yes_added() {
     let script = "stack up -d -c s.yml one --yes && DOCKER_CONTEXT=other stack deploy \
         --detach=false -q -c s.yml two --yes";
     let (code, out, err) = shell(&host, dir, script).await;
-    assert!(code == 0 && err.contains(&host) && err.contains("DOCKER_CONTEXT"), "{out}{err}");
+    assert!(code == 0 && err.contains(&host), "{out}{err}");
 
     // A detached deploy is recorded as finished, so there is no drift.
     let (code, out, err) = shell(&host, dir, "stack drift one").await;

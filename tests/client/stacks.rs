@@ -78,19 +78,19 @@ async fn stack_can_be_planned_deployed_updated_and_removed() {
         "{output}"
     );
 
-    // Deploying again sends no writes, except for the secret's content with `--check-secrets`.
+    // Deploying again sends no writes, except for the secret's content.
     let before = demo.requests().len();
-    for extra_args in [&["--yes"][..], &[]] {
+    for extra_args in [&["--yes", "--check-secrets=false"][..], &["--check-secrets=false"]] {
         let (code, out, err) = run_stack("deploy", &first, extra_args).await;
         assert!(code == 0 && out.contains("nothing to change"), "{out}{err}");
     }
     assert!(demo.requests()[before..].iter().all(|r| r.starts_with("GET")));
-    let (code, out, err) = run_stack("deploy", &first, &["--check-secrets"]).await;
+    let (code, out, err) = run_stack("deploy", &first, &[]).await;
     assert!(
         code == 1 && err.contains("nothing was applied: stdin is not a terminal"),
         "{out}{err}"
     );
-    let (code, out, _) = run_stack("deploy", &first, &["--yes", "--check-secrets"]).await;
+    let (code, out, _) = run_stack("deploy", &first, &["--yes"]).await;
     assert!(code == 0 && out.contains("✓ check secret new_pw"), "{out}");
     let sent: Vec<String> =
         demo.requests()[before..].iter().filter(|r| !r.starts_with("GET")).cloned().collect();

@@ -38,13 +38,17 @@ fn manifest() -> Manifest {
 }
 
 fn resolve(driver: &mut Driver) {
+    resolve_as(driver, false);
+}
+
+fn resolve_as(driver: &mut Driver, needs_login: bool) {
     let (token, image) = driver.resolve_request().expect("the image should have been requested");
     let login = Ok(Some(Credentials("login".into())));
     let resolved = ResolvedImage {
         image,
         manifest: Some(Ok(manifest())),
         login,
-        needs_login: false,
+        needs_login,
         stores_login: false,
     };
     driver.send(Event::ImageResolved(token, Box::new(resolved)));
@@ -74,6 +78,17 @@ fn plan_appears_once_the_image_is_resolved() {
     insta::assert_snapshot!(driver.screen(80, 24));
     driver.keys("y");
     assert!(driver.effects.iter().any(is_write));
+}
+
+#[test]
+fn login_is_stored_only_with_a_key() {
+    let mut driver = driver(false);
+    driver.keys("2/shop_api<enter>u<c-u>registry.example/shop/api:1.9<enter>");
+    driver.respond_with_documents(vec![document()]);
+    resolve_as(&mut driver, true);
+    insta::assert_snapshot!("plan_without_a_login", driver.screen(80, 24));
+    driver.keys("<c-r>");
+    insta::assert_snapshot!("plan_that_stores_the_login", driver.screen(80, 24));
 }
 
 #[test]

@@ -112,10 +112,7 @@ pub fn all_routes_find_the_same_lines(lab: &Lab) {
     let first = search(&["rotated", "--grep", "Needle"]).remove(0);
     assert_eq!(texts(&["rotated", "--until", first["at"].as_str().unwrap()]), ["Needle first"]);
     let (code, text) = logs(&["rotated", "--grep", "Needle"]);
-    assert!(
-        code == 0 && text.contains("Only the last 1000 lines") && !text.contains("first"),
-        "{text}"
-    );
+    assert!(code == 0 && text.contains("Needle first") && !text.contains("Only the"), "{text}");
     let (_, text) = logs(&["rotated", "--tail", "10", "--grep", "Needle"]);
     assert!(text.contains("Only the last 10 lines"), "{text}");
 

@@ -3,11 +3,7 @@
 
 use std::fs;
 
-use super::{
-    lab::Lab,
-    support::{skep_with_env, wait},
-    tui::LONG_TIMEOUT,
-};
+use super::{lab::Lab, support::skep_with_env};
 
 const PIN: &str = "node.hostname==node1";
 
@@ -28,14 +24,6 @@ fn expect_stop(lab: &Lab, service: &str, command: impl FnOnce() -> String) -> St
     assert_eq!(spec(), before, "{text}");
     assert!(text.contains("--fail-on never"), "{text}");
     text
-}
-
-fn remove_volumes(lab: &Lab, name: &str) {
-    for node in lab.nodes() {
-        wait(LONG_TIMEOUT, "the volume is removed", || {
-            lab.try_docker(node, &["volume", "rm", "--force", name]).status.success()
-        });
-    }
 }
 
 pub fn yes_keeps_the_data_of_a_service(lab: &Lab) {
@@ -64,7 +52,6 @@ pub fn yes_keeps_the_data_of_a_service(lab: &Lab) {
     expect(lab, 0, "service scale scratch=0");
 
     expect(lab, 0, "service rm ledger scratch");
-    remove_volumes(lab, "ledger");
 }
 
 pub fn yes_keeps_the_values_and_ports_of_a_stack(lab: &Lab) {

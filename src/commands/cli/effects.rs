@@ -3,7 +3,15 @@
 use super::{
     Cli, CliCommand, NetworkCommand, NodeCommand, ServiceCommand, StackCommand, VolumeCommand,
 };
-use crate::shared::target::Coverage;
+
+/// The clusters that a command covers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Coverage {
+    OneCluster,
+    AllClusters,
+    /// All clusters, of which the first is on screen.
+    Ui,
+}
 
 impl Cli {
     pub(crate) fn coverage(&self) -> Coverage {

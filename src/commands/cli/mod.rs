@@ -11,6 +11,7 @@ use clap::{Arg, ArgAction, CommandFactory, Parser, Subcommand, builder::BoolishV
 use skep_action::plan::PortMapping;
 use skep_config::FailOn;
 
+pub(crate) use self::effects::Coverage;
 pub use self::{
     logs::{ErrorsArgs, EventsArgs, LogsArgs, MinLevel, NodeLogsArgs, SelectArgs, WhyArgs},
     service::{Format, ListArgs, NetworkCreateArgs, RolloutArgs, UpdateArgs},

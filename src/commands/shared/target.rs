@@ -1,6 +1,8 @@
 //! Makes sure that a command works on the cluster that the user meant, with that cluster's
 //! protections.
 
+use std::io::{self, IsTerminal};
+
 use anyhow::{Result, anyhow};
 use futures_util::future::{join, join_all};
 use skep_engine::connect::{
@@ -13,15 +15,7 @@ use super::{
     error::{USAGE, WithExitCode},
     output::print_notices,
 };
-
-/// The clusters that a command covers.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Coverage {
-    OneCluster,
-    AllClusters,
-    /// All clusters, of which the first is on screen.
-    Ui,
-}
+use crate::cli::Coverage;
 
 /// Asks engines for their Swarms, and keeps their SSH connections open for the command.
 pub struct TargetResolver {
@@ -164,7 +158,8 @@ impl TargetResolver {
 
         let logins = Vec::from_iter(connectors.iter().filter_map(Connector::pending_login));
         let has_logged_in = if self.coverage == Coverage::Ui {
-            !logins.is_empty() && skep_ui::is_terminal() && prompt(logins).await
+            let is_terminal = io::stdin().is_terminal() && io::stdout().is_terminal();
+            !logins.is_empty() && is_terminal && prompt(logins).await
         } else {
             prompt_for_manager(&connectors).await
         };

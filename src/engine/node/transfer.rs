@@ -194,8 +194,10 @@ impl Engine {
         mut body: Value,
         owner: &str,
     ) -> Result<String> {
-        body["Image"] = HELPER_IMAGE.into();
-        body["Labels"] = json!({ HELPER_LABEL: owner });
+        if let Some(settings) = body.as_object_mut() {
+            settings.insert("Image".into(), HELPER_IMAGE.into());
+            settings.insert("Labels".into(), json!({ HELPER_LABEL: owner }));
+        }
         let name = format!("skep-helper-{:016x}", fastrand::u64(..));
         let path = format!("/containers/create?name={name}");
         let create = || self.post(&path, body.to_string().into(), REQUEST_TIMEOUT);

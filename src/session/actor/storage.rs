@@ -79,7 +79,7 @@ impl Actor {
                 });
             }
             StorageRequest::Facts(query) => {
-                let facts = read_node_facts(self.nodes.clone(), query);
+                let facts = read_node_facts(self.nodes.clone(), *query);
                 tokio::spawn(
                     async move { send(&out, token, StorageEvent::Facts(facts.await)).await },
                 );

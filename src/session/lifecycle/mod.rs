@@ -395,7 +395,7 @@ impl Operation {
             self.check_plan_limit()?;
         }
         if !self.has_node_facts && !current.query().is_empty() {
-            return Ok(State::Reading(Read::NodeFacts(current.query().clone())));
+            return Ok(State::Reading(Read::NodeFacts(current.query().clone().into())));
         }
 
         if let Some(shown) = &self.proposal {

@@ -34,7 +34,7 @@ pub enum Read {
     },
     Recording(StackRequest),
     /// Lookups on the nodes, whose results go into the store.
-    NodeFacts(NodeQuery),
+    NodeFacts(Box<NodeQuery>),
 }
 
 #[derive(Debug)]

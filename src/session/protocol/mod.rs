@@ -145,7 +145,7 @@ pub enum StorageRequest {
     /// Lists the volumes on `nodes`, and optionally measures them.
     Volumes { nodes: Vec<NodeId>, with_sizes: bool },
     /// Runs the lookups of a plan.
-    Facts(NodeQuery),
+    Facts(Box<NodeQuery>),
     /// Applies a cleanup plan.
     Apply(Box<ApprovedCleanup>),
 }

@@ -288,7 +288,7 @@ impl Operator<'_> {
         }
         let next = PendingOperation::Review(review, notice);
         let token = self.wait("Checking", describe_lookups(&query), next);
-        self.cluster.send_command(Command::Storage(token, StorageRequest::Facts(query)));
+        self.cluster.send_command(Command::Storage(token, StorageRequest::Facts(query.into())));
     }
 
     fn handle_node_facts(&mut self, token: Token, facts: NodeFacts) {

@@ -306,8 +306,10 @@ impl Workspace<'_> {
         query.nodes =
             self.cluster.accessible_nodes(Vec::from_iter(query.nodes)).into_iter().collect();
         let token = self.cluster.new_token();
-        self.cluster
-            .send_command(Command::Storage(token, skep_session::StorageRequest::Facts(query)));
+        self.cluster.send_command(Command::Storage(
+            token,
+            skep_session::StorageRequest::Facts(query.into()),
+        ));
         let title = format!("What if {} fails?", self.cluster.model.store().node_label(&id));
         self.popups.push(Popup::Page(Page::new(title, PageKind::BlastRadius(id))));
     }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use skep::{
     action::plan::{
         Change, CheckGap, Credentials, Document, ImageFacts, ImageQuery, ImageStatus, Plan,
-        Refusal, ResolvedImage, Risk, TagCheck,
+        Refusal, ResolvedImage, Risk, Severity, TagCheck,
     },
     cluster::{
         Manifest, Platform, RegistryError, TaskState,
@@ -60,14 +60,10 @@ fn resolve(
     let store = swarm.store();
     let plan = Plan::new(ClusterNo(0), &[document(current)], change, &store);
     let image = plan.unresolved_image().expect("the plan should set an image").to_owned();
+    let stores_login = login.is_some();
     let login = Ok(login.map(|login| Credentials(login.into())));
-    let resolved = ResolvedImage {
-        image,
-        manifest: Some(manifest),
-        login,
-        needs_login: false,
-        stores_login: false,
-    };
+    let resolved =
+        ResolvedImage { image, manifest: Some(manifest), login, needs_login: false, stores_login };
     let change = Change::Resolved(Box::new(change.clone()), Box::new(resolved));
     let plan = Plan::new(ClusterNo(0), &[document(current)], &change, &store);
     assert_eq!(plan.unresolved_image(), None);
@@ -143,6 +139,34 @@ fn stored_credentials_are_kept_only_for_the_same_registry() {
     assert_eq!(sent("a.test/api:2", Err(RegistryError::LoginRejected), Some(LOGIN)), None);
     assert_eq!(sent("a.test/api:2", unreachable(), Some(LOGIN)).as_deref(), Some(LOGIN));
     assert_eq!(sent("b.test/api:2", manifest('a', &[]), None).as_deref(), Some("e30="));
+}
+
+#[test]
+fn login_is_not_stored_unasked_and_its_lack_is_a_loss_only_in_another_registry() {
+    let store = swarm().store();
+    for (image, needs_login, expected) in [
+        ("a.test/api:2", true, Some(Severity::Note)),
+        ("a.test/other:2", true, Some(Severity::Caution)),
+        ("b.test/api:2", true, Some(Severity::Danger)),
+        ("b.test/api:2", false, None),
+    ] {
+        let resolved = ResolvedImage {
+            image: image.into(),
+            manifest: Some(manifest('a', &["amd64"])),
+            login: Ok(Some(Credentials(LOGIN.into()))),
+            needs_login,
+            stores_login: false,
+        };
+        let change = Change::Resolved(Box::new(Change::Image(image.into())), Box::new(resolved));
+        let plan = Plan::new(ClusterNo(0), &[document("a.test/api:1")], &change, &store);
+        assert_ne!(plan.steps[0].credentials(), Some(LOGIN), "{image}");
+
+        let mut risks = plan.warnings.iter().map(|warning| &warning.risk);
+        let found = risks.find(|risk| matches!(risk, Risk::LoginNotStored { .. }));
+        assert_eq!(found.map(Risk::severity), expected, "{image}");
+        let is_loss = !plan.outline(&store).losses.is_empty();
+        assert_eq!(is_loss, expected == Some(Severity::Danger), "{image}");
+    }
 }
 
 #[test]

@@ -25,6 +25,8 @@ pub struct Run {
     /// The plans, in the order in which they were confirmed.
     pub plans: Vec<Plan>,
     pub reported_success: bool,
+    /// True if a command has run with no other consent than `--yes`.
+    pub has_only_yes: bool,
     /// All output, for the report of a failed cell.
     pub transcript: String,
 }
@@ -76,7 +78,17 @@ fn settings(stack: &Stack<'_>) -> ([String; 2], [(String, String); 3]) {
     ([format!("--host={}", stack.site.lab.endpoint(1)), config], env)
 }
 
+/// Runs a command with `--yes`. If that stops at a loss, accepts the loss, so that the plan's
+/// prediction is still put to the test.
 fn command(stack: &Stack<'_>, args: &[&str]) -> Run {
+    let run = command_with_yes(stack, args);
+    if run.reported_success || !run.transcript.contains("(--fail-on loss)") {
+        return run;
+    }
+    Run { has_only_yes: false, ..command_with_yes(stack, &[args, &["--fail-on=never"]].concat()) }
+}
+
+fn command_with_yes(stack: &Stack<'_>, args: &[&str]) -> Run {
     let (global, env) = settings(stack);
     let mut skep = skep_command();
     skep.args(global).args(args).arg("--yes").envs(env).env_remove("DOCKER_AUTH_CONFIG");
@@ -86,6 +98,7 @@ fn command(stack: &Stack<'_>, args: &[&str]) -> Run {
         // A command that passes on a task's output prints its plan to stderr.
         plans: vec![Plan::parse(out.lines().chain(errors.lines()))],
         reported_success: output.status.success(),
+        has_only_yes: true,
         transcript: format!("$ skep {}\n{out}{errors}{}\n", args.join(" "), output.status),
     }
 }
@@ -138,6 +151,7 @@ fn in_tui(stack: &Stack<'_>, key: &str, prompt: Option<(&str, String)>) -> Run {
     let result = result.into_inner();
     Run {
         reported_success: has_card(&result, "✓"),
+        has_only_yes: false,
         transcript: [&plan[..], &popup_lines(&result, "Actions ")].concat().join("\n"),
         plans: vec![Plan::parse(plan.iter().map(String::as_str))],
     }

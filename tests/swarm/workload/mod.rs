@@ -6,7 +6,8 @@
 //! 2. no request fails and no task is replaced unless the plan announced it;
 //! 3. success is reported only if the desired tasks are running;
 //! 4. a harmless operation succeeds, and its plan has no danger;
-//! 5. nothing at all is harmed under a green verdict.
+//! 5. nothing at all is harmed under a green verdict;
+//! 6. `--yes` alone loses no row and overlaps no servers.
 //!
 //! The arguments after `workload` select the cells whose names contain any of them, such as
 //! `rollback/` or `/db-shared`. Without any, `SKEP_SWARM=full` runs the whole table, and

@@ -18,6 +18,8 @@ pub enum Violation {
     RowsLost { missing: usize, acknowledged: usize },
     #[error("two servers had the same storage at once, without a warning")]
     Overlap,
+    #[error("--yes alone has confirmed harm to the data{0}")]
+    LossWithOnlyYes(Harm),
     #[error("{0} requests failed, but the plan announced no downtime")]
     RequestsFailed(u64),
     #[error("the verdict was green{0}")]
@@ -97,6 +99,11 @@ pub fn judge(
     if is_harmed && run.plans.iter().all(Plan::is_safe) && !operation.has_concurrent_deploy() {
         let failed_requests = client.failed;
         violations.push(Violation::HarmDespiteGreenVerdict(Harm { failed_requests, ..harm }));
+    }
+    // The user has asked for a stop, along with the loss of an anonymous volume.
+    let is_requested = operation == Operation::StopAndStart;
+    if (harm.has_overlapped || harm.missing_rows > 0) && run.has_only_yes && !is_requested {
+        violations.push(Violation::LossWithOnlyYes(harm));
     }
     if harm.has_overlapped && !any_plan(Plan::warns_of_overlap) {
         violations.push(Violation::Overlap);

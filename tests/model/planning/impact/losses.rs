@@ -34,8 +34,14 @@ fn side_effect_on_data_is_a_loss_that_needs_the_typed_name() {
         ("anonymous volume", anonymous(), Change::Force, disposable),
         ("unpinned volume", unpinned, Change::Force, disposable),
         ("removed pin", pinned.clone(), without_pin, disposable),
-        ("start-first", pinned.clone().start_first(), Change::Force, None),
-        ("second replica", pinned, second_replica, None),
+        ("start-first", pinned.clone().start_first(), Change::Force, disposable),
+        ("second replica", pinned, second_replica, disposable),
+        (
+            "no overlap allowed",
+            Setup::new(1, &[]).start_first().label("skep.overlap", "never"),
+            Change::Force,
+            None,
+        ),
     ] {
         let plan = setup.plan(&change);
         assert!(setup.waivers(&plan).contains(&waiver), "{name}");
