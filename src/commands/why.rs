@@ -1,7 +1,5 @@
 //! `skep why`: investigates a service, a site, a node or the cluster, and prints the causes.
 
-use std::io::IsTerminal;
-
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use skep_base::sort::SharedSort;
@@ -29,7 +27,7 @@ use crate::{
     monitor::command_target,
     parse_time,
     shared::{
-        disclosure::{disclosed_json_text, disclosed_text},
+        disclosure::{self, disclosed_json_text, disclosed_text},
         error::{UNKNOWN, USAGE, WithExitCode},
         output::{print, print_notices},
         read_swarms::{read_swarms, single_cluster},
@@ -112,8 +110,9 @@ fn verdict(explanation: &Explanation) -> Verdict {
 }
 
 fn to_text(explanation: &Explanation) -> String {
-    // In a pipe, the lines stay whole.
-    let size = crossterm::terminal::size().ok().filter(|_| std::io::stdout().is_terminal());
+    // In stored output, the lines stay whole, so that no value is separated from its variable.
+    let is_stored = !disclosure::is_screen(&std::io::stdout());
+    let size = if is_stored { None } else { crossterm::terminal::size().ok() };
     let columns =
         size.map(|(columns, _)| columns).filter(|columns| *columns > 0).unwrap_or(u16::MAX);
     explanation.lines(columns.into()).into_iter().map(|(_, line)| line + "\n").collect()

@@ -80,6 +80,17 @@ async fn prune_removes_by_id_and_continues_after_a_conflict() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn prune_fails_only_if_it_has_skipped_a_node() {
+    let (demo, _dir) = serve("calm", &[]);
+    let (code, json) = run_json(&demo, &["prune", "--yes"]).await;
+    assert_eq!(named(&json["remove"], "postgres:15")["result"], "removed");
+    assert_eq!(code, 1, "{json:#}");
+
+    let (code, json) = run_json(&demo, &["prune", "--node", "mgr-1", "--yes"]).await;
+    assert_eq!(code, 0, "{json:#}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn prune_writes_nothing_unless_it_is_allowed_and_confirmed() {
     let (demo, _dir) = serve("calm", &[]);
     let host = host(&demo);

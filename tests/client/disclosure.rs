@@ -43,10 +43,10 @@ async fn unknown_value_is_in_no_output_or_record_and_survives_a_rollback() {
     for line in [
         "service update shop_web --env-add DB_PASSWORT=medlar --yes",
         "report",
-        "report --json",
         "events --changes",
         "events --changes --json",
         "why shop_web",
+        "why --json",
         "check --json",
         "snapshot --json",
         "stack drift shop --json",
@@ -86,7 +86,7 @@ async fn read_only_run_stores_specs_only_if_the_config_file_asks_for_them() {
         let config = dir.path().join("config.toml");
         let args = ["--config", config.to_str().unwrap(), "-H", &host(&demo), "--read-only"];
         let env = [("XDG_STATE_HOME".to_owned(), dir.path().display().to_string())];
-        let has_specs = || read_all(&dir.path().join("skep/versions")).contains("shop_web");
+        let has_specs = || !read_all(&dir.path().join("skep/versions")).is_empty();
 
         for settings in ["", "[history]\nspecs = true\n"] {
             assert!(!has_specs());

@@ -113,6 +113,7 @@ pub fn all_routes_find_the_same_lines(lab: &Lab) {
     assert_eq!(texts(&["rotated", "--until", first["at"].as_str().unwrap()]), ["Needle first"]);
     let (code, text) = logs(&["rotated", "--grep", "Needle"]);
     assert!(code == 0 && text.contains("Needle first") && !text.contains("Only the"), "{text}");
+    assert!(logs(&["rotated"]).1.contains("Needle first"), "a pipe should get the whole log");
     let (_, text) = logs(&["rotated", "--tail", "10", "--grep", "Needle"]);
     assert!(text.contains("Only the last 10 lines"), "{text}");
 

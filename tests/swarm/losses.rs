@@ -101,3 +101,31 @@ pub fn yes_keeps_the_values_and_ports_of_a_stack(lab: &Lab) {
     deploy(0, &settings, None, "--check-secrets=false");
     expect(lab, 0, "stack rm vault");
 }
+
+pub fn unresolved_tag_of_a_pinned_service_is_no_success(lab: &Lab) {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("stack.yml");
+    // Nothing listens on this port of the manager.
+    let tag = "127.0.0.1:1/team/app:1";
+    let pinned = format!("{tag}@sha256:{}", "a".repeat(64));
+    let deploy = |expected: i32, release: u32, flags: &str| {
+        let text = format!(
+            "version: '3.8'\nservices:\n  api:\n    image: {tag}\n    deploy: {{ replicas: 0 }}\n    \
+             environment: {{ RELEASE: '{release}' }}\n"
+        );
+        fs::write(&file, text).unwrap();
+        expect(lab, expected, &format!("stack deploy built -c {} {flags}", file.display()))
+    };
+
+    // A service without a digest may run a local image.
+    deploy(0, 1, "");
+    expect(lab, 0, &format!("service update built_api --no-resolve-image --image {pinned}"));
+    assert!(deploy(1, 2, "").contains("built_api"));
+    let spec = lab.inspect("built_api", "{{json .Spec.TaskTemplate.ContainerSpec}}");
+    assert!(spec.contains(&pinned) && spec.contains("RELEASE=2"), "{spec}");
+
+    deploy(0, 3, "--resolve-image changed");
+    expect(lab, 1, &format!("service update built_api --image {tag} --env-add RELEASE=4"));
+    assert!(lab.inspect("built_api", "{{json .Spec}}").contains("RELEASE=3"));
+    expect(lab, 0, "stack rm built");
+}

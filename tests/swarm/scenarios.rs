@@ -91,6 +91,10 @@ pub const REGULAR: &[Scenario] = &[
         "losses: --yes keeps the values and ports of a stack",
         losses::yes_keeps_the_values_and_ports_of_a_stack,
     ),
+    shared(
+        "losses: an unresolved tag of a pinned service is no success",
+        losses::unresolved_tag_of_a_pinned_service_is_no_success,
+    ),
     fresh(
         "maintenance: only a plain drain loses replicas, even if skep is killed",
         maintenance::only_a_plain_drain_loses_replicas,

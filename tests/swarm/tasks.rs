@@ -63,7 +63,14 @@ pub fn restart_exec_all_and_copy(lab: &Lab) {
     lab.service(
         "each",
         5,
-        &["--env", "SLOT={{.Task.Slot}}", "--mount", "type=tmpfs,target=/memory"],
+        &[
+            "--env",
+            "SLOT={{.Task.Slot}}",
+            "--mount",
+            "type=tmpfs,target=/memory",
+            "--mount",
+            "type=tmpfs,target=/mnt/nested",
+        ],
     );
     let (code, text) =
         skep(&["exec", "each", "--all", "--", "sh", "-c", "printf $SLOT; exit $SLOT"]);
@@ -96,6 +103,9 @@ pub fn restart_exec_all_and_copy(lab: &Lab) {
             skep(&["cp", "--yes", source.to_str().unwrap(), &format!("{task}:/alias/new")]);
         assert!(code == 1 && text.contains("tmpfs"), "{text}");
     }
+    let download = ssh.path("download");
+    let (code, text) = skep(&["cp", "--yes", "each.1:/mnt", download.to_str().unwrap()]);
+    assert!(code == 1 && text.contains("/mnt/nested") && download.is_dir(), "{text}");
 
     let running = || lab.docker(1, &["service", "ps", "-qf", "desired-state=running", "each"]);
     let before = running();

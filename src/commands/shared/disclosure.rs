@@ -28,11 +28,16 @@ pub fn for_documents() -> Disclosure {
     }
 }
 
-/// Returns the rule for text that is written to `stream`.
-pub fn for_stream(stream: &impl IsTerminal) -> Disclosure {
+/// Returns true if text that is written to `stream` is only shown, and not stored.
+pub fn is_screen(stream: &impl IsTerminal) -> bool {
     // A CI job may get a terminal, but its output is stored all the same.
     let is_ci = std::env::var_os("CI").is_some_and(|value| !value.is_empty());
-    if stream.is_terminal() && !is_ci { Disclosure::AsOnScreen } else { for_documents() }
+    stream.is_terminal() && !is_ci
+}
+
+/// Returns the rule for text that is written to `stream`.
+pub fn for_stream(stream: &impl IsTerminal) -> Disclosure {
+    if is_screen(stream) { Disclosure::AsOnScreen } else { for_documents() }
 }
 
 /// Prepares text that describes changes for standard output.

@@ -325,7 +325,7 @@ impl Incident<'_> {
         let mut page = Page::new(u16::MAX.into(), self.now);
         fill(&mut page);
         let lines = Vec::from_iter(page.lines.into_iter().map(|(_, line)| line)).join("\n");
-        textwrap::indent(lines.trim_end(), "    ") + "\n\n"
+        textwrap::indent(&self.disclosure.apply(lines.trim_end()), "    ") + "\n\n"
     }
 
     /// Writes the end of the log of the task that is evidence for an open problem.
