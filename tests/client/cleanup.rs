@@ -82,11 +82,12 @@ async fn prune_removes_by_id_and_continues_after_a_conflict() {
 #[tokio::test(flavor = "multi_thread")]
 async fn prune_fails_only_if_it_has_skipped_a_node() {
     let (demo, _dir) = serve("calm", &[]);
-    let (code, json) = run_json(&demo, &["prune", "--yes"]).await;
-    assert_eq!(named(&json["remove"], "postgres:15")["result"], "removed");
+    // No image is that old, so no removal can fail.
+    let prune = ["prune", "--older-than", "3650d", "--yes"];
+    let (code, json) = run_json(&demo, &prune).await;
     assert_eq!(code, 1, "{json:#}");
 
-    let (code, json) = run_json(&demo, &["prune", "--node", "mgr-1", "--yes"]).await;
+    let (code, json) = run_json(&demo, &[&prune[..], &["--node", "mgr-1"]].concat()).await;
     assert_eq!(code, 0, "{json:#}");
 }
 

@@ -33,6 +33,10 @@ async fn unknown_value_is_in_no_output_or_record_and_survives_a_rollback() {
     let (demo, dir) = serve("calm", &[]);
     let host = host(&demo);
     let run = async |line: &str| skep_in(dir.path(), &host, line).await;
+    // The UI records the timeline.
+    let env = [("XDG_STATE_HOME".to_owned(), dir.path().display().to_string())];
+    let tui = Tui::start_with_env(120, 40, &["-H", &host], &env);
+    tui.wait_for_text(LONG_TIMEOUT, "● live");
     let update = format!("service update shop_web --env-add {VARIABLE} --env-add LOG_LEVEL=warn");
 
     let plan = run(&format!("{update} --dry-run")).await;
@@ -57,6 +61,7 @@ async fn unknown_value_is_in_no_output_or_record_and_survives_a_rollback() {
     }
     assert!(run("service inspect shop_web --json").await.contains(VARIABLE));
 
+    tui.quit();
     for name in ["audit.jsonl", "timeline"] {
         let stored = read_all(&dir.path().join("skep").join(name));
         assert!(stored.contains("DB_PASSWORT"), "{name}: {stored}");

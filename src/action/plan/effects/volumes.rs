@@ -54,6 +54,7 @@ pub(super) fn eviction_risks(
         volume: volume.source.to_string(),
         pin: None,
         other_copies: Vec::new(),
+        is_movable: service.mode == Mode::Replicated(1),
     });
     let has_bind = service.mounts.iter().any(|mount| may_stay_behind(mount, service, store));
     let bind = has_bind.then(|| match empty_bind_mount(service, store) {
@@ -127,12 +128,33 @@ pub(super) fn volume_risk(
         let node = only.hostname.to_string();
         return Some(Risk::EarlierCopyUsed { service: name, volume: source, node });
     }
-    // If the task has moved before, its current node may have only an empty copy.
-    let is_unambiguous =
-        homes.len() == 1 && other_copies.is_empty() && !service.has_several_replicas();
-    let home = candidates.iter().find(|node| is_unambiguous && homes.contains(&node.id));
-    let pin = home.map(|node| pin_constraint(node, store));
-    Some(Risk::VolumeMayMove { service: name, volume: source, pin, other_copies })
+    let home = if homes.is_empty() {
+        only_node_with_copy(volume, &candidates, store)
+    } else {
+        // If the task has moved before, its current node may have only an empty copy.
+        let is_unambiguous = homes.len() == 1 && other_copies.is_empty();
+        candidates.iter().copied().find(|node| is_unambiguous && homes.contains(&node.id))
+    };
+    let pin = match home {
+        Some(node) if !service.has_several_replicas() => Some(pin_constraint(node, store)),
+        _ => None,
+    };
+    let is_movable = service.mode == Mode::Replicated(1);
+    Some(Risk::VolumeMayMove { service: name, volume: source, pin, other_copies, is_movable })
+}
+
+/// Returns the one among `nodes` that has `volume`, if all of them have been read.
+fn only_node_with_copy<'n>(volume: &Mount, nodes: &[&'n Node], store: &Store) -> Option<&'n Node> {
+    let mut with_copy = Vec::new();
+    for node in nodes {
+        let contents = store.node_facts().nodes.get(&node.id)?;
+        if contents.volumes.contains(&volume.source) {
+            with_copy.push(*node);
+        }
+    }
+
+    let [only] = with_copy[..] else { return None };
+    store.stale_copy(&volume.source, &only.id).is_none().then_some(only)
 }
 
 /// Returns a constraint that tied `service` to one node, and that `updated` lacks.

@@ -89,11 +89,14 @@ impl Risk {
             Self::DownUntilStarted => "A stopped service is down until you start it.".into(),
             Self::NextRunCanceled => "The next scheduled run will not start.".into(),
             Self::JobScaledToZero => "The job will not run any tasks.".into(),
-            Self::VolumeMayMove { service, volume, pin, other_copies } => {
+            Self::VolumeMayMove { service, volume, pin, other_copies, is_movable } => {
                 let hint = match pin {
                     Some(pin) => format!(" Pin it with {pin}."),
-                    None if other_copies.is_empty() => {
+                    None if other_copies.is_empty() && *is_movable => {
                         " To take the data along, use 'skep service move'.".to_owned()
+                    }
+                    None if other_copies.is_empty() => {
+                        " Constrain it to the nodes with its data ('skep volume ls').".to_owned()
                     }
                     None => format!(
                         " Its data may be on {}, where it ran before. Pin it to the node with the \
@@ -116,8 +119,8 @@ impl Risk {
                  then stay behind. To take them along, use 'skep service move'."
             ),
             Self::VolumeGone { service, volume } => format!(
-                "{service} starts empty, because its volume {volume} is gone. Restore a backup \
-                 first."
+                "{service} starts empty, because its node lacks the volume {volume}. Pin it to a \
+                 node that has the data ('skep volume ls'), or restore a backup first."
             ),
             Self::VolumeUnmounted { service, volume, path } => format!(
                 "{service} no longer finds its data in {path}. The data stays in the volume \

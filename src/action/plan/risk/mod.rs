@@ -190,6 +190,8 @@ pub enum Risk {
         pin: Option<String>,
         /// The other nodes on which earlier tasks used the volume.
         other_copies: Vec<String>,
+        /// True if the service has exactly one replica, as a move with its data requires.
+        is_movable: bool,
     },
     /// The task can only start on `node`, where an earlier task used the local volume.
     EarlierCopyUsed {
@@ -197,7 +199,7 @@ pub enum Risk {
         volume: String,
         node: String,
     },
-    /// A stopped service starts on a node that no longer has its local volume.
+    /// A stopped service starts on a node that doesn't have its local volume.
     VolumeGone {
         service: String,
         volume: String,

@@ -161,6 +161,7 @@ fn removal_that_matches_nothing_suggests_a_spelling_that_matches() {
     let spec = json!({
         "Name": "db",
         "Labels": { "shop.tier": "data" },
+        "Mode": { "Replicated": { "Replicas": 1 } },
         "EndpointSpec": { "Ports": Vec::from_iter(ports(7_000..7_010, "udp").chain([host]).chain(shared)) },
         "TaskTemplate": {
             "Placement": { "Constraints": ["node.role == worker"] },
@@ -180,6 +181,7 @@ fn removal_that_matches_nothing_suggests_a_spelling_that_matches() {
     // What these flags name exists, and would stay.
     for (flag, value, key) in [
         ("publish-rm", "18432", "mode=host,target=5432"),
+        ("publish-rm", "18432:5432", "mode=host,target=5432"),
         ("secret-rm", "s1", "shop_key"),
         ("secret-rm", "k", "shop_key"),
         ("mount-rm", "data", "/data"),
@@ -189,6 +191,15 @@ fn removal_that_matches_nothing_suggests_a_spelling_that_matches() {
         assert_eq!(notes(flag, key), [], "--{flag} {key}");
     }
     assert!(check(&[("publish-rm", "8080")]).is_err(), "another port has the same target");
+    let remove = |value: &str| {
+        let flags = UpdateFlags::from_pairs(&[("publish-rm", value.to_owned())]);
+        let change = flags.change(&document, &Store::default()).ok()?;
+        let plan = Setup::new(1, &[]).with_spec(document.spec.clone()).plan(&change);
+        Some(plan.steps[0].after["EndpointSpec"].to_string())
+    };
+    let remaining = remove("8080:90").unwrap();
+    assert!(!remaining.contains("8080") && remaining.contains("8081"), "{remaining}");
+    assert_eq!(remove("9999:90"), None);
     let repeated = check(&[("secret-rm", "k"), ("secret-add", "source=shop_key,target=k")]);
     assert_eq!(repeated.unwrap().len(), 1);
 

@@ -116,3 +116,19 @@ fn bind_mount_is_a_loss_only_if_another_node_has_it_empty() {
     assert!(empty_on("id-of-m1"));
     assert!(!empty_on("id-of-w1"), "there are no files to leave behind");
 }
+
+#[test]
+fn scale_up_from_zero_is_offered_a_pin_to_the_only_copy() {
+    let running = Setup::new(1, &[volume()]);
+    let mut idle = running.after(&Change::Scale(ScaleTo::Exactly(0)));
+    idle.cluster.last().previous = Some(running.spec.to_string().into());
+    let advice = |setup: &Setup| {
+        let plan = setup.plan(&Change::Scale(ScaleTo::Exactly(1)));
+        plan.outline(&setup.store()).losses.remove(0).message
+    };
+    assert!(advice(&idle).contains("skep volume ls"), "a move needs a replica");
+
+    let mut idle = idle.images("m1", Vec::new()).images("w1", Vec::new());
+    idle.facts.nodes.get_mut(&NodeId::from("id-of-w1")).unwrap().volumes.insert("data".into());
+    assert!(advice(&idle).contains("node.hostname==w1"), "{}", advice(&idle));
+}

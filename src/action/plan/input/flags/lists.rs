@@ -49,6 +49,7 @@ pub(super) fn edit_list(
             check_removed_value(flag, element, &list, text)?;
             match element {
                 Element::Host => list.retain_mut(|line| remove_host(line, &key)),
+                Element::Port => remove_port(flag, &mut list, text, &key)?,
                 _ => list.retain(|item| element.key(item) != key),
             }
             continue;
@@ -142,6 +143,28 @@ fn check_removed_value(
     if removed.any(|item| element.docker_notation(item) != named) {
         return Err(FlagError::OtherValue { flag: flag.name, key: key.to_owned() });
     }
+    Ok(())
+}
+
+/// Removes the ports with `key`. Unlike Docker, this heeds the published port if `text` names one.
+fn remove_port(
+    flag: &UpdateFlag,
+    ports: &mut Vec<Value>,
+    text: &str,
+    key: &str,
+) -> Result<(), FlagError> {
+    let published = |port: &Value| port["PublishedPort"].as_u64().filter(|number| *number > 0);
+    let named = published(&parse(flag, Element::Port, text)?);
+    let has_key = |port: &Value| Element::Port.key(port) == key;
+    // The spec lacks the number of a port that Swarm has assigned.
+    let is_named = |port: &Value| {
+        has_key(port) && named.zip(published(port)).is_none_or(|(named, own)| named == own)
+    };
+
+    if ports.iter().any(has_key) && !ports.iter().any(is_named) {
+        return Err(FlagError::OtherValue { flag: flag.name, key: key.to_owned() });
+    }
+    ports.retain(|port| !is_named(port));
     Ok(())
 }
 

@@ -85,12 +85,14 @@ impl UpdateFlag {
     }
 }
 
-/// Returns true if `text` is `NUMBER[/PROTOCOL]`, and `port` has that number on either side.
+/// Returns true if `text` is `NUMBER[:TARGET][/PROTOCOL]`, and `port` has those numbers.
 fn is_number_of_port(text: &str, port: &Value) -> bool {
-    let (number, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
-    let Ok(number) = number.parse::<u64>() else { return false };
-    let has_number = port["PublishedPort"] == number || port["TargetPort"] == number;
-    has_number && port["Protocol"].as_str().unwrap_or("tcp") == protocol
+    let (numbers, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
+    let published = plain_text(&port["PublishedPort"]);
+    let target = plain_text(&port["TargetPort"]);
+    let has_numbers =
+        [format!("{published}:{target}"), published, target].contains(&numbers.into());
+    has_numbers && port["Protocol"].as_str().unwrap_or("tcp") == protocol
 }
 
 /// Returns the names of a mount, a secret or a config by which Docker doesn't remove it.
