@@ -256,6 +256,11 @@ impl EngineError {
         matches!(self, Self::NotFound { message } if patterns.iter().any(|patterns| message.contains(patterns)))
     }
 
+    /// Returns true if an engine has rejected a read from a log driver that only sends.
+    pub fn is_unreadable_log_driver(&self) -> bool {
+        matches!(self, Self::Api { status: 501, .. })
+    }
+
     /// Returns true if a log can't be read because the engine does not know its task or container.
     /// Within a stream or a 500 response, only the engine's message shows this.
     pub fn is_log_not_found(&self) -> bool {

@@ -35,6 +35,8 @@ const MAX_FRAME_LEN: usize = 4 << 20;
 const MAX_BATCH_BYTES: usize = 256 << 10;
 /// How long the lines of a log's history are collected before they are passed on.
 const BATCH_TIME: Duration = Duration::from_millis(20);
+/// A followed log that sends nothing for this long counts as empty.
+const FIRST_LINE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The stream that a log line came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,6 +84,8 @@ enum Source {
     History(mpsc::Receiver<Result<Vec<LogFrame>>>),
     Files(Box<FileSearch>),
     Journal(Box<JournalStream>),
+    /// Lines that have been read already.
+    Lines(Option<Vec<LogFrame>>),
 }
 
 impl From<FileSearch> for LogStream {
@@ -102,6 +106,17 @@ struct ApiStream {
     reader: LogReader,
     /// An error that is held back until the lines received before it have been returned.
     pending_error: Option<EngineError>,
+    end: End,
+}
+
+/// Where skep stops reading a stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum End {
+    /// The engine ends the stream.
+    OfStream,
+    /// The first line with at least this time is the last one.
+    AtLine(Timestamp),
+    Reached,
 }
 
 /// An error that prevents further decoding of a log.
@@ -126,8 +141,50 @@ pub struct LogReader {
 
 impl Engine {
     /// Opens a task's log. The manager fetches the log from the task's node.
+    ///
+    /// The leader keeps about 850 bytes for each request without `follow`, and never frees them. A
+    /// read that repeats by itself must use [`Self::task_logs_so_far`].
     pub async fn task_logs(&self, task: &TaskId, request: LogRequest) -> Result<LogStream> {
-        self.logs(&format!("/tasks/{}/logs", percent_encode(task.as_str())), request).await
+        self.logs(&task_path(task), request).await
+    }
+
+    /// Reads the lines that a task has logged so far, and leaves nothing behind in the leader.
+    ///
+    /// A followed log has no end, so a first stream finds the newest line, and a second one is
+    /// closed at that line. A node that doesn't respond looks like an empty log.
+    pub async fn task_logs_so_far(&self, task: &TaskId, request: LogRequest) -> Result<LogStream> {
+        let path = task_path(task);
+        let mut newest = self.newest_lines(&path).await?;
+        newest.retain(|line| line.at >= request.since);
+        let end = newest.iter().filter_map(|line| line.at).max();
+        match end {
+            Some(end) if request.tail != Some(1) => {
+                let mut stream =
+                    self.open_log(&path, LogRequest { follow: true, ..request }).await?;
+                stream.end = End::AtLine(end);
+                Ok(stream.into_history())
+            }
+            _ => Ok(LogStream(Source::Lines(Some(newest)))),
+        }
+    }
+
+    /// Returns the last line of a log, and any that arrive together with it.
+    async fn newest_lines(&self, path: &str) -> Result<Vec<LogFrame>> {
+        let request = LogRequest { follow: true, tail: Some(1), since: None };
+        let mut stream = self.open_log(path, request).await?;
+        stream.end = End::AtLine(Timestamp::from_nanos(0));
+        let read = async {
+            while let Some(lines) = stream.next().await? {
+                if !lines.is_empty() {
+                    return Ok(lines);
+                }
+            }
+            Ok(Vec::new())
+        };
+        match timeout(FIRST_LINE_TIMEOUT, read).await {
+            Ok(lines) => lines,
+            Err(_) => Ok(Vec::new()),
+        }
     }
 
     /// Opens the log of a container that runs on this engine.
@@ -141,6 +198,15 @@ impl Engine {
     }
 
     async fn logs(&self, path: &str, request: LogRequest) -> Result<LogStream> {
+        let stream = self.open_log(path, request).await?;
+        if request.follow {
+            Ok(LogStream(Source::Api(Box::new(stream))))
+        } else {
+            Ok(stream.into_history())
+        }
+    }
+
+    async fn open_log(&self, path: &str, request: LogRequest) -> Result<ApiStream> {
         let tail = request.tail.map_or("all".into(), |n| n.to_string());
         let since = request.since.map_or(String::new(), |since| {
             let (secs, nanos) = since.secs_and_nanos();
@@ -152,19 +218,13 @@ impl Engine {
         );
         let response =
             self.get(&path, crate::connect::read_timeout(OPEN_TIMEOUT), Limits::LOG).await?;
-        let stream = ApiStream { response, reader: LogReader::default(), pending_error: None };
-        if request.follow {
-            return Ok(LogStream(Source::Api(Box::new(stream))));
-        }
-        let (sender, batches) = mpsc::channel(1);
-        tokio::spawn(async move {
-            tokio::select! {
-                () = sender.closed() => {}
-                () = stream.send_batches(&sender) => {}
-            }
-        });
-        Ok(LogStream(Source::History(batches)))
+        let reader = LogReader::default();
+        Ok(ApiStream { response, reader, pending_error: None, end: End::OfStream })
     }
+}
+
+fn task_path(task: &TaskId) -> String {
+    format!("/tasks/{}/logs", percent_encode(task.as_str()))
 }
 
 impl LogStream {
@@ -177,11 +237,23 @@ impl LogStream {
             Source::History(batches) => batches.recv().await.transpose(),
             Source::Files(search) => search.next().await,
             Source::Journal(journal) => journal.next().await,
+            Source::Lines(lines) => Ok(lines.take()),
         }
     }
 }
 
 impl ApiStream {
+    fn into_history(self) -> LogStream {
+        let (sender, batches) = mpsc::channel(1);
+        tokio::spawn(async move {
+            tokio::select! {
+                () = sender.closed() => {}
+                () = self.send_batches(&sender) => {}
+            }
+        });
+        LogStream(Source::History(batches))
+    }
+
     /// Reads the log to its end. The engine sends each line as an HTTP chunk, and hyper hands over
     /// one chunk at a time. A reader on another thread would be woken for every line.
     async fn send_batches(mut self, out: &mpsc::Sender<Result<Vec<LogFrame>>>) {
@@ -214,6 +286,9 @@ impl ApiStream {
     async fn next(&mut self) -> Result<Option<Vec<LogFrame>>> {
         if let Some(error) = self.pending_error.take() {
             return Err(error);
+        }
+        if self.end == End::Reached {
+            return Ok(None);
         }
         let Some(bytes) = self.response.next_chunk().await? else {
             let rest = self.reader.finish();
@@ -249,7 +324,19 @@ impl ApiStream {
             }
             self.pending_error = Some(error);
         }
+        self.stop_at_end(&mut lines);
         Ok(Some(lines))
+    }
+
+    /// Ends the stream if its last line is among `lines`, or only lacks a newline.
+    fn stop_at_end(&mut self, lines: &mut Vec<LogFrame>) {
+        let End::AtLine(end) = self.end else { return };
+        if self.reader.unterminated_line_time() >= Some(end) {
+            lines.extend(self.reader.finish());
+        }
+        if lines.iter().any(|line| line.at >= Some(end)) {
+            self.end = End::Reached;
+        }
     }
 }
 
@@ -287,6 +374,16 @@ impl LogReader {
             }
         }
         rest
+    }
+
+    /// Returns the time of a line that has no newline, unless the engine has split it.
+    fn unterminated_line_time(&self) -> Option<Timestamp> {
+        let times = self.partial.iter().filter_map(|partial| {
+            let (at, skip) = leading_timestamp(partial);
+            let is_split = (partial.len() - skip).is_multiple_of(LINE_CHUNK_LEN);
+            if is_split { None } else { at }
+        });
+        times.max()
     }
 
     fn read(&mut self, lines: &mut Vec<LogFrame>) -> std::result::Result<(), LogDecodeError> {
@@ -462,6 +559,18 @@ mod tests {
         let (lines, _) = LogReader::default().feed(&frames.map(|text| framed(&text)).concat());
         let lengths: Vec<usize> = lines.iter().map(|line| line.text.len()).collect();
         assert_eq!(lengths, [LINE_CHUNK_LEN + 3, 4]);
+    }
+
+    #[test]
+    fn last_line_without_a_newline_is_complete_unless_it_was_split() {
+        let time_after = |text: &str| {
+            let mut reader = LogReader::default();
+            reader.feed(&framed(&format!("{TIME}{text}")));
+            reader.unterminated_line_time()
+        };
+        assert_eq!(time_after("bye"), Timestamp::parse(TIME.trim()));
+        assert_eq!(time_after("bye\n"), None);
+        assert_eq!(time_after(&"x".repeat(LINE_CHUNK_LEN)), None);
     }
 
     #[test]

@@ -36,7 +36,7 @@ fn take_commands(driver: &mut Driver) -> Vec<Command> {
 fn take_queries(driver: &mut Driver) -> Vec<(Token, ErrorQuery)> {
     let mut all = Vec::new();
     for command in take_commands(driver) {
-        if let Command::ReadErrors(token, queries) = command {
+        if let Command::ReadErrors(token, queries, _) = command {
             all.extend(queries.into_iter().map(|query| (token, query)));
         }
     }
@@ -96,7 +96,7 @@ fn key_in_a_log_searches_its_service_and_since_changes_the_period() {
     let commands = take_commands(&mut driver);
     assert!(commands.iter().any(|c| matches!(c, Command::StopReadingErrors(t) if t == first)));
     let is_longer = |queries: &[ErrorQuery]| queries[0].period == (ago(7_200)..=NOW);
-    assert!(commands.iter().any(|c| matches!(c, Command::ReadErrors(_, q) if is_longer(q))));
+    assert!(commands.iter().any(|c| matches!(c, Command::ReadErrors(_, q, _) if is_longer(q))));
 }
 
 fn document(image: &str, version: u64) -> Document {

@@ -186,7 +186,7 @@ fn rollout_that_was_started_elsewhere_compares_its_versions() {
     }
     log(&mut driver, 3, &["GET /cart 500 3ms"; 30]);
     let request = driver.effects.iter().find_map(|effect| match effect {
-        Effect::Session(_, Command::ReadErrors(token, queries)) => {
+        Effect::Session(_, Command::ReadErrors(token, queries, _)) => {
             Some((*token, queries[0].clone()))
         }
         _ => None,

@@ -23,7 +23,7 @@ use super::{
 /// Returns the requests for evidence in `command`.
 pub fn requests_in(command: &Command) -> Vec<EvidenceRequest> {
     match command {
-        Command::Collect(requests, _) => requests.clone(),
+        Command::Collect(batch) => batch.requests.clone(),
         _ => Vec::new(),
     }
 }
@@ -85,8 +85,8 @@ impl Driver {
     pub fn take_evidence_requests(&mut self) -> Vec<EvidenceRequest> {
         let mut requests = Vec::new();
         self.effects.retain_mut(|effect| {
-            let Effect::Session(_, Command::Collect(batch, _)) = effect else { return true };
-            requests.append(batch);
+            let Effect::Session(_, Command::Collect(batch)) = effect else { return true };
+            requests.append(&mut batch.requests);
             false
         });
         requests

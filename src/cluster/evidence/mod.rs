@@ -1,11 +1,11 @@
 //! The evidence that is collected on demand from logs and nodes, and how long it stays valid.
 
+mod log_activity;
 mod log_retention;
-mod log_sample;
 mod observation;
 mod vitals;
 
-pub use log_sample::{LogSample, SampledError, WatchCoverage};
+pub use log_activity::{LogActivity, SeenError};
 pub use observation::{Confinement, Fact, Observation, QuotedLine, Slowdown};
 pub use vitals::{
     Connections, LimitUsage, MountSpace, ReachedLimit, SocketTable, TaskVitals, VITALS_VALIDITY,
@@ -55,7 +55,7 @@ pub enum Reading {
     /// The errors that a service has logged recently.
     RecentErrors(RecentErrors),
     AccessLog(Arc<super::sites::AccessLog>),
-    LogSample(Box<LogSample>),
+    LogActivity(Box<LogActivity>),
     /// The response of the site with this address.
     Site(String, RequestResult),
     /// A site has responded, but has failed the request for a path that the user has asked about.
@@ -227,7 +227,7 @@ pub(super) struct ServiceEvidence {
     outputs: Vec<TaskOutput>,
     sockets: Option<(SocketCheck, Timestamp)>,
     errors: Option<RecentErrors>,
-    sample: Option<LogSample>,
+    activity: Option<LogActivity>,
     ports: HashMap<PortAddress, PortCheck>,
     vitals: Vec<TaskVitals>,
     memory_kills: Vec<(TaskId, Timestamp)>,
@@ -342,7 +342,7 @@ impl Store {
                 }
             }
             Reading::AccessLog(log) => self.record_access_log(self.without_filtered_requests(log)),
-            Reading::LogSample(sample) => self.record_log_sample(*sample),
+            Reading::LogActivity(activity) => self.record_log_activity(*activity, at),
             Reading::RecentErrors(errors) => {
                 self.record_recent_errors(self.without_filtered_shares(errors))
             }

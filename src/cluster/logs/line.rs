@@ -10,7 +10,7 @@ use super::{
 
 /// The number of bytes at the start of a line that are examined. Caddy logs all headers of a
 /// request before its status.
-pub(super) const MAX_EXAMINED_BYTES: usize = 16 << 10;
+pub const MAX_EXAMINED_BYTES: usize = 16 << 10;
 
 /// The text that introduces the line of another process. PHP-FPM relays the lines of its workers,
 /// and a web server in turn relays those of PHP-FPM.

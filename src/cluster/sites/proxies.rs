@@ -283,11 +283,6 @@ impl Store {
         }
     }
 
-    /// Returns true if only its own log shows that `service` serves a site.
-    pub fn has_log_only_site(&self, service: &ServiceId) -> bool {
-        self.wiring().sites().iter().any(|site| site.is_log_only && site.service == *service)
-    }
-
     /// Returns the service behind an upstream such as `10.0.1.5:80`, `shop:80`
     /// or HAProxy's `shop/a`.
     fn backend_at(&self, proxy: &Service, upstream: &str) -> Option<&ServiceId> {

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use crate::{
     DataKind, Period, Service, ServiceId, Store, TaskId, Timestamp,
-    evidence::{FailingRequests, LogSample, RecentErrors},
+    evidence::{FailingRequests, RecentErrors},
     logs::{Fingerprint, LoggedRequest, NameId, Names, RequestLog},
     wiring::Route,
 };
@@ -29,8 +29,6 @@ pub struct AccessLog {
     pub tasks: BTreeMap<u32, LogPosition>,
     /// The groups from which skep's own requests were removed, by the time at which each finished.
     pub own_requests: BTreeMap<Timestamp, RequestGroup>,
-    /// What else the last reading has shown, which saves a separate sample.
-    pub sample: LogSample,
     /// How long the last reading took.
     pub cost: Duration,
 }
@@ -64,12 +62,6 @@ pub struct LogPosition {
 }
 
 impl AccessLog {
-    /// Returns the time until the failures in this log will have lasted long enough to be reported.
-    pub fn time_to_confirmation(&self) -> Option<Duration> {
-        let duration = self.summary.first_failure()?.age(self.summary.read_at);
-        MIN_FAILURE_TIME.checked_sub(duration).filter(|time| !time.is_zero())
-    }
-
     /// Returns true if the lines name the site of each request.
     pub fn names_sites(&self) -> bool {
         self.requests.keys().any(|group| *group != [None; 3])
@@ -125,7 +117,6 @@ impl Store {
         if log.names_sites() {
             self.record_logged_hosts(&log.summary);
         }
-        self.record_log_sample(log.sample.clone());
         let mut all = std::mem::take(&mut self.proxies.access_logs);
         all.retain(|id, known| {
             self.service_or_proxy(id).is_some()

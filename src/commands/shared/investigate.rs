@@ -30,6 +30,7 @@ pub async fn investigate(
     let manager_node = NodeId::from(&*store.info().manager_id);
     let mut access = LogAccess::new(manager, manager_node, cluster.nodes.clone());
     access.own_requests = own_requests;
+    access.purpose = depth.purpose();
     let managers = store.nodes().filter(|node| node.manager.is_some());
     let managers = (&cluster.endpoints[..], managers.map(|node| node.id.clone()).collect());
     let collector = Collector::new(access, managers, evidence_deadline(depth.time_limit()));

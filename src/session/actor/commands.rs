@@ -44,8 +44,8 @@ impl Actor {
             }
 
             Command::PreviewLogs(view, tasks) => {
-                self.preview_tails.set(&self.log_reader(engine), &self.out, view, &tasks);
                 self.preview_logs = (view, tasks);
+                self.follow_preview_logs(engine);
             }
             Command::Logs(view, tasks) => {
                 self.logs = (view, tasks.clone());
@@ -55,10 +55,13 @@ impl Actor {
                 follow::load_older_lines(&self.log_reader(engine), &self.out, view, tasks);
             }
             Command::SearchLogs(searches) => self.search_logs(searches),
-            Command::ReadErrors(token, queries) => self.read_errors(token, queries),
+            Command::ReadErrors(token, queries, purpose) => {
+                self.read_errors(token, queries, purpose)
+            }
             Command::StopReadingErrors(token) => self.stop_reading_errors(token),
 
-            Command::Collect(requests, time_limit) => self.collect(requests, time_limit),
+            Command::WatchLogs(services) => self.watch_logs(services),
+            Command::Collect(batch) => self.collect(batch),
             Command::Store(record) => self.persist(record),
             Command::PollNodes(nodes) => self.nodes.set_polled(nodes),
             Command::PollNode(node) => self.nodes.poll(node),
@@ -258,9 +261,12 @@ impl Actor {
 
             // The nodes can serve these.
             Command::SearchLogs(searches) => self.search_logs(searches),
-            Command::ReadErrors(token, queries) => self.read_errors(token, queries),
+            Command::ReadErrors(token, queries, purpose) => {
+                self.read_errors(token, queries, purpose)
+            }
             Command::StopReadingErrors(token) => self.stop_reading_errors(token),
-            Command::Collect(requests, time_limit) => self.collect(requests, time_limit),
+            Command::WatchLogs(services) => self.watch_logs(services),
+            Command::Collect(batch) => self.collect(batch),
             Command::PollNodes(nodes) => self.nodes.set_polled(nodes),
             Command::PollNode(node) => self.nodes.poll(node),
             Command::Sample(targets) => self.sampler.set_targets(targets),

@@ -53,6 +53,7 @@ impl Actor {
             let end = end.unwrap_or_else(ConnectionEnd::Lost);
             self.tails.pause();
             self.preview_tails.pause();
+            self.watcher.use_access(None);
 
             match end {
                 ConnectionEnd::UiClosed => return SessionEnd::UiClosed,
@@ -109,8 +110,8 @@ impl Actor {
             self.logs.0,
             &self.logs.1,
         );
-        let (view, tasks) = &self.preview_logs;
-        self.preview_tails.set(&self.log_reader(&engine), &self.out, *view, tasks);
+        self.follow_preview_logs(&engine);
+        self.watcher.use_access(Some(self.log_reader(&engine)));
 
         let started_at = Instant::now();
         // Run the first probe early, because the race ended before every manager had responded.

@@ -1,10 +1,11 @@
 //! Handles the log commands that don't depend on a working manager, because nodes can serve them.
 
-use std::time::Duration;
-
 use futures_util::{StreamExt, stream};
 use skep_engine::Engine;
-use skep_triage::{evidence::EvidenceRequest, facts::errors::ErrorQuery};
+use skep_triage::{
+    evidence::{Batch, EvidenceRequest, Purpose},
+    facts::errors::{ErrorQuery, WatchedService},
+};
 use tokio::time::Instant;
 
 use super::Actor;
@@ -24,6 +25,20 @@ impl Actor {
             nodes,
             settings,
             own_requests: self.own_requests.clone(),
+            purpose: Purpose::Request,
+        }
+    }
+
+    /// Has the preview follow its logs. It may stay open for months.
+    pub(super) fn follow_preview_logs(&mut self, engine: &Engine) {
+        let access = self.log_reader(engine).with_purpose(Purpose::FollowUp);
+        let (view, tasks) = &self.preview_logs;
+        self.preview_tails.set(&access, &self.out, *view, tasks);
+    }
+
+    pub(super) fn watch_logs(&self, services: Vec<WatchedService>) {
+        if !self.config.budget.is_low_bandwidth() {
+            self.watcher.watch(services);
         }
     }
 
@@ -38,8 +53,10 @@ impl Actor {
         }
     }
 
-    pub(super) fn read_errors(&mut self, token: Token, queries: Vec<ErrorQuery>) {
-        let (Some(access), out) = (self.last_log_access.clone(), self.out.clone()) else { return };
+    pub(super) fn read_errors(&mut self, token: Token, queries: Vec<ErrorQuery>, purpose: Purpose) {
+        let Some(access) = &self.last_log_access else { return };
+        let access = access.with_purpose(purpose);
+        let out = self.out.clone();
         let reader = tokio::spawn(async move {
             let mut results = std::pin::pin!(read_errors(access, queries));
             while let Some(result) = results.next().await {
@@ -54,8 +71,11 @@ impl Actor {
         self.error_readers.remove(&token).into_iter().for_each(|reader| reader.abort());
     }
 
-    pub(super) fn collect(&self, mut requests: Vec<EvidenceRequest>, time_limit: Duration) {
-        let (Some(access), out) = (self.last_log_access.clone(), self.out.clone()) else { return };
+    pub(super) fn collect(&self, batch: Batch) {
+        let Batch { mut requests, time_limit, purpose } = batch;
+        let Some(access) = &self.last_log_access else { return };
+        let access = access.with_purpose(purpose);
+        let out = self.out.clone();
         let budget = self.config.budget;
         let started_at = Instant::now();
         let is_search = |request: &EvidenceRequest| {
@@ -63,13 +83,14 @@ impl Actor {
         };
         // Whole logs would saturate a slow link.
         let skipped = requests.extract_if(.., |request| {
-            let is_regular =
-                matches!(request, EvidenceRequest::AccessLog(_) | EvidenceRequest::LogSample(_));
-            budget.is_low_bandwidth() && (is_search(request) || is_regular)
+            let is_access_log = matches!(request, EvidenceRequest::AccessLog(_));
+            budget.is_low_bandwidth() && (is_search(request) || is_access_log)
         });
         let skipped = Vec::from_iter(skipped.map(|request| (request.key(), None)));
         let searches_logs = requests.iter().any(is_search);
-        let collector = Collector::new(access, Default::default(), started_at + time_limit);
+        let watcher = Some(self.watcher.clone());
+        let collector =
+            Collector::with_watcher(access, watcher, Default::default(), started_at + time_limit);
         tokio::spawn(async move {
             let mut responses = stream::iter(skipped).chain(collector.collect(requests));
             while let Some(response) = responses.next().await {

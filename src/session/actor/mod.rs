@@ -52,7 +52,7 @@ use crate::{
         race::Winner,
         swarm_claims::{Join, SwarmClaims},
     },
-    logs::{access::LogAccess, follow::Tails, search::Searches},
+    logs::{access::LogAccess, follow::Tails, search::Searches, watch::LogWatcher},
     poller::{budget::Budget, containers::ContainerPoller, failover_reason::FailoverReason},
     protocol::{
         Command, ConnectionStatus, Event, FollowedLog, Generation, Token,
@@ -117,6 +117,7 @@ pub(super) struct Actor {
     tails: Tails,
     preview_logs: (Token, Vec<FollowedLog>),
     preview_tails: Tails,
+    watcher: LogWatcher,
     searches: Searches,
     error_readers: HashMap<Token, AbortHandle>,
     /// Log access through the manager that was last in use.
@@ -214,6 +215,7 @@ impl Actor {
         let drift = DriftTask::start(&config.history.versions, &out);
         Self {
             managers: Managers::new(std::mem::take(&mut config.managers)),
+            watcher: LogWatcher::start(out.clone()),
             config,
             out,
             inbox,

@@ -36,7 +36,12 @@ use crate::{
     },
     connect_and_probe,
     evidence::sites::{read_port, read_site},
-    logs::{ends::read_log_tail, errors::ErrorReader, follow::NODE_NOT_RESPONDING},
+    logs::{
+        ends::read_log_tail,
+        errors::ErrorReader,
+        follow::NODE_NOT_RESPONDING,
+        watch::{LogWatcher, read_activity},
+    },
 };
 
 /// The number of requests that run at once on one node. sshd allows ten sessions per connection.
@@ -72,6 +77,16 @@ impl Collector {
     /// so that the result doesn't depend on which of them has responded first.
     pub fn new(
         access: LogAccess,
+        managers: (&[Endpoint], Vec<NodeId>),
+        deadline: Instant,
+    ) -> Arc<Self> {
+        Self::with_watcher(access, None, managers, deadline)
+    }
+
+    /// Like [`Self::new`], for a session that may follow logs.
+    pub(crate) fn with_watcher(
+        access: LogAccess,
+        watcher: Option<LogWatcher>,
         (managers, manager_nodes): (&[Endpoint], Vec<NodeId>),
         deadline: Instant,
     ) -> Arc<Self> {
@@ -83,7 +98,7 @@ impl Collector {
             permits: NodePermits::new(MAX_READS_PER_NODE, MAX_CONCURRENT_READS),
             journal_permits: Semaphore::new(MAX_CONCURRENT_JOURNALS),
             site_permits: Semaphore::new(MAX_CONCURRENT_SITES),
-            errors: ErrorReader::for_evidence(access.clone(), deadline),
+            errors: ErrorReader::for_evidence(access.clone(), watcher, deadline),
             access,
         })
     }
@@ -112,7 +127,7 @@ impl Collector {
                 self.on_node(task.node.as_ref(), self.container_exit(&task)).await.ok()?
             }
             EvidenceRequest::TaskOutput(task) => {
-                let read = read_log_tail(&self.access.manager, &task.id, self.deadline);
+                let read = read_log_tail(&self.access, &task.id, self.deadline);
                 let tail = self.on_node(task.node.as_ref(), read).await.and_then(|tail| tail);
                 Some(Reading::TaskOutput(TaskOutput { task, tail }.into()))
             }
@@ -188,8 +203,11 @@ impl Collector {
             EvidenceRequest::AccessLog(query) => {
                 Some(Reading::AccessLog(self.errors.read_access_log(&query).await.into()))
             }
-            EvidenceRequest::LogSample(query) => {
-                Some(Reading::LogSample(self.errors.read_sample(&query).await.into()))
+            EvidenceRequest::LogActivity(service) => {
+                let log = service.logs.first()?;
+                let node = log.container.as_ref().map(|(node, _)| node);
+                let read = read_activity(&self.access, &service, log);
+                Some(Reading::LogActivity(self.on_node(node, read).await.ok()??.into()))
             }
             EvidenceRequest::EarlierErrors(query) => {
                 let errors = self.errors.read_service(&query).await;

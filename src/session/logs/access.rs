@@ -8,6 +8,7 @@ use skep_engine::{
     connect::{Connector, Endpoint, NodeSettings},
     open_journal,
 };
+use skep_triage::evidence::Purpose;
 
 use crate::{
     OwnRequests,
@@ -24,6 +25,7 @@ pub struct LogAccess {
     pub(crate) settings: Arc<NodeSettings>,
     /// The requests to sites, whose traces in the logs are not evidence.
     pub own_requests: OwnRequests,
+    pub purpose: Purpose,
 }
 
 impl LogAccess {
@@ -31,7 +33,13 @@ impl LogAccess {
     pub fn new(manager: Engine, manager_node: NodeId, settings: NodeSettings) -> Self {
         let (nodes, _) = NodeEngines::start(settings.clone());
         nodes.use_manager(manager.clone(), manager_node);
-        Self { manager, nodes, settings: Arc::new(settings), own_requests: OwnRequests::default() }
+        Self {
+            manager,
+            nodes,
+            settings: Arc::new(settings),
+            own_requests: OwnRequests::default(),
+            purpose: Purpose::Request,
+        }
     }
 
     /// Returns the access for a log that the user has opened, and that only its node has.
@@ -39,6 +47,11 @@ impl LogAccess {
     pub fn on_request(&self) -> Self {
         let settings = Arc::new(self.settings.on_request());
         Self { nodes: self.nodes.on_request(), settings, ..self.clone() }
+    }
+
+    #[must_use]
+    pub(crate) fn with_purpose(&self, purpose: Purpose) -> Self {
+        Self { purpose, ..self.clone() }
     }
 
     /// Switches to another `manager`, which runs on `manager_node`.
@@ -62,7 +75,13 @@ impl LogAccess {
         request: LogRequest,
     ) -> Result<LogStream, EngineError> {
         match source {
-            LogSourceId::Task(task) => self.manager.task_logs(task, request).await,
+            LogSourceId::Task(task) => {
+                if request.follow || self.purpose == Purpose::Request {
+                    self.manager.task_logs(task, request).await
+                } else {
+                    self.manager.task_logs_so_far(task, request).await
+                }
+            }
             LogSourceId::Container(node, container) => {
                 self.engine(node).await?.container_logs(container, request).await
             }

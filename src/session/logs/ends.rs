@@ -7,10 +7,11 @@ use skep_cluster::{
     evidence::LogTail,
     logs::{CRASH_LOG_LINES, ansi::plain_text},
 };
-use skep_engine::{Engine, EngineError, LogRequest, LogStream, connect::read_timeout};
+use skep_engine::{EngineError, LogRequest, LogStream, connect::read_timeout};
 use tokio::time::Instant;
 
-use super::follow::NODE_NOT_RESPONDING;
+use super::{access::LogAccess, follow::NODE_NOT_RESPONDING};
+use crate::protocol::LogSourceId;
 
 /// The usual time for reading the end of a log.
 pub(crate) const TAIL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -22,15 +23,19 @@ const MAX_LINE_BYTES: usize = 4_096;
 
 /// Returns the end of a task's log, or the reason that it can't be read.
 pub(crate) async fn read_log_tail(
-    engine: &Engine,
+    access: &LogAccess,
     task: &TaskId,
     deadline: Instant,
 ) -> Result<LogTail, String> {
     let request = LogRequest { follow: false, tail: Some(CRASH_LOG_LINES), since: None };
     let timeout = TAIL_TIMEOUT.max((deadline - Instant::now()) / MAX_HANGING_TAILS);
-    read_last_lines(engine.task_logs(task, request), CRASH_LOG_LINES, timeout)
-        .await
-        .map(|lines| LogTail::new(&lines))
+    read_last_lines(
+        access.open(&LogSourceId::Task(task.clone()), request),
+        CRASH_LOG_LINES,
+        timeout,
+    )
+    .await
+    .map(|lines| LogTail::new(&lines))
 }
 
 /// Returns the last `count` lines of the log that `open` opens, as plain text.

@@ -8,16 +8,18 @@ use futures_util::{
 };
 use skep_base::sort::SharedSort;
 use skep_cluster::{
-    Since, Timestamp,
-    evidence::LogSample,
+    Period, Since, Timestamp,
     logs::{Criteria, ErrorGrouper, RawLine},
     sites::AccessLog,
 };
 use skep_engine::connect::read_timeout;
 use skep_state::SentRequest;
-use skep_triage::facts::{
-    errors::{ErrorQuery, ErrorTally, LogScan, SampleQuery, ServiceErrors, TaskLog},
-    sites::AccessLogQuery,
+use skep_triage::{
+    evidence::Purpose,
+    facts::{
+        errors::{ErrorQuery, ErrorTally, LogScan, ServiceErrors, TaskLog},
+        sites::AccessLogQuery,
+    },
 };
 use tokio::{
     sync::OnceCell,
@@ -28,7 +30,8 @@ use crate::{
     access::nodes::permits::NodePermits,
     logs::{
         access::LogAccess,
-        search::{self, LogRoute, LogSearch, SearchUpdate, SearchedLog},
+        search::{self, LogSearch, SearchUpdate, SearchedLog},
+        watch::{Excerpt, LogWatcher},
     },
     protocol::{Event, SessionEvent, Token, outbox::EventSender},
 };
@@ -46,9 +49,6 @@ const MAX_LINES: usize = 50_000;
 /// The number of errors in a sample at which [`MAX_LINES`] are read.
 const MANY_ERRORS: u64 = 20;
 
-/// The bytes that an engine adds to each line, for its frame and its timestamp.
-const LINE_OVERHEAD: usize = 45;
-
 const SEEK_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The part of a log's period to read.
@@ -57,8 +57,6 @@ enum Extent {
     All,
     First(usize),
     Last(usize),
-    /// Like `Last`, but always through the manager. A sample is no reason to log in to a node.
-    Sample(usize),
 }
 
 /// Returns true if a log has more lines than were read. An engine counts the pieces of a long line
@@ -82,6 +80,8 @@ pub fn read_errors(
 
 pub(crate) struct ErrorReader {
     access: LogAccess,
+    /// The lines that skep has followed, which save requests to the engines.
+    watcher: Option<LogWatcher>,
     permits: NodePermits,
     /// The time after which the remaining logs count as unread. It is set for an investigation,
     /// which samples busy logs and groups the lines of all levels.
@@ -91,13 +91,14 @@ pub(crate) struct ErrorReader {
 }
 
 impl ErrorReader {
-    pub fn for_evidence(access: LogAccess, deadline: Instant) -> Self {
-        Self { deadline: Some(deadline), ..Self::new(access) }
+    pub fn for_evidence(access: LogAccess, watcher: Option<LogWatcher>, deadline: Instant) -> Self {
+        Self { watcher, deadline: Some(deadline), ..Self::new(access) }
     }
 
     fn new(access: LogAccess) -> Self {
         Self {
             access,
+            watcher: None,
             permits: NodePermits::new(MAX_LOGS_PER_NODE, MAX_CONCURRENT_LOGS),
             deadline: None,
             stored_requests: OnceCell::new(),
@@ -144,15 +145,16 @@ impl ErrorReader {
         let mut scans = Vec::new();
         for (log, &limit) in query.logs.iter().zip(&reading.limits) {
             scans.push(async move {
+                if let Some(excerpt) = self.followed_requests(reading, log).await {
+                    return (excerpt.scan(query), excerpt.lines.len());
+                }
                 let _permit =
                     self.permits.acquire(log.container.as_ref().map(|(node, _)| node)).await;
                 let (mut scan, lines) =
                     self.group(query, &[(log, Extent::Last(limit))], Duration::MAX).await;
                 if let Some(oldest) = scan.oldest {
-                    // The test for a rotation would cost more than a short reading itself.
                     scan.is_sample = is_cut(lines, limit)
-                        || !reading.is_short
-                            && self.is_rotated(query, log, oldest, lines, Duration::MAX).await;
+                        || self.is_rotated(query, log, oldest, lines, Duration::MAX).await;
                 }
                 (scan, lines)
             });
@@ -163,20 +165,31 @@ impl ErrorReader {
         reading.finish(scans, &Vec::from_iter(own), cost)
     }
 
-    pub async fn read_sample(&self, sample: &SampleQuery) -> LogSample {
-        let query = &sample.query;
-        let mut scans = Vec::new();
-        for log in &query.logs {
-            let _permit = self.permits.acquire(log.container.as_ref().map(|(node, _)| node)).await;
-            let (scan, lines) =
-                self.group(query, &[(log, Extent::Sample(sample.limit))], Duration::MAX).await;
-            let longer_limit = sample.longer_limit(&scan, lines);
-            scans.push((scan, lines));
-            if let Some(limit) = longer_limit {
-                scans.push(self.group(query, &[(log, Extent::Sample(limit))], Duration::MAX).await);
-            }
+    /// Returns the followed lines of `log`, unless the engine has more and may be asked for them.
+    async fn followed_lines(&self, query: &ErrorQuery, log: &TaskLog) -> Option<Excerpt> {
+        // An error that is missing from the old logs would count as new.
+        if self.access.purpose == Purpose::Request || query.is_old(log) {
+            return None;
         }
-        query.sample_of(&scans)
+        let excerpt = self.watcher.as_ref()?.excerpt(log, *query.period.end()).await?;
+        let is_enough =
+            excerpt.is_complete() || self.access.purpose == Purpose::Watch && excerpt.has_gaps();
+        is_enough.then_some(excerpt)
+    }
+
+    /// Like [`Self::followed_lines`], for an access log. After the first reading, only a view makes
+    /// skep ask the engine for the lines of a running task.
+    async fn followed_requests(&self, reading: &AccessLogQuery, log: &TaskLog) -> Option<Excerpt> {
+        let query = &reading.query;
+        if reading.needs_all_lines {
+            return self.followed_lines(query, log).await.filter(Excerpt::is_complete);
+        }
+        if !reading.is_continuation() || !log.is_running || log.unreadable_driver.is_some() {
+            return self.followed_lines(query, log).await;
+        }
+        let now = *query.period.end();
+        let excerpt = self.watcher.as_ref()?.excerpt(log, now).await;
+        Some(excerpt.unwrap_or_else(|| Excerpt::unread(log, now)))
     }
 
     async fn scan<'q>(
@@ -185,6 +198,9 @@ impl ErrorReader {
         log: &'q TaskLog,
         time_limit: Duration,
     ) -> (&'q TaskLog, LogScan) {
+        if let Some(excerpt) = self.followed_lines(query, log).await {
+            return (log, excerpt.scan(query));
+        }
         let _permit = self.permits.acquire(log.container.as_ref().map(|(node, _)| node)).await;
         let scan = match self.deadline {
             Some(_) if log.until.is_none() => self.sample(query, log, time_limit).await,
@@ -216,10 +232,10 @@ impl ErrorReader {
         let (mut scan, mut lines) =
             self.group(query, &[(log, Extent::Last(limit))], time_limit).await;
         let errors: u64 = scan.groups.errors.by_pattern.values().map(|group| group.count).sum();
+        let is_full_of_errors = errors >= MANY_ERRORS && query.moment.is_none();
+        let sample_start = scan.oldest;
         // An error that is missing from a small sample of the old logs would count as new.
-        if is_cut(lines, limit)
-            && (errors >= MANY_ERRORS && query.moment.is_none() || query.is_old(log))
-        {
+        if is_cut(lines, limit) && (is_full_of_errors || query.is_old(log)) {
             let longer = self.group(query, &[(log, Extent::Last(MAX_LINES))], time_limit).await;
             if longer.0.failure.is_none() {
                 (scan, lines) = longer;
@@ -231,6 +247,13 @@ impl ErrorReader {
             scan.is_sample = lines > SAMPLE_LINES / 5
                 && self.is_rotated(query, log, oldest, lines, time_limit).await;
             return scan;
+        }
+        if is_full_of_errors
+            && !query.is_old(log)
+            && let Some(start) = sample_start
+            && let Some(earlier) = self.read_before_flood(query, log, start, time_limit).await
+        {
+            return earlier;
         }
         if let Some(moment) = query.moment {
             let time_per_sample = oldest
@@ -249,6 +272,35 @@ impl ErrorReader {
             }
         }
         LogScan { is_sample: true, ..scan }
+    }
+
+    /// Reads the lines before a flood of errors that is too long to read, together with the last
+    /// sample, which starts at `sample_start`. Only those lines can show that the errors are new.
+    async fn read_before_flood(
+        &self,
+        query: &ErrorQuery,
+        log: &TaskLog,
+        sample_start: Timestamp,
+        time_limit: Duration,
+    ) -> Option<LogScan> {
+        if let Some(watcher) = &self.watcher
+            && let Some(excerpt) = watcher.excerpt(log, *query.period.end()).await
+            && excerpt.lines.first().is_some_and(|line| line.at < sample_start.nanos())
+        {
+            return Some(excerpt.scan(query));
+        }
+
+        let mut start = log.clone();
+        start.until = Some(sample_start.add_nanos(-1));
+        let parts = [(&start, Extent::First(SAMPLE_LINES)), (log, Extent::Last(SAMPLE_LINES))];
+        let (mut scan, _) =
+            self.group(query, &parts, time_limit.min(read_timeout(SEEK_TIMEOUT))).await;
+        let gap = Period { from: scan.skipped_after.take()?, to: sample_start };
+
+        // In a log that is always busy, a rare error would seem to begin after the gap.
+        let was_quiet_before = scan.oldest?.age(gap.from) >= gap.duration();
+        scan.gaps.push(gap);
+        (was_quiet_before && scan.failure.is_none()).then_some(LogScan { is_sample: true, ..scan })
     }
 
     /// Returns true if the period's `lines` seem to start late, at `oldest`, because of a rotation.
@@ -291,21 +343,19 @@ impl ErrorReader {
         }
         let mut scan = LogScan::default();
         let mut lines = 0;
-        let mut bytes = 0;
         let mut newest = None;
         for (log, extent) in parts {
             scan.skipped_after = newest;
             let read = self.read(log, (*extent, is_routine), time_limit, |line| {
                 grouper.push(line);
                 lines += 1;
-                bytes += line.text.len() + LINE_OVERHEAD;
                 newest = Some(Timestamp::from_nanos(line.at));
             });
             let (oldest, failure) = read.await;
             scan.oldest = scan.oldest.or(oldest);
             scan.failure = scan.failure.or(failure);
         }
-        (LogScan { groups: grouper.finish(), newest, bytes, ..scan }, lines)
+        (LogScan { groups: grouper.finish(), newest, ..scan }, lines)
     }
 
     /// Passes lines to `on_line`. Returns the time of the first line, and the reason
@@ -327,7 +377,7 @@ impl ErrorReader {
         let (mut remaining, last_lines) = match extent {
             Extent::All => (usize::MAX, None),
             Extent::First(count) => (count, None),
-            Extent::Last(count) | Extent::Sample(count) => (usize::MAX, Some(count)),
+            Extent::Last(count) => (usize::MAX, Some(count)),
         };
         let [since, until] = [log.since, log.until].map(|at| at.map(Timestamp::nanos));
         let criteria = Criteria { skips_parsing: true, since, until, ..Criteria::default() };
@@ -336,7 +386,6 @@ impl ErrorReader {
             criteria,
             last_lines,
             is_routine,
-            route: matches!(extent, Extent::Sample(_)).then_some(LogRoute::Manager),
             ..LogSearch::default()
         };
         let (out, mut events) = EventSender::standalone(4);

@@ -17,6 +17,7 @@ use skep_cluster::{
     logs::{LineKind, SelectedLine, SourceError},
 };
 use skep_engine::{EngineError, LogFrame, LogRequest, LogStream, Output};
+use skep_triage::evidence::Purpose;
 use tokio::{sync::Mutex, task::AbortHandle};
 
 use crate::{
@@ -80,6 +81,8 @@ struct LogState {
     alive: AtomicBool,
     /// Whether an error was reported to the UI and no line has arrived since.
     error_reported: AtomicBool,
+    /// Whether the log has been checked for a stall before.
+    was_checked: AtomicBool,
     delivered: Mutex<DeliveredLines>,
 }
 
@@ -511,8 +514,17 @@ impl Tail {
         tokio::time::sleep(idle_timeout).await;
         let last = self.state.delivered.lock().await.newest;
         let request = LogRequest { follow: false, tail: Some(1), since: None };
+        // Only a plain request can tell an empty log from a silent node, but the leader never frees
+        // its memory for one.
+        let is_plain = last.is_none() && !self.state.was_checked.swap(true, Ordering::Relaxed);
+        let access =
+            self.access.with_purpose(if is_plain { Purpose::Request } else { Purpose::FollowUp });
+        let is_silence_an_error = !is_plain
+            && self.source.task().is_some()
+            && self.state.alive.load(Ordering::Relaxed)
+            && (last.is_some() || self.state.error_reported.load(Ordering::Relaxed));
         let read_newest = async {
-            let mut stream = self.access.open(&self.source, request).await?;
+            let mut stream = access.open(&self.source, request).await?;
             let mut newest = None;
             while let Some(frames) = stream.next().await? {
                 newest = frames.iter().map(|f| f.at).max().unwrap_or(newest).max(newest);
@@ -523,6 +535,9 @@ impl Tail {
             Ok(Ok(newest)) if last.is_some() && newest > last => StallCheck::Stalled,
             Ok(Err(error @ EngineError::LogStream { .. })) => {
                 StallCheck::Unreadable(source_error(&error))
+            }
+            Ok(Ok(None)) if is_silence_an_error => {
+                StallCheck::Unreadable(SourceError::Other(NODE_NOT_RESPONDING.into()))
             }
             Ok(Ok(_)) => StallCheck::Idle,
             Ok(Err(_)) => StallCheck::Inconclusive,

@@ -11,3 +11,4 @@ mod pace;
 mod scripted;
 pub(super) mod search;
 mod throttle;
+pub(super) mod watch;

@@ -204,7 +204,8 @@ async fn last_lines_are_limited_to_ten_with_timestamps() {
     lines.push((0, "no time"));
     let engine = ScriptedEngine::new(vec![(lines, ResponseEnd::Clean)]);
     let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(600);
-    let tail = ends::read_log_tail(&engine.engine, &TaskId::from("t1"), deadline).await.unwrap();
+    let access = LogAccess::new(engine.engine.clone(), "m1".into(), Default::default());
+    let tail = ends::read_log_tail(&access, &TaskId::from("t1"), deadline).await.unwrap();
     assert_eq!(Vec::from_iter(tail.lines.iter().map(|(_, line)| &**line)), ["l"; 10]);
     assert!(engine.requests(0).contains("tail=200"));
 }

@@ -32,8 +32,6 @@ use crate::{
     protocol::{Event, LogSourceId, Token, outbox::EventSender},
 };
 
-/// The status with which an engine rejects a read from a log driver that only sends.
-const NOT_IMPLEMENTED: u16 = 501;
 const MAX_CONCURRENT_LOGS: usize = 64;
 /// The maximum number of file searches on one node. sshd allows ten sessions per connection.
 const MAX_SEARCHES_PER_NODE: usize = 4;
@@ -210,8 +208,7 @@ impl Searcher {
             result = self.search_by(route, log, &mut has_sent_lines).await;
             tracing::debug!(log = log.source.short(), ?route, ?result, "searched a log");
             // If the log driver can't be read, the manager responds with an empty log.
-            let is_unreadable =
-                matches!(result, Err(EngineError::Api { status: NOT_IMPLEMENTED, .. }));
+            let is_unreadable = result.as_ref().is_err_and(EngineError::is_unreadable_log_driver);
             // Another route would send the same lines again.
             if result.is_ok() || has_sent_lines || is_unreadable {
                 break;

@@ -1,9 +1,12 @@
 //! Drives the investigation of an observer, and passes its requests to the session.
 
-use skep_cluster::{NodeId, TaskId};
+use skep_cluster::{
+    Delta, NodeId, TaskId,
+    evidence::{LogActivity, Reading},
+};
 use skep_triage::{
     Family, Problem, SiteRequests,
-    evidence::{BackgroundReads, Batch, Depth, EvidenceKey, EvidenceRequest, Scope, Situation},
+    evidence::{BackgroundReads, Depth, EvidenceKey, EvidenceRequest, Scope, Situation},
 };
 
 use super::Observer;
@@ -60,7 +63,7 @@ impl Observer {
         if task.is_live() || output.is_none_or(|output| output.tail.is_err()) {
             let request = EvidenceRequest::TaskOutput(task.clone());
             let now = self.manager_now();
-            self.commands.extend(self.investigation.demand(request, now).map(collect));
+            self.commands.extend(self.investigation.demand(request, now).map(Command::Collect));
         }
     }
 
@@ -72,6 +75,13 @@ impl Observer {
         // The cluster-wide rules are throttled, but a round must not end without their verdict.
         if self.investigation_progress().is_some_and(|(finished, all)| finished == all) {
             self.triage.expedite_swarm_check();
+        }
+    }
+
+    pub(super) fn record_log_activity(&mut self, activities: Vec<LogActivity>) {
+        let now = self.manager_now();
+        for activity in activities {
+            self.store.apply(Delta::Evidence(Reading::LogActivity(activity.into())), now);
         }
     }
 
@@ -89,10 +99,8 @@ impl Observer {
             now: self.manager_now(),
             is_accessible: &is_connected,
         };
-        self.commands.extend(self.investigation.next_requests(&situation).into_iter().map(collect));
+        let batches = self.investigation.next_requests(&situation);
+        self.commands.extend(self.investigation.take_watched_logs().map(Command::WatchLogs));
+        self.commands.extend(batches.into_iter().map(Command::Collect));
     }
-}
-
-fn collect(batch: Batch) -> Command {
-    Command::Collect(batch.requests, batch.time_limit)
 }

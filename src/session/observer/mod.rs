@@ -163,6 +163,7 @@ impl Observer {
             Event::PastEvents(events) => self.past_events = events,
             Event::Node(node, status) => self.set_node_status(node, *status),
             Event::Evidence(collected) => self.record_evidence(*collected),
+            Event::LogActivity(activities) => self.record_log_activity(activities),
             Event::Samples(batch) => self.store.apply(Delta::Samples(batch), manager_now),
             Event::PastSamples(tasks) => self.store.apply(Delta::PastSamples(tasks), manager_now),
             Event::Drifts(drifts) => self.store.apply(Delta::Drifts(drifts), manager_now),

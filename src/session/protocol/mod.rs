@@ -21,6 +21,7 @@ use skep_cluster::{
     Container, ContainerId, Delta, Drift, EngineEvent, Entry, Leaderless, NetworkId, NodeId,
     Period, ProblemOnset, Service, ServiceId, StackRemains, SwarmSettings, TagError, TagList,
     TaskId, Timestamp,
+    evidence::LogActivity,
     grant::ClusterNo,
     hosts::{DiskScope, DiskUsage, NodeFacts, NodeQuery, StoredImage, StoredVolume},
     logs::SourceError,
@@ -36,7 +37,8 @@ use skep_triage::{
         network_check::NetworkReport,
         reach::{ReachQuery, ReachReport},
     },
-    evidence::{BACKGROUND_TIME_LIMIT, EvidenceRequest},
+    evidence::{BACKGROUND_TIME_LIMIT, Batch, Purpose},
+    facts::errors::WatchedService,
     facts::errors::{ErrorQuery, ServiceErrors},
     release::ReleaseRead,
 };
@@ -241,12 +243,15 @@ pub enum Command {
     /// not started again.
     SearchLogs(Vec<(Token, LogSearch)>),
     /// Groups the errors in the logs of services. Each query gets its own [`Event::Errors`].
-    ReadErrors(Token, Vec<ErrorQuery>),
+    ReadErrors(Token, Vec<ErrorQuery>, Purpose),
     /// Abandons the remaining queries of a [`Self::ReadErrors`].
     StopReadingErrors(Token),
     /// Collects evidence for the rules within a time limit.
     /// Each request gets an [`Event::Evidence`].
-    Collect(Vec<EvidenceRequest>, Duration),
+    Collect(Batch),
+    /// Replaces the logs that are followed in the background, most important first. Their new
+    /// lines cause an [`Event::LogActivity`].
+    WatchLogs(Vec<WatchedService>),
     /// Adds to the history on disk.
     Store(Record),
     /// Replaces the set of nodes whose engines stay connected and whose metrics are refreshed.
@@ -277,9 +282,13 @@ impl Command {
     /// Returns the command that performs `read`. Logs and sockets are returned with `token`.
     pub fn read_for_release(read: ReleaseRead, token: Token) -> Self {
         match read {
-            ReleaseRead::Sites(requests) => Self::Collect(requests, BACKGROUND_TIME_LIMIT),
+            ReleaseRead::Sites(requests) => Self::Collect(Batch {
+                requests,
+                time_limit: BACKGROUND_TIME_LIMIT,
+                purpose: Purpose::Request,
+            }),
             ReleaseRead::AccessLogs(queries) | ReleaseRead::Errors(queries) => {
-                Self::ReadErrors(token, queries)
+                Self::ReadErrors(token, queries, Purpose::Request)
             }
             ReleaseRead::Sockets(queries) => Self::ReadSockets { token, queries, waits: false },
         }
@@ -475,6 +484,8 @@ pub enum Event {
     Errors(Token, Box<ServiceErrors>),
     /// One of the responses to [`Command::Collect`].
     Evidence(Box<Collected>),
+    /// What has arrived in the logs of [`Command::WatchLogs`].
+    LogActivity(Vec<LogActivity>),
     /// The time that the budget needs to cover the logs that were just searched for evidence.
     EvidenceCost(Duration),
     /// The log of a stopped task or container was read to the end.

@@ -11,11 +11,11 @@ use std::{
 use skep_cluster::{NodeId, Store, Timestamp, hosts::Login};
 
 use super::{
-    Depth, EvidenceKey, EvidenceRequest, needs,
+    Depth, EvidenceKey, EvidenceRequest, Purpose, needs,
     request::{Limit, MAX_OUTAGE_AGE, Quota},
-    watch::Pace,
+    watch::LogSelection,
 };
-use crate::problem::Problem;
+use crate::{facts::errors::WatchedService, problem::Problem};
 
 /// The time limit for the requests that an observer sends by itself. Nobody waits for them.
 pub const BACKGROUND_TIME_LIMIT: Duration = Duration::from_secs(30);
@@ -58,6 +58,7 @@ pub struct BackgroundReads {
 pub struct Batch {
     pub requests: Vec<EvidenceRequest>,
     pub time_limit: Duration,
+    pub purpose: Purpose,
 }
 
 /// Chooses the evidence to request, in rounds that have a deadline and, for an
@@ -95,7 +96,7 @@ struct Round {
 struct Background {
     reads: BackgroundReads,
     scanned_at: Option<Timestamp>,
-    pace: Option<Pace>,
+    logs: LogSelection,
     /// The requests that count toward each quota.
     spent: HashMap<Quota, Vec<(EvidenceKey, Timestamp)>>,
 }
@@ -184,10 +185,15 @@ impl Investigation {
         }
         if is_scan_due {
             background.scanned_at = Some(cx.now);
-            let pace = background.pace.get_or_insert_with(|| Pace::new(cx.now));
-            needs::of_background_reads(&mut plan, background.reads, pace);
+            background.logs.update(cx, background.reads);
+            needs::of_background_reads(&mut plan, background.reads);
         }
         plan.into_batch()
+    }
+
+    /// Returns the logs to follow, most important first, if they have changed since the last call.
+    pub fn take_watched_logs(&mut self) -> Option<Vec<WatchedService>> {
+        self.background.as_mut()?.logs.take_change()
     }
 
     /// Returns a request that a user has asked for, regardless of the limits, unless it is pending.
@@ -199,7 +205,7 @@ impl Investigation {
                 key,
                 Sent { at: now, login: Login::IfConfigured, pending: Some(time_limit) },
             );
-            Batch { requests: vec![request], time_limit }
+            Batch { requests: vec![request], time_limit, purpose: Purpose::Request }
         })
     }
 
@@ -252,7 +258,11 @@ impl<'a> Plan<'a> {
         budget: Budget<'a>,
         time_limit: Duration,
     ) -> Self {
-        Self { cx: *cx, sent, budget, batch: Batch { requests: Vec::new(), time_limit } }
+        let purpose = match &budget {
+            Budget::Round(round) => round.depth.purpose(),
+            Budget::Quotas(_) => Purpose::Watch,
+        };
+        Self { cx: *cx, sent, budget, batch: Batch { requests: Vec::new(), time_limit, purpose } }
     }
 
     fn into_batch(self) -> Option<Batch> {
@@ -266,11 +276,6 @@ impl<'a> Plan<'a> {
     /// Returns when the request `key` was last sent.
     pub fn sent_at(&self, key: &EvidenceKey) -> Option<Timestamp> {
         self.sent.get(key).map(|sent| sent.at)
-    }
-
-    /// Returns the number of requests that have been added.
-    pub fn len(&self) -> usize {
-        self.batch.requests.len()
     }
 
     /// Adds the request for `key`, unless it is pending or exceeds a limit.

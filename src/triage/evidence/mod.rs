@@ -22,7 +22,7 @@ pub(super) use self::needs::has_tcp_route;
 pub use self::{
     investigation::{BACKGROUND_TIME_LIMIT, BackgroundReads, Batch, Investigation, Situation},
     needs::evidence_task,
-    request::{EvidenceKey, EvidenceRequest, MAX_TASK_OUTPUTS},
+    request::{EvidenceKey, EvidenceRequest, MAX_TASK_OUTPUTS, Purpose},
     sites::{PortQuery, SiteQuery},
 };
 use crate::facts::periods::RECENT_PERIOD;
@@ -101,6 +101,16 @@ impl Depth {
             Self::Entrances
         } else {
             Self::Nodes
+        }
+    }
+
+    /// Returns the purpose of a round. Cron repeats a check, and an observer repeats the rounds
+    /// that cover only some services.
+    pub fn purpose(&self) -> Purpose {
+        match self {
+            Self::Light | Self::Sites(_) | Self::Traffic(_) => Purpose::FollowUp,
+            Self::Full(scope) if !scope.is_cluster_wide => Purpose::FollowUp,
+            _ => Purpose::Request,
         }
     }
 

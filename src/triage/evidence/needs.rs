@@ -19,7 +19,7 @@ use super::{
     sites::{SiteQuery, may_repeat, request_sites},
     suspects::{LogNeed, Suspects},
     traffic::{read_traffic, read_traffic_since},
-    watch::{Pace, confirm_suspects, read_in_turn, sample_log, search_for_recovery},
+    watch::{confirm_suspects, read_last_lines, search_for_recovery},
 };
 use crate::{
     facts::{errors::ErrorQuery, upstream::servers_of},
@@ -61,7 +61,9 @@ pub(super) fn of_round(plan: &mut Plan<'_>, depth: &Depth, follows_problems: boo
             let has_site =
                 |id: &ServiceId| store.wiring().sites().iter().any(|site| site.service == *id);
             let published = store.watched_services().filter(|s| s.may_serve_unlabeled_site());
-            published.filter(|s| !has_site(&s.id)).for_each(|service| sample_log(plan, service));
+            published
+                .filter(|s| !has_site(&s.id))
+                .for_each(|service| read_last_lines(plan, service));
             of_round(plan, &Depth::Traffic(*since), follows_problems);
         }
         Depth::Traffic(since) => {
@@ -120,7 +122,7 @@ pub(super) fn of_problems(plan: &mut Plan<'_>) {
 
 /// Adds an observer's regular readings. A node is read only for a reason, so that an idle observer
 /// causes no additional load.
-pub(super) fn of_background_reads(plan: &mut Plan<'_>, reads: BackgroundReads, pace: &mut Pace) {
+pub(super) fn of_background_reads(plan: &mut Plan<'_>, reads: BackgroundReads) {
     let Situation { store, is_accessible, .. } = plan.cx;
     read_volumes(plan, is_accessible);
     if reads.routes {
@@ -156,9 +158,6 @@ pub(super) fn of_background_reads(plan: &mut Plan<'_>, reads: BackgroundReads, p
     }
     if reads.sites {
         request_sites(plan, |_| false, |site| may_repeat(site, store));
-    }
-    if reads.logs {
-        read_in_turn(plan, pace, reads.workers);
     }
     if reads.logs && reads.workers {
         confirm_suspects(plan);

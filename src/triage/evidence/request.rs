@@ -12,7 +12,8 @@ use skep_cluster::{
 
 use super::{PortQuery, SiteQuery, Situation};
 use crate::facts::{
-    errors::{ErrorQuery, SampleQuery},
+    blocked_work::awaits_verdict,
+    errors::{ErrorQuery, WatchedService},
     periods::RECOVERY_TIME,
     sites::AccessLogQuery,
 };
@@ -50,8 +51,8 @@ pub enum EvidenceRequest {
     /// The errors of a longer period. They replace the recent ones if the whole period can be read.
     EarlierErrors(Box<ErrorQuery>),
     AccessLog(Box<AccessLogQuery>),
-    /// The newest lines of one task.
-    LogSample(Box<SampleQuery>),
+    /// The last lines of a service, which show a command whether it serves a site.
+    LogActivity(Box<WatchedService>),
     Site(Box<SiteQuery>),
     Port(Box<PortQuery>),
     /// The responses that sites have sent to earlier runs.
@@ -61,6 +62,19 @@ pub enum EvidenceRequest {
     Vitals(Task),
     /// The disks and the memory of a node, and its memory kills within the period.
     Resources(NodeId, Period),
+}
+
+/// The reason for reading evidence, which decides how logs are read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Purpose {
+    /// A user has asked. The engines are asked for the whole logs.
+    #[default]
+    Request,
+    /// The reading repeats by itself, so it must leave nothing behind in the leader. It uses the
+    /// followed logs if they are complete.
+    FollowUp,
+    /// Like [`Self::FollowUp`], but the reading never ends, so it accepts the gaps of a busy log.
+    Watch,
 }
 
 /// Identifies a request and its response.
@@ -83,7 +97,7 @@ pub enum EvidenceKey {
     /// A service, and the start of the longer period.
     EarlierErrors(ServiceId, Timestamp),
     AccessLog(ServiceId),
-    LogSample(ServiceId),
+    LogActivity(ServiceId),
     Site(String),
     Port(PortAddress),
     EarlierResponses,
@@ -109,7 +123,7 @@ impl EvidenceRequest {
                 EvidenceKey::EarlierErrors(query.service.clone(), *query.period.start())
             }
             Self::AccessLog(reading) => EvidenceKey::AccessLog(reading.query.service.clone()),
-            Self::LogSample(sample) => EvidenceKey::LogSample(sample.query.service.clone()),
+            Self::LogActivity(service) => EvidenceKey::LogActivity(service.id.clone()),
             Self::Port(query) => EvidenceKey::Port(query.address.clone()),
             Self::Site(query) => EvidenceKey::Site(query.site.address.clone()),
             Self::EarlierResponses => EvidenceKey::EarlierResponses,
@@ -182,8 +196,8 @@ impl EvidenceKey {
                 (MAX_SITES, site_pause(address, cx), vec![(Quota::Sites, MAX_SITES)])
             }
             Self::RecentErrors(service) => (usize::MAX, search_pause(service, cx), Vec::new()),
-            // The pause depends on all logs, so `traffic` and `watch` add to this minimum.
-            Self::AccessLog(_) | Self::LogSample(_) => {
+            // The pause depends on all logs, so `traffic` adds to this minimum.
+            Self::AccessLog(_) | Self::LogActivity(_) => {
                 (MAX_SITES, Duration::from_secs(3), Vec::new())
             }
             Self::Port(_) => (MAX_SITES, SUSPECT_PAUSE, Vec::new()),
@@ -210,10 +224,11 @@ pub(super) fn follows_a_change(cx: &Situation<'_>) -> bool {
 
 /// Returns the pause between two searches of a log.
 fn search_pause(service: &ServiceId, cx: &Situation<'_>) -> Duration {
-    let is_failing =
-        cx.store.recent_errors(service).is_some_and(|recent| recent.has_failing_requests());
-    let awaits_recovery = is_failing && follows_a_change(cx);
-    Duration::from_secs(if awaits_recovery { 5 } else { 20 })
+    let is_urgent = cx.store.recent_errors(service).is_some_and(|recent| {
+        let awaits_recovery = recent.has_failing_requests() && follows_a_change(cx);
+        awaits_recovery || recent.errors.iter().any(|logged| awaits_verdict(logged, cx.now))
+    });
+    Duration::from_secs(if is_urgent { 5 } else { 20 })
 }
 
 /// The tasks of a crash loop tend to exit in the same way, so a few inspections are enough.

@@ -1,4 +1,4 @@
-//! Decides which access logs to read ahead of their regular turn, which `watch` assigns.
+//! Decides when the new lines of each access log are added to the figures of its sites.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,21 +8,22 @@ use std::{
 use skep_base::sort::SharedSort;
 use skep_cluster::{
     Service, ServiceId, Store, Timestamp,
+    sites::AccessLog,
     wiring::{Probe, Site},
 };
 
-use super::{
-    EvidenceKey, EvidenceRequest, Situation, investigation::Plan, request::follows_a_change,
-};
+use super::{EvidenceKey, EvidenceRequest, Situation, investigation::Plan};
 use crate::facts::sites::{AccessLogQuery, state::may_continue};
 
-/// The pause between two readings of an access log while its requests fail or are slow.
-const INCIDENT_PAUSE: Duration = Duration::from_secs(15);
-/// The pause while a view shows the traffic, or while a user waits for a recovery.
-const VIEW_PAUSE: Duration = Duration::from_secs(4);
+/// The pause between two readings while requests fail or are slow, or while a view shows them.
+const SHORT_PAUSE: Duration = Duration::from_secs(4);
+/// The pause while requests succeed.
+const REGULAR_PAUSE: Duration = Duration::from_secs(15);
+/// The pause while no request arrives.
+const IDLE_PAUSE: Duration = Duration::from_secs(60);
 /// The pause for a log without requests while a view shows the traffic.
 const EMPTY_VIEW_PAUSE: Duration = Duration::from_secs(20);
-/// The number of tasks whose logs are read in each [`VIEW_PAUSE`]. With more, the logs take turns.
+/// The number of tasks whose logs are read in each [`SHORT_PAUSE`] for a view.
 const TASKS_PER_PAUSE: u32 = 20;
 /// The number of readings that may be running at once.
 const MAX_PENDING: usize = 4;
@@ -63,19 +64,16 @@ pub(super) fn read_traffic_since(plan: &mut Plan<'_>, since: Timestamp) {
     }
 }
 
-/// Reads the access logs that can't wait for their turn, longest wait first. Those are the logs that
-/// are unread, that show trouble, or whose traffic a view shows.
+/// Reads the access logs that are due, longest wait first.
 pub(super) fn read_traffic(plan: &mut Plan<'_>, is_shown: bool) {
     let Situation { store, now, .. } = plan.cx;
     let key = |service: &Service| EvidenceKey::AccessLog(service.id.clone());
     let mut sources = sources(store);
     let tasks: u64 = sources.iter().map(|service| store.tally(&service.id).running).sum();
     let tasks = u32::try_from(tasks).unwrap_or(u32::MAX).max(TASKS_PER_PAUSE);
-    let rotation = VIEW_PAUSE * tasks / TASKS_PER_PAUSE;
+    let rotation = SHORT_PAUSE * tasks / TASKS_PER_PAUSE;
     let pending = sources.extract_if(.., |service| plan.is_pending(&key(service))).count();
     let with_outage = sources_with_outage(store, now);
-    // An outage ends only once its log shows the recovery.
-    let awaits_recovery = !with_outage.is_empty() && follows_a_change(&plan.cx);
     // A static file may show that the log is filtered, which must be known before any alarm.
     sources.retain(|service| {
         store.logging_of(&service.id).is_some()
@@ -85,24 +83,16 @@ pub(super) fn read_traffic(plan: &mut Plan<'_>, is_shown: bool) {
     sources.retain(|service| {
         store.access_log(&service.id).is_none_or(|log| {
             let has_outage = with_outage.contains(&service.id) && !log.requests.is_empty();
-            let has_first_requests = log.requests.is_empty()
-                && store.log_sample(&service.id).is_some_and(|sample| {
-                    sample.has_requests && sample.read_at > log.summary.read_at
-                });
-            let is_in_incident = has_outage || log.summary.has_request_trouble();
-            let pause = if has_first_requests
-                || has_outage && awaits_recovery
-                || is_in_incident && is_shown
-            {
-                VIEW_PAUSE
-            } else if is_in_incident {
-                log.time_to_confirmation().unwrap_or(INCIDENT_PAUSE)
-            } else if !is_shown {
-                return false;
-            } else if log.requests.is_empty() {
+            let pause = if has_outage || has_notable_requests(store, log) {
+                SHORT_PAUSE
+            } else if is_shown && log.requests.is_empty() {
                 rotation.max(EMPTY_VIEW_PAUSE)
-            } else {
+            } else if is_shown {
                 rotation
+            } else if has_new_requests(store, log) {
+                REGULAR_PAUSE
+            } else {
+                IDLE_PAUSE
             };
 
             // A log that takes long to read is read less often.
@@ -113,20 +103,24 @@ pub(super) fn read_traffic(plan: &mut Plan<'_>, is_shown: bool) {
     sources
         .shared_sort_by_key(|service| store.access_log(&service.id).map(|log| log.summary.read_at));
     for service in sources.into_iter().take(MAX_PENDING.saturating_sub(pending)) {
-        let log = store.access_log(&service.id);
-        let is_in_incident = with_outage.contains(&service.id)
-            || log.is_some_and(|log| log.summary.has_request_trouble());
-        read_access_log(plan, service, is_shown || is_in_incident);
+        plan.add(key(service), || {
+            let mut query = AccessLogQuery::next(service, store, now);
+            query.needs_all_lines = is_shown;
+            Some(EvidenceRequest::AccessLog(query.into()))
+        });
     }
 }
 
-/// Reads the new lines of an access log. An undeclared site gets only a short reading,
-/// unless `needs_all_lines` is true.
-pub(super) fn read_access_log(plan: &mut Plan<'_>, service: &Service, needs_all_lines: bool) {
-    let Situation { store, now, .. } = plan.cx;
-    plan.add(EvidenceKey::AccessLog(service.id.clone()), || {
-        let query = AccessLogQuery::next(service, store, now);
-        let is_short = !needs_all_lines && store.has_log_only_site(&service.id);
-        Some(EvidenceRequest::AccessLog(if is_short { query.shortened() } else { query }.into()))
-    });
+fn has_new_requests(store: &Store, log: &AccessLog) -> bool {
+    let activity = store.log_activity(&log.summary.service);
+    activity.is_some_and(|activity| activity.last_request > Some(log.summary.read_at))
+}
+
+/// Returns true if requests fail or are slow, or if the first ones have arrived.
+fn has_notable_requests(store: &Store, log: &AccessLog) -> bool {
+    let activity = store.log_activity(&log.summary.service);
+    let last_failure = activity.and_then(|activity| activity.last_failed_request);
+    log.summary.has_request_trouble()
+        || last_failure > Some(log.summary.read_at)
+        || log.requests.is_empty() && has_new_requests(store, log)
 }

@@ -1,5 +1,5 @@
-//! Recognizes the errors that keep a service from doing its work. They are the only logged errors
-//! that skep looks for by itself, and the only ones that the wall shows.
+//! Recognizes the errors that keep a service from doing its work, or that a release has brought.
+//! They are the only logged errors that the wall shows.
 
 use std::time::Duration;
 
@@ -18,25 +18,33 @@ const MIN_DURATION: Duration = Duration::from_secs(20);
 /// How long a new task of a server may take to accept connections.
 const SERVER_STARTUP_TIME: Duration = Duration::from_secs(30);
 
-/// Returns true if `error` is about the storage of `service`, or about a server of this Swarm.
+/// Returns true if `error` may keep `service` from working, and no other rule covers that.
 pub(crate) fn may_block_work(store: &Store, service: &Service, error: &StatedError) -> bool {
-    match error.kind {
-        Some(ErrorKind::DiskFull | ErrorKind::ReadOnly) => true,
-        // The servers of a proxy are sites, which are judged by their requests.
-        _ if is_proxy(store, service) => false,
-        Some(kind) if kind.is_connection_failure() || kind.is_rejection() => {
-            let servers = possible_servers(store, service, error);
-            // The rules for its tasks decide whether the absence of a server is a problem.
-            let is_absent = |server: &&Service| {
-                server.wants_tasks() && store.representative_task(server).is_none()
-            };
-            !servers.iter().all(is_absent)
-        }
-        _ => false,
+    if is_about_storage(error) {
+        return true;
     }
+    // The servers of a proxy are sites, which are judged by their requests.
+    if is_proxy(store, service) {
+        return false;
+    }
+
+    // The rules for its tasks decide whether the absence of a server is a problem.
+    let servers = possible_servers(store, service, error);
+    let is_absent =
+        |server: &&Service| server.wants_tasks() && store.representative_task(server).is_none();
+    servers.is_empty() || !servers.iter().all(is_absent)
 }
 
-/// Returns true if `logged` is new, has persisted, and keeps `service` from working.
+/// Returns true if `logged` is new, and will soon have lasted long enough to be judged.
+pub(crate) fn awaits_verdict(logged: &RunningError, now: Timestamp) -> bool {
+    logged.has_onset
+        && logged.keeps_occurring
+        && !logged.is_request
+        && logged.recurring_since().age(now) < 2 * MIN_DURATION
+}
+
+/// Returns true if `logged` is new, has persisted, and either keeps `service` from working or began
+/// with its release.
 pub(crate) fn blocks_work(store: &Store, service: &Service, logged: &RunningError) -> bool {
     let error = &logged.error;
     let is_candidate = logged.keeps_occurring
@@ -47,31 +55,42 @@ pub(crate) fn blocks_work(store: &Store, service: &Service, logged: &RunningErro
     if !is_candidate {
         return false;
     }
-    let Some(kind) = error.kind.filter(|kind| kind.involves_server()) else { return true };
+    if is_about_storage(error) {
+        return true;
+    }
 
     let servers = possible_servers(store, service, error);
     if error.host.is_some() && servers.iter().any(|s| was_starting(store, s, logged.last)) {
         return false;
     }
+    if logged.has_displaced_work || began_with_release(logged, service, store) {
+        return true;
+    }
 
     // An error without a host may be about a user's login or an external server, and a busy server
     // causes some timeouts. Such an error needs a second sign.
+    let Some(kind) = error.kind else { return false };
     let names_server = error.host.is_some() && kind != ErrorKind::Timeout;
     let is_confirmed_by = |server: &&Service| {
         if kind.is_rejection() { has_logged(store, server, kind) } else { !server.wants_tasks() }
     };
-    names_server
-        || logged.has_displaced_work
-        || servers.iter().any(is_confirmed_by)
-        || began_with_release(logged, service, store)
+    names_server && !servers.is_empty() || servers.iter().any(is_confirmed_by)
+}
+
+fn is_about_storage(error: &StatedError) -> bool {
+    matches!(error.kind, Some(ErrorKind::DiskFull | ErrorKind::ReadOnly))
 }
 
 /// Returns the services that `error` names, or all known servers of `client` if it names no host.
+/// An error that is not about a connection has none.
 fn possible_servers<'s>(
     store: &'s Store,
     client: &Service,
     error: &StatedError,
 ) -> Vec<&'s Service> {
+    if !error.kind.is_some_and(|kind| kind.is_connection_failure() || kind.is_rejection()) {
+        return Vec::new();
+    }
     if error.host.is_none() {
         let dependencies = store.wiring().dependencies_of(&client.id);
         let servers = dependencies.flat_map(|dependency| &dependency.servers);
@@ -96,8 +115,8 @@ fn was_starting(store: &Store, server: &Service, at: Timestamp) -> bool {
 }
 
 fn has_logged(store: &Store, service: &Service, kind: ErrorKind) -> bool {
-    let sampled = store.log_sample(&service.id).into_iter().flat_map(|sample| &sample.errors);
+    let seen = store.log_activity(&service.id).into_iter().flat_map(|activity| &activity.errors);
     let searched = store.running_errors(&service.id).filter(|logged| logged.keeps_occurring);
-    let mut errors = sampled.map(|seen| &seen.error).chain(searched.map(|logged| &*logged.error));
+    let mut errors = seen.map(|seen| &seen.error).chain(searched.map(|logged| &*logged.error));
     errors.any(|error| error.kind == Some(kind))
 }

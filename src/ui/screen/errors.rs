@@ -14,6 +14,7 @@ use skep_base::{
 use skep_cluster::{ServiceId, Since, Subject, Timestamp};
 use skep_config::Slot;
 use skep_session::{Command, Token};
+use skep_triage::evidence::Purpose;
 use skep_triage::facts::errors::{
     Coverage, ErrorQuery, LoggedError, MIN_MESSAGE_COLUMNS, ServiceErrors, ranked,
 };
@@ -173,7 +174,7 @@ impl Errors {
             Some(Search { token, started_at: now, services: queries.len(), results: Vec::new() });
         self.next_search_at = Some(now);
         self.finish_if_complete(now);
-        cluster.send_command(Command::ReadErrors(token, queries));
+        cluster.send_command(Command::ReadErrors(token, queries, Purpose::Request));
     }
 
     pub fn expects(&self, token: Token) -> bool {

@@ -73,6 +73,7 @@ impl Workspace<'_> {
             | Event::PastEvents(_)
             | Event::Node(..)
             | Event::Evidence(_)
+            | Event::LogActivity(_)
             | Event::Samples(_)
             | Event::PastSamples(_)
             | Event::Drifts(_) => {}

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use skep::{
     cluster::{
-        Delta, Store,
+        Delta, Period, Store, TaskState,
         evidence::Reading,
         sites::{LogGap, OwnRequest, Response},
         wiring::ProxyFiles,
@@ -289,4 +289,26 @@ fn short_lived_certificate_is_reported_only_near_its_end() {
             .any(|p| p.rule == RuleId::SiteCertificate)
     };
     assert_eq!([11, 4, 1, -1].map(is_reported), [false, false, true, true]);
+}
+
+#[test]
+fn rate_accounts_for_the_time_and_the_tasks_that_were_not_read() {
+    let mut three_proxies = proxy(&["--accesslog"]);
+    three_proxies["Mode"]["Replicated"]["Replicas"] = 3.into();
+    let mut c = swarm(&[web(), three_proxies]);
+    for slot in 2..=3 {
+        c = c.task(slot, TaskState::Running, "", 3_600);
+    }
+    let mut store = c.store();
+    let tasks = Vec::from_iter(c.tasks.iter().rev().take(2).map(|task| task.id.clone()));
+    read_with(&mut store, PROXY, &[], |log| {
+        let unread_for = match tasks.iter().position(|task| *task == log.task) {
+            Some(0) => 900,
+            Some(_) => 30,
+            None => 0,
+        };
+        let gaps = vec![Period { from: ago(unread_for), to: NOW }];
+        LogScan { gaps, ..scan(proxied("web@swarm", 200, (900, unread_for)), [None; 2]) }
+    });
+    assert_eq!(per_minute(&store), Some(180));
 }

@@ -259,7 +259,7 @@ fn assert_records(story: &Story, driver: &Driver, records: &[Problem]) {
 fn take_requests(driver: &mut Driver) -> Vec<EvidenceRequest> {
     let batches =
         std::mem::take(&mut driver.effects).into_iter().filter_map(|effect| match effect {
-            Effect::Session(_, Command::Collect(requests, _)) => Some(requests),
+            Effect::Session(_, Command::Collect(batch)) => Some(batch.requests),
             _ => None,
         });
     batches.flatten().collect()

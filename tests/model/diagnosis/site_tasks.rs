@@ -52,8 +52,8 @@ impl Watch {
 
     fn tick(&mut self) -> SiteState {
         for effect in std::mem::take(&mut self.driver.effects) {
-            let Effect::Session(_, Command::Collect(requests, _)) = effect else { continue };
-            for request in requests {
+            let Effect::Session(_, Command::Collect(batch)) = effect else { continue };
+            for request in batch.requests {
                 let mut reading = None;
                 if let EvidenceRequest::Site(query) = &request {
                     self.requests += 1;

@@ -1,20 +1,25 @@
-//! The UI and the wall notice faults in the logs without being asked, and within their budget.
+//! The UI and the wall notice faults in the logs without being asked.
 
 use std::ops::Range;
 
 use serde_json::{Value, json};
 use skep::{
-    cluster::{Delta, Store, Timestamp, evidence::Reading, sites::SiteState},
-    logs::ErrorKind,
-    session::Event,
+    cluster::{
+        Delta, Store, Timestamp,
+        evidence::{LogActivity, Reading},
+        sites::SiteState,
+    },
+    logs::{ErrorKind, LineKind, RawLine},
+    session::{Command, Event},
     triage::{
         Problem, RuleId,
         evidence::{Depth, EvidenceRequest, Scope},
         facts::{
-            errors::{LogScan, TaskLog},
+            errors::{LogScan, TaskLog, WatchedService},
             sites::{FIGURES_PERIOD, SiteRow, site_state},
         },
     },
+    ui::Effect,
 };
 
 use super::wiring::{client, spec, swarm};
@@ -30,6 +35,8 @@ const DISK_FULL: &str = "ERROR could not write /data/out: No space left on devic
 const REFUSED: &str = "ERROR connect to db:5432 failed: Connection refused";
 const BAD_LOGIN: &str = "ERROR password authentication failed for user app";
 const HOST_REJECTED: &str = "ERROR pg_hba.conf rejects connection for user app";
+const MISTYPED_HOST: &str = "ERROR redis cahce:6379: Temporary failure in name resolution";
+const UNCLASSIFIED: &str = "ERROR the cart is empty";
 const DONE: &str = "INFO finished job";
 
 /// Returns the lines that a service logs in one second, which is counted from the UI's start.
@@ -39,7 +46,8 @@ struct Watch {
     driver: Driver,
     script: Script,
     requests: Vec<EvidenceRequest>,
-    bytes: usize,
+    /// The services whose logs are followed, each with the first second that is still to be sent.
+    followed: Vec<(WatchedService, i64)>,
 }
 
 fn second_of(at: Timestamp) -> i64 {
@@ -86,9 +94,22 @@ fn working_with(error: &'static str, period: Range<i64>) -> Script {
     })
 }
 
+fn job_with_final_errors(service: &str, second: i64) -> Vec<String> {
+    match (service, second) {
+        (APP, 0..60) => vec![DONE.to_owned()],
+        (APP, 60..70) => vec![UNCLASSIFIED.to_owned()],
+        _ => Vec::new(),
+    }
+}
+
 impl Watch {
     fn new(specs: &[Value], script: Script) -> Self {
-        Self { driver: Driver::new(&swarm(specs), true), script, requests: Vec::new(), bytes: 0 }
+        Self {
+            driver: Driver::new(&swarm(specs), true),
+            script,
+            requests: Vec::new(),
+            followed: Vec::new(),
+        }
     }
 
     fn wall(specs: &[Value], script: Script) -> Self {
@@ -116,17 +137,12 @@ impl Watch {
         let is_sample = lines.len() > limit;
         lines.drain(..lines.len().saturating_sub(limit));
         let count = lines.len();
-        let bytes = lines.iter().map(|(_, line)| line.len()).sum();
         let newest = lines.last().map(|(age, _)| ago(*age));
-        (LogScan { bytes, newest, is_sample, ..scan(lines, [None; 2]) }, count)
+        (LogScan { newest, is_sample, ..scan(lines, [None; 2]) }, count)
     }
 
     fn read(&self, request: &EvidenceRequest) -> Option<Reading> {
         Some(match request {
-            EvidenceRequest::LogSample(sample) => {
-                let scan = self.tail(&sample.query.logs[0], sample.limit);
-                Reading::LogSample(sample.query.sample_of(&[scan]).into())
-            }
             EvidenceRequest::AccessLog(reading) => {
                 let logs = reading.query.logs.iter().zip(&reading.limits);
                 let scans = logs.map(|(log, limit)| self.tail(log, *limit)).collect();
@@ -139,17 +155,42 @@ impl Watch {
         })
     }
 
+    /// Sends the activity in the followed logs. A new stream starts with some past lines.
+    fn follow_logs(&mut self) {
+        let now = second_of(self.driver.now);
+        self.driver.effects.retain(|effect| {
+            let Effect::Session(_, Command::WatchLogs(services)) = effect else { return true };
+            let start = if self.followed.is_empty() { now - 50 } else { now };
+            self.followed = services.iter().map(|service| (service.clone(), start)).collect();
+            false
+        });
+
+        let mut activities = Vec::new();
+        for (service, start) in &self.followed {
+            let name = &self.store().service(&service.id).unwrap().name;
+            let mut lines = Vec::new();
+            for second in *start..=now {
+                let at = ago(-second).nanos();
+                let texts = (self.script)(name, second).into_iter();
+                lines.extend(texts.map(|text| RawLine {
+                    at,
+                    kind: LineKind::Stdout,
+                    text: text.into(),
+                }));
+            }
+            activities.push(service.activity_in(&lines));
+        }
+        self.followed.iter_mut().for_each(|(_, start)| *start = now + 1);
+        self.driver.send(Event::LogActivity(activities));
+    }
+
     /// Runs until the second `end`, and returns the seconds in which a problem needed attention.
     fn run_until(&mut self, end: i64) -> Vec<i64> {
         let mut alarms = Vec::new();
         while second_of(self.driver.now) < end {
+            self.follow_logs();
             for request in self.driver.take_evidence_requests() {
                 let reading = self.read(&request);
-                self.bytes += match &reading {
-                    Some(Reading::LogSample(sample)) => sample.bytes,
-                    Some(Reading::AccessLog(log)) => log.sample.bytes,
-                    _ => 0,
-                };
                 let collected = (request.key(), reading.map(Delta::Evidence));
                 self.driver.send(Event::Evidence(collected.into()));
                 self.requests.push(request);
@@ -178,18 +219,15 @@ impl Watch {
         self.count(|request| matches!(request, EvidenceRequest::RecentErrors(_)))
     }
 
-    fn regular_readings(&self) -> usize {
-        self.count(|r| matches!(r, EvidenceRequest::LogSample(_) | EvidenceRequest::AccessLog(_)))
-    }
-
-    /// Asserts that one unbroken alarm follows `fault` within a minute. Returns its problem.
-    fn assert_follows(&mut self, fault: &Range<i64>) -> Problem {
+    /// Asserts that one unbroken alarm follows `fault` within `delay` seconds, and ends within a
+    /// minute of it. Returns its problem.
+    fn assert_follows(&mut self, fault: &Range<i64>, delay: i64) -> Problem {
         let mut alarms = self.run_until(fault.end);
         let problem = self.problem().expect("a problem during the fault").clone();
         alarms.extend(self.run_until(fault.end + 90));
         let first = alarms[0];
         let last = alarms[alarms.len() - 1];
-        assert!((fault.start..=fault.start + 60).contains(&first), "{fault:?} shown at {first}");
+        assert!((fault.start..=fault.start + delay).contains(&first), "{fault:?} shown at {first}");
         assert!(last < fault.end + 60, "{fault:?} shown until {last}");
         assert_eq!(alarms, Vec::from_iter(first..=last));
         problem
@@ -203,16 +241,25 @@ fn blocked_worker_is_a_warning_in_the_ui_and_on_the_wall_while_it_lasts() {
         (REFUSED, ErrorKind::ConnectionRefused, 10, 75),
         (BAD_LOGIN, ErrorKind::LoginRejected, 3, 90),
         (HOST_REJECTED, ErrorKind::LoginRejected, 3, 90),
+        (MISTYPED_HOST, ErrorKind::NameNotResolved, 2, 60),
     ];
     for (error, kind, interval, start) in cases {
         for open in [Watch::new, Watch::wall] {
             let fault = start..start + 180;
             let script = failing(DONE, error, interval, fault.clone());
-            let problem = open(&ten_services(worker()), script).assert_follows(&fault);
+            let problem = open(&ten_services(worker()), script).assert_follows(&fault, 30);
             assert_eq!((problem.rule, &*problem.object), (RuleId::ErrorsNew, APP));
             assert_eq!(problem.logged_error.unwrap().kind, Some(kind));
         }
     }
+}
+
+#[test]
+fn worker_whose_regular_lines_give_way_to_an_unclassified_error_is_a_warning_on_the_wall() {
+    let fault = 60..240;
+    let mut watch =
+        Watch::wall(&ten_services(worker()), failing(DONE, UNCLASSIFIED, 2, fault.clone()));
+    assert_eq!(watch.assert_follows(&fault, 30).rule, RuleId::ErrorsNew);
 }
 
 #[test]
@@ -237,8 +284,9 @@ fn harmless_errors_stay_quiet() {
     let cases = [
         ("old noise", working_with(REFUSED, i64::MIN..i64::MAX)),
         ("a short burst", working_with(REFUSED, 30..42)),
+        ("a job that ends with errors", Box::new(job_with_final_errors)),
         ("a user's password", working_with(BAD_LOGIN, 30..i64::MAX)),
-        ("no known kind", working_with("ERROR the cart is empty", 30..i64::MAX)),
+        ("no known kind", working_with(UNCLASSIFIED, 30..i64::MAX)),
         (
             "an external host",
             working_with("ERROR connect to mail.example:25: Connection refused", 30..i64::MAX),
@@ -275,7 +323,7 @@ fn published_port_that_logs_requests_is_a_site_and_gets_no_request() {
         let site = watch.store().wiring().site(address).unwrap();
         assert_eq!(site_state(watch.store(), site, watch.driver.now), SiteState::Ok);
 
-        assert_eq!(watch.assert_follows(&fault).rule, RuleId::RequestsFailing);
+        assert_eq!(watch.assert_follows(&fault, 30).rule, RuleId::RequestsFailing);
         assert_eq!(watch.count(|request| matches!(request, EvidenceRequest::Site(_))), 0);
     }
 }
@@ -306,7 +354,7 @@ fn health_checks_and_unpublished_servers_are_no_sites() {
     for (app, path) in [(publishing(&[8080]), "/healthz"), (worker(), "/cart")] {
         let mut watch = Watch::new(&[app], failing(&request(path, 200), "", 1, 0..0));
         watch.run_until(50);
-        assert!(watch.regular_readings() > 0);
+        assert_eq!(watch.followed.len(), 1);
         assert_eq!(watch.store().wiring().sites(), []);
     }
 }
@@ -317,44 +365,44 @@ fn probe_label_turns_the_readings_off() {
     app["Labels"]["skep.probe"] = "off".into();
     let mut watch = Watch::wall(&[app], failing(DONE, DISK_FULL, 1, 10..i64::MAX));
     assert_eq!(watch.run_until(90), [0; 0]);
-    assert_eq!(watch.regular_readings() + watch.searches(), 0);
-    assert_eq!(watch.store().watch_coverage(watch.driver.now), None);
+    assert_eq!(watch.followed.len() + watch.searches(), 0);
+    assert_eq!(watch.store().count_unread_services(), None);
 }
 
 #[test]
-fn large_swarm_is_read_in_turn_and_published_services_come_first() {
-    let workers = (0..60).map(|number| spec(&format!("misc_{number}"), &["proxy"]));
-    let specs = Vec::from_iter(workers.chain([publishing(&[8080])]));
-    let mut watch = Watch::wall(&specs, failing(&request("/cart", 200), "", 1, 0..0));
+fn published_services_and_suspects_are_preferred() {
+    let script = |service: &str, second| {
+        let line = if second < 30 { DONE } else { DISK_FULL };
+        Vec::from_iter((service == "misc_5").then(|| line.to_owned()))
+    };
+    let mut watch = Watch::wall(&ten_services(publishing(&[8080])), Box::new(script));
+    let mut preferred_at = |second| {
+        watch.run_until(second);
+        let services = watch.followed.iter().map(|(service, _)| service);
+        let preferred = services.take_while(|service| service.is_preferred);
+        Vec::from_iter(preferred.map(|service| service.id.to_string()))
+    };
+    assert_eq!(preferred_at(20), ["id-of-shop_app"]);
+    assert_eq!(preferred_at(50), ["id-of-misc_5", "id-of-shop_app"]);
+}
+
+#[test]
+fn wall_counts_the_services_whose_logs_are_not_read() {
+    let mut watch = Watch::wall(&ten_services(worker()), working_with(DONE, 0..0));
     watch.run_until(10);
-    assert!(watch.store().wiring().site("shop_app:8080").is_some());
-    assert!(watch.store().watch_coverage(watch.driver.now).unwrap().unread > 40);
+    assert_eq!(watch.store().count_unread_services(), Some(0));
 
-    let at_start = watch.regular_readings();
-    watch.run_until(310);
-    assert!(watch.regular_readings() - at_start <= 5 * 18 + 2);
-    let coverage = watch.store().watch_coverage(watch.driver.now).unwrap();
-    assert!(coverage.unread == 0 && coverage.max_age.as_secs() > 120, "{coverage:?}");
-    let site = watch.store().log_sample(&"id-of-shop_app".into()).unwrap();
-    assert!(site.read_at.age(watch.driver.now).as_secs() < 45);
+    let unread = LogActivity { is_read: false, ..LogActivity::none("id-of-shop_db".into()) };
+    watch.driver.send(Event::LogActivity(vec![unread]));
+    assert_eq!(watch.store().count_unread_services(), Some(1));
 }
 
 #[test]
-fn long_lines_slow_the_readings_down() {
-    let line = format!("INFO {}", "payload ".repeat(250));
-    let mut watch = Watch::new(&ten_services(worker()), Box::new(move |_, _| vec![line.clone()]));
-    watch.run_until(600);
-    let at_start = watch.bytes;
-    watch.run_until(1_200);
-    assert!((1..=10 * 65_000).contains(&(watch.bytes - at_start)), "{}", watch.bytes - at_start);
-}
-
-#[test]
-fn check_samples_published_ports_only_with_sites() {
-    let samples = |depth| {
+fn check_reads_published_ports_only_with_sites() {
+    let readings = |depth| {
         let mut store = swarm(&ten_services(publishing(&[8080]))).store();
         let requests = investigate(&mut store, &depth, |_, _| None);
-        requests.iter().filter(|request| matches!(request, EvidenceRequest::LogSample(_))).count()
+        requests.iter().filter(|request| matches!(request, EvidenceRequest::LogActivity(_))).count()
     };
-    assert_eq!([Depth::Light, Depth::Sites(Scope::default().since)].map(samples), [0, 1]);
+    assert_eq!([Depth::Light, Depth::Sites(Scope::default().since)].map(readings), [0, 1]);
 }

@@ -168,7 +168,7 @@ impl Verifier {
                 now,
                 is_accessible: &|_| false,
             }) {
-                session.send(Command::Collect(batch.requests, batch.time_limit));
+                session.send(Command::Collect(batch));
             }
             if investigation.progress(now).is_none() {
                 return Ok(());

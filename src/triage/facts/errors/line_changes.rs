@@ -4,7 +4,7 @@ use std::{cmp::Reverse, collections::HashMap, time::Duration};
 
 use skep_base::sort::SharedSort;
 use skep_cluster::{
-    Timestamp,
+    Period, Timestamp,
     evidence::{Fact, Observation, QuotedLine},
     logs::{GroupKind, LogLevel, Recurrence, Run, host_in, variant_key},
 };
@@ -27,13 +27,15 @@ const MIN_MISSED_INTERVALS: i64 = 3;
 const JOB_DURATION: i64 = MINUTE / 60;
 
 /// The part of the period that the logs of a service cover.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct LogReach {
     /// The start of the oldest log that could be read.
     pub start: Option<Timestamp>,
     pub sampled_since: Option<Timestamp>,
     pub skipped_after: Option<Timestamp>,
     pub moment: Option<Timestamp>,
+    /// The [`LogScan::gaps`] of each running task.
+    pub gaps: Vec<Vec<Period>>,
 }
 
 impl LogReach {
@@ -44,6 +46,24 @@ impl LogReach {
         }
         self.sampled_since = self.sampled_since.max(scan.oldest.filter(|_| scan.is_sample));
         self.skipped_after = self.skipped_after.into_iter().chain(scan.skipped_after).min();
+        if log.is_running {
+            self.gaps.push(scan.gaps.clone());
+        }
+    }
+
+    /// Returns the time up to which any log was read, in a period that lasts until `end`.
+    pub fn read_until(&self, end: Timestamp) -> Timestamp {
+        let ends = self.gaps.iter().map(|gaps| match gaps.last() {
+            Some(gap) if gap.to >= end => gap.from,
+            _ => end,
+        });
+        ends.max().unwrap_or(end)
+    }
+
+    /// Returns the longest time for which one log was not read after `at`, in nanoseconds.
+    fn unread_after(&self, at: i64) -> i64 {
+        let length = |gap: &Period| (gap.to.nanos() - gap.from.nanos().max(at)).max(0);
+        self.gaps.iter().map(|gaps| gaps.iter().map(length).sum()).max().unwrap_or(0)
     }
 
     fn first_line(&self) -> Option<Timestamp> {
@@ -178,7 +198,7 @@ impl ServiceErrors {
             };
             let max_pause = (MIN_MISSED_INTERVALS * line.usual_interval()).max(MIN_ABSENCE);
             run.first <= last - lead
-                && end - last > max_pause
+                && end - last - self.reach.unread_after(*last) > max_pause
                 && !error.occurs_within(last - lead..=last - JOB_DURATION)
                 && error.occurs_within(last - JOB_DURATION..=last + max_pause.max(lead))
                 && !self.traffic.has_success_since(last + max_pause)
@@ -218,8 +238,8 @@ impl ServiceErrors {
     }
 
     fn stopped_lines(&self) -> Vec<Observation> {
-        // The lines may be in a log that could not be read.
-        if !self.unread.is_empty() {
+        // The lines may be in a log, or in a part of one, that was not read.
+        if !self.unread.is_empty() || self.reach.gaps.iter().any(|gaps| !gaps.is_empty()) {
             return Vec::new();
         }
         let requests =

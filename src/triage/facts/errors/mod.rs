@@ -4,21 +4,21 @@
 //! An [`ErrorQuery`] names the logs to read. The session reads them into an [`ErrorTally`], which
 //! produces the [`ServiceErrors`]. Nothing here performs I/O.
 
+mod activity;
 pub(crate) mod baseline;
 mod coverage;
 mod line_changes;
 pub(crate) mod query;
 pub(crate) mod report;
 mod rows;
-mod sample;
 mod tally;
 pub(crate) mod trigger;
 
+pub use activity::{WatchedLog, WatchedService};
 pub use baseline::{Baseline, BaselineGap, Novelty};
 pub use coverage::Coverage;
 pub use query::{ErrorQuery, LogScan, TaskLog, health_paths};
 pub use report::{LoggedError, ServiceErrors, UnreadLog};
 pub use rows::{MAX_LISTED_PATHS, MIN_MESSAGE_COLUMNS, ranked};
-pub use sample::SampleQuery;
 pub use tally::ErrorTally;
 pub use trigger::Trigger;

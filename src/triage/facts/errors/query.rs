@@ -8,7 +8,7 @@ use std::{
 };
 
 use skep_cluster::{
-    NodeId, Service, ServiceId, Since, SpecSecrets, Store, Task, TaskId, Timestamp,
+    NodeId, Period, Service, ServiceId, Since, SpecSecrets, Store, Task, TaskId, Timestamp,
     history::running_since,
     logs::{ErrorGroup, ErrorGroups},
     wiring::{Site, StandaloneProxy},
@@ -43,10 +43,10 @@ pub struct TaskLog {
     pub(crate) name: String,
     pub(crate) host: String,
     pub(crate) template: u64,
-    pub(crate) is_running: bool,
+    pub is_running: bool,
     pub(crate) started_at: Timestamp,
     pub(crate) created_at: Timestamp,
-    pub(crate) ended_at: Option<Timestamp>,
+    pub ended_at: Option<Timestamp>,
     /// How far the node's clock is known to be ahead of the leader's, in nanoseconds.
     pub(crate) clock_lead: i64,
     /// What a baseline needs from this log, or `None` if it can do without the log.
@@ -63,8 +63,8 @@ pub struct LogScan {
     pub failure: Option<String>,
     /// The time of the last line that was read.
     pub newest: Option<Timestamp>,
-    /// The approximate size of the response.
-    pub bytes: usize,
+    /// The periods in which a followed log was not read.
+    pub gaps: Vec<Period>,
     /// True if the lines before `oldest` were skipped or have been rotated away.
     pub is_sample: bool,
     /// True if the whole period was requested, but its start seems to have been rotated away.

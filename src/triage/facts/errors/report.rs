@@ -156,7 +156,7 @@ impl ServiceErrors {
         let period = self.released_at.map_or(start, |at| at.max(start))..=end;
         let keeps_occurring = |error: &LoggedError| {
             error.keeps_occurring(&period)
-                && !error.recurrence.has_ceased(end.nanos())
+                && !error.recurrence.has_ceased(self.reach.read_until(end).nanos())
                 && error.trigger == Trigger::Unknown
                 && !self.has_work_resumed(error)
         };

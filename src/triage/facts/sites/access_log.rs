@@ -24,9 +24,6 @@ const MAX_LINES: usize = 10_000;
 /// Logs that are busier than this are sampled.
 const MAX_LINES_PER_SECOND: f64 = 500.0;
 const MIN_LINES: usize = 200;
-/// The number of lines in a short reading of one service, and the minimum for each of its tasks.
-const SHORT_LINES: usize = 40;
-const MIN_SHORT_LINES: usize = 15;
 /// The number of older requests beyond which only a sample of them is kept.
 const MAX_OLD_REQUESTS: usize = 10_000;
 const MAX_INCIDENT_TIME: Duration = Duration::from_secs(24 * 3_600);
@@ -38,8 +35,8 @@ pub struct AccessLogQuery {
     pub query: ErrorQuery,
     /// The maximum number of lines for each of the query's logs.
     pub limits: Vec<usize>,
-    /// True if the reading is limited to the last few lines.
-    pub is_short: bool,
+    /// True if a user is looking at the figures, so the gaps of a followed log must be filled.
+    pub needs_all_lines: bool,
     previous: Option<Arc<AccessLog>>,
     /// The start of the requests to keep.
     since: Timestamp,
@@ -55,7 +52,7 @@ impl AccessLogQuery {
         Self {
             query,
             limits,
-            is_short: false,
+            needs_all_lines: true,
             previous: None,
             since,
             complete_since: store.fully_logged_since(service),
@@ -97,18 +94,16 @@ impl AccessLogQuery {
         Self {
             query,
             limits,
-            is_short: false,
+            needs_all_lines: false,
             previous: previous.cloned(),
             since,
             complete_since: store.fully_logged_since(service),
         }
     }
 
-    /// Limits the reading to the last few lines, which are enough to notice an outage.
-    #[must_use]
-    pub fn shortened(self) -> Self {
-        let limit = (SHORT_LINES / self.limits.len().max(1)).max(MIN_SHORT_LINES);
-        Self { limits: vec![limit; self.limits.len()], is_short: true, ..self }
+    /// Returns true if the reading continues an earlier one.
+    pub fn is_continuation(&self) -> bool {
+        self.previous.is_some()
     }
 
     /// Adds the scan of each log, with its number of lines, to the requests that were known.
@@ -118,12 +113,6 @@ impl AccessLogQuery {
         own: &[OwnRequest],
         cost: Duration,
     ) -> AccessLog {
-        let mut sample = self.query.sample_of(&scans);
-        // A reading for a view or an incident says little about the size of a regular one.
-        if !self.is_short {
-            sample.usual_bytes = sample.bytes * SHORT_LINES / sample.lines.max(SHORT_LINES);
-        }
-
         let (mut requests, mut tasks) = self.known_requests();
         let (start, now) = self.query.period.clone().into_inner();
         let mut unread = Vec::new();
@@ -143,6 +132,8 @@ impl AccessLogQuery {
             });
             let from = start.max(log.created_at);
             let end = log.ended_at.unwrap_or(now);
+            // This reading covers the time since the last line again.
+            position.gaps.retain(|gap| Some(gap.from) < log.since);
             if let Some(reason) = scan.failure {
                 position.gaps.push(Period { from, to: end });
                 position.last_line = position.last_line.max(Some(now));
@@ -155,6 +146,7 @@ impl AccessLogQuery {
             let skipped_from =
                 position.last_line.map_or(from, |at| from.max(at.add_nanos(-log.clock_lead)));
             position.gaps.extend(sampled_from.map(|to| Period { from: skipped_from, to }));
+            position.gaps.extend(scan.gaps);
             position.lines_per_second = lines as f64
                 / sampled_from.or(scan.oldest).unwrap_or(from).age(now).as_secs_f64().max(1.0);
             position.last_line = scan.newest.max(position.last_line);
@@ -185,7 +177,7 @@ impl AccessLogQuery {
         for group in own_requests.values() {
             requests.entry(*group).or_default();
         }
-        AccessLog { summary, requests, names: traffic.names, tasks, own_requests, sample, cost }
+        AccessLog { summary, requests, names: traffic.names, tasks, own_requests, cost }
     }
 
     /// Removes each of skep's requests, unless an earlier reading has done so.

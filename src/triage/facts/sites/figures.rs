@@ -27,6 +27,8 @@ const MAX_FRESH_AGE: Duration = Duration::from_secs(20);
 const MIN_SAMPLE_SECONDS: f64 = 5.0;
 /// A shorter part can stand for a longer period if it has this many requests.
 const MIN_SAMPLE_REQUESTS: u32 = 50;
+/// A log that was read for less than this time of a period was skipped.
+const MIN_READ_SECONDS: f64 = 0.5;
 const UNKNOWN: &str = "–";
 
 #[derive(Clone, Debug)]
@@ -88,7 +90,12 @@ impl Figures {
         seconds_read: BTreeMap<u32, f64>,
     ) -> Option<Self> {
         let requests = Vec::from_iter(&log.requests);
-        let counter = Counter { period, seconds_read, streams: &streamed_paths(requests.clone()) };
+        let counter = Counter {
+            period,
+            seconds_read,
+            logs_per_read_log: 1.0,
+            streams: &streamed_paths(requests.clone()),
+        };
         (!requests.is_empty()).then(|| counter.figures(&requests))
     }
 
@@ -300,10 +307,10 @@ impl SiteTraffic {
             source: source.clone(),
             route: routes[0].clone(),
             read_at: end,
-            figures: current.figures(&requests),
+            figures: current.total(&requests),
             chart: spans
                 .iter()
-                .map(|span| Some(counter(*span)?.figures(&requests_in(*span))))
+                .map(|span| Some(counter(*span)?.total(&requests_in(*span))))
                 .collect(),
             releases: changes
                 .iter()
@@ -335,6 +342,8 @@ struct Counter<'a> {
     period: Period,
     /// The number of seconds that were read in each log that has gaps.
     seconds_read: BTreeMap<u32, f64>,
+    /// The number of logs for each one that was read. Tasks take turns if there are many.
+    logs_per_read_log: f64,
     /// The paths on which an abandoned request is no failure.
     streams: &'a HashSet<NameId>,
 }
@@ -358,7 +367,29 @@ impl<'a> Counter<'a> {
         };
         let is_known = seconds_read.is_empty()
             || requests().next().is_some() && !seconds_read.iter().any(is_too_short);
-        is_known.then_some(Self { period, seconds_read, streams })
+        if !is_known {
+            return None;
+        }
+
+        let mut logs_per_read_log = 1.0;
+        if !seconds_read.is_empty() {
+            let with_requests = BTreeSet::from_iter(requests().map(|request| request.log));
+            // A log that can't be read may belong to a task that serves nothing.
+            let has_failed = |index: &u32| {
+                log.summary.unread.iter().any(|(task, _)| *task == log.tasks[index].task)
+            };
+            let skipped = seconds_read.iter().filter(|(index, seconds)| {
+                **seconds < MIN_READ_SECONDS && !with_requests.contains(index) && !has_failed(index)
+            });
+            logs_per_read_log += skipped.count() as f64 / with_requests.len() as f64;
+        }
+        Some(Self { period, seconds_read, logs_per_read_log, streams })
+    }
+
+    /// Like [`Self::figures`], and assumes that the tasks that were skipped are like the others.
+    fn total(&self, requests: &[&LoggedRequest]) -> Figures {
+        let figures = self.figures(requests);
+        Figures { per_second: figures.per_second * self.logs_per_read_log, ..figures }
     }
 
     fn figures(&self, requests: &[&LoggedRequest]) -> Figures {

@@ -11,6 +11,7 @@ use skep_cluster::{
 use skep_config::Slot;
 use skep_session::{Command, LogSourceId, Token};
 use skep_triage::{
+    evidence::Purpose,
     facts::{
         errors::health_paths,
         sites::{Figures, SiteTraffic},
@@ -78,7 +79,7 @@ impl Rollout {
             && cluster.is_live()
             && let Some(query) = self.comparison.next_query(store, now)
         {
-            cluster.send_command(Command::ReadErrors(self.token, vec![query]));
+            cluster.send_command(Command::ReadErrors(self.token, vec![query], Purpose::FollowUp));
         }
     }
 

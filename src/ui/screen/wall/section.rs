@@ -271,7 +271,7 @@ fn draw_last_hour(cluster: &Cluster, label_width: u16, area: Rect, buf: &mut Buf
     if !site_outages.is_empty() {
         parts.push(format!("✗ {}", pluralize(site_outages.len(), "site outage", "site outages")));
     }
-    let legend = draw_log_age(cluster, legend, buf);
+    let legend = draw_log_coverage(cluster, legend, buf);
     if let Some(change) = latest_change(store, changes.first().copied(), from) {
         // A removal, for example, leaves no trace if no skep was watching.
         let may_be_superseded = gaps.iter().any(|gap| gap.to > change.at);
@@ -298,16 +298,13 @@ fn is_change(entry: &Entry) -> bool {
     matches!(entry.meaning, Change | Availability | Labels)
 }
 
-/// Draws the age of the oldest log reading at the right of `area`. Returns the rest of the area.
-fn draw_log_age(cluster: &Cluster, area: Rect, buf: &mut Buffer) -> Rect {
-    let Some(coverage) = cluster.model.live().watch_coverage(cluster.manager_now()) else {
-        return area;
+/// Draws whether all logs are read at the right of `area`. Returns the rest of the area.
+fn draw_log_coverage(cluster: &Cluster, area: Rect, buf: &mut Buffer) -> Rect {
+    let text = match cluster.model.live().count_unread_services() {
+        Some(0) if cluster.is_live() => "following logs".to_owned(),
+        Some(0) | None => return area,
+        Some(unread) => format!("{} not read", pluralize(unread, "log", "logs")),
     };
-    // Whole minutes keep an idle wall from being redrawn every second.
-    let mut text = format!("logs <{}m old", coverage.max_age.as_secs() / 60 + 1);
-    if coverage.unread > 0 {
-        text += &format!(", {} not read", coverage.unread);
-    }
 
     let width = Constraint::Length(text::width(&text) as u16);
     let [rest, own] = Layout::horizontal([Constraint::Fill(1), width]).spacing(2).areas(area);

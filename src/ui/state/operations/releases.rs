@@ -9,6 +9,7 @@ use skep_cluster::{ServiceId, Timestamp};
 use skep_config::Slot;
 use skep_session::{Command, Token};
 use skep_triage::{
+    evidence::Purpose,
     facts::errors::ServiceErrors,
     release::{FollowedRequests, FollowedRollout, ReleaseRead, ReleaseWatch, RequestVerdict},
 };
@@ -168,7 +169,9 @@ impl Cluster {
         let requests = ReleaseRequests { followed, token: self.new_token() };
         let commands = requests.commands_for(reads);
         self.operations.release_requests.push(requests);
-        self.send_commands([Command::ReadErrors(token, queries)].into_iter().chain(commands));
+        self.send_commands(
+            [Command::ReadErrors(token, queries, Purpose::Request)].into_iter().chain(commands),
+        );
     }
 
     /// Watches a canary rollout that was started elsewhere.
@@ -211,7 +214,7 @@ impl Cluster {
             if (is_shown || !follow.is_adopted)
                 && let Some(query) = release.rollout.next_query(store, now)
             {
-                commands.push(Command::ReadErrors(release.token, vec![query]));
+                commands.push(Command::ReadErrors(release.token, vec![query], Purpose::Request));
             }
         }
 
