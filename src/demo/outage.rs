@@ -104,7 +104,7 @@ pub(super) fn stalled_line(image: &str, usual: &'static str, is_first: bool) -> 
         Some("postgres") if is_first => {
             "LOG:  terminating walsender process due to replication timeout"
         }
-        Some("shop/api") if usual.contains("order accepted") => {
+        Some("shop/api") if usual.contains("slow query") => {
             "level=error msg=\"order {n} not saved: context deadline exceeded\""
         }
         Some("shop/worker") => "queue empty, waiting",

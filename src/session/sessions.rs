@@ -138,6 +138,19 @@ impl Sessions {
         }
     }
 
+    /// Closes the logs that all sessions follow in the background, until [`Self::resume_logs`]. The
+    /// leader would queue their lines without a limit while this process is stopped.
+    pub async fn pause_logs(&self) {
+        /// The time in which the sessions close their connections.
+        const CLOSING_TIME: Duration = Duration::from_millis(100);
+        self.commands.keys().for_each(|no| self.send(*no, Command::PauseWatchedLogs(true)));
+        tokio::time::sleep(CLOSING_TIME).await;
+    }
+
+    pub fn resume_logs(&self) {
+        self.commands.keys().for_each(|no| self.send(*no, Command::PauseWatchedLogs(false)));
+    }
+
     /// Waits up to `timeout` for each cluster's first connection result. This lets startup errors
     /// be printed before the UI takes over the terminal, and avoids an empty first frame.
     ///

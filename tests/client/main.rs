@@ -64,6 +64,7 @@ mod usage;
 mod volumes;
 mod wall;
 mod wall_reconnect;
+mod watching;
 mod why;
 mod writes;
 

@@ -80,6 +80,7 @@ mod usage;
 mod versions;
 mod virtual_machine;
 mod volumes;
+mod watching;
 mod wiring;
 mod workload;
 mod writes;

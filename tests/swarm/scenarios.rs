@@ -5,7 +5,8 @@ use super::{
     drain_restarts, drift_override, form, forward, hostile, hosts, lab::Lab, log_search, logins,
     logs, maintenance, monitor, networks, node_reach, nodes, notation, objects, plans, production,
     proxy, quorum, reach, registry, releases, rollouts, rotation, sent, service_commands, shell,
-    stacks, swarm_page, tasks, triage, usage, versions, virtual_machine, volumes, wiring, writes,
+    stacks, swarm_page, tasks, triage, usage, versions, virtual_machine, volumes, watching, wiring,
+    writes,
 };
 
 pub struct Scenario {
@@ -157,6 +158,7 @@ pub const REGULAR: &[Scenario] = &[
         "registry: lists tags on the manager's loopback",
         registry::lists_tags_on_the_managers_loopback,
     ),
+    shared("wall: floods of lines hide no full disk", watching::floods_hide_no_full_disk),
     shared(
         "chains: a site shows the bad release and the hang of its server",
         chains::bad_release_and_hang_of_a_server_are_found_by_its_site,

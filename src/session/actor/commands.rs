@@ -61,6 +61,7 @@ impl Actor {
             Command::StopReadingErrors(token) => self.stop_reading_errors(token),
 
             Command::WatchLogs(services) => self.watch_logs(services),
+            Command::PauseWatchedLogs(is_paused) => self.watcher.set_paused(is_paused),
             Command::Collect(batch) => self.collect(batch),
             Command::Store(record) => self.persist(record),
             Command::PollNodes(nodes) => self.nodes.set_polled(nodes),
@@ -266,6 +267,7 @@ impl Actor {
             }
             Command::StopReadingErrors(token) => self.stop_reading_errors(token),
             Command::WatchLogs(services) => self.watch_logs(services),
+            Command::PauseWatchedLogs(is_paused) => self.watcher.set_paused(is_paused),
             Command::Collect(batch) => self.collect(batch),
             Command::PollNodes(nodes) => self.nodes.set_polled(nodes),
             Command::PollNode(node) => self.nodes.poll(node),

@@ -11,6 +11,7 @@ use skep_engine::{
     Engine,
     connect::{Connector, Endpoint},
 };
+use skep_triage::evidence::Purpose;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     sync::mpsc,
@@ -30,6 +31,8 @@ use crate::{
 enum ResponseEnd {
     Clean,
     Truncated,
+    /// The stream stays open, as a followed one does.
+    Never,
 }
 
 /// A scripted response of `(seconds, text)` lines. A line at second 0 is sent without a timestamp.
@@ -95,8 +98,12 @@ impl ScriptedEngine {
                 body.extend(match end {
                     ResponseEnd::Clean => b"0\r\n\r\n".as_slice(),
                     ResponseEnd::Truncated => b"ff\r\n",
+                    ResponseEnd::Never => b"",
                 });
                 let _ = stream.write_all(&body).await;
+                if matches!(end, ResponseEnd::Never) {
+                    open.push(stream);
+                }
             }
         });
         let engine = Engine::new(Connector::new(Endpoint::Unix(socket)));
@@ -204,8 +211,21 @@ async fn last_lines_are_limited_to_ten_with_timestamps() {
     lines.push((0, "no time"));
     let engine = ScriptedEngine::new(vec![(lines, ResponseEnd::Clean)]);
     let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(600);
-    let access = LogAccess::new(engine.engine.clone(), "m1".into(), Default::default());
-    let tail = ends::read_log_tail(&access, &TaskId::from("t1"), deadline).await.unwrap();
+    let tail = ends::read_log_tail(&engine.access(), &TaskId::from("t1"), deadline).await.unwrap();
     assert_eq!(Vec::from_iter(tail.lines.iter().map(|(_, line)| &**line)), ["l"; 10]);
     assert!(engine.requests(0).contains("tail=200"));
+}
+
+#[tokio::test]
+async fn repeated_read_follows_the_log_and_stops_at_its_newest_line() {
+    let engine = ScriptedEngine::new(vec![
+        (vec![(3, "c")], ResponseEnd::Never),
+        (vec![(1, "a"), (2, "b"), (3, "c")], ResponseEnd::Never),
+    ]);
+    let access = engine.access().with_purpose(Purpose::FollowUp);
+    let deadline = tokio::time::Instant::now() + Duration::from_secs(600);
+    let tail = ends::read_log_tail(&access, &TaskId::from("t1"), deadline).await.unwrap();
+    assert_eq!(Vec::from_iter(tail.lines.iter().map(|(_, line)| &**line)), ["a", "b", "c"]);
+    assert!(engine.requests(0).contains("tail=1&follow=1"));
+    assert!(engine.requests(1).contains("tail=200&follow=1"));
 }

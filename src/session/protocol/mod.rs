@@ -252,6 +252,8 @@ pub enum Command {
     /// Replaces the logs that are followed in the background, most important first. Their new
     /// lines cause an [`Event::LogActivity`].
     WatchLogs(Vec<WatchedService>),
+    /// Closes the streams of [`Self::WatchLogs`] if true, and lets them continue if false.
+    PauseWatchedLogs(bool),
     /// Adds to the history on disk.
     Store(Record),
     /// Replaces the set of nodes whose engines stay connected and whose metrics are refreshed.

@@ -318,10 +318,12 @@ impl EventLoop<'_> {
     }
 
     async fn suspend(&mut self) -> io::Result<ControlFlow<Exit>> {
+        self.sessions.pause_logs().await;
         tokio::select! {
             _ = self.exit_signals.next() => return Ok(ControlFlow::Break(Exit::Signal)),
             resumed = suspend(&mut self.screen, &mut self.keys, &mut self.job_control) => resumed?,
         }
+        self.sessions.resume_logs();
         self.frames.redraw_at_once();
         self.iteration_start = Instant::now();
         Ok(ControlFlow::Continue(()))

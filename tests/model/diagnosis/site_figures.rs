@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use skep::{
     cluster::{
-        Delta, Period, Store, TaskState,
+        Delta, Period, Store,
         evidence::Reading,
         sites::{LogGap, OwnRequest, Response},
         wiring::ProxyFiles,
@@ -295,10 +295,7 @@ fn short_lived_certificate_is_reported_only_near_its_end() {
 fn rate_accounts_for_the_time_and_the_tasks_that_were_not_read() {
     let mut three_proxies = proxy(&["--accesslog"]);
     three_proxies["Mode"]["Replicated"]["Replicas"] = 3.into();
-    let mut c = swarm(&[web(), three_proxies]);
-    for slot in 2..=3 {
-        c = c.task(slot, TaskState::Running, "", 3_600);
-    }
+    let c = swarm(&[web(), three_proxies]);
     let mut store = c.store();
     let tasks = Vec::from_iter(c.tasks.iter().rev().take(2).map(|task| task.id.clone()));
     read_with(&mut store, PROXY, &[], |log| {

@@ -42,6 +42,7 @@ pub(crate) struct LogWatcher(mpsc::UnboundedSender<Request>);
 enum Request {
     Watch(Vec<WatchedService>),
     UseAccess(Option<Box<LogAccess>>),
+    SetPaused(bool),
     Excerpt {
         task: TaskId,
         period: Period,
@@ -57,6 +58,7 @@ impl LogWatcher {
         let watcher = Watcher {
             out,
             access: None,
+            is_paused: false,
             schedule: Schedule::default(),
             streams: HashMap::new(),
             update_sender,
@@ -76,6 +78,10 @@ impl LogWatcher {
         let _ = self.0.send(Request::UseAccess(access.map(Box::new)));
     }
 
+    pub fn set_paused(&self, is_paused: bool) {
+        let _ = self.0.send(Request::SetPaused(is_paused));
+    }
+
     /// Returns the stored lines of `log`, or `None` if it has not been followed. `now` is the time
     /// on the manager's clock.
     pub async fn excerpt(&self, log: &TaskLog, now: Timestamp) -> Option<Excerpt> {
@@ -89,6 +95,7 @@ impl LogWatcher {
 struct Watcher {
     out: EventSender,
     access: Option<LogAccess>,
+    is_paused: bool,
     schedule: Schedule,
     streams: HashMap<StreamId, (TaskId, AbortHandle)>,
     update_sender: mpsc::Sender<StreamUpdate>,
@@ -115,7 +122,7 @@ impl Watcher {
                         self.close_streams();
                     }
                 }
-                _ = ticks.tick(), if self.access.is_some() && !self.schedule.is_idle() => {
+                _ = ticks.tick(), if self.is_active() => {
                     let activity = self.schedule.take_activity(Instant::now());
                     self.open_streams();
                     if !activity.is_empty() {
@@ -126,11 +133,20 @@ impl Watcher {
         }
     }
 
+    fn is_active(&self) -> bool {
+        self.access.is_some() && !self.is_paused && !self.schedule.is_idle()
+    }
+
     fn handle(&mut self, request: Request) {
         match request {
             Request::Watch(services) => self.schedule.watch(services, Instant::now()),
             Request::UseAccess(access) => {
                 self.access = access.map(|access| *access);
+                self.schedule.close_all(Instant::now());
+                self.close_streams();
+            }
+            Request::SetPaused(is_paused) => {
+                self.is_paused = is_paused;
                 self.schedule.close_all(Instant::now());
                 self.close_streams();
             }

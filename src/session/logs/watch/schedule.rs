@@ -195,7 +195,7 @@ impl Schedule {
         self.services = services;
     }
 
-    /// Closes all streams, because their connection is no longer used.
+    /// Closes all streams. They are due again at once.
     pub fn close_all(&mut self, now: Instant) {
         for log in self.logs.values_mut() {
             log.stream = None;
