@@ -107,6 +107,26 @@ fn paths_that_never_succeeded_count_only_while_nothing_works() {
 }
 
 #[test]
+fn scanner_fails_no_site_that_has_no_other_traffic() {
+    let scan = |status| {
+        let missing = ["/.env", "/wp-login.php"].map(|path| requests(path, 404, (60, 0), 2));
+        let failing = ["/cgi-bin/a.cgi", "/cgi-bin/luci", "/%00"];
+        let failing = failing.map(|path| requests(path, status, (60, 0), 2));
+        [missing.concat(), failing.concat()].concat()
+    };
+    let earlier_users = || requests("/orders", 200, (600, 90), 10);
+    assert_eq!(failures(&[scan(500)]), None);
+    assert_eq!(failures(&[earlier_users(), scan(500)]), None);
+    assert_eq!(failures(&[earlier_users(), requests("/cgi-bin/luci", 500, (60, 0), 1)]), None);
+
+    let one_user = |path| requests(path, 500, (30, 29), 1);
+    assert!(failures(&[earlier_users(), scan(500), one_user("/orders")]).is_some());
+    assert!(failures(&[scan(500), one_user("/")]).is_some());
+    assert!(failures(&[earlier_users(), scan(502)]).is_some(), "the server doesn't answer");
+    assert!(failures(&[requests("/orders", 500, (900, 0), 5)]).is_some(), "nothing has worked");
+}
+
+#[test]
 fn health_checks_and_own_requests_neither_hide_nor_cause_an_outage() {
     let rewrite = |log: Log, from: &str, to: &str| -> Log {
         log.into_iter().map(|(age, line)| (age, line.replace(from, to))).collect()

@@ -26,6 +26,8 @@ pub(crate) const MAX_COINCIDENCE: f64 = 0.01;
 const MAX_PAUSE_NANOS: i64 = 10_000_000_000;
 /// How long a rate limiter may let a new client's requests pass, in nanoseconds.
 const MAX_BURST_NANOS: i64 = 10_000_000_000;
+/// The number of missing paths that show a client to be guessing.
+const MIN_GUESSED_PATHS: usize = 2;
 /// The status with which nginx and HAProxy limit a client's rate.
 pub(crate) const RATE_LIMITED: u16 = 503;
 
@@ -159,12 +161,29 @@ impl Traffic {
             .or_else(|| rejections(&usual, now))
     }
 
-    /// If nothing succeeds, the log can't show which paths are usual. Most of a scanner's requests
-    /// get a 404, so an outage is only assumed if most requests fail.
+    /// Finds an outage on paths that are not known to be usual, because nothing succeeds.
     fn outage_without_success(&self, now: Timestamp) -> Option<FailingRequests> {
         let all =
             last_episode(&self.requests, has_failed, now).filter(FailingRequests::is_majority)?;
-        (!self.has_success_since(all.first.nanos())).then_some(all)
+        if self.has_success_since(all.first.nanos()) || self.may_be_scan(&all) {
+            return None;
+        }
+        Some(all)
+    }
+
+    /// Returns true if `failures` may be those of a scanner on a site that has no other visitors.
+    fn may_be_scan(&self, failures: &FailingRequests) -> bool {
+        let requests = self.since(failures.first.nanos() - MAX_PAUSE_NANOS);
+        let mut failed = requests.iter().filter(|request| has_failed(request));
+        // A proxy sends these statuses if its server doesn't answer, whatever the path.
+        let is_server_absent = matches!(failures.status, 502 | 504);
+        if is_server_absent || failed.any(|request| request.is_home || self.is_usual(request)) {
+            return false;
+        }
+
+        let not_found = requests.iter().filter(|request| request.status == 404);
+        let guessed_paths: HashSet<NameId> = not_found.map(|request| request.path).collect();
+        !self.usual_paths.is_empty() || guessed_paths.len() >= MIN_GUESSED_PATHS
     }
 
     /// Returns the requests for the paths that have succeeded in `other`.

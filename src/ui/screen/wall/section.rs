@@ -134,7 +134,12 @@ fn site_tile(assessment: &Assessment<'_>, site: &Site, state: SiteState) -> Tile
     // Requests that never reach a site are missing from its log, whose figures then look healthy.
     let figures = figures.filter(|figures| state != SiteState::Down || figures.is_failing());
     let [rate, failed, _] = Figures::cells(figures);
-    let details = match figures.map(|figures| figures.failed_share) {
+    // The figures include the failures of scanners, and those that have not lasted long enough.
+    let has_uncounted_failures = state == SiteState::Ok && figures.is_some_and(Figures::is_failing);
+    let failed_share = |figures: &Figures| {
+        if has_uncounted_failures { None } else { figures.failed_share }
+    };
+    let details = match figures.map(failed_share) {
         None => Vec::new(),
         Some(None) => vec![format!("{rate}/s")],
         Some(Some(_)) => {
