@@ -112,6 +112,12 @@ pub enum FaultKind {
         kind: &'static str,
         name: String,
     },
+    /// The service has no tasks, so Traefik has dropped this `service` or `middleware`, which other
+    /// routers use.
+    StoppedOwner {
+        kind: &'static str,
+        name: String,
+    },
     UnknownEntryPoint {
         name: String,
         known: Vec<String>,
@@ -232,7 +238,7 @@ impl Fault {
             K::RouteRemoved => ("route-removed", Router),
             K::PortClosed(fault) => (fault.id(), Router),
             K::NoServiceChosen { .. } => ("no-service-chosen", Router),
-            K::UnknownObject { .. } => ("unknown-object", Router),
+            K::UnknownObject { .. } | K::StoppedOwner { .. } => ("unknown-object", Router),
             K::UnknownEntryPoint { .. } => ("unknown-entry-point", Router),
             K::UnknownResolver { .. } => ("unknown-resolver", Router),
             K::NameConflict { .. } => ("name-conflict", Router),
@@ -291,6 +297,9 @@ impl Fault {
             }
             K::UnknownObject { router, kind, name } => {
                 format!("router {router} uses the {kind} {name}, which Traefik does not have")
+            }
+            K::StoppedOwner { kind, name } => {
+                format!("{service} is stopped, so Traefik has lost its {kind} {name}")
             }
             K::UnknownEntryPoint { name, .. } => format!("Traefik has no entry point {name}"),
             K::UnknownResolver { name } => format!("Traefik has no certificate resolver {name}"),
@@ -394,11 +403,12 @@ impl Fault {
             K::UnknownObject { name, .. } if name == "api@internal" => {
                 "Start Traefik with --api.".into()
             }
+            K::StoppedOwner { kind, .. } => {
+                format!("Keep the service running, or define the {kind} elsewhere.")
+            }
             K::NoServiceChosen { .. } => "Add the router's service label.".into(),
             K::UnknownObject { kind, .. } => {
-                format!(
-                    "Correct the name and its case, or start the service that defines the {kind}."
-                )
+                format!("Correct the name and its case, or define the {kind}.")
             }
             K::UnknownEntryPoint { known, .. } => {
                 format!("Use one of these: {}.", known.join(", "))

@@ -183,6 +183,27 @@ fn kind_of_change(service: &Service) -> Option<ChangeKind> {
     }
 }
 
+/// Returns the variables that the last update has added, if it has changed nothing else that
+/// decides how the service responds.
+pub(crate) fn only_added_variables(service: &Service) -> Option<Vec<String>> {
+    let mut before = behavior(service.previous.as_ref()?);
+    let mut after = behavior(&service.spec);
+    let old = take_variables(&mut before);
+    let mut added = take_variables(&mut after);
+    if !differences(&before, &after).is_empty() || !old.iter().all(|old| added.contains(old)) {
+        return None;
+    }
+    added.retain(|variable| !old.contains(variable));
+    (!added.is_empty()).then_some(added)
+}
+
+fn take_variables(behavior: &mut Value) -> Vec<String> {
+    let container =
+        behavior.pointer_mut("/TaskTemplate/ContainerSpec").and_then(Value::as_object_mut);
+    let variables = container.and_then(|container| container.shift_remove("Env"));
+    variables.and_then(|list| serde_json::from_value(list).ok()).unwrap_or_default()
+}
+
 /// Returns the parts of a spec that decide how the service responds.
 fn behavior(spec: &str) -> Value {
     let spec: Value = serde_json::from_str(spec).unwrap_or_default();

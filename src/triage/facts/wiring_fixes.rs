@@ -28,6 +28,7 @@ pub(crate) fn fault_fix(store: &Store, fault: &Fault) -> Option<Fix> {
     let undo = || restore_routes(store, service);
     match &fault.kind {
         K::NotEnabled => label("traefik.enable", "true"),
+        K::StoppedOwner { .. } => Fix::resume(service),
         K::ArbitraryNetwork { key, shared, .. } => label(key, shared),
         K::ProxyNetworkMissing { proxy, network: None } => {
             match store.service_by_name(proxy).map(|proxy| proxy.networks.as_slice()) {

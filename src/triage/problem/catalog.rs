@@ -121,8 +121,8 @@ rules! {
         "tasks keep failing because of a service that they use, or can't connect to it";
     ErrorsNew = "errors-new", Log, Warning, Standalone, 46,
         "running tasks keep logging an error that began with a deploy in the last day, a new \
-         error about a full disk or a service that they use, or a new error behind a site that \
-         can't be tested and logs no requests";
+         error that has replaced their regular lines or is about a full disk or a service that \
+         they use, or a new error behind a site that can't be tested and logs no requests";
     ErrorsOnOneNode = "errors-on-one-node", Log, Warning, Standalone, 45,
         "the replicas on one node keep logging an error; only advice unless it is about a disk or \
          the network";

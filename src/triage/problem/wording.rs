@@ -66,7 +66,7 @@ pub struct Wording {
     /// The object's condition without numbers, such as `is down`, for the headline of a chain.
     pub condition: Option<&'static str>,
     /// The kind of cause for the headline of a chain, such as `its route has the wrong port`.
-    pub reason: Option<&'static str>,
+    pub reason: Option<String>,
     /// The cause within the same object, as a clause.
     pub cause: Option<String>,
     pub brief_cause: Option<String>,
@@ -107,7 +107,7 @@ impl Problem {
         let wording = &self.wording;
         let cause = match self.caused_by {
             Some(CauseEdge::OnlyNode(_)) => wording.brief_cause.as_ref()?,
-            _ => wording.reason.and(wording.cause.as_ref())?,
+            _ => wording.reason.as_ref().and(wording.cause.as_ref())?,
         };
         let effect = wording
             .condition

@@ -79,7 +79,7 @@ pub fn site_failing(cx: &Context<'_>) -> Vec<Finding> {
                     "The services behind this proxy still run, but nothing serves its port.",
                 )
                 .remedy(Remedy::Scale, format!("scale {name} up again"));
-            finding.wording.reason = Some("it was scaled down");
+            finding.wording.reason = Some("it was scaled down".to_owned());
             return Some(finding.about(Subject::Service(id.clone())));
         }
         // If only some requests fail, the response to skep's own is a matter of chance.
@@ -108,7 +108,7 @@ pub fn site_failing(cx: &Context<'_>) -> Vec<Finding> {
             Some(LostRoute::ProxyChanged(proxy)) => {
                 finding.wording.statement =
                     predicate(format!("returns 404 for {sites} since its update"));
-                finding.wording.reason = Some("it has no routes");
+                finding.wording.reason = Some("it has no routes".to_owned());
                 finding.explanation =
                     "All sites of this proxy get the page that Traefik sends for \
                     an unknown host. An API in Go can send the same page, so test a path that \
@@ -118,7 +118,7 @@ pub fn site_failing(cx: &Context<'_>) -> Vec<Finding> {
                     cx.store.running_errors(&proxy.id).next().map(|logged| logged.error.clone());
             }
             Some(LostRoute::Rejected) => {
-                finding.wording.reason = Some("Traefik has rejected its router");
+                finding.wording.reason = Some("Traefik has rejected its router".to_owned());
                 finding.explanation = "Traefik has rejected the site's router, so no request \
                     reaches the service."
                     .into();

@@ -69,11 +69,12 @@ fn closed_port(cx: &Context<'_>, service: &Service) -> Option<Finding> {
     let fix = route.router().and_then(|_| port_fix(service, &fault));
     let mut finding = route_finding(severity, &summary, &cause, fault.fix(), fix)
         .brief(format!(" {fault}: {summary}"));
-    finding.wording.reason = Some(match fault {
+    let reason = match fault {
         ListenFault::WrongPort { .. } => "its route has the wrong port",
         ListenFault::BoundAddress(_) => "its server listens on the wrong address",
         ListenFault::NotListening(_) => "its server is not listening",
-    });
+    };
+    finding.wording.reason = Some(reason.to_owned());
     if matches!(fault, ListenFault::NotListening(_)) {
         finding = finding.remedy(Remedy::Logs, "read the startup output");
     }
@@ -141,7 +142,10 @@ fn route_findings(
         let summary = format!("{} {state}", name_list(sites.iter().map(String::as_str)));
         let mut finding =
             fault_finding(severity, &summary, routes[0].1, fault_fix(cx.store, routes[0].1));
-        finding.wording.reason = Some("a route is misconfigured");
+        finding.wording.reason = Some(match routes[0].1.kind {
+            FaultKind::StoppedOwner { .. } => format!("{} is stopped", routes[0].1.service_name),
+            _ => "a route is misconfigured".to_owned(),
+        });
         let error = cx.store.proxy_error(routes[0].0).filter(|_| routes[0].0.is_discovered());
         finding.logged_error = error.map(|logged| logged.error.clone());
         for (route, fault) in routes.iter().filter(|(_, fault)| *fault != routes[0].1).take(5) {

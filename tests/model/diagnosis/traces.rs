@@ -148,7 +148,7 @@ impl Shop {
         self.changed(name, age, "TaskTemplate/ContainerSpec/Image", json!("app:0"))
     }
 
-    fn stopped(mut self, name: &str, age: i64) -> Self {
+    pub fn stopped(mut self, name: &str, age: i64) -> Self {
         let service = self.cluster.services.iter_mut().find(|s| *s.name == *name).unwrap();
         service.mode = Mode::Replicated(0);
         self.cluster.tasks.retain(|task| task.service != service.id);
@@ -367,6 +367,41 @@ fn stuck_client_points_to_its_server_only_if_it_is_seen_to_wait() {
         None,
         "a long poll"
     );
+}
+
+#[test]
+fn connection_that_waited_before_the_symptom_does_not_make_its_server_the_cause() {
+    let waiting = |queued, seconds: &[u64]| {
+        let mut vitals = to_database(queued, seconds.len() as u64, None);
+        let waits = seconds.iter().copied().map(Duration::from_secs).collect();
+        vitals.sockets.as_mut().unwrap().servers[0].waits = Some(waits);
+        vitals
+    };
+    let undated = || Shop { response: Err(RequestError::TimedOut), ..healthy() };
+    let long_polls = undated().measured(APP, waiting(0, &[45, 45]));
+    assert_eq!((long_polls.cause(), long_polls.leads()), (None, vec![DB.to_owned()]));
+    assert_eq!(hanging().measured(APP, waiting(0, &[75, 75])).cause(), None);
+
+    assert_eq!(undated().measured(APP, waiting(0, &[45, 45, 9])).cause(), Some(DB));
+    assert_eq!(
+        undated().measured(APP, waiting(30, &[45, 45])).cause(),
+        Some(DB),
+        "all workers wait"
+    );
+    assert_eq!(hanging().measured(APP, waiting(0, &[58, 40])).cause(), Some(DB));
+}
+
+#[test]
+fn release_that_only_adds_a_variable_is_the_cause_only_if_an_error_mentions_it() {
+    let verdict = |old_variables: Value, error: &str| {
+        let shop = failing_in_app().logs_since(APP, error, 60);
+        let shop = shop.changed(APP, 62, "TaskTemplate/ContainerSpec/Env", old_variables);
+        (shop.cause(), shop.offers(Remedy::Rollback))
+    };
+    let unrelated = "ERROR duplicate key value violates unique constraint";
+    assert_eq!(verdict(json!([]), unrelated), (None, false));
+    assert_eq!(verdict(json!([]), "ERROR invalid value for DB_HOST"), (Some(APP), true));
+    assert_eq!(verdict(json!(["DB_HOST=old"]), unrelated), (Some(APP), true), "a changed value");
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! Tests the verdicts that depend on Traefik's version, its static configuration and its log. The
 //! real-Swarm wiring suite compares the labels themselves with one real Traefik.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 use skep::{
     action::plan::{Change, Document, Plan, Severity},
@@ -15,8 +17,9 @@ use skep::{
     },
     grant::ClusterNo,
     triage::{
-        RuleId,
+        RuleId, Thresholds,
         checks::reach::{Exchange, ReachQuery, ReachReport, Response, StepKind, UrlTrace, Verdict},
+        problems,
     },
 };
 
@@ -345,4 +348,24 @@ fn certificate_error_from_before_the_last_change_has_a_caveat() {
         let quote = report.steps.iter().find(|step| step.text.contains("it broke")).unwrap();
         assert_eq!(!quote.fix.is_empty(), has_caveat);
     }
+}
+
+#[test]
+fn stopped_service_that_defines_a_middleware_is_the_cause_for_all_of_its_routes() {
+    let causes = |replicas: u64, middleware: &str| {
+        let gate = [("http.middlewares.gate.forwardauth.address", "http://auth_sso/check")];
+        let mut sso = with_labels(site("auth_sso", &["proxy"], "sso"), &gate);
+        sso["Mode"]["Replicated"]["Replicas"] = replicas.into();
+        let [git, docs] = ["git", "docs"].map(|name| {
+            let service = site(&format!("team_{name}"), &["proxy"], name);
+            with_labels(service, &[(&format!("http.routers.{name}.middlewares"), middleware)])
+        });
+        let store = swarm(&[traefik_3(), sso, git, docs]).store();
+        let mut found = problems(&store, NOW, &Thresholds::default());
+        found.retain(|problem| problem.rule == RuleId::RouteBroken);
+        BTreeSet::from_iter(found.iter().map(|problem| problem.object.to_string()))
+    };
+    assert_eq!(causes(0, "gate"), ["auth_sso".to_owned()].into());
+    assert_eq!(causes(1, "gate"), [].into());
+    assert_eq!(causes(0, "gaet"), ["team_docs".to_owned(), "team_git".to_owned()].into());
 }

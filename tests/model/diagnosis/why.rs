@@ -13,7 +13,7 @@ use skep::{
     triage::{
         Context, Fix, Remedy, RuleId, Severity, Thresholds,
         evidence::{Depth, EvidenceRequest, Scope},
-        explain::why::{Explanation, Target, TargetError},
+        explain::why::{Explanation, Page, Target, TargetError},
         problems,
     },
 };
@@ -38,6 +38,8 @@ pub struct World {
     /// If set, the tasks on other nodes log no errors.
     errors_on: Option<&'static str>,
     is_unreadable: bool,
+    /// True if the nodes themselves can't be read either.
+    are_nodes_silent: bool,
     /// True if all tasks listen only on their loopback address.
     is_on_loopback: bool,
 }
@@ -80,6 +82,7 @@ impl World {
                 errors.unread.iter_mut().for_each(|(task, reason)| reason.push_str(task.as_str()));
                 Delta::Evidence(Reading::RecentErrors(errors))
             }
+            EvidenceRequest::Host(_) if self.are_nodes_silent => return None,
             EvidenceRequest::Host(query) => Delta::Evidence(Reading::Host(
                 query.node.id,
                 HostReading::Contents(Default::default()).into(),
@@ -425,6 +428,20 @@ fn unreadable_logs_make_the_result_incomplete() {
     let explanation = World { is_unreadable: true, ..backend() }.why(None);
     assert_eq!((explanation.is_complete(), explanation.coverage.examined_nodes), (false, 0));
     assert_eq!(explanation.coverage.gaps.len(), 1);
+}
+
+#[test]
+fn node_that_sends_neither_logs_nor_anything_else_leaves_the_question_open() {
+    let headline = |is_unreadable, are_nodes_silent| {
+        let explanation =
+            World { is_unreadable, are_nodes_silent, ..backend() }.why(Some("shop_api"));
+        let mut page = Page::new(200, NOW);
+        explanation.add_result(&mut page);
+        format!("{}\n", page.lines[0].1)
+    };
+    insta::assert_snapshot!(
+        [headline(true, true), headline(true, false), headline(false, true)].concat()
+    );
 }
 
 #[test]

@@ -67,9 +67,11 @@ pub(super) fn routes(topology: &Topology<'_>, services: &[&Service]) -> Vec<Rout
             definitions.entry(key).or_default().push((backend, object));
         }
     }
+    let stopped = backends.iter().filter(|backend| !backend.service.wants_tasks()).collect();
     let is_complete = topology.services.iter().all(|service| !service.is_unreadable);
     let has_one_proxy = proxies.len() == 1;
-    let configuration = Configuration { topology, definitions, is_complete, has_one_proxy };
+    let configuration =
+        Configuration { topology, definitions, stopped, is_complete, has_one_proxy };
     let mut routes = Vec::new();
     for backend in &backends {
         let routers = backend.labels.objects.iter().filter(|object| object.kind == Kind::Router);
@@ -101,6 +103,8 @@ struct Configuration<'a> {
     topology: &'a Topology<'a>,
     /// The definitions of each name. Names are case-sensitive.
     definitions: HashMap<(Protocol, Kind, String), Vec<Definition<'a>>>,
+    /// The services without tasks, whose labels Traefik ignores.
+    stopped: Vec<&'a Backend<'a>>,
     /// False if a service is unreadable, so that a missing name proves nothing.
     is_complete: bool,
     has_one_proxy: bool,

@@ -198,12 +198,28 @@ impl<'a> RouterCheck<'_, 'a> {
             "file" => proxy.has_section("providers.file") == Some(false),
             _ => false,
         };
-        if is_missing {
+        let owner =
+            if provider == proxy.provider() { self.stopped_owner(kind, name) } else { None };
+        if is_missing && let Some(owner) = owner {
+            let kind = FaultKind::StoppedOwner { kind: kind.as_str(), name: name.to_owned() };
+            let Fault { kind, effect, .. } = self.backend.fault(kind, Effect::Down);
+            self.faults.push(Fault::new(owner.service, kind, effect));
+        } else if is_missing {
             let router = self.object.name.clone();
             let name = reference.to_owned();
             self.add(FaultKind::UnknownObject { router, kind: kind.as_str(), name }, Effect::Down);
         }
         found.filter(|_| matches!(provider, "docker" | "swarm") && !is_missing)
+    }
+
+    /// Returns another service whose labels would define the object if it had tasks.
+    fn stopped_owner(&self, kind: Kind, name: &str) -> Option<&'a Backend<'a>> {
+        self.configuration.stopped.iter().copied().find(|other| {
+            let mut objects = other.labels.of_kind(self.object.protocol, kind);
+            other.service.id != self.backend.service.id
+                && other.proxies.iter().any(|(proxy, _)| proxy.id == self.proxy.0.id)
+                && objects.any(|object| object.name == name)
+        })
     }
 
     /// Returns the definitions of the same name in other services that certainly share a proxy.

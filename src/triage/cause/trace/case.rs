@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use skep_cluster::{
-    NetworkId, NodeId, Service, ServiceId, Store, Task, Timestamp,
+    NetworkId, NodeId, Service, ServiceId, Since, Store, Task, Timestamp,
     evidence::{ReachedLimit, Slowdown},
     logs::{ErrorKind, is_about_exhausted_pool},
     wiring::{ListenFault, Origin},
@@ -141,6 +141,16 @@ impl Sign {
     }
 }
 
+/// The evidence that the requests of a suspect hang.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stall {
+    None,
+    /// The symptom is a hang, but the suspect shows no sign of it.
+    Suspected,
+    /// The suspect has a backlog or an empty pool, or a timeout was logged.
+    Stuck,
+}
+
 /// What is known about one suspect. Numbers are the indexes of other suspects.
 pub(super) struct SuspectFacts {
     /// The client that is closest to the symptom.
@@ -226,10 +236,17 @@ impl<'a> Case<'a> {
         let backlog = Some(self.queued_at(service)).filter(|queued| *queued > 0);
         let has_empty_pool = errors.iter().any(|error| is_about_exhausted_pool(&error.stated.line));
         let mut errors_so_far = self.facts.iter().flat_map(|facts| &facts.errors).chain(&errors);
-        let is_stalled = self.symptom.is_stall
-            || backlog.is_some()
+        let is_stuck = backlog.is_some()
             || has_empty_pool
             || errors_so_far.any(|error| error.stated.kind == Some(ErrorKind::Timeout));
+        let stall = if is_stuck {
+            Stall::Stuck
+        } else if self.symptom.is_stall {
+            Stall::Suspected
+        } else {
+            Stall::None
+        };
+        let is_stalled = stall != Stall::None;
 
         let outside = self.outside_signs(index, &errors, is_stalled);
         let (limit, near_limit) = self.limits(service, is_stalled);
@@ -244,7 +261,7 @@ impl<'a> Case<'a> {
             client: *client,
             servers: servers
                 .iter()
-                .map(|server| self.connection(service, *server, is_stalled, &outside))
+                .map(|server| self.connection(service, *server, stall, &outside))
                 .collect(),
             // A release that has closed the port is the better answer, because it has a fix.
             absence: match (absence, &release) {
@@ -292,7 +309,7 @@ impl<'a> Case<'a> {
         &self,
         client: &Service,
         (index, is_guess): (usize, bool),
-        is_stalled: bool,
+        stall: Stall,
         outside: &[Sign],
     ) -> Connection {
         let server = self.suspects[index].service;
@@ -302,7 +319,13 @@ impl<'a> Case<'a> {
         let longest =
             self.symptom.onset.map_or(RECENT_PERIOD, |onset| onset.earliest_cause().age(self.now));
         let waits = all.iter().flat_map(|to| to.waits.iter().flatten());
-        let unanswered = waits.filter(|wait| (MIN_WAIT..=longest).contains(*wait)).count();
+        let mut unanswered =
+            waits.clone().filter(|wait| (MIN_WAIT..=longest).contains(*wait)).count();
+        // A client that still takes requests would pass the failing ones on to the server. If it
+        // only has older waits, such as long polls, they are at most a lead.
+        if stall == Stall::Suspected && !waits.copied().any(|wait| self.began_with_symptom(wait)) {
+            unanswered = unanswered.min(MIN_WAITING - 1);
+        }
         let unread =
             socket_tables(self.store, server, self.now).map(|table| table.unattended.min(open));
         let unattended = unread.fold(self.queued_at(server), u64::max) as usize;
@@ -314,12 +337,23 @@ impl<'a> Case<'a> {
         Connection {
             server: index,
             is_guess,
-            waiting: if is_stalled && !is_guess { unanswered.max(unattended) } else { 0 },
+            waiting: if stall != Stall::None && !is_guess { unanswered.max(unattended) } else { 0 },
             may_wait: all.iter().any(|to| to.open > 0 && to.waits.is_none()),
             is_cut_off,
             authorizes_requests: dependencies.any(|d| {
                 d.reference.origin == Origin::ForwardAuth && d.servers.contains(&server.id)
             }),
+        }
+    }
+
+    /// Returns false if a connection that has waited for `wait` was already waiting while the
+    /// service still worked, or before the only request that is known to have failed.
+    fn began_with_symptom(&self, wait: Duration) -> bool {
+        let began_at = Since::Ago(wait).resolve(self.now);
+        match (self.symptom.onset, self.symptom.probed_at) {
+            (Some(onset), _) => began_at >= onset.earliest || onset.includes(began_at),
+            (None, Some(probed_at)) => began_at >= OnsetWindow::at(probed_at).earliest_cause(),
+            (None, None) => true,
         }
     }
 

@@ -6,7 +6,7 @@ use skep_cluster::Service;
 
 use super::case::{Case, OnsetError};
 use crate::facts::{
-    onset_window::{ChangeKind, OnsetWindow, SpecChange},
+    onset_window::{ChangeKind, OnsetWindow, SpecChange, only_added_variables},
     preceding_change::last_change_kept_tasks,
 };
 
@@ -14,6 +14,8 @@ use crate::facts::{
 const MIN_SERVING_TIME: Duration = Duration::from_secs(5);
 /// How long a release stays responsible for a pool or a limit that its tasks use up.
 const MAX_LEAK_TIME: Duration = Duration::from_secs(3_600);
+/// A shorter word of a variable appears in errors by chance.
+const MIN_WORD_LEN: usize = 3;
 
 impl Case<'_> {
     /// Returns the release with which the failures began, unless its tasks had already served the
@@ -39,7 +41,10 @@ impl Case<'_> {
             {
                 index == 0 && !errors.iter().any(OnsetError::involves_server)
             }
-            ChangeKind::Released => !self.has_served_since(service, &change),
+            ChangeKind::Released => {
+                !self.has_served_since(service, &change)
+                    && !self.adds_only_unmentioned_variables(service, &change)
+            }
             ChangeKind::Created | ChangeKind::Scaled { .. } | ChangeKind::Restarted => false,
         };
         is_to_blame.then_some(change)
@@ -72,6 +77,16 @@ impl Case<'_> {
         releases.find(|release| release.at <= onset && release.at.age(onset) <= MAX_LEAK_TIME)
     }
 
+    /// Returns true if only its timing links `release` to the failures.
+    fn adds_only_unmentioned_variables(&self, service: &Service, release: &SpecChange) -> bool {
+        if release.earlier_image.is_some() {
+            return false;
+        }
+        let Some(variables) = only_added_variables(service) else { return false };
+        let mut errors = (0..self.suspects.len()).flat_map(|index| self.onset_errors(index));
+        !errors.any(|error| variables.iter().any(|added| mentions(&error.stated.line, added)))
+    }
+
     fn has_served_since(&self, service: &Service, release: &SpecChange) -> bool {
         let Some(failures) = self.store.failing_requests(&self.symptom.service.id) else {
             return false;
@@ -99,4 +114,15 @@ impl Case<'_> {
         change.kind == ChangeKind::Created
             && onsets.any(|onset| onset.coincides_with(change.at, change.at))
     }
+}
+
+/// Returns true if `line` has the name or the value of `variable`, which has the form `NAME=VALUE`.
+/// Of a value such as a URL, one part is enough.
+fn mentions(line: &str, variable: &str) -> bool {
+    let words = |text: &str| -> Vec<String> {
+        let words = text.split(|c: char| !c.is_alphanumeric() && c != '_');
+        words.filter(|word| word.len() >= MIN_WORD_LEN).map(str::to_lowercase).collect()
+    };
+    let logged = words(line);
+    words(variable).iter().any(|word| logged.contains(word))
 }

@@ -57,7 +57,7 @@ impl ChainText {
                 format!("{}, because {}.", effect.as_effect, cause.as_cause_of(effect))
             }
             [only] if has_counts_as_summary(root) => format!("{}.", only.as_effect),
-            _ => match root.wording.reason {
+            _ => match &root.wording.reason {
                 Some(reason) => format!("{}, because {reason}.", root.summary()),
                 None => format!("{}.", root.summary()),
             },

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use skep_base::text::name_list;
 use skep_cluster::{
-    Node, NodeId, Service, Store, Timestamp, evidence::EVIDENCE_VALIDITY, hosts::HostReading,
+    Node, NodeId, Service, Store, Timestamp,
+    evidence::EVIDENCE_VALIDITY,
+    hosts::{Host, HostReading},
 };
 
 use crate::{
@@ -29,6 +31,9 @@ pub struct Coverage {
     pub gaps: Vec<String>,
     /// True if a gap is due to a node that the user has yet to give skep access to.
     pub has_unreadable_nodes: bool,
+    /// The hostnames of the nodes that count as up, but have sent neither the log of a task in
+    /// question nor anything else.
+    pub silent_nodes: BTreeSet<String>,
 }
 
 #[derive(Default)]
@@ -38,6 +43,7 @@ struct Gaps<'s> {
     has_unreadable_nodes: bool,
     nodes: BTreeSet<&'s NodeId>,
     nodes_with_unread_logs: BTreeSet<&'s NodeId>,
+    silent_nodes: BTreeSet<&'s NodeId>,
 }
 
 impl Coverage {
@@ -77,6 +83,11 @@ impl Coverage {
                     Some((s.name.to_string(), store.recent_errors(&s.id)?.sampled_since?))
                 })
                 .collect(),
+            silent_nodes: gaps
+                .silent_nodes
+                .iter()
+                .map(|id| store.hostname(id).to_owned())
+                .collect(),
             has_unreadable_nodes: gaps.has_unreadable_nodes && !cx.thresholds.manager_only,
             gaps: store
                 .unavailable()
@@ -107,7 +118,13 @@ impl<'s> Gaps<'s> {
         let mut unread = 0;
         for (task, reason) in &recent.unread {
             let task = store.task(task).filter(|task| store.is_running(task));
-            if let Some(node) = task.and_then(|task| task.node.as_ref()) {
+            if let Some(task) = task
+                && let Some(node) = &task.node
+            {
+                let has_responded = store.host(node).and_then(Host::contents).is_some();
+                if !has_responded && task.unreadable_log_driver(Some(service)).is_none() {
+                    self.silent_nodes.insert(node);
+                }
                 // A reason can name the task, so a node that hangs has many of them.
                 if self.nodes_with_unread_logs.insert(node) {
                     self.add("logs on", store.hostname(node), reason);

@@ -77,16 +77,27 @@ impl Explanation {
             Some((severity, doubt)) => {
                 (Some(severity), format!("No problem confirmed{target}, but {doubt}."))
             }
-            None if self.is_complete() => (None, format!("No problem found{target}.")),
-            None => (
-                Some(Severity::Warning),
-                format!("No problem found{target}, but not everything was examined."),
-            ),
+            None => self.headline_without_doubt(&target),
         };
         let tally =
             self.site_tally.describe().map(|tally| format!(" {tally}.")).unwrap_or_default();
         page.add(LineStyle::Headline(severity), "", &format!("{headline}{tally}"));
         page.end_paragraph();
+    }
+
+    fn headline_without_doubt(&self, target: &str) -> (Option<Severity>, String) {
+        let silent_nodes = &self.coverage.silent_nodes;
+        if !silent_nodes.is_empty() {
+            let nodes = name_list(silent_nodes.iter().map(String::as_str));
+            let text =
+                format!("Can't tell whether there is a problem{target}: no answer from {nodes}.");
+            (Some(Severity::Warning), text)
+        } else if self.is_complete() {
+            (None, format!("No problem found{target}."))
+        } else {
+            let text = format!("No problem found{target}, but not everything was examined.");
+            (Some(Severity::Warning), text)
+        }
     }
 
     /// Returns a clause about something that may be an outage or harmless. It claims neither.
