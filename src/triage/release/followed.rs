@@ -6,7 +6,7 @@ use skep_cluster::{ServiceId, Since, Store, Timestamp};
 
 use super::{ReleaseRead, ReleaseWatch, RequestFault, RequestWatch, has_outside_cause};
 use crate::{
-    facts::errors::{ErrorQuery, ServiceErrors},
+    facts::errors::{ErrorQuery, LoggedError, ServiceErrors},
     problem::{Problem, SiteRequests},
 };
 
@@ -43,11 +43,18 @@ impl FollowedRollout {
         self.watch.next_query(store, now)
     }
 
-    /// Returns the report if it has new errors, and if the action that started at `action_start`
-    /// can have caused them. An earlier action is not to blame.
-    pub fn report_against(&self, action_start: Timestamp) -> Option<&ServiceErrors> {
-        let report = self.watch.report().filter(|_| action_start >= self.started_at)?;
-        report.new_errors().next().is_some().then_some(report)
+    /// Returns the new errors that count against the action that started at `action_start`. An
+    /// earlier action is not to blame, and neither is any for errors that end by `excused_until`.
+    pub fn errors_against(
+        &self,
+        action_start: Timestamp,
+        excused_until: Option<Timestamp>,
+    ) -> Vec<&LoggedError> {
+        if action_start < self.started_at {
+            return Vec::new();
+        }
+        let errors = self.watch.report().into_iter().flat_map(ServiceErrors::new_errors);
+        errors.filter(|error| Some(error.last) > excused_until).collect()
     }
 }
 
@@ -57,17 +64,17 @@ pub struct FollowedRequests {
     pub services: Vec<ServiceId>,
     pub started_at: Timestamp,
     pub verdict: RequestVerdict,
+    /// The last time at which the trouble of these services was traced to something else.
+    caused_elsewhere_at: Option<Timestamp>,
 }
 
 /// How the requests after a rollout compare with those before it.
 pub enum RequestVerdict {
     /// Describes each comparison. There are none until the rollout has converged.
     NoFaults(Vec<String>),
-    Failing {
-        faults: Vec<RequestFault>,
-        /// True if every fault has its cause outside the release.
-        has_outside_cause: bool,
-    },
+    Failing(Vec<RequestFault>),
+    /// Requests fail, but the cause is known to lie outside the release.
+    CausedElsewhere,
 }
 
 impl FollowedRequests {
@@ -80,7 +87,8 @@ impl FollowedRequests {
     ) -> Self {
         let mut watch = RequestWatch::new(site_requests);
         watch.add(services.clone(), store, now);
-        Self { watch, services, started_at: now, verdict: RequestVerdict::NoFaults(Vec::new()) }
+        let verdict = RequestVerdict::NoFaults(Vec::new());
+        Self { watch, services, started_at: now, verdict, caused_elsewhere_at: None }
     }
 
     /// Returns the reads that are due. The first ones are those of the baseline.
@@ -105,16 +113,25 @@ impl FollowedRequests {
         }
         let converged_at = self.watch.converged_at().filter(|at| at.age(now) < WATCH_AFTER_END);
         let Some(converged_at) = converged_at else { return Vec::new() };
-        let decisive_from = converged_at.saturating_add(MIN_FAULT_TIME);
+        let judged_from = converged_at.max(self.caused_elsewhere_at.unwrap_or(converged_at));
+        let decisive_from = judged_from.saturating_add(MIN_FAULT_TIME);
         let mut faults = self.watch.faults(store, decisive_from);
         faults.extend(self.watch.closed_ports(store, decisive_from));
-        self.verdict = if faults.is_empty() {
+
+        let changed = self.services.iter().cloned().collect();
+        let is_elsewhere = |service| has_outside_cause(problems, service, &changed);
+        let is_caused_elsewhere = if faults.is_empty() {
+            self.watch.observed_services().any(is_elsewhere)
+        } else {
+            faults.iter().map(|fault| &fault.service).all(is_elsewhere)
+        };
+        self.verdict = if is_caused_elsewhere {
+            self.caused_elsewhere_at = Some(now);
+            RequestVerdict::CausedElsewhere
+        } else if faults.is_empty() {
             RequestVerdict::NoFaults(self.watch.comparisons(now))
         } else {
-            let changed = self.services.iter().cloned().collect();
-            let has_outside_cause =
-                faults.iter().all(|fault| has_outside_cause(problems, &fault.service, &changed));
-            RequestVerdict::Failing { faults, has_outside_cause }
+            RequestVerdict::Failing(faults)
         };
         self.next_reads(store, now)
     }
@@ -124,6 +141,11 @@ impl FollowedRequests {
     }
 
     pub fn has_faults(&self) -> bool {
-        matches!(self.verdict, RequestVerdict::Failing { .. })
+        matches!(self.verdict, RequestVerdict::Failing(_))
+    }
+
+    /// Returns the time until which errors belong to an incident with another cause, if there was one.
+    pub fn excused_until(&self) -> Option<Timestamp> {
+        Some(self.caused_elsewhere_at?.saturating_add(MIN_FAULT_TIME))
     }
 }

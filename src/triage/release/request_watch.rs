@@ -254,6 +254,11 @@ impl RequestWatch {
         self.sites.iter_mut().for_each(|site| site.requested_at = None);
     }
 
+    /// Returns the services whose sites or logs are watched.
+    pub(super) fn observed_services(&self) -> impl Iterator<Item = &ServiceId> {
+        self.sites.iter().map(|site| &site.service).chain(self.logs.keys())
+    }
+
     pub fn converged_at(&self) -> Option<Timestamp> {
         self.converged_at
     }

@@ -1,18 +1,22 @@
 //! Tests how the requests before and after a release are compared.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use skep::{
     cluster::{Delta, Store, evidence::Reading, sites::Response},
     triage::{
-        SiteRequests,
+        Problem, SiteRequests, Thresholds,
         evidence::EvidenceRequest,
-        release::{RequestFault, RequestFaultKind, RequestWatch, SiteVerdict},
+        problems,
+        release::{
+            FollowedRequests, ReleaseRead, RequestFault, RequestFaultKind, RequestWatch,
+            SiteVerdict,
+        },
     },
 };
 
 use super::{
-    traces::healthy,
+    traces::{DB, failing, healthy},
     traffic::{pages, requests},
 };
 use crate::support::{
@@ -193,4 +197,55 @@ fn outage_that_has_ended_does_not_excuse_new_failures() {
         !verify(&healthy().cluster, |_| page(200), &log).is_empty()
     };
     assert_eq!([500, 200].map(fails), [true, false]);
+}
+
+/// Follows a release of the web server, whose requests fail from the age 40 to `repaired`. The
+/// `problems` are open until the age 20. Returns whether the release is blamed in each second
+/// from the age 30 on.
+fn is_blamed_by_age(problems: &[Arc<Problem>], repaired: i64) -> Vec<bool> {
+    let mut store = healthy().cluster.store();
+    let services = vec!["id-of-shop_web".into()];
+    let mut followed = FollowedRequests::new(services, SiteRequests::default(), &store, ago(90));
+    let status = |age| if (repaired..40).contains(&age) { 500 } else { 200 };
+    let mut is_blamed = Vec::new();
+    for age in (-40..=90).rev() {
+        let open = if (20..=30).contains(&age) { problems } else { &[] };
+        let reads = if age > 70 {
+            followed.next_reads(&store, ago(age))
+        } else {
+            followed.advance(|_| true, open, &store, ago(age))
+        };
+        for read in reads {
+            match read {
+                ReleaseRead::Sites(requests) => {
+                    for request in requests {
+                        let EvidenceRequest::Site(query) = request else { continue };
+                        let reading = Reading::Site(query.site.address, Ok(page(status(age))));
+                        store.apply(Delta::Evidence(reading), ago(age).add_nanos(1));
+                    }
+                }
+                ReleaseRead::AccessLogs(queries) => {
+                    let log = (age..900).flat_map(|age| pages(status(age), (age + 1, age)));
+                    let log = Vec::from_iter(log);
+                    for query in queries {
+                        followed.record_access_log(answer(&query, |_| Some(log.clone())));
+                    }
+                }
+                _ => {}
+            }
+        }
+        if age <= 30 {
+            is_blamed.push(followed.has_faults());
+        }
+    }
+    is_blamed
+}
+
+#[test]
+fn verdict_against_a_release_is_withdrawn_when_the_cause_is_elsewhere() {
+    let store = failing(500, 60).stopped(DB, 61).investigate().0;
+    let elsewhere = problems(&store, NOW, &Thresholds::default());
+    assert!(is_blamed_by_age(&[], 20).contains(&true), "no other cause is known");
+    assert!(!is_blamed_by_age(&elsewhere, 20).contains(&true));
+    assert_eq!(is_blamed_by_age(&elsewhere, -99).last(), Some(&true), "the failures outlast it");
 }

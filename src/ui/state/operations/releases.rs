@@ -10,7 +10,7 @@ use skep_config::Slot;
 use skep_session::{Command, Token};
 use skep_triage::{
     evidence::Purpose,
-    facts::errors::ServiceErrors,
+    facts::errors::{LoggedError, ServiceErrors},
     release::{FollowedRequests, FollowedRollout, ReleaseRead, ReleaseWatch, RequestVerdict},
 };
 
@@ -81,35 +81,40 @@ impl Operations {
             Some(RequestVerdict::NoFaults(compared)) if !compared.is_empty() => {
                 lines.push((compared.join(", "), Slot::Dim));
             }
-            Some(RequestVerdict::Failing { faults, has_outside_cause }) => {
+            Some(RequestVerdict::Failing(faults)) => {
                 let listed = faults.iter().take(MAX_LISTED_ERRORS);
                 lines.extend(listed.map(|fault| (fault.to_string(), Slot::Critical)));
-                if *has_outside_cause {
-                    let hint = "The cause lies outside this release. See :why.";
-                    lines.push((hint.into(), Slot::Warn));
-                }
+            }
+            Some(RequestVerdict::CausedElsewhere) => {
+                let hint = "The failures have their cause outside this release. See :why.";
+                lines.push((hint.into(), Slot::Warn));
             }
             Some(RequestVerdict::NoFaults(_)) | None => {}
         }
         lines
     }
 
-    /// Returns the report of the service that `follow` rolls out, if it has new errors.
-    fn report_with_new_errors(&self, follow: &ActionTracker) -> Option<&ServiceErrors> {
-        self.release_of(follow.target.service()?)?.rollout.report_against(follow.started_at)
+    /// Returns the new errors that count against the rollout of `follow`.
+    fn new_errors(&self, follow: &ActionTracker) -> Vec<&LoggedError> {
+        let Some(service) = follow.target.service() else { return Vec::new() };
+        let Some(release) = self.release_of(service) else { return Vec::new() };
+        let mut all = self.release_requests.iter().map(|requests| &requests.followed);
+        let requests = all.find(|requests| requests.services.contains(service));
+        let excused_until = requests.and_then(FollowedRequests::excused_until);
+        release.rollout.errors_against(follow.started_at, excused_until)
     }
 
     pub fn has_new_errors(&self, follow: &ActionTracker) -> bool {
-        self.report_with_new_errors(follow).is_some()
+        !self.new_errors(follow).is_empty()
             || self.requests_of(follow).is_some_and(FollowedRequests::has_faults)
     }
 
     /// Returns the lines of a card that list the new errors of `follow`.
     pub(crate) fn new_error_details(&self, follow: &ActionTracker) -> Vec<(String, Slot)> {
-        let Some(report) = self.report_with_new_errors(follow) else { return Vec::new() };
-        let listed = report.new_errors().take(MAX_LISTED_ERRORS);
+        let errors = self.new_errors(follow);
+        let listed = errors.iter().take(MAX_LISTED_ERRORS);
         let listed = listed.map(|error| format!("new error, {}×: {}", error.count, error.pattern));
-        let rest = report.new_errors().skip(MAX_LISTED_ERRORS).count();
+        let rest = errors.len().saturating_sub(MAX_LISTED_ERRORS);
         let rest = (rest > 0).then(|| {
             format!("{}. See :errors.", pluralize(rest, "more new error", "more new errors"))
         });
