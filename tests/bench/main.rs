@@ -9,6 +9,7 @@ mod support;
 mod clusters;
 mod cost;
 mod crashes;
+mod following;
 mod forward;
 mod log_search;
 mod monitor;
@@ -424,6 +425,7 @@ fn main() {
     for (name, benchmark) in [
         ("quiet-workers-real", cost::quiet_workers_real as fn()),
         ("quiet-real", cost::quiet_real as fn()),
+        ("following-real", following::wall),
         ("preview-real", cost::preview_real),
         ("changed-real", cost::changed_real),
         ("crashes", || crashes::simulated(Scenario::Quiet)),
