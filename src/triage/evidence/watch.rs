@@ -148,11 +148,16 @@ fn needs_another_search(seen: &SeenError, search: &RecentErrors) -> bool {
             && !logged.is_triggered
             && logged.recurring_since().age(search.read_at) < CONFIRMATION_PERIOD
     };
-    if seen.first > search.read_at || alike().any(has_just_begun) {
+    if alike().any(has_just_begun) {
         return true;
     }
 
-    // A search may also read the logs of the old tasks, so noise gets only one while it lasts.
+    // It takes a while to show that the regular lines have stopped.
+    if seen.first.age(search.read_at) < CONFIRMATION_PERIOD {
+        return seen.last > search.read_at;
+    }
+
+    // A search may also read the logs of the old tasks, so noise gets no more of them.
     let is_noise = |logged: &RunningError| logged.keeps_occurring || logged.is_triggered;
     if alike().any(is_noise) {
         return false;

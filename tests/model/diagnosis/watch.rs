@@ -263,6 +263,18 @@ fn worker_whose_regular_lines_give_way_to_an_unclassified_error_is_a_warning_on_
 }
 
 #[test]
+fn occasional_error_is_a_warning_once_it_replaces_the_regular_lines() {
+    let script = |service: &str, second| {
+        let is_error = second >= 60 || [-890, -700, -500, -300].contains(&second);
+        let line = if is_error { DISK_FULL } else { DONE };
+        Vec::from_iter((service == APP).then(|| line.to_owned()))
+    };
+    let mut watch = Watch::wall(&[worker()], Box::new(script));
+    let alarms = watch.run_until(120);
+    assert!(alarms.first().is_some_and(|second| (60..=95).contains(second)), "{alarms:?}");
+}
+
+#[test]
 fn worker_whose_database_is_stopped_is_a_warning_on_the_wall() {
     let mut specs = ten_services(worker());
     specs[0]["Mode"]["Replicated"]["Replicas"] = 0.into();
