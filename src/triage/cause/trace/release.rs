@@ -2,7 +2,11 @@
 
 use std::time::Duration;
 
-use skep_cluster::Service;
+use skep_cluster::{
+    Service,
+    logs::{ErrorKind, StatedError},
+    looks_secret,
+};
 
 use super::case::{Case, OnsetError};
 use crate::facts::{
@@ -84,7 +88,7 @@ impl Case<'_> {
         }
         let Some(variables) = only_added_variables(service) else { return false };
         let mut errors = (0..self.suspects.len()).flat_map(|index| self.onset_errors(index));
-        !errors.any(|error| variables.iter().any(|added| mentions(&error.stated.line, added)))
+        !errors.any(|error| variables.iter().any(|added| mentions(&error.stated, added)))
     }
 
     fn has_served_since(&self, service: &Service, release: &SpecChange) -> bool {
@@ -116,13 +120,19 @@ impl Case<'_> {
     }
 }
 
-/// Returns true if `line` has the name or the value of `variable`, which has the form `NAME=VALUE`.
+/// Returns true if `error` has the name or the value of `variable`, which has the form `NAME=VALUE`.
 /// Of a value such as a URL, one part is enough.
-fn mentions(line: &str, variable: &str) -> bool {
+fn mentions(error: &StatedError, variable: &str) -> bool {
+    // A rejected login is about a credential, although it never quotes one.
+    let (name, value) = variable.split_once('=').unwrap_or((variable, ""));
+    if error.kind == Some(ErrorKind::LoginRejected) && looks_secret(name, value) {
+        return true;
+    }
+
     let words = |text: &str| -> Vec<String> {
         let words = text.split(|c: char| !c.is_alphanumeric() && c != '_');
         words.filter(|word| word.len() >= MIN_WORD_LEN).map(str::to_lowercase).collect()
     };
-    let logged = words(line);
+    let logged = words(&error.line);
     words(variable).iter().any(|word| logged.contains(word))
 }
