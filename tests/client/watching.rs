@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex};
 use skep::demo::Demo;
 
 use super::{
-    live::HeadlessUi,
     mock_proxy::{MockProxy, ProxyAction},
     serve, skep,
+    tui::{LONG_TIMEOUT, Tui},
 };
 
 /// Returns a proxy, and the requests for the logs of tasks that have passed it.
@@ -34,12 +34,11 @@ fn assert_all_follow(requests: &[String]) {
 async fn preview_and_wall_only_follow_logs_during_an_incident() {
     let (demo, _dir) = serve("story", &[]);
     let (proxy, requests) = recording_proxy(&demo);
-    let mut live = HeadlessUi::open_endpoints(vec![(vec![proxy.endpoint()], true)]);
-    live.wait_until_loaded().await;
-    live.keys("2").await;
-    live.wait_for("[Logs]").await;
-    live.keys("w").await;
-    live.wait_for("following logs").await;
+    let host = proxy.endpoint().to_string();
+    let mut tui = Tui::start(120, 40, &["-H", &host, "--manager-only", "--view", "services"]);
+    tui.wait_for_text(LONG_TIMEOUT, "[Logs]");
+    tui.keys("w");
+    tui.wait_for_text(LONG_TIMEOUT, "following logs");
     assert_all_follow(&requests.lock().unwrap());
 }
 

@@ -42,17 +42,20 @@ impl Default for Share {
 }
 
 impl Share {
-    /// Charges for lines that have arrived together.
-    pub fn charge_delivery(&mut self, lines: usize, bytes: usize, route: Route) {
+    pub fn charge_lines(&mut self, lines: usize, bytes: usize) {
         let cost = lines as f64 * LINE_COST + bytes as f64 / BYTES_PER_UNIT;
         if lines > 0 {
             self.line_cost = self.line_cost.midpoint(cost / lines as f64);
         }
-        let delivery_cost = match route {
+        self.balance = (self.balance - cost).max(-MAX_BALANCE);
+    }
+
+    /// Charges for waking the engine, once for all lines that arrive together.
+    pub fn charge_delivery(&mut self, route: Route) {
+        self.balance -= match route {
             Route::Node => DIRECT_DELIVERY_COST,
             Route::Manager => RELAYED_DELIVERY_COST,
         };
-        self.balance = (self.balance - cost - delivery_cost).max(-MAX_BALANCE);
     }
 
     pub fn charge_opening(&mut self) {
@@ -102,7 +105,8 @@ mod tests {
         for _ in 0..3_600 {
             for (index, share) in shares.iter_mut().enumerate() {
                 if !share.is_used_up() {
-                    share.charge_delivery(1, offers[index], Route::Manager);
+                    share.charge_delivery(Route::Manager);
+                    share.charge_lines(1, offers[index]);
                     seconds[index] += 1;
                 }
             }
@@ -123,7 +127,7 @@ mod tests {
     #[test]
     fn service_with_huge_lines_is_read_again_after_a_pause() {
         let mut share = Share::default();
-        share.charge_delivery(1, 1 << 20, Route::Manager);
+        share.charge_lines(1, 1 << 20);
         assert_eq!(share.affordable_streams(1).0, 0);
         refill([&mut share].into_iter(), 15 * SECOND);
         assert_eq!(share.affordable_streams(1), (1, 1));

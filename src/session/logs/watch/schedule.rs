@@ -23,6 +23,8 @@ const MAX_PREFERRED_STREAMS: usize = 48;
 const TURN: Duration = Duration::from_secs(30);
 /// The memory for the lines of all logs.
 const MAX_STORED_BYTES: usize = 16 << 20;
+/// The lines within this time are one delivery. An engine sends even its past lines one by one.
+const DELIVERY_TIME: Duration = Duration::from_millis(40);
 /// How long a stream gets to deliver its past lines.
 const LOADING_TIME: Duration = Duration::from_secs(2);
 /// How long a reopened stream may take to repeat the newest known line.
@@ -105,6 +107,8 @@ struct OpenStream {
     opened: Option<(Instant, Route)>,
     /// When the stream was requested, or has last delivered a new line.
     active_at: Instant,
+    /// The start of the last delivery.
+    delivered_at: Option<Instant>,
 }
 
 impl Log {
@@ -228,7 +232,11 @@ impl Schedule {
                 let Some(account) = self.accounts.get_mut(&log.service) else {
                     return log.pause(Duration::ZERO, now);
                 };
-                account.share.charge_delivery(count, bytes, route);
+                if stream.delivered_at.is_none_or(|at| now - at >= DELIVERY_TIME) {
+                    stream.delivered_at = Some(now);
+                    account.share.charge_delivery(route);
+                }
+                account.share.charge_lines(count, bytes);
                 if account.share.is_used_up() {
                     log.pause(MIN_PAUSE, now);
                 }
@@ -316,7 +324,7 @@ impl Schedule {
         self.accounts.get_mut(&log.service)?.share.charge_opening();
         self.last_stream.0 += 1;
         let id = self.last_stream;
-        log.stream = Some(OpenStream { id, opened: None, active_at: now });
+        log.stream = Some(OpenStream { id, opened: None, active_at: now, delivered_at: None });
         log.recording.resume();
 
         let since = log.recording.newest();

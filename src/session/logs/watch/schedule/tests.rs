@@ -71,9 +71,12 @@ impl Simulation {
     }
 
     fn deliver(&mut self, stream: &Opening, lines: Vec<RawLine>) {
-        if !lines.is_empty() {
-            self.delivered_bytes += lines.iter().map(|line| line.text.len()).sum::<usize>();
-            let event = StreamEvent::Lines(lines);
+        for line in lines {
+            if !self.schedule.is_open(&stream.log.task, stream.id) {
+                return;
+            }
+            self.delivered_bytes += line.text.len();
+            let event = StreamEvent::Lines(vec![line]);
             self.schedule.record(&stream.log.task, stream.id, event, self.now());
         }
     }
