@@ -81,6 +81,7 @@ mod usage;
 mod versions;
 mod virtual_machine;
 mod volumes;
+mod watching;
 mod wiring;
 mod workload;
 mod writes;

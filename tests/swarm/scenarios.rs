@@ -6,7 +6,7 @@ use super::{
     logs, losses, maintenance, monitor, networks, node_reach, nodes, notation, objects, plans,
     production, proxy, quorum, reach, registry, releases, rollouts, rotation, sent,
     service_commands, shell, stacks, swarm_page, tasks, triage, usage, versions, virtual_machine,
-    volumes, wiring, writes,
+    volumes, watching, wiring, writes,
 };
 
 pub struct Scenario {
@@ -167,6 +167,7 @@ pub const REGULAR: &[Scenario] = &[
         "registry: lists tags on the manager's loopback",
         registry::lists_tags_on_the_managers_loopback,
     ),
+    shared("wall: floods of lines hide no full disk", watching::floods_hide_no_full_disk),
     shared(
         "chains: a site shows the bad release and the hang of its server",
         chains::bad_release_and_hang_of_a_server_are_found_by_its_site,
