@@ -374,6 +374,13 @@ fn by_key(swarm: &Swarm, case: &Case, race: Race, (plans, _): Expected) -> bool 
         };
         ui.borrow()
             .wait_until(LONG_TIMEOUT, "the marker is counted", |s| total(s) == Some(services));
+        // Tasks are polled, so those of a new service arrive after the service.
+        ui.borrow().wait_until(LONG_TIMEOUT, "the running tasks are counted", |screen| {
+            let tasks = swarm.request("GET /tasks", &Value::Null);
+            let is_running = |task: &&Value| task["Status"]["State"] == "running";
+            let running = tasks.as_array().unwrap().iter().filter(is_running).count();
+            screen.lines().next().unwrap_or_default().contains(&format!("tasks {running} "))
+        });
         ui.borrow().allow_time_for(|screen| screen.contains("New plan:"));
     };
     // The UI may replace a plan that has become riskier without waiting for a key.
