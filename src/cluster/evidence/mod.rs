@@ -287,7 +287,7 @@ impl Task {
     /// killed from outside may end with an old, harmless error.
     pub fn exited_with_error(&self) -> bool {
         self.err.starts_with("task: non-zero exit")
-            && !self.err.ends_with("unhealthy container")
+            && !self.err.contains("unhealthy container")
             && !matches!(self.exit_code, Some(137 | 143))
     }
 }

@@ -221,7 +221,7 @@ impl Task {
     /// unless the scheduler has checked the platform.
     pub fn needs_exit_details(&self) -> bool {
         let has_check = matches!(self.spec.health, TaskHealthCheck::Defined(_));
-        self.err.ends_with("unhealthy container")
+        self.err.contains("unhealthy container")
             || has_check && matches!(self.state, TaskState::Complete | TaskState::Starting)
             || matches!(self.exit_code, Some(1 | 255)) && self.spec.platforms.is_empty()
     }

@@ -551,3 +551,15 @@ fn failed_tasks_without_a_creation_time_are_still_diagnosed() {
     }
     assert_eq!(cause(&c).0, Some(RuleId::ExitCode));
 }
+
+#[test]
+fn failed_health_check_is_recognized_if_the_engine_appends_another_error() {
+    let mut task =
+        crate::cluster_fixture::cluster().manager("m1").service("web", 1).tasks.remove(0);
+    task.state = skep::cluster::TaskState::Failed;
+    task.err = "task: non-zero exit (2): dockerexec: unhealthy container shutdown failed: error \
+                while removing network: unknown network shop_default"
+        .into();
+    assert!(task.needs_exit_details());
+    assert!(!task.exited_with_error());
+}
