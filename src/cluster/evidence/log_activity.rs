@@ -11,7 +11,7 @@ const MAX_ERRORS: usize = 32;
 #[derive(Clone, Debug)]
 pub struct LogActivity {
     pub service: ServiceId,
-    /// False if none of the logs has been read lately.
+    /// False if none of the logs has been read recently.
     pub is_read: bool,
     /// The time of the last request that neither skep nor a health check has sent.
     pub last_request: Option<Timestamp>,
@@ -80,7 +80,7 @@ impl Store {
         })
     }
 
-    /// Returns the number of watched services whose logs have not been read lately, or `None` if
+    /// Returns the number of watched services whose logs have not been read recently, or `None` if
     /// skep follows no logs.
     pub fn count_unread_services(&self) -> Option<usize> {
         let mut follows_logs = false;

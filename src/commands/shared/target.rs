@@ -29,7 +29,7 @@ enum Relation {
     /// The engine belongs to the configured cluster with this index. The cluster is narrowed to
     /// that engine's Swarm.
     Configured(usize, Box<ClusterTarget>),
-    /// The engine belongs to no configured cluster that responds. The text says what is known.
+    /// The engine belongs to no configured cluster that responds. The text is for the message.
     Unmatched(String),
 }
 

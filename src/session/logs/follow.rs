@@ -514,8 +514,8 @@ impl Tail {
         tokio::time::sleep(idle_timeout).await;
         let last = self.state.delivered.lock().await.newest;
         let request = LogRequest { follow: false, tail: Some(1), since: None };
-        // Only a plain request can tell an empty log from a silent node, but the leader never frees
-        // its memory for one.
+        // Only a plain request distinguishes an empty log from a silent node, but each such request
+        // leaks memory in the leader.
         let is_plain = last.is_none() && !self.state.was_checked.swap(true, Ordering::Relaxed);
         let access =
             self.access.with_purpose(if is_plain { Purpose::Request } else { Purpose::FollowUp });

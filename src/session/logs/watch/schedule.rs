@@ -43,7 +43,7 @@ const MAX_UNREAD_TIME: Duration = Duration::from_secs(60);
 /// The pause between two reports that have only successful requests.
 const REQUEST_REPORT_PAUSE: Duration = Duration::from_secs(10);
 
-/// Tells the events of a stream from those of an earlier stream of the same log.
+/// Distinguishes the events of a stream from those of an earlier stream of the same log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct StreamId(u64);
 
@@ -71,7 +71,7 @@ pub(super) struct Schedule {
     /// The services, most important first.
     services: Vec<WatchedService>,
     accounts: HashMap<ServiceId, Account>,
-    /// The logs of the services, and those that they had until lately.
+    /// The logs of the services' current and recent tasks.
     logs: HashMap<TaskId, Log>,
     refilled_at: Option<Instant>,
     last_stream: StreamId,

@@ -90,7 +90,7 @@ impl Explanation {
         if !silent_nodes.is_empty() {
             let nodes = name_list(silent_nodes.iter().map(String::as_str));
             let text =
-                format!("Can't tell whether there is a problem{target}: no answer from {nodes}.");
+                format!("Can't tell whether there is a problem{target}: no response from {nodes}.");
             (Some(Severity::Warning), text)
         } else if self.is_complete() {
             (None, format!("No problem found{target}."))
