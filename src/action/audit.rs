@@ -138,7 +138,7 @@ impl Audit {
     }
 
     /// Returns the name of the user who runs skep.
-    pub(super) fn user(&self) -> &str {
+    pub fn user(&self) -> &str {
         &self.user
     }
 

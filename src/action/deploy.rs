@@ -80,15 +80,15 @@ impl Executor {
             let outcome = self
                 .apply_and_audit(&step, &mut is_disconnected, &mut disconnected, &mut on_event)
                 .await;
-            if !matches!(outcome, Outcome::Applied { .. }) {
+            let Outcome::Applied { version, .. } = outcome else {
                 stop_reason = Some(format!("an earlier step failed ({})", step.title()));
                 continue;
-            }
+            };
 
             marker.iter_mut().for_each(DeployProgressFile::record_write);
             if writes_service_spec(&step) && plan.is_new_deploy() {
-                // Read the spec back, because the plan lacks the IDs of newly created objects.
-                if let ReadBack::Found(current) = find(self.engine(), &step.target).await {
+                // Use the engine's spec, because the plan lacks the IDs of newly created objects.
+                if let Some(current) = self.written_object(&step, version).await {
                     deployed.extend(current.to_deploy_record(&deploy));
                     if let Some(credentials) = step.change.credentials() {
                         let fingerprint = hasher.fingerprint(credentials, &current);

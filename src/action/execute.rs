@@ -2,6 +2,7 @@
 
 use std::{
     io,
+    sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
 
@@ -15,10 +16,10 @@ use skep_state::{DeployProgressFile, HistoryWriter, Record, SpecHistory};
 pub use super::plan::Outcome;
 use super::{
     audit::Audit,
-    follow::{contains_change, describe_difference, is_intact, is_only_write},
+    follow::{describe_difference, is_applied, is_only_write},
     plan::{
-        ApprovalError, Approved, Document, Plan, ReadBack, Request, Step, Target, matches_write,
-        name_of, written_spec,
+        ApprovalError, Approved, Document, Plan, ReadBack, Request, Step, Target, name_of,
+        written_spec,
     },
     port_retry::retry_while_port_in_use,
 };
@@ -62,6 +63,10 @@ pub struct Executor {
     history: Option<HistoryWriter>,
     /// Stores a marker for each deploy in progress.
     versions: SpecHistory,
+    /// When the engine last reported the Swarm's ID, if the caller has asked for that itself.
+    swarm_checked_at: Option<Instant>,
+    /// The object that was read back last to confirm a write.
+    last_written: Mutex<Option<Document>>,
 }
 
 impl Executor {
@@ -75,7 +80,15 @@ impl Executor {
             cluster,
             history: None,
             versions: SpecHistory::default(),
+            swarm_checked_at: None,
+            last_written: Mutex::default(),
         }
+    }
+
+    /// Skips the query for the Swarm's ID before a plan that follows closely upon `at`.
+    #[must_use]
+    pub fn with_swarm_checked_at(self, at: Option<Instant>) -> Self {
+        Self { swarm_checked_at: at, ..self }
     }
 
     /// Enables storing written specs with their author, and markers for deploys in progress.
@@ -212,9 +225,13 @@ impl Executor {
         if cluster != self.grant.cluster() {
             return Some(ApprovalError::WrongCluster.to_string());
         }
-        // Proceed on a timeout. If the engine is hung, the write itself will report that.
-        let id = tokio::time::timeout(SWARM_ID_TIMEOUT, self.engine.swarm_id()).await;
-        let id = id.ok().and_then(Result::ok).unwrap_or_default();
+        let id = if self.swarm_checked_at.is_some_and(|at| at.elapsed() < SWARM_ID_TIMEOUT) {
+            self.cluster.clone()
+        } else {
+            // Proceed on a timeout. If the engine is hung, the write itself will report that.
+            let id = tokio::time::timeout(SWARM_ID_TIMEOUT, self.engine.swarm_id()).await;
+            id.ok().and_then(Result::ok).unwrap_or_default()
+        };
         if self.cluster == self.endpoint() {
             return None;
         }
@@ -484,25 +501,23 @@ impl Executor {
 
     /// Adds the spec that `step` wrote to the history.
     fn store_spec(&self, step: &Step, current: &Document) {
+        *self.last_written.lock().unwrap_or_else(PoisonError::into_inner) = Some(current.clone());
         if let Some(spec) = current.to_write_record((self.user(), step.change.history_name())) {
             self.persist(Record::Specs(vec![spec]));
         }
     }
-}
 
-/// Returns true if `current` is newer than the version `sent_version` and contains
-/// the planned change.
-fn is_applied(step: &Step, sent_version: u64, current: &Document) -> bool {
-    !step.after.is_null()
-        && current.version > sent_version
-        && if step.change.is_deploy() {
-            let is_service = step.target.kind() == StackObject::Service.as_str();
-            matches_write(step, &current.spec) || is_service && is_intact(step, &current.spec)
-        } else if matches!(step.target, Target::New(StackObject::Network, _)) {
-            matches_write(step, &current.spec)
-        } else {
-            contains_change(&step.before, &step.after, &current.spec)
+    /// Returns the object that `step` has written as `version`. It has usually just been read back.
+    pub(super) async fn written_object(&self, step: &Step, version: u64) -> Option<Document> {
+        let last = self.last_written.lock().unwrap_or_else(PoisonError::into_inner).take();
+        if last.as_ref().is_some_and(|last| last.name == step.name && last.version == version) {
+            return last;
         }
+        match find(self.engine(), &step.target).await {
+            ReadBack::Found(current) => Some(*current),
+            ReadBack::NotFound | ReadBack::Unreadable(_) => None,
+        }
+    }
 }
 
 /// Returns true if a removal is not part of a stack plan. Removals in stack plans have version 0.

@@ -21,6 +21,28 @@ pub enum ListScope {
     All,
     /// All tasks of these services.
     Services(Vec<ServiceId>),
+    /// All tasks on these nodes.
+    Nodes(Vec<NodeId>),
+}
+
+/// A condition by which the engine can filter the service list.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ServiceFilter {
+    /// The services whose names start with one of these.
+    NamePrefixes(Vec<String>),
+    /// The services of the stack with this name.
+    Stack(String),
+}
+
+impl ServiceFilter {
+    pub fn matches(&self, service: &Service) -> bool {
+        match self {
+            Self::NamePrefixes(prefixes) => {
+                prefixes.iter().any(|prefix| service.name.starts_with(prefix))
+            }
+            Self::Stack(stack) => service.stack.as_deref() == Some(stack),
+        }
+    }
 }
 
 /// Details from `/info` about the Swarm and the connected manager.
@@ -90,6 +112,8 @@ pub enum Delta {
     Leaderless(Leaderless),
     /// The complete service list.
     Services(Vec<Arc<Service>>),
+    /// All services that match the filter. The others stay as they are.
+    SomeServices(ServiceFilter, Vec<Arc<Service>>),
     /// The complete network list.
     Networks(Vec<Network>),
     /// A network that is missing from the list and was fetched by ID because a service uses it.

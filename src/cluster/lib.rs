@@ -42,7 +42,7 @@ pub mod wiring;
 
 pub use addresses::AddressUsage;
 pub use audit_result::AuditResult;
-pub use delta::{ClusterInfo, Delta, EngineEvent, ListId, ListScope};
+pub use delta::{ClusterInfo, Delta, EngineEvent, ListId, ListScope, ServiceFilter};
 pub use ids::{ConfigId, ContainerId, NetworkId, NodeId, SecretId, ServiceId, TaskId};
 pub use journal::{
     Consequence, Disruption, DisruptionKind, EnteredState, Entry, EntryCategory, EntryLevel,
@@ -72,8 +72,8 @@ pub use silence::{
 };
 pub use stack_remains::{RemainingTask, StackRemains};
 pub use store::{
-    Absence, DataKind, DirtySet, PeerList, ServiceProgress, StackProgress, Store, SwarmHealth,
-    Tally, TaskRef,
+    Absence, DataKind, DirtySet, LookupError, LookupKind, PeerList, ServiceOrStack, ServiceOrTask,
+    ServiceProgress, StackProgress, Store, SwarmHealth, Tally, TaskRef, TaskScope, matches_id,
 };
 pub use swarm::{InvalidUnlockKey, JoinRole, JoinTokens, SwarmSettings, UnlockKey};
 pub use task_error::task_reason;

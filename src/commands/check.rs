@@ -6,16 +6,15 @@ use anyhow::{Context, Result};
 use serde_json::json;
 use skep_base::text::{clean, pluralize};
 use skep_cluster::{Store, Timestamp, describe_clock_skew, wiring::Site};
-use skep_engine::connect::ClusterSelection;
 use skep_session::NoUsableManager;
-use skep_state::History;
 use skep_triage::{
-    Problem, Severity, SiteRequests, Thresholds,
+    Problem, Severity, SiteRequests,
     evidence::Depth,
     facts::sites::{site_state, site_tally},
     rule,
 };
 
+use crate::CommandContext;
 use crate::{
     ClusterSnapshot,
     shared::{
@@ -26,15 +25,28 @@ use crate::{
     },
 };
 
+/// The arguments of `skep check`.
+#[derive(Debug, clap::Args)]
+pub struct CheckArgs {
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+    /// Also send one request to each site
+    #[arg(long)]
+    pub sites: bool,
+    /// Check only this rule (can be repeated)
+    #[arg(long, value_name = "RULE")]
+    pub only: Vec<String>,
+    /// Skip this rule (can be repeated)
+    #[arg(long, value_name = "RULE")]
+    pub ignore: Vec<String>,
+}
+
 /// Checks every Swarm, prints the verdict and returns it as the exit code.
-pub async fn run(
-    choice: ClusterSelection,
-    history: &History,
-    mut thresholds: Thresholds,
-    json: bool,
-    only: &[String],
-    ignore: &[String],
-) -> Result<u8> {
+pub async fn run(cx: &CommandContext<'_>, args: &CheckArgs) -> Result<u8> {
+    let CheckArgs { json, only, ignore, .. } = args;
+    let json = *json;
+    let mut thresholds = cx.thresholds.clone();
     for id in only.iter().chain(ignore) {
         rule(id).with_context(|| format!("unknown rule '{id}'")).exit_code(USAGE)?;
     }
@@ -45,14 +57,14 @@ pub async fn run(
         SiteRequests::Always => Depth::Sites(skep_triage::evidence::Scope::default().since),
         SiteRequests::Interactive | SiteRequests::Never => Depth::Light,
     };
-    let result = read_swarms(choice.clusters, &thresholds, history, &|_, _| depth.clone()).await;
+    let result = read_swarms(&cx.clusters, &thresholds, &cx.history, &|_, _| depth.clone()).await;
     print_notices(&result.notices);
     let mut snapshots = result.results;
     for snapshot in snapshots.iter_mut().flatten().filter(|_| !only.is_empty()) {
         snapshot.retain_rules(only);
     }
     let snapshots = snapshots.into_iter().map(|result| result.map_err(CheckError::Unreachable));
-    let invalid = choice.notices.into_iter().map(|notice| Err(CheckError::Configuration(notice)));
+    let invalid = cx.notices.iter().cloned().map(|notice| Err(CheckError::Configuration(notice)));
     let snapshots: Vec<_> = snapshots.chain(invalid).collect();
     let (verdict, mut text) = check(&snapshots, json);
     if !json {

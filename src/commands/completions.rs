@@ -6,13 +6,13 @@ use std::{ffi::OsString, time::Duration};
 use clap::{Arg, Command, CommandFactory, Parser};
 use clap_complete::Shell;
 use skep_base::sort::SharedSort;
-use skep_cluster::STACK_LABEL;
 use skep_config::ConfigFile;
 use skep_engine::connect::{DockerDir, choose};
+use skep_session::{Needs, ServiceNeed, direct::DirectSession};
 
 use crate::{
     cli::{Cli, completion_command},
-    shared::{output::print, read_swarms::first_manager},
+    shared::output::print,
 };
 
 const SUBCOMMAND: &str = "__complete";
@@ -149,22 +149,32 @@ impl Query {
         let env = |name: &str| std::env::var(name).ok();
         let file = ConfigFile::load(cli.config.as_deref()).ok()?;
         let choice = choose(&cli.hosts, &cli.contexts, &file, &DockerDir::find(env), env).ok()?;
-        let (engine, _) = first_manager(choice.clusters.first()?).await.ok()?;
-        let (list, pointer) = match self.kind {
-            ObjectKind::Service => ("services", "/Spec/Name".to_owned()),
-            ObjectKind::Stack => ("services", format!("/Spec/Labels/{STACK_LABEL}")),
-            ObjectKind::Node => ("nodes", "/Description/Hostname".to_owned()),
-            ObjectKind::Network => ("networks", "/Name".to_owned()),
+        let needs = match self.kind {
+            ObjectKind::Service if !self.prefix.is_empty() => {
+                Needs { services: ServiceNeed::named([&self.prefix]), ..Needs::default() }
+            }
+            ObjectKind::Service | ObjectKind::Stack => {
+                Needs { services: ServiceNeed::All, ..Needs::default() }
+            }
+            ObjectKind::Node => Needs::nodes(),
+            ObjectKind::Network => Needs { objects: true, ..Needs::default() },
         };
-        let objects = engine.list_json(list).await.ok()?;
-        let objects = objects.iter().filter(|object| object["Scope"] != "local");
-        let names = objects.filter_map(|object| object.pointer(&pointer)?.as_str());
+        let session = DirectSession::open(choice.clusters.first()?, needs).await.ok()?;
+        let store = session.store();
+        let names: Vec<&str> = match self.kind {
+            ObjectKind::Service => store.services().map(|service| &*service.name).collect(),
+            ObjectKind::Stack => store.services().filter_map(|s| s.stack.as_deref()).collect(),
+            ObjectKind::Node => store.nodes().map(|node| &*node.hostname).collect(),
+            ObjectKind::Network => store.networks().map(|network| &*network.name).collect(),
+        };
+
         // The names come from the cluster, and a shell inserts them without quotes.
         let is_plain = |name: &str| {
             name.starts_with(|c: char| c.is_ascii_alphanumeric())
                 && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
         };
-        let names = names.filter(|name| name.starts_with(&self.prefix) && is_plain(name));
+        let names =
+            names.into_iter().filter(|name| name.starts_with(&self.prefix) && is_plain(name));
         let mut names: Vec<String> = names.map(|name| format!("{name}\n")).collect();
         names.shared_sort();
         names.dedup();

@@ -4,19 +4,30 @@
 use anyhow::{Context, Result};
 use skep_action::plan::ContentKind;
 use skep_config::{EXAMPLE_CONFIG, default_path};
-use skep_engine::connect::ClusterSelection;
-use skep_state::History;
 
-use super::shared::content;
-use crate::cli::ContentCommand;
+use crate::{
+    CommandContext,
+    shared::content::{self, ContentCommand},
+};
 
-/// Creates or rotates a config, and returns the exit code.
-pub async fn run(
-    choice: ClusterSelection,
-    history: History,
-    command: &ContentCommand,
-) -> Result<u8> {
-    content::run(choice, history, ContentKind::Config, command).await
+/// The arguments of `skep config`.
+#[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("what").required(true), subcommand_negates_reqs = true)]
+pub struct ConfigArgs {
+    /// Print the path of the config file
+    #[arg(long, group = "what")]
+    pub path: bool,
+    /// Print an example config that explains every setting
+    #[arg(long, group = "what")]
+    pub example: bool,
+    /// The subcommand.
+    #[command(subcommand)]
+    pub command: Option<ContentCommand>,
+}
+
+pub async fn run(cx: &CommandContext<'_>, args: &ConfigArgs) -> Result<u8> {
+    let command = args.command.as_ref().context("a subcommand is required")?;
+    content::run(cx, ContentKind::Config, command).await
 }
 
 /// Returns the output of `skep config --path`.

@@ -8,12 +8,9 @@ use skep_session::describe_endpoint;
 
 use crate::shared::{output::print, table::format_columns};
 
-pub async fn run(
-    file: &ConfigFile,
-    docker: &DockerDir,
-    env: impl Fn(&str) -> Option<String>,
-) -> Result<u8> {
-    print(&contexts_text(&probe_contexts(file, docker, env).await)).map(|()| 0)
+pub async fn run(file: &ConfigFile) -> Result<u8> {
+    let env = |name: &str| std::env::var(name).ok();
+    print(&contexts_text(&probe_contexts(file, &DockerDir::find(env), env).await)).map(|()| 0)
 }
 
 /// A Docker context, or a cluster from the config file.

@@ -1,22 +1,35 @@
 //! `skep df`: shows what fills the disk of each node.
 
-use anyhow::{Error, Result};
+use anyhow::Result;
+use futures_util::future::join_all;
 use serde_json::{Value, json};
 use skep_base::text::{clean, format_bytes};
 use skep_cluster::{
     NodeId,
     hosts::{DiskScope, DiskUsage, LogOwner, LogUsage, Machine, NodeDiskUsage},
 };
-use skep_engine::{Engine, connect::ClusterSelection};
 use skep_session::access::{NodeEngines, read_disk_usage};
 
-use super::shared::node_names::select_nodes;
-use crate::shared::{
-    error::{UNKNOWN, USAGE, WithExitCode},
-    output::{print, print_notices},
-    read_swarms::{load_cluster, single_cluster},
-    table::{format_columns, json_text},
+use crate::{
+    CommandContext,
+    shared::{
+        error::{UNKNOWN, WithExitCode, lookup_error},
+        output::{print, print_notices},
+        table::{format_columns, json_text},
+    },
 };
+use skep_session::{Needs, direct::DirectSession};
+
+/// The arguments of `skep df`.
+#[derive(Debug, clap::Args)]
+pub struct DfArgs {
+    /// Measure only this node (can be repeated)
+    #[arg(long = "node", value_name = "NAME")]
+    pub nodes: Vec<String>,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+}
 
 /// The measurements of one node.
 struct Row {
@@ -27,33 +40,22 @@ struct Row {
 }
 
 /// Measures the named nodes, or all nodes. Exits with [`UNKNOWN`] if none can be measured.
-pub async fn run(choice: ClusterSelection, names: &[String], json: bool) -> Result<u8> {
-    print_notices(&choice.notices);
-    let target = single_cluster(choice.clusters, "df")?;
-    let loaded = load_cluster(&target, async |_: &Engine| ()).await;
-    let (cluster, ()) = loaded.map_err(Error::msg).exit_code(UNKNOWN)?;
-    let store = &cluster.store;
-    let nodes = select_nodes(store, names).exit_code(USAGE)?;
-    let settings = if names.is_empty() { target.nodes.clone() } else { target.nodes.on_request() };
-    let (engines, _) = NodeEngines::start(settings);
-    engines.use_manager(cluster.engine.clone(), NodeId::from(&*store.info().manager_id));
-    if !names.is_empty() {
-        engines.log_in(&nodes).await;
-    }
+pub async fn run(cx: &CommandContext<'_>, args: &DfArgs) -> Result<u8> {
+    let session = cx.open(Needs::nodes()).await.default_exit_code(UNKNOWN)?;
+    let store = session.store();
+    let (nodes, engines) = reach_nodes(&session, &args.nodes).await?;
     let reads = read_disk_usage(&engines, nodes.clone(), DiskScope::Full);
-    let mut usage: NodeDiskUsage = reads.join_all().await.into_iter().collect();
-    let engines = &engines;
-    let rows = nodes.into_iter().filter_map(|id| {
-        let usage = usage.remove(&id)?;
-        Some(async move {
-            // Don't log in again to a node that has just failed.
-            let machine = if usage.is_ok() { engines.status(&id).await.machine } else { None };
-            let machine = machine.as_deref().cloned().unwrap_or_default();
-            Row { host: store.node_label(&id), id, usage, machine }
-        })
-    });
-    let rows = futures_util::future::join_all(rows).await;
-    if json {
+    let statuses = join_all(nodes.iter().map(|node| engines.status(node)));
+    let (usage, statuses) = tokio::join!(reads.join_all(), statuses);
+
+    let mut usage: NodeDiskUsage = usage.into_iter().collect();
+    let mut rows = Vec::new();
+    for (id, status) in nodes.into_iter().zip(statuses) {
+        let Some(usage) = usage.remove(&id) else { continue };
+        let machine = status.machine.as_deref().cloned().unwrap_or_default();
+        rows.push(Row { host: store.node_label(&id), id, usage, machine });
+    }
+    if args.json {
         print(&json_text(&json!({ "nodes": Vec::from_iter(rows.iter().map(row_json)) })))?;
     } else {
         print(&table(&rows))?;
@@ -62,6 +64,22 @@ pub async fn run(choice: ClusterSelection, names: &[String], json: bool) -> Resu
         }
     }
     Ok(if rows.iter().any(|row| row.usage.is_ok()) { 0 } else { UNKNOWN })
+}
+
+/// Returns the nodes with these names, or all nodes, and the access to them. A node that the user
+/// has named is reached even in manager-only mode, and may prompt for a login.
+pub async fn reach_nodes(
+    session: &DirectSession,
+    names: &[String],
+) -> Result<(Vec<NodeId>, NodeEngines)> {
+    let nodes = session.find_nodes(names).map_err(lookup_error)?;
+    if names.is_empty() {
+        return Ok((nodes, session.nodes().clone()));
+    }
+
+    let engines = session.nodes().on_request();
+    engines.log_in(&nodes).await;
+    Ok((nodes, engines))
 }
 
 /// Prints the logs that need rotation, and the reason for any missing measurement.

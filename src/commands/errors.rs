@@ -2,47 +2,66 @@
 
 use std::{collections::BTreeSet, io::IsTerminal};
 
-use anyhow::{Error, Result, anyhow, bail};
+use anyhow::{Result, anyhow, bail};
 use futures_util::StreamExt;
 use serde_json::{Value, json};
 use skep_base::text::{clean, format_age, pluralize};
-use skep_cluster::{NodeId, Service, Store, Timestamp, logs::GroupKind};
-use skep_engine::{Engine, connect::ClusterSelection};
-use skep_session::{LogAccess, read_errors, resolve_log_services};
+use skep_cluster::{Service, Store, Timestamp, logs::GroupKind};
+use skep_session::{Needs, read_errors};
 use skep_triage::facts::errors::{
     Coverage, ErrorQuery, LoggedError, MAX_LISTED_PATHS, MIN_MESSAGE_COLUMNS, Novelty,
     ServiceErrors, ranked,
 };
 
 use crate::{
-    cli::ErrorsArgs,
-    parse_time,
+    CommandContext,
     shared::{
+        args::parse_time,
         error::{FAILED, USAGE, WithExitCode},
-        output::{print, print_notices, print_wrapped},
-        read_swarms::{LoadedCluster, first_manager, load_cluster, single_cluster},
+        output::{print, print_wrapped},
         table::{format_columns, json_text},
     },
 };
 
-pub async fn run(choice: ClusterSelection, args: &ErrorsArgs) -> Result<u8> {
+/// The options of `skep errors`.
+#[derive(Debug, clap::Args)]
+pub struct ErrorsArgs {
+    /// Service names, stack names or service IDs [default: all services]
+    #[arg(value_name = "SERVICE|STACK")]
+    pub names: Vec<String>,
+    /// Search since this time (15m, 14:00, yesterday, 2026-11-21T14:00)
+    #[arg(long, value_name = "TIME", default_value = "15m", allow_hyphen_values = true)]
+    pub since: String,
+    /// Also list the distinct warnings
+    #[arg(long)]
+    pub warnings: bool,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+}
+
+pub async fn run(cx: &CommandContext<'_>, args: &ErrorsArgs) -> Result<u8> {
     let since = parse_time("--since", &args.since)?;
-    print_notices(&choice.notices);
-    let cluster = single_cluster(choice.clusters, "errors")?;
-    let (LoadedCluster { store, at: now, .. }, ()) =
-        load_cluster(&cluster, async |_: &Engine| ()).await.map_err(Error::msg)?;
+    let needs = if args.names.is_empty() {
+        Needs::everything()
+    } else {
+        Needs::specs_with_tasks_of(&args.names)
+    };
+    let mut session = cx.open(needs).await?;
+    let now = session.loaded_at();
     let since = since.resolve(now);
     if since > now {
         return Err(anyhow!("--since is in the future")).exit_code(USAGE);
     }
-    let services = select_services(&args.names, &store)?;
-    let queries = services.iter().map(|service| ErrorQuery::recent(service, &store, since, now));
-    // The engine that loaded the cluster has an overall timeout, which long logs would exceed.
-    let (manager, probe) = first_manager(&cluster).await?;
-    let access = LogAccess::new(manager, NodeId::from(&*probe.info.manager_id), cluster.nodes);
-    let results: Vec<ServiceErrors> = read_errors(access, queries.collect()).collect().await;
 
-    let coverage = Coverage::of(&results, &store);
+    let make_queries = |store: &Store| {
+        let services = select_services(&args.names, store)?.into_iter();
+        anyhow::Ok(services.map(|service| ErrorQuery::recent(service, store, since, now)).collect())
+    };
+    let queries = session.evaluate(make_queries).await??;
+    let results: Vec<ServiceErrors> = read_errors(session.logs().clone(), queries).collect().await;
+
+    let coverage = session.evaluate(|store| Coverage::of(&results, store)).await?;
     if args.json {
         print(&json_text(&to_json(&results, &coverage, args.warnings, now)))?;
     } else {
@@ -60,7 +79,10 @@ fn select_services<'s>(names: &[String], store: &'s Store) -> Result<Vec<&'s Ser
             reason.as_deref().unwrap_or("the Swarm has no leader")
         );
     }
-    let ids = BTreeSet::from_iter(resolve_log_services(names, store)?);
+    let mut ids = BTreeSet::new();
+    for name in names {
+        ids.extend(store.find_service_or_stack(name)?.services());
+    }
     Ok(store.services().filter(|service| names.is_empty() || ids.contains(&service.id)).collect())
 }
 

@@ -9,44 +9,52 @@ use anyhow::{Context, Result, anyhow};
 use serde_json::json;
 use skep_base::text::{clean, format_duration, sanitize_json};
 use skep_cluster::{
-    Entry, EntryLevel, Period, ServiceId, Store, Subject, Timestamp, grant::ClusterNo,
+    Entry, EntryLevel, Period, ServiceId, ServiceOrStack, Store, Subject, Timestamp,
+    grant::ClusterNo,
 };
-use skep_engine::connect::ClusterSelection;
-use skep_session::{Budget, SessionEvent, Sessions, observer::Observer, terminal::ExitSignals};
-use skep_state::History;
-use skep_triage::{Thresholds, evidence::Depth};
+use skep_session::{SessionEvent, Sessions, observer::Observer, terminal::ExitSignals};
+use skep_triage::evidence::Depth;
 
 use crate::{
-    cli::EventsArgs,
+    CommandContext,
     monitor::read_only_session,
-    parse_time,
     shared::{
+        args::parse_time,
         disclosure::{self, disclosed_text},
         error::{UNKNOWN, USAGE, WithExitCode},
         output::{check_write, flush_stdout, print_notices},
-        read_swarms::{now, read_swarms, single_cluster},
+        read_swarms::now,
     },
 };
 
 const PRINT_INTERVAL: Duration = Duration::from_millis(500);
 
-pub async fn run(
-    choice: ClusterSelection,
-    thresholds: Thresholds,
-    history: History,
-    budget: Budget,
-    args: &EventsArgs,
-) -> Result<u8> {
+/// The options of `skep events`.
+#[derive(Debug, clap::Args)]
+pub struct EventsArgs {
+    /// Names of services, stacks, nodes or other objects [default: all]
+    #[arg(value_name = "NAME")]
+    pub names: Vec<String>,
+    /// Show events since this time (15m, 14:00, yesterday, 2026-11-21T14:00)
+    #[arg(long, value_name = "TIME", default_value = "24h", allow_hyphen_values = true)]
+    pub since: String,
+    /// Leave out the events of tasks
+    #[arg(long)]
+    pub changes: bool,
+    /// Keep printing new events, except for the audit records of other skep processes
+    #[arg(long, short)]
+    pub follow: bool,
+    /// Print one JSON object per line
+    #[arg(long)]
+    pub json: bool,
+}
+
+pub async fn run(cx: &CommandContext<'_>, args: &EventsArgs) -> Result<u8> {
     let since = parse_time("--since", &args.since)?;
     if since.resolve(now()) > now() {
         return Err(anyhow!("--since is in the future")).exit_code(USAGE);
     }
-    print_notices(&choice.notices);
-    let cluster = single_cluster(choice.clusters, "events")?;
-    let read =
-        read_swarms(vec![cluster.clone()], &thresholds, &history, &|_, _| Depth::Light).await;
-    print_notices(&read.notices);
-    let snapshot = read.into_single("events")?;
+    let snapshot = cx.snapshot(&|_, _| Depth::Light).await?;
     let store = &snapshot.store;
     let incomplete = snapshot.incomplete_reason();
     if let Some(name) = args
@@ -69,8 +77,8 @@ pub async fn run(
     if !args.follow {
         return Ok(if incomplete.is_some() { UNKNOWN } else { 0 });
     }
-    let sessions = Sessions::start(vec![read_only_session(cluster, history, budget)], Vec::new());
-    let observer = Observer::new(snapshot.endpoint.clone(), thresholds, now());
+    let sessions = Sessions::start(vec![read_only_session(cx, cx.cluster()?)], Vec::new());
+    let observer = Observer::new(snapshot.endpoint.clone(), cx.thresholds.clone(), now());
     let mut signals = ExitSignals::new()?;
     tokio::select! {
         result = follow(sessions, observer, period.to, args) => result.map(|()| 0),
@@ -135,7 +143,10 @@ impl<'n> Name<'n> {
     fn new(text: &'n str, store: &Store) -> Self {
         Self {
             text,
-            services: store.services_named(text),
+            services: store
+                .find_service_or_stack(text)
+                .map(ServiceOrStack::services)
+                .unwrap_or_default(),
             is_service: store.service_by_name(text).is_some(),
         }
     }

@@ -7,24 +7,25 @@ use std::{
 };
 
 use anyhow::{Result, anyhow};
+use clap::{ValueEnum, builder::RangedU64ValueParser};
 use serde_json::json;
 use skep_base::text::{clean, filter::Filter, sanitize_json, sanitize_multiline};
 use skep_cluster::{
     TaskId, Timestamp,
-    logs::{Criteria, LineKind, LogLevel, SelectedLine, ansi},
+    logs::{Criteria, LineKind, LogLevel, MAX_CONTEXT_LINES, SelectedLine, ansi},
 };
-use skep_engine::connect::{ClusterSelection, ClusterTarget, Connector};
+use skep_engine::connect::Connector;
 use skep_session::{
-    LogEvent, LogLine, LogQuery, LogSelection, RespondsToLists, read_logs, select_manager,
+    LogEvent, LogLine, LogQuery, LogRoute, LogSelection, Needs, direct::DirectSession, read_logs,
 };
 
 use crate::{
-    cli::{LogsArgs, MinLevel, SelectArgs},
-    parse_tail, parse_time,
+    CommandContext,
     shared::{
+        args::parse_time,
         error::{FAILED, USAGE, WithExitCode},
         output::{check_write, flush_stdout, print_notices},
-        read_swarms::{now, single_cluster},
+        read_swarms::now,
     },
 };
 
@@ -35,6 +36,81 @@ pub const GROUP_SEPARATOR: &str = "--";
 
 /// A followed log doesn't mark the end of its backlog, so skep assumes the end after this silence.
 const BACKLOG_SILENCE: Duration = Duration::from_secs(1);
+
+/// The options of `skep logs`.
+#[derive(Debug, clap::Args)]
+pub struct LogsArgs {
+    /// Service names, stack names or service IDs [default with --grep: all]
+    #[arg(required_unless_present = "grep", value_name = "SERVICE")]
+    pub services: Vec<String>,
+    /// Which lines are shown.
+    #[command(flatten)]
+    pub select: SelectArgs,
+    /// Number of lines to read from the end of each task's log, or "all" [default: all, or 1000
+    /// with --follow or on a terminal without a search or a period]
+    #[arg(long, short = 'n', value_name = "N")]
+    pub tail: Option<String>,
+    /// Print one JSON object per line
+    #[arg(long)]
+    pub json: bool,
+    /// Show timestamps
+    #[arg(long, short)]
+    pub timestamps: bool,
+    /// Search by one route only, to compare the routes
+    #[arg(long, hide = true, conflicts_with = "follow")]
+    pub route: Option<LogRoute>,
+}
+
+/// The options that select the lines of a log.
+#[derive(Debug, clap::Args)]
+pub struct SelectArgs {
+    /// Show logs since this time (15m, 14:00, yesterday, 2026-11-21T14:00)
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    pub since: Option<String>,
+    /// Show logs until this time (15m, 14:00, yesterday, 2026-11-21T14:00)
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, conflicts_with = "follow")]
+    pub until: Option<String>,
+    /// Show only lines that match a regular expression (case-insensitive if all lowercase)
+    #[arg(long, value_name = "REGEX")]
+    pub grep: Option<String>,
+    /// Show only lines of at least this severity, with their stack traces
+    #[arg(long, value_name = "LEVEL")]
+    pub level: Option<MinLevel>,
+    /// Show N lines after each match
+    #[arg(long, short = 'A', value_name = "N", value_parser = context_lines())]
+    pub after_context: Option<usize>,
+    /// Show N lines before each match
+    #[arg(long, short = 'B', value_name = "N", value_parser = context_lines())]
+    pub before_context: Option<usize>,
+    /// Show N lines before and after each match
+    // `--context` selects a Docker context.
+    #[arg(short = 'C', value_name = "N", value_parser = context_lines())]
+    pub context_lines: Option<usize>,
+    /// Follow log output
+    #[arg(long, short)]
+    pub follow: bool,
+}
+
+/// The values of `--level`.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub enum MinLevel {
+    #[value(alias = "warning")]
+    Warn,
+    Error,
+}
+
+fn context_lines() -> RangedU64ValueParser<usize> {
+    RangedU64ValueParser::new().range(..=MAX_CONTEXT_LINES as u64)
+}
+
+/// Parses a `--tail` value. Returns `None` for `all`.
+fn parse_tail(text: &str) -> Result<Option<usize>> {
+    if text == "all" {
+        return Ok(None);
+    }
+    let invalid = |_| anyhow!("invalid --tail value '{text}'. Use a number or 'all'.");
+    text.parse().map(Some).map_err(invalid).exit_code(USAGE)
+}
 
 /// Validates the options that select lines.
 pub fn parse_selection(args: &SelectArgs) -> Result<LogSelection> {
@@ -72,7 +148,7 @@ pub fn default_tail(args: &SelectArgs) -> Option<usize> {
 }
 
 /// Prints logs until they end or stdout is closed.
-pub async fn run(choice: ClusterSelection, args: &LogsArgs) -> Result<u8> {
+pub async fn run(cx: &CommandContext<'_>, args: &LogsArgs) -> Result<u8> {
     let selection = parse_selection(&args.select)?;
     let tail = match &args.tail {
         Some(tail) => parse_tail(tail)?,
@@ -88,22 +164,23 @@ pub async fn run(choice: ClusterSelection, args: &LogsArgs) -> Result<u8> {
     let services = args.services.clone();
     let follow = args.select.follow;
     let query = LogQuery { services, selection, tail, follow, route: args.route };
-    let ClusterTarget { mut endpoints, nodes, .. } = single_cluster(choice.clusters, "logs")?;
-    let all_managers: Vec<Connector> = endpoints.iter().cloned().map(Connector::new).collect();
-    let mut reason = choice.notices.join("; ");
+    let mut cluster = cx.cluster()?.clone();
+    let all_managers = Vec::from_iter(cluster.endpoints.iter().cloned().map(Connector::new));
+    let mut reason = String::new();
     check_write(flush_stdout())?;
     let mut has_failed = false;
     // If the logs can't be read through the selected manager, select another one.
-    while !endpoints.is_empty() {
-        let index = match select_manager(&endpoints, &RespondsToLists).await {
-            Ok(selected) => selected.manager.index,
+    while !cluster.endpoints.is_empty() {
+        let needs = Needs::services_or_stacks(&args.services);
+        let session = match DirectSession::open(&cluster, needs).await {
+            Ok(session) => session,
             // The error of a manager that responded is more informative.
             Err(_) if has_failed => break,
             Err(error) => return Err(error.into()),
         };
+        cluster.endpoints.retain(|endpoint| endpoint != session.manager().endpoint());
         let (event, mut lines) = tokio::sync::mpsc::channel(256);
-        let connector = Connector::new(endpoints.remove(index));
-        let read = read_logs(connector, all_managers.clone(), nodes.clone(), query.clone(), event);
+        let read = read_logs(session, all_managers.clone(), query.clone(), event);
         let reader = tokio::spawn(read);
         let mut out = std::io::BufWriter::new(std::io::stdout().lock());
         let started_at = now();

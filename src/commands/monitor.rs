@@ -1,20 +1,21 @@
 //! `skep monitor`: serves metrics and sends notifications until it is stopped.
 
+use std::net::SocketAddr;
+
 use anyhow::{Context, Result, anyhow, bail};
 use futures_util::future::join_all;
 use skep_base::text::{clean, shell_quote};
 use skep_config::ConfigFile;
-use skep_engine::connect::{ClusterSelection, ClusterTarget, Connector, CredentialStore, Endpoint};
+use skep_engine::connect::{ClusterTarget, Connector, CredentialStore, Endpoint};
 use skep_monitor::{
     Monitor, MonitorOptions, NamedTarget,
     notify::{CommandTarget, Message, Notice, Policy, Target},
 };
-use skep_session::{Budget, SessionConfig, Sessions, terminal::ExitSignals};
-use skep_state::History;
+use skep_session::{SessionConfig, Sessions, terminal::ExitSignals};
 use tokio::net::TcpListener;
 
 use crate::{
-    cli::MonitorArgs,
+    CommandContext,
     shared::{
         error::{FAILED, USAGE, WithExitCode},
         output::{print, print_notices},
@@ -23,15 +24,29 @@ use crate::{
     },
 };
 
-pub(super) async fn run(
-    choice: ClusterSelection,
-    file: &ConfigFile,
-    history: History,
-    budget: Budget,
-    args: &MonitorArgs,
-) -> Result<u8> {
-    print_notices(&choice.notices);
-    let clusters: Vec<String> = choice.clusters.iter().map(cluster_name).collect();
+/// The options of `skep monitor`.
+#[derive(Debug, clap::Args)]
+pub struct MonitorArgs {
+    /// IP address and port for /metrics and /healthz [default: 127.0.0.1:9675]
+    #[arg(long, value_name = "ADDRESS")]
+    pub listen: Option<SocketAddr>,
+    /// Also send one request to each site every minute
+    #[arg(long)]
+    pub sites: bool,
+    /// Send a sample message to each notification target and exit
+    #[arg(long, conflicts_with = "listen")]
+    pub test: bool,
+}
+
+pub async fn run(cx: &CommandContext<'_>, args: &MonitorArgs) -> Result<u8> {
+    let file = cx.file;
+    print_notices(&cx.notices);
+    let mut selected = cx.clusters.clone();
+    // The path of the demo's socket is different in every run.
+    if let (Some(_), [cluster]) = (&cx.demo, selected.as_mut_slice()) {
+        cluster.name = Some("demo".to_owned());
+    }
+    let clusters: Vec<String> = selected.iter().map(cluster_name).collect();
     let targets = load_targets(file, &clusters).exit_code(USAGE)?;
     if args.test {
         return send_samples(targets, clusters.first().cloned().unwrap_or_default()).await;
@@ -44,16 +59,16 @@ pub(super) async fn run(
     if targets.is_empty() {
         print_notices(&["no [[notify]] target is configured. See 'skep help monitor'.".into()]);
     }
-    let command_targets = choice.clusters.iter().map(|c| command_target(c, file)).collect();
-    let session = |cluster| read_only_session(cluster, history.clone(), budget);
-    let sessions = Sessions::start(choice.clusters.into_iter().map(session).collect(), Vec::new());
+    let command_targets = selected.iter().map(|c| command_target(c, file)).collect();
+    let session = |cluster| read_only_session(cx, cluster);
+    let sessions = Sessions::start(selected.iter().map(session).collect(), Vec::new());
     let monitor = Monitor::new(MonitorOptions {
         clusters,
         command_targets,
         targets,
         config: file.monitor.clone(),
-        thresholds: file.triage.thresholds(),
-        history,
+        thresholds: cx.thresholds.clone(),
+        history: cx.history.clone(),
         log: |line| print_notices(&[line]),
     });
     monitor.run(sessions, listener, signals.next()).await;
@@ -61,23 +76,19 @@ pub(super) async fn run(
 }
 
 /// Returns the settings of a session that only watches one Swarm.
-pub(super) fn read_only_session(
-    cluster: ClusterTarget,
-    history: History,
-    budget: Budget,
-) -> SessionConfig {
+pub(super) fn read_only_session(cx: &CommandContext<'_>, cluster: &ClusterTarget) -> SessionConfig {
     SessionConfig {
         tag_source: Default::default(),
         credentials: CredentialStore::default(),
-        managers: cluster.endpoints.into_iter().map(Connector::new).collect(),
+        managers: cluster.endpoints.iter().cloned().map(Connector::new).collect(),
         // Alerts are stored under the cluster's name, and an unexpected second Swarm has none.
         allow_multiple_swarms: false,
         grant: None,
         shell: None,
-        history,
+        history: cx.history.clone(),
         user: whoami(),
-        budget,
-        nodes: cluster.nodes,
+        budget: cx.budget,
+        nodes: cluster.nodes.clone(),
     }
 }
 

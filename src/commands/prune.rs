@@ -5,7 +5,6 @@ use std::io::{IsTerminal, Write};
 use anyhow::{Context, Result, bail};
 use serde_json::{Value, json};
 use skep_action::{
-    audit::Audit,
     cleanup::CleanupExecutor,
     plan::{
         Severity,
@@ -16,50 +15,73 @@ use skep_action::{
     },
 };
 use skep_base::text::{bar, name_list, parse_duration};
-use skep_cluster::grant::ClusterNo;
-use skep_engine::connect::ClusterSelection;
-use skep_session::{access::NodeEngines, job::start_cleanup};
-use skep_state::History;
+use skep_cluster::{Store, grant::ClusterNo};
+use skep_session::{Needs, access::NodeEngines, direct::DirectSession, job::start_cleanup};
 
 use crate::{
-    cli::PruneArgs,
+    CommandContext,
+    df::reach_nodes,
     images::Inventory,
     shared::{
         apply::{PlanOutput, Reviewer, grant_for},
+        args::ConfirmArgs,
         error::{FAILED, UNKNOWN, USAGE, WithExitCode},
         output::{print, print_notices},
-        read_swarms::{LoadedCluster, single_cluster},
         table::json_text,
-        user::whoami,
     },
 };
 
 /// The width of the progress bar in columns.
 const BAR_WIDTH: usize = 30;
 
+/// The options of `skep prune`.
+#[derive(Debug, clap::Args)]
+pub struct PruneArgs {
+    /// Prune only this node (can be repeated)
+    #[arg(long = "node", value_name = "NAME")]
+    pub nodes: Vec<String>,
+    /// Keep images and build cache that are newer than this, such as 12h or 30d
+    #[arg(long, value_name = "TIME", default_value = "7d")]
+    pub older_than: String,
+    /// Also remove images that may not exist in any registry
+    #[arg(long)]
+    pub include_local: bool,
+    /// Also remove the build cache
+    #[arg(long)]
+    pub build_cache: bool,
+    /// How the plan is confirmed.
+    #[command(flatten)]
+    pub confirm: ConfirmArgs,
+    /// Print JSON (requires --yes or --dry-run)
+    #[arg(long)]
+    pub json: bool,
+}
+
 /// Plans a prune and applies it after confirmation. Exits with [`FAILED`] if any removal fails,
 /// or if a node was skipped.
-pub async fn run(choice: ClusterSelection, history: History, args: &PruneArgs) -> Result<u8> {
-    print_notices(&choice.notices);
-    let mut cluster = single_cluster(choice.clusters, "prune")?;
-    cluster.nodes = cluster.nodes.on_request();
+pub async fn run(cx: &CommandContext<'_>, args: &PruneArgs) -> Result<u8> {
+    let cluster = cx.cluster()?;
     let older_than = parse_duration(&args.older_than)
         .with_context(|| {
             format!("invalid --older-than value '{}'. Examples: 0s, 12h, 30d", args.older_than)
         })
         .exit_code(USAGE)?;
-    let grant = grant_for(&cluster, args.confirm)?;
+    let grant = grant_for(cluster, args.confirm)?;
     let options = PruneOptions {
         older_than,
         include_local: args.include_local,
         build_cache: args.build_cache,
     };
-    let inventory = Inventory::read(&cluster, &history.versions, &args.nodes, options).await?;
-    let Inventory { cluster: loaded, nodes, listings, usage, rules, .. } = &inventory;
-    let plan = CleanupPlan::prune(ClusterNo(0), nodes, listings, rules, &loaded.store)
-        .context("can't tell which images are needed")
-        .exit_code(UNKNOWN)?
-        .with_disk_usage(nodes, usage, rules, &loaded.store);
+    let session = cx.open(Needs::everything()).await.default_exit_code(UNKNOWN)?;
+    let (nodes, engines) = reach_nodes(&session, &args.nodes).await?;
+    let inventory = Inventory::read(cx, session, (nodes, engines.on_request()), options).await?;
+    let Inventory { mut session, engines, nodes, listings, usage, rules } = inventory;
+    let make_plan = |store: &Store| {
+        let plan = CleanupPlan::prune(ClusterNo(0), &nodes, &listings, &rules, store);
+        plan.map(|plan| plan.with_disk_usage(&nodes, &usage, &rules, store))
+    };
+    let plan = session.evaluate(make_plan).await.exit_code(UNKNOWN)?;
+    let plan = plan.context("can't tell which images are needed").exit_code(UNKNOWN)?;
     let mut outline = plan.outline();
     if !args.build_cache && !plan.notes.kept_cache.is_empty() {
         outline
@@ -69,11 +91,11 @@ pub async fn run(choice: ClusterSelection, history: History, args: &PruneArgs) -
     let reviewer = Reviewer {
         output: if args.json { PlanOutput::Hidden } else { PlanOutput::Stdout },
         refusal: "nothing was removed".into(),
-        ..Reviewer::new(&cluster, args.confirm)
+        ..Reviewer::new(cluster, args.confirm)
     };
     let approve = |grant: &_, answer: &_| plan.clone().approve(grant, answer);
     let progress = match reviewer.review(&outline, grant.as_ref(), approve).await? {
-        Some(approved) => Some(apply(approved, loaded, &inventory.engines, history).await),
+        Some(approved) => Some(apply(cx, approved, &session, &engines).await),
         None => None,
     };
     if args.json {
@@ -96,16 +118,14 @@ pub async fn run(choice: ClusterSelection, history: History, args: &PruneArgs) -
 
 /// Runs the removals, with a progress bar if stderr is a terminal, and prints the failures.
 pub async fn apply(
+    cx: &CommandContext<'_>,
     approved: ApprovedCleanup,
-    cluster: &LoadedCluster,
+    session: &DirectSession,
     engines: &NodeEngines,
-    history: History,
 ) -> CleanupProgress {
     let mut progress = CleanupProgress::new(approved.plan());
-    let swarm = cluster.store.info().id.to_string();
-    let executor = CleanupExecutor::new(approved, Audit::new(history.audit, whoami()), swarm);
-    let manager = cluster.engine.clone();
-    let mut reports = start_cleanup(executor, manager, engines.clone());
+    let executor = CleanupExecutor::new(approved, cx.audit(), session.swarm_name());
+    let mut reports = start_cleanup(executor, session.manager(), engines.clone());
     let is_terminal = std::io::stderr().is_terminal();
     loop {
         if is_terminal {

@@ -3,37 +3,45 @@
 use anyhow::{Error, Result};
 use serde_json::{Value, json};
 use skep_base::text::clean;
-use skep_engine::connect::{ClusterSelection, ClusterTarget};
-use skep_session::{OwnRequests, Tracer, terminal::ExitSignals};
-use skep_state::History;
+use skep_session::{Tracer, access::OpenShells, terminal::ExitSignals};
 use skep_triage::{
     checks::reach::{ReachQuery, ReachReport, Step, Verdict},
     evidence::Depth,
 };
 
-use crate::shared::{
-    error::{UNKNOWN, USAGE, WithExitCode},
-    grants::command_grant,
-    node_session::NodeSession,
-    output::{print, print_notices},
-    read_swarms::single_cluster,
-    table::json_text,
+use crate::{
+    CommandContext,
+    exec::{TERMINATE_TIMEOUT, terminate_shells},
+    shared::{
+        error::{UNKNOWN, USAGE, WithExitCode},
+        grants::command_grant,
+        output::{print, print_notices},
+        table::json_text,
+    },
 };
 
 /// The exit code if the answer is no.
 const UNREACHABLE: u8 = 2;
 
-pub async fn run(
-    choice: ClusterSelection,
-    history: &History,
-    arguments: &[&str],
-    as_json: bool,
-) -> Result<u8> {
-    let query = ReachQuery::parse(arguments).exit_code(USAGE)?;
-    print_notices(&choice.notices);
-    let cluster = single_cluster(choice.clusters, "reach")?;
-    let report = trace(&cluster, history, &query).await?;
-    print(&if as_json { json_text(&to_json(&report)) } else { to_text(&report) })
+/// The arguments of `skep reach`.
+#[derive(Debug, clap::Args)]
+pub struct ReachArgs {
+    /// The URL to request, or the service or task to connect from
+    #[arg(value_name = "URL|FROM")]
+    pub from: String,
+    /// The service or host name to connect to, with an optional port
+    #[arg(value_name = "TO[:PORT]")]
+    pub to: Option<String>,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+}
+
+pub async fn run(cx: &CommandContext<'_>, args: &ReachArgs) -> Result<u8> {
+    let arguments = Vec::from_iter([&args.from].into_iter().chain(&args.to).map(String::as_str));
+    let query = ReachQuery::parse(&arguments).exit_code(USAGE)?;
+    let report = trace(cx, &query).await?;
+    print(&if args.json { json_text(&to_json(&report)) } else { to_text(&report) })
         .exit_code(UNKNOWN)?;
     Ok(match report.verdict {
         Verdict::Yes => 0,
@@ -42,33 +50,31 @@ pub async fn run(
     })
 }
 
-pub(super) async fn trace(
-    cluster: &ClusterTarget,
-    history: &History,
-    query: &ReachQuery,
-) -> Result<ReachReport> {
-    let mut session = NodeSession::open(cluster).await?;
-    session.access.own_requests = OwnRequests::new(history, session.loaded.probe.skew);
+pub(super) async fn trace(cx: &CommandContext<'_>, query: &ReachQuery) -> Result<ReachReport> {
+    let mut session = cx.open_complete().await?;
+    session.track_own_requests(&cx.history);
     if let ReachQuery::Url(url) = query {
-        let depth = Depth::of_request(&session.loaded.store, url.port());
-        session = session.with_evidence(depth).await;
-        print_notices(&session.loaded.store.skipped_route_files());
+        let depth = Depth::of_request(session.store(), url.port());
+        session.add_route_evidence(depth).await.exit_code(UNKNOWN)?;
+        print_notices(&session.store().skipped_route_files());
     }
-    let grant = command_grant(cluster);
-    let shells = grant.map(|grant| session.shells(grant, cluster, history));
+
+    let (open_shells, shell_warnings) = OpenShells::new();
+    let grant = command_grant(cx.cluster()?);
+    let starter = grant.map(|grant| cx.shell_starter(&session, grant, open_shells.clone()));
+    let starter = starter.transpose()?;
+    let manager = session.patient_manager();
     let tracer = Tracer {
-        store: &session.loaded.store,
-        at: session.loaded.at,
-        manager: session.manager.connector(),
-        nodes: &session.nodes,
-        logs: &session.access,
-        starter: shells.as_ref().map(|shells| &shells.starter),
+        store: session.store(),
+        at: session.loaded_at(),
+        manager: manager.connector(),
+        nodes: session.nodes(),
+        logs: session.logs(),
+        starter: starter.as_ref(),
     };
     let mut signals = ExitSignals::new()?;
     let finished = signals.or_exit(tracer.trace(query)).await;
-    if let Some(shells) = shells {
-        shells.close().await;
-    }
+    terminate_shells(open_shells, shell_warnings, TERMINATE_TIMEOUT).await;
     finished?.map_err(Error::msg).exit_code(USAGE)
 }
 

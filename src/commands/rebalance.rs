@@ -1,28 +1,42 @@
 //! `skep rebalance`: spreads tasks evenly across the nodes.
 
-use anyhow::{Result, anyhow};
+use anyhow::Result;
 use skep_action::plan::maintenance::{Maintenance, MaintenanceRequest};
 use skep_cluster::Store;
-use skep_engine::connect::ClusterSelection;
-use skep_session::lifecycle::Request;
-use skep_state::History;
+use skep_session::{Needs, lifecycle::Request};
 
-use super::shared::{
-    apply::{PlanApplier, maintenance::report_unfinished},
-    error::{USAGE, WithExitCode},
+use crate::{
+    CommandContext,
+    shared::{
+        apply::{PlanApplier, report_unfinished},
+        args::ApplyArgs,
+        error::lookup_error,
+    },
 };
-use crate::cli::RebalanceArgs;
 
-pub async fn run(choice: ClusterSelection, history: History, args: &RebalanceArgs) -> Result<u8> {
-    let mut applier = PlanApplier::new(choice, "rebalance", history, &args.apply)?;
-    Ok(applier.run(|loaded| request(args, &loaded.store)).await?.code())
+/// The options of `skep rebalance`.
+#[derive(Debug, clap::Args)]
+pub struct RebalanceArgs {
+    /// Services to rebalance [default: all]
+    #[arg(value_name = "SERVICE")]
+    pub services: Vec<String>,
+    /// Undo an interrupted rebalance instead of finishing it
+    #[arg(long, conflicts_with = "services")]
+    pub undo: bool,
+    /// How the plan is applied.
+    #[command(flatten)]
+    pub apply: ApplyArgs,
+}
+
+pub async fn run(cx: &CommandContext<'_>, args: &RebalanceArgs) -> Result<u8> {
+    let mut applier = PlanApplier::open(cx, args.apply.parse()?, Needs::everything()).await?;
+    Ok(applier.run(|store| request(args, store)).await?.code())
 }
 
 fn request(args: &RebalanceArgs, store: &Store) -> Result<Request> {
     let mut services = Vec::new();
     for name in &args.services {
-        let unknown = || anyhow!("No such service: {name}.{}", store.full_name_hint(name));
-        services.push(store.resolve_service(name).ok_or_else(unknown).exit_code(USAGE)?.id.clone());
+        services.push(store.find_service(name).map_err(lookup_error)?.id.clone());
     }
     report_unfinished(&Maintenance::Rebalance, store);
 

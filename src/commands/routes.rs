@@ -6,27 +6,34 @@ use anyhow::Result;
 use serde_json::{Value, json};
 use skep_base::text::clean;
 use skep_cluster::wiring::{Entrance, RouteFault, RouteStatus, fold_port_rows};
-use skep_engine::connect::ClusterSelection;
 use skep_triage::evidence::Depth;
 
-use crate::shared::{
-    error::{UNKNOWN, WithExitCode},
-    node_session::NodeSession,
-    output::{print, print_notices, print_wrapped},
-    read_swarms::single_cluster,
-    table::{format_columns, json_text},
+use crate::{
+    CommandContext,
+    shared::{
+        error::{UNKNOWN, WithExitCode},
+        output::{print, print_notices, print_wrapped},
+        table::{format_columns, json_text},
+    },
 };
 
 /// The exit code if a route has a fault.
 const BROKEN: u8 = 2;
 
-pub async fn run(choice: ClusterSelection, as_json: bool) -> Result<u8> {
-    print_notices(&choice.notices);
-    let cluster = single_cluster(choice.clusters, "routes")?;
-    let session = NodeSession::open(&cluster).await?.with_evidence(Depth::Routes).await;
-    let routes = session.loaded.store.route_statuses();
-    print_notices(&session.loaded.store.skipped_route_files());
-    if as_json {
+/// The arguments of `skep routes`.
+#[derive(Debug, clap::Args)]
+pub struct RoutesArgs {
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+}
+
+pub async fn run(cx: &CommandContext<'_>, args: &RoutesArgs) -> Result<u8> {
+    let mut session = cx.open_complete().await?;
+    session.add_route_evidence(Depth::Routes).await.exit_code(UNKNOWN)?;
+    let routes = session.store().route_statuses();
+    print_notices(&session.store().skipped_route_files());
+    if args.json {
         print(&json_text(&json!({ "routes": routes.iter().map(to_json).collect::<Vec<_>>() })))
     } else if routes.is_empty() {
         print("No service publishes a port or has a Traefik router.\n")

@@ -1,36 +1,81 @@
 //! `skep silence add|ls|rm`.
 
-use anyhow::{Context, Error, Result, anyhow};
+use anyhow::{Context, Result, anyhow};
 use serde_json::{Value, json};
 use skep_action::plan::{SilenceError, SilenceRequest};
 use skep_base::text::{clean, format_duration, parse_duration};
 use skep_cluster::{MAX_SILENCE_DURATION, Silence, SilenceScope, StatePart, Store, Timestamp};
 use skep_config::CONNECTION_RULE;
-use skep_engine::connect::ClusterSelection;
-use skep_session::StackRequest;
-use skep_state::History;
+use skep_session::{Needs, StackRequest};
 use skep_triage::rule;
 
 use crate::{
-    cli::{ApplyArgs, SilenceArgs, SilenceCommand},
+    CommandContext,
     shared::{
         apply::PlanApplier,
+        args::ApplyArgs,
         error::{USAGE, WithExitCode},
         output::{print, print_notices},
-        read_swarms::{LoadedCluster, load_cluster, single_cluster},
         table::{format_columns, json_text},
         user::whoami,
     },
 };
 
+/// The subcommands of `skep silence`.
+#[derive(Debug, clap::Subcommand)]
+pub enum SilenceCommand {
+    /// Silence nodes, services, stacks or rules for a limited time
+    Add(SilenceArgs),
+    /// List the silences that are in effect
+    #[command(visible_alias = "list")]
+    Ls {
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
+    /// End silences early
+    #[command(visible_alias = "remove")]
+    Rm {
+        /// Silence names
+        #[arg(value_name = "NAME", required = true)]
+        names: Vec<String>,
+        /// How the plan is applied.
+        #[command(flatten)]
+        options: ApplyArgs,
+    },
+}
+
+/// The options of `skep silence add`.
+#[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("scope").required(true).multiple(true))]
+pub struct SilenceArgs {
+    /// Silence this node (can be repeated)
+    #[arg(long = "node", value_name = "NAME", group = "scope")]
+    pub nodes: Vec<String>,
+    /// Silence this service (can be repeated)
+    #[arg(long = "service", value_name = "NAME", group = "scope")]
+    pub services: Vec<String>,
+    /// Silence this stack (can be repeated)
+    #[arg(long = "stack", value_name = "NAME", group = "scope")]
+    pub stacks: Vec<String>,
+    /// Silence only this rule (can be repeated)
+    #[arg(long = "rule", value_name = "RULE", group = "scope")]
+    pub rules: Vec<String>,
+    /// How long the silence lasts, such as 30m or 2h (at most 30d)
+    #[arg(long = "for", value_name = "TIME")]
+    pub duration: String,
+    /// The reason, which is shown with each silenced problem
+    #[arg(long, value_name = "TEXT")]
+    pub comment: Option<String>,
+    /// How the plan is applied.
+    #[command(flatten)]
+    pub options: ApplyArgs,
+}
+
 /// Runs a subcommand and returns the exit code.
-pub async fn run(
-    choice: ClusterSelection,
-    history: History,
-    command: &SilenceCommand,
-) -> Result<u8> {
+pub async fn run(cx: &CommandContext<'_>, command: &SilenceCommand) -> Result<u8> {
     match command {
-        SilenceCommand::Ls { json } => list(choice, *json).await,
+        SilenceCommand::Ls { json } => list(cx, *json).await,
         SilenceCommand::Add(args) => {
             let scope = scope(args).exit_code(USAGE)?;
             let duration = parse_duration(&args.duration)
@@ -42,11 +87,11 @@ pub async fn run(
             let request = |store: &Store, now| {
                 SilenceRequest::add(scope, duration, (&whoami(), comment), store, now)
             };
-            apply(choice, history, &args.options, request).await
+            apply(cx, &args.options, request).await
         }
         SilenceCommand::Rm { names, options } => {
             let request = |store: &Store, now| SilenceRequest::remove(names, store, now);
-            apply(choice, history, options, request).await
+            apply(cx, options, request).await
         }
     }
 }
@@ -66,25 +111,22 @@ fn scope(args: &SilenceArgs) -> Result<SilenceScope> {
 }
 
 async fn apply(
-    choice: ClusterSelection,
-    history: History,
+    cx: &CommandContext<'_>,
     options: &ApplyArgs,
     request: impl FnOnce(&Store, Timestamp) -> Result<SilenceRequest, SilenceError>,
 ) -> Result<u8> {
-    let mut applier = PlanApplier::new(choice, "silence", history, options)?;
-    let make_request = |loaded: &LoadedCluster| {
-        Ok(StackRequest::Silence(Box::new(request(&loaded.store, loaded.at)?)).into())
-    };
+    let mut applier = PlanApplier::open(cx, options.parse()?, Needs::specs()).await?;
+    let now = applier.session.loaded_at();
+    let make_request =
+        |store: &Store| Ok(StackRequest::Silence(Box::new(request(store, now)?)).into());
     Ok(applier.run(make_request).await?.code())
 }
 
 /// Prints the silences that are in effect, and names the malformed ones.
-async fn list(choice: ClusterSelection, json: bool) -> Result<u8> {
-    print_notices(&choice.notices);
-    let cluster = single_cluster(choice.clusters, "silence")?;
-    let (loaded, ()) = load_cluster(&cluster, async |_| ()).await.map_err(Error::msg)?;
-    let store = &loaded.store;
-    let now = loaded.at;
+async fn list(cx: &CommandContext<'_>, json: bool) -> Result<u8> {
+    let session = cx.open(Needs { objects: true, ..Needs::nodes() }).await?;
+    let store = session.store();
+    let now = session.loaded_at();
     if let Some(reason) = store.unavailable().reason(StatePart::Configs) {
         return Err(SilenceError::Unreadable(reason.to_string()).into());
     }

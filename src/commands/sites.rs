@@ -6,11 +6,9 @@ use anyhow::{Result, anyhow};
 use serde_json::{Value, json};
 use skep_base::text::{clean, format_duration};
 use skep_cluster::{Since, Timestamp, wiring::RouteState};
-use skep_engine::connect::ClusterSelection;
 use skep_session::missing_lists;
-use skep_state::History;
 use skep_triage::{
-    SiteRequests, Thresholds,
+    SiteRequests,
     evidence::Depth,
     facts::{
         periods::RECENT_PERIOD,
@@ -19,11 +17,12 @@ use skep_triage::{
 };
 
 use crate::{
-    parse_time,
+    CommandContext,
     shared::{
+        args::parse_time,
         error::{UNKNOWN, USAGE, WithExitCode},
         output::{print, print_notices, print_wrapped},
-        read_swarms::{now, read_swarms, single_cluster},
+        read_swarms::now,
         table::{format_columns, json_text},
     },
 };
@@ -31,39 +30,37 @@ use crate::{
 /// The exit code if a site fails.
 const FAILING: u8 = 2;
 
-pub async fn run(
-    choice: ClusterSelection,
-    thresholds: &Thresholds,
-    history: &History,
-    since: Option<&str>,
-    as_json: bool,
-) -> Result<u8> {
+/// The arguments of `skep sites`.
+#[derive(Debug, clap::Args)]
+pub struct SitesArgs {
+    /// Count the requests since this time, such as 1h or 14:30 [default: 1m]
+    #[arg(long, value_name = "TIME")]
+    pub since: Option<String>,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+}
+
+pub async fn run(cx: &CommandContext<'_>, args: &SitesArgs) -> Result<u8> {
     let started_at = now();
-    let period = since
+    let period = args
+        .since
+        .as_ref()
         .map(|text| parse_time("--since", text))
         .transpose()?
         .map(|since| since.resolve(started_at).age(started_at));
     if period.is_some_and(|period| period.as_secs() == 0) {
         return Err(anyhow!("--since must be in the past")).exit_code(USAGE);
     }
-    print_notices(&choice.notices);
     let periods = period.map_or([FIGURES_PERIOD, RECENT_PERIOD], |period| [period; 2]);
     // Only the earlier requests show what is usual.
     let since = Since::Ago(periods[1].max(RECENT_PERIOD));
-    let depth = if thresholds.site_requests == SiteRequests::Never {
+    let depth = if cx.thresholds.site_requests == SiteRequests::Never {
         Depth::Traffic(since)
     } else {
         Depth::Sites(since)
     };
-    let read = read_swarms(
-        vec![single_cluster(choice.clusters, "sites")?],
-        thresholds,
-        history,
-        &|_, _| depth.clone(),
-    )
-    .await;
-    print_notices(&read.notices);
-    let snapshot = read.into_single("sites")?;
+    let snapshot = cx.snapshot(&|_, _| depth.clone()).await?;
     if let Some(missing) = missing_lists(&snapshot.store) {
         return Err(anyhow!("{missing}")).exit_code(UNKNOWN);
     }
@@ -71,7 +68,7 @@ pub async fn run(
     let [period, chart_period] = periods.map(format_duration);
     let gaps = snapshot.store.skipped_route_files();
     print_notices(&gaps);
-    if as_json {
+    if args.json {
         let sites = Vec::from_iter(rows.iter().map(to_json));
         print(&json_text(&json!({ "seconds": periods[0].as_secs(), "sites": sites, "gaps": gaps })))
     } else if rows.is_empty() {

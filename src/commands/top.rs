@@ -4,42 +4,64 @@ use anyhow::{Result, anyhow};
 use serde_json::{Value, json};
 use skep_base::{sort::SharedSort, text::clean};
 use skep_cluster::{
-    Delta, NodeId, Store, Subject, Timestamp,
+    Delta, Store, Subject, Timestamp,
     usage::{Measurement, Metric, SampleSource},
 };
-use skep_engine::connect::ClusterSelection;
-use skep_session::{SampleSources, access::NodeEngines};
+use skep_session::{Needs, SampleSources};
 
 use crate::{
-    cli::{TopGroup, TopOrder},
+    CommandContext,
     shared::{
         error::{UNKNOWN, WithExitCode},
         output::{print, print_notices},
-        read_swarms::{load_cluster, single_cluster},
         table::{format_columns, json_text},
     },
 };
 
+/// The arguments of `skep top`.
+#[derive(Debug, clap::Args)]
+pub struct TopArgs {
+    /// What to list: service, task, node or stack
+    #[arg(long, value_enum, default_value_t, hide_possible_values = true)]
+    pub by: TopGroup,
+    /// What to sort by: memory or cpu
+    #[arg(long, value_enum, default_value_t, hide_possible_values = true)]
+    pub sort: TopOrder,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// The kind of object that `skep top` lists.
+#[derive(Clone, Copy, Debug, Default, clap::ValueEnum)]
+pub enum TopGroup {
+    #[default]
+    Service,
+    Task,
+    Node,
+    Stack,
+}
+
+/// The metric that `skep top` sorts by.
+#[derive(Clone, Copy, Debug, Default, clap::ValueEnum)]
+pub enum TopOrder {
+    #[default]
+    Memory,
+    Cpu,
+}
+
 /// Prints the usage. Exits with [`UNKNOWN`] if tasks are running but none could be sampled.
-pub async fn run(
-    choice: ClusterSelection,
-    group: TopGroup,
-    order: TopOrder,
-    json: bool,
-) -> Result<u8> {
-    print_notices(&choice.notices);
-    let cluster = single_cluster(choice.clusters, "top")?;
-    let (loaded, ()) = load_cluster(&cluster, async |_| ()).await.exit_code(UNKNOWN)?;
-    let mut store = loaded.store;
-    let at = loaded.at;
+pub async fn run(cx: &CommandContext<'_>, args: &TopArgs) -> Result<u8> {
+    let mut session = cx.open(Needs::everything()).await.default_exit_code(UNKNOWN)?;
+    let at = session.loaded_at();
+    let nodes = session.nodes().clone();
+    let store = session.store_mut();
     if let Some(names) = store.unavailable().essential_names() {
         return Err(anyhow!("cannot read the {names}")).exit_code(UNKNOWN);
     }
-    let (nodes, _) = NodeEngines::start(cluster.nodes.clone());
-    nodes.use_manager(loaded.engine, NodeId::from(&*store.info().manager_id));
     let targets: Vec<_> = store.tasks().filter_map(|task| store.sample_target(task)).collect();
     let is_idle = targets.is_empty();
-    let sources = SampleSources { nodes, prometheus: cluster.nodes.prometheus };
+    let sources = SampleSources { nodes, prometheus: cx.cluster()?.nodes.prometheus.clone() };
     for batch in sources.sample_once(targets).await {
         if let Err(error) = &batch.samples {
             let source = match &batch.source {
@@ -50,8 +72,8 @@ pub async fn run(
         }
         store.apply(Delta::Samples(batch), at);
     }
-    let report = Report { store: &store, at, order };
-    print(&if json { json_text(&report.json()) } else { report.text(group) })?;
+    let report = Report { store, at, order: args.sort };
+    print(&if args.json { json_text(&report.json()) } else { report.text(args.by) })?;
     Ok(if is_idle || store.usage().has_samples() { 0 } else { UNKNOWN })
 }
 

@@ -4,16 +4,14 @@ use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, Error, Result, anyhow, bail};
 
-use super::{cleanup_grant, credential_store, history, shell_grant, write_grant};
+use super::{cleanup_grant, shell_grant, write_grant};
 use futures_util::FutureExt;
 use skep_cluster::grant::ClusterNo;
 use skep_config::{
     ColorDepth, ConfigFile, KeyConfig, TerminalColors, Themes, badge_style, default_path,
     state_dir, themes_dir,
 };
-use skep_engine::connect::{
-    ClusterSelection, ClusterTarget, Connector, Endpoint, UnopenedCluster, prompts::prompt,
-};
+use skep_engine::connect::{ClusterTarget, Connector, Endpoint, prompts::prompt};
 use skep_session::{
     Budget, Event, LOGIN_TIMEOUT, SessionConfig, SessionEvent, Sessions,
     job::{self, JobEvent},
@@ -25,7 +23,9 @@ use skep_ui::{
 };
 
 use crate::{
+    CommandContext,
     cli::Cli,
+    context::history,
     exec::terminate_shells,
     shared::{
         error::{FAILED, USAGE, WithExitCode},
@@ -43,8 +43,6 @@ const TERMINATE_TIMEOUT: Duration = Duration::from_secs(6);
 const EXIT_INTERRUPTED: u8 = 130;
 /// The minimum time that wall mode shows each page. Any less would be too short to read it.
 const MIN_WALL_PAGE_TIME: Duration = Duration::from_secs(2);
-/// The minimum time that the engine waits between tasks in a canary rollout.
-pub(super) const MIN_CANARY_WATCH: Duration = Duration::from_secs(1);
 
 /// Builds the keymap from the config file's key settings.
 ///
@@ -129,12 +127,14 @@ pub(super) fn ui_settings<'w>(cli: &'w Cli, file: &'w ConfigFile) -> Result<UiSe
 
 /// Runs the UI on the chosen clusters until the user quits.
 pub(super) async fn run(
+    mut cx: CommandContext<'_>,
     cli: &Cli,
-    file: &ConfigFile,
-    (choice, unopened): (ClusterSelection, Vec<UnopenedCluster>),
-    demo: Option<&skep_demo::Demo>,
     settings: UiSettings<'_>,
 ) -> Result<u8> {
+    let clusters = std::mem::take(&mut cx.clusters);
+    let unopened = std::mem::take(&mut cx.unopened);
+    let file = cx.file;
+    let demo = cx.demo.as_ref();
     let UiSettings {
         keymap,
         customization,
@@ -154,10 +154,9 @@ pub(super) async fn run(
         );
     }
     let ascii = cli.ascii || file.ascii || !terminal::is_utf8(|name| std::env::var(name).ok());
-    let mut endpoints = choice.clusters.iter().flat_map(|cluster| &cluster.endpoints);
+    let mut endpoints = clusters.iter().flat_map(|cluster| &cluster.endpoints);
     let is_local_only = endpoints.all(|endpoint| matches!(endpoint, Endpoint::Unix(_)));
-    let mut notices = choice.notices;
-    let clusters = choice.clusters;
+    let mut notices = cx.notices.clone();
     notices.extend(clusters.iter().filter_map(protection_notice));
     let mut open_clusters = Vec::new();
     let mut sessions = Vec::new();
@@ -179,8 +178,8 @@ pub(super) async fn run(
             user: whoami(),
             budget,
             nodes: cluster.nodes.clone(),
-            credentials: credential_store(demo),
-            tag_source: crate::tag_source(demo),
+            credentials: cx.credentials(),
+            tag_source: cx.tag_source(),
         };
         let open = OpenCluster {
             endpoint: cluster.endpoints[0].to_string(),
@@ -308,7 +307,7 @@ pub(super) async fn run(
         start_in_clusters_view: show_clusters,
         log_keys,
         thresholds,
-        canary_duration: file.rollout.watch.max(MIN_CANARY_WATCH),
+        canary_duration: cx.canary_watch(),
         user: whoami(),
         working_dir: std::env::current_dir().unwrap_or_default(),
         home: std::env::home_dir(),

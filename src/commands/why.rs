@@ -4,10 +4,7 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use skep_base::sort::SharedSort;
 use skep_cluster::{Store, Timestamp};
-use skep_config::ConfigFile;
-use skep_engine::connect::ClusterSelection;
 use skep_session::missing_lists;
-use skep_state::History;
 use skep_triage::{
     Context, Severity,
     evidence::Depth,
@@ -23,23 +20,34 @@ use super::{
     snapshot::next_steps_json,
 };
 use crate::{
-    cli::WhyArgs,
+    CommandContext,
     monitor::command_target,
-    parse_time,
     shared::{
+        args::parse_time,
         disclosure::{self, disclosed_json_text, disclosed_text},
         error::{UNKNOWN, USAGE, WithExitCode},
-        output::{print, print_notices},
-        read_swarms::{read_swarms, single_cluster},
+        output::print,
     },
 };
 
-pub async fn run(
-    choice: ClusterSelection,
-    file: &ConfigFile,
-    history: &History,
-    args: &WhyArgs,
-) -> Result<u8> {
+/// The options of `skep why`.
+#[derive(Debug, clap::Args)]
+pub struct WhyArgs {
+    /// A service, stack, node, host name or URL [default: the whole cluster]
+    #[arg(value_name = "NAME|URL")]
+    pub name: Option<String>,
+    /// Search the logs since this time (15m, 14:00, yesterday, 2026-11-21T14:00)
+    #[arg(long, value_name = "TIME", default_value = "15m", allow_hyphen_values = true)]
+    pub since: String,
+    /// Show what happened around this time (03:00, 2h, 2026-11-21T14:00)
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    pub at: Option<String>,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+}
+
+pub async fn run(cx: &CommandContext<'_>, args: &WhyArgs) -> Result<u8> {
     let since = parse_time("--since", &args.since)?;
     let at = args.at.as_ref().map(|text| parse_time("--at", text)).transpose()?;
     let scope_of = |target: &Target, store: &Store, now: Timestamp| {
@@ -49,31 +57,26 @@ pub async fn run(
         }
         Ok(target.scope(store, since).around(at, now))
     };
-    print_notices(&choice.notices);
-    let cluster = single_cluster(choice.clusters, "why")?;
-    let thresholds = file.triage.thresholds();
     let depth = |store: &Store, now| {
         let scope = find_target(store, args).ok().and_then(|t| scope_of(&t, store, now).ok());
         scope.map_or(Depth::Light, Depth::Full)
     };
-    let read = read_swarms(vec![cluster.clone()], &thresholds, history, &depth).await;
-    print_notices(&read.notices);
-    let snapshot = read.into_single("why")?;
+    let snapshot = cx.snapshot(&depth).await?;
     let store = &snapshot.store;
     let target =
         find_target(store, args).exit_code(if store.services_known() { USAGE } else { UNKNOWN })?;
 
     let scope = scope_of(&target, store, snapshot.at).exit_code(USAGE)?;
     let request = match target.request().filter(|_| missing_lists(store).is_none()) {
-        Some(query) => Some(reach::trace(&cluster, history, &query).await?),
+        Some(query) => Some(reach::trace(cx, &query).await?),
         None => None,
     };
-    let cx = Context::new(store, snapshot.at, &thresholds);
+    let facts = Context::new(store, snapshot.at, &cx.thresholds);
 
-    let mut explanation = Explanation::new(&cx, &snapshot.problems, &target, scope, request);
+    let mut explanation = Explanation::new(&facts, &snapshot.problems, &target, scope, request);
     // A pasted command must reach the same cluster. The demo's socket is gone by then.
     if !store.nodes().any(|node| node.is_embedded()) {
-        let options = command_target(&cluster, file);
+        let options = command_target(cx.cluster()?, cx.file);
         let steps = explanation.chains.iter_mut().flat_map(|chain| &mut chain.next_steps);
         for command in steps.chain(&mut explanation.next_steps).flat_map(|step| &mut step.command) {
             options.add_options(command, Some(&snapshot.endpoint));
@@ -83,7 +86,7 @@ pub async fn run(
         }
     }
     let text = if args.json {
-        disclosed_json_text(to_json(&explanation, &cx))
+        disclosed_json_text(to_json(&explanation, &facts))
     } else {
         disclosed_text(&to_text(&explanation))
     };

@@ -1,6 +1,9 @@
 //! The client for one Docker Engine. Every request goes through the [`Gate`].
 
-use std::time::Duration;
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use hyper::Method;
@@ -35,32 +38,34 @@ pub struct ResponseCost {
 #[derive(Clone, Debug)]
 pub struct Engine {
     pub(super) gate: Gate,
+    /// The response to the probe's `/info`, which also describes the manager's own node.
+    pub(super) first_info: Arc<OnceLock<Bytes>>,
 }
 
 impl Engine {
     /// Creates a read-only client. No request is sent yet.
     pub fn new(connector: Connector) -> Self {
-        Self { gate: Gate::new(connector, API_MIN) }
+        Self { gate: Gate::new(connector, API_MIN), first_info: Arc::default() }
     }
 
     /// Returns a client that shares this client's connections and may send the granted writes.
     pub fn for_writing(&self, grant: &WriteGrant) -> Self {
-        Self { gate: self.gate.for_writing(grant) }
+        Self { gate: self.gate.for_writing(grant), ..self.clone() }
     }
 
     /// Returns a client that shares this client's connections and may start shells.
     pub fn for_shell(&self, grant: &ShellGrant) -> Self {
-        Self { gate: self.gate.for_shell(grant) }
+        Self { gate: self.gate.for_shell(grant), ..self.clone() }
     }
 
     /// Returns a client that shares this client's connections and may remove images and volumes.
     pub fn for_cleanup(&self, grant: &CleanupGrant) -> Self {
-        Self { gate: self.gate.for_cleanup(grant) }
+        Self { gate: self.gate.for_cleanup(grant), ..self.clone() }
     }
 
     /// Returns a client that shares this client's connections and may copy volumes and images.
     pub fn for_transfer(&self, write: &WriteGrant, shell: &ShellGrant) -> Self {
-        Self { gate: self.gate.for_transfer(write, shell) }
+        Self { gate: self.gate.for_transfer(write, shell), ..self.clone() }
     }
 
     pub fn endpoint(&self) -> &Endpoint {

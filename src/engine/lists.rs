@@ -10,7 +10,10 @@ use bytes::Bytes;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 use skep_base::text::truncate_message;
-use skep_cluster::{Config, ListScope, Network, Node, Secret, Service, ServiceId, Task};
+use skep_cluster::{
+    Config, ListScope, Network, Node, NodeId, STACK_LABEL, Secret, Service, ServiceFilter,
+    ServiceId, Task,
+};
 
 use super::{
     client::{Engine, ResponseCost},
@@ -102,6 +105,25 @@ impl Engine {
         self.read_services(&path, |body| reader.read_partial(body)).await
     }
 
+    /// Lists the services that match `filter`.
+    pub async fn filtered_services(
+        &self,
+        filter: &ServiceFilter,
+        with_task_counts: bool,
+    ) -> Result<DecodedList<Arc<Service>>> {
+        let filters = match filter {
+            ServiceFilter::NamePrefixes(prefixes) => json!({ "name": prefixes }),
+            ServiceFilter::Stack(stack) => json!({ "label": [format!("{STACK_LABEL}={stack}")] }),
+        };
+        let status = if with_task_counts { "status=true&" } else { "" };
+        let path = format!("/services?{status}filters={}", encode_json(&filters));
+        let (mut services, _) =
+            self.read_services(&path, |body| ServiceReader::default().read(body)).await?;
+        // The engine ignores the case of a name.
+        services.items.retain(|service| service.is_unreadable || filter.matches(service));
+        Ok(services)
+    }
+
     async fn read_services(
         &self,
         path: &str,
@@ -172,6 +194,10 @@ impl Engine {
             ListScope::Services(ids) => {
                 let ids: Vec<&str> = ids.iter().map(ServiceId::as_str).collect();
                 format!("/tasks?filters={}", encode_json(&json!({ "service": ids })))
+            }
+            ListScope::Nodes(ids) => {
+                let ids: Vec<&str> = ids.iter().map(NodeId::as_str).collect();
+                format!("/tasks?filters={}", encode_json(&json!({ "node": ids })))
             }
         };
         let started_at = Instant::now();

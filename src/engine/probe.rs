@@ -14,6 +14,7 @@ use super::{
     wire::WireInfo,
 };
 use crate::connect::Endpoint;
+use crate::connect::PingHeaders;
 
 /// Timeout for `/_ping` and `/info`. A live engine responds in milliseconds, even without quorum.
 pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
@@ -58,7 +59,10 @@ impl Engine {
     /// # Errors
     /// Returns a distinct error for each reason that the engine can be unusable.
     pub async fn probe(&mut self, now: impl Fn() -> Timestamp) -> Result<Probe> {
-        self.probe_inner(now, false).await
+        // Log in first, because a login over a slow network can exceed the request timeout.
+        self.log_in().await?;
+        let started = self.negotiate(&now).await?;
+        self.identify(started, now, false).await
     }
 
     /// Like [`Self::probe`], but for one-shot commands. If `/info` times out, it is not retried and
@@ -67,7 +71,28 @@ impl Engine {
     /// # Errors
     /// Returns a distinct error for each reason that the engine can be unusable.
     pub async fn probe_once(&mut self, now: impl Fn() -> Timestamp) -> Result<Probe> {
-        self.probe_inner(now, true).await
+        let started = self.start_probe(&now).await?;
+        self.finish_probe(started, now).await
+    }
+
+    /// Starts a one-shot probe: logs in and negotiates the API version. Other requests can then be
+    /// sent alongside [`Self::finish_probe`], which takes the result.
+    ///
+    /// # Errors
+    /// Returns an error if the engine is unreachable or has no supported API version.
+    pub async fn start_probe(&mut self, now: impl Fn() -> Timestamp) -> Result<Probe> {
+        // Log in first, because a login over a slow network can exceed the request timeout.
+        self.log_in().await?;
+        self.restart_overall_timeout();
+        self.negotiate(now).await
+    }
+
+    /// Checks that the engine is a working manager, as [`Self::probe_once`] does.
+    ///
+    /// # Errors
+    /// Returns a distinct error for each reason that the engine can be unusable.
+    pub async fn finish_probe(&self, started: Probe, now: impl Fn() -> Timestamp) -> Result<Probe> {
+        self.identify(started, now, true).await
     }
 
     /// Restarts the timeout that all requests after [`Self::probe_once`] share.
@@ -75,13 +100,50 @@ impl Engine {
         self.gate.set_overall_timeout(SNAPSHOT_TIMEOUT);
     }
 
-    async fn probe_inner(&mut self, now: impl Fn() -> Timestamp, one_shot: bool) -> Result<Probe> {
-        // Log in first, because a login over a slow network can exceed the request timeout.
-        self.log_in().await?;
-        if one_shot {
-            self.restart_overall_timeout();
+    /// Returns a client for streams and long waits, whose requests have only their own timeouts.
+    #[must_use]
+    pub fn without_overall_timeout(&self) -> Self {
+        let mut engine = self.clone();
+        engine.gate.set_overall_timeout(Duration::MAX);
+        engine
+    }
+
+    async fn identify(
+        &self,
+        header_probe: Probe,
+        now: impl Fn() -> Timestamp,
+        one_shot: bool,
+    ) -> Result<Probe> {
+        let (probe, oldest_api) =
+            tokio::join!(self.read_info(header_probe, now, one_shot), self.oldest_api());
+        let mut probe = probe?;
+        probe.info.rejects_oldest_api =
+            oldest_api.is_ok_and(|oldest| parse_api_version(&oldest) > parse_api_version("1.24"));
+        Ok(probe)
+    }
+
+    /// Returns the oldest API version that the engine accepts. It is empty for an engine before 29,
+    /// which accepts all versions.
+    async fn oldest_api(&self) -> Result<String> {
+        #[derive(Deserialize, Default)]
+        #[serde(default)]
+        struct Version {
+            #[serde(rename = "MinAPIVersion")]
+            min: String,
         }
-        let header_probe = self.negotiate(&now).await?;
+        if parse_api_version(self.api()) < parse_api_version(ENGINE_29_API) {
+            return Ok(String::new());
+        }
+        let body = self.gate.get_unversioned("/version", PROBE_TIMEOUT).await?.read_body().await?;
+        Ok(serde_json::from_slice::<Version>(&body).unwrap_or_default().min)
+    }
+
+    async fn read_info(
+        &self,
+        header_probe: Probe,
+        now: impl Fn() -> Timestamp,
+        one_shot: bool,
+    ) -> Result<Probe> {
         let mut started_at = Instant::now();
         let mut requested_at = now();
         let mut info = self.info().await;
@@ -106,9 +168,7 @@ impl Engine {
             remote_time.map(|remote_time| clock_offset(remote_time, requested_at, round_trip));
         let skew = choose_clock_offset(exact, header_probe.skew, round_trip);
         self.check_manager(&info)?;
-        let rejects_oldest_api = header_probe.info.rejects_oldest_api;
-        let info = ClusterInfo { rejects_oldest_api, ..info.cluster(self.api()) };
-        Ok(Probe { info, info_error: None, skew, round_trip })
+        Ok(Probe { info: info.cluster(self.api()), info_error: None, skew, round_trip })
     }
 
     /// Diagnoses stalled list requests with `/info`, which usually responds immediately even
@@ -151,6 +211,7 @@ impl Engine {
     pub(super) async fn info(&self) -> Result<WireInfo> {
         let response = self.get("/info", PROBE_TIMEOUT, Limits::OPTIONAL).await?;
         let body = response.read_body().await?;
+        let _ = self.first_info.set(body.clone());
         serde_json::from_slice(&body).map_err(|e| self.invalid_response("/info", &e.to_string()))
     }
 
@@ -241,25 +302,25 @@ impl Engine {
     /// Selects the lower of the two API versions, as the Docker CLI does, and returns a probe based
     /// on the response headers.
     pub(super) async fn negotiate(&mut self, now: impl Fn() -> Timestamp) -> Result<Probe> {
-        let started_at = Instant::now();
-        let requested_at = now();
-        let response = self.ping().await?;
-        let round_trip = started_at.elapsed();
+        let ping = match self.connector().take_ping() {
+            Some(ping) if parse_api_version(&ping.api_version).is_some() => ping,
+            _ => self.read_ping_headers().await?,
+        };
+        let round_trip = ping.round_trip;
+        let age = i64::try_from(ping.sent_at.elapsed().as_nanos()).unwrap_or_default();
+        let requested_at = now().add_nanos(-age);
         // The Date header is truncated to whole seconds, so it is half a second behind on average.
-        let date = response.header("Date").replace("GMT", "+0000");
+        let date = ping.date.replace("GMT", "+0000");
         let date = jiff::fmt::rfc2822::parse(&date).ok().map(|date| date.timestamp());
         let date = date.and_then(|at| i64::try_from(at.as_nanosecond()).ok());
         let remote = date.map(|nanos| Timestamp::from_nanos(nanos).add_nanos(500_000_000));
         let skew = remote.map_or(0, |remote| clock_offset(remote, requested_at, round_trip));
         let info = ClusterInfo::default();
         let header_probe = Probe { info, info_error: None, skew, round_trip };
-        let remote = response.header("Api-Version").to_owned();
+        let remote = ping.api_version;
         let endpoint = self.endpoint().to_string();
-        let Some(newest) = parse_api_version(&remote) else {
-            return Err(response.invalid_response_error("the response has no API version".into()));
-        };
-        drop(response.read_body().await);
-        let (Some(min), Some(max)) = (parse_api_version(API_MIN), parse_api_version(API_MAX))
+        let (Some(newest), Some(min), Some(max)) =
+            (parse_api_version(&remote), parse_api_version(API_MIN), parse_api_version(API_MAX))
         else {
             return Ok(header_probe);
         };
@@ -271,32 +332,38 @@ impl Engine {
             });
         }
         self.gate.set_api(if newest <= max { &remote } else { API_MAX });
-        if Some(newest) < parse_api_version(ENGINE_29_API) {
+        if newest <= max {
             return Ok(header_probe);
         }
-        // The engine may have dropped support for old API versions, or even for skep's.
-        #[derive(Deserialize, Default)]
-        #[serde(default)]
-        struct Version {
-            #[serde(rename = "MinAPIVersion")]
-            min: String,
-        }
-        let version = match self.gate.get_unversioned("/version", PROBE_TIMEOUT).await {
+
+        // A newer engine may have dropped support for skep's API version.
+        let oldest = match self.oldest_api().await {
             // If the version is unsupported, the engine reports that on the first real request.
-            Err(error) if error.is_forbidden() || newest <= max => return Ok(header_probe),
-            response => response?.read_body().await?,
+            Err(error) if error.is_forbidden() => return Ok(header_probe),
+            oldest => oldest?,
         };
-        let version: Version = serde_json::from_slice(&version).unwrap_or_default();
-        if parse_api_version(&version.min).is_some_and(|oldest| oldest > max) {
+        if parse_api_version(&oldest).is_some_and(|oldest| oldest > max) {
             return Err(EngineError::TooNew {
                 endpoint,
-                engine_version: version.min,
+                engine_version: oldest,
                 skep_version: API_MAX,
             });
         }
-        let rejects_oldest_api = parse_api_version(&version.min) > parse_api_version("1.24");
-        let info = ClusterInfo { rejects_oldest_api, ..ClusterInfo::default() };
-        Ok(Probe { info, ..header_probe })
+        Ok(header_probe)
+    }
+
+    async fn read_ping_headers(&self) -> Result<PingHeaders> {
+        let sent_at = Instant::now();
+        let response = self.ping().await?;
+        let round_trip = sent_at.elapsed();
+        let api_version = response.header("Api-Version").to_owned();
+        if parse_api_version(&api_version).is_none() {
+            return Err(response.invalid_response_error("the response has no API version".into()));
+        }
+
+        let date = response.header("Date").to_owned();
+        drop(response.read_body().await);
+        Ok(PingHeaders { api_version, date, sent_at, round_trip })
     }
 }
 

@@ -11,6 +11,7 @@
 pub mod access;
 mod actor;
 mod connection;
+pub mod direct;
 mod evidence;
 pub mod forward;
 pub mod https;
@@ -29,14 +30,15 @@ mod sessions;
 mod stacks;
 pub mod terminal;
 
-pub use actor::{SessionConfig, documents::read_history};
+pub use actor::SessionConfig;
 pub use connection::{
     identify::{Identification, identify},
     leaderless::leaderless,
     load::{connect_and_probe, load_once},
     log_in::{LOGIN_TIMEOUT, try_logins},
+    needs::{Needs, ServiceNeed},
     one_shot::{
-        FullState, ManagerError, NoUsableManager, ProbeOnly, RespondsToLists, select_manager,
+        ManagerError, NoUsableManager, ProbeOnly, RespondsToLists, StateLoader, select_manager,
         select_managers,
     },
     probe::{ProbeError, describe_endpoint},
@@ -45,12 +47,9 @@ pub use connection::{
 pub use evidence::{
     Collected, Collector, investigate::add_route_evidence, own_requests::OwnRequests,
 };
-pub use lifecycle::driver::Driver;
 pub use logs::{
     access::LogAccess,
-    command::{
-        LogEvent, LogLine, LogQuery, LogSelection, ReadLogsError, read_logs, resolve_log_services,
-    },
+    command::{LogEvent, LogLine, LogQuery, LogSelection, ReadLogsError, read_logs},
     errors::read_errors,
     follow::INITIAL_TAIL,
     search::{LogRoute, LogSearch, SearchUpdate, SearchedLog},
@@ -77,6 +76,7 @@ pub use sampler::SampleSources;
 pub use sessions::Sessions;
 pub use stacks::{
     StackRequest, content::read_content, drift::compare_with_deploys, export::read_stack,
+    flags::DeployFlags,
 };
 
 /// Types that events carry, re-exported so that the UI doesn't need to import other modules.

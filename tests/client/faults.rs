@@ -77,7 +77,7 @@ async fn unanswered_request_is_named_and_leaves_only_its_part_unknown() {
         assert_check_unknown(&["silent=nodes"], "no response to GET /nodes within "),
         assert_check_unknown(
             &["silent=nodes", "silent=info"],
-            "no response to GET /nodes within 10s"
+            "no response to GET /nodes within 14s"
         ),
         assert_check_unknown(&["silent=services"], "no response to GET /services within "),
         assert_check_unknown(&["silent=tasks"], "tasks unknown: unix:///"),

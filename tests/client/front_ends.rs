@@ -1,5 +1,5 @@
-//! Runs each kind of change from a key and from its command, with and without another writer, and
-//! checks that both make the same writes and reach the same outcome.
+//! Runs each kind of change from a key and from its command, with and without another writer or
+//! a lost connection, and checks that both make the same writes and reach the same outcome.
 
 use std::{
     io::{Read, Write},
@@ -37,14 +37,20 @@ services:
   payment-matcher: { image: "shop/api:1.8", deploy: { update_config: { monitor: 200ms } } }
 "#;
 
-/// When the other writer acts.
+/// What disturbs a change.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Race {
     None,
-    /// While the plan waits for its confirmation.
+    /// The other writer acts while the plan waits for its confirmation.
     BeforeConfirmation,
-    /// While the first write is on its way.
+    /// The other writer acts while the first write is on its way.
     BetweenWrites,
+    /// The first write never reaches the engine.
+    LostRequest,
+    /// The engine applies the first write, but its response is lost.
+    LostReply,
+    /// Like `LostReply`, and then no request arrives until the test ends the outage.
+    LongOutage,
 }
 
 /// The number of plans to confirm, and whether the change then succeeds.
@@ -61,7 +67,7 @@ struct Case {
     /// The commands that make the same change. The other writer disturbs the last one.
     commands: &'static [&'static str],
     other_writer: fn(&Swarm),
-    /// What happens in each [`Race`].
+    /// What happens without a race, and in each one with the other writer.
     expected: [Expected; 3],
 }
 
@@ -86,6 +92,7 @@ struct Report {
     is_success: bool,
     /// The action, the object and the diff of each applied write, from the audit file.
     writes: Vec<String>,
+    state: Vec<String>,
 }
 
 /// A simulated Swarm, which skep reaches through a proxy and the other writer directly.
@@ -249,6 +256,43 @@ impl Swarm {
         (release, arrived)
     }
 
+    fn lose_next_write(&self, race: Race) {
+        let engine = self.demo.socket().to_owned();
+        let mut has_lost_write = false;
+        self.proxy.handler(move |line| {
+            let is_read = line.starts_with("GET ") || line.starts_with("HEAD ");
+            if has_lost_write && race == Race::LongOutage {
+                return ProxyAction::LoseRequest;
+            }
+            if is_read || has_lost_write {
+                return ProxyAction::Forward(engine.clone());
+            }
+
+            has_lost_write = true;
+            if race == Race::LostRequest {
+                ProxyAction::LoseRequest
+            } else {
+                ProxyAction::LoseReply(engine.clone())
+            }
+        });
+    }
+
+    /// Returns the specs of the stack's services, and the availability of the node.
+    fn state(&self) -> Vec<String> {
+        let services = self.request("GET /services", &Value::Null);
+        let specs = services.as_array().unwrap().iter().map(|service| &service["Spec"]);
+        let describe = |spec: &Value| {
+            let image = &spec["TaskTemplate"]["ContainerSpec"]["Image"];
+            format!("{} {image} {}", spec["Name"], spec["Mode"])
+        };
+        let mut state = Vec::from_iter(specs.map(describe).filter(|text| text.contains(STACK)));
+        let nodes = self.request("GET /nodes", &Value::Null);
+        let node = nodes.as_array().unwrap().iter().find(|n| n["Description"]["Hostname"] == NODE);
+        state.push(node.unwrap()["Spec"]["Availability"].to_string());
+        state.sort();
+        state
+    }
+
     /// Confirms the first plan with `confirm`, while the other writer acts as `race` says.
     /// `wait_until_seen` returns once the front end has the other writer's change.
     fn race(
@@ -272,6 +316,10 @@ impl Swarm {
                 self.proxy.forward_all();
                 (case.other_writer)(self);
                 drop(release);
+            }
+            Race::LostRequest | Race::LostReply | Race::LongOutage => {
+                self.lose_next_write(race);
+                confirm();
             }
         }
     }
@@ -301,7 +349,8 @@ fn by_command(swarm: &Swarm, case: &Case, race: Race, (plans, is_success): Expec
     let (last, earlier) = case.commands.split_last().unwrap();
     earlier.iter().for_each(|line| swarm.run(line));
 
-    let mut command = swarm.start(last);
+    let timeout = if race == Race::LongOutage { " --timeout 1s" } else { "" };
+    let mut command = swarm.start(&format!("{last}{timeout}"));
     let answer = wait_for_prompt(&command, 1);
     swarm.race(case, race, || {}, || command.keys(&answer));
     for count in 2..=plans {
@@ -310,7 +359,13 @@ fn by_command(swarm: &Swarm, case: &Case, race: Race, (plans, is_success): Expec
     }
 
     // Like the UI, the command offers to undo a failed deploy. That offer is declined.
-    if !is_success && case.is_deploy() {
+    if race == Race::LongOutage {
+        let code = command.wait_for_exit(LONG_TIMEOUT);
+        let output = String::from_utf8_lossy(&command.raw()).into_owned();
+        assert!(code == 1 && output.contains("the result is unknown"), "{code}: {output}");
+        return false;
+    }
+    if !is_success && case.is_deploy() && race != Race::LostRequest {
         wait_for_prompt(&command, plans + 1);
         command.keys("n\r");
     }
@@ -392,6 +447,11 @@ fn by_key(swarm: &Swarm, case: &Case, race: Race, (plans, _): Expected) -> bool 
     swarm.race(case, race, wait_until_seen, confirm_first);
 
     let mut ui = ui.into_inner();
+    if race == Race::LongOutage {
+        // The UI has no timeout. It gives no verdict until it has read the object back.
+        ui.wait_until(LONG_TIMEOUT, "the outcome is unknown", |s| s.contains("unknown"));
+        swarm.proxy.forward_all();
+    }
     if plans > 1 {
         ui.wait_until(LONG_TIMEOUT, "a new plan appears", |screen| shows_plan(screen, true));
         // The rest of a name that was typed for the replaced plan may have landed in this one.
@@ -407,7 +467,8 @@ fn by_key(swarm: &Swarm, case: &Case, race: Race, (plans, _): Expected) -> bool 
     let started_at = Instant::now();
     loop {
         let screen = ui.screen();
-        if let Some(cards) = finished_cards(&screen).filter(|_| !screen.contains("Plan: ")) {
+        let is_pending = screen.contains("Plan: ") || screen.contains("╭ Checking");
+        if !is_pending && let Some(cards) = finished_cards(&screen) {
             return cards.iter().all(|symbol| "✓-".contains(*symbol));
         }
         assert!(started_at.elapsed() < LONG_TIMEOUT, "the change did not finish:\n{screen}");
@@ -430,7 +491,7 @@ async fn run_with(front_end: FrontEnd, case: Case, race: Race, expected: Expecte
         (case.prepare)(&swarm);
         let _ = std::fs::remove_file(swarm.audit_file());
         let is_success = front_end(&swarm, &case, race, expected);
-        Report { is_success, writes: swarm.applied_writes() }
+        Report { is_success, writes: swarm.applied_writes(), state: swarm.state() }
     };
     tokio::task::spawn_blocking(run).await.unwrap()
 }
@@ -447,20 +508,37 @@ async fn check(case: Case) {
     }
 }
 
+/// Checks a case whose only write is lost in each possible way.
+async fn check_lost_writes(case: Case) {
+    let lost_reply = run_with(by_command, case, Race::LostReply, ASKS_ONCE).await;
+    assert!(lost_reply.is_success && !lost_reply.writes.is_empty(), "{lost_reply:?}");
+    assert_eq!(run_with(by_key, case, Race::LostReply, ASKS_ONCE).await, lost_reply);
+
+    let lost_request = run_with(by_command, case, Race::LostRequest, (1, false)).await;
+    assert!(!lost_request.is_success && lost_request.writes.is_empty(), "{lost_request:?}");
+    assert_ne!(lost_request.state, lost_reply.state);
+    assert_eq!(run_with(by_key, case, Race::LostRequest, (1, false)).await, lost_request);
+
+    // The command ends during the outage, and leaves its write in place.
+    let outage = run_with(by_command, case, Race::LongOutage, (1, false)).await;
+    assert_eq!(outage.state, lost_reply.state);
+    assert_eq!(run_with(by_key, case, Race::LongOutage, ASKS_ONCE).await, lost_reply);
+}
+
 /// Declares one test for each row of the table.
 macro_rules! cases {
-    ($($name:ident: $case:expr,)*) => {$(
+    ($check:ident: $($name:ident: $case:expr,)*) => {$(
         #[tokio::test(flavor = "multi_thread")]
         async fn $name() {
             let case: Case = $case;
             if !case.is_deploy() || have_docker().await {
-                check(case).await;
+                $check(case).await;
             }
         }
     )*};
 }
 
-cases! {
+cases! { check:
     scale: Case {
         keys: &[LIST, "  s\x153\r"],
         commands: &["service scale MAILER=3 MATCHER=3"],
@@ -496,15 +574,13 @@ cases! {
         commands: &["stack stop STACK"],
         ..ON_SERVICES
     },
-    start_services_of_which_one_is_refused: Case {
+    start_services: Case {
         prepare: |swarm| {
             swarm.create_stack();
-            swarm.run("service scale MAILER=0");
-            swarm.run("service stop MATCHER");
+            swarm.run("service stop MAILER MATCHER");
         },
         keys: &[LIST, "  A"],
         commands: &["service start MAILER MATCHER"],
-        expected: [(1, false), (2, false), (2, false)],
         ..ON_SERVICES
     },
     deploy: Case {
@@ -550,4 +626,97 @@ cases! {
         other_writer: Swarm::relabel_node,
         ..ON_SERVICES
     },
+}
+
+cases! { check_lost_writes:
+    lost_update: Case {
+        keys: &["2/MATCHER\r", "u\x15shop/api:1.9\r"],
+        commands: &["service update MATCHER --image shop/api:1.9 --rollback-on-failure"],
+        ..ON_SERVICES
+    },
+    lost_deploy: Case {
+        prepare: |swarm| swarm.run("stack deploy STACK -c DIR/1.8.yml --resolve-image never"),
+        keys: &[":stack deploy DIR/1.9.yml STACK --resolve-image never\r"],
+        commands: &["stack deploy STACK -c DIR/1.9.yml --resolve-image never"],
+        ..ON_SERVICES
+    },
+    lost_drain: Case {
+        prepare: |_| {},
+        keys: &["3/NODE\r", "D"],
+        commands: &["node drain NODE"],
+        ..ON_SERVICES
+    },
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_refused_target_blocks_the_others() {
+    let swarm = Swarm::new();
+    let run = move || {
+        swarm.create_stack();
+        swarm.run("service scale MAILER=0");
+        swarm.run("service stop MATCHER");
+        let before = swarm.state();
+
+        let mut command = swarm.start("service start MAILER MATCHER --yes");
+        assert_eq!(command.wait_for_exit(LONG_TIMEOUT), 1);
+
+        let mut ui = swarm.start("");
+        ui.wait_for_line(LONG_TIMEOUT, &["● live", "services", "tasks"]);
+        ui.keys(LIST);
+        ui.keys("  A");
+        ui.wait_until(LONG_TIMEOUT, "the plan appears", |screen| screen.contains("Plan: "));
+        assert!(!shows_plan(&ui.screen(), false), "{}", ui.screen());
+        assert_eq!(swarm.state(), before);
+    };
+    tokio::task::spawn_blocking(run).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rollback_without_a_history_does_not_return_to_a_stop() {
+    let swarm = Swarm::new();
+    let run = move || {
+        swarm.create_stack();
+        swarm.run("service stop MATCHER");
+        swarm.run("service start MATCHER");
+        std::fs::remove_dir_all(swarm.dir.path().join("skep/versions")).unwrap();
+        let before = swarm.state();
+
+        let mut command = swarm.start("service rollback MATCHER --yes");
+        assert_eq!(command.wait_for_exit(LONG_TIMEOUT), 1);
+        assert_eq!(swarm.state(), before);
+    };
+    tokio::task::spawn_blocking(run).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn policy_from_before_an_unfinished_canary_survives_other_changes() {
+    const CANARY: &str = "service update MATCHER --image shop/api:1.9 --canary --no-resolve-image";
+    let swarm = Swarm::new();
+    let run = move || {
+        swarm.create_stack();
+        let spec =
+            || swarm.request(&format!("GET /services/{MATCHER}"), &Value::Null)["Spec"].take();
+        let before = spec();
+
+        // The second write would restore the policy.
+        let (engine, mut writes) = (swarm.demo.socket().to_owned(), 0);
+        swarm.proxy.handler(move |line| {
+            writes += usize::from(line.starts_with("POST "));
+            if writes == 2 && line.starts_with("POST ") {
+                return ProxyAction::Respond(
+                    "HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n".into(),
+                );
+            }
+            ProxyAction::Forward(engine.clone())
+        });
+        assert_eq!(swarm.start(&format!("{CANARY} --yes")).wait_for_exit(LONG_TIMEOUT), 1);
+        assert_ne!(spec()["UpdateConfig"], before["UpdateConfig"]);
+
+        swarm.run("service scale MATCHER=2");
+        swarm.run("service scale MATCHER=3");
+        swarm.run(CANARY);
+        assert_eq!(spec()["UpdateConfig"], before["UpdateConfig"]);
+        assert_eq!(spec()["Labels"], before["Labels"]);
+    };
+    tokio::task::spawn_blocking(run).await.unwrap();
 }

@@ -95,7 +95,7 @@ async fn stack_logs_include_all_of_its_services() {
         assert!(lines.contains(service), "{service}: {lines}");
     }
     let (code, _, stderr) = skep(&["-H", &host, "logs", "shopp"]).await;
-    assert!(code == 1 && stderr.contains("no such service or stack: shopp"), "{stderr}");
+    assert!(code == 1 && stderr.contains("No such service or stack: shopp"), "{stderr}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

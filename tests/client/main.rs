@@ -47,6 +47,7 @@ mod protections;
 mod proxy;
 mod reading;
 mod registries;
+mod requests;
 mod response_bodies;
 mod rotation;
 mod service_commands;

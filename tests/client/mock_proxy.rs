@@ -21,6 +21,10 @@ pub enum ProxyAction {
     Respond(String),
     /// Forwards the request once the sender of this channel has been dropped.
     Hold(watch::Receiver<()>, PathBuf),
+    /// Closes the connection without forwarding the request.
+    LoseRequest,
+    /// Forwards the request, and closes the connection instead of passing on the response.
+    LoseReply(PathBuf),
     /// Never responds.
     Hang,
 }
@@ -159,6 +163,11 @@ async fn handle_request(
     if let ProxyAction::Hold(mut released, _) = action.clone() {
         let _ = released.changed().await;
     }
+    let send_head = async |engine: PathBuf| {
+        let mut engine = UnixStream::connect(engine).await?;
+        engine.write_all(&[&head[..end], b"\r\nConnection: close", &head[end..]].concat()).await?;
+        std::io::Result::Ok(engine)
+    };
     match action {
         ProxyAction::Respond(response) => {
             // Without this header, a fast client sends its next request on the closing connection.
@@ -166,11 +175,16 @@ async fn handle_request(
             client.write_all(response.as_bytes()).await
         }
         ProxyAction::Hang => tokio::io::copy(&mut client, &mut tokio::io::sink()).await.map(drop),
+        ProxyAction::LoseRequest => Ok(()),
+        ProxyAction::LoseReply(engine) => {
+            let (mut response, mut request) = send_head(engine).await?.into_split();
+            tokio::select! {
+                copied = tokio::io::copy(&mut client, &mut request) => copied.map(drop),
+                first_byte = response.read_u8() => first_byte.map(drop),
+            }
+        }
         ProxyAction::Forward(engine) | ProxyAction::Hold(_, engine) => {
-            let mut engine = UnixStream::connect(engine).await?;
-            engine.write_all(&head[..end]).await?;
-            engine.write_all(b"\r\nConnection: close").await?;
-            engine.write_all(&head[end..]).await?;
+            let mut engine = send_head(engine).await?;
             tokio::io::copy_bidirectional(&mut client, &mut engine).await.map(|_| ())
         }
     }

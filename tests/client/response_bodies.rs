@@ -543,7 +543,7 @@ async fn stack_commands_fail_when_a_service_is_unreadable() {
     let broken = Body::Modified(|list| list[0]["Spec"]["Labels"] = serde_json::json!([7]));
     let proxy = FaultyProxy::new(&["/services"], broken);
     let host = proxy.endpoint.to_string();
-    for command in [&["ls"][..], &["drift"], &["drift", "none"], &["ps", "none"]] {
+    for command in [&["ls"][..], &["drift"], &["drift", "none"], &["ps", "shop"]] {
         let (code, out, err) = skep(&[&["-H", &host, "stack"], command].concat()).await;
         assert!(code == 1 && err.contains("can't be read"), "{command:?} {code}: {out}{err}");
     }

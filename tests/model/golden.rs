@@ -23,7 +23,7 @@ use skep::{
         Availability, EngineTaskCounts, Entry, EntryCategory, EntryLevel, Mode, StackDeploy,
         Subject, TaskState, Timestamp, UpdateState, spec::CurrentSpec,
     },
-    commands::{CheckError, ClusterSnapshot, check, keymap, snapshot_json},
+    commands::{CheckError, ClusterSnapshot, check, keymap},
     config::ConfigFile,
     grant::ClusterNo,
     state::{History, SpecHistory},
@@ -145,7 +145,8 @@ fn sample_snapshot() -> ClusterSnapshot {
 fn golden_snapshot() {
     assert_matches_golden(
         "snapshot.json",
-        &serde_json::from_str(&snapshot_json(&[sample_snapshot()])).unwrap(),
+        &serde_json::from_str(&crate::cluster_fixture::snapshot_json(&[sample_snapshot()]))
+            .unwrap(),
     );
 }
 

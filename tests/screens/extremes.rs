@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use skep::{
     action::plan::{Change, Document, NodeChange, Plan, ScaleTo},
     cluster::{Availability, Since},
-    commands::{ClusterSnapshot, check, snapshot_json, snapshot_text},
+    commands::{ClusterSnapshot, check, snapshot_text},
     engine::{ServiceReader, TaskReader, decode_nodes},
     grant::ClusterNo,
     session::Command,
@@ -124,7 +124,7 @@ fn run_reports_and_plans(cluster: &Cluster, [services, _, nodes]: &[Vec<Value>; 
         ClusterSnapshot::new(cluster.store(), NOW, name.clone(), name, Duration::ZERO, &thresholds);
     let _ = snapshot.incident(Since::At(ago(7_200))).markdown();
     let snapshot = [snapshot];
-    let _ = (snapshot_json(&snapshot), snapshot_text(&snapshot));
+    let _ = (crate::cluster_fixture::snapshot_json(&snapshot), snapshot_text(&snapshot));
     let _ = check(&snapshot.map(Ok), true);
     let store = cluster.store();
     let documents: Vec<Document> =

@@ -687,7 +687,7 @@ fn deploy_write_with_a_lost_response_is_resolved_once() {
         (8, "shop_api:2", "1 of 3 applied", &["taken"][..]),
         (7, "shop_api:1", "0 of 3 applied", &["not carried out"]),
         // Someone else wrote a different spec, either before or after the deploy's write.
-        (9, "shop_api:3", "0 of 3 applied", &[]),
+        (9, "shop_api:3", "0 of 3 applied", &["conflict"]),
     ] {
         let mut swarm = shop();
         swarm.services.iter_mut().for_each(|service| service.version = 7);
@@ -699,9 +699,11 @@ fn deploy_write_with_a_lost_response_is_resolved_once() {
         let api = swarm.services.iter_mut().find(|service| &*service.name == "shop_api").unwrap();
         api.version = version;
         api.spec = spec("shop_api", image, 3).to_string().into();
+        let current = Document::from_listed(api).unwrap();
         for list in 2..5 {
             driver.send_deltas(swarm.deltas(list));
             driver.advance_secs(40);
+            driver.respond_to_read_back(current.clone());
         }
         let results = commands(&driver).filter_map(|command| match command {
             Command::RecordOutcome(learned) => {
@@ -716,6 +718,6 @@ fn deploy_write_with_a_lost_response_is_resolved_once() {
         assert_eq!(results.collect::<Vec<_>>(), learned);
         let screen = driver.screen(120, 40);
         assert!(screen.contains(count), "{screen}");
-        assert_eq!(screen.contains("result unknown"), learned.is_empty(), "{screen}");
+        assert!(!screen.contains("result unknown"), "{screen}");
     }
 }

@@ -39,6 +39,8 @@ pub struct Driver {
     pub has_registry: bool,
     /// The response to a plan's lookups on the nodes. By default, no node can be read.
     pub node_facts: NodeFacts,
+    /// True if the test responds to the read after a confirmation. Otherwise, nothing has changed.
+    pub holds_refreshes: bool,
 }
 
 impl Driver {
@@ -81,6 +83,7 @@ impl Driver {
             now: NOW,
             effects: Vec::new(),
             has_registry: false,
+            holds_refreshes: false,
             node_facts: NodeFacts::default(),
         }
     }
@@ -126,10 +129,17 @@ impl Driver {
             }
             _ => None,
         });
+        let refresh = effects.iter().find_map(|effect| match effect {
+            Effect::Session(cluster, Command::Refresh(token, _)) => Some((cluster.0, *token)),
+            _ => None,
+        });
         let has_copied = effects.iter().any(|effect| matches!(effect, Effect::Copy(_)));
         self.effects.extend(effects);
         if has_copied {
             self.update(Msg::Copied(skep::ui::CopyOutcome::Copied));
+        }
+        if let Some((cluster, token)) = refresh.filter(|_| !self.holds_refreshes) {
+            self.send_to(cluster, Event::Refreshed(token, Ok(())));
         }
         if let Some((cluster, token)) = lookup {
             self.send_to(

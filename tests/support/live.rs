@@ -170,6 +170,7 @@ impl HeadlessUi {
                     command,
                     Command::Documents(..)
                         | Command::ResolveImage(..)
+                        | Command::Refresh(..)
                         | Command::Storage(_, skep::session::StorageRequest::Facts(_))
                 ));
                 self.sessions.send(index, command);
@@ -208,12 +209,16 @@ impl HeadlessUi {
         self.app.mark_drawn(self.now());
         self.clock_offset += 400_000_000;
         self.keys("y").await;
+        self.wait_for_plans().await;
     }
 
     async fn handle_event(&mut self, event: SessionEvent) {
         let is_read = matches!(
             event,
-            SessionEvent::Cluster(_, Event::Documents(..) | Event::ImageResolved(..))
+            SessionEvent::Cluster(
+                _,
+                Event::Documents(..) | Event::ImageResolved(..) | Event::Refreshed(..)
+            )
         ) || matches!(&event, SessionEvent::Cluster(_, Event::Storage(_, storage)) if matches!(**storage, skep::session::StorageEvent::Facts(_)));
         self.pending_reads -= usize::from(is_read);
         if let SessionEvent::Cluster(_, Event::Connection(_, status)) = &event

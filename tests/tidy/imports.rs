@@ -15,9 +15,23 @@ use crate::{SOURCES, module_of, root, source_files};
 const LAYERS: &[(&str, &[&str])] = &[
     ("cluster", &["logs", ""]),
     ("engine", &["connect", ""]),
-    ("session", &["https", "access", "job", "forward", "", "lifecycle", "observer", "terminal"]),
+    (
+        "session",
+        &[
+            "https",
+            "access",
+            "job",
+            "forward",
+            "",
+            "lifecycle",
+            "direct",
+            "logs::command",
+            "observer",
+            "terminal",
+        ],
+    ),
     ("monitor", &["notify", ""]),
-    ("commands", &["help", "cli", ""]),
+    ("commands", &["help", ""]),
 ];
 
 /// The modules that may import less than their crate can, and all that they may import.
@@ -70,7 +84,7 @@ const SESSION_PROTOCOL_TYPES: &[&str] = &[
     "Command",
     "Event",
     "Sessions",
-    "Driver",
+    "DeployFlags",
     "Record",
     "DeployOptions",
     "DeployedFiles",
@@ -311,8 +325,11 @@ fn layers_of_a_crate_import_only_lower_layers() {
         let named = layers.iter().filter(|layer| !layer.is_empty());
         assert_modules_exist(named.map(|layer| format!("{name}::{layer}")));
 
-        let position = |name: &str| layers.iter().position(|layer| *layer == name);
-        let rank = |path: &[String]| path.get(1).and_then(|part| position(part)).or(position(""));
+        let rank = |path: &[String]| {
+            let named =
+                layers.iter().position(|layer| is_within(path, &format!("{name}::{layer}")));
+            named.or(layers.iter().position(|layer| layer.is_empty()))
+        };
         assert_imports(|module, path| {
             let is_inside_crate = is_within(module, name) && is_within(path, name);
             !is_inside_crate || rank(path) <= rank(module)

@@ -5,7 +5,7 @@ use std::time::Duration;
 use skep_cluster::{AuditResult, Service, ServiceId, Store, TaskId, Timestamp};
 
 use super::{
-    Phase, ResolvedOutcome, Rollout,
+    Phase, Readings, ResolvedOutcome, Rollout,
     canary::{CanaryUndo, step_of_running_canary},
     node::{NodeProgress, Unready},
     unknown_outcome::{NOT_APPLIED_DETAIL, Resolution},
@@ -157,6 +157,9 @@ impl ActionTracker {
             }
             _ if self.phase.is_finished() => {}
             Progress::Node(_) if node.is_some_and(|node| node.version < version) => {}
+            // A list that can't be read would look like a node that is gone, or that is empty.
+            Progress::Node(progress)
+                if !store.nodes_known() || progress.to_move > 0 && !store.tasks_known() => {}
             Progress::Node(progress) => self.phase = progress.update(node, store),
             // The executor has already confirmed that the engine no longer has the object.
             Progress::Immediate if service.is_none() && node.is_none() => self.phase = Phase::Done,
@@ -177,6 +180,10 @@ impl ActionTracker {
 
     /// Restarts the verification period, because tasks can't be observed while disconnected.
     pub fn on_disconnect(&mut self) {
+        // A lost write can arrive unnoticed in the meantime.
+        if let Phase::Unknown { readings, .. } = &mut self.phase {
+            *readings = Readings::default();
+        }
         if let Progress::Service { rollout, .. } = &mut self.progress {
             rollout.on_disconnect(&mut self.phase);
         }
@@ -262,6 +269,11 @@ impl ActionTracker {
     /// Takes the newly resolved outcome, if any, so that the caller can add it to the audit log.
     pub fn take_resolved_outcome(&mut self) -> Option<ResolvedOutcome> {
         self.resolved_outcome.take()
+    }
+
+    /// Returns true if the write is known to be applied.
+    pub fn was_applied(&self) -> bool {
+        self.written_version.is_some() || self.phase == Phase::Done
     }
 
     /// Returns the write that is being tracked.

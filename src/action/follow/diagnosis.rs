@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use skep_cluster::{
-    PublishMode, RestartCondition, Service, Store, Task, TaskId, TaskState, Timestamp,
+    Node, PublishMode, RestartCondition, Service, Store, Task, TaskId, TaskState, Timestamp,
     history::{CrashLoop, IdleState, TaskHistory, confirmed_crash_loop, exited_prematurely},
     scheduling::{may_run, stalled_update, unschedulable_task},
 };
@@ -11,6 +11,8 @@ use skep_cluster::{
 use super::{Phase, TaskCounts};
 use crate::plan::explain_shortage;
 
+/// After this many failed starts in one slot, the cause is unlikely to pass by itself.
+const MIN_START_ATTEMPTS: usize = 3;
 /// A task that stays unscheduled for this long is unlikely to find a node soon.
 const STUCK_AFTER: Duration = Duration::from_secs(5);
 
@@ -138,6 +140,35 @@ pub(super) fn crash_loop(
     };
     let prefix = if service.update.is_some() { "the update finished, but " } else { "" };
     crash_loop.stable.is_empty().then(|| format!("{prefix}its tasks {symptom}"))
+}
+
+/// Returns a failure message for a new service whose program has never started, although Swarm has
+/// retried. A service that waits for its database does start, and then exits.
+pub(super) fn never_starts(service: &Service, store: &Store) -> Option<String> {
+    if service.update.is_some() || service.previous.is_some() {
+        return None;
+    }
+    let is_attempt = |task: &&Task| task.state.is_terminal() || task.state == TaskState::Running;
+    let attempts = Vec::from_iter(store.tasks_of(&service.id).filter(is_attempt));
+    let has_started = |task: &&Task| task.state != TaskState::Rejected && !task.never_started();
+    if attempts.iter().any(has_started) {
+        return None;
+    }
+
+    let history = TaskHistory::new(attempts.iter().copied());
+    let has_retried = history.slots().any(|slot| slot.tasks().count() >= MIN_START_ATTEMPTS);
+    if !has_retried {
+        return None;
+    }
+
+    // A node that lacks the image or a mounted path rejects the task, but another node may not.
+    let was_tried = |node: &Node| attempts.iter().any(|task| task.node.as_ref() == Some(&node.id));
+    let has_untried_node = store.nodes().any(|node| may_run(service, node) && !was_tried(node));
+    let is_rejected = attempts.iter().any(|task| task.state == TaskState::Rejected);
+    if is_rejected && has_untried_node {
+        return None;
+    }
+    Some("its tasks can't be started".into())
 }
 
 /// Returns true if no node is known to accept the rejected tasks of `crash_loop`, for example

@@ -315,9 +315,12 @@ impl MaintenanceTracker {
         Some(approved)
     }
 
-    /// Returns true if a write to `target` is in flight.
-    pub fn expects(&self, target: &Target) -> bool {
-        matches!(&self.pending, Some(Pending::Outcome(step, _)) if step.target == *target)
+    /// Returns the write in flight, if it goes to `target`.
+    pub fn pending_write(&self, target: &Target) -> Option<&Step> {
+        match &self.pending {
+            Some(Pending::Outcome(step, _)) if step.target == *target => Some(step),
+            _ => None,
+        }
     }
 
     /// Records the outcome of the write in flight, and returns its step.

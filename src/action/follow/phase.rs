@@ -31,6 +31,10 @@ impl Phase {
         Self::Unknown { reason: reason.into(), readings: Readings::default() }
     }
 
+    pub fn is_unknown(&self) -> bool {
+        matches!(self, Self::Unknown { .. })
+    }
+
     /// Returns the reason why the action ended without success, if it did.
     pub fn failure(&self) -> Option<&str> {
         match self {

@@ -7,32 +7,20 @@
 //! For a sequential plan, such as a rotation or a deploy with dependencies, the machine also
 //! decides when each stage is sent.
 
-use std::time::Duration;
-
 use serde_json::Value;
-use skep_cluster::{
-    AuditResult, Service, StackRemains, Store, TaskState, Timestamp, history::confirmed_crash_loop,
-};
+use skep_cluster::{Service, StackRemains, Store, Timestamp};
 
 use super::{
-    ActionTracker, Phase, ResolvedOutcome,
+    ActionTracker, Phase, ResolvedOutcome, Stall,
     action::LISTING_TIMEOUT,
     goal::{Removal, RemovalState, deviation},
     is_intact,
     sequence::{Sequence, Services},
-    unknown_outcome::{LATE_WRITE_WINDOW, NOT_APPLIED_DETAIL},
 };
 use crate::{
-    plan::{
-        ApprovedStack, Dependency, Document, Gate, Outcome, StackGoal, Step, Target, WrittenObjects,
-    },
+    plan::{ApprovedStack, Dependency, Gate, Outcome, StackGoal, Step, Target, WrittenObjects},
     spec::StackObject,
 };
-
-/// How long a task may stay pending, with nothing else in progress, before the plan fails.
-const PENDING_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a service may crash-loop, with nothing else in progress, before the plan fails.
-const CRASH_LOOP_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Part of the engine's error message for an attempt to change the data of a secret or config.
 const IMMUTABLE_DATA_ERROR: &str = "only updates to Labels are allowed";
@@ -50,17 +38,6 @@ pub enum PlanStatus<'t> {
     Converged,
     /// All steps were applied, but some services did not converge and waiting will not help.
     Failed,
-}
-
-/// The effect of a step's outcome on the plan.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum PlanEvent {
-    /// The step with this title was applied.
-    Applied { title: String, warnings: Vec<String> },
-    /// The step failed and stopped the plan.
-    Stopped(Stop),
-    /// The step was not sent, because the plan had already stopped.
-    Skipped,
 }
 
 /// The step at which a plan stopped.
@@ -85,23 +62,11 @@ pub enum StopCause {
     /// The named secret differs from its file. Secrets can't be read, so no plan can predict this.
     ChangedSecret(String),
     /// The write may or may not have been applied.
-    Unknown {
-        /// When the service was first seen to be unchanged by the write.
-        unchanged_since: Option<Timestamp>,
-    },
+    Unknown,
     /// The write was applied, but its response was lost.
     ResponseLost,
     /// A service that the next stage waits for has failed, or a removed stack has services again.
     NotConverged,
-}
-
-/// A period during which every unfinished service has a failing task.
-#[derive(Clone, Copy, Debug)]
-struct Stall {
-    services: usize,
-    since: Timestamp,
-    /// True if the period has lasted so long that none of the services is expected to converge.
-    is_hopeless: bool,
 }
 
 /// Tracks the steps of a plan and the services that they write.
@@ -306,19 +271,18 @@ impl PlanTracker {
         self.is_canary |= earlier.is_canary;
     }
 
-    /// Records the outcome of the next step. Returns `None` if that step does not write to
-    /// `target`, in which case the outcome belongs to another plan.
-    pub fn record_outcome(&mut self, target: &Target, outcome: Outcome) -> Option<PlanEvent> {
+    /// Records the outcome of the next step. Returns the stop if this outcome has caused one.
+    pub fn record_outcome(&mut self, target: &Target, outcome: Outcome) -> Option<Stop> {
         let step = self.next_step().filter(|step| step.target == *target)?.clone();
         let index = self.finished_steps;
         self.finished_steps += 1;
         let (cause, reason) = match outcome {
-            Outcome::Applied { version, warnings } => {
+            Outcome::Applied { version, .. } => {
                 self.written.record(&step, true);
                 self.await_service(&step, version);
-                return Some(PlanEvent::Applied { title: step_title(&step), warnings });
+                return None;
             }
-            _ if self.stop.is_some() => return Some(PlanEvent::Skipped),
+            _ if self.stop.is_some() => return None,
             Outcome::Rejected(error)
                 if is_secret_check(&step) && error.contains(IMMUTABLE_DATA_ERROR) =>
             {
@@ -336,7 +300,7 @@ impl PlanTracker {
             }
             Outcome::Unknown(reason) => {
                 self.written.record(&step, false);
-                (StopCause::Unknown { unchanged_since: None }, reason)
+                (StopCause::Unknown, reason)
             }
         };
         if let Some(sequence) = &mut self.sequence {
@@ -345,7 +309,7 @@ impl PlanTracker {
             self.finished_steps = self.steps.len();
         }
         let stop = self.stop.insert(Stop { title: step_title(&step), reason, cause, index });
-        Some(PlanEvent::Stopped(stop.clone()))
+        Some(stop.clone())
     }
 
     fn await_service(&mut self, step: &Step, version: u64) {
@@ -354,49 +318,37 @@ impl PlanTracker {
         }
     }
 
-    /// Uses the store to resolve a service write whose response was lost. If the write was applied,
-    /// starts tracking the service.
-    pub fn resolve_unknown_outcome(
-        &mut self,
-        store: &Store,
-        now: Timestamp,
-    ) -> Option<ResolvedOutcome> {
-        let stop = self.stop.as_mut()?;
-        let StopCause::Unknown { unchanged_since } = &mut stop.cause else { return None };
-        let step = self.steps.get(stop.index).filter(|step| is_service(step))?;
-        if !store.services_known() {
-            return None;
-        }
-        let service = find_service(step, store);
-        let version = service.map_or(0, |service| service.version);
-        let spec: Option<Value> =
-            service.and_then(|service| serde_json::from_str(&service.spec).ok());
-        let is_applied = if step.after.is_null() {
-            service.is_none()
-        } else {
-            version > step.version && spec.as_ref().is_some_and(|s| is_intact(step, s))
+    /// Returns the step whose write has stopped the plan with an unknown outcome.
+    pub fn unknown_step(&self) -> Option<&Step> {
+        let stop = self.stop.as_ref().filter(|stop| stop.cause == StopCause::Unknown)?;
+        self.steps.get(stop.index)
+    }
+
+    /// Records what reading back [`Self::unknown_step`] has shown.
+    pub fn resolve_unknown_step(&mut self, resolved: &ResolvedOutcome) {
+        let Some(stop) = self.stop.as_mut().filter(|stop| stop.cause == StopCause::Unknown) else {
+            return;
         };
-        if is_applied {
-            stop.cause = StopCause::ResponseLost;
-            let step = step.clone();
-            self.await_service(&step, version);
-            let written = service.zip(spec).map(|(service, spec)| {
-                let target = Target::Service(service.id.clone());
-                let name = step.name.clone();
-                Document { target, name, version, spec, previous: None }
-            });
-            let detail = "read back: the service matches the plan".into();
-            Some(ResolvedOutcome { step, result: AuditResult::Applied, detail, written })
-        } else if version == step.version
-            && unchanged_since.get_or_insert(now).age(now) >= LATE_WRITE_WINDOW
-        {
-            stop.cause = StopCause::Rejected;
-            let step = step.clone();
-            let detail = NOT_APPLIED_DETAIL.into();
-            Some(ResolvedOutcome { step, result: AuditResult::NotApplied, detail, written: None })
-        } else {
-            None
+        match resolved.outcome() {
+            Outcome::Applied { version, .. } => {
+                stop.cause = StopCause::ResponseLost;
+                self.written.confirm(&resolved.step);
+                self.await_service(&resolved.step, version);
+            }
+            Outcome::Outdated(reason) => {
+                *stop = Stop { cause: StopCause::Outdated, reason, ..stop.clone() }
+            }
+            _ => {
+                stop.cause = StopCause::Rejected;
+                stop.reason = format!("not applied ({})", stop.reason);
+            }
         }
+    }
+
+    /// Continues a plan whose only fault is the lost response to its last write.
+    pub fn resume_after_last_write(&mut self) {
+        let (applied, total) = self.write_progress();
+        self.stop.take_if(|stop| stop.cause == StopCause::ResponseLost && applied == total);
     }
 
     /// Updates the services from the store. Call this only while connected.
@@ -421,7 +373,11 @@ impl PlanTracker {
             }
             service.update(store, now);
         }
-        self.stall = if is_progressing { None } else { Some(self.extend_stall(store, now)) };
+        self.stall = if is_progressing {
+            None
+        } else {
+            Stall::extend(self.stall, &self.services, store, now)
+        };
         self.check_gate(store);
         self.check_deployed_specs(store);
     }
@@ -446,35 +402,8 @@ impl PlanTracker {
         self.awaited_since = is_waiting.then(|| self.awaited_since.unwrap_or(now));
     }
 
-    /// Returns the current stall. It restarts whenever a service finishes, because the failing
-    /// services may depend on that one.
-    fn extend_stall(&self, store: &Store, now: Timestamp) -> Stall {
-        let services = self.unfinished().count();
-        let previous = self.stall.filter(|stall| stall.services == services);
-        let since = if self.unfinished().any(|tracker| waits_for_old_task(tracker, store)) {
-            now
-        } else {
-            previous.map_or(now, |stall| stall.since)
-        };
-        let is_hopeless = self.unfinished().all(|tracker| {
-            let is_pending = has_pending_task(tracker, store);
-            let is_crash_looping = || {
-                let service = find_service(tracker.step(), store);
-                service.is_some_and(|service| {
-                    confirmed_crash_loop(service, store, since, now).is_some()
-                })
-            };
-            since.age(now) >= PENDING_TIMEOUT && is_pending
-                || since.age(now) >= CRASH_LOOP_TIMEOUT && is_crash_looping()
-        });
-        Stall { services, since, is_hopeless }
-    }
-
     /// Resets all timers, because the cluster can't be observed while disconnected.
     pub fn on_disconnect(&mut self) {
-        if let Some(Stop { cause: StopCause::Unknown { unchanged_since }, .. }) = &mut self.stop {
-            *unchanged_since = None;
-        }
         self.awaited_since = None;
         self.stall = None;
         self.services.iter_mut().for_each(ActionTracker::on_disconnect);
@@ -492,12 +421,10 @@ impl PlanTracker {
 
     /// Returns true if every step has an outcome and no service is worth waiting for.
     pub fn is_finished(&self) -> bool {
-        // Once a service has failed, don't wait for others whose tasks keep failing.
-        let gives_up = self.has_failed_service() || self.stall.is_some_and(|s| s.is_hopeless);
         self.all_steps_finished()
             && self.awaited.is_empty()
             && self.due_goal().is_none()
-            && self.unfinished().all(|service| gives_up && service.is_stalled())
+            && Stall::ends_wait(self.stall, &self.services)
     }
 
     /// Returns true if a write or a service failed.
@@ -534,6 +461,18 @@ impl PlanTracker {
     pub fn converged(&self) -> (usize, usize) {
         let tracked = self.services.len();
         (tracked - self.unconverged().count(), tracked + self.awaited.len())
+    }
+
+    /// Returns the names of all services whose state decides the result.
+    pub fn service_names(&self) -> impl Iterator<Item = &str> {
+        let in_goal = match &self.goal {
+            Some(StackGoal::Deployed(steps)) => steps.as_slice(),
+            _ => &[],
+        };
+        let steps = self.steps.iter().chain(&self.awaited).chain(in_goal).filter(|s| is_service(s));
+        let tracked = self.services.iter().map(|service| service.name.as_str());
+        let awaited = self.pending_dependencies().iter().map(|needed| needed.service.as_str());
+        steps.map(|step| step.name.as_str()).chain(tracked).chain(awaited)
     }
 
     pub fn steps(&self) -> &[Step] {
@@ -653,21 +592,7 @@ fn is_secret_check(step: &Step) -> bool {
     matches!(&step.target, Target::Object(StackObject::Secret, _)) && !step.after["Data"].is_null()
 }
 
-fn step_title(step: &Step) -> String {
+/// Returns the title under which a plan reports `step`.
+pub fn step_title(step: &Step) -> String {
     if is_secret_check(step) { format!("check secret {}", step.name) } else { step.title() }
-}
-
-fn has_pending_task(tracker: &ActionTracker, store: &Store) -> bool {
-    let task = tracker.failing().and_then(|(task, _)| store.task(task));
-    task.is_some_and(|task| task.state == TaskState::Pending)
-}
-
-/// Returns true if a task is pending while an old task of its service is still shutting down. The
-/// old task holds its host ports and reservations until its stop grace period ends.
-fn waits_for_old_task(tracker: &ActionTracker, store: &Store) -> bool {
-    let has_stopping_task = |service: &Service| {
-        store.tasks_of(&service.id).any(|task| task.is_stopping() && store.is_running(task))
-    };
-    has_pending_task(tracker, store)
-        && find_service(tracker.step(), store).is_some_and(has_stopping_task)
 }

@@ -79,6 +79,8 @@ enum Stability {
     DoneSince(Timestamp),
     /// The action failed because of a crash loop, from which the service may recover.
     CrashLooping,
+    /// The action failed because no task could be started. One may still start later.
+    NeverStarted,
 }
 
 /// A write to the service that followed the tracked one.
@@ -214,6 +216,10 @@ impl Rollout {
             self.stability = Stability::CrashLooping;
             return Phase::Failed(reason);
         }
+        if let Some(reason) = diagnosis::never_starts(service, store) {
+            self.stability = Stability::NeverStarted;
+            return Phase::Failed(reason);
+        }
         if is_short || service.is_updating() || self.tasks.awaits_node_reports {
             self.stability = Stability::Unsettled;
             return Phase::Converging;
@@ -308,9 +314,14 @@ impl Rollout {
     ) {
         // The task's error may arrive one poll after the update was reported as failed.
         self.observe(service, store);
-        if self.stability == Stability::CrashLooping
-            && confirmed_crash_loop(service, store, self.ignore_failures_until, now).is_none()
-        {
+        let has_recovered = match self.stability {
+            Stability::CrashLooping => {
+                confirmed_crash_loop(service, store, self.ignore_failures_until, now).is_none()
+            }
+            Stability::NeverStarted => self.tasks.running > 0,
+            Stability::Unsettled | Stability::AllRunning { .. } | Stability::DoneSince(_) => false,
+        };
+        if has_recovered {
             *phase = Phase::Converging;
             self.stability = Stability::Unsettled;
         } else if let Some(verdict) = self.engine_verdict(service, store) {

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use skep_cluster::{AuditResult, Store, Timestamp};
 
-use super::{contains_change, describe_difference};
-use crate::plan::{Document, ReadBack, Step, Target};
+use super::{describe_difference, is_applied};
+use crate::plan::{Document, Outcome, ReadBack, Step, Target};
 
 /// How long an object must stay unchanged before a write counts as not applied. The write can
 /// arrive late, because a stalled connection delivers its buffered data when it recovers.
-pub(super) const LATE_WRITE_WINDOW: Duration = Duration::from_secs(60);
+const LATE_WRITE_WINDOW: Duration = Duration::from_secs(60);
 /// The audit detail for a write that did not arrive within [`LATE_WRITE_WINDOW`].
 pub(super) const NOT_APPLIED_DETAIL: &str = "read back: nothing has changed for a minute";
 
@@ -28,6 +28,20 @@ pub struct ResolvedOutcome {
     pub detail: String,
     /// The object after the write, if it was applied.
     pub written: Option<Document>,
+}
+
+impl ResolvedOutcome {
+    /// Returns the outcome that the write would have had if its response had arrived.
+    pub fn outcome(&self) -> Outcome {
+        match self.result {
+            AuditResult::Applied => {
+                let version = self.written.as_ref().map_or(self.step.version, |read| read.version);
+                Outcome::Applied { version, warnings: Vec::new() }
+            }
+            AuditResult::Conflict => Outcome::Outdated(self.detail.clone()),
+            _ => Outcome::Rejected(format!("not applied ({})", self.detail)),
+        }
+    }
 }
 
 /// The results so far of reading back an object whose write has an unknown outcome.
@@ -86,7 +100,7 @@ impl Readings {
                 return None;
             }
         };
-        if found.version > step.version && contains_change(&step.before, &step.after, &found.spec) {
+        if is_applied(step, step.version, found) {
             return Some(Resolution::Applied(found));
         }
         if !step.is_unchanged_in(found) {

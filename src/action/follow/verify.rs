@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 use skep_cluster::spec::{Field, changes, same_field, same_spec};
 
 use crate::{
-    plan::{Step, Target, written_spec},
+    plan::{Document, Step, Target, matches_write, written_spec},
     spec::StackObject,
 };
 
@@ -32,6 +32,22 @@ pub fn is_intact(step: &Step, current: &Value) -> bool {
     let written = written_spec(step, current);
     contains_change(&step.before, &written, current)
         && contains_change(&Value::Null, &written, current)
+}
+
+/// Returns true if `current` is newer than the version `sent_version` and contains the planned change.
+pub fn is_applied(step: &Step, sent_version: u64, current: &Document) -> bool {
+    if step.after.is_null() || current.version <= sent_version {
+        return false;
+    }
+
+    if step.change.is_deploy() {
+        let is_service = step.target.kind() == StackObject::Service.as_str();
+        matches_write(step, &current.spec) || is_service && is_intact(step, &current.spec)
+    } else if matches!(step.target, Target::New(StackObject::Network, _)) {
+        matches_write(step, &current.spec)
+    } else {
+        contains_change(&step.before, &step.after, &current.spec)
+    }
 }
 
 /// Returns true if a service whose `PreviousSpec` is `previous` was written exactly once since

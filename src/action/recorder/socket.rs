@@ -212,6 +212,12 @@ impl RecordingSocket {
         {
             return Ok(json_response(StatusCode::OK, &created));
         }
+        // The CLI only checks that the engine is a manager, which the probe has shown.
+        if path == ["info"]
+            && let Some(info) = self.engine.probed_info()
+        {
+            return Ok(json_response(StatusCode::OK, &info));
+        }
         let relayed = self.engine.relay(target, credentials.as_deref()).await;
         let mut relayed = match (relayed, path.as_slice()) {
             (Ok(relayed), _) => relayed,

@@ -234,7 +234,7 @@ impl Store {
             t.slot > 0 || t.node.as_ref().is_none_or(|node| self.nodes.contains_key(node))
         };
         let idle = match self.service(id) {
-            Some(service) if self.tasks_known && may_be_idle(service) => IdleSlots::count(
+            Some(service) if self.tasks_known() && may_be_idle(service) => IdleSlots::count(
                 service.idle_slots(self.tasks_of(id).filter(is_known), self).into_values(),
             ),
             _ => IdleSlots::default(),

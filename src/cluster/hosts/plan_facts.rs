@@ -122,6 +122,9 @@ pub enum Pull {
 }
 
 impl NodeQuery {
+    /// The maximum number of [`Self::nodes`] that are read for one plan.
+    pub const MAX_NODES: usize = 32;
+
     pub fn is_empty(&self) -> bool {
         self.required.is_empty()
             && self.nodes.is_empty()
@@ -165,10 +168,17 @@ impl NodeQuery {
         for (node, containers) in other.memory {
             self.memory.entry(node).or_default().extend(containers);
         }
+        while self.inspections.len() > Self::MAX_NODES {
+            self.inspections.pop_last();
+        }
         for (image, need) in other.images {
             let merged = self.images.entry(image).or_default();
             merged.nodes.extend(need.nodes);
             merged.containers.extend(need.containers);
+            // Further nodes are never read, and would make a rebalance grow with nodes times services.
+            if let Some(first_unread) = merged.nodes.iter().nth(Self::MAX_NODES).cloned() {
+                merged.nodes.split_off(&first_unread);
+            }
         }
     }
 

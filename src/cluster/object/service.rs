@@ -508,8 +508,17 @@ impl Service {
     /// tasks and set a canary policy, as a canary rollout does.
     /// Null stands for the engine's default.
     pub fn policy_before_canary(&self) -> Option<serde_json::Value> {
+        if !self.update_config.is_canary() {
+            return None;
+        }
+        let mut labels = self.labels.iter();
+        if let Some((_, policy)) = labels.find(|(key, _)| **key == *crate::spec::OWN_POLICY_LABEL) {
+            let policy = serde_json::from_str::<serde_json::Value>(policy).ok();
+            return policy.filter(|policy| policy.is_object() || policy.is_null());
+        }
+
         let has_replaced_tasks = self.previous_template.is_some_and(|old| old != self.template);
-        if !self.update_config.is_canary() || !has_replaced_tasks || self.was_rolled_back() {
+        if !has_replaced_tasks || self.was_rolled_back() {
             return None;
         }
         let previous: serde_json::Value = serde_json::from_str(self.previous.as_ref()?).ok()?;

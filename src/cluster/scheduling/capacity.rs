@@ -82,6 +82,10 @@ pub fn placement_capacity(
         }
     }
     let candidate = |node: &'_ Node| {
+        // The other services' tasks don't matter to a service that reserves nothing.
+        if service.reserved.is_empty() {
+            return node.capacity();
+        }
         let reserved = store.reserved_on(node);
         let remaining =
             freed.get(&node.id).map_or(reserved.clone(), |freed| reserved.saturating_sub(freed));
@@ -117,8 +121,8 @@ pub fn placement_capacity(
             candidate.free.get(kind) / service.reserved.get(kind).max(1)
         }
         CapacityLimit::MaxPerNode => {
-            let is_own = |t: &&Task| t.service == service.id && t.is_wanted();
-            let existing = store.tasks_on(&candidate.node.id).filter(is_own).count() as u64;
+            let is_here = |t: &&Task| t.node.as_ref() == Some(&candidate.node.id) && t.is_wanted();
+            let existing = store.tasks_of(&service.id).filter(is_here).count() as u64;
             match old {
                 // The limit applies only when a task is scheduled, so lowering it evicts nothing.
                 OldTasks::KeepRunning => service.max_per_node.max(existing),
@@ -203,8 +207,13 @@ fn is_port_in_use(
         let mut requested = host_ports(service).filter(|requested| requested.published == number);
         port.published == number && requested.any(|requested| requested.protocol == port.protocol)
     };
-    let is_placed = |t: &&Task| t.is_wanted() && t.state.ordinal() > TaskState::Pending.ordinal();
-    let mut others =
-        store.tasks_on(&node.id).filter(is_placed).filter(|t| !frees_resources(&t.service));
-    others.any(|t| store.service(&t.service).is_some_and(|other| host_ports(other).any(conflicts)))
+    let is_placed_here = |task: &Task| {
+        task.node.as_ref() == Some(&node.id)
+            && task.is_wanted()
+            && task.state.ordinal() > TaskState::Pending.ordinal()
+    };
+    let mut rivals = store
+        .services()
+        .filter(|other| host_ports(other).any(conflicts) && !frees_resources(&other.id));
+    rivals.any(|rival| store.tasks_of(&rival.id).any(is_placed_here))
 }

@@ -144,6 +144,9 @@ fn conflict_on_node(
     if service.max_per_node > 0 && own_tasks.len() as u64 >= service.max_per_node {
         return Some(StartFirstConflict::MaxPerNode);
     }
+    if store.has_room_on(node, &service.reserved) {
+        return None;
+    }
     let free = store.free_on(node);
     let mut reserved_by_own = Resources::default();
     for task in own_tasks {

@@ -3,6 +3,7 @@
 //! Specs stay raw JSON, so that fields from newer engines survive a write. Everything that skep
 //! knows about an individual field is in `table.rs`.
 
+mod canary_record;
 mod diff;
 mod element;
 mod element_syntax;
@@ -21,6 +22,7 @@ mod variable_values;
 mod version;
 
 pub use self::{
+    canary_record::{OWN_POLICY_LABEL, remove_own_policy},
     diff::{
         Difference, FieldDiff, changes, describe_differences, differences, named_differences,
         without_image_label,

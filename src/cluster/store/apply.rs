@@ -11,6 +11,7 @@ use crate::{
 impl Store {
     /// Applies `delta`. `at` is the current time by the manager's clock, used for journal entries.
     pub fn apply(&mut self, delta: Delta, at: Timestamp) {
+        self.on_demand.iter_mut().for_each(|on_demand| on_demand.is_applying = true);
         match delta {
             Delta::Cluster(info) => self.set_cluster_info(info, at),
             Delta::Nodes(nodes) => {
@@ -19,6 +20,11 @@ impl Store {
             }
             Delta::Leaderless(state) => self.set_leaderless(Some(state)),
             Delta::Services(services) => self.replace_services(services, at),
+            Delta::SomeServices(filter, services) => {
+                let others = self.services.values().filter(|service| !filter.matches(service));
+                let services = others.cloned().chain(services).collect();
+                self.replace_services(services, at);
+            }
             Delta::Networks(networks) => self.replace_networks(networks),
             Delta::UnlistedNetwork(network) => self.add_unlisted_network(network),
             Delta::Peers(network, peers) => self.record_peers(network, &peers, at),
@@ -71,6 +77,7 @@ impl Store {
         }
         self.journal.sort_if_needed();
         self.recount_pending();
+        self.on_demand.iter_mut().for_each(|on_demand| on_demand.is_applying = false);
     }
 
     /// Updates the leader state from a node list. A current list always includes the leader, so a

@@ -102,6 +102,7 @@ impl Store {
                 }
                 // Lists that are still streaming would now be incomplete.
                 self.lists.clear();
+                self.expire_tasks();
                 self.tasks_known = false;
                 self.pending_recount.extend(self.services.keys().cloned());
             }

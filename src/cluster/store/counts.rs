@@ -176,7 +176,7 @@ impl Store {
     /// Marks the task's service and node as dirty. Does nothing before the first full task list,
     /// because services use the engine's counts until then and that list marks everything dirty.
     pub(super) fn mark_dirty(&mut self, task: &Task) {
-        if !self.tasks_known {
+        if !self.tasks_known() {
             return;
         }
         if let Some(node) = &task.node

@@ -4,8 +4,10 @@ mod apply;
 mod availability;
 mod changes;
 mod counts;
+mod lookup;
 mod nodes;
 mod objects;
+mod on_demand;
 mod peers;
 mod revisions;
 mod services;
@@ -32,7 +34,9 @@ use crate::{
 };
 
 pub use counts::{ServiceProgress, SwarmHealth, Tally};
+pub use lookup::{LookupError, LookupKind, ServiceOrStack, ServiceOrTask, matches_id};
 pub use objects::StackProgress;
+pub use on_demand::TaskScope;
 pub use peers::{Absence, PeerList};
 pub use revisions::DataKind;
 pub use task_slab::TaskRef;
@@ -57,7 +61,10 @@ pub struct Store {
     /// A counter that increases when a service or node is added, removed or renamed.
     pub(super) names_revision: u64,
     pub(super) lists: HashMap<ListId, OpenList>,
+    /// True once a full task list has been read.
     pub(super) tasks_known: bool,
+    /// Set if the tasks are loaded as they are needed.
+    on_demand: Option<on_demand::OnDemand>,
     /// True once a service list has been received.
     pub(super) services_listed: bool,
     /// The time when the last full task list was received.
@@ -174,12 +181,14 @@ impl Store {
 
     /// Returns the time when the service's tasks were last listed.
     pub fn tasks_listed_at(&self, service: &ServiceId) -> Option<Timestamp> {
+        self.note_read_of_service(service);
         self.by_service.get(service).and_then(|group| group.listed_at).max(self.tasks_listed_at)
     }
 
-    /// Returns true once a full task list has been read, so that tasks can be counted.
+    /// Returns true if tasks can be counted, because a full list has been read or they are loaded
+    /// on demand.
     pub fn tasks_known(&self) -> bool {
-        self.tasks_known
+        self.tasks_known || self.on_demand.is_some() && !self.tasks_unavailable()
     }
 
     /// Returns the parts that can't be read through the current connection.
@@ -205,12 +214,13 @@ impl Store {
 
     /// Returns true once everything that is available has been read, so that rules can run.
     pub fn is_loaded(&self) -> bool {
-        self.tasks_known || self.tasks_unavailable()
+        self.tasks_known() || self.tasks_unavailable()
     }
 
     /// Returns the number of running tasks, using the engine's counts until tasks have loaded.
     /// Returns `None` if both tasks and services are unavailable.
     pub fn running(&self) -> Option<u64> {
+        self.note_read_of_all();
         let is_available = self.services_known() || self.tasks_known && !self.tasks_unavailable();
         is_available.then_some(if self.tasks_known {
             self.total.running
@@ -231,6 +241,7 @@ impl Store {
 
     /// Returns all tasks in arbitrary order, including task history.
     pub fn tasks(&self) -> impl Iterator<Item = &Task> {
+        self.note_read_of_all();
         self.tasks.rows().map(|(_, row)| &row.task)
     }
 
@@ -262,23 +273,6 @@ impl Store {
         self.services().find(|s| &*s.name == name)
     }
 
-    /// Finds a service by name, ID or unique ID prefix.
-    pub fn resolve_service(&self, query: &str) -> Option<&Service> {
-        let mut matches =
-            self.services().filter(|s| !query.is_empty() && s.id.as_str().starts_with(query));
-        let unique_match = matches.next().filter(|_| matches.next().is_none());
-        self.service_by_name(query).or(unique_match)
-    }
-
-    /// Returns the service that `name` resolves to, or else the services of the stack of that name.
-    pub fn services_named(&self, name: &str) -> Vec<ServiceId> {
-        let stack = self.services().filter(|service| service.stack.as_deref() == Some(name));
-        match self.resolve_service(name) {
-            Some(service) => vec![service.id.clone()],
-            None => stack.map(|service| service.id.clone()).collect(),
-        }
-    }
-
     pub fn task(&self, id: &TaskId) -> Option<&Task> {
         self.tasks.row(self.tasks.find(id)?).map(|row| &row.task)
     }
@@ -300,6 +294,7 @@ impl Store {
 
     /// Like [`Self::tasks_of`], but also returns a reference to each task.
     pub fn task_refs_of(&self, service: &ServiceId) -> impl Iterator<Item = (TaskRef, &Task)> {
+        self.note_read_of_service(service);
         self.group_tasks(self.by_service.get(service))
     }
 
@@ -310,6 +305,7 @@ impl Store {
 
     /// Like [`Self::tasks_on`], but also returns a reference to each task.
     pub fn task_refs_on(&self, node: &NodeId) -> impl Iterator<Item = (TaskRef, &Task)> {
+        self.note_read_of_node(node);
         self.group_tasks(self.by_node.get(node))
     }
 
@@ -325,6 +321,7 @@ impl Store {
 
     /// Returns the IDs of services that have tasks, including removed services, in arbitrary order.
     pub fn services_with_tasks(&self) -> impl Iterator<Item = &ServiceId> {
+        self.note_read_of_all();
         self.by_service.iter().filter(|(_, g)| !g.tasks.is_empty()).map(|(id, _)| id)
     }
 
@@ -340,11 +337,13 @@ impl Store {
 
     /// Returns the task counts for a service.
     pub fn tally(&self, service: &ServiceId) -> Tally {
+        self.note_read_of_service(service);
         self.by_service.get(service).map(|g| g.tally).unwrap_or_default()
     }
 
     /// Returns the task counts for a node.
     pub fn node_tally(&self, node: &NodeId) -> Tally {
+        self.note_read_of_node(node);
         self.by_node.get(node).map(|g| g.tally).unwrap_or_default()
     }
 
@@ -391,6 +390,8 @@ impl Store {
     /// Returns the resources reserved by the tasks on `node`. Generic resources are counted only if
     /// the node has any.
     pub fn reserved_on(&self, node: &Node) -> Resources {
+        // Callers compare the nodes, and one list costs less than a list for each.
+        self.note_read_of_all();
         let tally = self.node_tally(&node.id);
         let nano_cpus = tally.nano_cpus;
         let memory_bytes = tally.memory;
@@ -413,6 +414,11 @@ impl Store {
         node.capacity().saturating_sub(&self.reserved_on(node))
     }
 
+    /// Returns true if the unreserved resources of `node` cover `needed`.
+    pub fn has_room_on(&self, node: &Node, needed: &Resources) -> bool {
+        needed.is_empty() || needed.fits_in(&self.free_on(node))
+    }
+
     /// Returns cluster-wide health counters.
     pub fn health(&self) -> &SwarmHealth {
         &self.health
@@ -420,6 +426,7 @@ impl Store {
 
     /// Returns the task counts for the whole Swarm.
     pub fn total(&self) -> Tally {
+        self.note_read_of_all();
         self.total
     }
 
@@ -444,19 +451,19 @@ impl Store {
 
     /// Returns a service's progress, using the engine's counts until tasks have loaded.
     pub fn service_progress(&self, service: &Service) -> ServiceProgress {
-        let tally = self.tally(&service.id);
-        let counts = service.counts.unwrap_or_default();
-        let (done, remaining) = match self.by_service.get(&service.id) {
-            Some(group) if self.tasks_known => group.job_progress,
-            None if self.tasks_known => (0, 0),
-            _ => (counts.completed, counts.desired),
+        let (running, global, (done, remaining), idle) = if self.counts_tasks_of(service) {
+            let tally = self.tally(&service.id);
+            let group = self.by_service.get(&service.id);
+            let idle = group.filter(|_| !service.mode.is_job()).map(|group| group.idle);
+            let idle = idle.unwrap_or_default();
+            // A global service's finished tasks are no longer desired, but their slots still count.
+            let slots = tally.desired + idle.done + idle.given_up;
+            (tally.running, slots, group.map_or((0, 0), |group| group.job_progress), idle)
+        } else {
+            let counts = service.counts.unwrap_or_default();
+            let job_progress = (counts.completed, counts.desired);
+            (counts.running, counts.desired, job_progress, IdleSlots::default())
         };
-        let idle = self.by_service.get(&service.id).map(|g| g.idle).unwrap_or_default();
-        let idle = if service.mode.is_job() { IdleSlots::default() } else { idle };
-        // A global service's finished tasks are no longer desired, but their slots still count.
-        let global_slots = tally.desired + idle.done + idle.given_up;
-        let global = if self.tasks_known { global_slots } else { counts.desired };
-        let running = if self.tasks_known { tally.running } else { counts.running };
         let (desired, job) = match service.mode {
             // A one-off command's task is never missing. Whoever runs the command gets its result.
             Mode::Replicated(_) if service.is_one_off() => (running, None),
@@ -492,17 +499,6 @@ impl Store {
             None => word.to_owned(),
         };
         message.split(' ').map(replace_id).collect::<Vec<_>>().join(" ")
-    }
-
-    /// Returns a hint such as ` Did you mean shop_web.1?` if `name` is a service or task name
-    /// without its stack prefix. Returns an empty string otherwise.
-    pub fn full_name_hint(&self, name: &str) -> String {
-        let short_name = name.split('.').next().unwrap_or(name);
-        let stacks = self.services().filter_map(|service| {
-            let stack = service.stack.as_deref()?;
-            (service.name.strip_prefix(stack)?.strip_prefix('_')? == short_name).then_some(stack)
-        });
-        stacks.min().map_or_else(String::new, |stack| format!(" Did you mean {stack}_{name}?"))
     }
 
     /// Returns a task's name in the style of the Docker CLI, such as `web.2`.

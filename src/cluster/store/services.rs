@@ -90,6 +90,19 @@ impl Store {
         }
     }
 
+    /// Returns the running tasks of the services whose current or previous spec mentions `image`.
+    pub fn running_tasks_near_image<'s>(
+        &'s self,
+        image: &'s str,
+    ) -> impl Iterator<Item = &'s Task> {
+        let mentions_image = move |service: &&Service| {
+            service.image.contains(image)
+                || service.previous.as_deref().is_some_and(|spec| spec.contains(image))
+        };
+        let services = self.services().filter(mentions_image);
+        services.flat_map(|service| self.tasks_of(&service.id)).filter(|task| self.is_running(task))
+    }
+
     /// Returns true if `task` matches the service's current spec, so an update won't replace it.
     pub fn is_up_to_date(&self, task: &Task, service: &Service) -> bool {
         // A port change replaces tasks only if it started an update.

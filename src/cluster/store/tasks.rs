@@ -89,6 +89,7 @@ impl Store {
         let Some(OpenList { scope, is_incomplete: has_gaps }) = self.lists.remove(&list) else {
             return;
         };
+        self.mark_loaded(&scope);
         let removed: Vec<u32> = match &scope {
             ListScope::All => {
                 self.tasks_listed_at = Some(at);
@@ -117,6 +118,11 @@ impl Store {
                     removed.extend(group.tasks.iter().filter(unseen).copied());
                 }
                 removed
+            }
+            ListScope::Nodes(nodes) => {
+                let groups = nodes.iter().filter_map(|node| self.by_node.get(node));
+                let unseen = |at: &u32| self.tasks.row(*at).is_some_and(|r| r.last_seen < list);
+                groups.flat_map(|group| group.tasks.iter().copied()).filter(unseen).collect()
             }
         };
         for index in removed {
@@ -174,6 +180,7 @@ impl Store {
 
     /// Returns the tasks that have failed or have exited unexpectedly since `since`, newest first.
     pub fn abnormal_ends_since(&self, since: Timestamp) -> impl Iterator<Item = &Task> {
+        self.note_read_of_all();
         let ends = self.abnormal_ends.range((since, 0)..).rev();
         ends.filter_map(|(_, index)| Some(&self.tasks.row(*index)?.task))
     }

@@ -18,11 +18,11 @@ impl Cli {
         match &self.command {
             None => Coverage::Ui,
             Some(
-                CliCommand::Check { .. }
+                CliCommand::Check(_)
                 | CliCommand::Monitor(_)
-                | CliCommand::Report { .. }
-                | CliCommand::Snapshot { .. }
-                | CliCommand::Nodes { .. },
+                | CliCommand::Report(_)
+                | CliCommand::Snapshot(_)
+                | CliCommand::Nodes(_),
             ) => Coverage::AllClusters,
             Some(_) => Coverage::OneCluster,
         }
@@ -61,11 +61,11 @@ impl Cli {
             | CliCommand::Logs(_)
             | CliCommand::Errors(_)
             | CliCommand::Events(_)
-            | CliCommand::Sites { .. }
-            | CliCommand::Routes { .. }
-            | CliCommand::Top { .. }
-            | CliCommand::Images { .. }
-            | CliCommand::Df { .. } => false,
+            | CliCommand::Sites(_)
+            | CliCommand::Routes(_)
+            | CliCommand::Top(_)
+            | CliCommand::Images(_)
+            | CliCommand::Df(_) => false,
             _ => self.coverage() == Coverage::OneCluster,
         }
     }

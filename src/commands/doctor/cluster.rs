@@ -4,17 +4,17 @@ use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::future::join_all;
 use skep_base::text::{format_elapsed, name_list, pluralize};
-use skep_cluster::{Node, NodeId, describe_clock_skew};
+use skep_cluster::{Node, describe_clock_skew};
 use skep_config::ConfigFile;
 use skep_engine::{
-    Engine, EngineError,
+    EngineError,
     connect::{ClusterTarget, Connector, Endpoint, prompts::prompt_for_manager},
 };
-use skep_session::{LogAccess, access::NodeEngines, add_route_evidence, connect_and_probe};
+use skep_session::{access::NodeEngines, connect_and_probe};
 use skep_triage::{RuleId, checks::network_check::IssueKind, evidence::Depth, problems};
 
 use super::{Check, contacts, identifier, local::has_permission};
-use crate::shared::read_swarms::{LoadedCluster, load_cluster};
+use skep_session::{Needs, direct::DirectSession};
 
 /// How long an endpoint or a node gets to respond, including the SSH login.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -49,22 +49,21 @@ async fn check_cluster(cluster: &ClusterTarget, file: &ConfigFile) -> Vec<Check>
     if usable.endpoints.is_empty() {
         return checks;
     }
-    let Ok((mut loaded, ())) = load_cluster(&usable, async |_: &Engine| ()).await else {
+    let Ok(mut session) = DirectSession::open(&usable, Needs::everything()).await else {
         let fix = "The Swarm may have lost its quorum. Run 'skep check' to see the error.";
         checks.push(Check::failed("swarm", "the managers don't return its state", fix));
         return checks;
     };
-    checks.push(swarm(&loaded));
-    if loaded.store.nodes_known() {
-        let manager_node = NodeId::from(&*loaded.store.info().manager_id);
-        let access = LogAccess::new(loaded.engine.clone(), manager_node, cluster.nodes.clone());
+    checks.push(swarm(&session));
+    if session.store().nodes_known() {
         checks.extend([
-            versions(&loaded),
-            clocks(&loaded, file),
-            node_access(&loaded, cluster, &access.nodes).await,
+            versions(&session),
+            clocks(&session, file),
+            node_access(&session, cluster, session.nodes()).await,
         ]);
-        add_route_evidence(&mut loaded.store, loaded.at, access, Depth::Entrances).await;
-        checks.extend(ipvs(&loaded));
+        if session.add_route_evidence(Depth::Entrances).await.is_ok() {
+            checks.extend(ipvs(&session));
+        }
     }
     checks
 }
@@ -164,8 +163,8 @@ fn explain(error: &EngineError) -> (&'static str, &'static str) {
 
 const ALLOW_READS: &str = "Allow the reads that 'skep help security' lists.";
 
-fn swarm(loaded: &LoadedCluster) -> Check {
-    let store = &loaded.store;
+fn swarm(session: &DirectSession) -> Check {
+    let store = session.store();
     if store.unavailable().summary().is_some() {
         let fix = "Run 'skep check' to see which. A proxy must allow the reads that 'skep help \
             security' lists.";
@@ -189,8 +188,8 @@ fn swarm(loaded: &LoadedCluster) -> Check {
     }
 }
 
-fn versions(loaded: &LoadedCluster) -> Check {
-    let nodes = loaded.store.nodes().filter(|node| !node.engine.is_empty());
+fn versions(session: &DirectSession) -> Check {
+    let nodes = session.store().nodes().filter(|node| !node.engine.is_empty());
     let versions: BTreeSet<String> = nodes.map(|node| identifier(&node.engine)).collect();
     let majors: BTreeSet<_> = versions.iter().map(|version| version.split('.').next()).collect();
     let list = name_list(versions.iter().map(String::as_str));
@@ -205,11 +204,11 @@ fn versions(loaded: &LoadedCluster) -> Check {
     }
 }
 
-fn clocks(loaded: &LoadedCluster, file: &ConfigFile) -> Check {
-    let found = problems(&loaded.store, loaded.at, &file.triage.thresholds());
+fn clocks(session: &DirectSession, file: &ConfigFile) -> Check {
+    let found = problems(session.store(), session.loaded_at(), &file.triage.thresholds());
     let all = found.iter().flat_map(|problem| std::iter::once(problem).chain(&problem.related));
     let skewed = all.filter(|problem| problem.rule == RuleId::ClockSkew).count();
-    let local = describe_clock_skew(loaded.probe.skew)
+    let local = describe_clock_skew(session.probe().skew)
         .map(|skew| format!("this machine is {skew}, compared with the manager"));
     let nodes = pluralize(skewed, "node differs", "nodes differ");
     let nodes = (skewed > 0).then(|| format!("{nodes} from the leader ('skep check' names them)"));
@@ -223,8 +222,8 @@ fn clocks(loaded: &LoadedCluster, file: &ConfigFile) -> Check {
 
 /// Reports the nodes without IPVS. Its module is loaded on demand, so only a mesh port
 /// can show that.
-fn ipvs(loaded: &LoadedCluster) -> Option<Check> {
-    let store = &loaded.store;
+fn ipvs(session: &DirectSession) -> Option<Check> {
+    let store = session.store();
     let is_needed =
         store.services().any(|service| service.uses_mesh() && store.tally(&service.id).running > 0);
     let count = store.nodes_without_ipvs().len();
@@ -233,12 +232,12 @@ fn ipvs(loaded: &LoadedCluster) -> Option<Check> {
 }
 
 async fn node_access(
-    loaded: &LoadedCluster,
+    session: &DirectSession,
     cluster: &ClusterTarget,
     engines: &NodeEngines,
 ) -> Check {
     const ID: &str = "node-access";
-    let store = &loaded.store;
+    let store = session.store();
     if cluster.nodes.manager_only {
         return Check::ok(ID, "not tried in manager-only mode");
     }

@@ -15,7 +15,7 @@ use skep_engine::connect::{DockerDir, choose};
 
 use crate::{
     cli::Cli,
-    demo_cluster,
+    context::demo_cluster,
     shared::{
         error::{FAILED, USAGE, WithExitCode},
         output::{print, print_wrapped},

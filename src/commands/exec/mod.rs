@@ -4,40 +4,35 @@ mod shell_cleanup;
 
 use std::{io::IsTerminal, time::Duration};
 
-use anyhow::{Context, Error, Result, anyhow, bail};
-use skep_action::{
-    audit::Audit,
-    plan::{ShellPlan, task::find_task},
-};
-use skep_cluster::{NodeId, grant::ShellGrant};
+use anyhow::{Context, Result, anyhow, bail};
+use skep_action::plan::{ShellPlan, task::TaskRequest};
+use skep_cluster::{LookupError, Store, grant::ShellGrant};
 use skep_config::FailOn;
-use skep_engine::{
-    Engine, Probe,
-    connect::{ClusterSelection, ClusterTarget},
-};
 use skep_session::{
+    Needs,
     access::{
-        NodeEngines, OpenShells, ShellError, ShellHandle, ShellIo, ShellOutcome, ShellStarter,
-        ShellWarning,
+        OpenShells, ShellError, ShellHandle, ShellIo, ShellOutcome, ShellStarter, ShellWarning,
     },
     terminal::{ExitSignals, RawModeGuard, relay_io, shell_io_options},
 };
-use skep_state::History;
 use tokio::sync::mpsc;
 
 use self::shell_cleanup::print_shell_events;
 pub use self::shell_cleanup::terminate_shells;
-use crate::shared::{
-    apply::{PlanOutput, Reviewer},
-    error::{NOT_STARTED, READ_ONLY, UNREACHABLE, WithExitCode},
-    grants::command_grant,
-    output::print_notices,
-    read_swarms::{LoadedCluster, load_cluster, single_cluster},
-    user::whoami,
+use crate::{
+    CommandContext,
+    shared::{
+        apply::{PlanOutput, Reviewer},
+        args::ConfirmArgs,
+        error::{NOT_STARTED, READ_ONLY, UNREACHABLE, WithExitCode},
+        grants::command_grant,
+        job,
+        output::print_notices,
+    },
 };
 
 /// How long to wait on exit for processes in the container to be terminated.
-const TERMINATE_TIMEOUT: Duration = Duration::from_secs(16);
+pub const TERMINATE_TIMEOUT: Duration = Duration::from_secs(16);
 /// How long to wait for the cleanup of shells left behind by an earlier run.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The exit code when the user disconnects from the shell (128 + SIGHUP).
@@ -46,22 +41,39 @@ pub const EXIT_HANGUP: u8 = 128 + 1;
 pub const EXIT_BROKEN_PIPE: u8 = 128 + 13;
 
 /// The arguments of `skep exec`.
-pub struct ExecOptions<'a> {
-    pub task: &'a str,
-    pub command: &'a [String],
+#[derive(Debug, clap::Args)]
+pub struct ExecArgs {
+    /// Task name (such as web.2), task ID, container ID, or the
+    /// name of a service that has a single task
+    #[arg(value_name = "TASK")]
+    pub task: String,
+    /// Command and its arguments [default: bash if available, otherwise sh]
+    #[arg(last = true, value_name = "COMMAND")]
+    pub command: Vec<String>,
+    /// Don't ask for confirmation, even in production
+    #[arg(long, short)]
     pub yes: bool,
+    /// Run in a debug container that shares the task's processes and network (for images
+    /// without a shell)
+    #[arg(long)]
     pub debug: bool,
+    /// Treat TASK as a service, and run the command in all of its running tasks
+    #[arg(long, short, requires = "command", conflicts_with = "debug")]
+    pub all: bool,
+    /// Show the plan without running the command (requires --all)
+    #[arg(long, requires = "all")]
+    pub dry_run: bool,
 }
 
 /// Runs the command and returns its exit code, or that of the signal that interrupted skep.
-pub async fn run(
-    choice: ClusterSelection,
-    history: &History,
-    options: &ExecOptions<'_>,
-) -> Result<u8> {
-    print_notices(&choice.notices);
-    let cluster = single_cluster(choice.clusters, "exec")?;
-    let grant = command_grant(&cluster);
+pub async fn run(cx: &CommandContext<'_>, args: &ExecArgs) -> Result<u8> {
+    if args.all {
+        let request =
+            TaskRequest::ExecAll { service: args.task.clone(), command: args.command.clone() };
+        let confirm = ConfirmArgs { dry_run: args.dry_run, yes: args.yes, fail_on: None };
+        return job::run(cx, request, confirm).await;
+    }
+    let grant = command_grant(cx.cluster()?);
     let grant =
         grant.context("can't run commands in containers in read-only mode").exit_code(READ_ONLY)?;
     // The target is not announced, because stderr belongs to the command.
@@ -70,61 +82,35 @@ pub async fn run(
     let code = tokio::select! {
         biased;
         code = signals.next() => Ok(code),
-        code = exec_in_cluster(cluster, grant, history, options, (open_shells.clone(), &mut events)) => code,
+        code = exec_in_cluster(cx, grant, args, (open_shells.clone(), &mut events)) => code,
     };
     terminate_shells(open_shells, events, TERMINATE_TIMEOUT).await;
     code
 }
 
-/// Sets up node access through the manager `engine`, and returns a starter that uses it.
-pub fn shell_starter(
-    cluster: &ClusterTarget,
-    engine: Engine,
-    probe: &Probe,
-    grant: ShellGrant,
-    history: &History,
-    open_shells: OpenShells,
-) -> ShellStarter {
-    let id = &probe.info.id;
-    let swarm = if id.is_empty() { engine.endpoint().to_string() } else { id.to_string() };
-    let (nodes, _) = NodeEngines::start(cluster.nodes.on_request());
-    nodes.use_manager(engine, NodeId::from(&*probe.info.manager_id));
-    ShellStarter {
-        audit: Audit::new(history.audit.clone(), whoami()),
-        records: history.shells(),
-        open_shells,
-        swarm,
-        nodes,
-        debug_image: cluster.nodes.config.debug_image.clone(),
-        grant,
-    }
-}
-
 async fn exec_in_cluster(
-    cluster: ClusterTarget,
+    cx: &CommandContext<'_>,
     grant: ShellGrant,
-    history: &History,
-    options: &ExecOptions<'_>,
+    args: &ExecArgs,
     (open_shells, events): (OpenShells, &mut mpsc::UnboundedReceiver<ShellWarning>),
 ) -> Result<u8> {
-    let (LoadedCluster { engine, probe, store, .. }, ()) =
-        load_cluster(&cluster, async |_| ()).await.map_err(Error::msg).exit_code(UNREACHABLE)?;
-    let starter = shell_starter(&cluster, engine, &probe, grant, history, open_shells);
+    let needs = Needs::services(std::slice::from_ref(&args.task));
+    let mut session = cx.open(needs).await.exit_code(UNREACHABLE)?;
+    let starter = cx.shell_starter(&session, grant, open_shells)?;
     // In the background, terminate any commands that an earlier run left behind.
     let cleaner = starter.clone();
     let cleanup = tokio::spawn(async move { cleaner.clean_up().await });
-    let planned = find_task(&store, options.task).map_err(Error::new).and_then(|task| {
-        ShellPlan::new(&starter.grant, task, options.command.to_vec(), &store).map_err(Error::from)
-    });
-    let code = match planned {
-        Ok(plan) => exec_in_container(&starter, plan, options, events).await,
-        // The task may exist in a list that couldn't be read.
-        Err(error) => match store.unavailable().essential_summary() {
-            Some(missing) => {
-                Err(anyhow!("can't look up {}: {missing}", options.task)).exit_code(UNREACHABLE)
-            }
-            None => Err(error).exit_code(NOT_STARTED),
-        },
+
+    let make_plan = |store: &Store| match store.find_task(&args.task) {
+        Ok(task) => {
+            ShellPlan::new(&starter.grant, task, args.command.clone(), store).exit_code(NOT_STARTED)
+        }
+        Err(error @ LookupError::Unreadable { .. }) => Err(error).exit_code(UNREACHABLE),
+        Err(error) => Err(error).exit_code(NOT_STARTED),
+    };
+    let code = match session.look_up(make_plan).await.exit_code(UNREACHABLE).and_then(|plan| plan) {
+        Ok(plan) => exec_in_container(&starter, plan, args, events).await,
+        Err(error) => Err(error),
     };
     if let Ok(Ok(warnings)) = tokio::time::timeout(CLEANUP_TIMEOUT, cleanup).await {
         print_notices(&warnings);
@@ -135,12 +121,12 @@ async fn exec_in_cluster(
 async fn exec_in_container(
     starter: &ShellStarter,
     mut plan: ShellPlan,
-    options: &ExecOptions<'_>,
+    args: &ExecArgs,
     events: &mut mpsc::UnboundedReceiver<ShellWarning>,
 ) -> Result<u8> {
     starter.nodes.log_in(std::slice::from_ref(&plan.node)).await;
     let terminal = shell_io_options();
-    if options.debug {
+    if args.debug {
         let images = starter.debug_image_candidates(&plan).await.or_else(start_error)?;
         plan = plan.debug_image(&images);
     }
@@ -149,13 +135,13 @@ async fn exec_in_container(
         starter,
         plan,
         terminal,
-        options.yes || !needs_confirmation(&starter.grant),
+        args.yes || !needs_confirmation(&starter.grant),
     )
     .await?
     {
         Err(ShellError::NoShell(images)) if terminal.size.is_some() => {
             print_notices(&["the container has no shell".into()]);
-            confirm_and_start(starter, original_plan.debug_image(&images), terminal, options.yes)
+            confirm_and_start(starter, original_plan.debug_image(&images), terminal, args.yes)
                 .await?
         }
         started => started,

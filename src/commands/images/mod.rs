@@ -1,33 +1,45 @@
 //! `skep images`: lists the images on all nodes, and the space that a prune would free.
 
-pub(super) mod outdated;
+mod outdated;
 
-use anyhow::{Error, Result, anyhow};
+use anyhow::{Result, anyhow};
 use serde_json::{Value, json};
 use skep_action::plan::cleanup::{KeepReason, KeepRules, PruneOptions, SwarmImage};
 use skep_base::text::{clean, format_age, format_bytes, name_list};
 use skep_cluster::{
-    NodeId,
+    NodeId, Store,
     hosts::{Disk, DiskUsage, NodeDiskUsage, NodeListings, StoredImage},
 };
-use skep_engine::{
-    Engine,
-    connect::{ClusterSelection, ClusterTarget},
-};
 use skep_session::access::{NodeEngines, load_retained_images, read_disk_usage, read_images};
-use skep_state::SpecHistory;
 
-use super::{df::print_findings, shared::node_names::select_nodes};
-use crate::shared::{
-    error::{UNKNOWN, USAGE, WithExitCode},
-    output::{print, print_notices},
-    read_swarms::{LoadedCluster, load_cluster, single_cluster},
-    table::{format_columns, json_text},
+use crate::{
+    CommandContext,
+    df::{print_findings, reach_nodes},
+    shared::{
+        error::{UNKNOWN, WithExitCode},
+        output::{print, print_notices},
+        table::{format_columns, json_text},
+    },
 };
+use skep_session::{Needs, direct::DirectSession};
+
+/// The arguments of `skep images`.
+#[derive(Debug, clap::Args)]
+pub struct ImagesArgs {
+    /// Check which services run an older image than their tag names
+    #[arg(long)]
+    pub outdated: bool,
+    /// Also list each service's newest patch, minor and major version
+    #[arg(long, requires = "outdated")]
+    pub newer: bool,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+}
 
 /// The images on some of a Swarm's nodes.
 pub struct Inventory {
-    pub cluster: LoadedCluster,
+    pub session: DirectSession,
     pub engines: NodeEngines,
     /// The nodes that were queried, sorted by name.
     pub nodes: Vec<NodeId>,
@@ -38,31 +50,23 @@ pub struct Inventory {
 }
 
 impl Inventory {
-    /// Reads the images on the named nodes, or on all nodes if `names` is empty.
+    /// Reads the images on `nodes`.
     ///
     /// # Errors
-    /// Fails if a name is invalid, or if neither the Swarm nor any of the nodes can be read.
+    /// Fails if none of them can be read.
     pub async fn read(
-        target: &ClusterTarget,
-        history: &SpecHistory,
-        names: &[String],
+        cx: &CommandContext<'_>,
+        mut session: DirectSession,
+        (nodes, engines): (Vec<NodeId>, NodeEngines),
         options: PruneOptions,
     ) -> Result<Self> {
-        let loaded = load_cluster(target, async |_: &Engine| ()).await;
-        let (cluster, ()) = loaded.map_err(Error::msg).exit_code(UNKNOWN)?;
-        let store = &cluster.store;
-        let nodes = select_nodes(store, names).exit_code(USAGE)?;
-        let (engines, _) = NodeEngines::start(target.nodes.clone());
-        engines.use_manager(cluster.engine.clone(), NodeId::from(&*store.info().manager_id));
-        if !names.is_empty() {
-            engines.log_in(&nodes).await;
-        }
+        let store = session.store();
         let reads = read_images(&engines, nodes.clone());
         let retained = load_retained_images(
-            history.clone(),
+            cx.history.versions.clone(),
             store.info().id.to_string(),
             store.services().map(|service| service.id.clone()).collect(),
-            target.nodes.config.debug_image.clone(),
+            cx.cluster()?.nodes.config.debug_image.clone(),
         )
         .await;
         let listings: NodeListings<StoredImage> = reads.join_all().await.into_iter().collect();
@@ -70,8 +74,10 @@ impl Inventory {
         let responsive = responsive.map(|(node, _)| node.clone()).collect();
         let reads = read_disk_usage(&engines, responsive, options.disk_scope());
         let usage = reads.join_all().await.into_iter().collect();
-        let rules = KeepRules::new(store, &listings, &retained, options, cluster.at);
-        let inventory = Self { cluster, engines, nodes, listings, usage, rules };
+        let now = session.loaded_at();
+        let rules = |store: &Store| KeepRules::new(store, &listings, &retained, options, now);
+        let rules = session.evaluate(rules).await.exit_code(UNKNOWN)?;
+        let inventory = Self { session, engines, nodes, listings, usage, rules };
         if inventory.listings.values().all(|listing| listing.is_err()) {
             print_notices(&inventory.errors());
             return Err(anyhow!("no node could be read")).exit_code(UNKNOWN);
@@ -98,28 +104,31 @@ impl Inventory {
     /// Describes each node that could not be read.
     fn errors(&self) -> Vec<String> {
         let describe = |node: &NodeId| {
-            Some(format!("{}: {}", self.cluster.store.node_label(node), self.error_of(node)?))
+            Some(format!("{}: {}", self.session.store().node_label(node), self.error_of(node)?))
         };
         self.nodes.iter().filter_map(describe).collect()
     }
 
     /// Returns the sorted names of the nodes that have `image`.
     fn hosts(&self, image: &SwarmImage) -> Vec<&str> {
-        let store = &self.cluster.store;
+        let store = self.session.store();
         let nodes = self.nodes.iter().filter(|node| image.nodes.contains(node));
         nodes.map(|node| store.hostname(node)).collect()
     }
 }
 
 /// Prints the images and the nodes. Unreachable nodes are named, but are not an error.
-pub async fn run(choice: ClusterSelection, history: &SpecHistory, json: bool) -> Result<u8> {
-    print_notices(&choice.notices);
-    let target = single_cluster(choice.clusters, "images")?;
-    let inventory = Inventory::read(&target, history, &[], PruneOptions::default()).await?;
+pub async fn run(cx: &CommandContext<'_>, args: &ImagesArgs) -> Result<u8> {
+    if args.outdated {
+        return outdated::run(cx, args).await;
+    }
+    let session = cx.open(Needs::everything()).await.default_exit_code(UNKNOWN)?;
+    let nodes = reach_nodes(&session, &[]).await?;
+    let inventory = Inventory::read(cx, session, nodes, PruneOptions::default()).await?;
     let reads = inventory.nodes.iter().map(|node| read_disk(&inventory, node));
     let disks = futures_util::future::join_all(reads).await;
     let images = inventory.rules.summarize(&inventory.listings);
-    if json {
+    if args.json {
         print(&json_text(&to_json(&inventory, &images, &disks)))?;
     } else {
         print(&format!(
@@ -129,7 +138,7 @@ pub async fn run(choice: ClusterSelection, history: &SpecHistory, json: bool) ->
         ))?;
         for node in &inventory.nodes {
             if let Some(usage) = inventory.usage.get(node) {
-                print_findings(&inventory.cluster.store.node_label(node), usage)?;
+                print_findings(&inventory.session.store().node_label(node), usage)?;
             }
         }
         print_notices(&inventory.errors());
@@ -152,7 +161,7 @@ fn image_table(inventory: &Inventory, images: &[SwarmImage]) -> String {
     let mut rows = vec![header.map(str::to_owned).to_vec()];
     for entry in images {
         let image = &entry.image;
-        let age = image.date.map(|date| format_age(date.age(inventory.cluster.at)));
+        let age = image.date.map(|date| format_age(date.age(inventory.session.loaded_at())));
         let cells = [
             image.label(),
             image.short_id().to_owned(),
@@ -172,7 +181,7 @@ fn node_table(inventory: &Inventory, disks: &[Option<Disk>]) -> String {
     let mut rows = vec![header.map(str::to_owned).to_vec()];
     for (node, disk) in inventory.nodes.iter().zip(disks) {
         let cells = [
-            Some(clean(&inventory.cluster.store.node_label(node)).into_owned()),
+            Some(clean(&inventory.session.store().node_label(node)).into_owned()),
             inventory.images_on(node).map(|images| images.len().to_string()),
             inventory.reclaimable_on(node).map(format_bytes),
             inventory.usage_of(node).and_then(DiskUsage::build_cache_size).map(format_bytes),
@@ -196,7 +205,7 @@ fn to_json(inventory: &Inventory, images: &[SwarmImage], disks: &[Option<Disk>])
             "tags": image.tags,
             "digests": image.digests,
             "size_bytes": image.size,
-            "age_s": image.date.map(|date| date.age(inventory.cluster.at).as_secs()),
+            "age_s": image.date.map(|date| date.age(inventory.session.loaded_at()).as_secs()),
             "nodes": inventory.hosts(entry),
             "services": entry.services,
             "kept": entry.keep.map(KeepReason::id),
@@ -206,7 +215,7 @@ fn to_json(inventory: &Inventory, images: &[SwarmImage], disks: &[Option<Disk>])
     for (node, disk) in inventory.nodes.iter().zip(disks) {
         node_values.push(json!({
             "id": node.as_str(),
-            "hostname": inventory.cluster.store.hostname(node),
+            "hostname": inventory.session.store().hostname(node),
             "images": inventory.images_on(node).map(|images| images.len()),
             "reclaimable_bytes": inventory.reclaimable_on(node),
             "build_cache_bytes": inventory.usage_of(node).and_then(DiskUsage::build_cache_size),

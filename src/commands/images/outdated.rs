@@ -1,27 +1,26 @@
 //! `skep images --outdated`: lists the services whose tags point to newer images.
 
-use anyhow::{Error, Result, anyhow};
+use anyhow::{Result, anyhow};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use serde_json::{Value, json};
 use skep_action::plan::{ImageQuery, ImageStatus, TagCheck, TagSurvey, summarize_tag_checks};
 use skep_base::text::clean;
-use skep_cluster::NodeId;
-use skep_engine::{
-    Engine,
-    connect::{ClusterSelection, CredentialStore},
-};
-use skep_session::{TagSource, access::NodeEngines, list_tags, read_image_facts};
+use skep_engine::{Engine, connect::CredentialStore};
+use skep_session::{Needs, TagSource, list_tags, read_image_facts};
 
-use crate::shared::{
-    error::{UNKNOWN, WithExitCode},
-    output::{print, print_notices, show_progress},
-    read_swarms::{load_cluster, single_cluster},
-    table::{format_columns, json_text},
+use crate::{
+    CommandContext,
+    images::ImagesArgs,
+    shared::{
+        error::{UNKNOWN, WithExitCode},
+        output::{print, print_notices, show_progress},
+        table::{format_columns, json_text},
+    },
 };
 
 /// Whether the command lists tags to find newer versions.
 #[derive(Clone, Copy)]
-pub enum TagListing {
+enum TagListing {
     NotRequested,
     /// Holds the reason.
     TurnedOff(&'static str),
@@ -29,29 +28,25 @@ pub enum TagListing {
 }
 
 /// Checks every service. Finding an outdated image is not an error.
-pub async fn run(
-    choice: ClusterSelection,
-    credentials: &CredentialStore,
-    listing: TagListing,
-    json: bool,
-) -> Result<u8> {
-    print_notices(&choice.notices);
-    let target = single_cluster(choice.clusters, "images")?;
-    let loaded = load_cluster(&target, async |_: &Engine| ()).await;
-    let (cluster, ()) = loaded.map_err(Error::msg).exit_code(UNKNOWN)?;
-    let store = &cluster.store;
+pub async fn run(cx: &CommandContext<'_>, args: &ImagesArgs) -> Result<u8> {
+    let session = cx.open(Needs::everything()).await.default_exit_code(UNKNOWN)?;
+    let store = session.store();
     if !store.services_known() {
         return Err(anyhow!("the services can't be read")).exit_code(UNKNOWN);
     }
-    let (nodes, _) = NodeEngines::start(target.nodes.clone());
-    nodes.use_manager(cluster.engine.clone(), NodeId::from(&*store.info().manager_id));
-    let facts =
-        read_image_facts(&cluster.engine, &nodes, credentials, ImageQuery::new(store)).await;
+    let credentials = cx.credentials();
+    let query = ImageQuery::new(store);
+    let facts = read_image_facts(&session.manager(), session.nodes(), &credentials, query).await;
     let mut checks = TagCheck::all(store, &facts);
 
-    let listing = match listing {
-        TagListing::From(_) if target.read_only => TagListing::TurnedOff("skep is read-only"),
-        listing => listing,
+    let listing = if !args.newer {
+        TagListing::NotRequested
+    } else if cx.file.no_tag_list {
+        TagListing::TurnedOff("no_tag_list is set")
+    } else if cx.cluster()?.read_only {
+        TagListing::TurnedOff("skep is read-only")
+    } else {
+        TagListing::From(cx.tag_source())
     };
     match listing {
         TagListing::NotRequested => {}
@@ -59,11 +54,15 @@ pub async fn run(
             print_notices(&[format!("Newer versions were not checked, because {reason}.")]);
         }
         TagListing::From(source) => {
-            add_newer_versions(&mut checks, source, &cluster.engine, credentials).await;
+            add_newer_versions(&mut checks, source, &session.manager(), &credentials).await;
         }
     }
 
-    print(&if json { json_text(&to_json(&checks, listing)) } else { to_text(&checks, listing) })?;
+    print(&if args.json {
+        json_text(&to_json(&checks, listing))
+    } else {
+        to_text(&checks, listing)
+    })?;
     let node_errors = facts.nodes.iter().filter_map(|(node, listing)| {
         Some(format!("{}: {}", store.node_label(node), listing.as_ref().err()?))
     });

@@ -4,23 +4,24 @@ use anyhow::{Context, Result, anyhow, bail};
 use serde_json::{Value, json};
 use skep_action::plan::{ApprovedProbes, ProbePlan};
 use skep_cluster::{Network, NetworkId, Store, grant::ShellGrant};
-use skep_engine::connect::{ClusterSelection, ClusterTarget};
+use skep_engine::connect::ClusterTarget;
 use skep_session::{
-    ProbeResults, access::ShellStarter, add_standalone_containers, check_networks, run_probes,
+    ProbeResults,
+    access::{OpenShells, ShellStarter},
+    add_standalone_containers, check_networks, run_probes,
     terminal::ExitSignals,
 };
-use skep_state::History;
 use skep_triage::checks::network_check::{LineStyle, NetworkReport, NetworkResult, NetworkStatus};
 
 use crate::{
-    cli::{ConfirmArgs, NetworkCheckArgs},
+    CommandContext,
+    exec::{TERMINATE_TIMEOUT, terminate_shells},
     shared::{
         apply::{PlanOutput, Reviewer},
+        args::ConfirmArgs,
         error::{READ_ONLY, UNKNOWN, USAGE, WithExitCode},
         grants::command_grant,
-        node_session::NodeSession,
         output::{print, print_notices, print_wrapped},
-        read_swarms::single_cluster,
         table::json_text,
         target,
     },
@@ -31,43 +32,55 @@ const UNHEALTHY: u8 = 2;
 /// The number of columns that a matrix may use.
 const MATRIX_WIDTH: usize = 78;
 
+/// The options of `skep network check`.
+#[derive(Debug, clap::Args)]
+pub struct NetworkCheckArgs {
+    /// Network name or ID [default: all overlay networks]
+    #[arg(value_name = "NAME")]
+    pub name: Option<String>,
+    /// Also test DNS, virtual IPs and small and large packets from inside a task on each node
+    #[arg(long)]
+    pub probe: bool,
+    /// Don't ask for confirmation before probing
+    #[arg(long, short)]
+    pub yes: bool,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+}
+
 /// Checks the networks and returns the status of the worst one as the exit code.
-pub async fn run(
-    choice: ClusterSelection,
-    history: &History,
-    args: &NetworkCheckArgs,
-) -> Result<u8> {
-    print_notices(&choice.notices);
-    let cluster = single_cluster(choice.clusters, "network check")?;
-    let grant = args.probe.then(|| command_grant(&cluster)).flatten();
+pub async fn run(cx: &CommandContext<'_>, args: &NetworkCheckArgs) -> Result<u8> {
+    let cluster = cx.cluster()?;
+    let grant = args.probe.then(|| command_grant(cluster)).flatten();
     if args.probe && grant.is_none() {
         let error = anyhow!("read-only: probes run commands in containers. Omit --probe.");
         return Err(error).exit_code(READ_ONLY);
     }
-    let mut session = NodeSession::open(&cluster).await?;
+    let mut session = cx.open_complete().await?;
+    let manager = session.patient_manager();
     if args.probe {
-        add_standalone_containers(&mut session.loaded.store, &session.manager)
-            .await
-            .exit_code(UNKNOWN)?;
+        add_standalone_containers(session.store_mut(), &manager).await.exit_code(UNKNOWN)?;
     }
-    let store = &session.loaded.store;
+    let store = session.store();
     let networks = select_networks(store, args.name.as_deref()).exit_code(USAGE)?;
 
     let mut runs = None;
     if let Some(grant) = grant.filter(|_| args.probe) {
-        target::announce(&cluster);
+        target::announce(cluster);
         let plan = ProbePlan::new(&grant, &networks, store).exit_code(USAGE)?;
-        let approved = confirm(plan, &grant, &cluster, args.yes).await?;
-        let shells = session.shells(grant, &cluster, history);
+        let approved = confirm(plan, &grant, cluster, args.yes).await?;
+        let (open_shells, shell_warnings) = OpenShells::new();
+        let starter = cx.shell_starter(&session, grant, open_shells.clone())?;
         let mut signals = ExitSignals::new()?;
-        let finished = signals.or_exit(probe(&shells.starter, &approved)).await;
-        shells.close().await;
+        let finished = signals.or_exit(probe(&starter, &approved)).await;
+        terminate_shells(open_shells, shell_warnings, TERMINATE_TIMEOUT).await;
         runs = Some(finished?);
     }
     let ids: Vec<NetworkId> = networks.iter().map(|network| network.id.clone()).collect();
     let mut signals = ExitSignals::new()?;
     let report = signals
-        .or_exit(check_networks(session.manager, &session.nodes, &ids, runs))
+        .or_exit(check_networks(manager, session.nodes(), &ids, runs))
         .await?
         .exit_code(UNKNOWN)?;
     if args.json { print(&json_text(&to_json(&report))) } else { print_wrapped(&to_text(&report)) }

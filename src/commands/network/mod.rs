@@ -1,32 +1,96 @@
 //! `skep network ls`, `create` and `rm`.
 
-pub(super) mod check;
+mod check;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, net::IpAddr};
 
 use anyhow::{Context, Result, ensure};
+use ipnet::IpNet;
 use serde_json::{Value, json};
 use skep_action::{
     plan::{Change, NewNetwork, Target},
     spec::StackObject,
 };
 use skep_base::{sort::SharedSort, text::clean};
-use skep_cluster::{Network, StatePart, Store};
-use skep_engine::connect::ClusterSelection;
-use skep_session::lifecycle::{ChangeRequest, Scope};
-use skep_state::History;
+use skep_cluster::{Network, StatePart, Store, Timestamp};
+use skep_session::{
+    Needs,
+    lifecycle::{ChangeRequest, Scope},
+};
 
+use self::check::NetworkCheckArgs;
 use super::service::list::{FilterKey, has_label, id_lines, json_lines, parse_filters};
 use crate::{
-    cli::{ApplyArgs, ListArgs, NetworkCreateArgs},
+    CommandContext,
     shared::{
-        apply::{PlanApplier, load},
-        output::{print, print_notices},
-        read_swarms::single_cluster,
+        apply::PlanApplier,
+        args::{ApplyArgs, ListArgs},
+        output::print,
         table::{format_columns, json_text},
     },
     snapshot::{network_json, time_json},
 };
+
+/// The subcommands of `skep network`.
+#[derive(Debug, clap::Subcommand)]
+pub enum NetworkCommand {
+    /// Compare each node's view of the overlay networks with the manager's tasks (exit 0 healthy,
+    /// 2 unhealthy, 3 unknown)
+    Check(NetworkCheckArgs),
+    /// List the Swarm's networks
+    #[command(visible_alias = "list")]
+    Ls(ListArgs),
+    /// Create an overlay network
+    Create(NetworkCreateArgs),
+    /// Remove networks that no service uses
+    #[command(visible_alias = "remove")]
+    Rm {
+        /// Network names or IDs
+        #[arg(value_name = "NAME", required = true)]
+        names: Vec<String>,
+        /// How the plan is applied.
+        #[command(flatten)]
+        options: ApplyArgs,
+    },
+}
+
+/// The arguments of `skep network create`.
+#[derive(Debug, clap::Args)]
+pub struct NetworkCreateArgs {
+    /// Name of the new network
+    #[arg(value_name = "NAME")]
+    pub name: String,
+    /// Accepted for compatibility. The driver is always overlay.
+    #[arg(long, short, value_parser = ["overlay"], hide_possible_values = true)]
+    pub driver: Option<String>,
+    /// Subnet in CIDR notation (can be repeated) [default: chosen by Swarm]
+    #[arg(long, value_name = "CIDR")]
+    pub subnet: Vec<IpNet>,
+    /// Gateway of a subnet
+    #[arg(long, value_name = "IP")]
+    pub gateway: Vec<IpAddr>,
+    /// Assign addresses only from this part of a subnet
+    #[arg(long, value_name = "CIDR")]
+    pub ip_range: Vec<IpNet>,
+    /// Let standalone containers attach
+    #[arg(long)]
+    pub attachable: bool,
+    /// Block access to and from other networks
+    #[arg(long)]
+    pub internal: bool,
+    /// Enable IPv6
+    #[arg(long)]
+    pub ipv6: bool,
+    /// Driver option, such as encrypted (can be repeated)
+    #[arg(long, short, value_name = "KEY[=VALUE]")]
+    pub opt: Vec<String>,
+    /// Label (can be repeated)
+    #[arg(long, value_name = "KEY[=VALUE]")]
+    pub label: Vec<String>,
+    /// How the plan is applied.
+    #[command(flatten)]
+    pub options: ApplyArgs,
+}
 
 const FILTERS: [FilterKey<Network>; 5] = [
     ("id", |network, prefix, _| network.id.as_str().starts_with(prefix)),
@@ -37,17 +101,36 @@ const FILTERS: [FilterKey<Network>; 5] = [
     ("scope", |network, scope, _| *network.scope == *scope),
 ];
 
+pub async fn run(cx: &CommandContext<'_>, command: &NetworkCommand) -> Result<u8> {
+    match command {
+        NetworkCommand::Check(args) => check::run(cx, args).await,
+        NetworkCommand::Ls(args) => list(cx, args).await,
+        NetworkCommand::Create(args) => create(cx, args).await,
+        NetworkCommand::Rm { names, options } => remove(cx, names, options).await,
+    }
+}
+
 /// Prints the networks, sorted by name, and returns the exit code.
-pub async fn list(choice: ClusterSelection, args: &ListArgs) -> Result<u8> {
+async fn list(cx: &CommandContext<'_>, args: &ListArgs) -> Result<u8> {
     let is_match = parse_filters(&args.filter, &FILTERS)?;
-    print_notices(&choice.notices);
-    let loaded = load(&single_cluster(choice.clusters, "network ls")?).await?;
-    let store = &loaded.store;
-    ensure!(store.has_list(StatePart::Networks), "can't read the list of networks");
+    // Only the JSON names the services of each network.
+    let needs = if args.json { Needs::specs() } else { Needs { objects: true, ..Needs::nodes() } };
+    let mut session = cx.open(needs).await?;
+    ensure!(session.store().has_list(StatePart::Networks), "can't read the list of networks");
+    let now = session.loaded_at();
+    print(&session.evaluate(|store| listing(store, &is_match, args, now)).await?).map(|()| 0)
+}
+
+fn listing(
+    store: &Store,
+    is_match: impl Fn(&Network, &Store) -> bool,
+    args: &ListArgs,
+    now: Timestamp,
+) -> String {
     let mut networks: Vec<&Network> = store.networks().filter(|n| is_match(n, store)).collect();
     networks.shared_sort_by_key(|network| (&network.name, &network.id));
     let networks = networks.into_iter();
-    print(&if args.quiet {
+    if args.quiet {
         id_lines(networks.map(|network| network.id.as_str()))
     } else if args.format.is_some() {
         json_lines(networks.map(|n| {
@@ -55,21 +138,16 @@ pub async fn list(choice: ClusterSelection, args: &ListArgs) -> Result<u8> {
         }))
     } else if args.json {
         let entries: Vec<Value> = networks.map(|network| network_json(store, network)).collect();
-        json_text(&json!({ "as_of": time_json(Some(loaded.at)), "networks": entries }))
+        json_text(&json!({ "as_of": time_json(Some(now)), "networks": entries }))
     } else {
         let rows = networks.map(|n| [n.id.as_str(), &n.name, &n.driver, &n.scope]);
         let rows = [["ID", "NAME", "DRIVER", "SCOPE"]].into_iter().chain(rows);
         format_columns(rows.map(|row| row.map(|cell| clean(cell).into_owned()).into()).collect())
-    })?;
-    Ok(0)
+    }
 }
 
 /// Creates an overlay network, and returns the exit code.
-pub async fn create(
-    choice: ClusterSelection,
-    history: History,
-    args: &NetworkCreateArgs,
-) -> Result<u8> {
+async fn create(cx: &CommandContext<'_>, args: &NetworkCreateArgs) -> Result<u8> {
     let network = NewNetwork {
         name: args.name.clone(),
         subnets: args.subnet.clone(),
@@ -82,7 +160,7 @@ pub async fn create(
         labels: to_map(&args.label),
     };
     let (document, change) = network.into_change();
-    let mut applier = PlanApplier::new(choice, "network create", history, &args.options)?;
+    let mut applier = PlanApplier::open(cx, args.options.parse()?, Needs::specs()).await?;
     let request = ChangeRequest::new(Scope::Document(document.into()), change);
     Ok(applier.run(|_| Ok(request.into())).await?.code())
 }
@@ -93,12 +171,7 @@ fn to_map(entries: &[String]) -> BTreeMap<String, String> {
 }
 
 /// Removes networks, and returns the exit code.
-pub async fn remove(
-    choice: ClusterSelection,
-    history: History,
-    names: &[String],
-    options: &ApplyArgs,
-) -> Result<u8> {
+async fn remove(cx: &CommandContext<'_>, names: &[String], options: &ApplyArgs) -> Result<u8> {
     let find = |store: &Store| {
         let mut targets = Vec::new();
         for name in names {
@@ -112,6 +185,6 @@ pub async fn remove(
         targets.dedup();
         Ok(targets)
     };
-    let mut applier = PlanApplier::new(choice, "network rm", history, options)?;
+    let mut applier = PlanApplier::open(cx, options.parse()?, Needs::specs()).await?;
     Ok(applier.apply_change(find, Change::Remove).await?.code())
 }

@@ -2,41 +2,50 @@
 
 use std::io::{IsTerminal, Write};
 
-use anyhow::{Context, Result, anyhow};
-use skep_cluster::{Delta, NodeId, Store, Timestamp, logs::Selector};
-use skep_engine::{JournalKind, LogRequest, connect::ClusterSelection};
-use skep_session::{LogAccess, LogSourceId};
+use anyhow::{Result, anyhow};
+use skep_cluster::{NodeId, Timestamp, logs::Selector};
+use skep_engine::{JournalKind, LogRequest};
+use skep_session::{LogSourceId, Needs};
 
 use crate::{
-    cli::NodeLogsArgs,
-    logs::{GROUP_SEPARATOR, default_tail, parse_selection, write_message},
+    CommandContext,
+    logs::{GROUP_SEPARATOR, SelectArgs, default_tail, parse_selection, write_message},
     shared::{
-        error::{USAGE, WithExitCode},
-        node_names::select_nodes,
+        error::lookup_error,
         output::{check_write, print_notices},
-        read_swarms::{first_manager, now, single_cluster},
     },
 };
 
-pub async fn run(choice: ClusterSelection, args: &NodeLogsArgs) -> Result<u8> {
+/// The options of `skep node logs`.
+#[derive(Debug, clap::Args)]
+pub struct NodeLogsArgs {
+    /// Hostname or ID of the node
+    #[arg(value_name = "NAME")]
+    pub name: String,
+    /// Show the kernel's log instead of the engine's
+    #[arg(long)]
+    pub kernel: bool,
+    /// Which lines are shown.
+    #[command(flatten)]
+    pub select: SelectArgs,
+}
+
+pub async fn run(cx: &CommandContext<'_>, args: &NodeLogsArgs) -> Result<u8> {
     let selection = parse_selection(&args.select)?;
-    let cluster = single_cluster(choice.clusters, "node logs")?;
-    let (manager, probe) = first_manager(&cluster).await?;
-    let manager_node = NodeId::from(&*probe.info.manager_id);
+    let mut session = cx.open(Needs::default()).await?;
+    let info = &session.probe().info;
     // A manager without quorum can't list nodes, but its own log may say why.
-    let node = if [&*probe.info.manager, &*probe.info.manager_id].contains(&args.name.as_str()) {
-        manager_node.clone()
+    let node = if [&*info.manager, &*info.manager_id].contains(&args.name.as_str()) {
+        NodeId::from(&*info.manager_id)
     } else {
-        let mut store = Store::default();
-        store.apply(Delta::Nodes(manager.nodes().await?.0.items), now());
-        let nodes = select_nodes(&store, std::slice::from_ref(&args.name)).exit_code(USAGE)?;
-        nodes.into_iter().next().with_context(|| format!("No such node: {}", args.name))?
+        session.load(&Needs::nodes()).await?;
+        session.store().find_node(&args.name).map_err(lookup_error)?.id.clone()
     };
     let kind = if args.kernel { JournalKind::Kernel } else { JournalKind::Engine };
-    let access = LogAccess::new(manager, manager_node, cluster.nodes.on_request());
+    let access = session.logs().on_request();
     access.nodes.log_in(std::slice::from_ref(&node)).await;
     let source = LogSourceId::Journal(node, kind);
-    let criteria = selection.resolve(now().add_nanos(probe.skew))?;
+    let criteria = selection.resolve(session.now())?;
     let is_search = criteria.filters_content() || criteria.since.or(criteria.until).is_some();
     let mut request = LogRequest {
         follow: args.select.follow && is_search,

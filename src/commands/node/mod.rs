@@ -1,49 +1,72 @@
 //! `skep node drain` and `skep node activate`.
 
-pub(super) mod logs;
+mod logs;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use skep_action::{
     execute::read,
     plan::{
-        Change, NodeChange, Step, Target,
+        Change, NodeChange, Step,
         maintenance::{Maintenance, MaintenancePlan, MaintenanceRequest},
     },
 };
 use skep_base::text::pluralize;
 use skep_cluster::{Availability, NodeId, Store, grant::ClusterNo};
-use skep_engine::connect::ClusterSelection;
-use skep_session::lifecycle::Request;
-use skep_state::History;
+use skep_session::{Needs, direct::DirectSession, lifecycle::Request};
 
-use super::shared::apply::maintenance::report_unfinished;
+use self::logs::NodeLogsArgs;
 use crate::{
-    cli::AvailabilityCommand,
+    CommandContext,
     shared::{
-        apply::{ApplyOutcome, PlanApplier, load},
-        error::{USAGE, WithExitCode},
-        node_names::select_nodes,
+        apply::{ApplyOutcome, PlanApplier, report_unfinished},
+        args::ApplyArgs,
+        error::lookup_error,
         output::print_notices,
-        read_swarms::LoadedCluster,
     },
 };
 
-/// Drains or activates a node, and returns the exit code.
-pub async fn run(
-    choice: ClusterSelection,
-    history: History,
-    command: &AvailabilityCommand,
-) -> Result<u8> {
-    let (AvailabilityCommand::Drain { name, apply, .. }
-    | AvailabilityCommand::Activate { name, apply, .. }) = command;
-    let mut applier = PlanApplier::new(choice, "node", history, apply)?;
+/// The subcommands of `skep node`.
+#[derive(Debug, clap::Subcommand)]
+pub enum NodeCommand {
+    /// Move all tasks off a node and wait until they have left
+    Drain {
+        /// Hostname or ID of the node
+        #[arg(value_name = "NAME")]
+        name: String,
+        /// Start replacements before stopping tasks, or finish an interrupted graceful drain
+        #[arg(long)]
+        graceful: bool,
+        /// How the plan is applied.
+        #[command(flatten)]
+        apply: ApplyArgs,
+    },
+    /// Let a node accept tasks again and wait until it is ready, or undo an interrupted drain
+    Activate {
+        /// Hostname or ID of the node
+        #[arg(value_name = "NAME")]
+        name: String,
+        /// Exit after the write instead of waiting until the node is ready
+        #[arg(long, short)]
+        detach: bool,
+        /// How the plan is applied.
+        #[command(flatten)]
+        apply: ApplyArgs,
+    },
+    /// Print the engine's or the kernel's log from a node's systemd journal
+    Logs(NodeLogsArgs),
+}
+
+pub async fn run(cx: &CommandContext<'_>, command: &NodeCommand) -> Result<u8> {
     let outcome = match command {
-        AvailabilityCommand::Drain { graceful: true, .. } => {
-            drain_gracefully(&mut applier, name).await?
+        NodeCommand::Logs(args) => return logs::run(cx, args).await,
+        NodeCommand::Drain { name, graceful, apply } => {
+            let mut applier = PlanApplier::open(cx, apply.parse()?, Needs::everything()).await?;
+            drain(&mut applier, name, *graceful).await?
         }
-        AvailabilityCommand::Drain { .. } => drain(&mut applier, name).await?,
-        AvailabilityCommand::Activate { detach, .. } => {
-            activate(&mut applier, name, !detach && !apply.confirm.dry_run).await?
+        NodeCommand::Activate { name, detach, apply } => {
+            let mut options = apply.parse()?;
+            options.wait.detach = *detach;
+            activate(&mut PlanApplier::open(cx, options, Needs::specs()).await?, name).await?
         }
     };
     Ok(outcome.code())
@@ -55,8 +78,7 @@ fn find_node(store: &Store, name: &str) -> Result<NodeId> {
     if is_unfinished(&id, store) {
         return Ok(id);
     }
-    let nodes = select_nodes(store, &[name.to_owned()]).exit_code(USAGE)?;
-    nodes.into_iter().next().with_context(|| format!("No such node: {name}"))
+    Ok(store.find_node(name).map_err(lookup_error)?.id.clone())
 }
 
 fn is_unfinished(node: &NodeId, store: &Store) -> bool {
@@ -67,49 +89,45 @@ fn availability(to: Availability) -> Change {
     Change::Node(NodeChange::Availability(to))
 }
 
-async fn drain(applier: &mut PlanApplier, name: &str) -> Result<ApplyOutcome> {
-    let find = |store: &Store| Ok(vec![Target::from(find_node(store, name)?)]);
-    let outcome = applier.apply_change(find, availability(Availability::Drain)).await?;
-    match applier.runner.tracker.steps().first().cloned() {
-        Some(step) if outcome == ApplyOutcome::Converged => {
-            applier.follow_node(&step, step.version + 1, "all tasks have left").await
-        }
-        _ => Ok(outcome),
+async fn drain(applier: &mut PlanApplier<'_>, name: &str, graceful: bool) -> Result<ApplyOutcome> {
+    let node = find_node(applier.session.store(), name)?;
+    if !graceful {
+        return applier
+            .apply_change(|_| Ok(vec![node.into()]), availability(Availability::Drain))
+            .await;
     }
+
+    report_unfinished(&Maintenance::Drain(node.clone()), applier.session.store());
+    applier.run(|_| Ok(Request::Maintenance(MaintenanceRequest::Drain(node)))).await
 }
 
-async fn drain_gracefully(applier: &mut PlanApplier, name: &str) -> Result<ApplyOutcome> {
-    let request = |loaded: &LoadedCluster| {
-        let node = find_node(&loaded.store, name)?;
-        report_unfinished(&Maintenance::Drain(node.clone()), &loaded.store);
-        Ok(Request::Maintenance(MaintenanceRequest::Drain(node)))
-    };
-    applier.run(request).await
-}
-
-/// Undoes an unfinished drain of the node, and then activates the node. If `waits` is set, also
-/// waits for a node that was already active, so that a script can run the command again.
-async fn activate(applier: &mut PlanApplier, name: &str, waits: bool) -> Result<ApplyOutcome> {
-    let mut loaded = applier.signals.or_exit(load(&applier.cluster)).await??;
-    let node = find_node(&loaded.store, name)?;
-    if is_unfinished(&node, &loaded.store) {
+/// Undoes an unfinished drain of the node, and then activates the node. Also waits for a node that
+/// was already active, so that a script can run the command again.
+async fn activate(applier: &mut PlanApplier<'_>, name: &str) -> Result<ApplyOutcome> {
+    let node = find_node(applier.session.store(), name)?;
+    if is_unfinished(&node, applier.session.store()) {
         let undo = MaintenanceRequest::Undo(Maintenance::Drain(node.clone()));
         let outcome = applier.run(|_| Ok(Request::Maintenance(undo))).await?;
-        if outcome != ApplyOutcome::Converged || loaded.store.node(&node).is_none() {
+        if outcome != ApplyOutcome::Converged || applier.session.store().node(&node).is_none() {
             return Ok(outcome);
         }
     }
+
     let change = availability(Availability::Active);
     let outcome = applier.apply_change(|_| Ok(vec![node.clone().into()]), change.clone()).await?;
-    if waits && matches!(outcome, ApplyOutcome::Converged | ApplyOutcome::NoChanges) {
-        loaded.engine.restart_overall_timeout();
-        let document = read(&loaded.engine, &node.into()).await?;
-        let step = Step { change, ..Step::unchanged(&document) };
-        applier.follow_node(&step, document.version, "ready").await?;
+    if outcome == ApplyOutcome::NoChanges && !applier.is_dry_run() && !applier.wait.detach {
+        let document = read(&applier.session.manager(), &node.into()).await?;
+        return applier.await_unwritten(&Step { change, ..Step::unchanged(&document) }).await;
     }
-    if outcome == ApplyOutcome::Converged
-        && let Ok(loaded) = load(&applier.cluster).await
-        && let Ok(plan) = MaintenancePlan::rebalance(ClusterNo(0), &[], &loaded.store)
+    if matches!(outcome, ApplyOutcome::Converged | ApplyOutcome::Detached) {
+        applier.signals.or_exit(suggest_rebalance(&mut applier.session)).await?;
+    }
+    Ok(outcome)
+}
+
+async fn suggest_rebalance(session: &mut DirectSession) {
+    if session.load(&Needs::everything()).await.is_ok()
+        && let Ok(plan) = MaintenancePlan::rebalance(ClusterNo(0), &[], session.store())
         && plan.moved_tasks() > 0
     {
         let tasks = pluralize(plan.moved_tasks(), "task", "tasks");
@@ -117,5 +135,4 @@ async fn activate(applier: &mut PlanApplier, name: &str, waits: bool) -> Result<
             "Tasks don't return by themselves. 'skep rebalance' moves {tasks}."
         )]);
     }
-    Ok(outcome)
 }

@@ -7,24 +7,36 @@ use std::{collections::HashSet, io::IsTerminal};
 use anyhow::{Result, anyhow, bail};
 use serde_json::{Value, json};
 use skep_base::sort::SharedSort;
-use skep_cluster::{Node, NodeId};
+use skep_cluster::{Node, NodeId, StatePart, Store};
 use skep_engine::{
-    Engine, Probe,
-    connect::{ClusterSelection, ClusterTarget, Connector, prompts::request_logins},
+    Engine,
+    connect::{ClusterTarget, Connector, prompts::request_logins},
 };
 use skep_session::{
-    ProbeOnly, Selected,
+    Needs, Selected, StateLoader,
     access::{NodeAccess, NodeAccessStatus, NodeEngines},
     select_managers, try_logins,
 };
 
 pub use self::text::nodes_text;
+use crate::CommandContext;
 use crate::shared::{
     error::{UNKNOWN, WithExitCode},
     output::{print, print_notices},
     read_swarms::swarm_scope,
     table::json_text,
 };
+
+/// The arguments of `skep nodes`.
+#[derive(Debug, clap::Args)]
+pub struct NodesArgs {
+    /// Prompt for host keys, passphrases and passwords on nodes that require them
+    #[arg(long)]
+    pub login: bool,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+}
 
 /// The data for one row of the node table.
 pub struct NodeRow {
@@ -35,15 +47,16 @@ pub struct NodeRow {
 }
 
 /// Prints the nodes of every Swarm. Exits with [`UNKNOWN`] if a Swarm can't be read.
-pub async fn run(choice: ClusterSelection, login: bool, json: bool) -> Result<u8> {
+pub async fn run(cx: &CommandContext<'_>, args: &NodesArgs) -> Result<u8> {
+    let NodesArgs { login, json } = *args;
     if login && !std::io::stdin().is_terminal() {
         bail!("--login requires stdin to be a terminal");
     }
-    print_notices(&choice.notices);
+    print_notices(&cx.notices);
     let mut swarms = Vec::new();
     let mut errors = Vec::new();
     let mut seen_ids = HashSet::new();
-    for cluster in choice.clusters {
+    for cluster in &cx.clusters {
         for swarm in read_cluster_nodes(cluster, login).await {
             match swarm {
                 Ok((id, rows)) if id.is_empty() || seen_ids.insert(id.clone()) => swarms.push(rows),
@@ -71,15 +84,16 @@ type SwarmNodes = (String, Vec<NodeRow>);
 
 /// Reads the nodes of each Swarm behind the cluster's endpoints, using the first manager of that
 /// Swarm to respond.
-async fn read_cluster_nodes(cluster: ClusterTarget, login: bool) -> Vec<Result<SwarmNodes>> {
+async fn read_cluster_nodes(cluster: &ClusterTarget, login: bool) -> Vec<Result<SwarmNodes>> {
     let managers: Vec<_> = cluster.endpoints.iter().cloned().map(Connector::new).collect();
     if login {
         request_logins(try_logins(&managers).await.0).await;
     }
-    let (selected, errors) = select_managers(managers, &ProbeOnly, &swarm_scope(&cluster)).await;
+    let loader = StateLoader::on_demand(Needs::nodes(), managers.len());
+    let (selected, errors) = select_managers(managers, &loader, &swarm_scope(cluster)).await;
     let mut swarms = Vec::new();
-    for Selected { manager, .. } in selected {
-        swarms.push(read_swarm_nodes(&cluster, manager.engine, manager.probe, login).await);
+    for Selected { manager, data: (store, _), .. } in selected {
+        swarms.push(read_swarm_nodes(cluster, manager.engine, &store, login).await);
     }
     if swarms.is_empty() || cluster.may_span_clusters && swarms.len() > 1 {
         swarms.extend(errors.into_iter().map(|error| Err(error.into())));
@@ -90,14 +104,18 @@ async fn read_cluster_nodes(cluster: ClusterTarget, login: bool) -> Vec<Result<S
 async fn read_swarm_nodes(
     cluster: &ClusterTarget,
     engine: Engine,
-    probe: Probe,
+    store: &Store,
     login: bool,
 ) -> Result<SwarmNodes> {
-    let (mut listed, _) = engine.nodes().await?;
-    listed.items.shared_sort_by(|a, b| a.hostname.cmp(&b.hostname));
+    if !store.nodes_known() {
+        let reason = store.unavailable().reason(StatePart::Nodes).map(ToString::to_string);
+        bail!("can't list the nodes: {}", reason.as_deref().unwrap_or("the Swarm has no leader"));
+    }
+    let mut listed = Vec::from_iter(store.nodes().cloned());
+    listed.shared_sort_by(|a, b| a.hostname.cmp(&b.hostname));
     let settings = if login { cluster.nodes.on_request() } else { cluster.nodes.clone() };
     let (engines, _) = NodeEngines::start(settings);
-    engines.use_manager(engine, NodeId::from(&*probe.info.manager_id));
+    engines.use_manager(engine, NodeId::from(&*store.info().manager_id));
     if login {
         engines.log_in(&Vec::from_iter(listed.iter().map(|node| node.id.clone()))).await;
     }
@@ -108,8 +126,8 @@ async fn read_swarm_nodes(
             NodeRow { node, details }
         }
     };
-    let rows = futures_util::future::join_all(listed.items.into_iter().map(inspect)).await;
-    Ok((probe.info.id.to_string(), rows))
+    let rows = futures_util::future::join_all(listed.into_iter().map(inspect)).await;
+    Ok((store.info().id.to_string(), rows))
 }
 
 /// Returns a node as JSON, with null for unknown values. Fields may be added but never renamed.

@@ -3,20 +3,24 @@
 use std::sync::Arc;
 
 use anyhow::{Context, Result, anyhow};
+use futures_util::future::try_join_all;
 use serde_json::{Value, json};
-use skep_action::spec::{mask_document, to_yaml};
+use skep_action::{
+    plan::Target,
+    spec::{mask_document, to_yaml},
+};
 use skep_base::{
     sort::SharedSort,
     text::{clean, format_age, sanitize_json, sanitize_multiline},
 };
-use skep_cluster::{Service, Store, Task, Timestamp};
-use skep_engine::connect::ClusterTarget;
+use skep_cluster::{Service, ServiceId, Store, Task, Timestamp};
+use skep_session::{Needs, ServiceNeed};
 
-use super::find_service;
+use super::find_services;
 use crate::{
-    cli::ListArgs,
+    CommandContext,
     shared::{
-        apply::load,
+        args::ListArgs,
         error::{USAGE, WithExitCode},
         output::print,
         table::json_text,
@@ -123,42 +127,69 @@ fn docker_task(store: &Store, task: &Task, now: Timestamp) -> Value {
 }
 
 /// Prints the services, sorted by name.
-pub(super) async fn services(cluster: &ClusterTarget, args: &ListArgs) -> Result<u8> {
+pub(super) async fn services(cx: &CommandContext<'_>, args: &ListArgs) -> Result<u8> {
     let is_match = parse_filters(&args.filter, &SERVICE_FILTERS)?;
-    let loaded = load(cluster).await?;
-    let store = &loaded.store;
+    let prefixes = Vec::from_iter(args.filter.iter().filter_map(|f| f.strip_prefix("name=")));
+    let is_narrow = !prefixes.is_empty() && !prefixes.contains(&"");
+    let services = if is_narrow { ServiceNeed::named(prefixes) } else { ServiceNeed::All };
+    let shows_counts = !args.quiet;
+    let needs =
+        Needs { services, task_counts: shows_counts, nodes: shows_counts, ..Needs::default() };
+
+    let mut session = cx.open(needs).await?;
+    let now = session.loaded_at();
+    print(&session.evaluate(|store| services_text(store, &is_match, args, now)).await?)?;
+    Ok(report_unreadable(session.store()))
+}
+
+fn services_text(
+    store: &Store,
+    is_match: impl Fn(&Service, &Store) -> bool,
+    args: &ListArgs,
+    now: Timestamp,
+) -> String {
     let mut services: Vec<&Service> = store.services().filter(|s| is_match(s, store)).collect();
     services.shared_sort_by_key(|service| &service.name);
-    print(&if args.quiet {
+    if args.quiet {
         id_lines(services.iter().map(|service| service.id.as_str()))
     } else if args.format.is_some() {
         json_lines(services.iter().map(|service| docker_service(store, service)))
     } else if args.json {
         let entries: Vec<Value> = services.iter().map(|s| service_json(store, s)).collect();
-        json_text(&json!({ "as_of": time_json(Some(loaded.at)), "services": entries }))
+        json_text(&json!({ "as_of": time_json(Some(now)), "services": entries }))
     } else {
         services_table(store, services.into_iter())
-    })?;
-    Ok(report_unreadable(store))
+    }
 }
 
 /// Prints the tasks of the named services.
 pub(super) async fn tasks(
-    cluster: &ClusterTarget,
+    cx: &CommandContext<'_>,
     names: &[String],
     args: &ListArgs,
 ) -> Result<u8> {
     let is_match = parse_filters(&args.filter, &TASK_FILTERS)?;
-    let loaded = load(cluster).await?;
-    let store = &loaded.store;
-    let targets = super::find_services(names, store)?;
+    let mut session = cx.open(Needs::services(names)).await?;
+    let now = session.loaded_at();
+    let targets = session.look_up(|store| find_services(names, store)).await??;
+    print(&session.evaluate(|store| tasks_text(store, &targets, &is_match, args, now)).await?)?;
+    Ok(report_unreadable(session.store()))
+}
+
+fn tasks_text(
+    store: &Store,
+    targets: &[Target],
+    is_match: impl Fn(&Task, &Store) -> bool,
+    args: &ListArgs,
+    now: Timestamp,
+) -> String {
     let ids: Vec<_> = targets.iter().filter_map(|target| target.service().cloned()).collect();
     let mut tasks = sorted_tasks(store, &ids);
     tasks.retain(|task| is_match(task, store));
-    print(&if args.quiet {
+    if args.quiet {
         id_lines(tasks.iter().map(|task| task.id.as_str()))
     } else if args.format.is_some() {
-        json_lines(tasks.iter().map(|task| docker_task(store, task, loaded.at)))
+        json_lines(tasks.iter().map(|task| docker_task(store, task, now)))
     } else if args.json {
         let entries: Vec<Value> = tasks
             .iter()
@@ -168,30 +199,35 @@ pub(super) async fn tasks(
                 entry
             })
             .collect();
-        json_text(&json!({ "as_of": time_json(Some(loaded.at)), "tasks": entries }))
+        json_text(&json!({ "as_of": time_json(Some(now)), "tasks": entries }))
     } else {
-        tasks_table(store, &tasks, loaded.at)
-    })?;
-    Ok(report_unreadable(store))
+        tasks_table(store, &tasks, now)
+    }
 }
 
 /// Prints the engine's documents of the named services.
 pub(super) async fn inspect(
-    cluster: &ClusterTarget,
+    cx: &CommandContext<'_>,
     names: &[String],
     json: bool,
     reveal: bool,
 ) -> Result<u8> {
-    let loaded = load(cluster).await?;
-    let mut documents = Vec::new();
-    for name in names {
-        let id = find_service(name, &loaded.store)?.id.as_str();
-        let document = loaded.engine.inspect_json("services", id).await;
-        let mut document = document.with_context(|| format!("can't read {name}"))?;
-        if !reveal {
-            mask_document(&mut document);
-        }
-        documents.push(document);
+    let mut session =
+        cx.open(Needs { services: ServiceNeed::named(names), ..Needs::default() }).await?;
+    let find = |store: &Store| {
+        let ids = names.iter().map(|name| store.find_service(name).map(|s| s.id.clone()));
+        ids.collect::<Result<Vec<_>, _>>()
+    };
+    let ids = session.look_up(find).await??;
+
+    let manager = session.manager();
+    let read = async |(id, name): (&ServiceId, &String)| {
+        let document = manager.inspect_json("services", id.as_str()).await;
+        document.with_context(|| format!("can't read {name}"))
+    };
+    let mut documents = try_join_all(ids.iter().zip(names).map(read)).await?;
+    if !reveal {
+        documents.iter_mut().for_each(mask_document);
     }
     print(&if json {
         json_text(&documents.into())

@@ -2,94 +2,178 @@
 
 pub(super) mod list;
 mod rollout;
+mod spec_flags;
 
-use std::time::Duration;
+use anyhow::Result;
+use skep_action::plan::{Change, Target, task::TaskRequest, transfer::TransferRequest};
+use skep_cluster::Store;
+use skep_session::Needs;
 
-use anyhow::{Result, anyhow};
-use skep_action::plan::{Change, Target, task::TaskRequest};
-use skep_cluster::{Service, Store};
-use skep_engine::connect::{ClusterSelection, CredentialStore};
-use skep_state::History;
-use skep_triage::Thresholds;
-
-use super::volume;
+use self::rollout::{RolloutArgs, UpdateArgs};
 use crate::{
-    cli::ServiceCommand,
-    logs,
-    shared::{apply::PlanApplier, job as task, output::print_notices, read_swarms::single_cluster},
+    CommandContext,
+    logs::{self, LogsArgs},
+    shared::{
+        apply::PlanApplier,
+        args::{ApplyArgs, ConfirmArgs, Format, ListArgs},
+        job,
+    },
 };
 
-/// The length of the IDs that listings print. A shorter prefix could be a mistyped name.
-const MIN_ID_PREFIX_LEN: usize = 12;
+/// The subcommands of `skep service`.
+#[derive(Debug, clap::Subcommand)]
+pub enum ServiceCommand {
+    /// List services
+    #[command(visible_alias = "list")]
+    Ls(ListArgs),
+    /// List the tasks of services
+    Ps {
+        /// Service names or IDs
+        #[arg(value_name = "SERVICE", required = true)]
+        names: Vec<String>,
+        /// Which tasks are printed, and how.
+        #[command(flatten)]
+        list: ListArgs,
+    },
+    /// Print the engine's description of services as YAML
+    Inspect {
+        /// Service names or IDs
+        #[arg(value_name = "SERVICE", required = true)]
+        names: Vec<String>,
+        /// Print a JSON array, as Docker does
+        #[arg(long)]
+        json: bool,
+        /// With "json", the same as --json
+        #[arg(long, short, value_parser = Format::parse_for_inspect)]
+        format: Option<Format>,
+        /// Don't mask values that look like passwords or tokens
+        #[arg(long)]
+        reveal: bool,
+    },
+    /// Print service logs, like 'skep logs'
+    Logs(LogsArgs),
+    /// Scale services and wait until they converge (exit 0 converged, 1 failed)
+    Scale {
+        /// A service and its replica count, such as web=5, web=+2 or web=-1
+        #[arg(value_name = "SERVICE=REPLICAS", required = true)]
+        counts: Vec<String>,
+        /// How the plan is applied.
+        #[command(flatten)]
+        rollout: RolloutArgs,
+    },
+    /// Update a service and wait until it converges (exit 0 converged, 1 failed or rolled back)
+    #[command(args_override_self = true)]
+    Update(UpdateArgs),
+    /// Restore a service's previous spec and wait until it converges (exit 0 converged, 1 failed)
+    Rollback {
+        /// Service name or ID
+        #[arg(value_name = "SERVICE")]
+        name: String,
+        /// How the plan is applied.
+        #[command(flatten)]
+        rollout: RolloutArgs,
+    },
+    /// Remove services (volumes are kept)
+    #[command(visible_alias = "remove")]
+    Rm {
+        /// Service names or IDs
+        #[arg(value_name = "SERVICE", required = true)]
+        names: Vec<String>,
+        /// How the plan is applied.
+        #[command(flatten)]
+        options: ApplyArgs,
+    },
+    /// Move a service to another node together with its local volumes
+    Move(MoveArgs),
+    /// Stop all tasks of services, and remember how to start them again
+    Stop {
+        /// Service names
+        #[arg(value_name = "NAME", required = true)]
+        names: Vec<String>,
+        /// How the plan is applied.
+        #[command(flatten)]
+        options: ApplyArgs,
+    },
+    /// Start stopped services
+    Start {
+        /// Service names
+        #[arg(value_name = "NAME", required = true)]
+        names: Vec<String>,
+        /// Start on any node, even if the service's local volume is on another one
+        #[arg(long)]
+        no_pin: bool,
+        /// How the plan is applied.
+        #[command(flatten)]
+        options: ApplyArgs,
+    },
+}
 
-/// Runs a subcommand and returns the exit code. A canary monitors each task for `canary_watch`.
-pub async fn run(
-    choice: ClusterSelection,
-    history: History,
-    command: &ServiceCommand,
-    credentials: CredentialStore,
-    canary_watch: Duration,
-    thresholds: &Thresholds,
-) -> Result<u8> {
-    let cluster = |choice: ClusterSelection| {
-        print_notices(&choice.notices);
-        single_cluster(choice.clusters, "service")
-    };
-    let (change, names, options) = match command {
-        ServiceCommand::Move(args) => {
-            let request = TaskRequest::Transfer(volume::move_request(args));
-            return task::run(choice, history, credentials, request, args.confirm).await;
-        }
-        ServiceCommand::Ls(args) => return list::services(&cluster(choice)?, args).await,
-        ServiceCommand::Ps { names, list } => {
-            return list::tasks(&cluster(choice)?, names, list).await;
-        }
+/// The options of `skep service move`.
+#[derive(Debug, clap::Args)]
+pub struct MoveArgs {
+    /// Service name
+    #[arg(value_name = "NAME")]
+    pub name: String,
+    /// Hostname or ID of the new node
+    #[arg(long, value_name = "NODE", required_unless_present = "undo")]
+    pub to: Option<String>,
+    /// Node to copy from, if several may have the current data
+    #[arg(long, value_name = "NODE", conflicts_with = "undo")]
+    pub from: Option<String>,
+    /// Return the service of an interrupted move to its old node
+    #[arg(long, conflicts_with = "to")]
+    pub undo: bool,
+    /// How the plan is confirmed.
+    #[command(flatten)]
+    pub confirm: ConfirmArgs,
+}
+
+pub async fn run(cx: &CommandContext<'_>, command: &ServiceCommand) -> Result<u8> {
+    match command {
+        ServiceCommand::Ls(args) => list::services(cx, args).await,
+        ServiceCommand::Ps { names, list } => list::tasks(cx, names, list).await,
         ServiceCommand::Inspect { names, json, format, reveal } => {
-            let json = *json || format.is_some();
-            return list::inspect(&cluster(choice)?, names, json, *reveal).await;
+            list::inspect(cx, names, *json || format.is_some(), *reveal).await
         }
-        ServiceCommand::Logs(args) => return logs::run(choice, args).await,
-        ServiceCommand::Scale { counts, rollout } => {
-            return rollout::scale(cluster(choice)?, history, counts, rollout).await;
+        ServiceCommand::Logs(args) => logs::run(cx, args).await,
+        ServiceCommand::Scale { counts, rollout } => rollout::scale(cx, counts, rollout).await,
+        ServiceCommand::Update(args) => rollout::update(cx, args).await,
+        ServiceCommand::Rollback { name, rollout } => rollout::rollback(cx, name, rollout).await,
+        ServiceCommand::Move(args) => move_service(cx, args).await,
+        ServiceCommand::Rm { names, options } => apply(cx, Change::Remove, names, options).await,
+        ServiceCommand::Stop { names, options } => apply(cx, Change::Stop, names, options).await,
+        ServiceCommand::Start { names, no_pin, options } => {
+            let change = if *no_pin { Change::StartUnpinned } else { Change::Start };
+            apply(cx, change, names, options).await
         }
-        ServiceCommand::Update(args) => {
-            return rollout::update(
-                cluster(choice)?,
-                history,
-                args,
-                credentials,
-                canary_watch,
-                thresholds,
-            )
-            .await;
-        }
-        ServiceCommand::Rollback { name, rollout } => {
-            return rollout::rollback(cluster(choice)?, history, name, rollout).await;
-        }
-        ServiceCommand::Rm { names, options } => (Change::Remove, names, options),
-        ServiceCommand::Stop { names, options } => (Change::Stop, names, options),
-        ServiceCommand::Start { names, no_pin: false, options } => (Change::Start, names, options),
-        ServiceCommand::Start { names, options, .. } => (Change::StartUnpinned, names, options),
-    };
-    let mut applier = PlanApplier::for_cluster(cluster(choice)?, history, options)?;
+    }
+}
+
+async fn apply(
+    cx: &CommandContext<'_>,
+    change: Change,
+    names: &[String],
+    options: &ApplyArgs,
+) -> Result<u8> {
+    let needs = Needs::specs_with_tasks_of(names);
+    let mut applier = PlanApplier::open(cx, options.parse()?, needs).await?;
     Ok(applier.apply_change(|store| find_services(names, store), change).await?.code())
 }
 
-/// Looks up a service by name, by ID or by short ID.
-fn find_service<'s>(name: &str, store: &'s Store) -> Result<&'s Service> {
-    let by_prefix = || store.resolve_service(name).filter(|_| name.len() >= MIN_ID_PREFIX_LEN);
-    let service = store.service_by_name(name).or_else(|| store.service(&name.into()));
-    service.or_else(by_prefix).ok_or_else(|| match store.unavailable().essential_summary() {
-        Some(missing) => anyhow!("can't look up {name}: {missing}"),
-        None => anyhow!("no such service: {name}.{}", store.full_name_hint(name)),
-    })
+async fn move_service(cx: &CommandContext<'_>, args: &MoveArgs) -> Result<u8> {
+    let service = args.name.clone();
+    let request = match args.to.clone() {
+        Some(to) => TransferRequest::Move { service, from: args.from.clone(), to },
+        None => TransferRequest::UndoMove { service },
+    };
+    job::run(cx, TaskRequest::Transfer(request), args.confirm).await
 }
 
 /// Looks up services. A service that is named twice is returned once.
 fn find_services(names: &[String], store: &Store) -> Result<Vec<Target>> {
     let mut targets = Vec::new();
     for name in names {
-        let target = Target::from(find_service(name, store)?.id.clone());
+        let target = Target::from(store.find_service(name)?.id.clone());
         if !targets.contains(&target) {
             targets.push(target);
         }

@@ -8,19 +8,39 @@ use std::{
 
 use anyhow::{Context, Result};
 use skep_action::plan::{Content, ContentAction, ContentKind, ContentRequest, ContentSource};
-use skep_engine::connect::ClusterSelection;
-use skep_session::{StackRequest, read_content};
-use skep_state::History;
+use skep_session::{Needs, StackRequest, read_content};
 
 use crate::{
-    cli::ContentCommand,
-    shared::{apply::PlanApplier, output::print_notices},
+    CommandContext,
+    shared::{apply::PlanApplier, args::ApplyArgs, output::print_notices},
 };
+
+/// The subcommands of `skep secret` and `skep config`.
+#[derive(Debug, clap::Subcommand)]
+pub enum ContentCommand {
+    /// Create one from a file or standard input
+    Create(ContentArgs),
+    /// Create the next version (NAME-HASH), and update the services that use it one at a time
+    Rotate(ContentArgs),
+}
+
+/// The arguments for creating or rotating a secret or config.
+#[derive(Debug, clap::Args)]
+pub struct ContentArgs {
+    /// Name of the secret or config
+    #[arg(value_name = "NAME")]
+    pub name: String,
+    /// File with the content, or - for standard input
+    #[arg(value_name = "FILE")]
+    pub file: PathBuf,
+    /// How the plan is applied.
+    #[command(flatten)]
+    pub options: ApplyArgs,
+}
 
 /// Creates or rotates a secret or config, and returns the exit code.
 pub async fn run(
-    choice: ClusterSelection,
-    history: History,
+    cx: &CommandContext<'_>,
     kind: ContentKind,
     command: &ContentCommand,
 ) -> Result<u8> {
@@ -28,13 +48,13 @@ pub async fn run(
         ContentCommand::Create(args) => (ContentAction::Create, args),
         ContentCommand::Rotate(args) => (ContentAction::Rotate, args),
     };
-    let mut applier = PlanApplier::new(choice, kind.object().as_str(), history, &args.options)?;
+    let mut applier = PlanApplier::open(cx, args.options.parse()?, Needs::specs()).await?;
     let content = applier.signals.or_exit(read(args.file.clone(), kind)).await??;
     let source = ContentSource::Inline(content);
     let request = ContentRequest { action, kind, name: args.name.clone(), source };
     let outcome = applier.run(|_| Ok(StackRequest::Content(request).into())).await;
 
-    let has_written = !applier.runner.tracker.written_objects().is_empty();
+    let has_written = applier.has_written();
     let is_incomplete = outcome.as_ref().map_or(has_written, |outcome| outcome.code() != 0);
     if action == ContentAction::Rotate && is_incomplete {
         print_notices(&[format!(

@@ -46,9 +46,14 @@ pub fn disclosed_text(text: &str) -> String {
 }
 
 /// Formats JSON whose strings describe changes.
-pub fn disclosed_json_text(mut value: Value) -> String {
+pub fn disclosed_json_text(value: Value) -> String {
+    json_text(&disclosed_json(value))
+}
+
+/// Like [`disclosed_json_text`], for a part of a document.
+pub fn disclosed_json(mut value: Value) -> Value {
     apply_to_strings(&mut value, for_documents());
-    json_text(&value)
+    value
 }
 
 fn apply_to_strings(value: &mut Value, disclosure: Disclosure) {

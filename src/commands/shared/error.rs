@@ -5,6 +5,8 @@
 
 use std::fmt;
 
+use skep_cluster::LookupError;
+
 /// The command failed.
 pub const FAILED: u8 = 1;
 /// The state couldn't be determined. Monitoring plugins use this code for UNKNOWN.
@@ -41,12 +43,28 @@ impl std::error::Error for CodedError {
 pub trait WithExitCode<T> {
     /// Makes skep exit with `code` if this is an error. Replaces any code that was set earlier.
     fn exit_code(self, code: u8) -> anyhow::Result<T>;
+
+    /// Like [`Self::exit_code`], but keeps a code that was set earlier.
+    fn default_exit_code(self, code: u8) -> anyhow::Result<T>;
 }
 
 impl<T, E: Into<anyhow::Error>> WithExitCode<T> for Result<T, E> {
     fn exit_code(self, code: u8) -> anyhow::Result<T> {
         self.map_err(|error| CodedError { code, error: error.into() }.into())
     }
+
+    fn default_exit_code(self, code: u8) -> anyhow::Result<T> {
+        match self.map_err(Into::into) {
+            Err(error) if error.is::<CodedError>() => Err(error),
+            result => result.exit_code(code),
+        }
+    }
+}
+
+/// Returns `error` with [`USAGE`] as its code, unless the name could not be checked.
+pub fn lookup_error(error: LookupError) -> anyhow::Error {
+    let code = if matches!(error, LookupError::Unreadable { .. }) { FAILED } else { USAGE };
+    CodedError { code, error: error.into() }.into()
 }
 
 /// Returns the code that skep exits with because of `error`.

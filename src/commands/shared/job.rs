@@ -1,39 +1,37 @@
 //! Plans, confirms and runs the job of a command such as `skep run` or `skep volume backup`.
 
-use std::{io::IsTerminal, time::Duration};
+use std::io::IsTerminal;
 
-use anyhow::{Context, Error, Result, anyhow};
+use anyhow::{Context, Result, anyhow};
 use skep_action::plan::{
     task::{CopyDirection, TaskOperation, TaskPlan, TaskRequest, TaskWarning},
     transfer::{Transfer, TransferRequest},
 };
 use skep_cluster::{Store, grant::ClusterNo};
 use skep_config::FailOn;
-use skep_engine::connect::{ClusterSelection, ClusterTarget, CredentialStore};
 use skep_session::{
+    Needs,
     access::OpenShells,
+    direct::DirectSession,
     job::{Job, JobOutcome, JobServices, archive_source, inspect_archive, review_output},
     lifecycle::{MAX_PLANS, OperationError, Revision},
     terminal::{ExitSignals, relay_job},
 };
-use skep_state::History;
 
 use super::unread_input::UnreadInput;
 use crate::{
-    cli::ConfirmArgs,
-    exec::{EXIT_BROKEN_PIPE, shell_starter, terminate_shells},
+    CommandContext,
+    exec::{EXIT_BROKEN_PIPE, TERMINATE_TIMEOUT, terminate_shells},
     shared::{
-        apply::{PlanOutput, Reviewer, look_up},
+        apply::{PlanOutput, Reviewer},
+        args::ConfirmArgs,
         error::{FAILED, NOT_STARTED, READ_ONLY, UNREACHABLE, USAGE, WithExitCode},
         grants::command_grants,
         output::print_notices,
-        read_swarms::{LoadedCluster, load_cluster, now, single_cluster},
+        read_swarms::now,
         target,
     },
 };
-
-/// How long to wait on exit for processes in containers to be terminated.
-const TERMINATE_TIMEOUT: Duration = Duration::from_secs(16);
 
 /// The exit codes for skep's own failures. A command that passes on another program's exit code
 /// needs codes that such programs rarely use.
@@ -44,13 +42,7 @@ struct FailureCodes {
 }
 
 /// Plans `request`, and runs it after confirmation.
-pub async fn run(
-    choice: ClusterSelection,
-    history: History,
-    credentials: CredentialStore,
-    request: TaskRequest,
-    args: ConfirmArgs,
-) -> Result<u8> {
+pub async fn run(cx: &CommandContext<'_>, request: TaskRequest, args: ConfirmArgs) -> Result<u8> {
     let own = FailureCodes { not_started: FAILED, unknown: FAILED };
     let passed_on = FailureCodes { not_started: NOT_STARTED, unknown: UNREACHABLE };
     let (name, codes) = match &request {
@@ -60,25 +52,21 @@ pub async fn run(
         TaskRequest::Run { .. } => ("run", passed_on),
         TaskRequest::ExecAll { .. } => ("exec", passed_on),
     };
-    print_notices(&choice.notices);
-    let cluster = single_cluster(choice.clusters, name)?;
-    let grants = if args.dry_run { None } else { command_grants(&cluster) };
+    let cluster = cx.cluster()?;
+    let grants = if args.dry_run { None } else { command_grants(cluster) };
     if grants.is_none() && !args.dry_run {
         let error = anyhow!("'skep {name}' is disabled in read-only mode");
         return Err(error).exit_code(READ_ONLY);
     }
-    let loaded = load_cluster(&cluster, async |_| ()).await;
-    let (mut loaded, ()) = loaded.map_err(Error::msg).exit_code(codes.unknown)?;
-    let query = plan(&request, &loaded.store, codes)?.query(&loaded.store);
-    look_up(&cluster, &mut loaded, &query).await;
+    let mut session = cx.open(needs_of(&request)).await.exit_code(codes.unknown)?;
     // What the local files add to the plan must not look like a change in the cluster, so the later
     // check compares plans without it.
-    let mut cluster_plan = plan(&request, &loaded.store, codes)?;
+    let mut cluster_plan = make_plan(&mut session, &request, codes).await?;
     let mut plan = cluster_plan.clone();
     let input = UnreadInput::check(&mut plan);
     check_files(&mut plan, args).await?;
 
-    let mut reviewer = Reviewer::new(&cluster, args);
+    let mut reviewer = Reviewer::new(cluster, args);
     reviewer.refusal = "nothing was started".into();
     reviewer.refusal_code = codes.not_started;
     // Standard output is for the archive, also in a dry run.
@@ -93,7 +81,7 @@ pub async fn run(
             reviewer.yes = true;
         }
         Some(_) => {
-            target::announce(&cluster);
+            target::announce(cluster);
             reviewer.output = PlanOutput::Stderr;
         }
     }
@@ -105,17 +93,17 @@ pub async fn run(
         if args.fail_on.or(cluster.fail_on) == Some(FailOn::Never) {
             plan.accept_losses();
         }
-        let doubt = defer_doubt(&mut reviewer, &plan, &loaded.store);
+        let outline =
+            session.evaluate(|store| plan.outline(store)).await.exit_code(codes.unknown)?;
+        let doubt = defer_doubt(&mut reviewer, &plan, session.store());
         let approve = |grant: &_, answer: &_| plan.clone().approve(grant, answer);
-        let approved = reviewer.review(&plan.outline(&loaded.store), grant, approve).await?;
+        let approved = reviewer.review(&outline, grant, approve).await?;
         // A hidden plan was never shown or confirmed, so it needs no second check.
         if approved.is_none() || reviewer.output == PlanOutput::Hidden {
             break (approved, doubt);
         }
 
-        let Some(current) =
-            check_again(&cluster, &mut loaded, &cluster_plan, &request, codes).await?
-        else {
+        let Some(current) = check_again(&mut session, &cluster_plan, &request, codes).await? else {
             break (approved, doubt);
         };
         plans += 1;
@@ -131,12 +119,12 @@ pub async fn run(
         return doubt.map(|()| 0);
     };
 
-    let LoadedCluster { engine, probe, .. } = loaded;
     let (open_shells, shell_warnings) = OpenShells::new();
-    let shells =
-        shell_starter(&cluster, engine.clone(), &probe, shell_grant, &history, open_shells.clone());
+    let shells = cx.shell_starter(&session, shell_grant, open_shells.clone())?;
     shells.nodes.log_in(&plan.operation.container_nodes()).await;
-    let job = Job::new(JobServices { manager: engine, grant, shells, credentials }, approved);
+    let manager = session.patient_manager();
+    let job =
+        Job::new(JobServices { manager, grant, shells, credentials: cx.credentials() }, approved);
     let mut signals = ExitSignals::new()?;
     let mut signal_code = None;
     let interrupted = async || signal_code = Some(signals.next().await);
@@ -162,24 +150,45 @@ pub async fn run(
     }
 }
 
-/// Loads the cluster again, and returns the new plan if the confirmation of `shown` doesn't cover it.
+/// Returns what the plan for `request` starts from.
+fn needs_of(request: &TaskRequest) -> Needs {
+    match request {
+        TaskRequest::ExecAll { service, .. } => Needs::services(std::slice::from_ref(service)),
+        TaskRequest::Copy { source, destination } => {
+            let tasks = [source, destination].into_iter().filter_map(|path| path.split_once(':'));
+            Needs::services(&Vec::from_iter(tasks.map(|(task, _)| task.to_owned())))
+        }
+        TaskRequest::Restart { .. } | TaskRequest::Run { .. } | TaskRequest::Transfer(_) => {
+            Needs::specs()
+        }
+    }
+}
+
+/// Plans `request`, with the lookups on the nodes that its warnings depend on.
+async fn make_plan(
+    session: &mut DirectSession,
+    request: &TaskRequest,
+    codes: FailureCodes,
+) -> Result<TaskPlan> {
+    let query = session.look_up(|store| plan(request, store, codes).map(|plan| plan.query(store)));
+    let query = query.await.exit_code(codes.unknown)??;
+    session.read_node_facts(&query).await;
+    session.evaluate(|store| plan(request, store, codes)).await.exit_code(codes.unknown)?
+}
+
+/// Reads fresh state, and returns the new plan if the confirmation of `shown` doesn't cover it.
 async fn check_again(
-    cluster: &ClusterTarget,
-    loaded: &mut LoadedCluster,
+    session: &mut DirectSession,
     shown: &TaskPlan,
     request: &TaskRequest,
     codes: FailureCodes,
 ) -> Result<Option<TaskPlan>> {
-    let reloaded = load_cluster(cluster, async |_| ()).await;
-    let (mut current, ()) = reloaded.map_err(Error::msg).exit_code(codes.unknown)?;
-    current.keep_node_facts_of(loaded);
-    *loaded = current;
-
-    let checked = shown.check_again(request, &loaded.store, now());
-    let Some(later) = checked.exit_code(codes.not_started)? else { return Ok(None) };
-    let query = later.query(&loaded.store);
-    look_up(cluster, loaded, &query).await;
-    plan(request, &loaded.store, codes).map(Some)
+    session.refresh(|store| shown.subjects(store)).await.exit_code(codes.unknown)?;
+    let checked = session.evaluate(|store| shown.check_again(request, store, now())).await;
+    match checked.exit_code(codes.unknown)?.exit_code(codes.not_started)? {
+        Some(_) => make_plan(session, request, codes).await.map(Some),
+        None => Ok(None),
+    }
 }
 
 fn plan(request: &TaskRequest, store: &Store, codes: FailureCodes) -> Result<TaskPlan> {

@@ -1,6 +1,7 @@
 //! Errors, exit codes, output and one-shot reads of a Swarm, for all commands.
 
 pub(super) mod apply;
+pub(super) mod args;
 pub(super) mod cluster_snapshot;
 pub(super) mod content;
 pub(super) mod disclosure;
@@ -8,11 +9,9 @@ pub(super) mod error;
 pub(super) mod grants;
 pub(super) mod investigate;
 pub(super) mod job;
-pub(super) mod node_names;
-pub(super) mod node_session;
 pub(super) mod output;
 pub(super) mod read_swarms;
-mod stays;
+pub(super) mod stays;
 pub(super) mod table;
 pub(super) mod target;
 pub(super) mod unread_input;

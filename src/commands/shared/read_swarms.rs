@@ -8,13 +8,12 @@ use std::{
 use anyhow::{Result, anyhow};
 use skep_cluster::{Delta, Leaderless, MAX_ELECTION_TIME, Period, Store, Timestamp};
 use skep_engine::{
-    Engine, Probe,
+    Engine,
     connect::{ClusterTarget, Connector},
 };
 use skep_session::{
-    Event, FullState, LogAccess, Manager, ManagerError, NoUsableManager, OwnRequests, ProbeOnly,
-    Selected, SwarmScope, add_peer_lists, add_route_evidence, leaderless, observer::Observer,
-    select_manager, select_managers,
+    Event, ManagerError, NoUsableManager, OwnRequests, Selected, StateLoader, SwarmScope,
+    add_peer_lists, leaderless, observer::Observer, select_managers,
 };
 use skep_state::History;
 use skep_triage::{Thresholds, evidence::Depth};
@@ -24,7 +23,6 @@ use crate::{
     shared::{
         error::{UNKNOWN, USAGE, WithExitCode},
         investigate::investigate,
-        stays::add_stays,
     },
 };
 
@@ -44,57 +42,15 @@ pub struct Snapshots {
 }
 
 impl Snapshots {
-    /// Returns the only snapshot, or a usage error if `command` has found several Swarms.
-    pub fn into_single(self, command: &str) -> Result<ClusterSnapshot> {
+    /// Returns the only snapshot, or a usage error if the command has found several Swarms.
+    pub fn into_single(self) -> Result<ClusterSnapshot> {
         let [result] = <[_; 1]>::try_from(self.results)
             .map_err(|_| {
-                anyhow!("{command} needs a single Swarm, but the endpoints belong to several")
+                anyhow!("this command needs a single Swarm, but the endpoints belong to several")
             })
             .exit_code(USAGE)?;
         result.exit_code(UNKNOWN)
     }
-}
-
-/// The state of a Swarm, together with the manager that it was loaded from.
-pub struct LoadedCluster {
-    pub engine: Engine,
-    pub probe: Probe,
-    pub store: Store,
-    /// The load time, according to the manager's clock.
-    pub at: Timestamp,
-}
-
-impl LoadedCluster {
-    /// Takes over the results of the lookups on the nodes that ran for an earlier state.
-    pub fn keep_node_facts_of(&mut self, earlier: &Self) {
-        let facts = earlier.store.node_facts().clone();
-        self.store.apply(Delta::NodeFacts(facts.into()), earlier.at);
-    }
-
-    /// Reads the routes in Traefik's files, so that a plan can name the sites that it would break.
-    pub async fn add_file_routes(&mut self, cluster: &ClusterTarget) {
-        if self.store.may_have_standalone_proxy()
-            || self.store.proxies_with_files().next().is_some()
-        {
-            let access = LogAccess::new(
-                self.engine.clone(),
-                (&*self.store.info().manager_id).into(),
-                cluster.nodes.clone(),
-            );
-            add_route_evidence(&mut self.store, self.at, access, Depth::ProxyFiles).await;
-        }
-    }
-}
-
-/// Returns the only cluster, or a usage error if `command` was given several.
-pub fn single_cluster(clusters: Vec<ClusterTarget>, command: &str) -> Result<ClusterTarget> {
-    let [cluster] = <[ClusterTarget; 1]>::try_from(clusters)
-        .map_err(|clusters| {
-            let names: Vec<_> = clusters.into_iter().filter_map(|cluster| cluster.name).collect();
-            anyhow!("{command} needs a single cluster. Select one with -c ({})", names.join(", "))
-        })
-        .exit_code(USAGE)?;
-    Ok(cluster)
 }
 
 /// Returns the Swarms that a command covers when it is given `cluster`.
@@ -102,29 +58,11 @@ pub fn swarm_scope(cluster: &ClusterTarget) -> SwarmScope {
     if cluster.may_span_clusters { SwarmScope::All } else { SwarmScope::First }
 }
 
-/// Returns the first of the cluster's managers to respond.
-pub async fn first_manager(cluster: &ClusterTarget) -> Result<(Engine, Probe), NoUsableManager> {
-    let manager = select_manager(&cluster.endpoints, &ProbeOnly).await?.manager;
-    Ok((manager.engine, manager.probe))
-}
-
-/// Loads a cluster from its best manager, and then runs `load_extra` against the same manager.
-pub async fn load_cluster<T>(
-    cluster: &ClusterTarget,
-    load_extra: impl AsyncFn(&Engine) -> T,
-) -> Result<(LoadedCluster, T), NoUsableManager> {
-    let Selected { manager: Manager { engine, probe, .. }, data: (mut store, at), .. } =
-        select_manager(&cluster.endpoints, &FullState).await?;
-    add_stays(&mut store, cluster).await;
-    let extra = load_extra(&engine).await;
-    Ok((LoadedCluster { engine, probe, store, at }, extra))
-}
-
 /// Takes a snapshot of every cluster. Each snapshot includes the stored
 /// history of its Swarm. `depth` chooses how much evidence to collect for a loaded Swarm,
 /// at the time on its manager's clock.
 pub async fn read_swarms(
-    clusters: Vec<ClusterTarget>,
+    clusters: &[ClusterTarget],
     thresholds: &Thresholds,
     history: &History,
     depth: &dyn Fn(&Store, Timestamp) -> Depth,
@@ -159,8 +97,9 @@ struct LoadedSwarms {
 async fn load_after_election(cluster: &ClusterTarget) -> LoadedSwarms {
     let mut election: Option<(Instant, Timestamp)> = None;
     loop {
+        let loader = StateLoader::for_everything(cluster.endpoints.len());
         let connectors = cluster.endpoints.iter().cloned().map(Connector::new).collect();
-        let (swarms, errors) = select_managers(connectors, &FullState, &swarm_scope(cluster)).await;
+        let (swarms, errors) = select_managers(connectors, &loader, &swarm_scope(cluster)).await;
         let engine_errors = errors.iter().filter_map(|error| match error {
             ManagerError::Engine(error) => Some(error),
             ManagerError::ProbeTimedOut(_) | ManagerError::LoadTimedOut(_) => None,

@@ -2,41 +2,43 @@
 //! Fields may be added but never renamed.
 
 mod objects;
+mod stream;
 
-use std::sync::Arc;
+use std::{
+    io::{BufWriter, stdout},
+    sync::Arc,
+};
 
 use anyhow::{Result, anyhow};
 use serde_json::{Value, json};
 use skep_base::{sort::SharedSort, text::clean};
 use skep_cluster::{Mode, PublishMode, Service, StatePart, Store, Task, Timestamp};
-use skep_engine::connect::ClusterSelection;
-use skep_state::History;
-use skep_triage::{NextStep, Problem, Thresholds, evidence::Depth, next_steps};
+use skep_triage::{NextStep, Problem, evidence::Depth, next_steps};
 
-pub use self::objects::network_json;
+pub use self::{objects::network_json, stream::write_snapshot_json};
 use crate::{
-    ClusterSnapshot,
+    ClusterSnapshot, CommandContext,
     shared::{
-        disclosure::{disclosed_json_text, disclosed_text},
+        disclosure::disclosed_text,
         error::{UNKNOWN, WithExitCode},
-        output::{print, print_notices},
-        read_swarms::read_swarms,
+        output::{check_write, print, print_notices},
         table::format_columns,
     },
 };
 
+/// The arguments of `skep snapshot`.
+#[derive(Debug, clap::Args)]
+pub struct SnapshotArgs {
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+}
+
 /// Prints every readable Swarm. Exits with [`UNKNOWN`] if any data is missing.
-pub(crate) async fn run(
-    choice: ClusterSelection,
-    history: &History,
-    thresholds: &Thresholds,
-    json: bool,
-) -> Result<u8> {
+pub async fn run(cx: &CommandContext<'_>, args: &SnapshotArgs) -> Result<u8> {
     let mut snapshots = Vec::new();
-    let mut missing = choice.notices;
-    let result = read_swarms(choice.clusters, thresholds, history, &|_, _| Depth::Light).await;
-    print_notices(&result.notices);
-    for snapshot in result.results {
+    let mut missing = cx.notices.clone();
+    for snapshot in cx.snapshots(&|_, _| Depth::Light).await.results {
         match snapshot {
             Ok(snapshot) => {
                 missing.extend(snapshot.incomplete_reason());
@@ -49,11 +51,11 @@ pub(crate) async fn run(
         return Err(anyhow!(missing.join("; "))).exit_code(UNKNOWN);
     }
     print_notices(&missing);
-    print(&if json {
-        snapshot_json(&snapshots)
+    if args.json {
+        check_write(write_snapshot_json(BufWriter::new(stdout().lock()), &snapshots))?;
     } else {
-        disclosed_text(&snapshot_text(&snapshots))
-    })?;
+        print(&disclosed_text(&snapshot_text(&snapshots)))?;
+    }
     Ok(if missing.is_empty() { 0 } else { UNKNOWN })
 }
 
@@ -172,25 +174,23 @@ pub fn task_json(store: &Store, t: &Task) -> Value {
     })
 }
 
-/// Formats the snapshots as JSON.
-pub fn snapshot_json(snapshots: &[ClusterSnapshot]) -> String {
-    let at = snapshots.iter().map(|t| t.at).max();
-    disclosed_json_text(
-        json!({ "taken_at": time_json(at), "clusters": snapshots.iter().map(cluster).collect::<Vec<_>>() }),
-    )
+/// Returns all tasks, by service and slot.
+fn tasks_json(store: &Store) -> impl Iterator<Item = Value> {
+    let mut tasks = Vec::from_iter(store.tasks());
+    tasks.shared_sort_by_cached_key(|task| {
+        let service = store.service(&task.service).map_or("", |service| &*service.name);
+        (service, task.slot, &task.node, std::cmp::Reverse(task.created), &task.id)
+    });
+    tasks.into_iter().map(|task| task_json(store, task))
 }
 
-fn cluster(snapshot: &ClusterSnapshot) -> Value {
+/// Returns a cluster with an empty list in place of its tasks.
+fn cluster_without_tasks(snapshot: &ClusterSnapshot) -> Value {
     let store = &snapshot.store;
     let mut nodes: Vec<_> = store.nodes().collect();
     nodes.shared_sort_by(|a, b| a.hostname.cmp(&b.hostname).then_with(|| a.id.cmp(&b.id)));
     let mut services: Vec<_> = store.services().collect();
     services.shared_sort_by(|a, b| a.name.cmp(&b.name));
-    let mut tasks: Vec<_> = store.tasks().collect();
-    tasks.shared_sort_by_cached_key(|t| {
-        let service = store.service(&t.service).map_or("", |s| &*s.name).to_owned();
-        (service, t.slot, t.node.clone(), std::cmp::Reverse(t.created), t.id.clone())
-    });
     let nodes: Vec<Value> = nodes
         .into_iter()
         .map(|n| {
@@ -212,7 +212,6 @@ fn cluster(snapshot: &ClusterSnapshot) -> Value {
         store.unavailable().reason(part).is_none() || store.unavailable().is_incomplete(part)
     };
     let services = services.into_iter().map(|s| service_json(store, s)).collect::<Vec<_>>();
-    let tasks = tasks.into_iter().map(|t| task_json(&snapshot.store, t)).collect::<Vec<_>>();
     let mut out = json!({
         "id": value_or_null(is_known(StatePart::Info), (*store.info().id).into()),
         "name": snapshot.name,
@@ -220,7 +219,7 @@ fn cluster(snapshot: &ClusterSnapshot) -> Value {
         "age_ms": u64::try_from(snapshot.age.as_millis()).unwrap_or(u64::MAX),
         "nodes": value_or_null(is_known(StatePart::Nodes), nodes.into()),
         "services": value_or_null(is_known(StatePart::Services), services.into()),
-        "tasks": value_or_null(is_known(StatePart::Tasks), tasks.into()),
+        "tasks": value_or_null(is_known(StatePart::Tasks), json!([])),
         "problems": problems_json(snapshot),
     });
     objects::add_arrays(snapshot, &mut out);
@@ -253,7 +252,11 @@ pub fn snapshot_text(snapshots: &[ClusterSnapshot]) -> String {
             out +=
                 &format!("CLUSTER {} ({})\n\n", clean(&snapshot.name), clean(&snapshot.endpoint));
         }
-        out += &cluster_text(&cluster(snapshot));
+        let mut cluster = cluster_without_tasks(snapshot);
+        if let Some(Value::Array(tasks)) = cluster.get_mut("tasks") {
+            tasks.extend(tasks_json(&snapshot.store));
+        }
+        out += &cluster_text(&cluster);
     }
     out
 }

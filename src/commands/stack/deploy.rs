@@ -2,48 +2,82 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
-use skep_action::plan::OriginalPolicy;
-use skep_base::text::parse_ago;
+use anyhow::{Result, bail};
+use clap::{ArgAction, builder::BoolishValueParser};
+use skep_action::plan::{OriginalPolicy, overrides_original};
 use skep_cluster::Service;
 use skep_config::FailOn;
-use skep_engine::connect::ClusterTarget;
 use skep_session::{
-    StackRequest,
-    lifecycle::{Operation, Proposal, Request, StackOptions},
+    Needs, StackRequest,
+    direct::WaitOptions,
+    lifecycle::{Operation, Proposal, Request},
     terminal::Interrupted,
 };
-use skep_state::History;
-use skep_triage::Thresholds;
 
-use super::{request, rollback};
+use super::{plan::StackFiles, rollback};
 use crate::{
-    cli::{ConfirmArgs, DeployArgs, StackFiles},
+    CommandContext,
     shared::{
-        apply::{ApplyOutcome, PlanApplier, Verifier, WaitOptions},
-        error::{USAGE, WithExitCode},
+        apply::{ApplyOptions, ApplyOutcome, PlanApplier},
+        args::{ConfirmArgs, check_detach, parse_timeout, parse_verify_duration},
         output::{print_error, print_notices},
     },
 };
 
+/// The options that determine how the plan of a deploy is applied.
+#[derive(Debug, clap::Args)]
+pub struct DeployArgs {
+    /// How the plan is confirmed.
+    #[command(flatten)]
+    pub confirm: ConfirmArgs,
+    /// Exit after the last write instead of waiting for the services to converge
+    #[arg(long, short)]
+    pub detach: bool,
+    /// Don't print progress while services converge
+    #[arg(long, short)]
+    pub quiet: bool,
+    /// Roll back the whole deploy, without asking, if it fails or does not converge
+    #[arg(long, alias = "go-back")]
+    pub rollback_on_failure: bool,
+    /// After convergence, watch this long for failing tasks, failing requests and new errors
+    #[arg(long, value_name = "DURATION", value_parser = parse_verify_duration)]
+    pub verify: Option<Duration>,
+    /// Compare existing secrets with their files even if nothing else has changed
+    #[arg(long, action = ArgAction::Set, value_name = "BOOL", value_parser = BoolishValueParser::new())]
+    #[arg(num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true")]
+    #[arg(hide_possible_values = true)]
+    pub check_secrets: bool,
+    /// How long to wait for convergence after the last write, such as 90s, 15m or 2h
+    #[arg(long, value_name = "TIME", default_value = "15m")]
+    pub timeout: String,
+}
+
 /// Plans, confirms, applies and follows a deploy. Returns the exit code.
 pub(super) async fn run(
-    cluster: ClusterTarget,
+    cx: &CommandContext<'_>,
     files: &StackFiles,
     options: &DeployArgs,
-    canary: Option<Duration>,
-    history: History,
-    thresholds: &Thresholds,
 ) -> Result<u8> {
-    let wait = wait_options(options, canary).exit_code(USAGE)?;
-    let request = request(files).await?;
-    let mut applier = PlanApplier::with_wait(cluster, history, options.confirm, wait)?;
-    applier.verifier = options.verify.map(|period| Verifier::new(period, thresholds));
+    let needs_waiting = [
+        ("--rollback-on-failure", options.rollback_on_failure),
+        ("--verify", options.verify.is_some()),
+        ("--canary", files.flags.canary),
+    ];
+    check_detach(options.detach, &needs_waiting)?;
+    let timeout = Some(parse_timeout(&options.timeout)?);
+    let deploy = files.options(cx, options.check_secrets).await?;
 
-    let deploy = StackOptions { request, canary, checks_secrets: options.check_secrets };
+    let wait = WaitOptions {
+        timeout,
+        per_task: deploy.canary.unwrap_or_default(),
+        detach: options.detach,
+    };
+    let apply = ApplyOptions { confirm: options.confirm, wait, is_quiet: options.quiet };
+    let mut applier = PlanApplier::open(cx, apply, Needs::specs()).await?;
+    applier.prepare_verification(options.verify);
     let result = applier.run(|_| Ok(Request::Stack(deploy))).await;
     let kept_builds = services_with_kept_build(&applier);
-    let code = finish(applier, result, &files.name, options).await?;
+    let code = finish(&mut applier, result, &files.name, options).await?;
 
     if code == 0 && !kept_builds.is_empty() {
         bail!(
@@ -57,7 +91,7 @@ pub(super) async fn run(
 }
 
 /// Returns the services whose tags the applied deploy could not resolve.
-fn services_with_kept_build(applier: &PlanApplier) -> Vec<String> {
+fn services_with_kept_build(applier: &PlanApplier<'_>) -> Vec<String> {
     let proposal = applier.operation.as_ref().and_then(Operation::proposal);
     match proposal {
         Some(Proposal::Stack(plan)) if !applier.is_dry_run() => {
@@ -69,7 +103,7 @@ fn services_with_kept_build(applier: &PlanApplier) -> Vec<String> {
 
 /// Verifies a deploy that has ended with `result`, and completes or undoes it. Returns the exit code.
 async fn finish(
-    mut applier: PlanApplier,
+    applier: &mut PlanApplier<'_>,
     mut result: Result<ApplyOutcome>,
     stack: &str,
     options: &DeployArgs,
@@ -78,33 +112,51 @@ async fn finish(
         let is_in_stack = |service: &Service| service.stack.as_deref() == Some(stack);
         result = applier.verify(outcome, is_in_stack).await;
     }
+    let policies = applier.operation.iter().flat_map(|operation| operation.original_policies());
+    let policies: Vec<OriginalPolicy> = policies.cloned().collect();
     if result.as_ref().is_err_and(anyhow::Error::is::<Interrupted>) {
+        report_canary_policies(applier, &policies);
         return result.map(ApplyOutcome::code);
     }
     applier.warn_about_closed_ports().await;
-
-    let policies = applier.operation.iter().flat_map(|operation| operation.original_policies());
-    let policies: Vec<OriginalPolicy> = policies.cloned().collect();
     if matches!(result, Ok(ApplyOutcome::Converged)) && !policies.is_empty() {
-        return restore_policies(&mut applier, stack, policies).await;
+        return restore_policies(applier, stack, policies).await;
     }
 
     let has_failed = matches!(result, Ok(ApplyOutcome::Failed) | Err(_));
     if has_failed {
         applier.print_failed_logs().await;
     }
-    if !has_failed || applier.runner.tracker.written_objects().is_empty() {
-        return result.map(ApplyOutcome::code);
+    let code = if has_failed && applier.has_written() {
+        if let Err(error) = result {
+            print_error(&error);
+        }
+        rollback::offer_rollback(applier, stack, options.rollback_on_failure).await
+    } else {
+        result.map(ApplyOutcome::code)
+    };
+    report_canary_policies(applier, &policies);
+    code
+}
+
+/// Names the services of an unfinished canary rollout that don't have their own `policies` back.
+fn report_canary_policies(applier: &PlanApplier<'_>, policies: &[OriginalPolicy]) {
+    let store = applier.session.store();
+    let overridden = policies.iter().filter_map(|original| {
+        let service = store.service(&original.service)?;
+        overrides_original(&service.update_config, &original.policy).then_some(&*service.name)
+    });
+    let names = Vec::from_iter(overridden).join(", ");
+    if !names.is_empty() {
+        print_notices(&[format!(
+            "These services keep the canary update policy: {names}. The next deploy restores their own."
+        )]);
     }
-    if let Err(error) = result {
-        print_error(&error);
-    }
-    rollback::offer_rollback(applier, stack, options.rollback_on_failure).await
 }
 
 /// Restores the update policies of the Compose files after a successful canary rollout.
 async fn restore_policies(
-    applier: &mut PlanApplier,
+    applier: &mut PlanApplier<'_>,
     stack: &str,
     policies: Vec<OriginalPolicy>,
 ) -> Result<u8> {
@@ -115,38 +167,17 @@ async fn restore_policies(
     Ok(applier.run(|_| Ok(request.into())).await?.code())
 }
 
-fn wait_options(options: &DeployArgs, canary_duration: Option<Duration>) -> Result<WaitOptions> {
-    // clap's own conflicts would also reject `--detach=false`.
-    let needs_waiting = [
-        ("--rollback-on-failure", options.rollback_on_failure),
-        ("--verify", options.verify.is_some()),
-        ("--canary", canary_duration.is_some()),
-    ];
-    if let Some((flag, _)) = needs_waiting.iter().find(|(_, is_set)| *is_set && options.detach) {
-        bail!("--detach can't be used with {flag}, which has to wait for the result");
-    }
-    let timeout = parse_ago(&options.timeout).with_context(|| {
-        format!("Invalid --timeout {}. Examples: 90s, 15m, 2h", options.timeout)
-    })?;
-    Ok(WaitOptions {
-        timeout,
-        per_task: canary_duration.unwrap_or_default(),
-        detach: options.detach,
-        quiet: options.quiet,
-    })
-}
-
 /// Removes stacks one after another and returns the exit code.
 /// Like Docker, it continues after a failure.
 pub(super) async fn remove(
-    cluster: ClusterTarget,
+    cx: &CommandContext<'_>,
     names: &[String],
     confirm: ConfirmArgs,
     detach: bool,
-    history: History,
 ) -> Result<u8> {
-    let wait = WaitOptions { timeout: Duration::MAX, detach, ..WaitOptions::default() };
-    let mut applier = PlanApplier::with_wait(cluster, history, confirm, wait)?;
+    let wait = WaitOptions { detach, ..WaitOptions::default() };
+    let options = ApplyOptions { confirm, wait, is_quiet: false };
+    let mut applier = PlanApplier::open(cx, options, Needs::specs()).await?;
     applier.verb = "removed";
 
     let mut exit_code = 0;

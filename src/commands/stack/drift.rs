@@ -6,15 +6,11 @@ use skep_action::compose::DriftOverride;
 use skep_action::plan::hide_private_drift;
 use skep_base::text::{clean, format_age, pluralize};
 use skep_cluster::{Drift, ServiceDrift, Timestamp, UnfinishedDeploy, spec::Disclosure};
-use skep_engine::connect::ClusterTarget;
-use skep_session::compare_with_deploys;
-use skep_state::SpecHistory;
+use skep_session::{Needs, compare_with_deploys};
 
-use super::{
-    CLEAR_TEXT_NOTICE, EXIT_CHANGES,
-    list::{report_unreadable, stack_not_found},
-};
+use super::{CLEAR_TEXT_NOTICE, EXIT_CHANGES, list::report_unreadable};
 use crate::{
+    CommandContext,
     shared::{
         disclosure,
         error::FAILED,
@@ -26,21 +22,20 @@ use crate::{
 
 /// Compares the named stack, or every stack, with its last deploy. Returns the exit code.
 pub(super) async fn run(
-    cluster: &ClusterTarget,
+    cx: &CommandContext<'_>,
     name: Option<&str>,
     json: bool,
     yaml: bool,
-    history: &SpecHistory,
 ) -> Result<u8> {
-    let (store, now) = super::list::load_store(cluster).await?;
-    let stacks = store.relations().stacks().iter().filter(|stack| !stack.name.is_empty());
-    let stacks: Vec<_> =
-        stacks.filter(|stack| name.is_none_or(|name| *stack.name == *name)).collect();
-    if let (Some(name), []) = (name, stacks.as_slice()) {
-        return Err(stack_not_found(name, &store));
-    }
-    let (mut drifts, read_errors) =
-        compare_with_deploys(&store, stacks.into_iter(), (history, &store.info().id), now);
+    let session = cx.open(Needs::specs()).await?;
+    let store = session.store();
+    let now = session.loaded_at();
+    let stacks = match name {
+        Some(name) => vec![store.find_stack(name)?],
+        None => store.relations().stacks().iter().filter(|stack| !stack.name.is_empty()).collect(),
+    };
+    let history = (&cx.history.versions, &*store.info().id);
+    let (mut drifts, read_errors) = compare_with_deploys(store, stacks.into_iter(), history, now);
     let disclosure =
         if json { disclosure::for_documents() } else { disclosure::for_stream(&std::io::stdout()) };
     if disclosure == Disclosure::HarmlessOnly && !yaml {
@@ -48,11 +43,11 @@ pub(super) async fn run(
     }
     let text = match (json, drifts.as_slice()) {
         (_, [drift]) if yaml => {
-            let DriftOverride { text, manual_edits } = DriftOverride::new(drift, &store, true);
+            let DriftOverride { text, manual_edits } = DriftOverride::new(drift, store, true);
             let edits = pluralize(manual_edits.len(), "change needs", "changes need");
             let notice = format!("{edits} an edit of the stack's file. See the comments.");
             print_notices(&drift.warnings);
-            if text != DriftOverride::new(drift, &store, false).text {
+            if text != DriftOverride::new(drift, store, false).text {
                 print_notices(&[CLEAR_TEXT_NOTICE.into()]);
             }
             print_notices(&Vec::from_iter((!manual_edits.is_empty()).then_some(notice)));
@@ -66,7 +61,7 @@ pub(super) async fn run(
     };
     print(&text)?;
     print_notices(&read_errors);
-    let code = report_unreadable(&store);
+    let code = report_unreadable(store);
     Ok(if drifts.iter().any(Drift::has_drifted) {
         EXIT_CHANGES
     } else if !read_errors.is_empty() {

@@ -6,29 +6,27 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context, Error, Result, bail};
+use anyhow::{Context, Result, bail};
 use skep_action::{
     compose::{ConfigStyle, Export},
     plan::{Rotation, StackPlan},
     recorder::DeployOptions,
 };
 use skep_cluster::grant::ClusterNo;
-use skep_engine::{Engine, connect::ClusterTarget};
-use skep_session::{StackRequest, read_stack, terminal::ExitSignals};
+use skep_session::{Needs, StackRequest, direct::DirectSession, read_stack, terminal::ExitSignals};
 
 use super::CLEAR_TEXT_NOTICE;
-use crate::shared::{
-    output::{print, print_notices, write_new_file},
-    read_swarms::{LoadedCluster, load_cluster},
+use crate::{
+    CommandContext,
+    shared::output::{print, print_notices, write_new_file},
 };
 
 const COMPOSE_FILE: &str = "compose.yml";
 
 /// Exports the stack `name` to standard output or to `dir`. Returns the exit code.
-pub(super) async fn run(cluster: &ClusterTarget, name: &str, dir: Option<&Path>) -> Result<u8> {
-    let read = async |engine: &Engine| read_stack(engine, name).await;
-    let (loaded, source) = load_cluster(cluster, read).await.map_err(Error::msg)?;
-    let source = source?;
+pub(super) async fn run(cx: &CommandContext<'_>, name: &str, dir: Option<&Path>) -> Result<u8> {
+    let mut session = cx.open(Needs::specs()).await?;
+    let source = read_stack(&session.manager(), name).await?;
     let style = if dir.is_some() { ConfigStyle::Files } else { ConfigStyle::External };
     let export = source.export(style);
     let mut deploy = DeployOptions::from_text(name, export.text.clone());
@@ -60,7 +58,7 @@ pub(super) async fn run(cluster: &ClusterTarget, name: &str, dir: Option<&Path>)
     print_notices(&notices);
 
     let mut signals = ExitSignals::new()?;
-    let differences = signals.or_exit(differences(&loaded, deploy)).await?;
+    let differences = signals.or_exit(differences(&mut session, deploy)).await?;
     print_notices(&match differences {
         Ok(lines) if lines.is_empty() => {
             vec!["verified: deploying this file changes nothing".into()]
@@ -74,12 +72,13 @@ pub(super) async fn run(cluster: &ClusterTarget, name: &str, dir: Option<&Path>)
 }
 
 /// Plans a deploy of the export and describes its changes.
-async fn differences(loaded: &LoadedCluster, deploy: DeployOptions) -> Result<Vec<String>> {
+async fn differences(session: &mut DirectSession, deploy: DeployOptions) -> Result<Vec<String>> {
     // A tag that has moved in the registry is no fault of the export.
     let deploy = DeployOptions { resolve_image: Some("never".into()), ..deploy };
     let request = StackRequest::Deploy(Box::new(deploy), Rotation::default());
-    let recording = request.record(&loaded.engine).await?;
-    Ok(StackPlan::new(ClusterNo(0), &recording, &loaded.store).export_differences())
+    let recording = request.record(&session.manager()).await?;
+    let plan = session.evaluate(|store| StackPlan::new(ClusterNo(0), &recording, store)).await?;
+    Ok(plan.export_differences())
 }
 
 /// Writes all files of `export`, or none of them. Returns their paths.

@@ -2,20 +2,20 @@
 
 use std::cmp::Reverse;
 
-use anyhow::{Error, Result};
+use anyhow::Result;
 use serde_json::{Value, json};
 use skep_base::{
     sort::SharedSort,
     text::{clean, format_age},
 };
 use skep_cluster::{PublishMode, Service, ServiceId, Store, Task, Timestamp};
-use skep_engine::connect::ClusterTarget;
+use skep_session::{Needs, ServiceNeed};
 
 use crate::{
+    CommandContext,
     shared::{
         error::FAILED,
         output::{print, print_notices},
-        read_swarms::load_cluster,
         table::{format_columns, json_text},
     },
     snapshot::{service_json, task_json, time_json},
@@ -23,19 +23,19 @@ use crate::{
 
 const SHORT_ID_LEN: usize = 12;
 
-/// Loads the Swarm's state and returns it with the manager's current time.
-pub(super) async fn load_store(cluster: &ClusterTarget) -> Result<(Store, Timestamp)> {
-    let (loaded, ()) = load_cluster(cluster, async |_| ()).await.map_err(Error::msg)?;
-    Ok((loaded.store, loaded.at))
+/// Prints all stacks.
+pub(super) async fn stacks(cx: &CommandContext<'_>, json: bool) -> Result<u8> {
+    let needs = Needs { services: ServiceNeed::All, task_counts: true, ..Needs::nodes() };
+    let mut session = cx.open(needs).await?;
+    print(&session.evaluate(|store| stacks_text(store, json)).await?)?;
+    Ok(report_unreadable(session.store()))
 }
 
-/// Prints all stacks.
-pub(super) async fn stacks(cluster: &ClusterTarget, json: bool) -> Result<u8> {
-    let (store, _) = load_store(cluster).await?;
+fn stacks_text(store: &Store, json: bool) -> String {
     let stacks = store.relations().stacks().iter().filter(|stack| !stack.name.is_empty());
     let stacks: Vec<_> =
         stacks.map(|stack| (stack.name.to_string(), store.progress(stack))).collect();
-    let text = if json {
+    if json {
         let entries = stacks.iter().map(|(name, progress)| {
             json!({
                 "name": name,
@@ -57,9 +57,7 @@ pub(super) async fn stacks(cluster: &ClusterTarget, json: bool) -> Result<u8> {
             ]
         }));
         format_columns(lines)
-    };
-    print(&text)?;
-    Ok(report_unreadable(&store))
+    }
 }
 
 /// Warns if part of the Swarm was unreadable, since the output may then be incomplete. Returns the
@@ -74,46 +72,38 @@ pub(crate) fn report_unreadable(store: &Store) -> u8 {
     }
 }
 
-/// Returns the error for a stack that was not found.
-pub(super) fn stack_not_found(name: &str, store: &Store) -> Error {
-    Error::msg(match store.unavailable().essential_summary() {
-        Some(reason) => format!("no readable services found in stack {name}: {reason}"),
-        None => format!("no such stack: {name}"),
-    })
-}
-
 /// Prints the services of a stack.
-pub(super) async fn services(cluster: &ClusterTarget, name: &str, json: bool) -> Result<u8> {
-    let (store, now) = load_store(cluster).await?;
-    let relations = store.relations();
-    let stack = relations.stack(name).filter(|_| !name.is_empty());
-    let stack = stack.ok_or_else(|| stack_not_found(name, &store))?;
-    let services = stack.services.iter().filter_map(|id| store.service(id));
-    let text = if json {
-        let entries: Vec<Value> = services.map(|service| service_json(&store, service)).collect();
+pub(super) async fn services(cx: &CommandContext<'_>, name: &str, json: bool) -> Result<u8> {
+    let mut session = cx.open(Needs { task_counts: true, ..Needs::stack(name) }).await?;
+    let now = session.loaded_at();
+    let ids = session.store().find_stack(name)?.services.clone();
+    let to_text = |store: &Store| {
+        let services = ids.iter().filter_map(|id| store.service(id));
+        if !json {
+            return services_table(store, services);
+        }
+        let entries: Vec<Value> = services.map(|service| service_json(store, service)).collect();
         json_text(&json!({ "stack": name, "as_of": time_json(Some(now)), "services": entries }))
-    } else {
-        services_table(&store, services)
     };
-    print(&text)?;
-    Ok(report_unreadable(&store))
+    print(&session.evaluate(to_text).await?)?;
+    Ok(report_unreadable(session.store()))
 }
 
 /// Prints the tasks of a stack.
-pub(super) async fn tasks(cluster: &ClusterTarget, name: &str, json: bool) -> Result<u8> {
-    let (store, now) = load_store(cluster).await?;
-    let relations = store.relations();
-    let stack = relations.stack(name).filter(|_| !name.is_empty());
-    let stack = stack.ok_or_else(|| stack_not_found(name, &store))?;
-    let tasks = sorted_tasks(&store, &stack.services);
-    let text = if json {
-        let entries: Vec<Value> = tasks.iter().map(|task| task_json(&store, task)).collect();
+pub(super) async fn tasks(cx: &CommandContext<'_>, name: &str, json: bool) -> Result<u8> {
+    let mut session = cx.open(Needs::stack(name)).await?;
+    let now = session.loaded_at();
+    let ids = session.store().find_stack(name)?.services.clone();
+    let to_text = |store: &Store| {
+        let tasks = sorted_tasks(store, &ids);
+        if !json {
+            return tasks_table(store, &tasks, now);
+        }
+        let entries: Vec<Value> = tasks.iter().map(|task| task_json(store, task)).collect();
         json_text(&json!({ "stack": name, "as_of": time_json(Some(now)), "tasks": entries }))
-    } else {
-        tasks_table(&store, &tasks, now)
     };
-    print(&text)?;
-    Ok(report_unreadable(&store))
+    print(&session.evaluate(to_text).await?)?;
+    Ok(report_unreadable(session.store()))
 }
 
 pub(crate) fn services_table<'s>(

@@ -6,41 +6,29 @@ mod export;
 mod json;
 pub(super) mod list;
 mod passthrough;
+mod plan;
 mod rollback;
 mod stop;
 
-use std::time::Duration;
+use std::path::PathBuf;
+
+use anyhow::Result;
+use skep_action::plan::Change;
+use skep_config::FailOn;
 
 pub(super) use self::passthrough::config;
+use self::{
+    deploy::DeployArgs,
+    passthrough::{ConfigArgs, DockerListArgs},
+    plan::StackFiles,
+};
 pub use self::{
     drift::{drift_json, drift_text},
     json::stack_plan_json,
 };
-use anyhow::{Result, anyhow, bail};
-use skep_action::{
-    plan::{Change, PlanOutline, Rotation, StackPlan},
-    recorder::DeployOptions,
-};
-use skep_cluster::{grant::ClusterNo, spec::Disclosure};
-use skep_engine::connect::ClusterSelection;
-use skep_session::{
-    StackRequest,
-    lifecycle::{Attendance, Operation, Proposal, Request, StackOptions, State},
-    terminal::ExitSignals,
-};
-use skep_state::History;
-use skep_triage::Thresholds;
-
-use super::shared::apply::{Reader, Reviewer, Sources, print_plan, printable_outline};
 use crate::{
-    cli::{ConfirmArgs, StackCommand, StackFiles},
-    shared::{
-        disclosure,
-        error::{FAILED, USAGE, WithExitCode},
-        output::{print, print_notices},
-        read_swarms::single_cluster,
-        table::json_text,
-    },
+    CommandContext,
+    shared::args::{ApplyArgs, ConfirmArgs, allow_explicit_bool},
 };
 
 /// The exit code for "there are changes", as in `terraform plan -detailed-exitcode`.
@@ -49,133 +37,170 @@ pub(super) const EXIT_CHANGES: u8 = 2;
 const CLEAR_TEXT_NOTICE: &str = "The output has passwords or tokens in clear text. Check it before \
     you commit or share it.";
 
-/// Runs a subcommand and returns its exit code.
-/// With `--canary`, each new task is monitored for `canary_duration`.
-pub(super) async fn run(
-    choice: ClusterSelection,
-    command: &StackCommand,
-    history: History,
-    canary_duration: Duration,
-    thresholds: &Thresholds,
-) -> Result<u8> {
-    print_notices(&choice.notices);
-    let cluster = single_cluster(choice.clusters, "stack")?;
+/// The subcommands of `skep stack`. They accept the command lines of `docker stack`.
+#[derive(Debug, clap::Subcommand)]
+pub enum StackCommand {
+    /// Show what a deploy would change (exit 0 no changes, 2 changes, 1 error)
+    #[command(mut_args = allow_explicit_bool)]
+    Plan {
+        /// The Compose files and their options.
+        #[command(flatten)]
+        files: StackFiles,
+        /// Exit with 1 if the plan has a warning of this severity or worse
+        #[arg(long, value_name = "SEVERITY")]
+        fail_on: Option<FailOn>,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
+    /// Create or update a stack and wait until it converges (exit 0 converged, 1 failed)
+    #[command(visible_alias = "up", mut_args = allow_explicit_bool)]
+    Deploy {
+        /// The Compose files and their options.
+        #[command(flatten)]
+        files: StackFiles,
+        /// How the plan is applied.
+        #[command(flatten)]
+        options: DeployArgs,
+    },
+    /// List stacks
+    #[command(visible_alias = "list")]
+    Ls {
+        /// Format the output with a Go template, as Docker does
+        #[arg(long, value_name = "TEMPLATE", conflicts_with = "json")]
+        format: Option<String>,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
+    /// Show changes made since the last deploy (exit 0 none, 2 changes, 1 error)
+    Drift {
+        /// Stack name [default: all stacks]
+        #[arg(value_name = "NAME")]
+        name: Option<String>,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+        /// Print the changes as a Compose file that overrides the deployed one
+        #[arg(long, requires = "name", conflicts_with = "json")]
+        yaml: bool,
+    },
+    /// Print a running stack as a Compose file
+    Export {
+        /// Stack name
+        #[arg(value_name = "NAME")]
+        name: String,
+        /// Write DIR/compose.yml and the config files instead (- for standard output)
+        #[arg(long, short, value_name = "DIR")]
+        output: Option<PathBuf>,
+    },
+    /// List the tasks of a stack
+    #[command(mut_args = allow_explicit_bool)]
+    Ps {
+        /// Stack name
+        #[arg(value_name = "NAME")]
+        name: String,
+        /// Options that select Docker's output format.
+        #[command(flatten)]
+        docker: DockerListArgs,
+        /// Show IDs instead of names, as Docker does
+        #[arg(long, conflicts_with = "json")]
+        no_resolve: bool,
+        /// Don't truncate Docker's output (skep's own is never truncated)
+        #[arg(long)]
+        no_trunc: bool,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
+    /// List the services of a stack
+    #[command(mut_args = allow_explicit_bool)]
+    Services {
+        /// Stack name
+        #[arg(value_name = "NAME")]
+        name: String,
+        /// Options that select Docker's output format.
+        #[command(flatten)]
+        docker: DockerListArgs,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
+    /// Stop the services of a stack, except for jobs and finished one-shots
+    Stop {
+        /// Stack name
+        #[arg(value_name = "NAME")]
+        name: String,
+        /// How the plan is applied.
+        #[command(flatten)]
+        options: ApplyArgs,
+    },
+    /// Start the stopped services of a stack
+    Start {
+        /// Stack name
+        #[arg(value_name = "NAME")]
+        name: String,
+        /// Start on any node, even if a service's local volume is on another one
+        #[arg(long)]
+        no_pin: bool,
+        /// How the plan is applied.
+        #[command(flatten)]
+        options: ApplyArgs,
+    },
+    /// Remove stacks with their services, secrets, configs and networks (volumes are kept)
+    #[command(visible_aliases = ["remove", "down"], mut_args = allow_explicit_bool)]
+    Rm {
+        /// Stack names
+        #[arg(value_name = "NAME", required = true)]
+        names: Vec<String>,
+        /// How the plan is confirmed.
+        #[command(flatten)]
+        confirm: ConfirmArgs,
+        /// Exit after the last removal instead of waiting for all tasks to stop
+        #[arg(long, short)]
+        detach: bool,
+    },
+    /// Print the merged and interpolated Compose files, as Docker does
+    #[command(mut_args = allow_explicit_bool)]
+    Config(ConfigArgs),
+}
+
+pub async fn run(cx: &CommandContext<'_>, command: &StackCommand) -> Result<u8> {
     match command {
-        StackCommand::Plan { files, fail_on, json } => {
-            let mut signals = ExitSignals::new()?;
-            let canary = files.canary.then_some(canary_duration);
-            let sources = Sources::new(&cluster, &history.versions);
-            let (outline, plan) = signals.or_exit(plan(files, canary, sources)).await??;
-            if *json {
-                let document = match disclosure::for_documents() {
-                    Disclosure::AsOnScreen => stack_plan_json(&plan),
-                    Disclosure::HarmlessOnly => stack_plan_json(&plan.for_storage()),
-                };
-                print(&json_text(&document))?;
-            } else {
-                print_plan(&outline)?;
-            }
-            if outline.confirm.is_some() {
-                let args = ConfirmArgs { fail_on: *fail_on, ..ConfirmArgs::default() };
-                let refusal = "the plan is rejected".to_owned();
-                Reviewer { refusal, ..Reviewer::new(&cluster, args) }.check_warnings(&outline)?;
-            }
-            Ok(match plan.has_changes() {
-                _ if !plan.blockers.is_empty() => FAILED,
-                true => EXIT_CHANGES,
-                false => 0,
-            })
-        }
-        StackCommand::Deploy { files, options } => {
-            deploy::run(
-                cluster,
-                files,
-                options,
-                files.canary.then_some(canary_duration),
-                history,
-                thresholds,
-            )
-            .await
-        }
+        StackCommand::Plan { files, fail_on, json } => plan::run(cx, files, *fail_on, *json).await,
+        StackCommand::Deploy { files, options } => deploy::run(cx, files, options).await,
         StackCommand::Drift { name, json, yaml } => {
-            drift::run(&cluster, name.as_deref(), *json, *yaml, &history.versions).await
+            drift::run(cx, name.as_deref(), *json, *yaml).await
         }
         StackCommand::Export { name, output } => {
             let dir = output.as_deref().filter(|dir| dir.as_os_str() != "-");
-            export::run(&cluster, name, dir).await
+            export::run(cx, name, dir).await
         }
         StackCommand::Ls { format: Some(format), .. } => {
-            passthrough::list(&cluster, "ls", &[format!("--format={format}")], None).await
+            passthrough::list(cx, "ls", &[format!("--format={format}")], None).await
         }
-        StackCommand::Ls { format: None, json } => list::stacks(&cluster, *json).await,
+        StackCommand::Ls { format: None, json } => list::stacks(cx, *json).await,
         StackCommand::Ps { name, docker, no_resolve, no_trunc, json } => {
             let mut options = docker.to_args();
             options.extend(no_resolve.then(|| "--no-resolve".into()));
             if options.is_empty() {
-                return list::tasks(&cluster, name, *json).await;
+                return list::tasks(cx, name, *json).await;
             }
             options.extend(no_trunc.then(|| "--no-trunc".into()));
-            passthrough::list(&cluster, "ps", &options, Some(name)).await
+            passthrough::list(cx, "ps", &options, Some(name)).await
         }
         StackCommand::Services { name, docker, json } => match docker.to_args().as_slice() {
-            [] => list::services(&cluster, name, *json).await,
-            options => passthrough::list(&cluster, "services", options, Some(name)).await,
+            [] => list::services(cx, name, *json).await,
+            options => passthrough::list(cx, "services", options, Some(name)).await,
         },
         StackCommand::Rm { names, confirm, detach } => {
-            deploy::remove(cluster, names, *confirm, *detach, history).await
+            deploy::remove(cx, names, *confirm, *detach).await
         }
-        StackCommand::Stop { name, options } => {
-            stop::run(cluster, history, name, Change::Stop, options).await
-        }
+        StackCommand::Stop { name, options } => stop::run(cx, name, Change::Stop, options).await,
         StackCommand::Start { name, no_pin, options } => {
             let change = if *no_pin { Change::StartUnpinned } else { Change::Start };
-            stop::run(cluster, history, name, change, options).await
+            stop::run(cx, name, change, options).await
         }
-        StackCommand::Config { files, skip_interpolation, .. } => {
-            config(files, *skip_interpolation).await
-        }
+        StackCommand::Config(args) => config(args).await,
     }
-}
-
-/// Plans a deploy, and stops before its confirmation.
-async fn plan(
-    files: &StackFiles,
-    canary: Option<Duration>,
-    sources: Sources,
-) -> Result<(PlanOutline, StackPlan)> {
-    // Only a write can compare a secret.
-    let options = StackOptions { request: request(files).await?, canary, checks_secrets: false };
-    let request = Request::Stack(options);
-    let mut reader = Reader::connect(sources).await?;
-    let store = &reader.loaded.store;
-    let mut operation = Operation::new(ClusterNo(0), request, Attendance::Unattended, store.into());
-    reader.serve(&mut operation).await;
-
-    let outline = printable_outline(&operation, &reader.loaded.store);
-    match (operation.state(), outline, operation.proposal()) {
-        (State::Failed(error), ..) => Err(error.clone().into()),
-        (_, Some(outline), Some(Proposal::Stack(plan))) => Ok((outline, (**plan).clone())),
-        _ => bail!("the deploy could not be planned"),
-    }
-}
-
-/// Converts the command line into a request, reading any pipes that it names.
-async fn request(files: &StackFiles) -> Result<StackRequest> {
-    if !files.profiles.is_empty() && !files.compose_spec {
-        return Err(anyhow!("--profile requires --compose-spec")).exit_code(USAGE);
-    }
-    let mut deploy = DeployOptions {
-        stack: files.name.clone(),
-        files: files.files.clone(),
-        env_files: files.env_files.clone(),
-        prune: files.prune,
-        registry_auth: files.with_registry_auth,
-        resolve_image: files.resolve_image.clone(),
-        compose_spec: files.compose_spec,
-        profiles: files.profiles.clone(),
-        ..DeployOptions::default()
-    };
-    deploy.buffer_pipes().await?;
-    let rotation = Rotation { configs: files.rotate, secrets: files.rotate_secret.clone() };
-    Ok(StackRequest::Deploy(Box::new(deploy), rotation))
 }

@@ -1,20 +1,45 @@
 //! Output that the user's own Docker CLI produces, so that scripts get exactly Docker's format.
 
-use std::ffi::OsString;
+use std::{ffi::OsString, path::PathBuf};
 
-use anyhow::{Error, Result};
+use anyhow::Result;
 use skep_action::recorder::query;
 use skep_base::text::clean;
-use skep_engine::{Engine, connect::ClusterTarget};
-use skep_session::terminal::ExitSignals;
+use skep_engine::Engine;
+use skep_session::{Needs, terminal::ExitSignals};
 
 use crate::{
-    cli::DockerListArgs,
-    shared::{
-        output::{print, print_notices},
-        read_swarms::first_manager,
-    },
+    CommandContext,
+    shared::output::{print, print_notices},
 };
+
+/// Listing options of `docker stack`. If any is given, the Docker CLI produces the output.
+#[derive(Debug, clap::Args)]
+pub struct DockerListArgs {
+    /// Filter the output, as Docker does (can be repeated)
+    #[arg(long, short, value_name = "KEY=VALUE", conflicts_with = "json")]
+    pub filter: Vec<String>,
+    /// Format the output with a Go template, as Docker does
+    #[arg(long, value_name = "TEMPLATE", conflicts_with = "json")]
+    pub format: Option<String>,
+    /// Print only IDs
+    #[arg(long, short, conflicts_with = "json")]
+    pub quiet: bool,
+}
+
+/// The arguments of `skep stack config`.
+#[derive(Debug, clap::Args)]
+pub struct ConfigArgs {
+    /// Compose file, or - for standard input (can be repeated)
+    #[arg(short = 'c', long = "compose-file", value_name = "FILE", required = true)]
+    pub files: Vec<PathBuf>,
+    /// Replaces the global option, so that `-c` can name a Compose file.
+    #[arg(long = "context", value_name = "NAME", hide = true)]
+    pub contexts: Vec<String>,
+    /// Merge the files without substituting variables
+    #[arg(long)]
+    pub skip_interpolation: bool,
+}
 
 impl DockerListArgs {
     /// Returns the options as arguments for the Docker CLI.
@@ -27,7 +52,7 @@ impl DockerListArgs {
 
 /// Prints the output of `docker stack SUBCOMMAND OPTIONS [STACK]`.
 pub(super) async fn list(
-    cluster: &ClusterTarget,
+    cx: &CommandContext<'_>,
     subcommand: &str,
     options: &[String],
     stack: Option<&str>,
@@ -35,12 +60,13 @@ pub(super) async fn list(
     let options = options.iter().map(String::as_str);
     let args = [subcommand].into_iter().chain(options).chain(["--"]).chain(stack);
     let args: Vec<OsString> = args.map(Into::into).collect();
-    let (engine, _) = first_manager(cluster).await.map_err(Error::msg)?;
-    run(Some(&engine), &args).await
+    let session = cx.open(Needs::default()).await?;
+    run(Some(&session.manager()), &args).await
 }
 
 /// Prints the output of `docker stack config`, which needs no cluster.
-pub(crate) async fn config(files: &[std::path::PathBuf], skip_interpolation: bool) -> Result<u8> {
+pub(crate) async fn config(options: &ConfigArgs) -> Result<u8> {
+    let ConfigArgs { files, skip_interpolation, .. } = options;
     let mut args: Vec<OsString> = vec!["config".into()];
     args.extend(files.iter().flat_map(|file| ["--compose-file".into(), file.into()]));
     args.extend(skip_interpolation.then(|| "--skip-interpolation".into()));

@@ -5,20 +5,19 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Error, Result, bail};
+use anyhow::{Result, bail};
 use skep_action::{
     execute::find,
     plan::{ReadBack, WrittenObjects},
 };
 use skep_base::text::{clean, shell_quote};
-use skep_engine::{Engine, connect::ClusterTarget};
+use skep_engine::Engine;
 use skep_session::{StackRequest, terminal::Interrupted};
 
 use crate::shared::{
     apply::{ApplyOutcome, PlanApplier},
     error::FAILED,
     output::{print_error, print_notices},
-    read_swarms::first_manager,
 };
 
 /// How long a manager may keep listing a network after its removal.
@@ -28,27 +27,28 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Rolls back a failed deploy if `--rollback-on-failure` is set, or offers to if the session is
 /// interactive. Returns the exit code, which reports a failure even if the rollback succeeds.
 pub(super) async fn offer_rollback(
-    mut applier: PlanApplier,
+    applier: &mut PlanApplier<'_>,
     stack: &str,
     is_automatic: bool,
 ) -> Result<u8> {
     if !is_automatic && (applier.reviewer.yes || !std::io::stdin().is_terminal()) {
         return Ok(FAILED);
     }
-    let cluster = &applier.cluster.clone();
-    let written = applier.runner.tracker.written_objects().clone();
-    let healthy = applier.runner.tracker.healthy_new_services();
+    let Some(deploy) = applier.plan_tracker() else { return Ok(FAILED) };
+    let written = deploy.written_objects().clone();
+    let healthy = deploy.healthy_new_services();
     let is_all_new = written.is_all_new() && !is_automatic;
     print_notices(&[rollback_heading(is_all_new, &healthy, stack)?]);
 
     applier.prepare_rollback(is_automatic);
     applier.verb = "rolled back";
-    applier.sources.is_persistent = true;
     let request = StackRequest::Undo(stack.into(), written.clone());
     let outcome = applier.run(|_| Ok(request.into())).await;
 
-    let rolled_back = applier.runner.tracker.written_objects();
+    let rolled_back =
+        &applier.plan_tracker().map(|plan| plan.written_objects().clone()).unwrap_or_default();
     let has_converged = match outcome {
+        Ok(ApplyOutcome::Unknown) => return Ok(FAILED),
         // The rollback was declined or is impossible, so the result printed earlier still holds.
         Err(error) if rolled_back.is_empty() || error.is::<Interrupted>() => return Err(error),
         Err(error) => {
@@ -57,15 +57,13 @@ pub(super) async fn offer_rollback(
         }
         Ok(outcome) => matches!(outcome, ApplyOutcome::Converged | ApplyOutcome::NoChanges),
     };
-    print_notices(&[match unrestored(cluster, written.clone(), rolled_back).await {
-        Err(error) => format!("cannot verify the rollback: {error:#}"),
-        Ok(left) if !left.is_empty() => {
-            format!("the rollback is incomplete: {}", left.join("; "))
-        }
-        Ok(_) if has_converged => "the rollback is complete".into(),
-        Ok(_) => "all specs were restored, but some services did not converge. See the output \
-            above."
-            .into(),
+    let left = unrestored(&applier.session.patient_manager(), written, rolled_back).await;
+    print_notices(&[if !left.is_empty() {
+        format!("the rollback is incomplete: {}", left.join("; "))
+    } else if has_converged {
+        "the rollback is complete".into()
+    } else {
+        "all specs were restored, but some services did not converge. See the output above.".into()
     }]);
     Ok(FAILED)
 }
@@ -92,17 +90,16 @@ fn rollback_heading(is_all_new: bool, healthy: &[&str], stack: &str) -> Result<S
 
 /// Returns a description of each object that the rollback did not restore.
 async fn unrestored(
-    cluster: &ClusterTarget,
+    engine: &Engine,
     mut written: WrittenObjects,
     rolled_back: &WrittenObjects,
-) -> Result<Vec<String>> {
+) -> Vec<String> {
     written.clear_unknown_outcomes(rolled_back);
-    let (engine, _) = first_manager(cluster).await.map_err(Error::msg)?;
     let started_at = Instant::now();
     loop {
-        let left = written.unrestored(&read_objects(&engine, &written).await);
+        let left = written.unrestored(&read_objects(engine, &written).await);
         if left.is_empty() || started_at.elapsed() >= STALE_LISTING_TIMEOUT {
-            return Ok(left);
+            return left;
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
     }

@@ -1,25 +1,26 @@
 //! `skep stack stop` and `skep stack start`.
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use skep_action::plan::Change;
-use skep_engine::connect::ClusterTarget;
-use skep_session::lifecycle::{ChangeRequest, Scope};
-use skep_state::History;
+use skep_session::{
+    Needs,
+    lifecycle::{ChangeRequest, Scope},
+};
 
-use crate::{cli::ApplyArgs, shared::apply::PlanApplier};
+use crate::{
+    CommandContext,
+    shared::{apply::PlanApplier, args::ApplyArgs},
+};
 
 /// Applies `change` to every service of the named stack, and returns the exit code.
 pub(super) async fn run(
-    cluster: ClusterTarget,
-    history: History,
+    cx: &CommandContext<'_>,
     name: &str,
     change: Change,
     options: &ApplyArgs,
 ) -> Result<u8> {
-    // The empty name stands for the services that belong to no stack.
-    ensure!(!name.is_empty(), "no such stack: {name}");
-
-    let mut applier = PlanApplier::for_cluster(cluster, history, options)?;
-    let request = ChangeRequest::new(Scope::Stacks(vec![name.to_owned()]), change);
+    let mut applier = PlanApplier::open(cx, options.parse()?, Needs::specs()).await?;
+    let stack = applier.session.store().find_stack(name)?.name.to_string();
+    let request = ChangeRequest::new(Scope::Stacks(vec![stack]), change);
     Ok(applier.run(|_| Ok(request.into())).await?.code())
 }

@@ -5,7 +5,7 @@ use std::{
     io,
     os::unix::fs::FileTypeExt,
     pin::Pin,
-    sync::{Arc, OnceLock},
+    sync::{Arc, Mutex, OnceLock},
     task::{Context, Poll},
     time::Duration,
 };
@@ -20,14 +20,18 @@ use rustls::pki_types::ServerName;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::{TcpStream, UnixStream},
+    task::JoinHandle,
 };
 use tokio_rustls::TlsConnector;
 
 use super::{
-    Endpoint, NodeRoute, Process, SessionUse, SshError, SshSessions, Transport,
+    Endpoint, NodeRoute, PingHeaders, Process, SessionUse, SshError, SshSessions, Transport,
     prompts::PendingLogin,
-    ssh::login::Destination,
     ssh::{HEARTBEAT, Ssh},
+    ssh::{
+        forwarded::SPARE_LIFETIME,
+        login::{Destination, lock},
+    },
     tls::{ErrorRecordingStream, LastTlsError, TlsError},
 };
 
@@ -47,6 +51,8 @@ struct Inner {
     tls: OnceLock<Result<Arc<rustls::ClientConfig>, TlsError>>,
     last_tls_error: LastTlsError,
     ssh: Option<Ssh>,
+    /// The connections that are opened ahead of their requests.
+    spares: Mutex<Vec<JoinHandle<io::Result<Stream>>>>,
 }
 
 impl Connector {
@@ -74,6 +80,7 @@ impl Connector {
             tls: Default::default(),
             last_tls_error: Default::default(),
             ssh,
+            spares: Mutex::default(),
         }))
     }
 
@@ -109,6 +116,11 @@ impl Connector {
             Some(ssh) => ssh.connect().boxed().await,
             None => Ok(None),
         }
+    }
+
+    /// Takes the response to the ping with which [`Self::log_in`] has just found the engine.
+    pub fn take_ping(&self) -> Option<PingHeaders> {
+        self.ssh()?.last_master()?.take_ping()
     }
 
     /// Awaits `response`. If it is late because the SSH connection has died, that is closed.
@@ -183,13 +195,40 @@ impl Connector {
         self.0.ssh.as_ref()
     }
 
+    /// Starts to open connections for `count` requests that will follow a ping, so that they don't
+    /// wait for their handshakes. SSH does this by itself.
+    pub fn open_spare_connections(&self, count: usize) {
+        if self.0.ssh.is_some() {
+            return;
+        }
+        let open = |_| {
+            let connector = self.clone();
+            tokio::spawn(async move { connector.open_in_time().await })
+        };
+        lock(&self.0.spares).extend((0..count).map(open));
+
+        let inner = Arc::downgrade(&self.0);
+        tokio::spawn(async move {
+            tokio::time::sleep(SPARE_LIFETIME).await;
+            inner.upgrade().inspect(|inner| lock(&inner.spares).clear());
+        });
+    }
+
     async fn dial(self) -> io::Result<TokioIo<Stream>> {
         if let Some(ssh) = &self.0.ssh {
             // SSH applies its own timeouts.
             return Ok(TokioIo::new(ssh.dial().await?));
         }
+        let spare = lock(&self.0.spares).pop();
+        match spare {
+            Some(opening) => opening.await?.map(TokioIo::new),
+            None => self.open_in_time().await.map(TokioIo::new),
+        }
+    }
+
+    async fn open_in_time(&self) -> io::Result<Stream> {
         match tokio::time::timeout(CONNECT_TIMEOUT, self.open()).await {
-            Ok(stream) => stream.map(TokioIo::new),
+            Ok(stream) => stream,
             Err(_) => Err(io::Error::new(
                 io::ErrorKind::TimedOut,
                 format!(

@@ -36,9 +36,10 @@ pub use selection::{
 };
 pub use socket_dir::{create_private_dir, private_dirs};
 pub use ssh::error::{SshError, SshErrorKind};
+pub use ssh::forwarded::PingHeaders;
 pub use ssh::holder::run_ssh_holder;
 pub use ssh::login::reset_login_backoff;
-pub use ssh::session_pool::{EngineSession, IDLE_TIMEOUT, MAX_IDLE_CONNECTIONS};
+pub use ssh::session_pool::{EngineSession, IDLE_TIMEOUT};
 pub use ssh::sessions::{SessionUse, SshSessions};
 pub use tls::{TlsError, TlsFiles, describe_error as describe_tls_error};
 pub use transport::Transport;

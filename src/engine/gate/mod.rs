@@ -40,9 +40,7 @@ use super::{
     error::{EngineError, Result, from_response},
     transport_error::{ssh_error, transport_error},
 };
-use crate::connect::{
-    Connector, Endpoint, IDLE_TIMEOUT, MAX_IDLE_CONNECTIONS, prompts::prompt_time, read_timeout,
-};
+use crate::connect::{Connector, Endpoint, IDLE_TIMEOUT, prompts::prompt_time, read_timeout};
 
 /// Cumulative traffic to one engine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -82,6 +80,8 @@ pub(super) struct Limits {
 /// The header that carries registry credentials.
 pub(super) const REGISTRY_AUTH: &str = "X-Registry-Auth";
 
+/// Enough connections for the requests of one read, which are sent together.
+const MAX_IDLE_CONNECTIONS: usize = 8;
 /// Maximum total size of the bodies being buffered at once. Above this limit, optional bodies
 /// larger than [`SMALL_BODY_BYTES`] are abandoned.
 const MAX_BUFFERED_BYTES: u64 = 64 << 20;

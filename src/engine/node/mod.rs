@@ -147,7 +147,28 @@ impl Engine {
         self.log_in().await?;
         self.negotiate(now).await?;
         let body = self.get("/info", PROBE_TIMEOUT, Limits::OPTIONAL).await?.read_body().await?;
-        let info: std::result::Result<WireNodeInfo, _> = serde_json::from_slice(&body);
+        let _ = self.first_info.set(body.clone());
+        self.parse_node_info(&body)
+    }
+
+    /// Like [`Self::node_info`], but sends no request if the engine has been probed.
+    ///
+    /// # Errors
+    /// Fails if the engine can't be read.
+    pub async fn probed_node_info(&mut self, now: impl Fn() -> Timestamp) -> Result<NodeInfo> {
+        match self.first_info.get() {
+            Some(body) => self.parse_node_info(body),
+            None => self.node_info(now).await,
+        }
+    }
+
+    /// Returns the engine's response to `/info` from when it was probed.
+    pub fn probed_info(&self) -> Option<serde_json::Value> {
+        serde_json::from_slice(self.first_info.get()?).ok()
+    }
+
+    fn parse_node_info(&self, body: &[u8]) -> Result<NodeInfo> {
+        let info: std::result::Result<WireNodeInfo, _> = serde_json::from_slice(body);
         info.map(WireNodeInfo::into_node_info)
             .map_err(|e| self.invalid_response("/info", &e.to_string()))
     }

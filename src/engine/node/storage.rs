@@ -37,10 +37,13 @@ impl Engine {
     pub async fn stored_images(&self) -> Result<Vec<StoredImage>> {
         let options = ListImagesOptions { shared_size: true, ..ListImagesOptions::default() };
         let list = |docker: Docker| async move { docker.list_images(Some(options)).await };
-        let summaries = self.call(LIST_TIMEOUT, Limits::BUFFERED, list).await?;
         // The image list has its own container counts only since API 1.51.
+        let (summaries, containers) = tokio::try_join!(
+            self.call(LIST_TIMEOUT, Limits::BUFFERED, list),
+            self.container_summaries()
+        )?;
         let mut users: HashMap<String, usize> = HashMap::new();
-        for container in self.container_summaries().await? {
+        for container in containers {
             *users.entry(container.image_id.unwrap_or_default()).or_default() += 1;
         }
         let mut images = Vec::with_capacity(summaries.len());
@@ -132,10 +135,17 @@ impl Engine {
     pub async fn stored_volumes(&self, with_sizes: bool) -> Result<Vec<StoredVolume>> {
         let list =
             |docker: Docker| async move { docker.list_volumes(None::<ListVolumesOptions>).await };
-        let listed = self.call(LIST_TIMEOUT, Limits::BUFFERED, list).await?;
+        let sizes =
+            async { if with_sizes { self.volume_sizes().await } else { Ok(HashMap::new()) } };
+        let (listed, containers, sizes) = tokio::try_join!(
+            self.call(LIST_TIMEOUT, Limits::BUFFERED, list),
+            self.container_summaries(),
+            sizes
+        )?;
+
         let mut users: HashMap<String, usize> = HashMap::new();
         let mut exited: HashMap<String, Vec<String>> = HashMap::new();
-        for container in self.container_summaries().await? {
+        for container in containers {
             let is_task = container
                 .labels
                 .is_some_and(|labels| labels.contains_key("com.docker.swarm.service.id"));
@@ -150,7 +160,6 @@ impl Engine {
                     .extend(container.id.clone().filter(|_| is_task && is_idle));
             }
         }
-        let sizes = if with_sizes { self.volume_sizes().await? } else { HashMap::new() };
         let volumes = listed.volumes.unwrap_or_default().into_iter();
         Ok(volumes
             .filter(|volume| volume.cluster_volume.is_none())

@@ -137,8 +137,10 @@ impl Engine {
     /// # Errors
     /// Fails if a request fails or a response is invalid.
     pub async fn volume_copies(&self) -> Result<Vec<VolumeCopy>> {
-        let listed: WireVolumes = self.get_decoded("/volumes").await?;
-        let containers: Vec<WireContainer> = self.get_decoded("/containers/json?all=1").await?;
+        let (listed, containers): (WireVolumes, Vec<WireContainer>) = tokio::try_join!(
+            self.get_decoded("/volumes"),
+            self.get_decoded("/containers/json?all=1")
+        )?;
         let mut users: BTreeMap<&str, Vec<VolumeUser>> = BTreeMap::new();
         for container in &containers {
             for name in container.mounts.iter().flatten().filter_map(|m| m.name.as_deref()) {

@@ -9,14 +9,13 @@ use skep_action::{
 };
 use skep_cluster::{NodeId, TagError};
 use skep_engine::Engine;
-use skep_state::Record;
 
 use crate::{
     access::shell::{ShellError, ShellStarter},
     actor::{
         Actor, documents,
         registry::unresolved,
-        writes::{PlanRunner, reject_steps},
+        writes::{PlanWriter, record_resolved_outcome, reject_steps},
     },
     forward::{ForwardError, ForwardEvent},
     job::{JobEvent, JobOutcome},
@@ -32,7 +31,7 @@ impl Actor {
         command: Command,
         engine: &Engine,
         poller: &mut Poller,
-        (writes, starter): (Option<&PlanRunner>, Option<&ShellStarter>),
+        (writes, starter): (Option<&PlanWriter>, Option<&ShellStarter>),
     ) {
         // Another configured cluster may have turned out to be the same Swarm and read-only.
         let writes = writes.filter(|_| self.config.grant.is_some());
@@ -87,6 +86,7 @@ impl Actor {
                 tokio::spawn(async move { out.send(Event::Usage(usage)).await });
             }
 
+            Command::Refresh(token, tasks) => poller.refresh(token, tasks),
             Command::Documents(token, ids) => {
                 documents::fetch_documents(engine, &self.out, token, ids)
             }
@@ -188,28 +188,10 @@ impl Actor {
         self.containers.set(node, &self.nodes.on_request(), self.config.budget, &self.out);
     }
 
-    /// Adds the resolved outcome of a write to the audit log, and stores its spec and author.
     fn record_outcome(&self, outcome: ResolvedOutcome) {
-        let author = (self.config.user.as_str(), outcome.step.change.history_name());
-        if let Some(spec) =
-            outcome.written.as_ref().and_then(|document| document.to_write_record(author))
-        {
-            self.persist(Record::Specs(vec![spec]));
-        }
-
+        let swarm = self.swarm.clone().unwrap_or_default();
         let audit = Audit::new(self.config.history.audit.clone(), self.config.user.clone());
-        let out = self.out.clone();
-        let cluster = self.swarm.clone().unwrap_or_default();
-        tokio::spawn(async move {
-            let target = outcome.step.target.clone();
-            let append = move || {
-                let ResolvedOutcome { step, result, detail, .. } = &outcome;
-                audit.record(&cluster, step, *result, detail)
-            };
-            if let Ok(Err(reason)) = tokio::task::spawn_blocking(append).await {
-                let _ = out.send(Event::AuditFailed(target, reason.to_string())).await;
-            }
-        });
+        record_resolved_outcome(outcome, audit, &self.history_writer, swarm, &self.out);
     }
 
     fn retry_nodes(&mut self) {
@@ -316,6 +298,9 @@ impl Actor {
                 for (task, _, _) in tasks {
                     self.out.send(Event::OlderLines(view, task, Vec::new())).await?;
                 }
+            }
+            Command::Refresh(token, _) => {
+                self.out.send(Event::Refreshed(token, Err(reason.to_owned()))).await?;
             }
             Command::Documents(token, _) => {
                 self.out.send(Event::Documents(token, Err(reason.to_owned()))).await?;

@@ -9,7 +9,7 @@ use crate::{
     access::{backoff::Backoff, clock::wall_clock, exit_feed::ExitFeed, panics::catch_panic},
     actor::{
         Actor, ConnectionEnd, FIRST_PROBE_DELAY, PROBE_INTERVAL, SINGLE_MANAGER_PROBE_INTERVAL,
-        STABLE_AFTER, SessionEnd, wait_until_due, writes::PlanRunner,
+        STABLE_AFTER, SessionEnd, wait_until_due, writes::PlanWriter,
     },
     connection::{failover::Failover, race::Winner, selector::Manager},
     poller::{Poller, failover_reason::FailoverReason},
@@ -81,8 +81,8 @@ impl Actor {
     ) -> ConnectionEnd {
         let Manager { index, engine, probe } = winner.manager;
         let mut poller = *winner.data;
-        let writes = self.plan_runner(&engine, &probe);
-        let is_writing = || writes.as_ref().is_some_and(PlanRunner::is_busy);
+        let writes = self.plan_writer(&engine, &probe);
+        let is_writing = || writes.as_ref().is_some_and(PlanWriter::is_busy);
         self.nodes.use_manager(engine.clone(), (&*probe.info.manager_id).into());
         let starter = self.shell_starter(&engine, &probe);
         self.clean_up_shells(starter.as_ref());

@@ -3,9 +3,10 @@
 
 use std::sync::Arc;
 
+use futures_util::{StreamExt, TryStreamExt, stream};
 use skep_action::{
     execute,
-    plan::{self, ReadBack, ServiceHistory, Target},
+    plan::{self, Document, ReadBack, ServiceHistory, Target},
 };
 use skep_cluster::{Delta, Service, ServiceId, Store};
 use skep_engine::{Engine, EngineError};
@@ -19,7 +20,7 @@ use crate::{
 
 /// Fetches the documents needed for a plan. If any read fails, the whole request fails, because a
 /// plan for several marked objects must not silently omit one.
-pub(super) fn fetch_documents(
+pub(crate) fn fetch_documents(
     engine: &Engine,
     out: &EventSender,
     token: Token,
@@ -28,34 +29,35 @@ pub(super) fn fetch_documents(
     let engine = engine.clone();
     let out = out.clone();
     tokio::spawn(async move {
-        let result = async {
-            let mut documents = Vec::with_capacity(targets.len());
-            for target in &targets {
-                documents.push(execute::read(&engine, target).await?);
-            }
-            Ok(documents)
-        };
+        let result = read_documents(&engine, &targets);
         let result =
             catch_panic(&engine.endpoint().to_string(), result).await.and_then(|result| result);
         let _ = out.send(Event::Documents(token, result.map_err(|e| e.to_string()))).await;
     });
 }
 
+/// Reads the documents of `targets`, several at a time.
+pub(crate) async fn read_documents(
+    engine: &Engine,
+    targets: &[Target],
+) -> Result<Vec<Document>, EngineError> {
+    const MAX_CONCURRENT_READS: usize = 8;
+    let reads = Vec::from_iter(targets.iter().map(|target| execute::read(engine, target)));
+    stream::iter(reads).buffered(MAX_CONCURRENT_READS).try_collect().await
+}
+
 /// The error shown for a rollback when spec history is disabled.
 const SPEC_HISTORY_DISABLED: &str = "spec history is disabled: [history] specs is false in the \
     config file";
 
-/// Fetches a service, and loads its earlier specs in the Swarm with the ID `swarm`.
-///
-/// # Errors
-/// Fails if the service can't be read. Unreadable specs only make the history incomplete.
-pub async fn read_history(
-    engine: &Engine,
-    service: ServiceId,
+/// Adds the earlier specs in the Swarm with the ID `swarm` to a service's document. Unreadable specs
+/// only make the history incomplete.
+pub(crate) async fn load_history(
+    document: Document,
     spec_store: SpecHistory,
     swarm: String,
-) -> Result<ServiceHistory, EngineError> {
-    let target = Target::Service(service.clone());
+) -> ServiceHistory {
+    let service = ServiceId::from(document.target.id());
     let stored = tokio::task::spawn_blocking(move || {
         if spec_store.is_enabled() {
             spec_store.load(&swarm, &service).map_err(|error| error.to_string())
@@ -63,16 +65,15 @@ pub async fn read_history(
             Err(SPEC_HISTORY_DISABLED.into())
         }
     });
-    let document = execute::read(engine, &target).await?;
 
     let stored = stored.await.map_err(|error| error.to_string()).and_then(|stored| stored);
     let incomplete_reason = stored.as_ref().err().cloned();
     let mut versions = stored.unwrap_or_default();
     versions.reverse();
-    Ok(ServiceHistory { document, versions, incomplete_reason })
+    ServiceHistory { document, versions, incomplete_reason }
 }
 
-/// Reports the result of [`read_history`] as an event.
+/// Reports a service and its earlier specs as an event.
 pub(super) fn versions(
     engine: &Engine,
     out: &EventSender,
@@ -83,7 +84,10 @@ pub(super) fn versions(
     let engine = engine.clone();
     let out = out.clone();
     tokio::spawn(async move {
-        let history = read_history(&engine, service, spec_store, swarm);
+        let history = async {
+            let document = execute::read(&engine, &service.into()).await?;
+            Ok(load_history(document, spec_store, swarm).await)
+        };
         let history = catch_panic(&engine.endpoint().to_string(), history).await;
         let past = history.and_then(|read| read).map(Box::new).map_err(|error| error.to_string());
         let _ = out.send(Event::Versions(token, past)).await;
@@ -115,7 +119,7 @@ pub(super) fn past_deploys(
 }
 
 /// Reads each object back. A failure to read one object does not affect the others.
-pub(super) fn read_back(engine: &Engine, out: &EventSender, token: Token, targets: Vec<Target>) {
+pub(crate) fn read_back(engine: &Engine, out: &EventSender, token: Token, targets: Vec<Target>) {
     let engine = engine.clone();
     let out = out.clone();
     tokio::spawn(async move {

@@ -45,7 +45,7 @@ use crate::{
         nodes::{NodeAccessStatus, NodeEngines},
         shell::{OpenShells, ShellStarter},
     },
-    actor::writes::PlanRunner,
+    actor::writes::PlanWriter,
     connection::{
         leaderless::leaderless,
         managers::{ConnectFailure, Managers},
@@ -343,8 +343,8 @@ impl Actor {
         self.join_sender.clone()
     }
 
-    /// Creates the plan runner with its own write transport. Returns `None` without a write grant.
-    fn plan_runner(&self, engine: &Engine, probe: &Probe) -> Option<PlanRunner> {
+    /// Creates the plan writer with its own write transport. Returns `None` without a write grant.
+    fn plan_writer(&self, engine: &Engine, probe: &Probe) -> Option<PlanWriter> {
         let grant = self.config.grant.as_ref()?;
         let audit = Audit::new(self.config.history.audit.clone(), self.config.user.clone());
         // If the Swarm ID is unknown, record writes under the endpoint instead.
@@ -354,7 +354,7 @@ impl Actor {
         let versions = self.config.history.versions.clone();
         let executor =
             Executor::new(engine, grant, audit, cluster).with_history(history_writer, versions);
-        Some(PlanRunner::new(executor, &self.out))
+        Some(PlanWriter::new(executor, &self.out))
     }
 
     /// Creates the shell starter. Returns `None` without a shell grant.
@@ -373,7 +373,7 @@ impl Actor {
     }
 
     /// Resolves writes that were pending when an earlier skep process exited. Runs only once.
-    fn resolve_pending_writes(&mut self, writes: Option<&PlanRunner>) {
+    fn resolve_pending_writes(&mut self, writes: Option<&PlanWriter>) {
         if let (Some(writes), Some(swarm), false) =
             (writes, &self.swarm, self.pending_writes_checked)
         {

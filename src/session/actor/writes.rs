@@ -10,10 +10,12 @@ use std::{
 };
 
 use skep_action::{
+    audit::Audit,
     execute::{Executor, Outcome, StepEvent},
+    follow::ResolvedOutcome,
     plan::{Approved, ApprovedStack, Plan, Step},
 };
-use skep_state::History;
+use skep_state::{History, HistoryWriter, Record};
 use tokio::sync::{mpsc, watch};
 
 use crate::{
@@ -25,7 +27,7 @@ use crate::{
 };
 
 /// Applies plans for the lifetime of one connection. Only sessions with a write grant have one.
-pub(super) struct PlanRunner {
+pub(crate) struct PlanWriter {
     executor: Arc<Executor>,
     out: EventSender,
     /// Dropped when the connection is lost, which cancels the wait for outstanding responses.
@@ -34,7 +36,7 @@ pub(super) struct PlanRunner {
     in_progress: Arc<()>,
 }
 
-impl PlanRunner {
+impl PlanWriter {
     pub fn new(executor: Executor, out: &EventSender) -> Self {
         let executor = Arc::new(executor);
         let connection = watch::channel(()).0;
@@ -69,14 +71,18 @@ impl PlanRunner {
     pub fn resolve_pending_writes(&self, history: History, swarm: String) {
         let executor = Arc::clone(&self.executor);
         let out = self.out.clone();
+        let started_at = wall_clock();
         tokio::spawn(async move {
-            let started_at = wall_clock();
             let load_pending = async || {
                 let history = history.clone();
                 let swarm = swarm.clone();
                 let user = executor.user().to_owned();
                 let load_pending = move || history.unresolved_writes(&swarm, &user, wall_clock());
-                tokio::task::spawn_blocking(load_pending).await.unwrap_or_default()
+                let mut pending =
+                    tokio::task::spawn_blocking(load_pending).await.unwrap_or_default();
+                // Skip this process's own writes, which its runner already tracks.
+                pending.retain(|(at, _)| *at < started_at);
+                pending
             };
             let mut pending = load_pending().await;
             // Another skep process of the same user may still be waiting for the response.
@@ -84,8 +90,6 @@ impl PlanRunner {
                 tokio::time::sleep(WRITE_TIMEOUT).await;
                 pending = load_pending().await;
             }
-            // Skip this process's own writes, which the UI already tracks.
-            pending.retain(|(at, _)| *at < started_at);
             let pending: Vec<_> = pending.into_iter().map(|(_, line)| line).collect();
             let messages = executor.resolve_interrupted_writes(&pending).await;
             if !messages.is_empty() {
@@ -144,6 +148,35 @@ impl PlanRunner {
             drop(in_progress);
         });
     }
+}
+
+/// Adds the resolved outcome of a write to the audit log, and stores its spec and author.
+pub(crate) fn record_resolved_outcome(
+    outcome: ResolvedOutcome,
+    audit: Audit,
+    history: &HistoryWriter,
+    swarm: String,
+    out: &EventSender,
+) {
+    let author = (audit.user(), outcome.step.change.history_name());
+    if let Some(spec) = outcome.written.as_ref().and_then(|read| read.to_write_record(author)) {
+        history.enqueue(&swarm, Record::Specs(vec![spec]), wall_clock());
+    }
+
+    let out = out.clone();
+    // A command waits for the history's last sender, and so for this record.
+    let history = history.clone();
+    tokio::spawn(async move {
+        let target = outcome.step.target.clone();
+        let append = move || {
+            let ResolvedOutcome { step, result, detail, .. } = &outcome;
+            audit.record(&swarm, step, *result, detail)
+        };
+        if let Ok(Err(reason)) = tokio::task::spawn_blocking(append).await {
+            let _ = out.send(Event::AuditFailed(target, reason.to_string())).await;
+        }
+        drop(history);
+    });
 }
 
 /// Reports every step of a plan as rejected without sending anything.

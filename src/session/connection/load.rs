@@ -1,26 +1,23 @@
-//! Loads the whole state of a Swarm once, for one-shot commands.
+//! Loads the state of a Swarm once, for one-shot commands.
 
 use std::time::{Duration, Instant};
 
-use skep_cluster::{
-    Delta, ListId, ListScope, Node, NodeId, ServiceId, StatePart, Store, Timestamp,
-};
-use skep_engine::{
-    Engine, EngineError, FILTERED_TASKS_TIMEOUT, Probe, ServiceReader, connect::Connector,
-};
+use skep_cluster::{Delta, ListId, Node, NodeId, ServiceId, StatePart, Store, Timestamp};
+use skep_engine::{Engine, EngineError, Probe, connect::Connector};
 
+use super::{
+    fetch::{Fetched, OBJECT_LIST_TIMEOUT, read_deltas},
+    needs::{Needs, ServiceNeed},
+};
 use crate::{
     access::{clock::wall_clock, panics::catch_panic},
     poller::{
-        lists::{add_to_sample, task_list_end_deltas},
-        objects::{ObjectLists, resolve_references},
-        references::References,
-        refusals::{catch_rejection, node_deltas, service_deltas, unavailable},
+        lists::add_to_sample,
+        objects::resolve_references,
+        refusals::{node_deltas, unavailable},
     },
 };
 
-/// How long to wait for networks, secrets and configs after everything else has loaded.
-const OBJECT_LIST_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long to wait before rechecking an unreachable manager. Managers exchange several Raft
 /// messages in this time.
 const UNREACHABLE_RECHECK_DELAY: Duration = Duration::from_secs(3);
@@ -53,94 +50,75 @@ pub(crate) async fn load(
     engine: &Engine,
     probe: &Probe,
 ) -> Result<(Store, Timestamp), EngineError> {
-    let endpoint = engine.endpoint().to_string();
-    catch_panic(&endpoint, read(engine, probe)).await.and_then(|read| read)
-}
-
-/// Loads all lists. Networks, secrets and configs are fetched concurrently with the rest, and get
-/// only a short grace period if they are slower.
-async fn read(engine: &Engine, probe: &Probe) -> Result<(Store, Timestamp), EngineError> {
-    let mut object_lists = ObjectLists::default();
-    let (mut store, at) = {
-        let fetch_objects = object_lists.read(engine);
-        let fetch_main_lists = read_lists(engine, probe);
-        tokio::pin!(fetch_objects, fetch_main_lists);
-        let mut objects_done = false;
-        let read = loop {
-            tokio::select! {
-                biased;
-                read = &mut fetch_main_lists => break read?,
-                () = &mut fetch_objects, if !objects_done => objects_done = true,
-            }
-        };
-        if !objects_done {
-            let _ = tokio::time::timeout(OBJECT_LIST_TIMEOUT, fetch_objects).await;
-        }
-        read
+    let needs = Needs::everything();
+    let read = async {
+        let fetched = Fetched::request(engine, &needs).await?;
+        fill(Store::default(), engine, probe, &needs, fetched).await
     };
-    let mut references = References::default();
-    for delta in object_lists.deltas(&mut references) {
-        store.apply(delta, at);
-    }
-    let missing = resolve_references(engine, &mut references, store.services());
-    let missing = tokio::time::timeout(OBJECT_LIST_TIMEOUT, missing).await.unwrap_or_default();
-    for delta in missing {
-        store.apply(delta, at);
-    }
-    Ok((store, at))
+    catch_panic(&engine.endpoint().to_string(), read).await.and_then(|read| read)
 }
 
-async fn read_lists(engine: &Engine, probe: &Probe) -> Result<(Store, Timestamp), EngineError> {
+/// Fills an empty store with the responses for `needs`. Returns it with the time of the load.
+pub(super) async fn fill(
+    mut store: Store,
+    engine: &Engine,
+    probe: &Probe,
+    needs: &Needs,
+    fetched: Fetched,
+) -> Result<(Store, Timestamp), EngineError> {
+    let fetched_at = Instant::now();
     let at = wall_clock().add_nanos(probe.skew);
-    let mut store = Store::default();
     store.apply(Delta::Cluster(probe.info.clone()), at);
     if let Some(reason) = &probe.info_error {
         store.apply(unavailable(StatePart::Info, reason), at);
     }
-    let nodes = match catch_rejection(engine.nodes()).await? {
-        Ok((nodes, _)) => node_deltas(nodes),
-        Err(error) => vec![unavailable(StatePart::Nodes, &error.brief())],
-    };
-    let nodes_fetched_at = Instant::now();
-    let (services, _) = engine.services(&mut ServiceReader::default(), true).await?;
-    for delta in nodes.into_iter().chain(service_deltas(services)) {
-        store.apply(delta, at);
-    }
-    let list = ListId(1);
-    store.apply(Delta::TasksBegin(list, ListScope::All), at);
+
     let mut sample = Vec::new();
-    let fetch_tasks = async {
-        let mut tasks = engine.tasks_within(&ListScope::All, FILTERED_TASKS_TIMEOUT).await?;
-        while let Some(chunk) = tasks.next().await? {
+    let apply = |delta: Delta| {
+        if let Delta::Tasks(_, chunk) = &delta {
             chunk.iter().for_each(|task| add_to_sample(&mut sample, task));
-            store.apply(Delta::Tasks(list, chunk), at);
         }
-        for delta in task_list_end_deltas(&tasks, list) {
-            store.apply(delta, at);
-        }
-        Ok::<(), EngineError>(())
+        store.apply(delta, at);
     };
-    match fetch_tasks.await {
-        Ok(()) => {}
-        Err(error) if error.affects_one_list() || error.is_timeout() => {
-            store.apply(Delta::TasksAbort(list), at);
-            store.apply(unavailable(StatePart::Tasks, &error.brief()), at);
-        }
-        Err(error) => return Err(error),
-    }
+    let mut references = fetched.deliver(ListId(1), apply).await?;
+    add_task_counts(&mut store, engine, needs, at).await?;
     if mixes_swarms(&store, &sample) {
         engine.ensure_single_swarm().await?;
     }
-    // Check again to distinguish a manager that is down from one that was briefly slow.
-    if store.nodes().any(Node::is_up_but_unreachable) {
-        tokio::time::sleep_until((nodes_fetched_at + UNREACHABLE_RECHECK_DELAY).into()).await;
+
+    if needs.objects {
+        let missing = resolve_references(engine, &mut references, store.services());
+        let missing = tokio::time::timeout(OBJECT_LIST_TIMEOUT, missing).await.unwrap_or_default();
+        missing.into_iter().for_each(|delta| store.apply(delta, at));
+    }
+
+    // A command about the whole cluster must tell a manager that is down from one that was slow.
+    if needs.tasks.is_all && store.nodes().any(Node::is_up_but_unreachable) {
+        tokio::time::sleep_until((fetched_at + UNREACHABLE_RECHECK_DELAY).into()).await;
         if let Ok((nodes, _)) = engine.nodes().await {
-            for delta in node_deltas(nodes) {
-                store.apply(delta, at);
-            }
+            node_deltas(nodes).into_iter().for_each(|delta| store.apply(delta, at));
         }
     }
     Ok((store, at))
+}
+
+/// Has the manager count the tasks of the services in `needs`, if it doesn't list those tasks.
+pub(crate) async fn add_task_counts(
+    store: &mut Store,
+    engine: &Engine,
+    needs: &Needs,
+    at: Timestamp,
+) -> Result<(), EngineError> {
+    if !store.tasks_unavailable() || needs.task_counts || needs.services == ServiceNeed::None {
+        return Ok(());
+    }
+    let counts = Needs { services: needs.services.clone(), task_counts: true, ..Needs::default() };
+    let mut engine = engine.clone();
+    engine.restart_overall_timeout();
+    for delta in read_deltas(&engine, &counts, ListId::default()).await? {
+        store.apply(delta, at);
+    }
+    Ok(())
 }
 
 /// Returns true if the lists appear to come from different Swarms.

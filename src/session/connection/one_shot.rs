@@ -4,12 +4,17 @@ use std::time::Duration;
 
 use skep_cluster::{Store, Timestamp};
 use skep_engine::{
-    Engine, EngineError,
+    Engine, EngineError, Probe,
     connect::{Connector, Endpoint, prompts::prompt_for_manager},
 };
 
+use tokio::sync::Mutex;
+
+use crate::access::clock::wall_clock;
 use crate::connection::{
-    load::load,
+    fetch::Fetched,
+    load::fill,
+    needs::Needs,
     selector::{Loader, Manager, Rating, Selected, SwarmScope, select},
 };
 
@@ -47,16 +52,63 @@ impl Loader for RespondsToLists {
     }
 }
 
-/// Loads the whole state of the Swarm, and prefers a manager that can list nodes,
-/// services and tasks.
-pub struct FullState;
+/// Loads the state of the Swarm, and prefers a manager that can list nodes, services and tasks.
+pub struct StateLoader {
+    needs: Needs,
+    empty_store: Store,
+    /// With a single candidate, the lists are requested alongside its probe.
+    is_only_candidate: bool,
+    prefetched: Mutex<Option<Result<Fetched, EngineError>>>,
+}
 
-impl Loader for FullState {
+impl StateLoader {
+    /// Returns a loader of the whole state, for this many endpoints.
+    pub fn for_everything(candidates: usize) -> Self {
+        Self { empty_store: Store::default(), ..Self::on_demand(Needs::everything(), candidates) }
+    }
+
+    /// Returns a loader of `needs`, whose store can take more tasks later.
+    pub fn on_demand(needs: Needs, candidates: usize) -> Self {
+        Self {
+            needs,
+            empty_store: Store::on_demand(),
+            is_only_candidate: candidates == 1,
+            prefetched: Mutex::default(),
+        }
+    }
+}
+
+/// The requests that complete a probe, which are `/info` and `/version`.
+const PROBE_REQUESTS: usize = 2;
+
+impl Loader for StateLoader {
     /// The state, and the time of the load on the manager's clock.
     type Data = (Store, Timestamp);
 
+    async fn probe(&self, engine: &mut Engine) -> Result<Probe, EngineError> {
+        if !self.is_only_candidate {
+            return engine.probe_once(wall_clock).await;
+        }
+
+        engine.connector().open_spare_connections(PROBE_REQUESTS + self.needs.request_count());
+        let started = engine.start_probe(wall_clock).await?;
+        // The probe has the better error message, as for an engine that is a worker.
+        let lists = async { Ok(Fetched::request(engine, &self.needs).await) };
+        let (probe, fetched) = tokio::try_join!(engine.finish_probe(started, wall_clock), lists)?;
+        *self.prefetched.lock().await = Some(fetched);
+        Ok(probe)
+    }
+
     async fn load(&self, manager: &Manager) -> Result<(Self::Data, Rating), EngineError> {
-        let (store, at) = load(&manager.engine, &manager.probe).await?;
+        let Manager { engine, probe, .. } = manager;
+        let prefetched = self.prefetched.lock().await.take();
+        let fetched = match prefetched {
+            Some(fetched) => fetched?,
+            None => Fetched::request(engine, &self.needs).await?,
+        };
+
+        let (store, at) =
+            fill(self.empty_store.clone(), engine, probe, &self.needs, fetched).await?;
         let is_complete = store.unavailable().essential_names().is_none();
         Ok(((store, at), if is_complete { Rating::Good } else { Rating::Incomplete }))
     }

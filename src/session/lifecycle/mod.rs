@@ -7,18 +7,18 @@
 //!              +------ changed by someone else ----------+
 //! ```
 //!
-//! [`Operation`] is a pure state machine. A front end shows its [`State`], performs the reads and
-//! writes that it asks for, and passes on the user's answers. A front end decides nothing about
-//! whether a write is safe.
+//! [`Operation`] is a pure state machine that leads to an approved plan. A front end shows its
+//! [`State`], has its session perform the reads, and passes on the user's answers. The [`Runner`]
+//! then writes and follows the plan. A front end decides nothing about whether a write is safe.
 
 mod change;
 mod draft;
-pub(crate) mod driver;
 mod outcome;
 mod proposal;
 mod reads;
 mod request;
 mod revision;
+mod runner;
 mod stack;
 mod writes;
 
@@ -29,7 +29,7 @@ use skep_action::{
     },
 };
 use skep_cluster::{
-    Store,
+    Store, TaskScope,
     grant::{ClusterNo, WriteGrant},
 };
 
@@ -43,6 +43,7 @@ pub use self::{
         Scope, StackOptions,
     },
     revision::Revision,
+    runner::{Busy, Output, Progress, Report, Runner, StackOperation, UnwrittenTarget},
     writes::Writes,
 };
 use self::{draft::Draft, outcome::Outcomes};
@@ -59,9 +60,10 @@ pub enum State {
     /// The front end shows [`Operation::outline`], and passes the user's answer to
     /// [`Operation::confirm`]. The plan may be blocked, or have nothing to write.
     Reviewing,
-    /// The confirmed plan still holds. The front end sends [`Operation::take_writes`].
+    /// The confirmed plan still holds. The front end passes [`Operation::take_writes`] to its
+    /// [`Runner`].
     Approved,
-    /// The front end passes on the outcomes of the writes, and follows them with their trackers.
+    /// The runner is sending the writes.
     Writing,
     /// Nothing is left to write. [`Operation::outcomes`] has the outcome of each target.
     Finished,
@@ -171,6 +173,11 @@ impl Operation {
         self.outcomes.as_slice()
     }
 
+    /// Returns true from the confirmation of a plan until it has been checked again and sent.
+    pub fn is_confirmed(&self) -> bool {
+        self.approval.is_some()
+    }
+
     /// Returns true once writes have been taken, for this plan or an earlier one.
     pub fn has_written(&self) -> bool {
         self.has_written
@@ -184,6 +191,12 @@ impl Operation {
     /// Returns the write that gives a service its own update policy back after a canary rollout.
     pub fn policy_restore(&self) -> Option<&PolicyRestore> {
         self.draft.change()?.policy_restore.as_ref()
+    }
+
+    /// Returns the tasks that the check after the confirmation must read again: those of the plan's
+    /// targets.
+    pub fn subjects(&self, store: &Store) -> TaskScope {
+        self.proposal.as_ref().map(|proposal| proposal.subjects(store)).unwrap_or_default()
     }
 
     /// Takes the remarks about the request that belong to no plan.
@@ -273,8 +286,10 @@ impl Operation {
         let mut writes = Writes::new(&self.draft, proposal, approval, store);
         writes.follows_earlier_plan = self.has_written;
 
-        if writes.approval.is_some() {
+        if matches!(self.state, State::Approved) {
             self.state = State::Writing;
+        }
+        if writes.approval.is_some() {
             self.has_written = true;
             match proposal {
                 Proposal::Change(plan) => self.outcomes.start(plan, self.draft.names_targets()),
@@ -317,6 +332,9 @@ impl Operation {
         let reason = match &stop.cause {
             StopCause::Outdated if is_attended || draft.is_about_whole_stack() => {
                 stop.reason.clone()
+            }
+            StopCause::ResponseLost if draft.continues_after_lost_response(tracker) => {
+                "The write was applied, but its response was lost".to_owned()
             }
             // A script must not get a new version of a secret without asking for it.
             StopCause::ChangedSecret(name) if is_attended && draft.rotate_secret(name) => {
@@ -407,6 +425,15 @@ impl Operation {
             Proposal::Change(plan) if !plan.can_be_applied() => {
                 self.outcomes.settle_without_writes(plan, self.draft.names_targets())?;
                 Ok(State::Finished)
+            }
+            // The earlier plans have written everything, so their services only have to converge.
+            Proposal::Stack(plan)
+                if self.has_written
+                    && !plan.has_changes()
+                    && plan.blockers.is_empty()
+                    && !plan.can_be_applied() =>
+            {
+                Ok(State::Approved)
             }
             _ => Ok(State::Reviewing),
         }

@@ -2,9 +2,9 @@
 
 use skep_action::plan::{
     ApprovalError, Approved, ApprovedStack, Confirmation, Plan, StackPlan, Step,
-    maintenance::{ApprovedMaintenance, MaintenancePlan},
+    maintenance::{ApprovedMaintenance, Maintenance, MaintenancePlan},
 };
-use skep_cluster::{grant::WriteGrant, hosts::NodeQuery};
+use skep_cluster::{Store, TaskScope, grant::WriteGrant, hosts::NodeQuery};
 
 #[derive(Clone, Debug)]
 pub enum Proposal {
@@ -20,7 +20,38 @@ pub enum Approval {
     Maintenance(ApprovedMaintenance),
 }
 
+impl Approval {
+    pub(super) fn into_change(self) -> Option<Approved<Plan>> {
+        let Self::Change(approved) = self else { return None };
+        Some(approved)
+    }
+}
+
 impl Proposal {
+    /// Returns the tasks of the services and the nodes that the plan writes to.
+    pub(super) fn subjects(&self, store: &Store) -> TaskScope {
+        let mut scope = TaskScope::default();
+        for step in self.steps() {
+            scope.services.extend(step.target.service().cloned());
+            scope.nodes.extend(step.target.node().cloned());
+        }
+        if let Self::Maintenance(plan) = self {
+            scope
+                .services
+                .extend(plan.goal.handovers.iter().map(|planned| planned.service.clone()));
+            if let Maintenance::Drain(node) = &plan.goal.operation {
+                scope.nodes.insert(node.clone());
+            }
+        }
+
+        let on_nodes = scope.nodes.iter().flat_map(|node| store.tasks_on(node));
+        let guests = on_nodes.filter(|task| task.is_wanted()).map(|task| task.service.clone());
+        scope.services.extend(Vec::from_iter(guests));
+        scope.services.retain(|id| store.service(id).is_some());
+        scope.nodes.retain(|id| store.node(id).is_some());
+        scope
+    }
+
     /// Returns true if the plan has something to write, and nothing blocks that.
     pub fn can_be_applied(&self) -> bool {
         match self {

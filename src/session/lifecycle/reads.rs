@@ -22,7 +22,7 @@ impl<'a> From<&'a Store> for Situation<'a> {
 /// A read that an operation waits for. Each has the [`Reading`] of the same name as its result.
 #[derive(Clone, Debug)]
 pub enum Read {
-    /// The complete and current state of the cluster, in the store.
+    /// The current nodes, specs and [`super::Operation::subjects`], read again into the store.
     Cluster,
     Documents(Vec<Target>),
     /// A service together with its earlier specs.
@@ -37,7 +37,7 @@ pub enum Read {
     NodeFacts(Box<NodeQuery>),
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub enum Reading {
     Cluster,
     Documents(Vec<Document>),

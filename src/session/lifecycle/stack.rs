@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use skep_action::plan::{Fix, Recording, StackPlan};
+use skep_action::{
+    follow::PlanTracker,
+    plan::{Fix, Recording, StackPlan},
+};
 use skep_cluster::{STACK_LABEL, Store, grant::ClusterNo};
 
 use super::{Adjustment, OperationError, Read, StackOptions};
@@ -99,6 +102,17 @@ impl StackDraft {
     /// Returns false for a request about one secret, config or silence.
     pub fn is_about_whole_stack(&self) -> bool {
         !matches!(self.options.request, StackRequest::Content(_) | StackRequest::Silence(_))
+    }
+
+    /// Returns true if another plan must follow one whose response was lost. A deploy needs that even
+    /// after its last write, to be recorded as complete.
+    pub fn continues_after_lost_response(&mut self, tracker: &PlanTracker) -> bool {
+        let (applied, total) = tracker.write_progress();
+        if applied < total {
+            return true;
+        }
+        self.options.checks_secrets = false;
+        matches!(self.options.request, StackRequest::Deploy(..))
     }
 
     pub fn changed_inputs(&self, store: &Store) -> Vec<String> {

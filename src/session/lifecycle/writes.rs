@@ -21,6 +21,8 @@ pub struct Writes {
     pub deployed_files: Option<DeployedFiles>,
     /// True if an earlier plan of the same operation has already sent writes.
     pub follows_earlier_plan: bool,
+    /// The verb of a change, such as `scale`.
+    pub(super) verb: &'static str,
     title: String,
     goal: Option<StackGoal>,
 }
@@ -39,13 +41,14 @@ impl Writes {
             awaited: Vec::new(),
             deployed_files: None,
             follows_earlier_plan: false,
+            verb: "",
             title: String::new(),
             goal: None,
         };
 
         match (draft, proposal) {
             (Draft::Change(draft), Proposal::Change(plan)) => {
-                writes.title.clone_from(&plan.title);
+                writes.verb = plan.verb();
                 if draft.names_targets() {
                     writes.awaited = unconverged_targets(plan, draft.documents(), store);
                 }
@@ -63,9 +66,9 @@ impl Writes {
         writes
     }
 
-    /// Returns a tracker for the writes, and the commands that start them. `earlier` has tracked an
+    /// Returns a tracker for a stack's writes, and the commands that start them. `earlier` has tracked an
     /// earlier plan of the same operation, whose services stay tracked.
-    pub fn track(
+    pub(super) fn track(
         self,
         earlier: Option<&PlanTracker>,
         now: Timestamp,
@@ -78,13 +81,12 @@ impl Writes {
         }
 
         let first = match self.approval {
-            Some(Approval::Change(approved)) => Some(Command::Apply(approved)),
             Some(Approval::Stack(approved)) if approved.plan().is_sequential() => {
                 tracker.send_in_turn(approved);
                 tracker.take_due_step().map(|stage| Command::Deploy(Box::new(stage)))
             }
             Some(Approval::Stack(approved)) => Some(Command::Deploy(Box::new(approved))),
-            Some(Approval::Maintenance(_)) | None => None,
+            Some(Approval::Change(_) | Approval::Maintenance(_)) | None => None,
         };
         let files = self.deployed_files.map(Record::DeployedFiles).map(Command::Store);
         (tracker, files.into_iter().chain(first).collect())

@@ -55,7 +55,7 @@ impl LogAccess {
     }
 
     /// Switches to another `manager`, which runs on `manager_node`.
-    pub(super) fn use_manager(&mut self, manager: Engine, manager_node: NodeId) {
+    pub(crate) fn use_manager(&mut self, manager: Engine, manager_node: NodeId) {
         self.nodes.use_manager(manager.clone(), manager_node);
         self.manager = manager;
     }

@@ -85,7 +85,7 @@ impl Poller {
             return Some(FailoverReason::TasksUnavailable(self.failed_task_scope.clone()));
         }
         let is_small = |scope: &ListScope| match scope {
-            ListScope::All => false,
+            ListScope::All | ListScope::Nodes(_) => false,
             ListScope::Services(ids) => !ids.iter().any(|id| self.hot_services.is_large(id)),
         };
         let (kind, scope) = self.pending_task_requests.iter().find(|(_, scope)| is_small(scope))?;

@@ -121,7 +121,7 @@ pub(crate) async fn stream_list(
     let mut resolved_sender: Option<DeltaSender> = None;
     let mut full_batches: Vec<Vec<Delta>> = Vec::new();
     let mut fingerprints: HashMap<ServiceId, u64> = match &scope {
-        ListScope::All => HashMap::new(),
+        ListScope::All | ListScope::Nodes(_) => HashMap::new(),
         ListScope::Services(ids) => ids.iter().map(|id| (id.clone(), 0)).collect(),
     };
     let mut batch = vec![Delta::TasksBegin(list, scope)];

@@ -20,7 +20,7 @@ use skep_action::{
 use skep_cluster::{
     Container, ContainerId, Delta, Drift, EngineEvent, Entry, Leaderless, NetworkId, NodeId,
     Period, ProblemOnset, Service, ServiceId, StackRemains, SwarmSettings, TagError, TagList,
-    TaskId, Timestamp,
+    TaskId, TaskScope, Timestamp,
     evidence::LogActivity,
     grant::ClusterNo,
     hosts::{DiskScope, DiskUsage, NodeFacts, NodeQuery, StoredImage, StoredVolume},
@@ -176,6 +176,9 @@ pub enum StorageEvent {
 pub enum Command {
     /// Keeps the tasks of these services up to date, because they are visible or being tracked.
     PollServices(Vec<ServiceId>),
+    /// Reads the nodes, the specs and these tasks again, ahead of the regular polling. The updates
+    /// precede the [`Event::Refreshed`].
+    Refresh(Token, TaskScope),
     /// Fetches these documents for planning.
     Documents(Token, Vec<Target>),
     /// Looks up the manifest of an image and the login for its registry.
@@ -416,6 +419,8 @@ pub enum Event {
     PastSamples(Vec<PastSamples>),
     /// The requested report of the load that watching causes.
     Usage(Box<Usage>),
+    /// The response to [`Command::Refresh`].
+    Refreshed(Token, Result<(), String>),
     /// The requested documents.
     Documents(Token, Result<Vec<Document>, String>),
     /// The response to [`Command::ResolveImage`].

@@ -2,7 +2,8 @@
 
 pub(super) mod request;
 
-use skep_action::plan::{TaskProbe, task::find_task};
+use skep_action::plan::TaskProbe;
+use skep_cluster::ServiceOrTask;
 use skep_cluster::{
     Node, Service, Store, Task, Timestamp, overlay::ProbeOutput, sites::is_failure,
     wiring::SocketCheck,
@@ -58,13 +59,13 @@ impl<'a> Tracer<'a> {
                 Ok(Tracer { starter: starter.as_ref(), ..*self }.trace_url(url).await)
             }
             ReachQuery::Service { from, host, port } => {
-                let no_such_service =
-                    || format!("No such service: {from}.{}", store.full_name_hint(from));
-                let source = match store.service_by_name(from) {
-                    Some(service) => (service, store.representative_task(service)),
-                    None => {
-                        let task = find_task(store, from).map_err(|_| no_such_service())?;
-                        (store.service(&task.service).ok_or_else(no_such_service)?, Some(task))
+                let source = match store.find_service_or_task(from).map_err(|e| e.to_string())? {
+                    ServiceOrTask::Service(service) => {
+                        (service, store.representative_task(service))
+                    }
+                    ServiceOrTask::Task(task) => {
+                        let service = store.find_service(task.service.as_str());
+                        (service.map_err(|error| error.to_string())?, Some(task))
                     }
                 };
                 Ok(self.trace_service(source, (host, *port)).await)

@@ -3,8 +3,9 @@
 pub(crate) mod content;
 pub(crate) mod drift;
 pub(crate) mod export;
+pub(crate) mod flags;
 
-use std::path::PathBuf;
+use std::{path::PathBuf, sync::Arc};
 
 use skep_action::{
     execute::find,
@@ -16,8 +17,8 @@ use skep_action::{
     spec::StackObject,
 };
 use skep_base::{sort::SharedSort, text::shell_quote};
-use skep_cluster::{Delta, Drift, STACK_LABEL, Store};
-use skep_engine::{Engine, EngineError, ServiceReader};
+use skep_cluster::{Delta, Drift, STACK_LABEL, Service, ServiceFilter, Store};
+use skep_engine::{Engine, EngineError};
 use skep_state::{DeployedFiles, SpecHistory};
 use tokio::task::{JoinError, JoinSet};
 
@@ -160,6 +161,7 @@ impl StackRequest {
 
     /// Records the operation, and adds what skep's history knows about the stack in the Swarm with
     /// the ID `swarm`: its drift, and the services that already have the registry credentials.
+    /// `members` are the stack's services, if the caller has just read them.
     ///
     /// # Errors
     /// Fails if the Docker CLI rejects the files or an object can't be read.
@@ -168,17 +170,22 @@ impl StackRequest {
         engine: &Engine,
         versions: SpecHistory,
         swarm: String,
+        members: Option<Vec<Arc<Service>>>,
     ) -> Result<Recording, RecordError> {
         let mut recording = self.record(engine).await?;
         if recording.is_standalone {
             return Ok(recording);
         }
 
-        // The front end's own list may lack a change that is only seconds old.
+        // A polled list may lack a change that is only seconds old.
         let mut store = Store::default();
         if versions.is_enabled() {
-            let (services, _) = engine.services(&mut ServiceReader::default(), false).await?;
-            store.apply(Delta::Services(services.items), wall_clock());
+            let filter = ServiceFilter::Stack(recording.stack.clone());
+            let members = match members {
+                Some(members) => members,
+                None => engine.filtered_services(&filter, false).await?.items,
+            };
+            store.apply(Delta::Services(members), wall_clock());
         }
 
         let add_history = move || {
@@ -304,7 +311,7 @@ async fn record_policy_restore(
 }
 
 /// Reads what is left of a removed stack in the background, and sends the result as an event.
-pub(super) fn read_remains(engine: &Engine, out: &EventSender, stack: String) {
+pub(crate) fn read_remains(engine: &Engine, out: &EventSender, stack: String) {
     let engine = engine.clone();
     let out = out.clone();
     tokio::spawn(async move {
@@ -356,7 +363,7 @@ impl StackRecorder {
         let out = out.clone();
         self.0.spawn(async move {
             let endpoint = engine.endpoint().to_string();
-            let record = request.record_with_history(&engine, versions, swarm);
+            let record = request.record_with_history(&engine, versions, swarm, None);
             let recorded =
                 catch_panic(&endpoint, record).await.unwrap_or_else(|panic| Err(panic.into()));
             let recorded = recorded.map(Box::new).map_err(|error| error.to_string());

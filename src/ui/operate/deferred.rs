@@ -17,6 +17,7 @@ impl Operator<'_> {
     /// Ends the wait if the tasks have loaded. Shows a deferred plan, or returns a deferred action
     /// for the workspace to perform.
     pub(crate) fn resume_deferred(&mut self) -> Option<DeferredAction> {
+        self.resume_returned();
         if let Some((token, PendingOperation::Deferred(_))) = self.pending.read
             && self.cluster.model.live().is_loaded()
             && let Some(PendingOperation::Deferred(operation)) = self.finish_waiting(token)

@@ -1,22 +1,20 @@
 //! The UI's front end for an [`Operation`]: it sends the reads to the session, opens the plan, and
 //! hands the writes to the Actions panel.
 
-use skep_action::{
-    follow::ActionTracker,
-    plan::{Approved, Plan, Risk, Step, Target},
-    spec::registry_name,
-};
+use skep_action::{plan::Target, spec::registry_name};
+use skep_cluster::TaskScope;
 use skep_session::{
-    Command, StorageRequest, Token,
+    Command, Event, StackRequest, StorageRequest, Token,
     lifecycle::{
         Approval, Attendance, Operation, OperationError, Proposal, Read, Reading, Request,
-        Revision, State, Writes, join_reasons,
+        Revision, State, join_reasons,
     },
 };
 
 use crate::{
     operate::{
         MAX_REASONS, Operator,
+        maintenance::STEP_TIMEOUT,
         pending::{Deferred, PendingOperation},
     },
     popup::{Popup, review::OperationReview},
@@ -36,6 +34,11 @@ impl Operator<'_> {
         }
 
         match review.operation.state().clone() {
+            // The polled store is good enough for a plan, but not for the check before a write.
+            State::Reading(Read::Cluster) if review.operation.is_confirmed() => {
+                let subjects = review.operation.subjects(self.cluster.model.live());
+                self.refresh(subjects, PendingOperation::Operation(review.into()));
+            }
             State::Reading(Read::Cluster) if self.cluster.model.live().is_loaded() => {
                 return self.provide(review, Reading::Cluster);
             }
@@ -59,6 +62,54 @@ impl Operator<'_> {
     pub(crate) fn handle_reading(&mut self, token: Token, reading: Reading) {
         if let Some(PendingOperation::Operation(review)) = self.finish_waiting(token) {
             self.provide(*review, reading);
+        }
+    }
+
+    /// Has the session read what a confirmed plan depends on, including the tasks of `subjects`.
+    pub(super) fn refresh(&mut self, subjects: TaskScope, next: PendingOperation) {
+        let token = self.wait("Checking", "the plan against the current state".to_owned(), next);
+        self.pending.typed_ahead = Some((token, Vec::new()));
+        self.cluster.send_command(Command::Refresh(token, subjects));
+    }
+
+    /// Checks the confirmed plan that waits for `token`. Returns true if that has started it.
+    pub(crate) fn handle_refreshed(&mut self, token: Token, result: Result<(), String>) -> bool {
+        match (self.finish_waiting(token), result) {
+            (None, _) => false,
+            (Some(_), Err(reason)) => {
+                self.show_error(format!("Nothing was sent: {reason}"), true);
+                false
+            }
+            (Some(PendingOperation::Operation(mut review)), Ok(())) => {
+                review.operation.provide(Reading::Cluster, self.cluster.situation());
+                match review.operation.state() {
+                    // The tasks are still loading, so another refresh would not help.
+                    State::Reading(Read::Cluster) => self.request_read(Read::Cluster, *review),
+                    _ => return self.resume(*review),
+                }
+                false
+            }
+            (Some(PendingOperation::Task(confirmed)), Ok(())) => self.check_task(*confirmed),
+            (Some(_), Ok(())) => false,
+        }
+    }
+
+    /// Passes a response to the runner.
+    pub(crate) fn handle_runner_event(&mut self, event: Event) {
+        let now = self.cluster.manager_now();
+        let store = self.cluster.model.live();
+        let output = self.cluster.operations.runner.handle_event(event, store, now);
+        self.cluster.handle_output(output);
+        self.resume_returned();
+    }
+
+    /// Continues the operations that need another plan.
+    pub(crate) fn resume_returned(&mut self) {
+        for operation in std::mem::take(&mut self.cluster.operations.returned) {
+            // Don't replace a stack's plan that the user is waiting for.
+            if operation.stack_request().is_none() || self.pending.recording.is_none() {
+                self.resume(operation.into());
+            }
         }
     }
 
@@ -149,7 +200,8 @@ impl Operator<'_> {
         };
 
         if operation.has_written() {
-            self.cluster.show_unwritten_targets(operation);
+            let now = self.cluster.manager_now();
+            self.cluster.operations.runner.add_unwritten_targets(operation, now);
             if error.is_some() {
                 self.cluster.show_warning(format!("Nothing more was sent: {reason}"));
             }
@@ -182,51 +234,34 @@ impl Operator<'_> {
     /// operation of this process is still writing to the same objects.
     fn send_writes(&mut self, mut operation: Operation) -> bool {
         let Some(writes) = operation.take_writes(self.cluster.model.live()) else { return false };
-        match writes {
-            Writes { approval: Some(Approval::Change(approved)), awaited, .. } => {
-                self.apply_change(approved, &awaited, operation)
-            }
-            Writes { approval: Some(Approval::Maintenance(approved)), .. } => {
-                self.start_maintenance(approved);
-                true
-            }
-            writes => self.apply_stack_plan(writes, operation),
-        }
-    }
-
-    fn apply_change(
-        &mut self,
-        approved: Approved<Plan>,
-        awaited: &[Step],
-        operation: Operation,
-    ) -> bool {
-        let plan = approved.plan();
-        if let Some(reason) =
-            self.cluster.deploy_conflict(plan.steps.iter().map(|step| &step.target))
-        {
-            self.cluster.show_warning(reason);
+        if let Err(busy) = self.cluster.operations.runner.check_not_busy(&writes, &operation) {
+            self.cluster.show_warning(busy.to_string());
             return false;
         }
 
-        let started_at = self.cluster.manager_now();
-        for step in &plan.steps {
-            let mut follow = ActionTracker::new(step, started_at);
-            follow.expects_shortage = plan.warnings.iter().any(|warning| {
-                matches!(warning.risk, Risk::Unschedulable(_))
-                    && warning.object.as_ref().is_none_or(|name| *name == step.name)
-            });
-            self.cluster.follow(follow);
+        if let Some(deployed) = &writes.deployed_files {
+            let last_deploys = &mut self.cluster.popup_memory.files;
+            last_deploys.retain(|files| files.stack != deployed.stack);
+            last_deploys.insert(0, deployed.clone());
+        }
+        let is_maintenance = matches!(writes.approval, Some(Approval::Maintenance(_)));
+        match operation.stack_request() {
+            Some(StackRequest::RestorePolicies { .. }) => {}
+            Some(StackRequest::Undo(..)) => self.cluster.watch_releases(&writes.steps, true),
+            None if is_maintenance => {}
+            Some(_) | None => self.cluster.watch_releases(&writes.steps, false),
+        }
+        // A plan without writes only resumes the tracking, and the user may be busy with another.
+        if writes.approval.is_some() {
+            self.popups.clear();
         }
 
-        self.cluster.show_unwritten_targets(&operation);
-        for step in awaited {
-            self.cluster.follow_unwritten(step, plan.verb());
+        let now = self.cluster.manager_now();
+        let output = self.cluster.operations.runner.start(writes, operation, STEP_TIMEOUT, now);
+        self.cluster.handle_output(output);
+        if is_maintenance {
+            self.cluster.update_operations();
         }
-
-        self.popups.clear();
-        self.cluster.watch_releases(&plan.steps, false);
-        self.cluster.operations.writing.push(operation);
-        self.cluster.send_command(Command::Apply(approved));
         true
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use skep_action::{
     follow::MaintenanceTracker,
-    plan::maintenance::{ApprovedMaintenance, Direction, Failure, Maintenance, MaintenanceRequest},
+    plan::maintenance::{Direction, Maintenance, MaintenanceRequest},
 };
 use skep_cluster::Subject;
 use skep_session::lifecycle::Request;
@@ -12,7 +12,7 @@ use skep_session::lifecycle::Request;
 use crate::operate::Operator;
 
 /// How long a step may take before the operation is undone.
-const STEP_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 impl Operator<'_> {
     /// Plans a rebalance of the selected services, or of all services if none is selected.
@@ -27,7 +27,7 @@ impl Operator<'_> {
             return;
         }
         let operations = &self.cluster.operations;
-        let running = operations.running_maintenance().map(MaintenanceTracker::operation);
+        let running = operations.runner.running_maintenance().map(MaintenanceTracker::operation);
         match running.or(operations.unfinished.first()).cloned() {
             Some(operation) => self.plan_recovery(operation, Direction::Finish),
             None if self.recover_move() => {}
@@ -47,7 +47,7 @@ impl Operator<'_> {
 
     fn plan_recovery(&mut self, operation: Maintenance, direction: Direction) {
         let may_finish = direction == Direction::Finish
-            && self.cluster.operations.running_maintenance().is_none();
+            && self.cluster.operations.runner.running_maintenance().is_none();
         let finish = may_finish.then(|| self.finish_request(&operation)).flatten();
         self.plan_maintenance(finish.unwrap_or(MaintenanceRequest::Undo(operation)));
     }
@@ -67,7 +67,7 @@ impl Operator<'_> {
         };
         let operation = &plan.goal.operation;
         let direction = plan.goal.direction;
-        let running = self.cluster.operations.running_maintenance();
+        let running = self.cluster.operations.runner.running_maintenance();
         if let Some(running) = running
             && !(running.can_be_canceled()
                 && running.operation() == operation
@@ -88,20 +88,5 @@ impl Operator<'_> {
         let mut review = self.new_operation(Request::Maintenance(request));
         review.alternative = alternative;
         self.resume(review);
-    }
-
-    /// Starts an approved operation, or cancels the one in progress if the plan undoes it.
-    pub(crate) fn start_maintenance(&mut self, approved: ApprovedMaintenance) {
-        let now = self.cluster.manager_now();
-        match &mut self.cluster.operations.maintenance {
-            Some(running) if running.can_be_canceled() => running.fail(Failure::Canceled, now),
-            Some(running) if !running.is_finished() => {
-                self.cluster
-                    .show_sticky_toast("Nothing was sent: the operation can't be undone anymore.");
-            }
-            slot => *slot = Some(MaintenanceTracker::new(approved, STEP_TIMEOUT, now)),
-        }
-        self.popups.clear();
-        self.cluster.update_operations();
     }
 }

@@ -13,7 +13,6 @@ pub(crate) mod forward;
 mod lifecycle;
 mod maintenance;
 pub(crate) mod network_check;
-pub(crate) mod outcome;
 pub(crate) mod pending;
 pub(crate) mod quit;
 pub(crate) mod recovery;
@@ -223,10 +222,6 @@ impl Operator<'_> {
 
     /// Handles the response to a request for documents.
     pub fn handle_documents(&mut self, token: Token, result: Result<Vec<Document>, String>) {
-        if token == Token::MAINTENANCE {
-            let document = result.ok().and_then(|mut documents| documents.pop());
-            return self.cluster.handle_maintenance_document(document);
-        }
         let Some(next) = self.finish_waiting(token) else { return };
         if let Some(Popup::ValuePrompt(prompt)) = self.popups.last_mut() {
             prompt.pending_request = None;
@@ -259,6 +254,7 @@ impl Operator<'_> {
             PendingOperation::Rollback
             | PendingOperation::Review(..)
             | PendingOperation::Operation(_)
+            | PendingOperation::Task(_)
             | PendingOperation::CheckTags
             | PendingOperation::Deferred(_)
             | PendingOperation::Shell(_)

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use skep_action::plan::{ShellPlan, cleanup::PruneOptions};
 use skep_cluster::{NodeId, Subject};
 use skep_session::Token;
@@ -10,7 +11,7 @@ use crate::{
     actions::ActionKind,
     popup::{
         form::FormPurpose,
-        review::{OperationReview, Review},
+        review::{ConfirmedTask, OperationReview, Review},
     },
 };
 
@@ -38,6 +39,8 @@ pub(crate) enum PendingOperation {
     Operation(Box<OperationReview>),
     /// Shows the plan, with the given notice, once its lookups on the nodes have finished.
     Review(Box<dyn Review>, Option<String>),
+    /// Checks a confirmed job again, and starts it.
+    Task(Box<ConfirmedTask>),
     /// Lists the services whose images are outdated.
     CheckTags,
     /// Starts this operation once the tasks have loaded.
@@ -65,4 +68,29 @@ pub(crate) struct Pending {
     pub(super) read: Option<(Token, PendingOperation)>,
     /// The stack plan that is waiting for its recording.
     pub(super) recording: Option<(Token, OperationReview)>,
+    /// The request that a confirmed plan waits for, and the keys that were pressed since.
+    pub(super) typed_ahead: Option<(Token, Vec<KeyEvent>)>,
+}
+
+impl Pending {
+    /// Keeps `key` for later if a confirmed plan is being checked, and returns true in that case.
+    pub fn hold_key(&mut self, key: KeyEvent) -> bool {
+        let is_cancel = key.code == KeyCode::Esc
+            || key.code == KeyCode::Char('c') && key.modifiers == KeyModifiers::CONTROL;
+        match (&self.read, &mut self.typed_ahead) {
+            (Some((awaited, _)), Some((token, keys))) if awaited == token && !is_cancel => {
+                keys.push(key);
+                true
+            }
+            _ => false,
+        }
+    }
+
+    /// Takes the keys that were pressed during the request with `token`.
+    pub fn take_held_keys(&mut self, token: Token) -> Vec<KeyEvent> {
+        self.typed_ahead
+            .take_if(|(held, _)| *held == token)
+            .map(|(_, keys)| keys)
+            .unwrap_or_default()
+    }
 }

@@ -16,11 +16,11 @@ impl Operator<'_> {
         let is_converging = |follow: &ActionTracker| {
             !follow.is_adopted && matches!(follow.phase, Phase::Sending | Phase::Converging)
         };
-        let is_deploying = operations.stacks.iter().any(|stack| !stack.follow.is_finished());
+        let is_deploying = operations.runner.stacks.iter().any(|stack| !stack.follow.is_finished());
         let is_cleaning_up = operations.is_cleaning_up();
-        let is_moving_tasks = operations.running_maintenance().is_some();
+        let is_moving_tasks = operations.runner.running_maintenance().is_some();
         let has_running_job = operations.has_running_job() || others.has_running_job;
-        let busy = operations.follows.iter().any(is_converging)
+        let busy = operations.runner.follows.iter().any(is_converging)
             || is_deploying
             || has_running_job
             || is_moving_tasks

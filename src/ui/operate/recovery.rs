@@ -44,10 +44,7 @@ impl Operator<'_> {
             );
             self.cluster.show_sticky_toast(message);
         }
-        self.cluster.operations.follows.retain(|f| !f.is_finished());
-        self.cluster.operations.unwritten.clear();
+        self.cluster.operations.runner.dismiss_finished();
         self.cluster.operations.jobs.retain(|job| !job.is_finished());
-        self.cluster.operations.maintenance.take_if(|tracker| tracker.is_finished());
-        self.cluster.operations.stacks.retain(|operation| !operation.follow.is_finished());
     }
 }

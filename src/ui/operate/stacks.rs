@@ -3,14 +3,11 @@
 
 use std::path::PathBuf;
 
-use skep_action::{
-    follow::{Phase, PlanEvent},
-    plan::{Change, NodeChange, Recording, Target},
-};
+use skep_action::plan::{Change, NodeChange, Recording};
 use skep_cluster::Subject;
 use skep_session::{
-    Command, DeployedFiles, Outcome, StackRequest, Token,
-    lifecycle::{Operation, Reading, Request, StackOptions, Writes},
+    Command, DeployedFiles, StackRequest, Token,
+    lifecycle::{Reading, Request, StackOptions},
 };
 
 use crate::{
@@ -20,7 +17,6 @@ use crate::{
         form::{Purpose, deploy_args::DeployArgs},
         review::OperationReview,
     },
-    state::operations::StackOperation,
 };
 
 const SINGLE_STACK_HINT: &str = "Select a single stack. Esc clears the marks.";
@@ -93,8 +89,8 @@ impl Operator<'_> {
             if rest.is_empty() {
                 return Some(Err(format!("Missing stack name. Usage: stack {verb} NAME")));
             }
-            if self.cluster.model.store().relations().stack(rest).is_none() {
-                return Some(Err(format!("No such stack: {rest}")));
+            if let Err(error) = self.cluster.model.store().find_stack(rest) {
+                return Some(Err(error.to_string()));
             }
             self.popups.pop();
             let change = if verb == "stop" { Change::Stop } else { Change::Start };
@@ -129,7 +125,7 @@ impl Operator<'_> {
         form.is_from_command = request.is_some();
         self.popups.push(Popup::Arguments(Box::new(form)));
         if let Some(request) = request {
-            self.plan_deploy(request, line.canary, can_apply);
+            self.plan_deploy(request, line.flags.canary, can_apply);
         }
         Some(Ok(()))
     }
@@ -165,42 +161,6 @@ impl Operator<'_> {
             _ => {}
         }
         self.provide(review, recorded.map(Reading::Recording).into());
-    }
-
-    /// Handles the outcome of one step of a stack plan.
-    pub(crate) fn stack_outcome(&mut self, target: &Target, outcome: &Outcome) {
-        let mut stacks = self.cluster.operations.stacks.iter_mut();
-        let Some(stack) = stacks.find(|stack| stack.follow.expects(target)) else { return };
-        let started_at = stack.follow.started_at;
-        let step = stack.follow.next_step().cloned();
-        let event = stack.follow.record_outcome(target, outcome.clone());
-        let replanned = match &event {
-            Some(PlanEvent::Stopped(stop)) if stack.operation.record_stop(stop, &stack.follow) => {
-                Some(stack.operation.clone())
-            }
-            _ => None,
-        };
-
-        if let Some(step) = &step {
-            self.cluster.record_outcome(started_at, step, outcome);
-        }
-        if let Some(PlanEvent::Applied { warnings, .. }) = event
-            && !warnings.is_empty()
-        {
-            self.cluster.show_sticky_toast(warnings.join("; "));
-        }
-
-        // Don't replace a plan that the user is waiting for.
-        if let Some(operation) = replanned.filter(|_| self.pending.recording.is_none()) {
-            self.resume(operation.into());
-        }
-    }
-
-    /// Returns an error message if a write to one of `targets` is already in flight.
-    fn busy_message(&self, targets: &[Target]) -> Option<String> {
-        let sending = self.cluster.operations.follows.iter().filter(|f| f.phase == Phase::Sending);
-        let busy = sending.into_iter().find(|follow| targets.contains(&follow.target));
-        busy.map(|follow| format!("nothing was sent: {} is already being updated", follow.name))
     }
 
     /// Returns the deploy form, filled in with the arguments of the stack's last deploy.
@@ -273,54 +233,5 @@ impl Operator<'_> {
     pub(crate) fn stop_recording(&mut self) {
         self.pending.recording = None;
         self.cluster.send_command(Command::StopRecording);
-    }
-
-    /// Sends an approved stack plan and tracks it as a single action. Returns false if another
-    /// write is still in flight.
-    pub(super) fn apply_stack_plan(&mut self, writes: Writes, operation: Operation) -> bool {
-        let Some(request) = operation.stack_request().cloned() else { return false };
-        let stack = request.stack().to_owned();
-        let targets: Vec<Target> = writes.steps.iter().map(|step| step.target.clone()).collect();
-        let stacks = &self.cluster.operations.stacks;
-        let is_sending = |operation: &&StackOperation| {
-            operation.request.stack() == stack && !operation.follow.all_steps_finished()
-        };
-        let busy = self.busy_message(&targets).or_else(|| {
-            let operation = stacks.iter().find(is_sending)?;
-            Some(format!("nothing was sent: {} is still in progress", operation.follow.title))
-        });
-        if let Some(reason) = busy {
-            self.cluster.show_warning(reason);
-            return false;
-        }
-
-        if let Some(deployed) = &writes.deployed_files {
-            let last_deploys = &mut self.cluster.popup_memory.files;
-            last_deploys.retain(|files| files.stack != stack);
-            last_deploys.insert(0, deployed.clone());
-        }
-        let restores_policies = matches!(request, StackRequest::RestorePolicies { .. });
-        if !restores_policies {
-            self.cluster.watch_releases(&writes.steps, matches!(request, StackRequest::Undo(..)));
-        }
-
-        // The panel tracks only the most recent action on each object. A plan that continues the
-        // one before it takes over its services, so that an undo covers both.
-        let started_at = self.cluster.manager_now();
-        let operations = &mut self.cluster.operations;
-        operations.follows.retain(|follow| !targets.contains(&follow.target));
-        let index = operations.stacks.iter().position(|earlier| earlier.request.stack() == stack);
-        let earlier = index.map(|index| operations.stacks.remove(index));
-        let earlier = earlier.filter(|_| restores_policies || writes.follows_earlier_plan);
-
-        let policies = match &earlier {
-            Some(earlier) if restores_policies => earlier.policies.clone(),
-            _ => operation.original_policies().to_vec(),
-        };
-        let (follow, commands) = writes.track(earlier.as_ref().map(|e| &e.follow), started_at);
-        operations.stacks.push(StackOperation { follow, request, operation, policies });
-        self.popups.clear();
-        self.cluster.send_commands(commands);
-        true
     }
 }

@@ -3,16 +3,16 @@
 use skep_action::plan::task::{ApprovedTaskPlan, TaskOperation, TaskRequest};
 use skep_base::text::shell_quote;
 use skep_cluster::{Subject, TaskId};
-use skep_session::Command;
+use skep_session::{Command, lifecycle::Revision};
 
-use super::Operator;
+use super::{Operator, pending::PendingOperation};
 use crate::popup::{
     Popup,
     prompts::{
         task::{TaskPrompt, TaskPromptKind},
         transfer::TransferKind,
     },
-    review::TaskReview,
+    review::{ConfirmedTask, TaskReview},
 };
 
 impl Operator<'_> {
@@ -88,7 +88,35 @@ impl Operator<'_> {
         }))
     }
 
-    pub(crate) fn start_task(&mut self, approved: ApprovedTaskPlan) {
+    pub(super) fn refresh_for_task(&mut self, confirmed: Box<ConfirmedTask>) {
+        let subjects = confirmed.approved.plan().subjects(self.cluster.model.live());
+        self.refresh(subjects, PendingOperation::Task(confirmed));
+    }
+
+    /// Starts a confirmed job if its plan still holds, and returns true in that case.
+    pub(super) fn check_task(
+        &mut self,
+        ConfirmedTask { request, approved }: ConfirmedTask,
+    ) -> bool {
+        let checked =
+            approved.plan().check_again(&request, self.cluster.model.live(), self.cluster.now());
+        let replanned = match checked {
+            Ok(None) => {
+                self.start_task(approved);
+                return true;
+            }
+            Ok(Some(_)) => TaskReview::new(self.cluster, request),
+            Err(refusal) => Err(refusal.to_string()),
+        };
+
+        match replanned {
+            Ok(review) => self.review(review, Some(format!("{} New plan:", Revision::Outdated))),
+            Err(reason) => self.cluster.show_warning(format!("Nothing was started: {reason}")),
+        }
+        false
+    }
+
+    fn start_task(&mut self, approved: ApprovedTaskPlan) {
         self.popups.clear();
         let token = self.cluster.new_token();
         let plan = approved.plan();

@@ -10,12 +10,12 @@ use skep_action::plan::{
     PluginPlan, ShellPlan, SilenceRequest, Suggestion, Target,
     cleanup::{ApprovedCleanup, PruneOptions},
     maintenance::MaintenanceRequest,
-    task::ApprovedTaskPlan,
 };
 use skep_cluster::{ConfigId, NodeId, ServiceId, Subject, grant::ClusterNo};
 use skep_config::{PluginMode, Theme};
 use skep_session::{StackRequest, lifecycle::Request};
 
+use crate::popup::review::ConfirmedTask;
 use crate::{
     actions::ActionKind,
     popup::{
@@ -135,7 +135,7 @@ pub(crate) enum OperatorRequest {
     StartForward(ApprovedForward),
     StartProbe(ApprovedProbes),
     StartShell(Approved<ShellPlan>),
-    StartTask(Box<ApprovedTaskPlan>),
+    StartTask(Box<ConfirmedTask>),
 
     /// Stops waiting for the response to a read.
     CancelRead,

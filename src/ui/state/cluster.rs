@@ -233,10 +233,10 @@ impl Cluster {
     /// Returns true if an action is in progress.
     pub(crate) fn is_busy(&self) -> bool {
         let operations = &self.operations;
-        operations.follows.iter().any(|f| !f.is_adopted && !f.is_finished())
+        operations.runner.follows.iter().any(|f| !f.is_adopted && !f.is_finished())
             || operations.is_cleaning_up()
-            || operations.running_maintenance().is_some()
-            || operations.stacks.iter().any(|deploy| !deploy.follow.is_finished())
+            || operations.runner.running_maintenance().is_some()
+            || operations.runner.stacks.iter().any(|deploy| !deploy.follow.is_finished())
     }
 
     /// Returns all problems, most severe first.
@@ -256,24 +256,11 @@ impl Cluster {
     /// Returns true if there are finished actions to dismiss.
     pub(crate) fn has_finished_actions(&self) -> bool {
         let operations = &self.operations;
-        operations.follows.iter().any(ActionTracker::is_finished)
-            || !operations.unwritten.is_empty()
+        operations.runner.follows.iter().any(ActionTracker::is_finished)
+            || !operations.runner.unwritten.is_empty()
             || operations.jobs.iter().any(|job| job.is_finished())
-            || operations.maintenance.as_ref().is_some_and(|tracker| tracker.is_finished())
-            || operations.stacks.iter().any(|deploy| deploy.follow.is_finished())
-    }
-
-    /// Returns an error message if a deploy in progress has yet to write to any of `targets`.
-    pub(crate) fn deploy_conflict<'t>(
-        &self,
-        mut targets: impl Iterator<Item = &'t Target>,
-    ) -> Option<String> {
-        let stacks = &self.operations.stacks;
-        let busy = targets
-            .find_map(|target| stacks.iter().find(|deploy| deploy.follow.will_write(target)));
-        busy.map(|deploy| {
-            format!("Nothing was sent: {} is still in progress.", deploy.follow.title)
-        })
+            || operations.runner.maintenance.as_ref().is_some_and(|tracker| tracker.is_finished())
+            || operations.runner.stacks.iter().any(|deploy| deploy.follow.is_finished())
     }
 
     /// Recomputes action progress, problems and other state derived from the latest data.
@@ -315,8 +302,7 @@ impl Cluster {
         nodes: Vec<NodeId>,
         container_node: Option<NodeId>,
     ) {
-        services
-            .extend(self.operations.drivers().flat_map(|driver| driver.polled(self.model.live())));
+        services.extend(self.operations.runner.polled_services(self.model.live()));
         self.model.list_containers_of(container_node.as_ref());
         let commands = [
             self.subscriptions.set_services(services),

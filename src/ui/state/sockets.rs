@@ -16,7 +16,8 @@ impl Cluster {
         };
         let key =
             |follow: &ActionTracker| Some((follow.services().next()?.clone(), follow.started_at));
-        let done: HashSet<_> = self.operations.all().filter(is_done).filter_map(key).collect();
+        let done: HashSet<_> =
+            self.operations.runner.trackers().filter(is_done).filter_map(key).collect();
         let new: HashSet<&ServiceId> =
             done.difference(&self.checked_rollouts).map(|(id, _)| id).collect();
         if !new.is_empty() {

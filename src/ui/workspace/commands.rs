@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use skep_action::plan::{Change, ScaleTo};
-use skep_base::{sort::SharedSort, text::filter::MIN_ID_PREFIX_LEN};
-use skep_cluster::{ConfigId, NodeId, Since, Store, Subject, Timestamp};
+use skep_cluster::{ConfigId, Service, ServiceOrStack, Since, Stack, Store, Subject, Timestamp};
 use skep_session::JournalKind;
 use skep_triage::{
     checks::reach::{QueryError, ReachQuery},
@@ -234,8 +233,7 @@ impl Workspace<'_> {
     ) -> Result<Option<Arc<str>>, String> {
         let store = self.cluster.model.store();
         if let Some(name) = name {
-            let stack =
-                store.relations().stack(name).ok_or_else(|| format!("No such stack: {name}"))?;
+            let stack = store.find_stack(name).map_err(|error| error.to_string())?;
             return Ok(Some(stack.name.clone()));
         }
 
@@ -306,7 +304,14 @@ impl Workspace<'_> {
         if operation.is_none() && !matches!(verb, "blast" | "node" | "containers" | "node-logs") {
             return None;
         }
-        let id = match find_node(self.cluster.model.store(), name) {
+        let id = match self
+            .cluster
+            .model
+            .store()
+            .find_node(name)
+            .map(|node| node.id.clone())
+            .map_err(|error| error.to_string())
+        {
             Ok(id) => id,
             Err(error) => return Some(Err(error)),
         };
@@ -354,53 +359,27 @@ fn operation_named(name: &str, requirements: &[Requirement]) -> Option<ActionKin
 
 /// Looks up a service or a stack. If both have the name, `service/` or `stack/` must precede it.
 pub(crate) fn find_service_or_stack(store: &Store, name: &str) -> Result<Subject, String> {
-    let service = |name: &str| {
-        // A letter or two would match the ID of some service by accident.
-        let by_id = || store.resolve_service(name).filter(|_| name.len() >= MIN_ID_PREFIX_LEN);
-        Some(Subject::Service(store.service_by_name(name).or_else(by_id)?.id.clone()))
-    };
-    let stack = |name: &str| {
-        let stack = store.relations().stack(name).filter(|_| !name.is_empty())?;
-        Some(Subject::Stack(stack.name.clone()))
-    };
+    let service = |service: &Service| Subject::Service(service.id.clone());
+    let stack = |stack: &Stack| Subject::Stack(stack.name.clone());
     let found = match name.split_once('/') {
-        Some(("service", name)) => service(name),
-        Some(("stack", name)) => stack(name),
-        _ if stack(name).is_some() && store.service_by_name(name).is_some() => {
+        Some(("service", name)) => store.find_service(name).map(service),
+        Some(("stack", name)) => store.find_stack(name).map(stack),
+        _ if store.find_stack(name).is_ok() && store.service_by_name(name).is_some() => {
             return Err(format!(
                 "A service and a stack have this name. Use service/{name} or stack/{name}."
             ));
         }
-        _ => stack(name).or_else(|| service(name)),
+        _ => store.find_service_or_stack(name).map(|found| match found {
+            ServiceOrStack::Service(found) => service(found),
+            ServiceOrStack::Stack(found) => stack(found),
+        }),
     };
-    found.ok_or_else(|| format!("No such service or stack: {name}"))
+    found.map_err(|error| error.to_string())
 }
 
 /// Looks up a config by name.
 fn find_config(store: &Store, name: &str) -> Option<ConfigId> {
     store.configs().find(|config| &*config.name == name).map(|config| config.id.clone())
-}
-
-/// Looks up a node by ID or by unambiguous hostname.
-fn find_node(store: &Store, name: &str) -> Result<NodeId, String> {
-    if let Some(node) = store.nodes().find(|n| n.id.as_str() == name) {
-        return Ok(node.id.clone());
-    }
-    let mut matches: Vec<NodeId> =
-        store.nodes().filter(|n| &*n.hostname == name).map(|n| n.id.clone()).collect();
-    matches.shared_sort();
-    match matches.as_slice() {
-        [id] => Ok(id.clone()),
-        [] => Err(format!("No such node: {name}")),
-        candidates => {
-            let ids: Vec<&str> = candidates.iter().map(NodeId::as_str).collect();
-            Err(format!(
-                "{} nodes are named {name}. Use an ID instead: {}",
-                candidates.len(),
-                ids.join(" or ")
-            ))
-        }
-    }
 }
 
 /// Splits the arguments of `:why` into the name and the value of `--at`.

@@ -34,6 +34,9 @@ impl Workspace<'_> {
         match input {
             Input::Key(key) => {
                 self.cluster.notify_activity(now);
+                if self.pending.hold_key(key) {
+                    return;
+                }
                 self.cluster.toasts.dismiss(self.cluster.now());
                 if self.popups.is_empty() {
                     self.handle_screen_key(&key);

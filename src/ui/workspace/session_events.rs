@@ -2,7 +2,9 @@
 
 use skep_cluster::Timestamp;
 use skep_session::{
-    Event, LogFrame, LogSourceId, Token, access::NodeAccess, lifecycle::Reading,
+    Event, LogFrame, LogSourceId, Token,
+    access::NodeAccess,
+    lifecycle::{Reading, Runner},
     observer::Notification,
 };
 use skep_triage::checks::reach::ReachReport;
@@ -12,7 +14,7 @@ use crate::{
     popup::{PageKind, Popup},
     screen::logs::LogPane,
     state::{demo_history, effect::Effect, operations::Operations, storage::Storage},
-    workspace::Workspace,
+    workspace::{Workspace, input::Input},
 };
 
 impl Workspace<'_> {
@@ -42,13 +44,13 @@ impl Workspace<'_> {
                 if is_failover {
                     self.cluster.show_toast(format!("Now connected via {endpoint}"));
                 }
-                // Reissue any read-back request that was pending on the old connection.
-                self.cluster.operations.reading_back = None;
-                self.cluster.operations.read_back_at = None;
-                self.cluster.read_back();
+                self.cluster.operations.runner.on_connect();
                 self.operator().reload_swarm();
             }
             Some(Notification::SwarmChanged) => self.forget_swarm(),
+            Some(Notification::Unhandled(event)) if Runner::handles(&event) => {
+                self.operator().handle_runner_event(event);
+            }
             Some(Notification::Unhandled(event)) => self.handle_response(event),
             None => {}
         }
@@ -77,6 +79,11 @@ impl Workspace<'_> {
             | Event::Samples(_)
             | Event::PastSamples(_)
             | Event::Drifts(_) => {}
+            // The runner has consumed these.
+            Event::Outcome(..)
+            | Event::AuditFailed(..)
+            | Event::ReadBack(..)
+            | Event::StackRemains(..) => {}
             Event::EvidenceCost(pause) => self.cluster.pause_follow_ups(pause),
             Event::Containers(node, containers) => {
                 let containers =
@@ -98,14 +105,13 @@ impl Workspace<'_> {
             Event::StackRecorded(token, recorded) => {
                 self.operator().stack_recorded(token, recorded)
             }
-            Event::StackRemains(stack, remains) => self.cluster.record_remains(&stack, remains),
+            Event::Refreshed(token, result) => self.handle_refreshed(token, result),
             Event::Directory(token, names) => match self.popups.last_mut() {
                 Some(Popup::Arguments(form)) => form.handle_listing(token, &names),
                 Some(Popup::Content(prompt)) => prompt.complete(token, &names),
                 _ => {}
             },
             Event::DeployedFiles(files) => self.operator().handle_deployed_files(files),
-            Event::ReadBack(token, found) => self.cluster.handle_read_back(token, &found),
 
             // Responses for pages
             Event::Stacks(token, result) => self.handle_stacks(token, result),
@@ -132,11 +138,7 @@ impl Workspace<'_> {
                     self.cluster.show_warning(message);
                 }
             }
-            Event::AuditFailed(target, reason) => {
-                self.cluster.report_audit_failure(&target, &reason)
-            }
             Event::SaveFailed(message) => self.cluster.toasts.append(message, self.cluster.now()),
-            Event::Outcome(target, outcome) => self.operator().handle_outcome(&target, *outcome),
 
             // Logs
             Event::Lines(token, source, frames) => self.handle_lines(token, &source, frames),
@@ -165,6 +167,16 @@ impl Workspace<'_> {
                     log.followed.set_error(task, reason);
                 }
             }
+        }
+    }
+
+    /// Starts a confirmed plan if it still holds. Keys that were typed ahead apply only then, so
+    /// that none can answer a new plan.
+    fn handle_refreshed(&mut self, token: Token, result: Result<(), String>) {
+        let keys = self.pending.take_held_keys(token);
+        if self.operator().handle_refreshed(token, result) {
+            self.screens.clear_marks();
+            keys.into_iter().for_each(|key| self.handle_input(Input::Key(key), self.cluster.now()));
         }
     }
 

@@ -9,7 +9,7 @@ use skep::{
         Availability, Delta, Leaderless, ManagerReport, Node, NodeState, Reachability, Role, Since,
         Store, TaskState, Timestamp, UpdateState, UpdateStatus, VoteLoss,
     },
-    commands::{ClusterSnapshot, Verdict, check, snapshot_json, snapshot_text},
+    commands::{ClusterSnapshot, Verdict, check, snapshot_text},
     grant::ClusterNo,
     triage::{
         Onset, Problem, Remedy, RuleId, Severity, Thresholds, Triage, blast_radius, problems,
@@ -453,7 +453,8 @@ fn lost_quorum_appears_in_check_snapshot_and_report() {
     let [Ok(snapshot)] = results else { panic!("expected one snapshot") };
     let text = snapshot_text(std::slice::from_ref(&snapshot));
     assert_eq!(text.matches("  unknown: quorum lost: no leader, 1 of 3").count(), 3, "{text}");
-    let json: serde_json::Value = serde_json::from_str(&snapshot_json(&[snapshot])).unwrap();
+    let json: serde_json::Value =
+        serde_json::from_str(&crate::cluster_fixture::snapshot_json(&[snapshot])).unwrap();
     assert_eq!(json["clusters"][0]["problems"][0]["rule"], "quorum-lost");
     assert!(json["clusters"][0]["error"].as_str().is_some_and(|e| e.contains("quorum lost")));
 }

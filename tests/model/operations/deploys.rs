@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use skep::{
     action::{
         execute::Outcome,
-        follow::{PlanEvent, PlanStatus, PlanTracker, StopCause},
+        follow::{PlanStatus, PlanTracker, Stop, StopCause},
         plan::{RecordedWrite, Recording, StackPlan, Target, WriteTarget},
         spec::StackObject,
     },
@@ -44,9 +44,9 @@ fn track_deploy() -> PlanTracker {
     PlanTracker::new("deploy shop".into(), plan.steps(), NOW)
 }
 
-fn finish_next(deploy: &mut PlanTracker, outcome: Outcome) -> PlanEvent {
+fn finish_next(deploy: &mut PlanTracker, outcome: Outcome) -> Option<Stop> {
     let target = deploy.next_step().unwrap().target.clone();
-    deploy.record_outcome(&target, outcome).unwrap()
+    deploy.record_outcome(&target, outcome)
 }
 
 fn apply_next(deploy: &mut PlanTracker, version: u64) {
@@ -223,7 +223,7 @@ fn conflict_stops_the_plan_and_a_new_plan_inherits_its_writes() {
     apply_next(&mut first, 1);
     apply_next(&mut first, 100);
     let event = finish_next(&mut first, Outcome::Outdated("removed".into()));
-    assert!(matches!(event, PlanEvent::Stopped(stop) if stop.cause == StopCause::Outdated));
+    assert!(matches!(event, Some(stop) if stop.cause == StopCause::Outdated));
 
     let mut second = PlanTracker::new("deploy shop".into(), Vec::new(), later(1));
     second.continue_from(&first);

@@ -174,10 +174,10 @@ fn named_service_that_cannot_be_started_is_a_failure_even_if_another_is_running(
     let operation =
         start(named(&["shop_api", "shop_web"]), Change::Start, Attendance::Unattended, &swarm);
 
-    assert!(matches!(operation.state(), State::Finished));
-    let failures =
-        operation.outcomes().iter().map(|outcome| (&*outcome.name, outcome.is_failure()));
-    assert_eq!(Vec::from_iter(failures), [("shop_api", true), ("shop_web", false)]);
+    let State::Failed(OperationError::Refused(reasons)) = operation.state() else {
+        panic!("{:?}", operation.state())
+    };
+    assert!(reasons.iter().any(|reason| reason.to_string().contains("shop_api")), "{reasons:?}");
 }
 
 #[test]

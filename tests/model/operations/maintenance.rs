@@ -772,7 +772,11 @@ fn rollback_offers_the_real_previous_version_after_a_move() {
     // Without that history, the temporary spec is not offered either.
     let plan =
         Plan::new(CLUSTER, std::slice::from_ref(&document), &Change::Rollback, &swarm.store());
-    assert_eq!(plan.skipped[0].reason, Refusal::NoPreviousSpec(NoPreviousSpec::Temporary));
+    let reason = &plan.skipped[0].reason;
+    assert!(
+        matches!(reason, Refusal::NoPreviousSpec(NoPreviousSpec::Temporary { .. })),
+        "{reason}"
+    );
     let history = ServiceHistory { document, versions, incomplete_reason: None };
     let targets = history.rollback_targets(&swarm.store());
     let changes: Vec<Change> = targets.into_iter().map(|target| target.change).collect();

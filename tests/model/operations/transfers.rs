@@ -335,7 +335,10 @@ fn rollback_to_a_superseded_copy_is_refused() {
     earlier["Labels"] = json!({ "team": "shop" });
     assert_eq!(refusal(&moved, earlier.clone()), None);
     earlier["Labels"] = json!({ "skep.transfer": "t1" });
-    assert_eq!(refusal(&moved, earlier), Some(Refusal::StaleVolume(StaleUse::TemporarySpec)));
+    assert!(matches!(
+        refusal(&moved, earlier),
+        Some(Refusal::NoPreviousSpec(skep::action::plan::NoPreviousSpec::Temporary { .. }))
+    ));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 pub mod cleanup;
 pub mod completed_work;
 pub mod impact;
+pub mod narrow_loads;
 pub mod nodes;
 pub mod placement_changes;
 pub mod plans;

@@ -7,7 +7,7 @@ use skep::{
         plan::{ApprovalError, ConfirmMode, Confirmation, ShellPlan, ShellRefusal},
     },
     cluster::{AuditResult, Store, TaskState, Timestamp},
-    commands::{find_task, shell_grant},
+    commands::shell_grant,
     connect::NodeSettings,
     grant::{ClusterNo, ShellGrant},
     state::{History, ShellStore, SpecHistory},
@@ -26,17 +26,17 @@ fn grant(production: bool) -> ShellGrant {
 
 fn plan(grant: &ShellGrant) -> ShellPlan {
     let store = store();
-    ShellPlan::new(grant, find_task(&store, "web.2").unwrap(), Vec::new(), &store).unwrap()
+    ShellPlan::new(grant, store.find_task("web.2").unwrap(), Vec::new(), &store).unwrap()
 }
 
 #[test]
 fn task_is_found_by_any_name_that_docker_prints() {
     let store = store();
     let resolve = |name: &str| {
-        find_task(&store, name).map(|task| store.task_name(task)).map_err(|e| e.to_string())
+        store.find_task(name).map(|task| store.task_name(task)).map_err(|e| e.to_string())
     };
     assert_eq!(resolve("web.2"), Ok("web.2".into()));
-    let id = find_task(&store, "web.2").unwrap().id.clone();
+    let id = store.find_task("web.2").unwrap().id.clone();
     for name in [format!("web.2.{id}"), id.to_string()] {
         assert_eq!(resolve(&name), Ok("web.2".into()), "{name}");
     }
@@ -46,18 +46,15 @@ fn task_is_found_by_any_name_that_docker_prints() {
         ambiguous.starts_with("'web' is ambiguous. Specify one of: web.1 (task"),
         "{ambiguous}"
     );
-    assert!(
-        resolve("task0").unwrap_err().contains("is ambiguous"),
-        "the prefix matches several IDs"
-    );
-    assert_eq!(resolve("nothing").unwrap_err(), "no such task: nothing.");
+    assert_eq!(resolve("task0").unwrap_err(), "No such task: task0.", "the prefix is too short");
+    assert_eq!(resolve("nothing").unwrap_err(), "No such task: nothing.");
 }
 
 #[test]
 fn shell_requires_a_running_task_on_a_reachable_linux_node() {
     let swarm = cluster().manager("m1").service("web", 0);
     let store = swarm.task(1, TaskState::Failed, "boom", 60).store();
-    let task = find_task(&store, "web.1").unwrap();
+    let task = store.find_task("web.1").unwrap();
     let error = ShellPlan::new(&grant(false), task, Vec::new(), &store).unwrap_err();
     assert_eq!(error, ShellRefusal::NotRunning { task: "web.1".into(), state: TaskState::Failed });
     let store = cluster().manager("m1").node("n2").service("web", 2).down("n2", "lost").store();
@@ -67,7 +64,7 @@ fn shell_requires_a_running_task_on_a_reachable_linux_node() {
     let mut swarm = cluster().manager("m1").service("web", 1);
     swarm.nodes[0].os = "windows".into();
     let store = swarm.store();
-    let task = find_task(&store, "web.1").unwrap();
+    let task = store.find_task("web.1").unwrap();
     let error = ShellPlan::new(&grant(false), task, Vec::new(), &store).unwrap_err();
     assert!(matches!(&error, ShellRefusal::Windows { node, .. } if node == "m1"), "{error}");
     assert!(error.to_string().contains("docker exec -it"), "{error}");

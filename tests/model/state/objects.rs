@@ -8,7 +8,7 @@ use skep::{
         Attachment, DataKind, Delta, EndpointMode, Mount, NetworkId, Port, PublishMode, Reference,
         Service, ServiceId, StatePart, Store, TaskState,
     },
-    commands::{ClusterSnapshot, snapshot_json},
+    commands::ClusterSnapshot,
     engine::{
         ServiceReader, TaskReader, decode_configs, decode_networks, decode_secrets, decode_service,
     },
@@ -400,7 +400,8 @@ fn snapshot_distinguishes_unknown_from_empty() {
         let age = std::time::Duration::ZERO;
         let captured =
             ClusterSnapshot::new(store, NOW, name, endpoint, age, &Thresholds::default());
-        let json: serde_json::Value = serde_json::from_str(&snapshot_json(&[captured])).unwrap();
+        let json: serde_json::Value =
+            serde_json::from_str(&crate::cluster_fixture::snapshot_json(&[captured])).unwrap();
         json["clusters"][0].clone()
     };
     let output = snapshot(shop().store());

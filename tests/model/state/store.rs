@@ -2,6 +2,7 @@
 //! as a fresh load.
 
 use proptest::prelude::*;
+use skep::cluster::LookupError;
 use skep::cluster::{
     DataKind, Delta, EngineEvent, ListId, ListScope, Mode, NodeState, ServiceId, StatePart, Store,
     Task, TaskState, Timestamp,
@@ -509,17 +510,18 @@ fn only_changed_kinds_get_a_new_revision() {
 }
 
 #[test]
-fn service_is_found_by_name_or_id_prefix() {
-    let swarm =
-        cluster().manager("m1").service("web", 1).service("web2", 1).service("id-of-web", 1);
-    let store = swarm.store();
-    let lookup = |lookup: &str| store.resolve_service(lookup).map(|service| &*service.name);
-    assert_eq!(lookup("web"), Some("web"));
-    assert_eq!(lookup("id-of-web2"), Some("web2"));
-    assert_eq!(lookup("id-of-id"), Some("id-of-web"));
-    // A name takes precedence over an ID, and an ambiguous prefix matches nothing.
-    assert_eq!(lookup("id-of-web"), Some("id-of-web"));
-    assert_eq!([lookup("id-of"), lookup(""), lookup("we")], [None; 3]);
+fn service_is_found_by_its_name_or_by_12_characters_of_its_id() {
+    let names = ["web", "id-of-web", "billing-api", "billing-db", "inventory"];
+    let store = names.iter().fold(cluster().manager("m1"), |c, name| c.service(name, 1)).store();
+    let lookup = |name: &str| store.find_service(name).map(|service| &*service.name);
+    assert_eq!(lookup("web"), Ok("web"));
+    assert_eq!(lookup("id-of-invent"), Ok("inventory"));
+    assert_eq!(lookup("id-of-web"), Ok("id-of-web"), "a name wins over an ID");
+
+    assert!(matches!(lookup("id-of-billing"), Err(LookupError::Ambiguous { .. })));
+    for name in ["id-of-inven", "", "we"] {
+        assert!(matches!(lookup(name), Err(LookupError::NotFound { .. })), "{name}");
+    }
 }
 
 /// The engine accepts any number and leaves the tasks pending forever.

@@ -7,7 +7,8 @@ use skep_cluster::{
     Service, Store,
     spec::{
         Difference, HANDOVER_LABEL, PIN_LABEL, SpecStart, SpecVersion, TEMPORARY_PIN_LABEL,
-        TRANSFER_LABEL, differences, start_pin, without_scale, without_temporary_changes,
+        TRANSFER_LABEL, differences, is_stopped_spec, start_pin, without_scale,
+        without_temporary_changes,
     },
 };
 
@@ -76,10 +77,16 @@ pub(in crate::plan) fn is_same_except_policy(spec: &Value, other: &Value) -> boo
     differences(&spec, other).is_empty()
 }
 
-/// Returns true if skep wrote `spec` for the duration of one of its operations.
-fn is_temporary(spec: &Value) -> bool {
-    let labels = [TRANSFER_LABEL, TEMPORARY_PIN_LABEL, HANDOVER_LABEL];
-    has_canary_policy(spec) || labels.iter().any(|label| spec["Labels"].get(label).is_some())
+/// Returns true if a rollback from `current` to `previous` would bring back something that skep
+/// wrote for its own purposes: a stop, a canary's policy, a handover or the marks of a transfer.
+pub(in crate::plan) fn restores_temporary_change(previous: &Value, current: &Value) -> bool {
+    let has_label = |spec: &Value, label: &str| spec["Labels"].get(label).is_some();
+    let is_marked = |spec: &Value| {
+        [TRANSFER_LABEL, TEMPORARY_PIN_LABEL, HANDOVER_LABEL].iter().any(|l| has_label(spec, l))
+    };
+    is_marked(previous)
+        || has_canary_policy(previous) && !has_canary_policy(current)
+        || is_stopped_spec(previous) && !is_stopped_spec(current)
 }
 
 /// A spec that was replaced within this time may never have run.
@@ -108,7 +115,9 @@ impl ServiceHistory {
         let mut targets = Vec::new();
         // The engine's rollback must not bring a temporary change back.
         let previous = self.document.previous.as_ref();
-        let previous = previous.filter(|spec| without_temporary_changes(spec) == **spec);
+        let previous = previous.filter(|spec| {
+            without_temporary_changes(spec) == **spec && !restores_temporary_change(spec, current)
+        });
         let previous = previous.map(|spec| (with_force_update_of(current, spec), spec));
         if let Some((normalized, previous)) =
             previous.filter(|(_, spec)| !differences(current, spec).is_empty())
@@ -150,11 +159,12 @@ impl ServiceHistory {
 
         // An operation that is still unfinished must be finished or undone first.
         let is_finished = without_temporary_changes(spec) == *spec;
-        if !is_finished || !previous.as_ref().is_some_and(is_temporary) {
-            return Ok(Change::Rollback);
+        let is_temporary = |previous: &Value| restores_temporary_change(previous, spec);
+        if is_finished && previous.as_ref().is_some_and(is_temporary) {
+            // Without a stored spec, the engine's rollback is refused with the reason.
+            return Ok(self.undo_from_history(store).unwrap_or(Change::Rollback));
         }
-        self.undo_from_history(store)
-            .ok_or(Refusal::NoPreviousSpec(NoPreviousSpec::TemporaryAndUnrecorded))
+        Ok(Change::Rollback)
     }
 
     /// Returns true if the last change to the service was a rollback, by the engine or by skep.

@@ -79,6 +79,12 @@ pub(in crate::plan) fn checked_spec(
     operation.check(document, store)?;
     let mut after = change.apply(document)?;
     let adjustments = operation.validate(document, &mut after, store)?;
+    // The engine's rollback writes the previous spec as it is.
+    if let Some(service) = service
+        && !change.is_engine_rollback()
+    {
+        crate::plan::object::policy::keep_own_policy(service, &mut after);
+    }
     check_ports_available(document, batch, &after, store)?;
     check_stale_use(&document.spec, &after, store)?;
 
@@ -97,7 +103,7 @@ impl Plan {
             task_impacts: BTreeMap::new(),
             churn: Churn::default(),
             verb: change.verb(),
-            is_all_or_nothing: change.is_all_or_nothing(),
+            is_all_or_nothing: true,
             remaining_managers: None,
             seen_warnings: HashSet::new(),
             title: String::new(),
@@ -279,7 +285,7 @@ impl Plan {
             Refusal::NoEffect(_) => false,
             // The rest of an application must not start without its database.
             Refusal::DataNodeUnavailable(_) => true,
-            _ => self.is_all_or_nothing,
+            ref reason => self.is_all_or_nothing && !reason.is_exemption(),
         })
     }
 

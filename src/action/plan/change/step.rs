@@ -109,7 +109,9 @@ impl Step {
     pub fn reverting_change(&self, previous: Option<&Value>) -> Change {
         let is_last_update =
             previous.is_some_and(|spec| skep_cluster::spec::same_spec(spec, &self.before));
-        if is_last_update || self.after.is_null() || self.before.is_null() {
+        let can_roll_back =
+            is_last_update && !super::history::restores_temporary_change(&self.before, &self.after);
+        if can_roll_back || self.after.is_null() || self.before.is_null() {
             Change::Rollback
         } else {
             Change::Undo(Box::new(self.after.clone()), Box::new(self.before.clone()))

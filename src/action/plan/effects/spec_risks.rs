@@ -137,7 +137,7 @@ fn unpinned_image(update: SpecUpdate<'_>, service: Option<&Service>, store: &Sto
         return Vec::new();
     };
     let mut risks = vec![Risk::ImageNotPinned { image: image.into() }];
-    if !store.tasks().any(|task| store.is_running(task) && task.image_tag() == image) {
+    if !store.running_tasks_near_image(image).any(|task| task.image_tag() == image) {
         match service.and_then(|service| last_failure(service, image, None, store)) {
             Some(error) => risks.push(Risk::ImageFailedBefore { image: image.into(), error }),
             None if store.node_facts().settles(image) => {}
@@ -155,7 +155,7 @@ fn pinned_image_failure(update: SpecUpdate<'_>, service: &Service, store: &Store
     let used_image = |task: &&Task| {
         task.container.is_some() && (*task.spec.image == *image || *task.spec.image == *tag)
     };
-    if store.tasks().filter(used_image).any(|task| store.is_running(task)) {
+    if store.running_tasks_near_image(tag).any(|task| used_image(&task)) {
         return None;
     }
     let last = store.tasks_of(&service.id).filter(used_image).max_by_key(|task| task.created)?;

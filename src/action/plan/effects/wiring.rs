@@ -211,12 +211,14 @@ fn lost_hosts(
     for route in
         before.routes().iter().filter(|route| active.contains(&route.service) && !route.is_down())
     {
-        let service =
-            store.service(&route.service).filter(|service| store.tally(&service.id).running > 0);
+        let service = store.service(&route.service);
         let Some((service, router)) = service.zip(serving_router(route)) else { continue };
         for host in router.hosts() {
             let mut successors = named.get(host).cloned().unwrap_or_default();
-            if successors.iter().any(|new| !drops_https(router, new, topology)) {
+            // The tasks come last, because a command loads only those that are read.
+            if successors.iter().any(|new| !drops_https(router, new, topology))
+                || store.tally(&service.id).running == 0
+            {
                 continue;
             }
             let request =

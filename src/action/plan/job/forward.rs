@@ -11,14 +11,11 @@ use std::{
 
 use skep_base::text::shell_quote;
 use skep_cluster::{
-    ServiceId, Store, TaskId,
+    LookupError, ServiceId, ServiceOrTask, Store, TaskId,
     grant::{ClusterNo, ShellGrant},
 };
 
-use super::{
-    ShellRefusal, TaskContainer,
-    task::{FindTaskError, find_task},
-};
+use super::{ShellRefusal, TaskContainer};
 use crate::plan::{
     review::{ApprovalError, ConfirmMode, Confirmation, OutlineLine, PlanOutline},
     risk::Severity,
@@ -71,10 +68,8 @@ pub enum ForwardRefusal {
     PortCount,
     #[error("local port {0} is given twice")]
     DuplicatePort(u16),
-    #[error("no such service or task: {query}.{hint}")]
-    NotFound { query: String, hint: String },
     #[error(transparent)]
-    Ambiguous(FindTaskError),
+    Lookup(#[from] LookupError),
     #[error("{0} has no running task")]
     NoRunningTask(String),
     #[error(transparent)]
@@ -98,19 +93,17 @@ impl ForwardTarget {
     /// # Errors
     /// Fails if nothing matches or nothing is running.
     pub fn find(query: &str, store: &Store) -> Result<Self, ForwardRefusal> {
-        let by_id = || store.service(&query.into());
-        if let Some(service) = store.service_by_name(query).or_else(by_id) {
-            let name = service.name.to_string();
-            if !store.tasks_of(&service.id).any(|task| store.is_running(task)) {
-                return Err(ForwardRefusal::NoRunningTask(name));
+        let task = match store.find_service_or_task(query)? {
+            ServiceOrTask::Task(task) => task,
+            ServiceOrTask::Service(service) => {
+                let name = service.name.to_string();
+                if !store.tasks_of(&service.id).any(|task| store.is_running(task)) {
+                    return Err(ForwardRefusal::NoRunningTask(name));
+                }
+                let service = service.id.clone();
+                return Ok(Self { service_name: name.clone(), name, service, task: None });
             }
-            let service = service.id.clone();
-            return Ok(Self { service_name: name.clone(), name, service, task: None });
-        }
-        let task = find_task(store, query).map_err(|error| match error {
-            FindTaskError::NotFound { query, hint } => ForwardRefusal::NotFound { query, hint },
-            ambiguous => ForwardRefusal::Ambiguous(ambiguous),
-        })?;
+        };
         let TaskContainer { task, service, name, .. } = TaskContainer::locate(task, store)?;
         let service_name = store.service(&service).map(|service| service.name.to_string());
         Ok(Self { name, service, service_name: service_name.unwrap_or_default(), task: Some(task) })

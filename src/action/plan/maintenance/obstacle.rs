@@ -174,7 +174,7 @@ impl Obstacle {
         if candidates().next().is_none() {
             return Some(Self::Pinned);
         }
-        if !candidates().any(|other| service.reserved.fits_in(&store.free_on(other))) {
+        if !candidates().any(|other| store.has_room_on(other, &service.reserved)) {
             return Some(Self::NoCapacity);
         }
         if impact.has_unschedulable {

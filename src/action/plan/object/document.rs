@@ -49,6 +49,18 @@ impl Document {
         })
     }
 
+    /// Returns the document of a listed service, or `None` if the list has no valid spec for it.
+    pub fn from_listed(service: &skep_cluster::Service) -> Option<Self> {
+        let parse = |text: &str| serde_json::from_str::<Value>(text).ok();
+        let raw = serde_json::json!({
+            "ID": service.id.as_str(),
+            "Version": { "Index": service.version },
+            "Spec": parse(&service.spec)?,
+            "PreviousSpec": service.previous.as_deref().and_then(parse),
+        });
+        Self::from_service(&raw).ok()
+    }
+
     /// Parses the response to `GET /nodes/{id}`.
     ///
     /// # Errors

@@ -3,6 +3,12 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use skep_cluster::{
+    Service,
+    spec::{OWN_POLICY_LABEL, remove_own_policy},
+};
+
+use super::document::set_field;
 use skep_cluster::UpdateConfig;
 
 /// The spec field that holds the update policy.
@@ -29,6 +35,7 @@ pub fn has_canary_policy(spec: &Value) -> bool {
 
 /// Sets the update policy of a spec, or removes it if `policy` is null.
 pub fn set_policy(spec: &mut Value, policy: &Value) {
+    remove_own_policy(spec);
     let Some(spec) = spec.as_object_mut() else { return };
     if policy.is_null() {
         spec.remove(UPDATE_CONFIG);
@@ -58,4 +65,15 @@ pub fn canary_policy(original: &Value, monitor: Duration) -> Value {
 /// The engine monitors the last task for one extra period (measured).
 pub fn canary_duration(tasks: u64, monitor: Duration) -> Duration {
     monitor.saturating_mul(u32::try_from(tasks.saturating_add(1)).unwrap_or(u32::MAX))
+}
+
+/// Makes sure that the write of `after` doesn't lose the policy that an unfinished canary rollout
+/// of `service` has replaced.
+pub fn keep_own_policy(service: &Service, after: &mut Value) {
+    if !has_canary_policy(after) {
+        remove_own_policy(after);
+    } else if let Some(policy) = service.policy_before_canary() {
+        // A spec that has an update policy is an object, so the label can be set.
+        let _ = set_field(after, &["Labels", OWN_POLICY_LABEL], policy.to_string());
+    }
 }

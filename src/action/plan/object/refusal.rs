@@ -124,7 +124,7 @@ fn describe_users(service: &str, others: usize) -> String {
 }
 
 /// The reason why a service has no previous spec.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoPreviousSpec {
     #[error("the service has never been updated")]
     NeverUpdated,
@@ -134,10 +134,8 @@ pub enum NoPreviousSpec {
     RolledBack,
     #[error("the engine has not stored one")]
     NotStored,
-    #[error("a drain or a rebalance has replaced it with a temporary spec")]
-    Temporary,
-    #[error("it is a temporary one, and skep has no earlier spec on record. Use an update instead")]
-    TemporaryAndUnrecorded,
+    #[error("it is a temporary one that skep wrote. To return to an earlier image, run: {command}")]
+    Temporary { command: String },
     #[error("it is identical, as it is after renewing a login. Use an update instead")]
     Identical,
     #[error("a drain or a rebalance of the service is unfinished")]

@@ -261,9 +261,9 @@ fn missing_image_warning(
 ) -> Option<StackWarning> {
     let is_unresolved = |image: &&str| recording.unresolved.iter().any(|(name, _)| name == image);
     let mut images: BTreeSet<&str> = images_without_digest(plan).filter(is_unresolved).collect();
-    for task in store.tasks().filter(|task| store.is_running(task)) {
-        images.remove(task.image_tag());
-    }
+    images.retain(|image| {
+        store.running_tasks_near_image(image).all(|task| task.image_tag() != *image)
+    });
     images.retain(|image| !store.node_facts().settles(image));
     let images: Vec<&str> = images.into_iter().collect();
     (!images.is_empty()).then(|| Risk::ImageNotRunning { image: images.join(", ") }.into())

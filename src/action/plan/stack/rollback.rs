@@ -81,6 +81,15 @@ impl WrittenObjects {
         }
     }
 
+    /// Records that the write of `step`, whose outcome was unknown, has turned out to be applied.
+    pub fn confirm(&mut self, step: &Step) {
+        for object in &mut self.0 {
+            if object.kind.as_str() == step.target.kind() && object.name == step.name {
+                object.is_outcome_unknown = false;
+            }
+        }
+    }
+
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

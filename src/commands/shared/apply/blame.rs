@@ -3,16 +3,14 @@
 use std::collections::BTreeSet;
 
 use skep_cluster::{ServiceId, Store};
-use skep_engine::connect::ClusterTarget;
-use skep_state::History;
 use skep_triage::{
-    Context, Thresholds,
+    Context,
     evidence::{Depth, Scope},
     explain::why::{Explanation, LineStyle, Target},
     release::has_outside_cause,
 };
 
-use crate::shared::read_swarms::read_swarms;
+use crate::CommandContext;
 
 /// What `skep why` finds about a failed release.
 #[derive(Default)]
@@ -24,8 +22,7 @@ pub(super) struct Blame {
 
 /// Investigates the `failing` services after a release of the `changed` ones.
 pub(super) async fn investigate(
-    (cluster, history): (&ClusterTarget, &History),
-    thresholds: &Thresholds,
+    command: &CommandContext<'_>,
     failing: &BTreeSet<ServiceId>,
     changed: &BTreeSet<ServiceId>,
 ) -> Blame {
@@ -36,10 +33,9 @@ pub(super) async fn investigate(
     let depth = |store: &Store, _| {
         Depth::Full(Scope { is_cluster_wide: false, ..target.scope(store, since) })
     };
-    let read = read_swarms(vec![cluster.clone()], thresholds, history, &depth).await;
-    let Ok(snapshot) = read.into_single("--verify") else { return Blame::default() };
+    let Ok(snapshot) = command.snapshot(&depth).await else { return Blame::default() };
 
-    let cx = Context::new(&snapshot.store, snapshot.at, thresholds);
+    let cx = Context::new(&snapshot.store, snapshot.at, &command.thresholds);
     let mut explanation =
         Explanation::new(&cx, &snapshot.problems, &target, target.scope(cx.store, since), None);
     if explanation.chains.is_empty() {

@@ -14,9 +14,9 @@ use skep_config::FailOn;
 use skep_engine::connect::ClusterTarget;
 
 use super::{NOT_APPLIED, plan_text, print_plan};
-use crate::{
-    cli::ConfirmArgs,
-    shared::error::{FAILED, WithExitCode},
+use crate::shared::{
+    args::ConfirmArgs,
+    error::{FAILED, WithExitCode},
 };
 
 /// The maximum number of losses in an error message.

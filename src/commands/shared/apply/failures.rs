@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use skep_cluster::{
-    Delta, NodeId, SpecSecrets, Store, Task,
+    Delta, SpecSecrets, Store, Task,
     evidence::{LogTail, Reading},
 };
-use skep_engine::connect::{ClusterTarget, evidence_deadline};
+use skep_engine::connect::evidence_deadline;
 use skep_session::{Collector, LogAccess};
 use skep_triage::{HealthFailure, evidence::EvidenceRequest};
 
-use crate::shared::{output::print_notices, read_swarms::first_manager};
+use crate::shared::output::print_notices;
 
 const TIME_LIMIT: Duration = Duration::from_secs(8);
 
@@ -33,20 +33,18 @@ impl FailedTask {
 }
 
 /// Prints the last log lines, the reason and the health check output of tasks.
-pub(super) async fn print_failures(cluster: &ClusterTarget, failed: &[FailedTask]) {
+pub(super) async fn print_failures(access: &LogAccess, failed: &[FailedTask]) {
     if failed.is_empty() {
         return;
     }
-    let Ok((engine, probe)) = first_manager(cluster).await else { return };
-    let access =
-        LogAccess::new(engine, NodeId::from(&*probe.info.manager_id), cluster.nodes.clone());
     let mut requests = Vec::new();
     for task in failed.iter().map(|failed| &failed.task).filter(|task| task.container.is_some()) {
         requests.push(EvidenceRequest::TaskOutput(task.clone()));
         let may_be_unhealthy = task.needs_exit_details() && !task.exited_with_error();
         requests.extend(may_be_unhealthy.then(|| EvidenceRequest::ContainerExit(task.clone())));
     }
-    let collector = Collector::new(access, Default::default(), evidence_deadline(TIME_LIMIT));
+    let collector =
+        Collector::new(access.clone(), Default::default(), evidence_deadline(TIME_LIMIT));
     let mut evidence: Vec<_> = collector.collect(requests).collect().await;
     for FailedTask { service, task, secrets } in failed {
         let name = format!("{service} (task {})", task.id.short());

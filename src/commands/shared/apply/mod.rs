@@ -1,55 +1,55 @@
-//! The command line's front end for an [`Operation`]: it selects one cluster, performs the reads,
-//! prints the plan, prompts for its confirmation, sends the writes and prints their progress.
+//! The command line's front end for an [`Operation`]: it prints the plan, prompts for its
+//! confirmation and prints the progress of its writes. The session does the rest.
 
 mod blame;
 mod confirm;
 mod failures;
-pub(crate) mod maintenance;
+mod follow;
 mod progress;
-mod reader;
-mod runner;
-mod session;
 mod text;
 mod verify;
 mod verify_report;
 
+use std::time::Duration;
+
 use anyhow::{Context, Error, Result, anyhow};
-use skep_action::plan::{Change, FlagError, PlanOutline, Target, maintenance::MaintenanceError};
-use skep_base::text::parse_ago;
+use skep_action::{
+    follow::PlanTracker,
+    plan::{Change, FlagError, PlanOutline, Target, maintenance::MaintenanceError},
+};
 use skep_cluster::{
-    NodeId, Service, Store,
-    grant::{ClusterNo, Grant, WriteGrant},
+    Store, TaskScope,
+    grant::{Grant, WriteGrant},
     spec::Disclosure,
 };
 use skep_config::FailOn;
-use skep_engine::connect::{ClusterSelection, ClusterTarget, Connector, CredentialStore};
+use skep_engine::connect::ClusterTarget;
 use skep_session::{
-    Budget, SessionConfig,
-    access::{NodeEngines, nodes::sockets::read_sockets},
+    Command, Needs,
+    direct::{DirectSession, ReadSources, WaitOptions, WriteSettings},
     lifecycle::{
-        Approval, Attendance, ChangeRequest, Operation, OperationError, Proposal, Request, Scope,
-        State, TargetOutcome, Writes,
+        Attendance, ChangeRequest, Operation, OperationError, Proposal, Request, Runner, Scope,
+        State,
     },
     terminal::ExitSignals,
 };
-use skep_state::{DISK, History};
+use skep_triage::release::Verification;
 
-use self::failures::print_failures;
 pub use self::text::{plan_text, print_plan};
 pub(crate) use self::{
     confirm::{PlanOutput, Reviewer},
-    reader::{Reader, Sources, load, look_up},
-    runner::{ApplyOutcome, Runner, WaitOptions},
-    verify::Verifier,
+    follow::report_unfinished,
 };
+use self::{failures::FailedTask, progress::ProgressLog};
 use crate::{
-    cli::{ApplyArgs, ConfirmArgs},
+    CommandContext,
     shared::{
+        args::{ApplyArgs, ConfirmArgs, parse_timeout},
         disclosure,
         error::{FAILED, READ_ONLY, USAGE, WithExitCode},
         grants::command_grant,
         output::print_notices,
-        read_swarms::{LoadedCluster, first_manager, now, single_cluster},
+        read_swarms::now,
         target,
         user::whoami,
     },
@@ -60,79 +60,141 @@ pub(crate) const NOT_APPLIED: &str = "nothing was applied";
 
 /// How to get past a config whose content has changed.
 const ROTATE_HINT: &str = "Use --rotate to create a new version, or rename it.";
+/// How long a rollback after a failure has to converge, regardless of `--timeout`.
+const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
-/// Runs the operations of one command.
-pub(crate) struct PlanApplier {
-    pub cluster: ClusterTarget,
-    pub sources: Sources,
-    /// The operation that ran last, once its request was made.
+/// The result of applying a plan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ApplyOutcome {
+    /// There was nothing to write.
+    NoChanges,
+    /// All writes succeeded and all services converged.
+    Converged,
+    /// All writes succeeded, and `--detach` skips the wait.
+    Detached,
+    /// A concurrent change invalidated the plan. The remaining steps were not sent.
+    Outdated,
+    /// A write failed, or a service did not converge or failed its verification.
+    Failed,
+    /// All services converged, but `--verify` could not tell whether they work.
+    Unverified,
+    /// There is no fresh state to judge by, so nothing more may be written.
+    Unknown,
+}
+
+impl ApplyOutcome {
+    pub fn code(self) -> u8 {
+        match self {
+            Self::NoChanges | Self::Converged | Self::Detached => 0,
+            Self::Outdated | Self::Failed | Self::Unverified | Self::Unknown => FAILED,
+        }
+    }
+}
+
+/// How a command applies its plans.
+pub(crate) struct ApplyOptions {
+    pub confirm: ConfirmArgs,
+    pub wait: WaitOptions,
+    /// Print only the result of each service.
+    pub is_quiet: bool,
+}
+
+impl ApplyArgs {
+    pub(crate) fn parse(&self) -> Result<ApplyOptions> {
+        let wait =
+            WaitOptions { timeout: Some(parse_timeout(&self.timeout)?), ..WaitOptions::default() };
+        Ok(ApplyOptions { confirm: self.confirm, wait, is_quiet: false })
+    }
+}
+
+/// Runs the operations of one command, over one session.
+pub(crate) struct PlanApplier<'cx> {
+    cx: &'cx CommandContext<'cx>,
+    pub session: DirectSession,
+    sources: ReadSources,
+    /// The operation that ran last, as it was when it sent its last writes.
     pub operation: Option<Operation>,
     /// Tracks the writes of that operation.
     pub runner: Runner,
+    pub wait: WaitOptions,
+    log: ProgressLog,
     /// Catches Ctrl-C from the moment that the applier is created, so long waits must select on it.
     pub signals: ExitSignals,
     /// The permission to write, or `None` in a dry run.
     grant: Option<WriteGrant>,
-    pub history: History,
     pub reviewer: Reviewer,
     /// The participle in `nothing was applied`.
     pub verb: &'static str,
     /// Set by `--verify`, until [`Self::verify`] has run.
-    pub verifier: Option<Verifier>,
+    verification: Option<Verification>,
+    /// True once an operation has started, so that the next one must read the cluster again.
+    has_run: bool,
+    /// True if the last operation has converged, and has not failed its verification.
+    has_converged: bool,
+    /// After a failure, the latest failed or starting task of each unconverged service.
+    failed_tasks: Vec<FailedTask>,
 }
 
-impl PlanApplier {
-    /// Prepares the subcommand named `command` to write, and announces the target cluster.
+impl<'cx> PlanApplier<'cx> {
+    /// Announces the target cluster, connects to it, and loads `needs`.
     ///
     /// # Errors
     /// Fails with [`USAGE`] unless exactly one cluster is selected, and with [`READ_ONLY`] if that
     /// cluster is read-only and this is not a dry run.
-    pub fn new(
-        choice: ClusterSelection,
-        command: &str,
-        history: History,
-        args: &ApplyArgs,
+    pub async fn open(
+        cx: &'cx CommandContext<'cx>,
+        options: ApplyOptions,
+        needs: Needs,
     ) -> Result<Self> {
-        print_notices(&choice.notices);
-        Self::for_cluster(single_cluster(choice.clusters, command)?, history, args)
-    }
+        let ApplyOptions { confirm, wait, is_quiet } = options;
+        let cluster = cx.cluster()?;
+        let grant = grant_for(cluster, confirm)?;
+        let mut signals = ExitSignals::new()?;
+        let session = signals.or_exit(cx.open_for_plan(needs)).await??;
 
-    /// Like [`Self::new`], for a cluster that is already selected.
-    pub fn for_cluster(cluster: ClusterTarget, history: History, args: &ApplyArgs) -> Result<Self> {
-        let timeout = parse_ago(&args.timeout)
-            .with_context(|| format!("Invalid --timeout {}. Examples: 90s, 15m, 2h", args.timeout))
-            .exit_code(USAGE)?;
-        let wait = WaitOptions { timeout, ..WaitOptions::default() };
-        Self::with_wait(cluster, history, args.confirm, wait)
-    }
-
-    /// Like [`Self::for_cluster`], for a command that has its own options for waiting.
-    pub fn with_wait(
-        cluster: ClusterTarget,
-        history: History,
-        args: ConfirmArgs,
-        wait: WaitOptions,
-    ) -> Result<Self> {
-        let grant = grant_for(&cluster, args)?;
-        let reviewer = Reviewer::new(&cluster, args);
-        let runner = Runner::new(wait);
-        let signals = ExitSignals::new()?;
-        Ok(Self {
-            sources: Sources::new(&cluster, &history.versions),
-            cluster,
+        let mut applier = Self {
+            cx,
+            session,
+            sources: read_sources(cx, wait.max_outage()),
             operation: None,
-            runner,
+            runner: Runner::default(),
+            wait,
+            log: ProgressLog::new(is_quiet),
             signals,
             grant,
-            history,
-            reviewer,
+            reviewer: Reviewer::new(cluster, confirm),
             verb: "applied",
-            verifier: None,
-        })
+            verification: None,
+            has_run: false,
+            has_converged: false,
+            failed_tasks: Vec::new(),
+        };
+        applier.allow_writes();
+        Ok(applier)
+    }
+
+    fn allow_writes(&mut self) {
+        if let Some(grant) = self.grant.clone() {
+            let history = self.cx.history.clone();
+            self.session.allow_writes(WriteSettings { grant, history, user: whoami() });
+        }
     }
 
     pub fn is_dry_run(&self) -> bool {
         self.grant.is_none()
+    }
+
+    /// Returns the tracker of the last operation, if that has started to write a stack's plan.
+    pub fn plan_tracker(&self) -> Option<&PlanTracker> {
+        self.runner.stacks.first().map(|stack| &stack.follow)
+    }
+
+    /// Returns true if the last operation has written an object, or may have.
+    pub fn has_written(&self) -> bool {
+        match self.plan_tracker() {
+            Some(plan) => !plan.written_objects().is_empty(),
+            None => self.log.has_writes(),
+        }
     }
 
     /// Applies `change` to the objects that `find_targets` selects.
@@ -141,97 +203,101 @@ impl PlanApplier {
         find_targets: impl FnOnce(&Store) -> Result<Vec<Target>>,
         change: Change,
     ) -> Result<ApplyOutcome> {
-        self.run(|loaded| {
-            let scope = Scope::Targets(find_targets(&loaded.store)?);
-            Ok(ChangeRequest::new(scope, change).into())
-        })
+        self.run(
+            |store| Ok(ChangeRequest::new(Scope::Targets(find_targets(store)?), change).into()),
+        )
         .await
     }
 
-    /// Runs the operation that `make_request` derives from the state of the cluster, to its end.
+    /// Runs the operation that `make_request` derives from the specs in the cluster, to its end.
     pub async fn run(
         &mut self,
-        make_request: impl FnOnce(&LoadedCluster) -> Result<Request>,
+        make_request: impl FnOnce(&Store) -> Result<Request>,
     ) -> Result<ApplyOutcome> {
-        self.runner = Runner::new(self.runner.options);
-        let reader = self.signals.or_exit(Reader::connect(self.sources.clone())).await??;
-        let request = make_request(&reader.loaded)?;
-        self.run_request(request, reader).await
-    }
+        self.runner = Runner::default();
+        self.log = ProgressLog::new(self.log.is_quiet);
+        self.has_converged = false;
+        self.failed_tasks.clear();
+        if std::mem::replace(&mut self.has_run, true) {
+            self.read_cluster_again().await?;
+        }
 
-    async fn run_request(&mut self, request: Request, mut reader: Reader) -> Result<ApplyOutcome> {
+        let request = make_request(self.session.store())?;
         let attendance =
             if self.reviewer.yes { Attendance::Unattended } else { Attendance::Attended };
-        let store = &reader.loaded.store;
-        let mut operation = Operation::new(ClusterNo(0), request, attendance, store.into());
-        let result = self.drive(&mut operation, &mut reader).await;
+        let mut operation =
+            self.signals.or_exit(self.session.new_operation(&request, attendance)).await??;
+        let result = Box::pin(self.drive(&mut operation)).await;
+        self.stop_writing().await;
+        self.allow_writes();
 
         // A script must not take a partial change for a success.
-        let failures = Vec::from_iter(operation.outcomes().iter().filter(|o| o.is_failure()));
-        let describe = |outcome: &&TargetOutcome| format!("not applied: {outcome}");
-        print_notices(&Vec::from_iter(failures.iter().filter(|o| !o.is_attempted).map(describe)));
-        let is_partial = !failures.is_empty();
+        let refused = operation.outcomes().iter().filter(|o| !o.is_attempted && o.is_failure());
+        let refused = Vec::from_iter(refused.map(|outcome| format!("not applied: {outcome}")));
+        print_notices(&refused);
+        let is_partial = !refused.is_empty();
 
         self.operation = Some(operation);
-        result.map(
-            |outcome| {
-                if is_partial && outcome.code() == 0 { ApplyOutcome::Failed } else { outcome }
-            },
-        )
+        match result? {
+            outcome if is_partial && outcome.code() == 0 => Ok(ApplyOutcome::Failed),
+            outcome => Ok(outcome),
+        }
+    }
+
+    async fn read_cluster_again(&mut self) -> Result<()> {
+        let refresh = async |session: &mut DirectSession| {
+            session.refresh(|_| TaskScope::default()).await.map_err(|error| error.to_string())
+        };
+        let refreshed = self.session.persist(self.sources.timeout, refresh);
+        self.signals.or_exit(refreshed).await?.map_err(Error::msg)
     }
 
     /// Does what each state of `operation` asks for, until the operation has ended.
-    async fn drive(
-        &mut self,
-        operation: &mut Operation,
-        reader: &mut Reader,
-    ) -> Result<ApplyOutcome> {
+    async fn drive(&mut self, operation: &mut Operation) -> Result<ApplyOutcome> {
         loop {
-            let more = if self.runner.tracker.written_objects().is_empty() { "" } else { "more " };
+            let more = if self.has_written() { "more " } else { "" };
             self.reviewer.refusal = format!("nothing {more}was {}", self.verb);
             print_notices(&operation.take_notices());
 
-            match operation.state().clone() {
+            let outcome = match operation.state().clone() {
                 State::Reading(_) => {
-                    let served = self.signals.or_exit(reader.serve(operation)).await;
+                    let served =
+                        self.signals.or_exit(self.session.serve(operation, &self.sources)).await;
                     served.inspect_err(|_| self.report_interruption(operation))?;
+                    None
                 }
                 State::Reviewing => {
-                    let reviewed = self.review(operation, &reader.loaded.store).await;
-                    let is_confirmed = reviewed.inspect_err(|_| self.runner.report_steps())?;
-                    if !is_confirmed {
-                        return self.finish_without_writes(operation, &reader.loaded.store).await;
-                    }
+                    let reviewed = self.review(operation).await;
+                    let is_confirmed = reviewed.inspect_err(|_| self.report_steps())?;
+                    if is_confirmed { None } else { self.finish_without_writes(operation).await? }
                 }
-                State::Approved => {
-                    let outcome = self.write(operation, &reader.loaded.store).await?;
-                    if matches!(operation.state(), State::Writing | State::Finished) {
-                        self.report_outdated_plan(outcome);
-                        return Ok(outcome);
-                    }
-                }
+                State::Approved => self.write(operation).await?,
                 State::Writing | State::Finished => {
                     let unneeded =
                         operation.outcomes().iter().filter(|o| !o.is_attempted && !o.is_failure());
                     print_notices(&Vec::from_iter(unneeded.map(ToString::to_string)));
-                    return self.finish_without_writes(operation, &reader.loaded.store).await;
+                    self.finish_without_writes(operation).await?
                 }
                 State::Failed(error) => return self.report_failure(error),
+            };
+            if let Some(outcome) = outcome {
+                return Ok(outcome);
             }
         }
     }
 
     /// Prints the plan and has it confirmed. Returns false if it has nothing to write, or if this is
     /// a dry run.
-    async fn review(&mut self, operation: &mut Operation, store: &Store) -> Result<bool> {
+    async fn review(&mut self, operation: &mut Operation) -> Result<bool> {
         if let Some(Proposal::Stack(plan)) = operation.proposal()
             && plan.waits_for_dependencies()
-            && self.runner.options.detach
+            && self.wait.detach
         {
             let reason = "--detach can't be used, because this deploy has to wait for depends_on";
             return Err(anyhow!(reason)).exit_code(USAGE);
         }
-        let Some(outline) = printable_outline(operation, store) else { return Ok(false) };
+        let outline = self.session.evaluate(|store| printable_outline(operation, store));
+        let Some(outline) = self.signals.or_exit(outline).await?? else { return Ok(false) };
         if let Some(revision) = operation.revision() {
             print_notices(&[format!("{revision} New plan:")]);
         }
@@ -243,82 +309,46 @@ impl PlanApplier {
         }
 
         // This takes a while, so it comes before the plan is checked again.
-        let steps = operation.proposal().map(Proposal::steps).unwrap_or_default();
-        let config = self.session_config();
-        if let Some(verifier) = &mut self.verifier {
-            self.signals.or_exit(verifier.read_baselines(config, &steps)).await??;
+        if let Some(verification) = &mut self.verification {
+            let steps = operation.proposal().map(Proposal::steps).unwrap_or_default();
+            let baselines = self.session.read_baselines(verification, &steps);
+            self.signals.or_exit(baselines).await?.context(self.reviewer.refusal.clone())?;
         }
         Ok(true)
-    }
-
-    /// Sends the approved plan, and follows it until it has converged or stopped.
-    async fn write(&mut self, operation: &mut Operation, store: &Store) -> Result<ApplyOutcome> {
-        match operation.take_writes(store) {
-            Some(Writes { approval: Some(Approval::Maintenance(approved)), .. }) => {
-                self.follow_maintenance(approved).await
-            }
-            Some(writes) => {
-                let config = self.session_config();
-                self.runner.run(config, writes, operation, &mut self.signals).await
-            }
-            None => Ok(ApplyOutcome::NoChanges),
-        }
     }
 
     /// Ends an operation whose last plan writes nothing. Its services may still have to converge.
     async fn finish_without_writes(
         &mut self,
         operation: &mut Operation,
-        store: &Store,
-    ) -> Result<ApplyOutcome> {
+    ) -> Result<Option<ApplyOutcome>> {
         if self.is_dry_run() {
-            return Ok(ApplyOutcome::NoChanges);
+            return Ok(Some(ApplyOutcome::NoChanges));
         }
-        self.record_unchanged_deploy(operation, store);
+        let records = operation.proposal().map(|plan| plan.unchanged_records(&whoami(), now()));
+        records.into_iter().flatten().for_each(|record| self.session.send(Command::Store(record)));
 
-        let has_written = operation.has_written();
-        let is_unfinished = |writes: &Writes| has_written || !writes.awaited.is_empty();
-        match operation.take_writes(store).filter(is_unfinished) {
-            Some(writes) if !self.runner.options.detach => {
-                let config = self.session_config();
-                self.runner.run(config, writes, operation, &mut self.signals).await
-            }
-            _ => Ok(ApplyOutcome::NoChanges),
+        if self.wait.detach && !operation.has_written() {
+            return Ok(Some(ApplyOutcome::NoChanges));
         }
+        self.write(operation).await
     }
 
-    fn record_unchanged_deploy(&self, operation: &Operation, store: &Store) {
-        let Some(proposal) = operation.proposal() else { return };
-        let records = proposal.unchanged_records(&whoami(), now());
-        if records.is_empty() {
-            return;
-        }
-
-        let history = self.history.clone();
-        let swarm = store.info().id.clone();
-        let store_all = move || records.iter().try_for_each(|r| r.store(&history, &swarm, now()));
-        if let Err(error) = DISK.run(store_all, drop) {
-            tracing::error!(%error, "cannot store service specs");
-        }
+    /// Prints which steps were applied and which were not, after an operation stops early.
+    fn report_steps(&self) {
+        self.log.print_summary(&self.runner);
     }
 
     fn report_interruption(&self, operation: &Operation) {
-        self.runner.report_steps();
+        self.report_steps();
         if operation.proposal().is_some() {
             print_notices(&["interrupted while connecting, so this plan was not sent".into()]);
         }
     }
 
-    fn report_outdated_plan(&self, outcome: ApplyOutcome) {
-        if outcome == ApplyOutcome::Outdated {
-            self.runner.report_steps();
-            print_notices(&["the plan is outdated. Run the command again.".into()]);
-        }
-    }
-
     /// Turns the reason why an operation writes nothing more into the command's result.
     fn report_failure(&self, error: OperationError) -> Result<ApplyOutcome> {
-        self.runner.report_steps();
+        self.report_steps();
         let code = match &error {
             OperationError::Maintenance(MaintenanceError::AlreadyDrained(_)) => {
                 print_notices(&[error.to_string()]);
@@ -327,6 +357,12 @@ impl PlanApplier {
             OperationError::TooManyPlans => {
                 print_notices(&[error.to_string()]);
                 return Ok(ApplyOutcome::Failed);
+            }
+            OperationError::Unreadable(_) if self.has_written() => {
+                print_notices(&[format!(
+                    "{error}. The result is unknown, so nothing more is written."
+                )]);
+                return Ok(ApplyOutcome::Unknown);
             }
             OperationError::Unreadable(_) | OperationError::NoSuchStack(_) => {
                 return Err(error.into());
@@ -344,86 +380,22 @@ impl PlanApplier {
         Err(Error::from(error).context(self.reviewer.refusal.clone())).exit_code(code)
     }
 
-    /// Runs the verification, if one was requested and the plan has succeeded with `outcome`.
-    /// `in_scope` selects the services that the command is about. Later plans are not verified.
-    pub async fn verify(
-        &mut self,
-        outcome: ApplyOutcome,
-        in_scope: impl Fn(&Service) -> bool,
-    ) -> Result<ApplyOutcome> {
-        let is_due = outcome.code() == 0 && !self.is_dry_run();
-        let Some(mut verifier) = self.verifier.take().filter(|_| is_due) else {
-            return Ok(outcome);
-        };
-        let written = Vec::from_iter(self.runner.tracker.services.iter().map(|s| s.name.clone()));
-        let rollout = (&written[..], self.runner.converged_store.as_ref());
-        let verification = verifier.run(self.session_config(), rollout, in_scope);
-        let outcome = self.signals.or_exit(verification).await.inspect_err(|_| {
-            print_notices(&["interrupted. The release stays in place, but is not verified".into()]);
-        })?;
-        // A lost connection says nothing about the release, so it must not cause a rollback.
-        let outcome =
-            outcome.unwrap_or_else(|error| verify_report::unverified(&format!("{error:#}")));
-        print_failures(&self.cluster, &verifier.report.failed_tasks).await;
-        let outcome =
-            self.signals.or_exit(verifier.explain(outcome, (&self.cluster, &self.history))).await?;
-        if outcome == ApplyOutcome::Failed {
-            // The verification has reported the closed ports.
-            self.runner.converged_store = None;
-        }
-        Ok(outcome)
-    }
-
     /// Prepares to roll back the last plan. The rollback is confirmed in advance if `yes` is set.
     pub fn prepare_rollback(&mut self, yes: bool) {
-        self.runner = Runner::new(self.runner.options.for_rollback());
-        self.verifier = None;
-        // A warning must not leave a failed change in place.
+        self.wait = WaitOptions { timeout: Some(ROLLBACK_TIMEOUT), ..WaitOptions::default() };
+        self.verification = None;
+        // Neither a failed read nor a warning must leave a failed change in place.
+        self.sources.timeout = ROLLBACK_TIMEOUT;
+        self.sources.is_persistent = true;
         self.reviewer.yes = yes;
         self.reviewer.fail_on = FailOn::Never;
     }
+}
 
-    /// Warns about routes that lead to a closed port of a service that the last plan
-    /// has rolled out.
-    pub async fn warn_about_closed_ports(&mut self) {
-        let changed = self.runner.tracker.services.iter().filter(|s| s.step().may_change_ports());
-        let changed: Vec<&str> = changed.map(|service| service.name.as_str()).collect();
-        let Some(store) = self.runner.converged_store.take() else { return };
-        let queries =
-            store.route_socket_queries(now(), |service| changed.contains(&&*service.name));
-        let read = async {
-            queries.iter().find(|query| !query.is_simulated)?;
-            let (engine, _) = first_manager(&self.cluster).await.ok()?;
-            let (nodes, _) = NodeEngines::start(self.cluster.nodes.clone());
-            nodes.use_manager(engine, NodeId::from(&*store.info().manager_id));
-            Some(read_sockets(nodes, queries, true).await)
-        };
-        if let Ok(Some(sockets)) = self.signals.or_exit(read).await {
-            print_notices(&store.closed_port_warnings(&sockets));
-        }
-    }
-
-    /// Prints the health check output and the last log lines of the tasks that made the last
-    /// rollout fail.
-    pub async fn print_failed_logs(&self) {
-        print_failures(&self.cluster, &self.runner.failed_tasks).await;
-    }
-
-    /// Returns the settings of a session that writes with this command's grant.
-    pub fn session_config(&self) -> SessionConfig {
-        SessionConfig {
-            tag_source: Default::default(),
-            credentials: CredentialStore::default(),
-            managers: self.cluster.endpoints.iter().cloned().map(Connector::new).collect(),
-            allow_multiple_swarms: false,
-            grant: self.grant.clone(),
-            shell: None,
-            history: self.history.clone(),
-            user: whoami(),
-            budget: Budget::default(),
-            nodes: self.cluster.nodes.clone(),
-        }
-    }
+/// Returns what the reads of an operation use. A confirmed plan waits `timeout` for its manager.
+pub(crate) fn read_sources(cx: &CommandContext<'_>, timeout: Duration) -> ReadSources {
+    let versions = cx.history.versions.clone();
+    ReadSources { versions, credentials: cx.credentials(), timeout, is_persistent: false }
 }
 
 /// Returns the outline of the operation's plan, with the values that standard output may show.

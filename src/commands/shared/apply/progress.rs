@@ -7,11 +7,17 @@ use std::{
 
 use skep_action::{
     follow::{
-        ActionTracker, Phase, PlanEvent, PlanStatus, PlanTracker, Removal, Rollout, StopCause,
+        ActionTracker, MaintenanceTracker, Phase, PlanStatus, Removal, Rollout, StopCause,
+        step_title,
     },
-    plan::Dependency,
+    plan::{Dependency, NodeChange, Outcome},
 };
 use skep_base::text::{clean, format_elapsed, pluralize};
+use skep_cluster::Store;
+use skep_session::{
+    direct::ProgressView,
+    lifecycle::{Report, Runner},
+};
 
 use crate::shared::{
     disclosure::disclosed_text,
@@ -27,9 +33,18 @@ const MAX_RECENT_LINES: usize = 8;
 #[derive(Default)]
 pub(super) struct ProgressLog {
     /// Print only the result of each service.
-    is_quiet: bool,
+    pub is_quiet: bool,
     /// The titles of the applied steps of all plans.
     applied: Vec<String>,
+    /// The titles of the failed steps of the latest plan.
+    failed: Vec<String>,
+    /// The titles of the steps whose outcome is unknown.
+    unknown: Vec<String>,
+    /// What a node or a drain was last reported to wait for.
+    awaited: Option<String>,
+    has_printed_maintenance_failure: bool,
+    /// The last error of the audit log. A persistent one, such as a full disk, is printed once.
+    audit_error: Option<String>,
     services: HashMap<String, ServiceLog>,
     /// The dependencies that have been reported as pending.
     dependencies: Vec<Dependency>,
@@ -39,31 +54,123 @@ pub(super) struct ProgressLog {
     has_print_failed: bool,
 }
 
+impl ProgressView for ProgressLog {
+    fn report(&mut self, report: &Report) {
+        match report {
+            Report::Written { step, outcome, failure, .. } => {
+                self.print_write(step_title(step), outcome, failure.as_deref());
+            }
+            Report::Resolved(resolved) => {
+                let title = step_title(&resolved.step);
+                self.unknown.retain(|unknown| *unknown != title);
+                let outcome = resolved.outcome();
+                let failure = match &outcome {
+                    Outcome::Rejected(reason) | Outcome::Outdated(reason) => Some(reason.as_str()),
+                    _ => None,
+                };
+                self.print_write(title, &outcome, failure);
+            }
+            Report::AuditFailed(message) if self.audit_error.as_ref() != Some(message) => {
+                print_notices(std::slice::from_ref(self.audit_error.insert(message.clone())));
+            }
+            Report::AuditFailed(_) | Report::Returned(_) => {}
+        }
+    }
+
+    fn update(&mut self, runner: &Runner, _: &Store) {
+        for follow in runner.follows.iter().filter(|follow| follow.was_applied()) {
+            if follow.target.node().is_some() {
+                self.print_node(follow);
+            } else if follow.target.service().is_some() && !follow.step().change.is_removal() {
+                self.print_services(std::slice::from_ref(follow), &[]);
+            }
+        }
+        for plan in runner.stacks.iter().map(|stack| &stack.follow) {
+            self.print_dependencies(plan.pending_dependencies());
+            self.print_services(&plan.services, plan.pending_dependencies());
+            self.print_removal(&plan.removal);
+        }
+        if let Some(tracker) = &runner.maintenance {
+            self.print_maintenance(tracker);
+        }
+    }
+
+    fn connection_lost(&mut self, reason: &str, retry_in: Duration) {
+        print_connection_lost(reason, retry_in);
+    }
+
+    fn awaits_reason(&self) -> bool {
+        self.services.values().any(|service| service.is_holding_back)
+    }
+}
+
 impl ProgressLog {
     pub fn new(is_quiet: bool) -> Self {
         Self { is_quiet, ..Self::default() }
     }
 
-    pub fn print_event(&mut self, event: PlanEvent) {
-        match event {
-            PlanEvent::Applied { title, warnings } => {
+    /// Forgets the failures of the earlier plans, which the next one replaces.
+    pub fn start_plan(&mut self) {
+        self.failed.clear();
+    }
+
+    /// Returns true if a write has been applied, or may have been.
+    pub fn has_writes(&self) -> bool {
+        !self.applied.is_empty() || !self.unknown.is_empty()
+    }
+
+    fn print_write(&mut self, title: String, outcome: &Outcome, failure: Option<&str>) {
+        match (outcome, failure) {
+            (Outcome::Applied { warnings, .. }, _) => {
                 self.print_line(&format!("✓ {title}"));
-                print_notices(&warnings);
+                print_notices(warnings);
                 self.applied.push(title);
             }
-            PlanEvent::Stopped(stop) if matches!(stop.cause, StopCause::Unknown { .. }) => {
-                self.print_line(&format!("? {}: result unknown: {}", stop.title, stop.reason));
+            (Outcome::Unknown(reason), _) => {
+                self.print_line(&format!("? {title}: result unknown: {reason}"));
+                self.unknown.push(title);
             }
-            PlanEvent::Stopped(stop) => {
-                self.print_line(&format!("✗ {}: {}", stop.title, stop.reason));
+            (_, Some(reason)) => {
+                self.print_line(&format!("✗ {title}: {reason}"));
+                self.failed.push(title);
             }
-            PlanEvent::Skipped => {}
+            (_, None) => {}
         }
+    }
+
+    fn print_node(&mut self, node: &ActionTracker) {
+        let name = &node.name;
+        if node.phase != Phase::Done {
+            self.print_awaited(node.unready().map(|state| format!("{name}, which is {state}")));
+        } else if node.shortfall().is_none() {
+            let is_drain = node.step().change.node().is_some_and(NodeChange::evicts_all_tasks);
+            let result = if is_drain { "all tasks have left" } else { "ready" };
+            let note = node.note().map(|note| format!("; {note}")).unwrap_or_default();
+            self.print_line(&format!("✓ {name}: {result}{note}"));
+        }
+    }
+
+    fn print_maintenance(&mut self, tracker: &MaintenanceTracker) {
+        if let Some(failure) = &tracker.failure
+            && !std::mem::replace(&mut self.has_printed_maintenance_failure, true)
+        {
+            self.print_line(&format!("✗ {failure}"));
+        }
+        self.print_awaited(tracker.awaited.as_ref().map(ToString::to_string));
+    }
+
+    fn print_awaited(&mut self, awaited: Option<String>) {
+        if let Some(text) = &awaited
+            && awaited != self.awaited
+        {
+            self.print_line(&format!("  waiting for {text}"));
+        }
+        self.awaited = awaited;
     }
 
     /// Prints a line for each service whose progress has changed. A service that is among the
     /// `pending` dependencies, such as a running migration, is not reported as converged yet.
-    pub fn print_services(&mut self, services: &[ActionTracker], pending: &[Dependency]) {
+    fn print_services(&mut self, services: &[ActionTracker], pending: &[Dependency]) {
         let now = Instant::now();
         for service in services {
             if service.phase == Phase::Done && pending.iter().any(|d| d.service == service.name) {
@@ -78,7 +185,7 @@ impl ProgressLog {
     }
 
     /// Prints each dependency when the wait for it starts.
-    pub fn print_dependencies(&mut self, pending: &[Dependency]) {
+    fn print_dependencies(&mut self, pending: &[Dependency]) {
         for dependency in pending {
             if !self.is_quiet && !self.dependencies.contains(dependency) {
                 self.dependencies.push(dependency.clone());
@@ -88,7 +195,7 @@ impl ProgressLog {
     }
 
     /// Prints how many tasks of a removed stack are still stopping, whenever that changes.
-    pub fn print_removal(&mut self, removal: &Removal) {
+    fn print_removal(&mut self, removal: &Removal) {
         let has_changed =
             std::mem::replace(&mut self.stopping, removal.stopping) != removal.stopping;
         if has_changed && removal.stopping > 0 {
@@ -97,26 +204,26 @@ impl ProgressLog {
         }
     }
 
-    /// Returns true if a failure has not been printed yet, because its reason may still arrive.
-    pub fn is_holding_back(&self) -> bool {
-        self.services.values().any(|service| service.is_holding_back)
-    }
-
     /// Prints which steps were applied and which were not.
-    pub fn print_summary(&self, tracker: &PlanTracker) {
-        let mut failed = Vec::new();
-        let mut unknown = Vec::new();
-        let mut skipped = tracker.unsent_titles();
-        if let PlanStatus::Stopped(stop) = tracker.status() {
-            let is_unknown = matches!(stop.cause, StopCause::Unknown { .. });
-            if is_unknown { &mut unknown } else { &mut failed }.push(stop.title.clone());
-            skipped = tracker.remaining_titles();
-            // Unlike a deploy, a plan for independent objects continues after a failure.
-            skipped.retain(|title| !self.applied.contains(title));
-        } else {
-            unknown = tracker.remaining_titles();
-            unknown.truncate(unknown.len().saturating_sub(skipped.len()));
+    pub fn print_summary(&self, runner: &Runner) {
+        let mut failed = self.failed.clone();
+        let mut unknown = self.unknown.clone();
+        let mut skipped = Vec::new();
+        let sending = runner.follows.iter().filter(|follow| follow.phase == Phase::Sending);
+        unknown.extend(sending.map(|follow| step_title(follow.step())));
+
+        for plan in runner.stacks.iter().map(|stack| &stack.follow) {
+            let mut remaining = plan.remaining_titles();
+            if let PlanStatus::Stopped(stop) = plan.status() {
+                failed.extend((stop.cause == StopCause::NotConverged).then(|| stop.title.clone()));
+                skipped.extend(remaining);
+            } else {
+                let in_flight = remaining.len().saturating_sub(plan.unsent_titles().len());
+                skipped.extend(remaining.split_off(in_flight));
+                unknown.extend(remaining);
+            }
         }
+
         for (label, titles) in [
             ("applied", &self.applied),
             ("failed", &failed),
@@ -202,16 +309,12 @@ fn progress_line(service: &ActionTracker) -> String {
     [Some(status.as_str()), detail, stuck].into_iter().flatten().collect::<Vec<_>>().join("; ")
 }
 
-/// Returns the name of an unconverged service, with the error of its failing task if there is one.
-pub(super) fn describe_unconverged(service: &ActionTracker) -> String {
-    match service.failing() {
-        Some((_, reason)) => format!("{} ({reason})", service.name),
-        None => service.name.clone(),
-    }
+pub(super) fn print_connection_lost(reason: &str, retry_in: Duration) {
+    print_notices(&[format!("{reason}; {}", retry_message(retry_in))]);
 }
 
 /// Describes when the next connection attempt starts.
-pub(super) fn retry_message(delay: Duration) -> String {
+fn retry_message(delay: Duration) -> String {
     match delay {
         Duration::ZERO => "retrying now".to_owned(),
         delay => format!("retrying in {}", format_elapsed(delay)),

@@ -11,7 +11,7 @@ use skep_base::{sort::SharedSort, text::shell_quote};
 
 use super::{
     attempts::Attempts,
-    borrowed::{self, MasterState},
+    borrowed::{self, Unusable},
     config::{LoginOptions, SshConfig},
     error::LoginAdvice,
     master::{Master, SshOutput, SshPrompts},
@@ -130,14 +130,12 @@ impl Host {
         let Some(control) = control.map(Path::to_owned) else {
             return self.log_in_with(config, jump, prompts).await;
         };
-        let state = borrowed::check(&control, target).await;
-        if state == MasterState::Usable
-            && let Some(master) = Master::borrow(target, &control).await
-        {
-            return Ok(master);
-        }
+        let state = match borrowed::borrow(&control, target).await {
+            Ok(master) => return Ok(master),
+            Err(state) => state,
+        };
         let mut result = self.log_in_with(config, jump, prompts).await;
-        if let (MasterState::Hung, Err(error)) = (state, &mut result) {
+        if let (Unusable::Hung, Err(error)) = (state, &mut result) {
             error.message = format!(
                 "your ControlMaster at {} doesn't respond, and a new login has failed: {error}",
                 control.display()

@@ -27,6 +27,7 @@ use super::{
     Route,
     attempts::Attempts,
     error::{LoginAdvice, error_from_stderr, is_request_to_user, ssh_error, waiting_error},
+    forwarded::{self, SPARE_LIFETIME, Spares},
     holder::{CANCELED, CONTROL_SOCKET, HOLDER_SUBCOMMAND, START_FAILED, read_socket_dir},
     login::lock,
     tunnel,
@@ -81,6 +82,7 @@ pub(in crate::connect) struct Master {
     pub route: OnceLock<Route>,
     /// The failures to detect `route`. Locked during a detection.
     pub detections: tokio::sync::Mutex<Attempts>,
+    pub(super) spares: Arc<Mutex<Spares>>,
     dir: PathBuf,
     holder: Mutex<Child>,
     /// The holder process stops the master when this pipe closes.
@@ -214,6 +216,7 @@ impl Master {
             was_prompted,
             route: OnceLock::new(),
             detections: Default::default(),
+            spares: Arc::default(),
             dir,
             lifeline: Mutex::new(holder.stdin.take()),
             holder: Mutex::new(holder),
@@ -273,7 +276,31 @@ impl Master {
     /// Asks the master to forward a local socket to the engine's socket. Returns true on success.
     pub async fn forward(&self) -> bool {
         let mut command = forward_request("forward", &self.dir, remote_socket(&self.target));
+        command.kill_on_drop(true);
         self.engine_socket().exists() || command.status().await.is_ok_and(|status| status.success())
+    }
+
+    /// Returns true if the engine responds through a forwarded socket.
+    pub async fn test_forward(&self, opens_spares: bool) -> bool {
+        if !self.forward().await {
+            return false;
+        }
+        let Some(spares) = forwarded::test(&self.engine_socket(), opens_spares).await else {
+            return false;
+        };
+
+        *lock(&self.spares) = spares;
+        let spares = Arc::clone(&self.spares);
+        tokio::spawn(async move {
+            tokio::time::sleep(SPARE_LIFETIME).await;
+            *lock(&spares) = Spares::default();
+        });
+        true
+    }
+
+    /// Takes the response to the ping of a recent [`Self::test_forward`].
+    pub fn take_ping(&self) -> Option<forwarded::PingHeaders> {
+        lock(&self.spares).ping.take()
     }
 
     /// Opens a session that is connected to the engine.

@@ -6,6 +6,7 @@ mod borrowed;
 mod config;
 pub(super) mod error;
 mod foreground;
+pub(super) mod forwarded;
 pub(super) mod holder;
 pub(super) mod login;
 pub(super) mod master;
@@ -119,7 +120,7 @@ impl Ssh {
         let mut detections = master.detections.lock().await;
         if master.route.get().is_none() {
             detections.check(Instant::now())?;
-            let route = detect_route(&master).await;
+            let route = detect_route(&master, !self.is_node).await;
             detections.finish(route.as_ref().err());
             let _ = master.route.set(route?);
         }
@@ -141,7 +142,11 @@ impl Ssh {
         if let Some(sessions) = self.connect().await? {
             return Ok(Stream::Process(Box::new(sessions.dial_for_upload().await?)));
         }
-        let stream = UnixStream::connect(self.master().await?.engine_socket()).await;
+        let master = self.master().await?;
+        if let Some(spare) = lock(&master.spares).channels.pop() {
+            return Ok(Stream::Unix(spare));
+        }
+        let stream = UnixStream::connect(master.engine_socket()).await;
         stream
             .map(Stream::Unix)
             .map_err(|e| ssh_error(format!("cannot connect to the forwarded socket: {e}")))
@@ -211,11 +216,8 @@ async fn read_text(pipe: Option<impl AsyncRead + Unpin>) -> String {
 
 /// Detects which route the remote host allows. A forwarded socket is cheaper, but `dial-stdio` only
 /// needs the Docker CLI on the remote host.
-async fn detect_route(master: &Master) -> Result<Route, SshError> {
-    if master.forward().await
-        && let Ok(stream) = UnixStream::connect(master.engine_socket()).await
-        && ping(stream).await.starts_with("HTTP/")
-    {
+async fn detect_route(master: &Master, opens_spares: bool) -> Result<Route, SshError> {
+    if timeout(PING_TIMEOUT, master.test_forward(opens_spares)).await == Ok(true) {
         return Ok(Route::Forward);
     }
     let mut channel = master.dial_stdio()?;

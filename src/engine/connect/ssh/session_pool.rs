@@ -25,7 +25,7 @@ use crate::connect::{
 
 /// Idle connections are given up before a proxy closes them. HAProxy's keep-alive is typically 10s.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(8);
-pub const MAX_IDLE_CONNECTIONS: usize = 4;
+const MAX_IDLE_CONNECTIONS: usize = 4;
 
 #[derive(Debug)]
 pub(in crate::connect) struct SessionPool {

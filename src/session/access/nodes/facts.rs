@@ -21,8 +21,6 @@ use super::{
 
 /// The time allowed for reading the nodes, and again for the registry lookups.
 const TIMEOUT: Duration = Duration::from_secs(4);
-/// The maximum number of nodes that are read for one plan.
-const MAX_NODES: usize = 32;
 
 /// Runs `query`. Each image is looked up in its registry at most once, and only if a node lacks it,
 /// because a lookup counts against Docker Hub's pull limit.
@@ -60,7 +58,7 @@ pub async fn read_node_facts(engines: NodeEngines, query: NodeQuery) -> NodeFact
             Some((node, contents))
         }
     };
-    let reads = stream::iter(query.nodes.into_iter().take(MAX_NODES)).map(read);
+    let reads = stream::iter(query.nodes.into_iter().take(NodeQuery::MAX_NODES)).map(read);
     let nodes: Vec<_> = reads.buffer_unordered(MAX_CONCURRENT_NODES).collect().await;
     let mut facts = NodeFacts {
         nodes: nodes.into_iter().flatten().collect(),

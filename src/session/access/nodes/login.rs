@@ -41,7 +41,7 @@ pub(super) async fn log_in(
 
     if node == manager_node {
         let mut engine = manager;
-        let info = engine.node_info(wall_clock).await;
+        let info = engine.probed_node_info(wall_clock).await;
         let info =
             info.map_err(|e| NodeAccessError::new(e.to_string(), "skep will retry automatically"))?;
         let access = NodeAccess::from_transport(engine.transport(), false);

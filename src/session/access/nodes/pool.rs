@@ -307,7 +307,8 @@ where
         let ConnectionState::Connected(connection) = &entry.state else { return };
         let now = Instant::now();
         entry.is_checking = true;
-        entry.last_check = Some(now);
+        // The login has just shown that the engine is alive.
+        let is_new = entry.last_check.replace(now).is_none() && with_metrics;
         if with_metrics {
             entry.last_metrics = Some(now);
         }
@@ -316,7 +317,9 @@ where
         let id = node.clone();
         self.jobs.spawn(async move {
             let check = async {
-                connection.engine.sign_of_life().await?;
+                if !is_new {
+                    connection.engine.sign_of_life().await?;
+                }
                 Ok(if with_metrics {
                     Some(Arc::new(connection.engine.machine(&connection.info).await))
                 } else {

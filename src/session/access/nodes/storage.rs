@@ -48,7 +48,7 @@ pub fn read_disk_usage(
     scope: DiskScope,
 ) -> JoinSet<(NodeId, Result<DiskUsage, String>)> {
     read_each(engines, nodes, move |mut engine: Engine| async move {
-        let info = engine.node_info(wall_clock).await?;
+        let info = engine.probed_node_info(wall_clock).await?;
         engine.disk_usage(&info, scope).await
     })
 }

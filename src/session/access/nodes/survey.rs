@@ -38,24 +38,29 @@ async fn survey_node(
 ) -> Result<NodeSurvey, String> {
     let engine = engines.engine(node).await;
     let engine = engine.map_err(|error| format!("{}; {}", error.reason, error.hint))?;
-    let machine = engines.status(node).await.machine;
-    let [root, containerd] = machine.map(|machine| machine.disks()).unwrap_or_default();
-    let free = containerd.filter(|_| image.is_some()).or(root).map(|disk| disk.free);
-    let setup = engine.setup().await.map_err(|error| error.brief())?;
+    let disks = async {
+        let machine = engines.status(node).await.machine;
+        machine.map(|machine| machine.disks()).unwrap_or_default()
+    };
     if let Some(image) = image {
-        let image = engine.image_build(&image).await.map_err(|error| error.brief())?;
+        let ([root, containerd], setup, image) =
+            tokio::join!(disks, engine.setup(), engine.image_build(&image));
         return Ok(NodeSurvey {
             volumes: Vec::new(),
             is_for_image: true,
-            image,
-            free,
-            engine: setup,
+            engine: setup.map_err(|error| error.brief())?,
+            image: image.map_err(|error| error.brief())?,
+            free: containerd.or(root).map(|disk| disk.free),
             has_gnu_tar: false,
         });
     }
-    let mut volumes = engine.volume_copies().await.map_err(|error| error.brief())?;
-    let (measured, has_gnu_tar) =
-        tokio::join!(timeout(MEASURE_TIMEOUT, engine.stored_volumes(true)), engine.has_gnu_tar());
+
+    let measured = Box::pin(timeout(MEASURE_TIMEOUT, engine.stored_volumes(true)));
+    let ([root, _], setup, volumes, measured, has_gnu_tar) =
+        tokio::join!(disks, engine.setup(), engine.volume_copies(), measured, engine.has_gnu_tar());
+    let setup = setup.map_err(|error| error.brief())?;
+    let mut volumes = volumes.map_err(|error| error.brief())?;
+    let free = root.map(|disk| disk.free);
     if let Ok(Ok(measured)) = measured {
         let sizes: BTreeMap<&str, _> = measured.iter().map(|v| (&*v.name, v.size)).collect();
         for volume in &mut volumes {

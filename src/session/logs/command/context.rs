@@ -11,12 +11,13 @@ use tokio::sync::mpsc;
 
 use crate::{
     access::clock::wall_clock,
+    direct::DirectSession,
     logs::{
         access::LogAccess,
-        command::{LogEvent, LogLine, ReadLogsError, VIEW, resolve_log_services},
+        command::{LogEvent, LogLine, ReadLogsError, VIEW},
         search::{LogSearch, SearchUpdate, SearchedLog, Searches},
     },
-    poller::{lists::task_list_end_deltas, refusals::catch_rejection},
+    poller::lists::task_list_end_deltas,
     protocol::{Event, FollowedLog, LogSourceId, SessionEvent, outbox::EventSender},
 };
 
@@ -28,6 +29,13 @@ pub(super) struct LogContext {
 }
 
 impl LogContext {
+    /// Takes over the store of `session`, which has the tasks of `services`.
+    pub(super) fn new(mut session: DirectSession, services: NamedServices) -> Self {
+        let engine = session.patient_manager();
+        let list = session.last_list_id();
+        Self { engine, store: std::mem::take(session.store_mut()), services, list }
+    }
+
     /// Runs `search` on all tasks. Returns the number of logs that could not be searched in full.
     pub(super) async fn search(
         &mut self,
@@ -37,8 +45,7 @@ impl LogContext {
     ) -> Result<usize, ReadLogsError> {
         let mut unreadable = HashMap::new();
         let mut pending = Vec::new();
-        let deltas = self.list(false).await?;
-        let tasks = self.tasks(deltas, false, &mut unreadable, &mut pending);
+        let tasks = self.tasks(Vec::new(), false, &mut unreadable, &mut pending);
 
         let list_warning = self.incomplete_list_warning();
         let list_gaps = usize::from(list_warning.is_some());
@@ -116,27 +123,6 @@ impl LogContext {
         let reason = self.store.unavailable().reason(StatePart::Tasks)?;
         let message = format!("some logs are missing because tasks cannot be read: {reason}");
         Some(LogEvent::Warning(message))
-    }
-
-    pub(super) async fn resolve_services(&mut self, names: &[String]) -> Result<(), ReadLogsError> {
-        let nodes = catch_rejection(self.engine.nodes()).await?;
-        let mut reader = ServiceReader::default();
-        let (services, _) = self.engine.services(&mut reader, false).await?;
-        // If nodes cannot be listed, lines show the node ID instead of the hostname.
-        if let Ok((nodes, _)) = nodes {
-            self.store.apply(Delta::Nodes(nodes.items), wall_clock());
-        }
-        self.store.apply(Delta::Services(services.items), wall_clock());
-
-        let ids = match names {
-            [] => self.store.services().map(|service| service.id.clone()).collect(),
-            _ => resolve_log_services(names, &self.store)?,
-        };
-        self.services = NamedServices::new(&ids, &self.store);
-        self.services.stacks.extend(
-            names.iter().filter(|name| self.store.resolve_service(name).is_none()).cloned(),
-        );
-        Ok(())
     }
 
     /// Returns a future that fetches the current tasks, and the services if

@@ -5,19 +5,16 @@ pub(crate) mod silence;
 pub(crate) mod tail;
 
 use skep_cluster::{
-    Delta, NamedServices, ServiceId, Since, Store, TaskId, Timestamp,
+    LookupError, NamedServices, ServiceOrStack, Since, Store, TaskId, Timestamp,
     logs::{Criteria, SelectedLine},
 };
-use skep_engine::{
-    Engine, EngineError,
-    connect::{Connector, NodeSettings},
-};
+use skep_engine::{EngineError, connect::Connector};
 use tokio::sync::mpsc;
 
 use crate::{
     access::clock::wall_clock,
+    direct::{DirectSession, LoadError},
     logs::{
-        access::LogAccess,
         command::{context::LogContext, tail::TailReader},
         search::{LogRoute, LogSearch},
     },
@@ -95,37 +92,34 @@ pub enum LogEvent {
 pub enum ReadLogsError {
     #[error(transparent)]
     Engine(#[from] EngineError),
-    /// `hint` suggests a similar name, or is empty.
-    #[error("no such service or stack: {name}.{hint} Run 'skep snapshot' to list them.")]
-    NoSuchService { name: String, hint: String },
+    #[error(transparent)]
+    Load(#[from] LoadError),
+    #[error(transparent)]
+    Lookup(#[from] LookupError),
     #[error("--until is earlier than --since")]
     EmptyPeriod,
 }
 
 /// Reads logs and sends them to `output` until they end or, with `follow`, until the receiver is
-/// dropped. Returns the number of tasks whose logs could not be read in full. If the manager behind
-/// `connector` is lost while following, another of `managers` takes over.
+/// dropped. Returns the number of tasks whose logs could not be read in full. If the session's
+/// manager is lost while following, another of `managers` takes over.
 ///
 /// # Errors
 /// Returns an error if the engine is unusable or a service does not exist.
 pub async fn read_logs(
-    connector: Connector,
+    mut session: DirectSession,
     managers: Vec<Connector>,
-    nodes: NodeSettings,
     query: LogQuery,
     output: mpsc::Sender<LogEvent>,
 ) -> Result<usize, ReadLogsError> {
-    let mut engine = Engine::new(connector);
-    let probe = engine.probe(wall_clock).await?;
-    let access = LogAccess::new(engine.clone(), (&*probe.info.manager_id).into(), nodes);
-    let swarm = probe.info.id.to_string();
-    let mut context =
-        LogContext { engine, store: Store::default(), services: NamedServices::default(), list: 0 };
-    context.store.apply(Delta::Cluster(probe.info), wall_clock());
-    context.resolve_services(&query.services).await?;
+    let services = session.look_up(|store| find_services(&query.services, store)).await??;
+    let skew = session.probe().skew;
+    let access = session.logs().clone();
+    let swarm = session.store().info().id.to_string();
+    let mut context = LogContext::new(session, services);
 
     // A relative period counts back from the manager's clock.
-    let criteria = query.selection.resolve(wall_clock().add_nanos(probe.skew))?;
+    let criteria = query.selection.resolve(wall_clock().add_nanos(skew))?;
     let tail = query.tail;
 
     let searches_history = criteria.until.is_some() || tail.is_none();
@@ -137,25 +131,25 @@ pub async fn read_logs(
     }
 
     let reader = TailReader::new(context, access, criteria, tail, query.follow);
-    reader.run(&managers, &swarm, &output).await
+    Ok(reader.run(&managers, &swarm, &output).await)
 }
 
-/// Returns the services that `names` refer to. Each is a service, a stack or the start of an ID.
-///
-/// # Errors
-/// Fails if a name matches nothing.
-pub fn resolve_log_services(
-    names: &[String],
-    store: &Store,
-) -> Result<Vec<ServiceId>, ReadLogsError> {
+/// Returns the services and the stacks that `names` refer to, or all services if there are no names.
+fn find_services(names: &[String], store: &Store) -> Result<NamedServices, LookupError> {
     let mut ids = Vec::new();
+    let mut stacks = Vec::new();
     for name in names {
-        let found = store.services_named(name);
-        if found.is_empty() {
-            let hint = store.full_name_hint(name);
-            return Err(ReadLogsError::NoSuchService { name: name.clone(), hint });
-        }
-        ids.extend(found);
+        let found = store.find_service_or_stack(name)?;
+        ids.extend(found.services());
+        stacks.extend(matches!(found, ServiceOrStack::Stack(_)).then(|| name.clone()));
     }
-    Ok(ids)
+    if names.is_empty() {
+        ids.extend(store.services().map(|service| service.id.clone()));
+    }
+
+    // This has the session load the tasks.
+    ids.iter().for_each(|id| drop(store.tasks_of(id)));
+    let mut services = NamedServices::new(&ids, store);
+    services.stacks.extend(stacks);
+    Ok(services)
 }

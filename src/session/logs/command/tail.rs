@@ -22,7 +22,7 @@ use crate::{
     logs::{
         access::LogAccess,
         command::{
-            LogEvent, ReadLogsError, VIEW,
+            LogEvent, VIEW,
             context::LogContext,
             silence::{Overdue, SilenceTracker},
         },
@@ -62,7 +62,6 @@ pub(super) struct TailReader {
     /// The list request runs in the background, so that logs keep streaming if it hangs.
     lists: WorkSet<Result<Vec<Delta>, EngineError>>,
     is_listing: bool,
-    has_task_list: bool,
     has_list_failed: bool,
     has_list_gaps: bool,
 
@@ -95,7 +94,6 @@ impl TailReader {
             unreadable: HashMap::new(),
             lists: WorkSet::new(context.engine.endpoint().to_string()),
             is_listing: false,
-            has_task_list: false,
             has_list_failed: false,
             has_list_gaps: false,
             reports_skipped: tail.is_some_and(|lines| lines > 0) && criteria.filters_content(),
@@ -117,21 +115,28 @@ impl TailReader {
         managers: &[Connector],
         swarm: &str,
         output: &mpsc::Sender<LogEvent>,
-    ) -> Result<usize, ReadLogsError> {
-        let mut refresh = tokio::time::interval(TASK_REFRESH_INTERVAL);
+    ) -> usize {
+        let first_refresh = tokio::time::Instant::now() + TASK_REFRESH_INTERVAL;
+        let mut refresh = tokio::time::interval_at(first_refresh, TASK_REFRESH_INTERVAL);
         refresh.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let replace = |current: &Engine| {
             Box::pin(wait_for_replacement(current.clone(), managers.to_vec(), swarm.to_owned()))
         };
         let mut replacement = replace(&self.context.engine);
 
-        loop {
+        // The context starts with the first task list.
+        let logs =
+            self.context.tasks(Vec::new(), self.follow, &mut self.unreadable, &mut self.pending);
+        self.announce(&logs);
+        self.tails.set(&self.access, &self.sender, VIEW, &logs);
+
+        while self.flush(output).await && !self.has_read_all() {
             let wait_started_at = Instant::now();
-            let needs_list = !self.is_listing && (!self.has_task_list || self.follow);
-            let checks_silence = self.waits_for_ends();
+            let needs_list = !self.is_listing && self.follow;
+            let checks_silence = !self.follow;
             tokio::select! {
                 _ = refresh.tick(), if needs_list => self.request_tasks(),
-                Some(listed) = self.lists.next() => self.handle_tasks(listed.and_then(|l| l)).await?,
+                Some(listed) = self.lists.next() => self.handle_tasks(listed.and_then(|l| l)).await,
                 manager = &mut replacement, if self.follow => {
                     replacement = replace(&manager.engine);
                     self.switch_manager(manager.engine, (&*manager.probe.info.manager_id).into());
@@ -150,25 +155,17 @@ impl TailReader {
                 }
             }
 
-            if self.waits_for_ends() {
+            if !self.follow {
                 self.give_up_on_silent_logs();
-            }
-
-            let is_output_open = self.flush(output).await;
-            let has_read_all =
-                self.waits_for_ends() && self.silence.is_empty() && self.pending_checks == 0;
-            if !is_output_open || has_read_all {
-                break;
             }
         }
 
         // An incomplete task list counts as one missing log.
-        Ok(self.unreadable.len() + usize::from(self.has_list_gaps))
+        self.unreadable.len() + usize::from(self.has_list_gaps)
     }
 
-    /// Returns true if the logs are being read, and the command exits once all of them have ended.
-    fn waits_for_ends(&self) -> bool {
-        self.has_task_list && !self.follow
+    fn has_read_all(&self) -> bool {
+        !self.follow && self.silence.is_empty() && self.pending_checks == 0
     }
 
     fn since(&self) -> Option<Timestamp> {
@@ -194,31 +191,17 @@ impl TailReader {
         self.is_listing = true;
     }
 
-    /// Starts reading the logs of the listed tasks.
-    ///
-    /// # Errors
-    /// Fails if the first list has failed. A later one is requested again on the next tick.
-    async fn handle_tasks(
-        &mut self,
-        listed: Result<Vec<Delta>, EngineError>,
-    ) -> Result<(), EngineError> {
+    /// Starts reading the logs of the listed tasks. A list that has failed is requested again later.
+    async fn handle_tasks(&mut self, listed: Result<Vec<Delta>, EngineError>) {
         self.is_listing = false;
         self.has_list_failed = listed.is_err();
-        let deltas = match listed {
-            Ok(deltas) => deltas,
-            Err(error) if !self.has_task_list => return Err(error),
-            Err(_) => {
-                _ = prompt_for_manager(&[self.context.engine.connector().clone()]).await;
-                return Ok(());
-            }
+        let Ok(deltas) = listed else {
+            _ = prompt_for_manager(&[self.context.engine.connector().clone()]).await;
+            return;
         };
 
         let logs = self.context.tasks(deltas, self.follow, &mut self.unreadable, &mut self.pending);
-        if !std::mem::replace(&mut self.has_task_list, true) {
-            self.announce(&logs);
-        }
         self.tails.set(&self.access, &self.sender, VIEW, &logs);
-        Ok(())
     }
 
     /// Reports the logs of the first task list, and what they don't cover.

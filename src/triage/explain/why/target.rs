@@ -52,21 +52,20 @@ impl Target {
         // People write a service as `shop_db:5432`, and complete a stack to `shop/`.
         let without_port = name.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok());
         let bare = without_port.map_or(name, |(bare, _)| bare).trim_end_matches('/');
-        let services = store.services_named(bare);
-        if !services.is_empty() {
-            return Ok(Self::Services { name: bare.to_owned(), services });
+        if let Ok(found) = store.find_service_or_stack(bare) {
+            return Ok(Self::Services { name: bare.to_owned(), services: found.services() });
         }
         // A host that has rejoined leaves a stale entry with the same name.
         let nodes = store.nodes().filter(|node| {
             let has_address = |ip: IpAddr| node.ip_addresses().any(|own| own == ip);
             *node.hostname == *name
-                || node.id.as_str() == name
+                || skep_cluster::matches_id(node.id.as_str(), name)
                 || name.parse().is_ok_and(has_address)
         });
         if let Some(node) = nodes.max_by_key(|node| node.created) {
             return Ok(Self::Node(node.id.clone()));
         }
-        if let Some(task) = store.tasks().find(|task| store.task_name(task) == name) {
+        if let Ok(task) = store.find_task(name) {
             return Ok(Self::Services {
                 name: name.to_owned(),
                 services: vec![task.service.clone()],

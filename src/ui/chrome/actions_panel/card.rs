@@ -3,13 +3,11 @@
 use ratatui::text::{Line, Span};
 use skep_cluster::Timestamp;
 use skep_config::Slot;
+use skep_session::lifecycle::UnwrittenTarget;
 use skep_session::{job::JobOutcome, lifecycle::TargetResult};
 
 use crate::{
-    state::{
-        cluster::Cluster,
-        operations::{jobs::BackgroundJob, unwritten::UnwrittenTarget},
-    },
+    state::{cluster::Cluster, operations::jobs::BackgroundJob},
     widget::{text, wrap::wrap},
 };
 

@@ -50,7 +50,7 @@ pub(super) fn unfinished_lines(
 ) -> Vec<Line<'static>> {
     let operations = &cluster.operations;
     let mut cards = Vec::new();
-    let running = operations.running_maintenance().map(MaintenanceTracker::operation);
+    let running = operations.runner.running_maintenance().map(MaintenanceTracker::operation);
     let key = cluster.key_for(ActionKind::Recover, KeyContext::Table);
     let hint = key.filter(|_| !cluster.is_read_only());
     let hint = hint.map_or_else(String::new, |key| format!(" Press {key} to finish or undo it."));

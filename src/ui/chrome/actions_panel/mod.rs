@@ -56,9 +56,9 @@ fn yields_to_diagnosis(below: ScreenState<'_>, body: Rect) -> bool {
 fn yields_to_log(below: ScreenState<'_>) -> bool {
     let screens = below.screens;
     let operations = &below.cluster.operations;
-    let has_other_cards = !operations.stacks.is_empty()
+    let has_other_cards = !operations.runner.stacks.is_empty()
         || !operations.jobs.is_empty()
-        || operations.maintenance.is_some();
+        || operations.runner.maintenance.is_some();
     !has_other_cards
         && (screens.view == View::Logs
             || screens.previews_focus() && screens.preview.shows_rollout())
@@ -139,19 +139,19 @@ fn cards(
         }
     };
 
-    if let Some(tracker) = &operations.maintenance {
+    if let Some(tracker) = &operations.runner.maintenance {
         let card =
             || maintenance_card::tracker_card(tracker, cluster).lines(cluster, width, max_lines);
         add(tracker.is_finished(), tracker.started_at, tracker.title(), &card);
     }
-    for plan in operations.stacks.iter().rev().map(|stack| &stack.follow) {
+    for plan in operations.runner.stacks.iter().rev().map(|stack| &stack.follow) {
         add(plan.is_finished(), plan.started_at, &plan.title, &|| stack_lines(plan));
     }
-    for follow in operations.follows.iter().rev() {
+    for follow in operations.runner.follows.iter().rev() {
         let card = || action_card::lines(cluster, follow, width, max_lines);
         add(follow.is_finished(), follow.started_at, &follow.title, &card);
     }
-    for target in &operations.unwritten {
+    for target in &operations.runner.unwritten {
         let card = || Card::of_unwritten(target).lines(cluster, width, max_lines);
         add(true, target.at, &target.outcome.title, &card);
     }
@@ -247,7 +247,11 @@ fn offered_actions(cluster: &Cluster, is_truncated: bool) -> Vec<(ActionKind, St
 
     if operations.jobs.iter().any(|job| job.can_be_canceled()) {
         offered.push((ActionKind::Recover, "cancel".to_owned()));
-    } else if operations.running_maintenance().is_some_and(|tracker| tracker.can_be_canceled()) {
+    } else if operations
+        .runner
+        .running_maintenance()
+        .is_some_and(|tracker| tracker.can_be_canceled())
+    {
         offered.push((ActionKind::Recover, "undo".to_owned()));
     }
     if cluster.has_finished_actions() {
@@ -273,7 +277,7 @@ fn rollback_label(cluster: &Cluster) -> Option<String> {
 /// Adds the stack that a key hint applies to, if the panel has several.
 fn with_stack_name(cluster: &Cluster, label: &str, stack: Option<&str>) -> String {
     match stack {
-        Some(stack) if cluster.operations.stacks.len() > 1 => {
+        Some(stack) if cluster.operations.runner.stacks.len() > 1 => {
             format!("{label}: {}", text::clean(stack))
         }
         _ => label.to_owned(),

@@ -42,8 +42,9 @@ pub(super) fn lines_with_limit(
     let progress =
         format!("{converged} of {} converged", pluralize(services, "service", "services"));
     let (glyph, slot, message) = match plan.status() {
-        PlanStatus::Stopped(_) => {
-            ("✗", Slot::Critical, format!("stopped, {written} of {total} applied"))
+        PlanStatus::Stopped(stop) => {
+            let glyph = if stop.cause == StopCause::Unknown { "?" } else { "✗" };
+            (glyph, Slot::Critical, format!("stopped, {written} of {total} applied"))
         }
         PlanStatus::Writing => ("◌", Slot::Busy, format!("{written} of {total} applied")),
         PlanStatus::Converging if plan.removed_stack().is_some() => {
@@ -83,7 +84,7 @@ pub(super) fn lines_with_limit(
     };
     if let PlanStatus::Stopped(stop) = plan.status() {
         let result = match stop.cause {
-            StopCause::Unknown { .. } => "result unknown: ",
+            StopCause::Unknown => "result unknown: ",
             StopCause::ResponseLost => "applied, but the response was lost: ",
             StopCause::NotConverged
             | StopCause::Rejected

@@ -1,9 +1,8 @@
 //! Parses the arguments of a deploy: Compose files, Docker-style options and the stack name.
 
 use clap::{ArgAction, CommandFactory, FromArgMatches, Parser, builder::BoolishValueParser};
-use skep_action::plan::Rotation;
 use skep_base::{sort::SharedSort, text::shell_quote};
-use skep_session::{DeployOptions, DeployedFiles, StackRequest};
+use skep_session::{DeployFlags, DeployedFiles, StackRequest};
 
 use crate::state::paths::BaseDirs;
 
@@ -25,24 +24,8 @@ pub struct DeployArgs {
     /// The stack name, if one was typed.
     #[arg(skip)]
     pub name: Option<String>,
-    #[arg(long)]
-    pub canary: bool,
-    #[arg(long = "env-file")]
-    pub env_files: Vec<String>,
-    #[arg(long)]
-    pub prune: bool,
-    #[arg(long)]
-    pub compose_spec: bool,
-    #[arg(long = "profile")]
-    pub profiles: Vec<String>,
-    #[arg(long)]
-    pub rotate: bool,
-    #[arg(long)]
-    pub rotate_secret: Vec<String>,
-    #[arg(long = "with-registry-auth")]
-    pub registry_auth: bool,
-    #[arg(long)]
-    pub resolve_image: Option<String>,
+    #[command(flatten)]
+    pub flags: DeployFlags,
     /// Ignored, like `quiet`, so that a Docker command line can be pasted.
     #[arg(short, long)]
     detach: bool,
@@ -119,24 +102,20 @@ impl DeployArgs {
     ) -> Result<StackRequest, String> {
         if self.files.is_empty() {
             return Err("Enter a Compose file, such as compose.yml".into());
-        } else if !self.profiles.is_empty() && !self.compose_spec {
-            return Err("--profile requires --compose-spec".into());
         }
         let stack = stack.map(str::to_owned).or_else(|| self.stack(folders));
-        let deploy = DeployOptions {
-            stack: stack.ok_or("Enter the stack name")?,
-            files: self.files.iter().map(|file| folders.resolve(file)).collect(),
-            env_files: self.env_files.iter().map(|file| folders.resolve(file)).collect(),
-            prune: self.prune,
-            compose_spec: self.compose_spec,
-            profiles: self.profiles.clone(),
-            registry_auth: self.registry_auth,
-            resolve_image: self.resolve_image.clone(),
-            dir: Some(folders.working_dir.to_owned()),
-            ..DeployOptions::default()
-        };
-        let rotation = Rotation { configs: self.rotate, secrets: self.rotate_secret.clone() };
-        Ok(StackRequest::Deploy(Box::new(deploy), rotation))
+        let stack = stack.ok_or("Enter the stack name")?;
+        let files = self.files.iter().map(|file| folders.resolve(file)).collect();
+
+        let mut deploy = self.flags.options(stack, files).map_err(|error| error.to_string())?;
+        deploy.env_files = self.env_files().iter().map(|file| folders.resolve(file)).collect();
+        deploy.dir = Some(folders.working_dir.to_owned());
+        Ok(StackRequest::Deploy(Box::new(deploy), self.flags.rotation()))
+    }
+
+    /// Returns the paths of the environment files, as typed.
+    pub fn env_files(&self) -> Vec<String> {
+        self.flags.env_files.iter().map(|path| path.display().to_string()).collect()
     }
 }
 
@@ -202,14 +181,14 @@ mod tests {
                      --compose-spec --rotate-secret=pw --profile=debug --resolve-image=never";
         let line = DeployArgs::parse(typed, true).unwrap();
         let request = line.request(Some("web"), base_dirs()).unwrap();
-        let remembered = request.deployed_files(line.canary).unwrap();
+        let remembered = request.deployed_files(line.flags.canary).unwrap();
         assert_eq!(remembered.env_files, ["/srv/infra/my env"]);
         assert_eq!(DeployArgs::format(&remembered, base_dirs()), typed);
     }
 
     #[test]
     fn flags_accept_explicit_values() {
-        let prune = |line| DeployArgs::parse(line, true).map(|line| line.prune).ok();
+        let prune = |line| DeployArgs::parse(line, true).map(|line| line.flags.prune).ok();
         assert_eq!(prune("a.yml --prune=false --detach=true"), Some(false));
         assert_eq!(prune("a.yml --prune=true"), Some(true));
         assert_eq!(prune("a.yml --prune=maybe"), None);

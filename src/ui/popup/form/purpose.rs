@@ -141,17 +141,17 @@ fn deploy_fields(args: &DeployArgs, asks_for_stack: bool) -> Vec<Field> {
         Field::new(Name::Stack, "stack", "Leave it empty for the name of the first file's \
             directory.").value(args.name.as_deref().unwrap_or_default()),
         Field::new(Name::EnvFiles, "env files", "Files with values for the variables in the \
-            Compose files").paths(&join(&args.env_files)),
-        Field::new(Name::Prune, "prune", "Removes the services that are no longer in the files.").switch(args.prune),
+            Compose files").paths(&join(&args.env_files())),
+        Field::new(Name::Prune, "prune", "Removes the services that are no longer in the files.").switch(args.flags.prune),
         Field::new(Name::Canary, "canary", "Updates one task at a time, and rolls back if it \
-            fails.").switch(args.canary),
+            fails.").switch(args.flags.canary),
         Field::new(Name::RotateConfigs, "rotate configs", "Creates a new version of each config \
-            that has changed.").switch(args.rotate),
-        Field::new(Name::RotateSecrets, "rotate secrets", "The names of the secrets that get a new version").value(&join(&args.rotate_secret)),
-        Field::new(Name::RegistryAuth, "registry auth", "Sends your registry credentials to the nodes.").switch(args.registry_auth),
-        Field::new(Name::ResolveImage, "resolve image", "When to ask the registry for an image's digest").one_of(&[RESOLVE_ALWAYS, "changed", "never"], args.resolve_image.as_deref().unwrap_or(RESOLVE_ALWAYS)),
-        Field::new(Name::ComposeSpec, "compose spec", "Reads the files with docker compose first.").switch(args.compose_spec),
-        Field::new(Name::Profiles, "profiles", "The profiles to enable. They require compose spec.").value(&join(&args.profiles)),
+            that has changed.").switch(args.flags.rotate),
+        Field::new(Name::RotateSecrets, "rotate secrets", "The names of the secrets that get a new version").value(&join(&args.flags.rotate_secret)),
+        Field::new(Name::RegistryAuth, "registry auth", "Sends your registry credentials to the nodes.").switch(args.flags.with_registry_auth),
+        Field::new(Name::ResolveImage, "resolve image", "When to ask the registry for an image's digest").one_of(&[RESOLVE_ALWAYS, "changed", "never"], args.flags.resolve_image.as_deref().unwrap_or(RESOLVE_ALWAYS)),
+        Field::new(Name::ComposeSpec, "compose spec", "Reads the files with docker compose first.").switch(args.flags.compose_spec),
+        Field::new(Name::Profiles, "profiles", "The profiles to enable. They require compose spec.").value(&join(&args.flags.profiles)),
     ];
     fields.retain(|field| asks_for_stack || field.name != Name::Stack);
     fields
@@ -250,15 +250,15 @@ impl ArgumentForm {
         let mut args = DeployArgs::parse(self.text(Name::File), has_stack)?;
         let resolve_image = self.optional(Name::ResolveImage).filter(|when| when != RESOLVE_ALWAYS);
         args.name = args.name.or(self.optional(Name::Stack));
-        args.resolve_image = args.resolve_image.or(resolve_image);
-        args.env_files.extend(self.words(Name::EnvFiles)?);
-        args.rotate_secret.extend(self.words(Name::RotateSecrets)?);
-        args.profiles.extend(self.words(Name::Profiles)?);
-        args.prune |= self.is_on(Name::Prune);
-        args.canary |= self.is_on(Name::Canary);
-        args.rotate |= self.is_on(Name::RotateConfigs);
-        args.registry_auth |= self.is_on(Name::RegistryAuth);
-        args.compose_spec |= self.is_on(Name::ComposeSpec);
+        args.flags.resolve_image = args.flags.resolve_image.or(resolve_image);
+        args.flags.env_files.extend(self.words(Name::EnvFiles)?.into_iter().map(Into::into));
+        args.flags.rotate_secret.extend(self.words(Name::RotateSecrets)?);
+        args.flags.profiles.extend(self.words(Name::Profiles)?);
+        args.flags.prune |= self.is_on(Name::Prune);
+        args.flags.canary |= self.is_on(Name::Canary);
+        args.flags.rotate |= self.is_on(Name::RotateConfigs);
+        args.flags.with_registry_auth |= self.is_on(Name::RegistryAuth);
+        args.flags.compose_spec |= self.is_on(Name::ComposeSpec);
         Ok(args)
     }
 
@@ -282,7 +282,7 @@ impl ArgumentForm {
                 self.is_edited = true;
                 return Ok(Reaction::stay_and(OperatorRequest::PlanDeploy {
                     request,
-                    is_canary: args.canary,
+                    is_canary: args.flags.canary,
                     can_apply,
                 }));
             }

@@ -15,7 +15,7 @@ use crate::{actions::ActionKind, popup::behavior::Reaction, state::cluster::Clus
 pub(crate) use self::{
     operation::OperationReview,
     prune::PruneReview,
-    simple::{CleanupReview, PluginReview, ProbeReview, TaskReview},
+    simple::{CleanupReview, ConfirmedTask, PluginReview, ProbeReview, TaskReview},
 };
 
 /// The fixes that a plan may offer, each with its action and its label.

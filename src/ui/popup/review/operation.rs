@@ -8,7 +8,7 @@ use skep_base::text::format_duration_exact;
 use skep_cluster::{Availability, DataKind, NodeId};
 use skep_session::{
     StackRequest,
-    lifecycle::{Adjustment, Operation, OperationError, Proposal, Reading, State},
+    lifecycle::{Adjustment, Operation, OperationError, Proposal},
 };
 
 use crate::{
@@ -147,12 +147,6 @@ impl Review for OperationReview {
 
     fn confirm(&mut self, confirmation: &Confirmation, cluster: &Cluster) -> ConfirmResult {
         self.operation.confirm(required(cluster.settings.grant.as_ref())?, confirmation)?;
-        // The session keeps the store current, so the plan can be checked again at once.
-        self.operation.provide(Reading::Cluster, cluster.situation());
-        if matches!(self.operation.state(), State::Reviewing) {
-            return Ok(Response::Replanned(self.notice()));
-        }
-
         Ok(Response::React(Reaction::close_and(OperatorRequest::Apply(Box::new(self.clone())))))
     }
 

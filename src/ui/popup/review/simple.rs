@@ -6,11 +6,10 @@ use skep_action::plan::{
     ApprovedForward, Confirmation, ForwardPlan, PlanOutline, PluginPlan, PluginRefusal, ProbePlan,
     Severity, ShellPlan, TokenRotation, Verdict,
     cleanup::CleanupPlan,
-    task::{TaskOperation, TaskPlan, TaskRequest},
+    task::{ApprovedTaskPlan, TaskOperation, TaskPlan, TaskRequest},
 };
 use skep_cluster::{Subject, hosts::NodeQuery};
 use skep_config::PluginMode;
-use skep_session::lifecycle::Revision;
 
 use crate::{
     actions::ActionKind,
@@ -94,6 +93,13 @@ pub(crate) struct TaskReview {
     unreachable: Vec<String>,
 }
 
+/// A job that the user has confirmed, and whose plan has yet to be checked again.
+#[derive(Debug)]
+pub(crate) struct ConfirmedTask {
+    pub request: TaskRequest,
+    pub approved: ApprovedTaskPlan,
+}
+
 impl TaskReview {
     /// Plans `request` from the cluster's current state.
     ///
@@ -149,16 +155,8 @@ impl Review for TaskReview {
     fn confirm(&mut self, confirmation: &Confirmation, cluster: &Cluster) -> ConfirmResult {
         let grant = required(cluster.settings.grant.as_ref())?;
         let approved = self.plan.clone().approve(grant, confirmation)?;
-
-        match self.plan.check_again(&self.request, cluster.model.live(), cluster.now()) {
-            Ok(None) => close_and(OperatorRequest::StartTask(Box::new(approved))),
-            Ok(Some(plan)) => {
-                let review = Self { request: self.request.clone(), plan, unreachable: Vec::new() };
-                let notice = format!("{} New plan:", Revision::Outdated);
-                close_and(OperatorRequest::Review(Box::new(review), Some(notice)))
-            }
-            Err(refusal) => Ok(Response::Refused(format!("Nothing was started: {refusal}"))),
-        }
+        let confirmed = ConfirmedTask { request: self.request.clone(), approved };
+        close_and(OperatorRequest::StartTask(Box::new(confirmed)))
     }
 
     fn query(&self, cluster: &Cluster) -> NodeQuery {

@@ -8,7 +8,7 @@ use crate::state::cluster::Cluster;
 impl Cluster {
     /// Returns the task whose log best explains the most recent action, with its service.
     pub(crate) fn most_relevant_task(&self) -> Option<(ServiceId, TaskId)> {
-        let candidates = self.operations.all().filter_map(|f| {
+        let candidates = self.operations.runner.trackers().filter_map(|f| {
             Some((f.started_at, (f.target.service()?.clone(), f.task_for_logs()?.clone())))
         });
         candidates.max_by_key(|(started_at, _)| *started_at).map(|(_, task)| task)
@@ -23,7 +23,7 @@ impl Cluster {
 
     /// Returns the change that rolls back the most recent failed action or canary rollout.
     pub(crate) fn rollback_change(&self) -> Option<(ServiceId, Change)> {
-        self.operations.follows.iter().rev().filter(|f| f.can_be_undone()).find_map(|f| {
+        self.operations.runner.follows.iter().rev().filter(|f| f.can_be_undone()).find_map(|f| {
             let service = self.model.live().service(f.target.service()?)?;
             let has_failed = f.failing().is_some() || self.operations.has_new_errors(f);
             let failed = has_failed.then(|| f.step().reverting_change_in(self.model.live()));
@@ -34,7 +34,7 @@ impl Cluster {
 
     /// Returns the change that restores an update policy that a canary rollout replaced.
     pub(crate) fn policy_to_restore(&self) -> Option<(ServiceId, Change)> {
-        self.operations.follows.iter().rev().find_map(|f| {
+        self.operations.runner.follows.iter().rev().find_map(|f| {
             let policy = f.restore_policy_change(self.model.live())?;
             Some((f.target.service()?.clone(), policy))
         })

@@ -47,7 +47,11 @@ impl ReleaseRequests {
     fn advance(&mut self, cluster: &Cluster) -> Vec<Command> {
         let started_at = self.followed.started_at;
         let has_converged = |id: &ServiceId| {
-            let mut own = cluster.operations.all().filter(|follow| follow.started_at >= started_at);
+            let mut own = cluster
+                .operations
+                .runner
+                .trackers()
+                .filter(|follow| follow.started_at >= started_at);
             own.any(|follow| follow.target.service() == Some(id) && follow.phase == Phase::Done)
         };
         let store = cluster.model.live();
@@ -124,10 +128,15 @@ impl Operations {
     /// Returns true if the panel has an action on `service` that a rollback could undo.
     fn can_undo_rollout(&self, service: &ServiceId) -> bool {
         let target = Target::Service(service.clone());
-        match self.all().filter(|follow| follow.target == target).max_by_key(|f| f.started_at) {
+        match self
+            .runner
+            .trackers()
+            .filter(|follow| follow.target == target)
+            .max_by_key(|f| f.started_at)
+        {
             Some(follow) if follow.can_be_undone() => true,
             // A deploy has no tracker for a service until it has written the service.
-            _ => self.stacks.iter().map(|stack| &stack.follow).any(|plan| {
+            _ => self.runner.stacks.iter().map(|stack| &stack.follow).any(|plan| {
                 plan.writes_to(&target) && plan.services.iter().all(|s| s.target != target)
             }),
         }
@@ -208,7 +217,8 @@ impl Cluster {
         let mut commands = Vec::new();
         for release in &mut releases {
             let service = release.service();
-            let follow = self.operations.all().find(|f| f.target.service() == Some(service));
+            let follow =
+                self.operations.runner.trackers().find(|f| f.target.service() == Some(service));
             let Some(follow) = follow.filter(|follow| follow.phase != Phase::Sending) else {
                 continue;
             };
@@ -231,10 +241,10 @@ impl Cluster {
         self.operations.releases = releases;
         self.operations.release_requests = requests;
 
-        for index in 0..self.operations.stacks.len() {
-            let mut services = self.operations.stacks[index].follow.services.iter();
+        for index in 0..self.operations.runner.stacks.len() {
+            let mut services = self.operations.runner.stacks[index].follow.services.iter();
             let has_new_errors = services.any(|service| self.operations.has_new_errors(service));
-            self.operations.stacks[index].follow.has_new_errors = has_new_errors;
+            self.operations.runner.stacks[index].follow.has_new_errors = has_new_errors;
         }
         self.send_commands(commands);
     }

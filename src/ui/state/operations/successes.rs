@@ -18,11 +18,13 @@ impl Cluster {
     /// Records the actions that have succeeded, and forgets those that no longer count.
     pub(crate) fn record_successes(&mut self) {
         let operations = &self.operations;
-        let follows = operations.follows.iter().filter(|follow| self.is_plain_success(follow));
-        let stacks = operations.stacks.iter().map(|operation| &operation.follow);
-        let unwritten = operations.unwritten.iter().filter(|target| !target.outcome.is_failure());
+        let follows =
+            operations.runner.follows.iter().filter(|follow| self.is_plain_success(follow));
+        let stacks = operations.runner.stacks.iter().map(|operation| &operation.follow);
+        let unwritten =
+            operations.runner.unwritten.iter().filter(|target| !target.outcome.is_failure());
         let jobs = operations.jobs.iter().filter(|job| job.is_plain_success());
-        let maintenance = operations.maintenance.iter();
+        let maintenance = operations.runner.maintenance.iter();
         let maintenance = maintenance.filter(|tracker| {
             matches!(tracker.status, MaintenanceStatus::Done) && tracker.failure.is_none()
         });

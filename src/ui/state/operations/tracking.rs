@@ -2,27 +2,18 @@
 
 use skep_action::{
     follow::{ActionTracker, Phase},
-    plan::NodeChange,
+    plan::{NodeChange, Outcome, Step, maintenance::MaintenancePlan},
 };
-use skep_cluster::{Availability, DataKind, StackRemains};
-use skep_session::{Command, Driver};
+use skep_base::text::{pluralize, truncate_message};
+use skep_cluster::{Availability, DataKind, Timestamp};
+use skep_session::lifecycle::{Output, Report, StackOperation};
 
-use crate::state::{
-    cluster::Cluster,
-    operations::{Operations, StackOperation},
+use crate::{
+    actions::{ActionKind, KeyContext},
+    state::cluster::Cluster,
 };
 
 impl Cluster {
-    /// Starts tracking an action, replacing any earlier action on the same object.
-    pub(crate) fn follow(&mut self, mut follow: ActionTracker) {
-        self.operations.unwritten.retain(|unwritten| unwritten.outcome.target != follow.target);
-        let follows = &mut self.operations.follows;
-        if let Some(index) = follows.iter().position(|f| f.target == follow.target) {
-            follow.continue_from(&follows.remove(index));
-        }
-        follows.push(follow);
-    }
-
     /// Starts tracking canary rollouts in progress that were not started in this session.
     pub(crate) fn discover_canary_rollouts(&mut self) {
         let store = self.model.live();
@@ -31,8 +22,8 @@ impl Cluster {
             return;
         }
 
-        let follows = &self.operations.follows;
-        let stacks = &self.operations.stacks;
+        let follows = &self.operations.runner.follows;
+        let stacks = &self.operations.runner.stacks;
         let is_followed = |found: &ActionTracker| {
             let is_tracked_by_stack = |stack: &StackOperation| {
                 !stack.follow.is_finished() && stack.follow.writes_to(&found.target)
@@ -45,7 +36,7 @@ impl Cluster {
             store.services().filter_map(ActionTracker::adopt_canary).filter(|f| !is_followed(f));
         for follow in found.collect::<Vec<_>>() {
             follow.services().for_each(|service| self.adopt_release(service, follow.started_at));
-            self.follow(follow);
+            self.operations.runner.follow(follow);
         }
     }
 
@@ -57,8 +48,11 @@ impl Cluster {
         }
 
         let activated_before = self.finished_activations();
-        self.dirty |= self.operations.running_maintenance().is_some();
-        self.advance_drivers();
+        self.dirty |= self.operations.runner.running_maintenance().is_some();
+        let (now, is_live) = (self.manager_now(), self.is_live());
+        let store = is_connected.then(|| self.model.live());
+        let output = self.operations.runner.advance(store, is_live, now);
+        self.handle_output(output);
         self.operations.find_unfinished(self.model.live());
         if self.finished_activations() > activated_before {
             self.offer_rebalance();
@@ -66,68 +60,79 @@ impl Cluster {
 
         // A demoted manager can't list the nodes, so the lost connection is the only confirmation.
         if let Some(node) = self.lost_to_demotion().filter(|_| !is_connected) {
-            let follows = self.operations.follows.iter_mut();
+            let follows = self.operations.runner.follows.iter_mut();
             follows.filter(|f| f.target.node() == Some(&node)).for_each(|f| f.confirm_demotion());
         }
 
-        self.record_resolved_outcomes();
-        self.operations.follows.retain(|follow| !follow.is_obsolete());
+        self.operations.runner.follows.retain(|follow| !follow.is_obsolete());
 
-        let manager_now = self.manager_now();
-        if self.operations.drivers().any(|driver| driver.needs_polling(manager_now)) {
+        if self.operations.runner.needs_fast_polling(now) {
             // Poll as if the user were active, so that new tasks show up immediately.
             self.notify_activity(self.now());
-        }
-        if self.is_live() {
-            self.read_back();
         }
     }
 
     fn finished_activations(&self) -> usize {
         let activation = NodeChange::Availability(Availability::Active);
-        let done = self.operations.follows.iter().filter(|follow| follow.phase == Phase::Done);
+        let done =
+            self.operations.runner.follows.iter().filter(|follow| follow.phase == Phase::Done);
         done.filter(|follow| follow.step().change.node() == Some(&activation)).count()
     }
 
-    /// Adds the writes whose unknown outcome has become known to the timeline and the audit log.
-    fn record_resolved_outcomes(&mut self) {
-        let now = self.manager_now();
-        let follows = self.operations.follows.iter_mut();
-        let mut outcomes = Vec::from_iter(follows.filter_map(ActionTracker::take_resolved_outcome));
-        if self.connection().is_connected() {
-            for stack in &mut self.operations.stacks {
-                outcomes.extend(stack.follow.resolve_unknown_outcome(self.model.live(), now));
+    /// Suggests a rebalance if it would move any task.
+    fn offer_rebalance(&mut self) {
+        let plan = MaintenancePlan::rebalance(self.no, &[], self.model.live());
+        if let Some(tasks @ 1..) = plan.ok().map(|plan| plan.moved_tasks())
+            && let Some(key) = self.key_for(ActionKind::Rebalance, KeyContext::Table)
+        {
+            let tasks = pluralize(tasks, "task", "tasks");
+            self.show_sticky_toast(format!(
+                "Press {key} on Nodes to rebalance ({tasks} would move)."
+            ));
+        }
+    }
+
+    /// Sends the runner's commands, and shows its reports.
+    pub(crate) fn handle_output(&mut self, output: Output) {
+        self.send_commands(output.commands);
+        for report in output.reports {
+            match report {
+                Report::Written { started_at, step, outcome, .. } => {
+                    self.report_write(started_at, &step, &outcome);
+                }
+                Report::Resolved(resolved) => {
+                    let suffix = format!(": {} ({})", resolved.result, resolved.detail);
+                    self.add_to_timeline(self.manager_now(), &resolved.step, &suffix);
+                }
+                Report::AuditFailed(message) => self.show_toast(message),
+                Report::Returned(operation) => self.operations.returned.push(*operation),
             }
         }
+    }
 
-        for outcome in outcomes {
-            let step = &outcome.step;
-            let object = (step.target.subject(), &*step.name);
-            let message = format!("{}: {} ({})", step.title(), outcome.result, outcome.detail);
-            self.model.live_mut().record_action(now, object, message, &self.settings.user);
-            self.send_command(Command::RecordOutcome(Box::new(outcome)));
+    /// Adds an action to the timeline. This waits for the outcome, because a rejected action
+    /// changes nothing.
+    fn report_write(&mut self, started_at: Timestamp, step: &Step, outcome: &Outcome) {
+        let suffix = match outcome {
+            Outcome::Applied { .. } => String::new(),
+            Outcome::Rejected(reason) | Outcome::Outdated(reason) => {
+                format!(" (rejected: {})", truncate_message(reason))
+            }
+            Outcome::Conflict(_) => " (not sent: changed by another update)".into(),
+            Outcome::Unknown(_) => " (outcome unknown)".into(),
+        };
+        self.add_to_timeline(started_at, step, &suffix);
+
+        if let Outcome::Applied { warnings, .. } = outcome
+            && !warnings.is_empty()
+        {
+            self.show_sticky_toast(warnings.join("; "));
         }
     }
 
-    /// Updates the trackers that follow the cluster's state, and sends their next requests.
-    fn advance_drivers(&mut self) {
-        let now = self.manager_now();
-        let is_live = self.is_live();
-        let store = Some(self.model.live()).filter(|_| self.connection().is_connected());
-        let Operations { follows, stacks, maintenance, .. } = &mut self.operations;
-        let mut commands = Vec::from_iter(follows.iter_mut().filter_map(|f| f.advance(store, now)));
-        commands.extend(stacks.iter_mut().filter_map(|stack| stack.follow.advance(store, now)));
-        // A drain derives its writes from the store, so stale data must not reach it.
-        commands
-            .extend(maintenance.as_mut().and_then(|m| m.advance(store.filter(|_| is_live), now)));
-        self.send_commands(commands);
-    }
-
-    /// Passes a reading of what is left of `stack` to the tracker of its removal.
-    pub(crate) fn record_remains(&mut self, stack: &str, remains: Result<StackRemains, String>) {
-        let mut trackers = self.operations.stacks.iter_mut().map(|stack| &mut stack.follow);
-        if let Some(tracker) = trackers.find(|tracker| tracker.removed_stack() == Some(stack)) {
-            tracker.record_remains(remains);
-        }
+    fn add_to_timeline(&mut self, at: Timestamp, step: &Step, suffix: &str) {
+        let object = (step.target.subject(), &*step.name);
+        let message = format!("{}{suffix}", step.title());
+        self.model.live_mut().record_action(at, object, message, &self.settings.user);
     }
 }

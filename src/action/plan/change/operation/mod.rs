@@ -200,12 +200,6 @@ impl Change {
         Ok(own.with_modifiers_of(self))
     }
 
-    /// Returns true if an object that the user has named, and that is refused, blocks the others.
-    /// Half of a removal can't be undone, and replica counts are chosen to fit together.
-    pub(in crate::plan) fn is_all_or_nothing(&self) -> bool {
-        self.is_removal() || matches!(self, Self::Scale(_) | Self::ScaleEach(_))
-    }
-
     /// Returns the change to plan after someone else has changed the spec `before` to `current`. An
     /// edited spec is rebased so that only the user's edits are applied.
     #[must_use]

@@ -5,12 +5,13 @@ use skep_cluster::{Store, UpdateState, spec::HANDOVER_LABEL};
 
 use super::Operation;
 use crate::{
+    plan::change::history::restores_temporary_change,
     plan::object::{
         Document, Names, NoPreviousSpec, Profile, Refusal, Request, RolloutRole, Targets,
         command::{quote_arg, update_command},
         document::missing_references,
     },
-    spec::rebase::rebase,
+    spec::{image::image_of, rebase::rebase},
 };
 
 fn profile(request: Request) -> Profile {
@@ -35,6 +36,16 @@ fn if_different(spec: Value, document: &Document, message: &str) -> Result<Value
     if spec == document.spec { Err(Refusal::NoEffect(message.into())) } else { Ok(spec) }
 }
 
+/// Returns the command that brings back the image that the service ran before its current one. The
+/// retained tasks may no longer show that image.
+fn earlier_image_command(document: &Document, store: &Store) -> String {
+    let current = image_of(&document.spec).unwrap_or_default();
+    let tasks = document.target.service().into_iter().flat_map(|id| store.tasks_of(id));
+    let earlier = tasks.filter(|task| *task.spec.image != *current && !task.state.is_failure());
+    let image = earlier.max_by_key(|task| task.created).map_or("IMAGE", |task| &task.spec.image);
+    format!("skep service update {} --image {}", quote_arg(&document.name), quote_arg(image))
+}
+
 /// Asks the engine to restore the previous spec.
 pub(super) struct Rollback;
 
@@ -44,13 +55,13 @@ impl Operation for Rollback {
     }
 
     fn check(&self, document: &Document, store: &Store) -> Result<(), Refusal> {
-        let is_temporary = |spec: &Value| spec["Labels"].get(HANDOVER_LABEL).is_some();
-        if is_temporary(&document.spec) {
+        if document.spec["Labels"].get(HANDOVER_LABEL).is_some() {
             return Err(Refusal::NoPreviousSpec(NoPreviousSpec::Moving));
         }
         if let Some(previous) = &document.previous {
-            if is_temporary(previous) {
-                return Err(Refusal::NoPreviousSpec(NoPreviousSpec::Temporary));
+            if restores_temporary_change(previous, &document.spec) {
+                let command = earlier_image_command(document, store);
+                return Err(Refusal::NoPreviousSpec(NoPreviousSpec::Temporary { command }));
             }
             return check_references(previous, store);
         }

@@ -4,7 +4,6 @@ use skep_base::text::{shell_quote, truncate_message};
 use skep_cluster::{Store, grant::ClusterNo};
 
 use super::{
-    find::find_task,
     operation::{CopyDirection, FileCopy, MountPoints, RemotePath, TaskOperation},
     outline::{TaskPlan, container_details},
     warning::{TaskRefusal, TaskWarning},
@@ -47,7 +46,7 @@ pub(super) fn plan(
     if direction == CopyDirection::FromTask && remote_path.split().is_none() {
         return invalid(remote, "name a file or a directory below the root");
     }
-    let task = find_task(store, task)?;
+    let task = store.find_task(task)?;
     let container = TaskContainer::locate(task, store)?;
     let mounts = MountPoints::new(&task.spec.mounts);
     if let Some(mount) = mounts.tmpfs_of(&remote_path) {

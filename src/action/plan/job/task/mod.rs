@@ -3,7 +3,6 @@
 
 mod copy;
 mod entrypoint;
-mod find;
 mod one_off;
 mod one_off_node;
 mod operation;
@@ -28,7 +27,6 @@ use skep_cluster::{
 
 pub use self::{
     entrypoint::Invocation,
-    find::{FindTaskError, find_task},
     operation::{
         CopyDirection, FileCopy, MountPoints, OneOff, RemotePath, TaskOperation, TaskRestart,
     },
@@ -85,17 +83,14 @@ impl TaskPlan {
         now: Timestamp,
     ) -> Result<Self, TaskRefusal> {
         let mut plan = match request {
-            TaskRequest::Restart { task } => restart::plan(cluster, find_task(store, task)?, store),
+            TaskRequest::Restart { task } => restart::plan(cluster, store.find_task(task)?, store),
             TaskRequest::Run { service, command, no_entrypoint } => {
-                let service = find_service(store, service)?;
+                let service = store.find_service(service)?;
                 one_off::plan(cluster, service, check_command(command)?, *no_entrypoint, store, now)
             }
-            TaskRequest::ExecAll { service, command } => plan_exec_all(
-                cluster,
-                find_service(store, service)?,
-                check_command(command)?,
-                store,
-            ),
+            TaskRequest::ExecAll { service, command } => {
+                plan_exec_all(cluster, store.find_service(service)?, check_command(command)?, store)
+            }
             TaskRequest::Copy { source, destination } => {
                 copy::plan(cluster, source, destination, store)
             }
@@ -124,6 +119,14 @@ impl TaskPlan {
         if let TaskOperation::Transfer(plan) = &mut self.operation {
             plan.accepts_losses = true;
         }
+    }
+
+    /// Returns the tasks that the check after the confirmation must read again.
+    pub fn subjects(&self, store: &Store) -> skep_cluster::TaskScope {
+        let (_, held) = self.footprint();
+        let services = held.into_iter().map(|(id, _)| id).chain(self.service());
+        let existing = services.filter(|id| store.service(id).is_some());
+        skep_cluster::TaskScope::of_services(existing.cloned())
     }
 
     /// Returns the lookups on the nodes that the warnings depend on.
@@ -156,13 +159,6 @@ impl TaskPlan {
         )?;
         Ok(ApprovedTaskPlan { plan: self })
     }
-}
-
-fn find_service<'s>(store: &'s Store, query: &str) -> Result<&'s Service, TaskRefusal> {
-    store.resolve_service(query).ok_or_else(|| TaskRefusal::NoSuchService {
-        query: query.to_owned(),
-        hint: store.full_name_hint(query),
-    })
 }
 
 fn check_command(command: &[String]) -> Result<&[String], TaskRefusal> {

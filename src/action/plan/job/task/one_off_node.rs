@@ -34,7 +34,7 @@ impl<'s> Placement<'s> {
                 && node.availability == Availability::Active
                 && is_allowed(node)
         };
-        let has_room = |node: &Node| service.reserved.fits_in(&store.free_on(node));
+        let has_room = |node: &Node| store.has_room_on(node, &service.reserved);
 
         let mut homes = home_nodes(service, store);
         let first_home = homes.first().map(|(node, _)| *node);

@@ -47,20 +47,23 @@ impl TaskPlan {
 
     /// Returns true if the job works in the tasks of a service that keeps restarting.
     fn restarts_unstable_service(&self, store: &Store) -> bool {
-        let service = match &self.operation {
+        let service = self.service().and_then(|id| store.service(id));
+        service.is_some_and(|service| is_restarting(service, store))
+    }
+
+    /// Returns the service whose tasks the job restarts, enters or imitates.
+    pub(super) fn service(&self) -> Option<&ServiceId> {
+        match &self.operation {
             TaskOperation::Restart(restart) => Some(&restart.container.service),
             TaskOperation::ExecAll(shells) => shells.first().map(|shell| &shell.service),
             TaskOperation::Run(one_off) => Some(&one_off.source),
             TaskOperation::Copy(_) | TaskOperation::Transfer(_) => None,
-        };
-        service
-            .and_then(|id| store.service(id))
-            .is_some_and(|service| is_restarting(service, store))
+        }
     }
 
     /// Returns the nodes whose data a transfer reads or replaces, and the services that it stops,
     /// each with its spec.
-    fn footprint(&self) -> (Vec<&NodeId>, Vec<(&ServiceId, &Value)>) {
+    pub(super) fn footprint(&self) -> (Vec<&NodeId>, Vec<(&ServiceId, &Value)>) {
         let TaskOperation::Transfer(plan) = &self.operation else { return Default::default() };
         let (nodes, holds): (_, &[Hold]) = match &plan.transfer {
             Ok(Transfer::Backup(backup)) => (vec![&backup.site.id], &backup.holds),

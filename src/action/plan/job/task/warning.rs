@@ -2,9 +2,8 @@
 
 use std::fmt;
 
-use skep_cluster::scheduling::NoRestart;
+use skep_cluster::{LookupError, scheduling::NoRestart};
 
-use super::find::FindTaskError;
 use crate::plan::{
     job::{
         ShellRefusal,
@@ -17,13 +16,11 @@ use crate::plan::{
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TaskRefusal {
     #[error(transparent)]
-    Lookup(#[from] FindTaskError),
+    Lookup(#[from] LookupError),
     #[error(transparent)]
     Unavailable(#[from] ShellRefusal),
     #[error(transparent)]
     Transfer(#[from] TransferRefusal),
-    #[error("no such service: {query}.{hint}")]
-    NoSuchService { query: String, hint: String },
     #[error("{service} has no running task that can run a command")]
     NoRunningTasks { service: String },
     #[error("{service} does not run a container, or its spec can't be read")]

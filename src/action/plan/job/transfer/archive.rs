@@ -345,7 +345,7 @@ fn locate(draft: &mut Draft<'_>, volume: &str, node: Option<&str>) -> Planned<Op
         return Err(TransferRefusal::InvalidVolumeName(truncate_message(volume).into_owned()));
     }
     if let Some(node) = node {
-        let site = draft.site(&draft.find_node(node)?.id);
+        let site = draft.site(&draft.store.find_node(node)?.id);
         draft.request_survey(std::slice::from_ref(&site), None);
         draft.survey_earlier_nodes(volume);
         return Ok(Some(site));

@@ -7,7 +7,7 @@ use skep_base::{
     text::{format_bytes, name_list},
 };
 use skep_cluster::{
-    Node, NodeId, Store, Timestamp,
+    NodeId, Store, Timestamp,
     hosts::NodeQuery,
     volumes::{Lineage, NodeSurvey, Staleness, SurveyQuery, VolumeCopy, VolumeUser},
 };
@@ -51,17 +51,6 @@ impl<'s> Draft<'s> {
     pub(super) fn set_title(&mut self, verb: &str, object: &str) {
         self.title = format!("{verb} {object}");
         self.confirm_name = object.to_owned();
-    }
-
-    /// Resolves a hostname or a node ID.
-    pub(super) fn find_node(&self, name: &str) -> Planned<&'s Node> {
-        let is_named = |node: &&Node| &*node.hostname == name || node.id.as_str() == name;
-        let mut matches = self.store.nodes().filter(is_named);
-        match (matches.next(), matches.next()) {
-            (Some(node), None) => Ok(node),
-            (None, _) => Err(TransferRefusal::NoSuchObject { kind: "node", name: name.to_owned() }),
-            _ => Err(TransferRefusal::AmbiguousNode(name.to_owned())),
-        }
     }
 
     pub(super) fn site(&self, id: &NodeId) -> Site {

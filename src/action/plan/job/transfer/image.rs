@@ -24,7 +24,7 @@ pub(super) fn plan(
     let has_tag = image.rsplit('/').next().is_some_and(|last| last.contains(':'));
     let image = if has_tag { image.to_owned() } else { format!("{image}:latest") };
     draft.set_title("copy", &image);
-    let find = |name: &str| draft.find_node(name).map(|node| draft.site(&node.id));
+    let find = |name: &str| -> Planned<_> { Ok(draft.site(&draft.store.find_node(name)?.id)) };
     let from = from.map(find).transpose()?;
     let named: Vec<Site> = to.iter().map(|name| find(name)).collect::<Planned<_>>()?;
     let mut sites = draft.all_sites();

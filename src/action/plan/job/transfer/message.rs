@@ -13,8 +13,8 @@ pub enum TransferRefusal {
     RecordsUnreadable,
     #[error("no such {kind}: {name}")]
     NoSuchObject { kind: &'static str, name: String },
-    #[error("several nodes are named {0}. Use an ID")]
-    AmbiguousNode(String),
+    #[error(transparent)]
+    Lookup(#[from] skep_cluster::LookupError),
     #[error("invalid volume name '{0}'. Use 2 to 200 letters, digits, '_', '.' and '-'")]
     InvalidVolumeName(String),
     #[error("{node} can't be read: {reason}")]

@@ -32,8 +32,8 @@ pub(super) fn plan(
     to: &str,
 ) -> Planned<Transfer> {
     let store = draft.store;
-    let service = find_service(draft.store, service)?;
-    let node = draft.find_node(to)?;
+    let service = draft.store.find_service(service)?;
+    let node = draft.store.find_node(to)?;
     let name = service.name.to_string();
     draft.set_title("move", &name);
     let volumes = movable_volumes(service, store)?;
@@ -107,7 +107,7 @@ pub(super) fn plan(
 
 /// Plans the rollback of an unfinished move. This works even if the nodes are unreachable.
 pub(super) fn undo(draft: &mut Draft<'_>, service: &str) -> Planned<Transfer> {
-    let service = find_service(draft.store, service)?;
+    let service = draft.store.find_service(service)?;
     draft.set_title("undo the move of", &service.name);
     let (Some(id), Some(source), Some(target)) =
         (service.transfer(), service.stopped_on(), service.transfer_target())
@@ -133,11 +133,6 @@ pub(super) fn undo(draft: &mut Draft<'_>, service: &str) -> Planned<Transfer> {
     let pin = String::new();
     let is_in_stack = service.stack.is_some();
     Ok(Transfer::UndoMove(Move { hold, source, target, volumes, pin, is_in_stack }))
-}
-
-fn find_service<'s>(store: &'s Store, name: &str) -> Planned<&'s Service> {
-    let service = store.service_by_name(name).or_else(|| store.service(&name.into()));
-    service.ok_or_else(|| TransferRefusal::NoSuchObject { kind: "service", name: name.to_owned() })
 }
 
 fn local_volumes(service: &Service) -> BTreeSet<&str> {
@@ -186,7 +181,7 @@ fn find_source(
 ) -> Planned<Site> {
     let store = draft.store;
     let name = service.name.to_string();
-    let from = from.map(|name| draft.find_node(name).map(|node| &node.id)).transpose()?;
+    let from = from.map(|name| draft.store.find_node(name).map(|node| &node.id)).transpose()?;
     let location = locate_data(service, store);
     let resumed = service.transfer_target().and(service.stopped_on());
     if running_tasks(service, store).is_empty() && resumed.is_none() && from.is_none() {
@@ -237,7 +232,7 @@ fn placement_obstacle(service: &Service, node: &Node, store: &Store) -> Option<S
         Some(format!("the node does not meet the constraint {constraint}"))
     } else if !supports_platform(&service.platforms, node) {
         Some("the image was not built for the node's platform".into())
-    } else if !service.reserved.fits_in(&store.free_on(node)) {
+    } else if !store.has_room_on(node, &service.reserved) {
         Some("the node has too few unreserved resources".into())
     } else {
         None
