@@ -7,6 +7,7 @@
 mod support;
 
 mod clusters;
+mod commands;
 mod cost;
 mod crashes;
 mod following;
@@ -425,6 +426,8 @@ fn main() {
     for (name, benchmark) in [
         ("quiet-workers-real", cost::quiet_workers_real as fn()),
         ("quiet-real", cost::quiet_real as fn()),
+        ("commands", commands::simulated),
+        ("commands-real", commands::real),
         ("following-real", following::wall),
         ("preview-real", cost::preview_real),
         ("changed-real", cost::changed_real),
