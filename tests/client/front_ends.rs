@@ -720,3 +720,30 @@ async fn policy_from_before_an_unfinished_canary_survives_other_changes() {
     };
     tokio::task::spawn_blocking(run).await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_reply_does_not_end_the_canary_of_a_deploy() {
+    if !have_docker().await {
+        return;
+    }
+    let swarm = Swarm::new();
+    let run = move || {
+        swarm.run("stack deploy STACK -c DIR/1.8.yml --resolve-image never");
+        let config = swarm.dir.path().join("skep/config.toml");
+        let text = std::fs::read_to_string(&config).unwrap();
+        std::fs::write(config, text.replace("1s", "1h")).unwrap();
+
+        swarm.lose_next_write(Race::LostReply);
+        let command =
+            swarm.start("stack deploy STACK -c DIR/1.9.yml --resolve-image never --canary --yes");
+        command.wait_until(LONG_TIMEOUT, "the new plan is followed", |_| {
+            let output = String::from_utf8_lossy(&command.raw()).into_owned();
+            output
+                .split_once("New plan:")
+                .is_some_and(|(_, rest)| rest.contains("tasks up to date"))
+        });
+        let service = swarm.request(&format!("GET /services/{MAILER}"), &Value::Null);
+        assert_eq!(service["Spec"]["UpdateConfig"]["FailureAction"], "rollback", "{service:#}");
+    };
+    tokio::task::spawn_blocking(run).await.unwrap();
+}

@@ -329,10 +329,10 @@ impl PlanTracker {
         let Some(stop) = self.stop.as_mut().filter(|stop| stop.cause == StopCause::Unknown) else {
             return;
         };
+        self.written.settle(&resolved.step);
         match resolved.outcome() {
             Outcome::Applied { version, .. } => {
                 stop.cause = StopCause::ResponseLost;
-                self.written.confirm(&resolved.step);
                 self.await_service(&resolved.step, version);
             }
             Outcome::Outdated(reason) => {

@@ -149,7 +149,7 @@ fn report_canary_policies(applier: &PlanApplier<'_>, policies: &[OriginalPolicy]
     let names = Vec::from_iter(overridden).join(", ");
     if !names.is_empty() {
         print_notices(&[format!(
-            "These services keep the canary update policy: {names}. The next deploy restores their own."
+            "These services keep the canary update policy: {names}. Repeat this deploy to restore their own."
         )]);
     }
 }

@@ -291,11 +291,15 @@ impl Operation {
         }
         if writes.approval.is_some() {
             self.has_written = true;
-            match proposal {
-                Proposal::Change(plan) => self.outcomes.start(plan, self.draft.names_targets()),
-                Proposal::Stack(plan) => self.original_policies.extend(plan.original_policies()),
-                Proposal::Maintenance(_) => {}
+            if let Proposal::Change(plan) = proposal {
+                self.outcomes.start(plan, self.draft.names_targets());
             }
+        }
+        // A plan without writes can still wait for a canary rollout that has started earlier.
+        if let Proposal::Stack(plan) = proposal {
+            let mut policies = plan.original_policies();
+            policies.retain(|policy| !self.original_policies.contains(policy));
+            self.original_policies.extend(policies);
         }
         Some(writes)
     }

@@ -286,3 +286,30 @@ fn pending_task_does_not_fail_the_plan_while_an_old_task_is_stopping() {
         assert_eq!(deploy.status(), status, "after {second} s");
     }
 }
+
+#[test]
+fn new_service_fails_early_only_if_its_program_never_starts() {
+    let has_failed = |error: &str| {
+        let body = spec("shop_api", "a:1");
+        let target = WriteTarget::New("r0".into());
+        let write = RecordedWrite { kind: StackObject::Service, target, body, credentials: None };
+        let recording =
+            Recording { stack: "shop".into(), writes: vec![write], ..Recording::default() };
+        let plan = StackPlan::new(ClusterNo(0), &recording, &cluster().manager("m1").store());
+        let mut deploy = PlanTracker::new("deploy shop".into(), plan.steps(), later(-20));
+        apply_next(&mut deploy, 100);
+
+        let mut swarm = cluster().manager("m1").service("shop_api", 2);
+        swarm.tasks.clear();
+        for age in [15, 10, 5] {
+            swarm = swarm.task(1, TaskState::Failed, error, age);
+        }
+        swarm.last().version = 100;
+        swarm.last().spec = spec("shop_api", "a:1").to_string().into();
+        deploy.update(&swarm.store(), NOW);
+        deploy.status() == PlanStatus::Failed
+    };
+
+    assert!(has_failed("starting container failed: exec: \"api\": executable file not found"));
+    assert!(!has_failed("task: non-zero exit (1)"), "it may be waiting for its database");
+}

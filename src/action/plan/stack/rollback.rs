@@ -81,8 +81,8 @@ impl WrittenObjects {
         }
     }
 
-    /// Records that the write of `step`, whose outcome was unknown, has turned out to be applied.
-    pub fn confirm(&mut self, step: &Step) {
+    /// Records that the write of `step`, whose outcome was unknown, is no longer on its way.
+    pub fn settle(&mut self, step: &Step) {
         for object in &mut self.0 {
             if object.kind.as_str() == step.target.kind() && object.name == step.name {
                 object.is_outcome_unknown = false;

@@ -13,7 +13,12 @@ use crate::{
             self, Prediction, Uptime, assess_removal, predict_moved_tag, predict_new_service,
             reruns::count_outdated_in_unfinished_update, specified::with_spec,
         },
-        object::{Document, document::set_field, id_of, name_of, policy::update_policy},
+        object::{
+            Document,
+            document::set_field,
+            id_of, name_of,
+            policy::{has_canary_policy, set_policy, update_policy},
+        },
         review::{StackAction, outline::named_differences},
         risk::Risk,
     },
@@ -73,7 +78,13 @@ pub(super) fn plan_service(
     } else {
         with_canary_policy(&document, &after, recording.watch.unwrap_or_default())
     };
-    let supports_canary = canary_spec.is_ok() && !changes_mode;
+    let continues_canary =
+        recording.watch.is_some() && canary_spec.is_err() && is_in_canary(&document, store);
+    if continues_canary {
+        // The file's own policy would replace the remaining tasks without monitoring them.
+        set_policy(&mut after, update_policy(&before));
+    }
+    let supports_canary = (canary_spec.is_ok() || continues_canary) && !changes_mode;
     // Leave the canary policy out of the differences. It is the same for every service, and the
     // task summary already describes it.
     let descriptions = describe_changes(&before, &after, names);
@@ -278,4 +289,12 @@ impl StackChange {
         self.warnings.extend(prediction.risks.into_iter().map(StackWarning::from));
         self.query.merge(prediction.query);
     }
+}
+
+/// Returns true if the service has the canary policy, and is not known to have finished its rollout.
+fn is_in_canary(document: &Document, store: &Store) -> bool {
+    let service = document.target.service().and_then(|id| store.service(id));
+    let has_finished =
+        service.is_some_and(|s| s.version >= document.version && store.is_converged(s));
+    has_canary_policy(&document.spec) && !has_finished
 }

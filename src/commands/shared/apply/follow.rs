@@ -189,8 +189,7 @@ fn unconverged(runner: &Runner) -> impl Iterator<Item = &ActionTracker> {
 
 fn describe_unknown(waited: Duration) -> String {
     format!(
-        "the result is unknown, because no manager has confirmed it within {}. Nothing more is \
-         written. Check the state before you retry.",
+        "the result is unknown after {}, so nothing more is written. Check the state before you retry.",
         format_duration_exact(waited)
     )
 }

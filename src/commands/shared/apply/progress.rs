@@ -40,6 +40,8 @@ pub(super) struct ProgressLog {
     failed: Vec<String>,
     /// The titles of the steps whose outcome is unknown.
     unknown: Vec<String>,
+    /// The titles of those that were reported as still on their way.
+    late: Vec<String>,
     /// What a node or a drain was last reported to wait for.
     awaited: Option<String>,
     has_printed_maintenance_failure: bool,
@@ -78,6 +80,14 @@ impl ProgressView for ProgressLog {
     }
 
     fn update(&mut self, runner: &Runner, _: &Store) {
+        for title in runner.late_writes().map(step_title) {
+            if !self.late.contains(&title) {
+                self.print_line(&format!(
+                    "  {title}: not applied yet, waiting a minute in case it arrives"
+                ));
+                self.late.push(title);
+            }
+        }
         for follow in runner.follows.iter().filter(|follow| follow.was_applied()) {
             if follow.target.node().is_some() {
                 self.print_node(follow);

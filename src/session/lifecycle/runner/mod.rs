@@ -9,7 +9,7 @@ mod progress;
 mod start;
 
 use skep_action::{
-    follow::{ActionTracker, MaintenanceTracker, PlanTracker, ResolvedOutcome},
+    follow::{ActionTracker, MaintenanceTracker, Phase, PlanTracker, ResolvedOutcome},
     plan::{OriginalPolicy, Outcome, Step, overrides_original},
 };
 use skep_cluster::{Store, Timestamp};
@@ -173,10 +173,11 @@ impl Runner {
         self.maintenance.as_ref().filter(|tracker| !tracker.is_finished())
     }
 
-    /// Returns the writes whose outcome is still unknown.
-    pub fn unknown_writes(&self) -> impl Iterator<Item = &Step> {
+    /// Returns the lost writes that a read-back has not found, and that may still arrive.
+    pub fn late_writes(&self) -> impl Iterator<Item = &Step> {
         let trackers = self.follows.iter().chain(&self.lost_writes);
-        trackers.filter(|tracker| tracker.phase.is_unknown()).map(ActionTracker::step)
+        let is_late = |tracker: &&ActionTracker| matches!(&tracker.phase, Phase::Unknown { readings, .. } if readings.unchanged_since.is_some());
+        trackers.filter(is_late).map(ActionTracker::step)
     }
 
     /// Forgets the actions that have ended.
