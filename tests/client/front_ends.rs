@@ -733,14 +733,16 @@ async fn lost_reply_does_not_end_the_canary_of_a_deploy() {
         let text = std::fs::read_to_string(&config).unwrap();
         std::fs::write(config, text.replace("1s", "1h")).unwrap();
 
-        swarm.lose_next_write(Race::LostReply);
+        swarm.lose_next_write(Race::LongOutage);
         let command =
             swarm.start("stack deploy STACK -c DIR/1.9.yml --resolve-image never --canary --yes");
-        command.wait_until(LONG_TIMEOUT, "the new plan is followed", |_| {
-            let output = String::from_utf8_lossy(&command.raw()).into_owned();
-            output
-                .split_once("New plan:")
-                .is_some_and(|(_, rest)| rest.contains("tasks up to date"))
+        let output = || String::from_utf8_lossy(&command.raw()).into_owned();
+        command
+            .wait_until(LONG_TIMEOUT, "the reply is lost", |_| output().contains("result unknown"));
+        swarm.proxy.forward_all();
+
+        command.wait_until(LONG_TIMEOUT, "the rollout is followed", |_| {
+            output().contains("1/1 tasks up to date")
         });
         let service = swarm.request(&format!("GET /services/{MAILER}"), &Value::Null);
         assert_eq!(service["Spec"]["UpdateConfig"]["FailureAction"], "rollback", "{service:#}");

@@ -13,7 +13,7 @@ use crate::{
 const SERVICE: &str = "stack0_svc0001";
 const STACK: &str = "stack0";
 
-/// Each command, and the most requests that it may send.
+/// Each command, and the most requests that it may send. `logs` sends one for each of six tasks.
 const COMMANDS: [(&str, usize); 14] = [
     ("service ls", 4),
     ("service ls --filter name=SERVICE", 4),
@@ -24,7 +24,7 @@ const COMMANDS: [(&str, usize); 14] = [
     ("stack services STACK", 4),
     ("nodes", 3),
     ("df", 4),
-    ("logs -n 20 SERVICE", 9),
+    ("logs -n 20 SERVICE", 12),
     ("service scale -d -y SERVICE=5", 22),
     ("service update -d -y --no-resolve-image --env-add A=1 SERVICE", 22),
     ("service rollback -d -y SERVICE", 22),

@@ -1,5 +1,14 @@
 //! Tests node actions and the loss of a worker or the connected manager.
 
+use std::{
+    io::{self, Read, Write},
+    net::Shutdown,
+    os::unix::net::{UnixListener, UnixStream},
+    path::{Path, PathBuf},
+    sync::mpsc,
+    thread,
+};
+
 use super::{
     lab::{Lab, open_tui},
     support::{skep, state_home, wait},
@@ -165,10 +174,13 @@ pub fn interrupted_write_is_not_resent(lab: &Lab) {
         )
     };
     let before = replicas();
-    let mut tui = open_tui(lab, 3);
+    let dir = tempfile::tempdir().unwrap();
+    let socket = dir.path().join("docker.sock");
+    let writes = swallow_writes(&socket, lab.endpoint(3).trim_start_matches("unix://").into());
+    let mut tui = Tui::start(120, 40, &["-H", &format!("unix://{}", socket.display())]);
+    tui.wait_for_text(SHORT_TIMEOUT, "● live");
     tui.select_service("web");
     scale_to(&mut tui, "+1");
-    lab.freeze(3);
     tui.keys("y");
     tui.wait_for_text(SHORT_TIMEOUT, "sending");
     let audit = state_home().join("skep/audit.jsonl");
@@ -176,10 +188,43 @@ pub fn interrupted_write_is_not_resent(lab: &Lab) {
         let entries = std::fs::read_to_string(&audit).unwrap_or_default();
         entries.lines().last().is_some_and(|line| line.contains(r#""result":"sent""#))
     });
+    writes.recv_timeout(SHORT_TIMEOUT).expect("the write should arrive");
     lab.crash(3);
     tui.wait_for_text(LONG_TIMEOUT, "outcome unknown");
     lab.start(3);
     tui.wait_for_text(LONG_TIMEOUT, "not applied yet");
     assert_eq!(replicas(), before);
+    assert_eq!(writes.try_iter().count(), 0, "the write should not be sent again");
     tui.quit();
+}
+
+/// Relays `socket` to `engine`, except for updates. The receiver reports each of those.
+fn swallow_writes(socket: &Path, engine: PathBuf) -> mpsc::Receiver<()> {
+    let listener = UnixListener::bind(socket).unwrap();
+    let (report, writes) = mpsc::channel();
+    thread::spawn(move || {
+        for mut client in listener.incoming().flatten() {
+            let Ok(mut server) = UnixStream::connect(&engine) else { continue };
+            let (mut responses, mut back) =
+                (server.try_clone().unwrap(), client.try_clone().unwrap());
+            thread::spawn(move || {
+                let _ = io::copy(&mut responses, &mut back);
+                back.shutdown(Shutdown::Both)
+            });
+
+            let report = report.clone();
+            thread::spawn(move || {
+                let mut buffer = [0; 4096];
+                while let Ok(length @ 1..) = client.read(&mut buffer) {
+                    if String::from_utf8_lossy(&buffer[..length]).contains("/update?") {
+                        let _ = report.send(());
+                        return;
+                    }
+                    let _ = server.write_all(&buffer[..length]);
+                }
+                let _ = server.shutdown(Shutdown::Both);
+            });
+        }
+    });
+    writes
 }

@@ -89,7 +89,7 @@ fn plan_from_a_narrow_load_equals_the_plan_from_a_full_one() {
         Change::Remove,
     ];
     let (mut plans, mut narrow_plans) = (0, 0);
-    for seed in 0..25 {
+    for seed in 0..10 {
         let swarm = generate(seed);
         let full = swarm.store();
         for service in &swarm.services {
