@@ -21,7 +21,7 @@ use crate::{
     shared::{
         disclosure::disclosed_text,
         error::{UNKNOWN, WithExitCode},
-        output::{check_write, print, print_notices},
+        output::{check_write, flush_stdout, print, print_notices},
         table::format_columns,
     },
 };
@@ -52,7 +52,8 @@ pub async fn run(cx: &CommandContext<'_>, args: &SnapshotArgs) -> Result<u8> {
     }
     print_notices(&missing);
     if args.json {
-        check_write(write_snapshot_json(BufWriter::new(stdout().lock()), &snapshots))?;
+        let written = write_snapshot_json(BufWriter::new(stdout().lock()), &snapshots);
+        check_write(written.and_then(|()| flush_stdout()))?;
     } else {
         print(&disclosed_text(&snapshot_text(&snapshots)))?;
     }
