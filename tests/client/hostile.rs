@@ -271,7 +271,7 @@ async fn screens_and_state_files_are_sanitized() {
         press("s5\r", "docker service scale");
         // The prompt is the last line of the plan to be drawn.
         press("", "y apply");
-        press("y", "pwned");
+        press("y", " Actions ");
         press("\x1b", " Services ");
         press("u", "image");
         press("\x05", "TaskTemplate");

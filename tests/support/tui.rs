@@ -172,6 +172,8 @@ impl Tui {
             self.keys("y");
             self.allow_time_for(|screen| !screen.contains("y apply"));
         }
+        // Esc would still cancel the change.
+        self.allow_time_for(|screen| !screen.contains("╭ Checking"));
     }
 
     /// Waits for the `effect` of a key, but only briefly, because skep may have ignored the key.
