@@ -307,8 +307,9 @@ where
         let ConnectionState::Connected(connection) = &entry.state else { return };
         let now = Instant::now();
         entry.is_checking = true;
-        // The login has just shown that the engine is alive.
-        let is_new = entry.last_check.replace(now).is_none() && with_metrics;
+        // A caller needn't wait for a ping if its login has just shown that the engine is alive.
+        let is_new = entry.last_check.is_none() && !entry.waiters.is_empty();
+        entry.last_check = Some(now);
         if with_metrics {
             entry.last_metrics = Some(now);
         }
