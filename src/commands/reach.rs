@@ -63,7 +63,7 @@ pub(super) async fn trace(cx: &CommandContext<'_>, query: &ReachQuery) -> Result
     let grant = command_grant(cx.cluster()?);
     let starter = grant.map(|grant| cx.shell_starter(&session, grant, open_shells.clone()));
     let starter = starter.transpose()?;
-    let manager = session.patient_manager();
+    let manager = session.manager_without_timeout();
     let tracer = Tracer {
         store: session.store(),
         at: session.loaded_at(),

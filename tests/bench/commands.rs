@@ -1,4 +1,4 @@
-//! The everyday commands beside the Docker CLI's, on a small and a large Swarm, near and far.
+//! The everyday commands compared with the Docker CLI's, by Swarm size and network delay.
 
 use std::{
     io::{Read, Write},

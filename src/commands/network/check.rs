@@ -58,7 +58,7 @@ pub async fn run(cx: &CommandContext<'_>, args: &NetworkCheckArgs) -> Result<u8>
         return Err(error).exit_code(READ_ONLY);
     }
     let mut session = cx.open_complete().await?;
-    let manager = session.patient_manager();
+    let manager = session.manager_without_timeout();
     if args.probe {
         add_standalone_containers(session.store_mut(), &manager).await.exit_code(UNKNOWN)?;
     }

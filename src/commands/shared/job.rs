@@ -122,7 +122,7 @@ pub async fn run(cx: &CommandContext<'_>, request: TaskRequest, args: ConfirmArg
     let (open_shells, shell_warnings) = OpenShells::new();
     let shells = cx.shell_starter(&session, shell_grant, open_shells.clone())?;
     shells.nodes.log_in(&plan.operation.container_nodes()).await;
-    let manager = session.patient_manager();
+    let manager = session.manager_without_timeout();
     let job =
         Job::new(JobServices { manager, grant, shells, credentials: cx.credentials() }, approved);
     let mut signals = ExitSignals::new()?;

@@ -57,7 +57,7 @@ pub(super) async fn offer_rollback(
         }
         Ok(outcome) => matches!(outcome, ApplyOutcome::Converged | ApplyOutcome::NoChanges),
     };
-    let left = unrestored(&applier.session.patient_manager(), written, rolled_back).await;
+    let left = unrestored(&applier.session.manager_without_timeout(), written, rolled_back).await;
     print_notices(&[if !left.is_empty() {
         format!("the rollback is incomplete: {}", left.join("; "))
     } else if has_converged {

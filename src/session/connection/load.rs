@@ -92,7 +92,7 @@ pub(super) async fn fill(
         missing.into_iter().for_each(|delta| store.apply(delta, at));
     }
 
-    // A command about the whole cluster must tell a manager that is down from one that was slow.
+    // A command about the whole cluster must distinguish a lost manager from a slow one.
     if needs.tasks.is_all && store.nodes().any(Node::is_up_but_unreachable) {
         tokio::time::sleep_until((fetched_at + UNREACHABLE_RECHECK_DELAY).into()).await;
         if let Ok((nodes, _)) = engine.nodes().await {

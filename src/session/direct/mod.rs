@@ -141,7 +141,7 @@ impl DirectSession {
     }
 
     /// Returns the manager for streams and long jobs.
-    pub fn patient_manager(&self) -> Engine {
+    pub fn manager_without_timeout(&self) -> Engine {
         self.manager.engine.without_overall_timeout()
     }
 

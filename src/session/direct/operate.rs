@@ -57,7 +57,7 @@ impl DirectSession {
         let State::Reading(read) = operation.state().clone() else { return };
         // A confirmed plan outlasts a short outage of its manager.
         let is_persistent = sources.is_persistent || matches!(read, Read::Cluster);
-        let patience = if is_persistent { sources.timeout } else { Duration::ZERO };
+        let retry_time = if is_persistent { sources.timeout } else { Duration::ZERO };
 
         let attempt = async |session: &mut Self| {
             let reading = Box::pin(session.read(&read, operation, sources)).await?;
@@ -68,7 +68,7 @@ impl DirectSession {
             };
             session.evaluate(provide).await.map_err(|error| error.to_string())
         };
-        match self.persist(patience, attempt).await {
+        match self.persist(retry_time, attempt).await {
             Ok(continued) => *operation = continued,
             Err(reason) => operation.provide(Reading::Failed(reason), (&self.store).into()),
         }

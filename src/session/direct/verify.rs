@@ -18,7 +18,7 @@ use crate::{
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(700);
-/// Marks the queries for access logs, to tell their results from those for new errors.
+/// Marks the queries for access logs, to distinguish their results from those for new errors.
 const ACCESS_LOGS: Token = Token(1);
 
 /// The reason why a release can't be verified.
@@ -35,7 +35,7 @@ pub enum VerifyError {
 }
 
 impl DirectSession {
-    /// Lets the session tell its own requests to sites from those of their users.
+    /// Lets the session distinguish its own requests to sites from those of their users.
     pub fn track_own_requests(&mut self, history: &skep_state::History) {
         self.logs.own_requests = OwnRequests::new(history, self.manager.probe.skew);
     }

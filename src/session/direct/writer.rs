@@ -85,7 +85,7 @@ impl DirectSession {
 
     /// Performs a command of a runner. Its response arrives as an event.
     pub fn send(&mut self, command: Command) {
-        let engine = self.patient_manager();
+        let engine = self.manager_without_timeout();
         let swarm = self.swarm_name();
         let swarm_checked_at = self.swarm_checked_at;
         let Some(writer) = &mut self.writer else { return };
@@ -134,7 +134,7 @@ impl DirectSession {
     }
 
     /// Stops all writes, and waits for the history. Returns the last events, such as the outcomes of
-    /// the writes that were in flight, and a message for each record that could not be stored.
+    /// the writes that were in flight and the records that could not be stored.
     pub async fn stop_writing(&mut self) -> Vec<Event> {
         let Some(writer) = self.writer.take() else { return Vec::new() };
         let Writer { plans, history, mut save_errors, mut events, .. } = writer;

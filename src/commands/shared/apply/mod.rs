@@ -76,7 +76,7 @@ pub(crate) enum ApplyOutcome {
     Outdated,
     /// A write failed, or a service did not converge or failed its verification.
     Failed,
-    /// All services converged, but `--verify` could not tell whether they work.
+    /// All services converged, but `--verify` could not determine whether they work.
     Unverified,
     /// There is no fresh state to judge by, so nothing more may be written.
     Unknown,

@@ -48,7 +48,7 @@ impl PlanApplier<'_> {
         let outcome = self.signals.or_exit(watched).await.inspect_err(|_| {
             print_notices(&["interrupted. The release stays in place, but is not verified".into()]);
         })?;
-        // A lost connection says nothing about the release, so it must not cause a rollback.
+        // A lost connection is no evidence against the release, so it must not cause a rollback.
         let outcome = outcome.unwrap_or_else(|error| unverified(&error.to_string()));
         print_failures(self.session.logs(), &report.failed_tasks).await;
         if report.failing.is_empty() {

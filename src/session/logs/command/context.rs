@@ -31,7 +31,7 @@ pub(super) struct LogContext {
 impl LogContext {
     /// Takes over the store of `session`, which has the tasks of `services`.
     pub(super) fn new(mut session: DirectSession, services: NamedServices) -> Self {
-        let engine = session.patient_manager();
+        let engine = session.manager_without_timeout();
         let list = session.last_list_id();
         Self { engine, store: std::mem::take(session.store_mut()), services, list }
     }
