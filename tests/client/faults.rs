@@ -66,7 +66,8 @@ async fn report_without_a_leader_uses_the_endpoint_as_its_title() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn check_times_out_when_the_engine_never_responds() {
-    assert_check_unknown(&["silent"], "no response to GET /nodes within ").await;
+    // The lists are requested together, so any of them can be the first to time out.
+    assert_check_unknown(&["silent"], "no response to GET /").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -14,6 +14,7 @@ const SERVICE: &str = "stack0_svc0001";
 const STACK: &str = "stack0";
 
 /// Each command, and the most requests that it may send. `logs` sends one for each of six tasks.
+/// Each change has its own service, because a rollout in progress would cause a second plan.
 const COMMANDS: [(&str, usize); 14] = [
     ("service ls", 4),
     ("service ls --filter name=SERVICE", 4),
@@ -25,10 +26,10 @@ const COMMANDS: [(&str, usize); 14] = [
     ("nodes", 3),
     ("df", 4),
     ("logs -n 20 SERVICE", 12),
-    ("service scale -d -y SERVICE=5", 22),
-    ("service update -d -y --no-resolve-image --env-add A=1 SERVICE", 22),
+    ("service scale -d -y stack0_svc0002=5", 22),
+    ("service update -d -y --no-resolve-image --env-add A=1 stack0_svc0003", 22),
     ("service rollback -d -y SERVICE", 22),
-    ("service update -d -y --no-resolve-image --force SERVICE", 22),
+    ("service update -d -y --no-resolve-image --force stack0_svc0004", 22),
 ];
 
 #[tokio::test(flavor = "multi_thread")]
@@ -49,9 +50,14 @@ async fn command_about_one_object_sends_few_requests_and_never_lists_all_tasks()
 
     let host = proxy.endpoint().to_string();
     // Only the plan for a service that reserves resources depends on all other tasks.
-    let update =
-        format!("-H {host} service update -y --reserve-cpu 0 --reserve-memory 0 {SERVICE}");
-    assert_eq!(skep(&Vec::from_iter(update.split(' '))).await.0, 0);
+    let updates = (1..=4).map(|number| {
+        let options = "-y --reserve-cpu 0 --reserve-memory 0";
+        let line = format!("-H {host} service update {options} stack0_svc000{number}");
+        async move { skep(&Vec::from_iter(line.split(' '))).await }
+    });
+    for (code, out, err) in futures_util::future::join_all(updates).await {
+        assert_eq!(code, 0, "{out}{err}");
+    }
     requests.lock().unwrap().clear();
 
     for (command, limit) in COMMANDS {
@@ -62,7 +68,7 @@ async fn command_about_one_object_sends_few_requests_and_never_lists_all_tasks()
         assert_eq!(code, 0, "{command}: {out}{err}");
 
         let sent = std::mem::take(&mut *requests.lock().unwrap());
-        assert!(sent.len() <= limit, "{command}: {sent:#?}");
-        assert!(!sent.iter().any(|line| line.contains("/tasks HTTP")), "{command}: {sent:#?}");
+        assert!(sent.len() <= limit, "{command}: {sent:?}");
+        assert!(!sent.iter().any(|line| line.contains("/tasks HTTP")), "{command}: {sent:?}");
     }
 }
