@@ -165,6 +165,35 @@ fn read_only_mode_hides_the_keys_of_steps_that_write() {
 }
 
 #[test]
+fn task_that_was_starting_before_a_suspension_is_judged_only_after_it_is_read_again() {
+    let mut driver = Driver::new(&shop(), true);
+    let mut cluster = shop();
+    let task = cluster.tasks.iter_mut().find(|t| t.service.as_str() == "id-of-shop_db").unwrap();
+    task.version += 1_000;
+    task.state = TaskState::Assigned;
+    task.created = Some(driver.now);
+    task.since = Some(driver.now);
+    driver.send_deltas(cluster.deltas(9));
+    let is_reported = |driver: &mut Driver| {
+        driver.send_deltas(Vec::new());
+        driver.advance_secs(1);
+        driver.app.cluster().problems().iter().any(|problem| &*problem.object == "shop_db")
+    };
+    assert!(!is_reported(&mut driver));
+
+    driver.holds_refreshes = true;
+    driver.suspend_for_secs(45);
+    assert!(!is_reported(&mut driver), "the first response doesn't include the task");
+
+    let token = driver.effects.iter().find_map(|effect| match effect {
+        skep::ui::Effect::Session(_, skep::session::Command::Refresh(token, _)) => Some(*token),
+        _ => None,
+    });
+    driver.send(Event::Refreshed(token.unwrap(), Ok(())));
+    assert!(is_reported(&mut driver), "the task is really stuck");
+}
+
+#[test]
 fn stale_data_does_not_become_a_problem_while_disconnected() {
     let mut driver = Driver::new(&shop(), true);
     driver.keys("7");

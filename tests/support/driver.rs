@@ -176,6 +176,12 @@ impl Driver {
         self.effects.extend(effects);
     }
 
+    /// Lets `secs` pass as if skep were suspended.
+    pub fn suspend_for_secs(&mut self, secs: i64) {
+        self.now = self.now.add_nanos(secs * 1_000_000_000);
+        self.update(Msg::Resumed);
+    }
+
     /// Presses a key without advancing the clock or marking the screen as drawn.
     pub fn press(&mut self, key: KeyEvent) {
         self.update(Msg::Key(key));

@@ -18,7 +18,7 @@ use std::{borrow::Cow, collections::HashMap, sync::Arc, time::Duration};
 use skep_base::text::format_duration_exact;
 use skep_cluster::{
     Delta, EngineEvent, EntryLevel, Leaderless, MAX_ELECTION_TIME, NodeId, Period, Store,
-    Timestamp, hosts::Machine,
+    TaskScope, Timestamp, hosts::Machine,
 };
 use skep_triage::{
     ActiveSilences, Problem, Quiet, RuleId, Severity, Thresholds, Triage, evidence::Investigation,
@@ -27,7 +27,9 @@ use skep_triage::{
 
 use self::connection::ConnectionHistory;
 pub use self::connection::{Connection, ConnectionState};
-use crate::{Command, ConnectionStatus, Event, Generation, Record, access::NodeAccessStatus};
+use crate::{
+    Command, ConnectionStatus, Event, Generation, Record, Token, access::NodeAccessStatus,
+};
 
 /// The time without updates after which the data is stale. Nodes are polled every three seconds.
 const STALE_AFTER: Duration = Duration::from_secs(6);
@@ -84,6 +86,8 @@ pub struct Observer {
     /// The end of the last watched period that was stored.
     covered_until: Option<Timestamp>,
     stays_updated_at: Option<Timestamp>,
+    /// The read that makes the data current again after skep was suspended.
+    catch_up: Option<Token>,
     commands: Vec<Command>,
 }
 
@@ -103,6 +107,7 @@ impl Observer {
             past_events: Vec::new(),
             covered_until: None,
             stays_updated_at: None,
+            catch_up: None,
             commands: Vec::new(),
         }
     }
@@ -141,6 +146,15 @@ impl Observer {
         }
     }
 
+    /// Reads the cluster again if its data has become stale while skep was suspended. The first
+    /// response after that would otherwise make old tasks look current, and so stuck.
+    pub fn catch_up(&mut self, token: Token) {
+        if self.connection.is_connected() && self.is_stale() && self.catch_up.is_none() {
+            self.catch_up = Some(token);
+            self.commands.push(Command::Refresh(token, TaskScope::all()));
+        }
+    }
+
     /// Applies a session event. Problems are not updated, so that events can be applied in batches.
     pub fn handle_event(&mut self, event: Event) -> Option<Notification> {
         let manager_now = self.manager_now();
@@ -167,6 +181,7 @@ impl Observer {
             Event::Samples(batch) => self.store.apply(Delta::Samples(batch), manager_now),
             Event::PastSamples(tasks) => self.store.apply(Delta::PastSamples(tasks), manager_now),
             Event::Drifts(drifts) => self.store.apply(Delta::Drifts(drifts), manager_now),
+            Event::Refreshed(token, _) if self.catch_up == Some(token) => self.catch_up = None,
             other => return Some(Notification::Unhandled(other)),
         }
         None
@@ -196,6 +211,7 @@ impl Observer {
         status: ConnectionStatus,
     ) -> Option<Notification> {
         self.connection.generation = generation;
+        self.catch_up = None;
         match status {
             // The disconnect and its reason remain the current state while reconnecting.
             ConnectionStatus::Connecting { .. } if self.connection.is_lost() => {}
@@ -405,7 +421,7 @@ impl Observer {
 
     /// Returns true if the cluster is connected and has sent an update recently.
     pub fn is_live(&self) -> bool {
-        self.connection.is_connected() && self.data_age() < STALE_AFTER
+        self.connection.is_connected() && self.data_age() < STALE_AFTER && self.catch_up.is_none()
     }
 
     /// Returns true if there is data, but it is out of date.

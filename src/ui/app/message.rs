@@ -31,6 +31,8 @@ pub enum Msg {
     Copied(crate::state::copying::CopyOutcome),
     /// ssh has returned the terminal, whether or not it has logged in.
     LoginFinished,
+    /// skep is running again after it was suspended.
+    Resumed,
     /// The periodic timer fired.
     Tick,
 }

@@ -204,6 +204,14 @@ impl App {
                     cluster.send_command(Command::Retry);
                 }
             }
+            Msg::Resumed => {
+                for cluster in &mut self.clusters {
+                    cluster.set_now(now);
+                    cluster.needs_refresh = true;
+                    let token = cluster.new_token();
+                    cluster.model.observer.catch_up(token);
+                }
+            }
             Msg::Tick => return self.tick(now),
         }
         self.derive(now)

@@ -205,7 +205,7 @@ impl EventLoop<'_> {
             Wakeup::Job(JobSignal::Resume) => {
                 self.screen.reacquire()?;
                 self.frames.redraw_at_once();
-                Vec::new()
+                self.app.update(Msg::Resumed, self.clock.now())
             }
             Wakeup::Input(Some(event)) => self.handle_input(event),
             Wakeup::Frame => Vec::new(),
@@ -326,7 +326,8 @@ impl EventLoop<'_> {
         self.sessions.resume_logs();
         self.frames.redraw_at_once();
         self.iteration_start = Instant::now();
-        Ok(ControlFlow::Continue(()))
+        let effects = self.app.update(Msg::Resumed, self.clock.now());
+        Box::pin(self.perform(effects.into())).await
     }
 
     /// Performs `effects` in order, followed by those that the end of a foreground program causes.
