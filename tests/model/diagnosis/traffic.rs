@@ -247,3 +247,25 @@ fn rate_limited_bot_is_no_problem_and_hides_none() {
     assert_eq!(beside_bot(requests("/", 503, (60, 0), 2)), [RuleId::RequestsFailing]);
     assert_eq!(beside_bot(lines("ERROR job failed", (230, 1), 20)), [RuleId::ErrorsNew]);
 }
+
+#[test]
+fn page_that_a_release_adds_in_a_broken_state_fails_the_site() {
+    let fails = |c: &Cluster, log: &[Log]| {
+        let log = [&[pages(200, (300, 0))], log].concat();
+        investigated(c, &log).0.recent_errors(&c.services[0].id).unwrap().has_failing_requests()
+    };
+    let c = released(web(), 120);
+    let page = |status, period| requests("/wishlist", status, period, 2);
+    let scan = |status| {
+        let paths = ["/.env", "/cgi-bin/luci", "/setup.php", "/%00"];
+        paths.map(|path| requests(path, status, (110, 0), 8)).concat()
+    };
+    assert!(fails(&c, &[page(500, (110, 0))]));
+    assert!(fails(&c, &[page(500, (110, 0)), scan(404)]));
+
+    assert!(!fails(&c, &[scan(500)]), "a scanner that starts after a good release");
+    assert!(!fails(&c, &[page(500, (300, 0))]), "a bot that was there before");
+    assert!(!fails(&c, &[page(503, (110, 0))]), "a bot that hits a rate limit");
+    assert!(!fails(&c, &[page(500, (110, 20)), page(404, (20, 0))]), "the page is gone");
+    assert!(!fails(&web(), &[page(500, (110, 0))]), "a bot without a release");
+}

@@ -15,6 +15,7 @@ use skep_cluster::{
 };
 
 use super::{Baseline, BaselineGap, baseline::Requirement};
+use crate::facts::sites::new_pages::release_times;
 
 /// How long after its start a task may log errors that it never logs again.
 const STARTUP: Duration = Duration::from_secs(60);
@@ -99,6 +100,8 @@ pub struct ErrorQuery {
     pub(crate) template: u64,
     pub(crate) release: String,
     pub(crate) released_at: Option<Timestamp>,
+    /// The recent releases that can have added a page to those in the logs.
+    pub(crate) release_times: Vec<Timestamp>,
 }
 
 impl ErrorQuery {
@@ -173,6 +176,7 @@ impl ErrorQuery {
         };
         Self {
             service: service.id.clone(),
+            release_times: release_times(service, store, *period.end()),
             period,
             logs: Vec::new(),
             moment: None,

@@ -192,6 +192,9 @@ impl<'q> ErrorTally<'q> {
             traffic.usual_paths.clear();
         }
         traffic.usual_paths.extend(&self.baseline.usual_paths);
+        if !query.is_about_release() {
+            traffic.add_new_pages(&query.release_times);
+        }
         let mut result = ServiceErrors {
             service: query.service.clone(),
             name: query.name.clone(),

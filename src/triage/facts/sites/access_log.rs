@@ -167,7 +167,8 @@ impl AccessLogQuery {
         }
         requests.drop_health_checks(&self.query.health_paths);
         let own_requests = self.remove_own(&mut requests, own);
-        let traffic = Traffic::new(requests);
+        let mut traffic = Traffic::new(requests);
+        traffic.add_new_pages(&self.query.release_times);
         let mut summary = traffic.to_evidence(self.query.service.clone(), &(self.since..=now));
         summary.sampled_since =
             tasks.values().flat_map(|position| &position.gaps).map(|gap| gap.to).max();

@@ -59,7 +59,7 @@ impl Traffic {
         }
         let others =
             self.requests.iter().filter(|r| r.host.is_none_or(|host| !rejected.contains(&host)));
-        Self::of_requests(others.copied().collect()).failures(now)
+        self.part(others.copied().collect()).failures(now)
     }
 
     /// Returns the requests for each host and router, busiest first.
@@ -82,7 +82,7 @@ impl Traffic {
         requests: Vec<LoggedRequest>,
         now: Timestamp,
     ) -> ForwardedRequests {
-        let group = Self::of_requests(requests);
+        let group = self.part(requests);
         let failing = group.failures(now);
         let relevant = match failing {
             Some(failing) => Vec::from_iter(

@@ -7,6 +7,7 @@
 mod access_log;
 mod figures;
 mod forwarded;
+pub(crate) mod new_pages;
 pub(crate) mod request_changes;
 mod rows;
 pub(crate) mod signals;

@@ -41,6 +41,8 @@ pub struct Traffic {
     /// The paths that have succeeded, and the sections with slugs.
     /// Scanners and bots ask for the others.
     pub(crate) usual_paths: HashSet<NameId>,
+    /// The usual paths that have never succeeded, because a release has added them broken.
+    pub(super) new_pages: HashSet<NameId>,
     /// skep's own requests, according to the access log and to skep's records.
     pub(crate) own_requests: Vec<OwnSeries>,
     is_truncated: bool,
@@ -104,6 +106,13 @@ impl Traffic {
             requests,
             ..Self::default()
         }
+    }
+
+    /// Returns the traffic of `requests`, which are a part of this log.
+    pub(super) fn part(&self, requests: Vec<LoggedRequest>) -> Self {
+        let mut part = Self::of_requests(requests);
+        part.usual_paths.extend(&self.new_pages);
+        part
     }
 
     /// Returns what the requests alone show about `service`.
