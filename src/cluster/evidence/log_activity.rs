@@ -13,6 +13,8 @@ pub struct LogActivity {
     pub service: ServiceId,
     /// False if none of the logs has been read recently.
     pub is_read: bool,
+    /// The time of the last line of any kind.
+    pub last_line: Option<Timestamp>,
     /// The time of the last request that neither skep nor a health check has sent.
     pub last_request: Option<Timestamp>,
     /// The time of the last such request that has failed or was abandoned.
@@ -37,6 +39,7 @@ impl LogActivity {
         Self {
             service,
             is_read: true,
+            last_line: None,
             last_request: None,
             last_failed_request: None,
             errors: Vec::new(),
@@ -46,6 +49,7 @@ impl LogActivity {
     /// Adds the activity that has followed this one.
     pub fn add(&mut self, later: Self) {
         self.is_read = later.is_read;
+        self.last_line = self.last_line.max(later.last_line);
         self.last_request = self.last_request.max(later.last_request);
         self.last_failed_request = self.last_failed_request.max(later.last_failed_request);
         for mut error in later.errors {

@@ -144,6 +144,8 @@ pub struct RunningError {
     pub has_onset: bool,
     /// True if a line that the service used to log steadily stopped when the error began.
     pub has_displaced_work: bool,
+    /// True if the service used to log continuously, and has logged nothing since this error.
+    pub has_ended_work: bool,
     /// The time of the release that introduced the error, if one did.
     pub new_since: Option<Timestamp>,
     /// The only node that logs the error, although replicas on other nodes were read.

@@ -268,6 +268,7 @@ pub(super) fn search_logs(plan: &mut Plan<'_>, service: &Service, scope: &Scope,
     let has_symptom = |known: &&RecentErrors| {
         known.has_failing_requests()
             || known.errors.iter().any(|e| e.keeps_occurring && e.new_since.is_some())
+            || known.errors.iter().any(|e| e.has_ended_work)
     };
     let with_onset =
         known.filter(has_symptom).map(|known| known.since).into_iter().chain(need.since).min();

@@ -1,12 +1,12 @@
 //! Chooses the logs that an observer follows, and searches the log of a service as soon as its new
 //! lines make it a suspect.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 use skep_base::sort::SharedSort;
 use skep_cluster::{
     Service, ServiceId, Store, Timestamp,
-    evidence::{RecentErrors, RunningError, SeenError},
+    evidence::{LogActivity, RecentErrors, RunningError, SeenError},
 };
 
 use super::{
@@ -34,6 +34,8 @@ const CONFIRMATION_PERIOD: Duration = Duration::from_secs(120);
 const MAX_ERROR_PAUSE: Duration = Duration::from_secs(20);
 /// The pause between two searches for an error that the last one has not listed as recurring.
 const RARE_ERROR_PAUSE: Duration = Duration::from_secs(120);
+/// A log is searched if its last line is an error of this age.
+const SUSPICIOUS_SILENCE: Range<Duration> = Duration::from_secs(31)..CONFIRMATION_PERIOD;
 /// The maximum number of suspects whose logs are searched at once.
 const MAX_SEARCHES: usize = 4;
 
@@ -130,11 +132,27 @@ fn is_suspect(store: &Store, service: &Service, now: Timestamp) -> bool {
     let Some(activity) = store.log_activity(&service.id) else { return false };
     let search = store.recent_errors(&service.id);
     activity.errors.iter().any(|seen| {
-        seen.count >= MIN_RECURRENCES
+        let keeps_occurring = seen.count >= MIN_RECURRENCES
             && seen.last.age(now) < CONFIRMATION_PERIOD
-            && search.is_none_or(|search| needs_another_search(seen, search))
+            && search.is_none_or(|search| needs_another_search(seen, search));
+        (keeps_occurring || may_have_ended_work(seen, activity, search, now))
             && may_block_work(store, service, &seen.error)
     })
+}
+
+/// Returns true if a log has been silent since the error `seen`, and much longer than at the time
+/// of `search`. The longer the silence, the slower the workers for which it is unusual.
+fn may_have_ended_work(
+    seen: &SeenError,
+    activity: &LogActivity,
+    search: Option<&RecentErrors>,
+    now: Timestamp,
+) -> bool {
+    let is_last_line = activity.last_line.is_some_and(|at| seen.last.age(at).as_secs() == 0);
+    let silence = seen.last.age(now);
+    is_last_line
+        && SUSPICIOUS_SILENCE.contains(&silence)
+        && search.is_none_or(|search| 3 * seen.last.age(search.read_at) < silence)
 }
 
 /// Returns true if `search` has not settled whether the error `seen` is a fault or noise.

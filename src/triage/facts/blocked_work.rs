@@ -47,6 +47,10 @@ pub(crate) fn awaits_verdict(logged: &RunningError, now: Timestamp) -> bool {
 /// with its release.
 pub(crate) fn blocks_work(store: &Store, service: &Service, logged: &RunningError) -> bool {
     let error = &logged.error;
+    if logged.has_ended_work {
+        return may_block_work(store, service, error);
+    }
+
     let is_candidate = logged.keeps_occurring
         && logged.has_onset
         && !logged.is_request

@@ -1,5 +1,6 @@
 //! Rules for the errors that running tasks log. Most healthy applications log some errors, so an
-//! error is reported only if it keeps occurring and something else sets it apart.
+//! error is reported only if it keeps occurring and something else sets it apart, or if the work of
+//! its service has ended with it.
 
 use std::time::Duration;
 
@@ -51,6 +52,11 @@ pub fn dependency_failing(s: &ServiceContext<'_>) -> Option<Finding> {
 /// the only symptom of a site.
 pub fn errors_new(s: &ServiceContext<'_>) -> Option<Finding> {
     if let Some(logged) = leading_error(s, Distinction::BlocksWork) {
+        if logged.has_ended_work {
+            let text = "has logged nothing since an error";
+            let explanation = "It had logged continuously until then, so it may hang.";
+            return Some(finding(s, logged, Severity::Warning, text, explanation));
+        }
         return Some(finding(s, logged, Severity::Warning, "keeps logging a new error", ""));
     }
     if let Some(logged) = leading_error(s, Distinction::OnlySymptom) {
@@ -107,7 +113,8 @@ fn leading_error<'a>(s: &ServiceContext<'a>, expected: Distinction) -> Option<&'
     if !is_current || s.has_own_failures || !s.looping.is_empty() {
         return None;
     }
-    let errors = store.running_errors(id).filter(|logged| logged.keeps_occurring);
+    let errors =
+        store.running_errors(id).filter(|logged| logged.keeps_occurring || logged.has_ended_work);
     let errors = errors.filter_map(|logged| Some((distinction(s, logged)?, logged)));
     let (distinction, logged) = errors.min_by_key(|(distinction, logged)| {
         (!blocks_work(store, s.service, logged), *distinction)
@@ -116,6 +123,11 @@ fn leading_error<'a>(s: &ServiceContext<'a>, expected: Distinction) -> Option<&'
 }
 
 fn distinction(s: &ServiceContext<'_>, logged: &RunningError) -> Option<Distinction> {
+    // A worker that hangs doesn't notice that its server has returned.
+    if logged.has_ended_work {
+        return blocks_work(s.cx.store, s.service, logged).then_some(Distinction::BlocksWork);
+    }
+
     let error = &logged.error;
     let has_ended = error.is_connection_failure() && has_server_returned(s, logged);
     match obstacle(s.cx, s.service, error) {

@@ -263,6 +263,42 @@ fn worker_whose_regular_lines_give_way_to_an_unclassified_error_is_a_warning_on_
 }
 
 #[test]
+fn worker_that_hangs_after_one_error_is_a_warning_until_it_works_again() {
+    let fault = 60..1_200;
+    let script = |service: &str, second| match (service, second) {
+        (APP, 60) => vec![UNCLASSIFIED.to_owned()],
+        (APP, ..60 | 1_200..) => vec![DONE.to_owned()],
+        _ => Vec::new(),
+    };
+    let problem = Watch::wall(&[worker()], Box::new(script)).assert_follows(&fault, 40);
+    assert_eq!((problem.rule, &*problem.object), (RuleId::ErrorsNew, APP));
+}
+
+#[test]
+fn silence_is_no_warning_after_a_job_or_without_a_new_error() {
+    let script = |work: Range<i64>, errors: &'static [i64]| -> Script {
+        Box::new(move |service, second| {
+            let mut lines = Vec::new();
+            if service == APP && work.contains(&second) {
+                lines.push(DONE.to_owned());
+            }
+            if service == APP && errors.contains(&second) {
+                lines.push(UNCLASSIFIED.to_owned());
+            }
+            lines
+        })
+    };
+    let cases = [
+        ("a job whose last line is an error", script(-240..60, &[60])),
+        ("an empty queue", script(i64::MIN..60, &[])),
+        ("a last item that fails like earlier ones", script(i64::MIN..60, &[-400, 60])),
+    ];
+    for (name, script) in cases {
+        assert_eq!(Watch::wall(&[worker()], script).run_until(240), [0; 0], "{name}");
+    }
+}
+
+#[test]
 fn occasional_error_is_a_warning_once_it_replaces_the_regular_lines() {
     let script = |service: &str, second| {
         let is_error = second >= 60 || [-890, -700, -500, -300].contains(&second);

@@ -61,7 +61,11 @@ impl WatchedService {
     pub fn activity_in<'l>(&self, lines: impl IntoIterator<Item = &'l RawLine>) -> LogActivity {
         // The period matters only for trends, which a summary doesn't have.
         let mut grouper = ErrorGrouper::new(0..=1);
-        lines.into_iter().for_each(|line| grouper.push(line));
+        let mut last_line = None;
+        for line in lines {
+            grouper.push(line);
+            last_line = Some(Timestamp::from_nanos(line.at));
+        }
         let mut groups = grouper.finish();
 
         let mut errors = Vec::new();
@@ -84,6 +88,7 @@ impl WatchedService {
             requests.iter().rfind(|request| has_failed(request) || request.was_abandoned());
         let time_of = |request: &LoggedRequest| Timestamp::from_nanos(request.at);
         LogActivity {
+            last_line,
             last_request: requests.back().map(time_of),
             last_failed_request: last_failed.map(time_of),
             errors,

@@ -23,6 +23,8 @@ const MIN_STEADY_COUNT: u64 = 10;
 const MIN_ABSENCE: i64 = MINUTE / 4;
 /// The same time in usual intervals, where another line supports the conclusion.
 const MIN_MISSED_INTERVALS: i64 = 3;
+/// How long a service must have worked for its silence to be more than the end of a job.
+const MIN_CONTINUOUS_WORK: i64 = 2 * MINUTE;
 /// The lines about one job can lie this far apart.
 const JOB_DURATION: i64 = MINUTE / 60;
 
@@ -202,6 +204,36 @@ impl ServiceErrors {
                 && !error.occurs_within(last - lead..=last - JOB_DURATION)
                 && error.occurs_within(last - JOB_DURATION..=last + max_pause.max(lead))
                 && !self.traffic.has_success_since(last + max_pause)
+        })
+    }
+
+    /// Returns true if the service worked without a pause for as far back as its log was read, and
+    /// has logged nothing since the first occurrence of `error`. A job that ends with an error
+    /// differs in that it also has a start.
+    pub(super) fn has_ended_work(&self, error: &LoggedError) -> bool {
+        let is_complete = self.unread.is_empty() && self.reach.gaps.iter().all(Vec::is_empty);
+        let Some(read_from) = self.reach.first_line() else { return false };
+        if !is_complete || error.kind != GroupKind::Error || error.trigger != Trigger::Unknown {
+            return false;
+        }
+
+        let failed_at = error.first.nanos();
+        let has_later_line = self.lines().any(|line| line.last.nanos() > failed_at + JOB_DURATION);
+        if has_later_line || !self.traffic.since(failed_at + JOB_DURATION).is_empty() {
+            return false;
+        }
+
+        let silence = self.period.end().nanos() - failed_at;
+        self.ordinary_lines().any(|line| {
+            let Some(run) = line.runs().iter().copied().reduce(Run::join) else { return false };
+            let max_pause = (MISSED_INTERVALS * run.mean_interval()).max(MINUTE / 2);
+            let has_paused =
+                line.runs().windows(2).any(|two| two[1].first - two[0].last > max_pause);
+            let was_continuous = run.count >= MIN_STEADY_COUNT
+                && run.last - run.first >= MIN_CONTINUOUS_WORK
+                && run.first - read_from.nanos() <= max_pause.max(MINUTE)
+                && !has_paused;
+            was_continuous && failed_at - run.last <= max_pause && silence >= max_pause
         })
     }
 

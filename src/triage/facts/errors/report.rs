@@ -194,6 +194,7 @@ impl ServiceErrors {
             is_triggered: error.trigger != Trigger::Unknown,
             has_onset: is_release_recent && error.is_new() || self.shows_onset(error),
             has_displaced_work: self.has_displaced_work(error),
+            has_ended_work: self.has_ended_work(error),
             new_since: self.released_at.filter(|_| error.is_new()),
             only_on: error.only_on.clone(),
         };
