@@ -191,8 +191,8 @@ pub struct ClusterConfig {
     #[serde(default)]
     pub production: bool,
     /// The badge color, as one of the 16 ANSI color names or `#rrggbb`.
-    #[serde(default, alias = "color")]
-    pub colour: Option<String>,
+    #[serde(default)]
+    pub color: Option<String>,
     /// The directory with `ca.pem`, `cert.pem` and `key.pem` for `tcp://` endpoints.
     #[serde(default, deserialize_with = "expanded_path")]
     pub tls_dir: Option<PathBuf>,
@@ -489,7 +489,7 @@ mod tests {
         let all = ConfigFile::parse(&all).unwrap();
         assert_eq!(all.clusters.len(), 2);
         assert!(all.clusters[0].production && all.theme.is_some() && all.nodes.is_set());
-        assert_eq!(all.clusters[0].colour.as_deref(), Some("red"));
+        assert_eq!(all.clusters[0].color.as_deref(), Some("red"));
         assert_eq!((all.history.specs, ConfigFile::default().history.specs), (Some(true), None));
         assert!(all.clusters[0].nodes.overrides.contains_key("node3"));
         assert_eq!(all.triage.thresholds().grace.as_secs(), 30);

@@ -87,8 +87,8 @@ struct ThemeFile {
     #[serde(default)]
     keeps_background: bool,
     /// The maximum color depth that the theme uses.
-    #[serde(default, alias = "colors")]
-    colours: Option<MaxColorDepth>,
+    #[serde(default)]
+    colors: Option<MaxColorDepth>,
     paint: BTreeMap<Slot, SlotStyle>,
 }
 
@@ -192,7 +192,7 @@ impl Theme {
 
     fn new(name: &str, file: &ThemeFile, colors: TerminalColors) -> Self {
         let depth = file
-            .colours
+            .colors
             .map_or(colors.depth, |MaxColorDepth(max_depth)| max_depth.min(colors.depth));
         let dark = file.background.is_dark();
         let mut styles: BTreeMap<Slot, Style> = BTreeMap::new();
@@ -290,28 +290,25 @@ impl Themes {
         self.by_name.keys().map(String::as_str)
     }
 
-    /// Returns the names that start with `prefix`, ignoring case and the spelling of "color".
+    /// Returns the names that start with `prefix`, ignoring case.
     pub fn completions(&self, prefix: &str) -> impl Iterator<Item = &str> {
         let prefix = prefix.to_lowercase();
-        self.names().filter(move |name| {
-            let name = normalize(name);
-            name.starts_with(&prefix) || name.replace("color", "colour").starts_with(&prefix)
-        })
+        self.names().filter(move |name| name.to_lowercase().starts_with(&prefix))
     }
 
     /// Returns the named theme, or the one that suits the terminal if `name` is `None`.
     ///
-    /// An exact match wins. Otherwise, case and the spelling of "color" are ignored.
+    /// An exact match wins. Otherwise, case is ignored.
     ///
     /// # Errors
     /// Fails if the theme doesn't exist or is invalid.
     pub fn get(&self, name: Option<&str>) -> Result<Theme, ThemeError> {
         let name = name.unwrap_or(self.colors.default_theme());
         let similar = || {
-            let normalized = normalize(name);
+            let lowercase = name.to_lowercase();
             self.by_name
                 .iter()
-                .find(|(name, _)| normalize(name) == normalized)
+                .find(|(name, _)| name.to_lowercase() == lowercase)
                 .map(|(_, theme)| theme)
         };
         self.by_name.get(name).or_else(similar).cloned().unwrap_or_else(|| {
@@ -319,10 +316,6 @@ impl Themes {
             Err(ThemeError::Unknown { name: name.to_owned(), available })
         })
     }
-}
-
-fn normalize(name: &str) -> String {
-    name.to_lowercase().replace("colour", "color")
 }
 
 /// Returns the built-in theme that supplies the styles for slots that another theme omits.
@@ -365,7 +358,7 @@ mod tests {
 
     /// Returns the themes that define their own RGB colors.
     fn rgb_themes() -> impl Iterator<Item = (&'static str, ThemeFile)> {
-        theme_files().filter(|(_, file)| file.colours.is_none())
+        theme_files().filter(|(_, file)| file.colors.is_none())
     }
 
     const TEXT_SLOTS: [Slot; 11] = [
@@ -412,11 +405,11 @@ mod tests {
                     assert!(theme.styles.contains_key(&slot), "{name} lacks {slot:?}");
                     let style = theme.style(slot);
                     let reversed = style.add_modifier.contains(Modifier::REVERSED);
-                    let colours = style.fg.is_some()
+                    let colors = style.fg.is_some()
                         || style.bg.is_some()
                         || (theme.depth() == ColorDepth::Ansi16 && reversed && name != "mono");
                     let expected = depth != ColorDepth::Mono && name != "mono";
-                    assert_eq!(colours, expected, "{name} {slot:?} {depth:?}");
+                    assert_eq!(colors, expected, "{name} {slot:?} {depth:?}");
                 }
             }
             assert!(themes.get(Some("nord?")).unwrap_err().to_string().contains("dark, dracula"));

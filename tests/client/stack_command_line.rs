@@ -119,7 +119,8 @@ async fn docker_pipeline_runs_with_only_yes_added() {
         shell(&host, dir, r"stack services two --format '{{.Name}}\t{{.Replicas}}'").await;
     assert_eq!(out, "two_web\t1/1\n", "{err}");
 
-    let (code, ..) = shell(&host, dir, "stack up -d --go-back -c s.yml one --yes").await;
+    let (code, ..) =
+        shell(&host, dir, "stack up -d --rollback-on-failure -c s.yml one --yes").await;
     assert_eq!(code, 64);
 
     let script = "stack rm one missing two --yes >&2; echo $?; stack ls --format '{{.Name}}'";

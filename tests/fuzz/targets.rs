@@ -114,7 +114,7 @@ const TOML: &[&[u8]] = &[
     b"-0",
     b"\n",
     b"#",
-    b"colour = \"#12\"",
+    b"color = \"#12\"",
     b"budget = 1e400",
     b"hosts = 3",
 ];
@@ -275,7 +275,7 @@ fn configs() -> Vec<Vec<u8>> {
     vec![
         skep::config::EXAMPLE_CONFIG.as_bytes().to_vec(),
         b"hosts = [\"ssh://a\", \"tcp://b:2376\"]\nread_only = true\n".to_vec(),
-        b"[[cluster]]\nname = \"prod\"\nendpoints = [\"unix:///x\"]\ncolour = \"#ff0000\"\n"
+        b"[[cluster]]\nname = \"prod\"\nendpoints = [\"unix:///x\"]\ncolor = \"#ff0000\"\n"
             .to_vec(),
     ]
 }

@@ -33,7 +33,7 @@ use skep::{
     },
     ui::{
         Keymap,
-        actions::{ACTIONS, KeyContext, canonical_id},
+        actions::{ACTIONS, KeyContext},
     },
 };
 
@@ -431,7 +431,7 @@ fn config_file_from_0_1_0_still_works() {
         keymap.lookup(context, &event).map_or("nothing", |action| action.id)
     };
     for binding in &file.keys.changes {
-        let action = ACTIONS.iter().find(|a| a.id == canonical_id(&binding.action)).unwrap();
+        let action = ACTIONS.iter().find(|a| a.id == binding.action).unwrap();
         for context in action.contexts.iter().filter(|c| !action.fixed.contains(c)) {
             for key in &binding.keys {
                 assert_eq!(
@@ -451,7 +451,7 @@ fn config_file_from_0_1_0_still_works() {
         (KeyContext::Table, "Ctrl-l", "labels"),
         (KeyContext::Wall, "Ctrl-l", "redraw"),
         (KeyContext::Page, "q", "nothing"),
-        (KeyContext::Plan, "y", "carry-out"),
+        (KeyContext::Plan, "y", "apply"),
         (KeyContext::Plan, "Esc", "back"),
         (KeyContext::Prompt, "Ctrl-e", "edit"),
     ] {

@@ -66,9 +66,9 @@ fn bindings_of_an_older_config_keep_their_meaning() {
     use KeyContext::{Log, Page, Table};
     for (action, key, context, expected) in [
         ("wrap", "r", Log, "wrap"),
-        ("rollback", "n", Log, "next-hit"),
+        ("rollback", "n", Log, "rollback"),
         ("rollback", "F5", Log, "rollback"),
-        ("force", "n", Page, "force"),
+        ("restart", "n", Page, "restart"),
         ("describe", ".", Table, "describe"),
         ("describe", "@", Table, "describe"),
     ] {

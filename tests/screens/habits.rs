@@ -109,7 +109,7 @@ fn own_bindings_override_the_preset() {
     let keymap = options(&format!("{K9S}rollback = \"r\"")).unwrap().keymap;
     let action =
         |key| keymap.lookup(KeyContext::Table, &Keymap::parse_key(key).unwrap()).unwrap().id;
-    assert_eq!([action("r"), action("f")], ["rollback", "force"]);
+    assert_eq!([action("r"), action("f")], ["rollback", "restart"]);
 }
 
 #[test]

@@ -188,7 +188,7 @@ fn assert_help_matches_keys(read_only: bool) {
             }
             for key in action.keys_in(context).iter().filter(|_| pressed.contains(&action.id)) {
                 let in_footer =
-                    action.footer && footer.contains(&format!(" {key} {}", action.label));
+                    action.footer.is_some_and(|label| footer.contains(&format!(" {key} {label}")));
                 let start_count = if MOVEMENT_ACTIONS.contains(&action.id) { 3 } else { 1 };
                 let has_effect = starts[..start_count].iter().any(|start| start.responds_to(key));
                 if has_effect != listed || (in_footer && !has_effect) {

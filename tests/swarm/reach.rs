@@ -711,7 +711,7 @@ pub fn clusters_fail_independently(lab: &Lab) {
         &config,
         format!(
             "[[cluster]]\nname = \"main\"\nendpoints = [\"{}\", \"{}\"]\n[[cluster]]\nname = \
-             \"live\"\nendpoints = [\"{}\"]\nproduction = true\ncolour = \"red\"\n",
+             \"live\"\nendpoints = [\"{}\"]\nproduction = true\ncolor = \"red\"\n",
             lab.ssh_endpoint(1),
             lab.ssh_endpoint(2),
             second.ssh_endpoint(1)

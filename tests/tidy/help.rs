@@ -47,16 +47,12 @@ fn common_words_and_questions_open_their_sections() {
 }
 
 #[test]
-fn released_topics_commands_actions_and_rules_open_a_section() {
-    let released = "getting-started install upgrade connect doctor switching k9s views keys \
-        plugins wall rules logs usage nodes networks shell forward port-forward plans editing \
-        rollouts stacks compose export secrets configs registries tasks run cp maintenance \
-        rebalance images prune df volumes backup move swarm monitor notify silences silence \
-        metrics scripting services service config flags exit-codes json security limits \
-        performance costs architecture";
+fn commands_actions_and_rules_open_a_section() {
     let commands = commands(&Cli::command());
-    let names = (released.split(' ').chain(commands.iter().map(String::as_str)))
-        .chain(ACTIONS.iter().map(|action| action.name()))
+    let names = commands
+        .iter()
+        .map(String::as_str)
+        .chain(ACTIONS.iter().map(|action| action.id))
         .chain(RULES.iter().map(|rule| rule.id.as_str()));
     let missing: Vec<_> = Sweep::Essential
         .one_in(10, names)

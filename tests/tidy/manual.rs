@@ -177,7 +177,7 @@ fn keys() -> String {
             let keys: Vec<_> =
                 keymap.keys_or_command(action, context).split(' ').map(code).collect();
             if listed.insert((action.id, keys.clone())) {
-                rows.push([keys.join(" "), code(action.name()), prose(action.description)]);
+                rows.push([keys.join(" "), code(action.id), prose(action.description)]);
             }
         }
         if !rows.is_empty() {

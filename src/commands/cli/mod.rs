@@ -330,7 +330,7 @@ mod tests {
         for (flags, expected) in [
             ("--prune", [false, false, true, false]),
             ("-dq", [true, true, false, false]),
-            ("--detach=false --prune=true --go-back", [false, false, true, true]),
+            ("--detach=false --prune=true --rollback-on-failure", [false, false, true, true]),
             ("--detach -d=false --rollback-on-failure", [false, false, false, true]),
         ] {
             let line = format!("up -c a.yml,b.yml --orchestrator swarm {flags} shop");

@@ -37,7 +37,7 @@ pub struct DeployArgs {
     #[arg(long, short)]
     pub quiet: bool,
     /// Roll back the whole deploy, without asking, if it fails or does not converge
-    #[arg(long, alias = "go-back")]
+    #[arg(long)]
     pub rollback_on_failure: bool,
     /// After convergence, watch this long for failing tasks, failing requests and new errors
     #[arg(long, value_name = "DURATION", value_parser = parse_verify_duration)]

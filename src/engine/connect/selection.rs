@@ -308,7 +308,7 @@ fn add_configured_cluster(
         fail_on: None,
         production: cluster.production,
         protected_as: None,
-        color: cluster.colour.clone(),
+        color: cluster.color.clone(),
         nodes: NodeSettings {
             config: cluster.nodes.clone(),
             tls: files,

@@ -6,7 +6,7 @@ use crossterm::event::KeyEvent;
 use skep_cluster::Subject;
 
 use crate::actions::{
-    ACTIONS, Action, ActionKind, KeyContext, action, canonical_id,
+    ACTIONS, Action, ActionKind, KeyContext, action,
     chord::Chord,
     presets::{PRESETS, Preset},
     table::VIEWS,
@@ -37,16 +37,10 @@ pub struct KeymapError {
 /// The priority of a binding. When two bindings share a key, the higher priority wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Priority {
-    /// A default key in one of the contexts of [`Action::added_in`].
-    AddedDefault,
-    /// A key that the user has set for all contexts, in one of the
-    /// contexts of [`Action::added_in`].
-    AddedOverride,
-    /// A key of a preset, or a default added after 0.1.0, which must not break an
-    /// older config file.
-    Overridable,
-    /// An original default or a user override. A conflict between two of these is an error.
-    Normal,
+    /// A default key, or a key of a preset.
+    Default,
+    /// A key that the user has set. A conflict between two of these is an error.
+    User,
     /// A binding that cannot be changed.
     Fixed,
 }
@@ -56,7 +50,7 @@ enum Priority {
 struct Binding {
     act: ActionKind,
     context: KeyContext,
-    keys: Vec<(Chord, Priority)>,
+    keys: Vec<Chord>,
     /// Index of the override that set these keys, if any.
     change: Option<usize>,
 }
@@ -64,19 +58,27 @@ struct Binding {
 impl Binding {
     /// Returns the default binding of `action` in `context`.
     fn default_for(action: &Action, context: KeyContext) -> Self {
-        let priority = |key: &str| match () {
-            () if action.fixed.contains(&context) => Priority::Fixed,
-            () if action.added_in.contains(&context) => Priority::AddedDefault,
-            () if action.overridable || !action.keys.contains(&key) => Priority::Overridable,
-            () => Priority::Normal,
-        };
-        let keys = action.keys_in(context).iter();
-        let keys = keys.filter_map(|key| Some((Chord::parse(key)?, priority(key)))).collect();
+        let keys = action.keys_in(context).iter().filter_map(|key| Chord::parse(key)).collect();
         Self { act: action.kind, context, keys, change: None }
     }
 
     fn has(&self, key: Chord) -> bool {
-        self.keys.iter().any(|(k, _)| *k == key)
+        self.keys.contains(&key)
+    }
+
+    fn priority(&self) -> Priority {
+        if self.change.is_some() {
+            Priority::User
+        } else if action(self.act).fixed.contains(&self.context) {
+            Priority::Fixed
+        } else {
+            Priority::Default
+        }
+    }
+
+    /// Returns true if the user would be stuck without a key for this binding.
+    fn is_exit(&self) -> bool {
+        matches!(self.act, ActionKind::Quit | ActionKind::Back)
     }
 }
 
@@ -133,7 +135,7 @@ impl Keymap {
             }
         }
         map.resolve_conflicts()?;
-        map.check_exit_keys(changes)?;
+        map.check_exit_keys()?;
         map.rebuild_index();
         Ok(map)
     }
@@ -147,9 +149,9 @@ impl Keymap {
             };
             for binding in self.bindings.iter_mut().filter(is_affected) {
                 if binding.act == *act {
-                    binding.keys = keys.iter().map(|key| (*key, Priority::Overridable)).collect();
+                    binding.keys.clone_from(&keys);
                 } else {
-                    binding.keys.retain(|(key, _)| !keys.contains(key));
+                    binding.keys.retain(|key| !keys.contains(key));
                 }
             }
         }
@@ -157,23 +159,25 @@ impl Keymap {
     }
 
     /// Frees `key` in `context` for a plugin. Like any of the user's bindings, a plugin takes
-    /// precedence only over overridable keys.
+    /// precedence over a default key.
     ///
     /// # Errors
     /// Returns the action that keeps the key.
     pub(crate) fn release(&mut self, key: Chord, context: KeyContext) -> Result<(), ActionKind> {
         let owner = self.bindings.iter_mut().find(|b| b.context == context && b.has(key));
         let Some(owner) = owner else { return Ok(()) };
-        owner.keys.retain(|(bound, priority)| *bound != key || *priority > Priority::Overridable);
-        if owner.has(key) {
+        let is_last_exit_key = owner.is_exit() && owner.keys.len() == 1;
+        if owner.priority() > Priority::Default || is_last_exit_key {
             return Err(owner.act);
         }
+
+        owner.keys.retain(|bound| *bound != key);
         self.rebuild_index();
         Ok(())
     }
 
     fn apply_override(&mut self, index: usize, change: &KeyOverride<'_>) -> Result<(), String> {
-        let id = canonical_id(change.action);
+        let id = change.action;
         let action = ACTIONS
             .iter()
             .find(|a| a.id == id)
@@ -195,28 +199,16 @@ impl Keymap {
             {
                 continue;
             }
-            let text = chords.iter().find(|key| context.is_text_input() && key.is_text());
-            if let Some(key) = text.filter(|_| only_context.is_some()) {
-                return Err(format!(
-                    "{key} is used for typing {} (use a key such as Ctrl-x, Alt-x or F5)",
-                    context.location_phrase()
-                ));
+            if only_context.is_some() {
+                check_keys_are_free(&chords, id, context)?;
             }
-            let reserved =
-                chords.iter().find_map(|key| Some((key, reserved_action(context, *key)?)));
-            if let Some((key, other)) = reserved.filter(|_| only_context.is_some()) {
-                let location = context.location_phrase();
-                return Err(format!(
-                    "cannot bind {key} to {id} {location}: the key is reserved for {}",
-                    other.id
-                ));
-            }
-            if action.fixed.contains(&context) || text.is_some() {
+
+            // A binding for all contexts leaves out those in which it can't apply.
+            let is_typed = context.is_text_input() && chords.iter().any(|key| key.is_text());
+            if action.fixed.contains(&context) || is_typed {
                 continue;
             }
-            let is_added = only_context.is_none() && action.added_in.contains(&context);
-            let priority = if is_added { Priority::AddedOverride } else { Priority::Normal };
-            binding.keys = chords.iter().map(|key| (*key, priority)).collect();
+            binding.keys.clone_from(&chords);
             binding.change = Some(index);
         }
         Ok(())
@@ -226,21 +218,25 @@ impl Keymap {
     fn resolve_conflicts(&mut self) -> Result<(), KeymapError> {
         let mut priorities: HashMap<(KeyContext, Chord), Priority> = HashMap::new();
         for binding in &self.bindings {
-            for (key, priority) in &binding.keys {
-                let best = priorities.entry((binding.context, *key)).or_insert(*priority);
-                *best = (*best).max(*priority);
+            let priority = binding.priority();
+            for key in &binding.keys {
+                let best = priorities.entry((binding.context, *key)).or_insert(priority);
+                *best = priority.max(*best);
             }
         }
+
         for binding in &mut self.bindings {
             let context = binding.context;
-            binding.keys.retain(|(key, priority)| priorities[&(context, *key)] == *priority);
+            let priority = binding.priority();
+            binding.keys.retain(|key| priorities[&(context, *key)] == priority);
         }
+
         let mut owners = HashMap::new();
         for binding in &self.bindings {
-            for (key, _) in &binding.keys {
+            for key in &binding.keys {
                 let owner = owners.insert((binding.context, *key), binding);
                 let Some(other) = owner.filter(|other| other.act != binding.act) else { continue };
-                // Report the error against the user's override rather than the existing binding.
+                // The error belongs to the later of the two overrides.
                 let (changed, existing) = if binding.change >= other.change {
                     (binding, other)
                 } else {
@@ -262,25 +258,28 @@ impl Keymap {
     }
 
     /// Ensures that quit and back are always bound, so that the user cannot get stuck.
-    fn check_exit_keys(&self, changes: &[KeyOverride<'_>]) -> Result<(), KeymapError> {
-        for act in [ActionKind::Quit, ActionKind::Back] {
-            let unbound = self.bindings.iter().find(|b| b.act == act && b.keys.is_empty());
-            if let Some(unbound) = unbound {
-                let id = action(act).id;
-                return Err(KeymapError {
-                    change: changes.iter().rposition(|change| change.action == id),
-                    message: format!("{id} needs a key {}", unbound.context.location_phrase()),
-                });
-            }
-        }
-        Ok(())
+    fn check_exit_keys(&self) -> Result<(), KeymapError> {
+        let Some(unbound) = self.bindings.iter().find(|b| b.is_exit() && b.keys.is_empty()) else {
+            return Ok(());
+        };
+
+        let exit = action(unbound.act);
+        let defaults = Binding::default_for(exit, unbound.context);
+        let has_taken_key = |other: &&Binding| {
+            other.context == unbound.context && other.keys.iter().any(|key| defaults.has(*key))
+        };
+        let taken_by = self.bindings.iter().find(has_taken_key).and_then(|other| other.change);
+        Err(KeymapError {
+            change: unbound.change.or(taken_by),
+            message: format!("{} needs a key {}", exit.id, unbound.context.location_phrase()),
+        })
     }
 
     fn rebuild_index(&mut self) {
         let keys = |b: &Binding| {
             let act = b.act;
             let context = b.context;
-            b.keys.iter().map(move |(key, _)| ((context, *key), act)).collect::<Vec<_>>()
+            b.keys.iter().map(move |key| ((context, *key), act)).collect::<Vec<_>>()
         };
         self.actions_by_key = self.bindings.iter().flat_map(keys).collect();
         self.on_tasks = self.task_shell_key.map(|key| Box::new(self.with_shell_key(key)));
@@ -298,8 +297,8 @@ impl Keymap {
             if let (Some(scale), Some(shell)) = (find(ActionKind::Scale), find(ActionKind::Shell))
                 && bindings[scale].has(key)
             {
-                bindings[scale].keys.retain(|(other, _)| *other != key);
-                bindings[shell].keys.insert(0, (key, Priority::Overridable));
+                bindings[scale].keys.retain(|other| *other != key);
+                bindings[shell].keys.insert(0, key);
             }
         }
         Self::from_bindings(bindings)
@@ -337,7 +336,7 @@ impl Keymap {
     /// Returns the keys bound to `action` in `context`, or its palette command if there are none.
     pub fn keys_or_command(&self, action: &Action, context: KeyContext) -> String {
         let keys = self.keys(action.kind, context);
-        if keys.is_empty() { format!(":{}", action.name()) } else { keys }
+        if keys.is_empty() { format!(":{}", action.id) } else { keys }
     }
 
     /// Returns the keys bound to `act` in `context`, separated by spaces.
@@ -348,8 +347,27 @@ impl Keymap {
 
     fn chords(&self, act: ActionKind, context: KeyContext) -> impl Iterator<Item = Chord> {
         let binding = self.bindings.iter().find(|b| b.act == act && b.context == context);
-        binding.into_iter().flat_map(|binding| &binding.keys).map(|(key, _)| *key)
+        binding.into_iter().flat_map(|binding| &binding.keys).copied()
     }
+}
+
+/// Checks that none of `keys` is used for typing or is reserved in `context`.
+fn check_keys_are_free(keys: &[Chord], id: &str, context: KeyContext) -> Result<(), String> {
+    let location = context.location_phrase();
+    for key in keys {
+        if context.is_text_input() && key.is_text() {
+            return Err(format!(
+                "{key} is used for typing {location} (use a key such as Ctrl-x, Alt-x or F5)"
+            ));
+        }
+        if let Some(other) = reserved_action(context, *key) {
+            return Err(format!(
+                "cannot bind {key} to {id} {location}: the key is reserved for {}",
+                other.id
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the action for which `key` is reserved in `context`, if any.
@@ -471,7 +489,7 @@ mod tests {
         assert_eq!(press(&map, KeyContext::Table, "s"), Some(ActionKind::Dismiss));
         assert_eq!(press(&map, KeyContext::Table, "x"), None);
         assert_eq!(map.keys_or_command(action(ActionKind::Scale), KeyContext::Table), "F5 Alt-s");
-        let map = keymap_with(&[("force", &[])]).unwrap();
+        let map = keymap_with(&[("restart", &[])]).unwrap();
         assert_eq!(map.keys_or_command(action(ActionKind::Force), KeyContext::Table), ":restart");
     }
 
@@ -495,12 +513,17 @@ mod tests {
         assert_eq!(press(&map, KeyContext::Plan, "F4"), Some(ActionKind::Up));
     }
 
-    /// Adding a default key must not break an existing config file.
     #[test]
-    fn user_bindings_override_newer_defaults() {
+    fn user_binding_wins_over_any_default() {
+        let map = keymap_with(&[("scale", &["u"]), ("log.wrap", &["p"])]).unwrap();
+        assert_eq!(press(&map, KeyContext::Table, "u"), Some(ActionKind::Scale));
+        assert_eq!(map.keys_or_command(action(ActionKind::Update), KeyContext::Table), ":update");
+        assert_eq!(press(&map, KeyContext::Log, "p"), Some(ActionKind::Wrap));
+        assert_eq!(press(&map, KeyContext::Table, "p"), Some(ActionKind::Pause));
+
         let map = keymap_with(&[
             ("pause", &["f"]),
-            ("force", &[]),
+            ("restart", &[]),
             ("drain", &["t"]),
             ("times", &["F2"]),
         ]);
@@ -532,16 +555,16 @@ mod tests {
     #[test]
     fn invalid_overrides_report_descriptive_errors() {
         let error = |changes: &[(&str, &[&str])]| keymap_with(changes).unwrap_err();
-        let conflict = error(&[("pause", &["F1"]), ("scale", &["u"])]);
+        let conflict = error(&[("update", &["u"]), ("scale", &["u"])]);
         assert_eq!(conflict.change, Some(1));
         assert!(
             conflict.message.contains("u is bound to both scale and update in a table"),
             "{}",
             conflict.message
         );
-        let conflict = error(&[("quit", &["s"])]);
+        let conflict = error(&[("scale", &["s"]), ("quit", &["s"])]);
         assert!(conflict.message.contains("quit and scale"), "{}", conflict.message);
-        let conflict = error(&[("log.wrap", &["p"])]);
+        let conflict = error(&[("pause", &["p"]), ("log.wrap", &["p"])]);
         assert!(conflict.message.contains("both wrap and pause in a log"), "{}", conflict.message);
         let conflict = error(&[("log.wrap", &["F6"]), ("log.times", &["F6"])]);
         assert!(
@@ -551,16 +574,15 @@ mod tests {
         );
         for (changes, expected) in [
             (("scael", "u"), "unknown action 'scael' (run 'skep help keys'"),
+            (("force", "u"), "unknown action 'force'"),
+            (("scale", "Esc"), "back needs a key in a table"),
             (("scale", "Hyper-x"), "invalid key 'Hyper-x'"),
             (("lgo.scale", "u"), "unknown context 'lgo' (available: global, table, "),
-            (("log.force", "F2"), "force is not available in a log (valid contexts: table, "),
+            (("log.restart", "F2"), "restart is not available in a log (valid contexts: table, "),
             (("wall.drain", "F2"), "drain is not available on the wall"),
-            (("plan.carry-out", "F2"), "carry-out cannot be rebound in a plan"),
+            (("plan.apply", "F2"), "apply cannot be rebound in a plan"),
             (("editor.show-plan", "s"), "s is used for typing in the editor"),
-            (
-                ("plan.down", "y"),
-                "cannot bind y to down in a plan: the key is reserved for carry-out",
-            ),
+            (("plan.down", "y"), "cannot bind y to down in a plan: the key is reserved for apply"),
         ] {
             let error = error(&[(changes.0, &[changes.1])]);
             assert!(

@@ -19,7 +19,7 @@ pub(crate) mod views;
 pub use self::{
     context::{KeyContext, Requirement},
     kind::ActionKind,
-    row::{Action, canonical_id},
+    row::Action,
     sort::SortKey,
     table::{ACTIONS, LIST_VIEWS, VIEWS, action},
 };

@@ -1,138 +1,146 @@
 //! Actions for reviewing a plan, including those of the editor that leads to one.
 
-use crate::actions::{
-    Action, ActionKind, KeyContext, Requirement,
-    row::{fixed, mutating, overridable, row},
-};
+use crate::actions::{Action, ActionKind, KeyContext, row::DEFAULTS};
 
 use KeyContext::{Editor, Plan};
-use Requirement::Nothing;
 
 /// Returns the plan actions in the order that the help lists them.
 pub(super) fn actions() -> Vec<Action> {
     vec![
-        fixed(
-            mutating(row(
-                ActionKind::Apply,
-                "carry-out",
-                &["y"],
-                "apply the plan",
-                &[Plan],
-                Nothing,
-            )),
-            &[Plan],
-        ),
-        overridable(row(
-            ActionKind::ToggleDiff,
-            "unfold",
-            &["x", "Ctrl-x"],
-            "show or hide the details of a plan",
-            &[Plan],
-            Nothing,
-        )),
-        mutating(overridable(row(
-            ActionKind::ToggleCanary,
-            "careful",
-            &["Tab"],
-            "toggle canary rollout (one task first) or graceful drain",
-            &[Plan],
-            Nothing,
-        ))),
-        mutating(overridable(row(
-            ActionKind::RotateConfigs,
-            "rotate",
-            &["R"],
-            "create new versions of changed configs",
-            &[Plan],
-            Nothing,
-        ))),
-        mutating(overridable(row(
-            ActionKind::ProbeNetwork,
-            "probe",
-            &["p"],
-            "in a network check, probe from inside the tasks",
-            &[Plan],
-            Nothing,
-        ))),
-        mutating(overridable(row(
-            ActionKind::PinToNode,
-            "pin",
-            &["Ctrl-p"],
-            "pin the service to the node that has its local volume",
-            &[Plan],
-            Nothing,
-        ))),
-        mutating(overridable(row(
-            ActionKind::UseStopFirst,
-            "stop-first",
-            &["Ctrl-t"],
-            "switch to stop-first, so that two copies never share the data",
-            &[Plan],
-            Nothing,
-        ))),
-        mutating(overridable(row(
-            ActionKind::OtherVersions,
-            "other-versions",
-            &["v", "Ctrl-v"],
-            "choose another version to roll back to",
-            &[Plan],
-            Nothing,
-        ))),
-        mutating(overridable(row(
-            ActionKind::UseEarlierBuild,
-            "earlier-build",
-            &["Ctrl-o"],
-            "roll back to the earlier build of a tag that was rebuilt",
-            &[Plan],
-            Nothing,
-        ))),
-        mutating(overridable(row(
-            ActionKind::StoreLogin,
-            "store-login",
-            &["Ctrl-r"],
-            "store your registry login in the service",
-            &[Plan],
-            Nothing,
-        ))),
-        mutating(overridable(row(
-            ActionKind::FollowSuggestion,
-            "follow-suggestion",
-            &["Ctrl-g"],
-            "start the operation that a plan suggests",
-            &[Plan],
-            Nothing,
-        ))),
-        mutating(overridable(row(
-            ActionKind::PruneLocal,
-            "prune-local",
-            &["L", "Ctrl-n"],
-            "in a prune, include images that may not exist in any registry",
-            &[Plan],
-            Nothing,
-        ))),
-        mutating(overridable(row(
-            ActionKind::PruneBuildCache,
-            "prune-build-cache",
-            &["B", "Ctrl-k"],
-            "in a prune, include the build cache",
-            &[Plan],
-            Nothing,
-        ))),
-        mutating(overridable(row(
-            ActionKind::ShowPlan,
-            "show-plan",
-            &["Ctrl-s"],
-            "show the plan",
-            &[Editor],
-            Nothing,
-        ))),
-        mutating(overridable(row(
-            ActionKind::ExternalEditor,
-            "external-editor",
-            &["Ctrl-o"],
-            "continue in $VISUAL or $EDITOR",
-            &[Editor],
-            Nothing,
-        ))),
+        Action {
+            kind: ActionKind::Apply,
+            id: "apply",
+            keys: &["y"],
+            fixed: &[Plan],
+            description: "apply the plan",
+            contexts: &[Plan],
+            writes: true,
+            ..DEFAULTS
+        },
+        Action {
+            kind: ActionKind::ToggleDiff,
+            id: "full-diff",
+            keys: &["x", "Ctrl-x"],
+            description: "show or hide the details of a plan",
+            contexts: &[Plan],
+            ..DEFAULTS
+        },
+        Action {
+            kind: ActionKind::ToggleCanary,
+            id: "canary",
+            keys: &["Tab"],
+            description: "toggle canary rollout (one task first) or graceful drain",
+            contexts: &[Plan],
+            writes: true,
+            ..DEFAULTS
+        },
+        Action {
+            kind: ActionKind::RotateConfigs,
+            id: "rotate",
+            keys: &["R"],
+            description: "create new versions of changed configs",
+            contexts: &[Plan],
+            writes: true,
+            ..DEFAULTS
+        },
+        Action {
+            kind: ActionKind::ProbeNetwork,
+            id: "probe",
+            keys: &["p"],
+            description: "in a network check, probe from inside the tasks",
+            contexts: &[Plan],
+            writes: true,
+            ..DEFAULTS
+        },
+        Action {
+            kind: ActionKind::PinToNode,
+            id: "pin",
+            keys: &["Ctrl-p"],
+            description: "pin the service to the node that has its local volume",
+            contexts: &[Plan],
+            writes: true,
+            ..DEFAULTS
+        },
+        Action {
+            kind: ActionKind::UseStopFirst,
+            id: "stop-first",
+            keys: &["Ctrl-t"],
+            description: "switch to stop-first, so that two copies never share the data",
+            contexts: &[Plan],
+            writes: true,
+            ..DEFAULTS
+        },
+        Action {
+            kind: ActionKind::OtherVersions,
+            id: "other-versions",
+            keys: &["v", "Ctrl-v"],
+            description: "choose another version to roll back to",
+            contexts: &[Plan],
+            writes: true,
+            ..DEFAULTS
+        },
+        Action {
+            kind: ActionKind::UseEarlierBuild,
+            id: "earlier-build",
+            keys: &["Ctrl-o"],
+            description: "roll back to the earlier build of a tag that was rebuilt",
+            contexts: &[Plan],
+            writes: true,
+            ..DEFAULTS
+        },
+        Action {
+            kind: ActionKind::StoreLogin,
+            id: "store-login",
+            keys: &["Ctrl-r"],
+            description: "store your registry login in the service",
+            contexts: &[Plan],
+            writes: true,
+            ..DEFAULTS
+        },
+        Action {
+            kind: ActionKind::FollowSuggestion,
+            id: "follow-suggestion",
+            keys: &["Ctrl-g"],
+            description: "start the operation that a plan suggests",
+            contexts: &[Plan],
+            writes: true,
+            ..DEFAULTS
+        },
+        Action {
+            kind: ActionKind::PruneLocal,
+            id: "prune-local",
+            keys: &["L", "Ctrl-n"],
+            description: "in a prune, include images that may not exist in any registry",
+            contexts: &[Plan],
+            writes: true,
+            ..DEFAULTS
+        },
+        Action {
+            kind: ActionKind::PruneBuildCache,
+            id: "prune-build-cache",
+            keys: &["B", "Ctrl-k"],
+            description: "in a prune, include the build cache",
+            contexts: &[Plan],
+            writes: true,
+            ..DEFAULTS
+        },
+        Action {
+            kind: ActionKind::ShowPlan,
+            id: "show-plan",
+            keys: &["Ctrl-s"],
+            description: "show the plan",
+            contexts: &[Editor],
+            writes: true,
+            ..DEFAULTS
+        },
+        Action {
+            kind: ActionKind::ExternalEditor,
+            id: "external-editor",
+            keys: &["Ctrl-o"],
+            description: "continue in $VISUAL or $EDITOR",
+            contexts: &[Editor],
+            writes: true,
+            ..DEFAULTS
+        },
     ]
 }

@@ -1,4 +1,4 @@
-//! The entry type of the action table and helpers for building entries.
+//! The entry type of the action table.
 
 use crate::actions::{
     ActionKind, KeyContext, Requirement,
@@ -11,8 +11,6 @@ pub struct Action {
     pub kind: ActionKind,
     /// The name used in the palette and the config file.
     pub id: &'static str,
-    /// The label shown in the footer.
-    pub label: &'static str,
     /// The description shown in the help.
     pub description: &'static str,
     /// The contexts in which the action can be bound to keys.
@@ -25,15 +23,10 @@ pub struct Action {
     pub keys: &'static [&'static str],
     /// Per-context overrides of the default keys.
     pub keys_in: &'static [(KeyContext, &'static [&'static str])],
-    /// True if the default keys were added after 0.1.0. Conflicting user bindings override them.
-    pub overridable: bool,
-    /// The contexts that the action gained after its release. An older config file may use its keys
-    /// for something else there, which takes precedence.
-    pub added_in: &'static [KeyContext],
     /// The contexts in which the keys cannot be rebound.
     pub fixed: &'static [KeyContext],
-    /// Whether the action appears in the footer.
-    pub footer: bool,
+    /// The label in the footer, if the action appears there.
+    pub footer: Option<&'static str>,
 }
 
 impl Action {
@@ -65,9 +58,9 @@ impl Action {
         }
     }
 
-    /// Returns the name that the manual shows, which is the action's alias or else its ID.
-    pub fn name(&self) -> &'static str {
-        ALIASES.iter().find(|(_, id)| *id == self.id).map_or(self.id, |(alias, _)| alias)
+    /// Returns the shortest text that names the action.
+    pub fn label(&self) -> &'static str {
+        self.footer.unwrap_or(self.id)
     }
 
     /// Returns true if the action can be run by name from the palette.
@@ -76,84 +69,32 @@ impl Action {
     }
 }
 
-pub(crate) const fn row(
-    kind: ActionKind,
-    id: &'static str,
-    keys: &'static [&'static str],
-    description: &'static str,
-    contexts: &'static [KeyContext],
-    requires: Requirement,
-) -> Action {
-    Action {
-        kind,
-        id,
-        label: id,
-        description,
-        contexts,
-        requires,
-        writes: false,
-        keys,
-        keys_in: &[],
-        overridable: false,
-        added_in: &[],
-        fixed: &[],
-        footer: false,
-    }
-}
-
-pub(crate) const fn in_footer(mut action: Action, label: &'static str) -> Action {
-    action.label = label;
-    action.footer = true;
-    action
-}
-
-pub(crate) const fn mutating(mut action: Action) -> Action {
-    action.writes = true;
-    action
-}
-
-pub(crate) const fn overridable(mut action: Action) -> Action {
-    action.overridable = true;
-    action
-}
-
-pub(crate) const fn added_in(contexts: &'static [KeyContext], mut action: Action) -> Action {
-    action.added_in = contexts;
-    action
-}
-
-pub(crate) const fn fixed(mut action: Action, contexts: &'static [KeyContext]) -> Action {
-    action.fixed = contexts;
-    action
-}
-
-/// Overrides an action's default keys in specific contexts.
-pub(crate) const fn with_context_keys(
-    mut action: Action,
-    keys: &'static [(KeyContext, &'static [&'static str])],
-) -> Action {
-    action.keys_in = keys;
-    action
-}
+/// The values of the fields that an entry leaves out. Every entry sets its own `kind`, `id`,
+/// `description` and `contexts`.
+pub(super) const DEFAULTS: Action = Action {
+    kind: ActionKind::Redraw,
+    id: "",
+    description: "",
+    contexts: &[],
+    requires: Requirement::Nothing,
+    writes: false,
+    keys: &[],
+    keys_in: &[],
+    fixed: &[],
+    footer: None,
+};
 
 /// Returns the action that opens `view`.
-pub(crate) fn open_view(view: View) -> Action {
+pub(super) fn open_view(view: View) -> Action {
     let kind = view.kind();
     // The problem strip stays visible above pages, so its key must work there too.
     let contexts = if view == View::Problems { SCREENS_AND_PAGES } else { SCREENS };
     Action {
+        kind: ActionKind::GoTo(view),
+        id: kind.id,
         keys: kind.keys,
-        overridable: matches!(view, View::Map | View::Sites),
-        ..row(ActionKind::GoTo(view), kind.id, &[], kind.name, contexts, Requirement::Nothing)
+        description: kind.name,
+        contexts,
+        ..DEFAULTS
     }
-}
-
-/// The conventional names that the manual shows for some actions, each with the action's ID.
-const ALIASES: [(&str, &str); 4] =
-    [("apply", "carry-out"), ("canary", "careful"), ("full-diff", "unfold"), ("restart", "force")];
-
-/// Maps an alias, or an action ID from an earlier version, to the current ID.
-pub fn canonical_id(name: &str) -> &str {
-    let id = ALIASES.iter().find(|(alias, _)| *alias == name).map_or(name, |(_, id)| id);
-    if id == "remove-node" { "remove" } else { id }
 }

@@ -1,6 +1,6 @@
 //! Actions that sort a table by one column. Only a preset or the user gives them keys.
 
-use crate::actions::{Action, ActionKind, KeyContext, Requirement, row::row};
+use crate::actions::{Action, ActionKind, KeyContext, Requirement, row::DEFAULTS};
 
 /// What to sort by. Tables have different titles for the same kind of column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -38,7 +38,12 @@ pub(super) fn actions() -> [Action; 6] {
         (SortKey::Cpu, "sort-cpu", "sort by CPU usage"),
         (SortKey::Memory, "sort-memory", "sort by memory usage"),
     ]
-    .map(|(key, id, description)| {
-        row(ActionKind::SortBy(key), id, &[], description, &[KeyContext::Table], Requirement::Rows)
+    .map(|(key, id, description)| Action {
+        kind: ActionKind::SortBy(key),
+        id,
+        description,
+        contexts: &[KeyContext::Table],
+        requires: Requirement::Rows,
+        ..DEFAULTS
     })
 }

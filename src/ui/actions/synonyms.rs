@@ -34,8 +34,6 @@ const SYNONYMS: &[(&str, &str)] = &[
     ("grep", "filter"),
     ("color", "theme"),
     ("colors", "theme"),
-    ("colour", "theme"),
-    ("colours", "theme"),
     ("check", "problems"),
     ("df", "nodes"),
     ("snapshot", "overview"),

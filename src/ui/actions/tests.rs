@@ -61,10 +61,3 @@ fn key_overrides_refer_to_contexts_of_the_action() {
         }
     }
 }
-
-#[test]
-fn documented_names_resolve_to_their_actions() {
-    for action in ACTIONS.iter() {
-        assert_eq!(crate::actions::canonical_id(action.name()), action.id);
-    }
-}

@@ -81,7 +81,8 @@ pub(crate) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
         None => ACTIONS
             .iter()
             .filter(|a| {
-                (a.footer || on_stack && a.kind == ActionKind::Remove) && state.is_available(a)
+                (a.footer.is_some() || on_stack && a.kind == ActionKind::Remove)
+                    && state.is_available(a)
             })
             .map(|a| match a.kind {
                 ActionKind::Update if on_stack => (a.kind, "deploy"),
@@ -89,7 +90,7 @@ pub(crate) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
                     (a.kind, "rotate")
                 }
                 ActionKind::Activate if state.is_on_stopped() => (a.kind, "start"),
-                _ => (a.kind, a.label),
+                _ => (a.kind, a.label()),
             })
             .collect(),
     };

@@ -139,7 +139,7 @@ impl PopupBehavior for Help {
 /// Returns true if the palette would complete `search` to the action or to one of its synonyms. A
 /// single letter is a search for a key.
 fn is_known_as(action: &Action, search: &str) -> bool {
-    let mut names = synonyms::of(action.name()).chain([action.name()]);
+    let mut names = synonyms::of(action.id).chain([action.id]);
     search.len() > 1 && names.any(|name| name.starts_with(search))
 }
 

@@ -60,7 +60,7 @@ impl PopupBehavior for ServiceMenu {
         let names = self.services.iter().map(|id| text::width(&cluster.service_name(id)));
         let width = (names.max().unwrap_or(0) + ROW_OVERHEAD).clamp(MIN_WIDTH, area.width.into());
         let width = width as u16;
-        let title = title(cluster, &format!("{}: which service?", action(self.act).label));
+        let title = title(cluster, &format!("{}: which service?", action(self.act).label()));
         let inner = popup(cluster, frame, width, rows as u16 + 3, title);
         let line = |(index, id): (usize, &ServiceId)| {
             let service = cluster.model.store().service(id);

@@ -333,7 +333,6 @@ impl Workspace<'_> {
 
 /// Returns the action that a command without an argument stands for.
 fn action_named(verb: &str) -> Result<ActionKind, String> {
-    let verb = actions::canonical_id(verb);
     let action = actions::ACTIONS.iter().find(|action| action.id == verb && action.is_in_palette());
     let known = action
         .map(|action| action.kind)
@@ -353,7 +352,7 @@ fn action_named(verb: &str) -> Result<ActionKind, String> {
 
 /// Looks up an operation by its action's name, among those that require one of `requirements`.
 fn operation_named(name: &str, requirements: &[Requirement]) -> Option<ActionKind> {
-    let action = actions::ACTIONS.iter().find(|action| action.name() == name)?;
+    let action = actions::ACTIONS.iter().find(|action| action.id == name)?;
     (action.writes && requirements.contains(&action.requires)).then_some(action.kind)
 }
 

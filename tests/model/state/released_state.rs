@@ -26,10 +26,7 @@ use skep::{
     config::{Borders, ColorDepth, ConfigFile, NodeConfig, TerminalColors, Themes},
     state::{DeployedFiles, History, LoadedHistory, SpecHistory},
     triage::Quiet,
-    ui::{
-        Keymap,
-        actions::{KeyContext, canonical_id},
-    },
+    ui::{Keymap, actions::KeyContext},
 };
 use tempfile::TempDir;
 
@@ -295,13 +292,13 @@ fn config_keeps_key_bindings() {
     let keymap = keymap(&keys).unwrap();
     for (context, key, action) in [
         (KeyContext::Table, "F5", Some("scale")),
-        (KeyContext::Table, "Alt-f", Some("force")),
+        (KeyContext::Table, "Alt-f", Some("restart")),
         (KeyContext::Table, "r", None),
         (KeyContext::Log, "Space", Some("page-down")),
         (KeyContext::Log, "v", Some("mark")),
     ] {
         let bound = keymap.lookup(context, &Keymap::parse_key(key).unwrap());
-        assert_eq!(bound.map(|action| action.id), action.map(canonical_id), "{key}");
+        assert_eq!(bound.map(|action| action.id), action, "{key}");
     }
 }
 
@@ -349,7 +346,7 @@ fn config_keeps_clusters_and_node_access() {
     assert_eq!(prod.endpoints, ["tcp://mgr-1.example:2376", "tcp://mgr-2.example:2376"]);
     assert_eq!(prod.contexts, ["prod"]);
     assert!(prod.read_only && prod.production && prod.tls_skip_verify);
-    assert_eq!(prod.colour.as_deref(), Some("red"));
+    assert_eq!(prod.color.as_deref(), Some("red"));
     assert_eq!(prod.tls_dir.as_deref(), Some(Path::new("/etc/skep/prod")));
     assert_eq!(ssh(&prod.nodes.defaults), Some(("deploy@{id}", true, "/srv/docker.sock")));
     assert_eq!(prod.nodes.debug_image.as_deref(), Some("alpine:3"));

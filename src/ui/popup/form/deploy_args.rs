@@ -31,7 +31,7 @@ pub struct DeployArgs {
     detach: bool,
     #[arg(short, long)]
     quiet: bool,
-    #[arg(long, alias = "go-back")]
+    #[arg(long)]
     rollback_on_failure: bool,
 }
 

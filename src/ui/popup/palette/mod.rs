@@ -335,10 +335,10 @@ impl Palette {
             a.is_in_palette()
                 && (a.kind != ActionKind::NextIncident || sources.is_demo_paced || a.id == verb)
         };
-        let matching = |a: &&Action| is_offered(a) && (a.name().contains(verb) || is_alias(a));
+        let matching = |a: &&Action| is_offered(a) && (a.id.contains(verb) || is_alias(a));
         for action in ACTIONS.iter().filter(matching) {
             let key = keymap.keys(action.kind, context);
-            results.push(suggestion(action.name().to_owned(), action.description, &key));
+            results.push(suggestion(action.id.to_owned(), action.description, &key));
         }
         for (name, description) in SERVICE_COMMANDS
             .iter()
@@ -397,12 +397,12 @@ impl Palette {
         results.extend(partial_hits.into_iter().map(object_suggestion));
         if let Some(mut fuzzy) = FuzzyMatcher::new(verb) {
             let others = ACTIONS.iter().filter(|a| is_offered(a) && !matching(a));
-            let scored = |a: &'static Action| Some((fuzzy.fuzzy_distance(a.name())?, a));
+            let scored = |a: &'static Action| Some((fuzzy.fuzzy_distance(a.id)?, a));
             let mut scored: Vec<(u16, &Action)> = others.filter_map(scored).collect();
             scored.shared_sort_by_key(|(scored, _)| *scored);
             results.extend(scored.into_iter().map(|(_, action)| {
                 let key = keymap.keys(action.kind, context);
-                suggestion(action.name().to_owned(), action.description, &key)
+                suggestion(action.id.to_owned(), action.description, &key)
             }));
         }
         results
