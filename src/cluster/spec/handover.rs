@@ -29,8 +29,7 @@ pub struct HandoverSettings {
     pub extra_replicas: u64,
     /// Set if a start-first update moves the service's only task, which scaling can't do.
     pub forced_update: Option<ForcedUpdate>,
-    /// The nodes that a constraint excludes. Their tasks are replaced start-first. Only an undo
-    /// adds constraints, but earlier versions of skep also drained with them.
+    /// The nodes that an undo excludes with a constraint. Their tasks are replaced start-first.
     pub excluded: Vec<NodeId>,
     /// True if new tasks stay pending. The spec then names a platform that no node has, which does
     /// not affect existing tasks (swarmkit `orchestrator/task.go`).
@@ -51,9 +50,8 @@ pub enum ForcedUpdate {
 impl HandoverSettings {
     /// Returns true if the handover is being undone.
     pub fn is_canceled(&self) -> bool {
-        let moves_tasks = self.extra_replicas > 0
-            || !self.excluded.is_empty()
-            || self.forced_update == Some(ForcedUpdate::Started);
+        let moves_tasks =
+            self.extra_replicas > 0 || self.forced_update == Some(ForcedUpdate::Started);
         self.blocks_new_tasks || !moves_tasks
     }
 

@@ -479,35 +479,6 @@ fn drain_stops_and_leaves_the_update_alone_if_scaling_replaces_other_tasks() {
 }
 
 #[test]
-fn drain_that_an_earlier_version_began_with_a_constraint_is_finished_or_undone() {
-    let operation = Maintenance::Drain(id("c"));
-    for finishes in [true, false] {
-        let mut swarm = Swarm::new("ac", !finishes);
-        // With a changed token, that version had already replaced every task.
-        swarm.first_tasks.clear();
-        swarm.c.nodes[2].availability = Availability::Pause;
-        swarm.c.nodes[2].labels = vec![("skep.drain".into(), "active".into())];
-        let mut spec = swarm.spec();
-        spec["Labels"]["skep.move"] = r#"{"settings":{"drain":"id-of-c","extra_replicas":0,"excluded":["id-of-c"],"blocks_new_tasks":false},"replicas":2,"policy":{"Parallelism":2,"Order":"stop-first"},"platforms":null,"adds_placement":true,"adds_constraints":true}"#.into();
-        spec["TaskTemplate"]["Placement"] = json!({ "Constraints": ["node.id!=id-of-c"] });
-        spec["UpdateConfig"] = json!({
-            "Parallelism": 0, "FailureAction": "pause", "Monitor": 5_000_000_000_u64,
-            "MaxFailureRatio": 0, "Order": "start-first",
-        });
-        swarm.write_spec(&spec);
-        swarm.tick();
-        let (status, hosts, availability) = if finishes {
-            (swarm.run(swarm.plan(&operation), 100), "ab", Availability::Drain)
-        } else {
-            (swarm.undo(&operation), "ac", Availability::Active)
-        };
-        assert_eq!((status, swarm.hosts()), (MaintenanceStatus::Done, hosts.to_owned()));
-        assert_eq!(swarm.c.nodes[2].availability, availability);
-        swarm.assert_intact("ac", hosts);
-    }
-}
-
-#[test]
 fn drain_is_undone_if_a_service_arrived_after_the_plan() {
     let mut swarm = Swarm::new("ab", false);
     let plan = swarm.plan(&Maintenance::Drain(id("c")));

@@ -134,16 +134,7 @@ impl<'s> Handover<'s> {
         if settings.extra_replicas > 0 {
             return self.finish_scaling();
         }
-        let has_moved = match &settings.drain {
-            // An earlier version of skep has started this drain with a constraint.
-            Some(node) => {
-                self.unfinished_update().is_none()
-                    && self.has_one_task_per_slot()
-                    && !self.has_task_on(node)
-            }
-            None => self.all_run() && self.is_up_to_date(),
-        };
-        if has_moved {
+        if self.all_run() && self.is_up_to_date() {
             HandoverStep::Write(MaintenanceWrite::Restore)
         } else {
             self.wait_for_replacements()
@@ -222,7 +213,7 @@ impl<'s> Handover<'s> {
     /// Restoring the spec at once could stop a running task in favor of a replacement that is not
     /// running. The nodes of such replacements are therefore excluded first, and new tasks are
     /// blocked. The replacement's slot then gets a second task, and a scale-down removes such slots
-    /// first. If a constraint started the handover, the engine drops the replacement instead.
+    /// first.
     fn withdraw_replacements(&self) -> HandoverStep {
         let current = &self.marker.settings;
         let write = |settings| HandoverStep::Write(MaintenanceWrite::Handover(settings));
@@ -272,16 +263,11 @@ impl<'s> Handover<'s> {
 
     /// Returns the nodes of the tasks that are not running and that could displace a running task.
     fn nodes_of_unready_replacements(&self) -> BTreeSet<NodeId> {
-        let settings = &self.marker.settings;
-        let is_by_constraint = settings.extra_replicas == 0 && !settings.excluded.is_empty();
-        let endangers_running_task = |tasks: &&Vec<&Task>| {
-            if is_by_constraint {
-                tasks.iter().any(|task| self.runs(task))
-            } else {
-                self.is_scaled_up() && tasks.len() == 1
-            }
-        };
-        let tasks = self.slots.values().filter(endangers_running_task).flatten();
+        if !self.is_scaled_up() {
+            return BTreeSet::new();
+        }
+
+        let tasks = self.slots.values().filter(|tasks| tasks.len() == 1).flatten();
         tasks.filter(|task| !self.runs(task)).filter_map(|task| task.node.clone()).collect()
     }
 }
