@@ -4,5 +4,6 @@
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
+pub mod backoff;
 pub mod sort;
 pub mod text;

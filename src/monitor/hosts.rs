@@ -2,6 +2,7 @@
 
 use std::{collections::HashMap, time::Duration};
 
+use skep_base::backoff::Backoff;
 use skep_base::{sort::SharedSort, text::pluralize};
 use skep_cluster::{NodeId, Store, Timestamp};
 use skep_session::access::{NodeAccess, NodeAccessStatus};
@@ -72,10 +73,10 @@ impl HostPoller {
         for (id, host) in &mut self.hosts {
             let age =
                 host.polled_at.filter(|at| *at <= now).map_or(Duration::MAX, |at| at.age(now));
-            let backoff = self.interval.saturating_mul(2_u32.saturating_pow(host.failures));
+            let backoff = Backoff::new(self.interval, MAX_RETRY_DELAY).delay_after(host.failures);
             if host.is_polling && age < POLL_TIMEOUT {
                 room = room.saturating_sub(1);
-            } else if age >= backoff.min(MAX_RETRY_DELAY) {
+            } else if age >= backoff {
                 due.push((id, host));
             }
         }

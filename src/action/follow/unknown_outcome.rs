@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use skep_base::backoff::Backoff;
 use skep_cluster::{AuditResult, Store, Timestamp};
 
 use super::{describe_difference, is_applied};
@@ -13,8 +14,8 @@ const LATE_WRITE_WINDOW: Duration = Duration::from_secs(60);
 /// The audit detail for a write that did not arrive within [`LATE_WRITE_WINDOW`].
 pub(super) const NOT_APPLIED_DETAIL: &str = "read back: nothing has changed for a minute";
 
-/// Base delay for retrying a failed read. The delay doubles with each failure, up to 32 times this.
-const READ_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The delays before a failed read is retried.
+const READ_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(32));
 /// The interval between reads of an object whose changes the store does not show.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -95,7 +96,7 @@ impl Readings {
             ReadBack::NotFound => return Some(Resolution::Removed),
             ReadBack::Unreadable(_) => {
                 self.consecutive_errors += 1;
-                let delay = READ_RETRY_DELAY.saturating_mul(1 << self.consecutive_errors.min(5));
+                let delay = READ_BACKOFF.delay_after(self.consecutive_errors);
                 self.next_at = Some(now.saturating_add(delay));
                 return None;
             }

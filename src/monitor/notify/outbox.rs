@@ -6,6 +6,7 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
+use skep_base::backoff::Backoff;
 use skep_cluster::Timestamp;
 use skep_config::TargetKind;
 
@@ -18,8 +19,7 @@ const MAX_NOTICES_PER_MESSAGE: usize = 500;
 const BURST: u32 = 10;
 /// The interval between messages after a burst. Notices accumulate into one message meanwhile.
 const MESSAGE_INTERVAL: Duration = Duration::from_secs(30);
-const FIRST_RETRY_DELAY: Duration = Duration::from_secs(2);
-const MAX_RETRY_DELAY: Duration = Duration::from_secs(5 * 60);
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(5 * 60));
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(3_600);
 /// Retries a request for about a day.
 const MAX_HTTP_ATTEMPTS: u32 = 300;
@@ -171,8 +171,7 @@ impl Outbox {
             Err(error @ DeliveryError::Temporary { .. })
                 if self.failed_attempts + 1 < max_attempts =>
             {
-                let factor = 2_u32.saturating_pow(self.failed_attempts);
-                let backoff = FIRST_RETRY_DELAY.saturating_mul(factor).min(MAX_RETRY_DELAY);
+                let backoff = RETRY_BACKOFF.delay_after(self.failed_attempts);
                 let delay = backoff.max(error.retry_after().unwrap_or_default());
                 self.failed_attempts += 1;
                 self.postpone(now.saturating_add(delay));

@@ -8,10 +8,9 @@ use std::{
     time::{Duration, Instant},
 };
 
+use skep_base::backoff::Backoff;
 use skep_engine::{Engine, EngineError, TaskExit};
 use tokio::{sync::mpsc, task::AbortHandle};
-
-use crate::access::backoff::Backoff;
 
 /// The maximum number of exits that wait for the session. Further exits are dropped.
 pub const MAX_QUEUED_EXITS: usize = 256;

@@ -2,7 +2,6 @@
 //!
 //! Sessions, jobs and forwards share this layer.
 
-pub(crate) mod backoff;
 pub(crate) mod clock;
 pub(crate) mod exit_feed;
 pub mod nodes;

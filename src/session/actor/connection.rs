@@ -2,11 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use skep_base::backoff::Backoff;
 use skep_engine::{Engine, EngineError, Probe};
 use tokio::task::JoinSet;
 
 use crate::{
-    access::{backoff::Backoff, clock::wall_clock, exit_feed::ExitFeed, panics::catch_panic},
+    access::{clock::wall_clock, exit_feed::ExitFeed, panics::catch_panic},
     actor::{
         Actor, ConnectionEnd, FIRST_PROBE_DELAY, PROBE_INTERVAL, SINGLE_MANAGER_PROBE_INTERVAL,
         STABLE_AFTER, SessionEnd, wait_until_due, writes::PlanWriter,

@@ -23,6 +23,7 @@ use std::{
 };
 
 use skep_action::{audit::Audit, execute::Executor};
+use skep_base::backoff::Backoff;
 use skep_cluster::{
     Leaderless, NodeId, ServiceId,
     grant::{ClusterNo, ShellGrant, WriteGrant},
@@ -39,7 +40,6 @@ use tokio::{
 
 use crate::{
     access::{
-        backoff::Backoff,
         clock::wall_clock,
         exit_feed::MAX_QUEUED_EXITS,
         nodes::{NodeAccessStatus, NodeEngines},

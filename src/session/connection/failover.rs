@@ -5,21 +5,21 @@ use std::{
     time::{Duration, Instant},
 };
 
+use skep_base::backoff::Backoff;
 use tokio::task::JoinSet;
 
 use super::race::RaceOutcome;
 use crate::poller::{Poller, failover_reason::FailoverReason};
 
-/// The cooldown after a race that found no better manager.
-const MIN_COOLDOWN: Duration = Duration::from_secs(2);
-/// The maximum cooldown. The cooldown doubles only when a single list is unavailable.
-const MAX_COOLDOWN: Duration = Duration::from_secs(60);
+/// The cooldown after a race that found no better manager. It doubles only when a single list is
+/// unavailable.
+const COOLDOWN: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(60));
 
 /// Runs the races for one category of failover reason, one at a time.
 #[derive(Default)]
 struct Lane {
     race: JoinSet<(FailoverReason, RaceOutcome)>,
-    cooldown: Duration,
+    cooldowns: u32,
     cooldown_until: Option<Instant>,
 }
 
@@ -87,12 +87,12 @@ impl Failover {
         let is_connection_problem =
             matches!(reason, FailoverReason::Unresponsive(_) | FailoverReason::Partitioned);
         let lane = self.lane(reason);
-        lane.cooldown = if is_connection_problem {
-            MIN_COOLDOWN
-        } else {
-            (lane.cooldown * 2).clamp(MIN_COOLDOWN, MAX_COOLDOWN)
-        };
-        lane.cooldown_until = Some(Instant::now() + lane.cooldown).max(poller.next_retry(reason));
+        if is_connection_problem {
+            lane.cooldowns = 0;
+        }
+        let cooldown = COOLDOWN.delay_after(lane.cooldowns);
+        lane.cooldowns = lane.cooldowns.saturating_add(1);
+        lane.cooldown_until = Some(Instant::now() + cooldown).max(poller.next_retry(reason));
     }
 
     fn lane(&mut self, reason: &FailoverReason) -> &mut Lane {

@@ -6,6 +6,7 @@ use std::{
 };
 
 use skep_action::plan::{Document, Target};
+use skep_base::backoff::Backoff;
 use skep_cluster::{Delta, ServiceId, Store, TaskScope, grant::ClusterNo, hosts::NodeQuery};
 use skep_engine::connect::CredentialStore;
 use skep_state::SpecHistory;
@@ -13,7 +14,7 @@ use skep_state::SpecHistory;
 use super::{DirectSession, LoadError};
 use crate::{
     Needs, ServiceNeed,
-    access::{backoff::Backoff, read_node_facts},
+    access::read_node_facts,
     actor::documents::{load_history, read_documents},
     lifecycle::{Attendance, Operation, Read, Reading, Request, State},
     read_login, resolve_image,

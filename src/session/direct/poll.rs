@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use skep_base::backoff::Backoff;
 use skep_cluster::{Delta, ListId, StatePart, TaskScope};
 use skep_engine::{Engine, connect::Connector};
 use tokio::{task::JoinSet, time::Instant};
@@ -9,7 +10,6 @@ use tokio::{task::JoinSet, time::Instant};
 use super::{DirectSession, LoadError, find_manager, writer::Writer};
 use crate::{
     Event, Manager, Needs, ServiceNeed,
-    access::backoff::Backoff,
     connection::{fetch::read_deltas, one_shot::wait_for_replacement},
 };
 

@@ -12,6 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use skep_base::backoff::Backoff;
 use skep_cluster::{
     Timestamp,
     logs::{LineKind, SelectedLine, SourceError},
@@ -329,7 +330,7 @@ fn source_error(error: &EngineError) -> SourceError {
 
 impl Tail {
     async fn follow(self) {
-        let mut delay = MIN_RETRY_DELAY;
+        let mut backoff = Backoff::new(MIN_RETRY_DELAY, MAX_RETRY_DELAY);
         let mut throttle = Throttle::new(Instant::now());
         loop {
             let started_at = Instant::now();
@@ -368,12 +369,10 @@ impl Tail {
                 }
             }
             // Retry quickly after a brief outage, and back off if the engine stays unavailable.
-            delay = if received_any || started_at.elapsed() > MAX_RETRY_DELAY {
-                MIN_RETRY_DELAY
-            } else {
-                (delay * 2).min(MAX_RETRY_DELAY)
-            };
-            tokio::time::sleep(delay).await;
+            if received_any || started_at.elapsed() > MAX_RETRY_DELAY {
+                backoff.reset();
+            }
+            tokio::time::sleep(backoff.next_delay()).await;
         }
     }
 

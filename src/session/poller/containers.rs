@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use skep_base::backoff::Backoff;
 use skep_cluster::{ContainerId, NodeId};
 use tokio::task::AbortHandle;
 
 use crate::{
     access::{
-        backoff::Backoff,
         nodes::{NodeAccessError, NodeEngines},
         panics::catch_panic,
     },

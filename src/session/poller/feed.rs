@@ -11,10 +11,11 @@ use std::{
     time::{Duration, Instant},
 };
 
+use skep_base::backoff::Backoff;
 use skep_cluster::{EngineEvent, Timestamp};
 use skep_engine::{Engine, EngineError, EventStream};
 
-use crate::access::{backoff::Backoff, clock::wall_clock};
+use crate::access::clock::wall_clock;
 
 /// The maximum number of events that the engine replays, and so the number to deduplicate against.
 const MAX_REPLAYED_EVENTS: usize = 256;

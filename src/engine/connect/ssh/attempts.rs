@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use skep_base::backoff::Backoff;
+
 use crate::connect::{SshError, SshErrorKind};
 
 /// By default, fail2ban bans an address after five rejections in ten minutes. OpenSSH 9.8 adds a
@@ -13,8 +15,7 @@ const FIRST_REJECTION_DELAY: Duration = Duration::from_secs(15);
 /// The pause after a login that may have sent a request for approval to the user's phone.
 const APPROVAL_DELAY: Duration = Duration::from_secs(60);
 /// The pauses after other failures stay below those of a session, so they don't delay a failover.
-const MIN_DELAY: Duration = Duration::from_millis(125);
-const MAX_DELAY: Duration = Duration::from_secs(5);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(125), Duration::from_secs(5));
 
 /// The recent failures of one host.
 #[derive(Debug, Default)]
@@ -23,8 +24,8 @@ pub(in crate::connect) struct Attempts {
     rejections: Vec<Instant>,
     /// The error of the last attempt, unless that attempt succeeded.
     pub failure: Option<SshError>,
-    /// The pause after a failure that is not a rejection.
-    pub delay: Duration,
+    /// The number of failures in a row, which decides the pause after one that is no rejection.
+    pub failures: u32,
 }
 
 impl Attempts {
@@ -41,23 +42,34 @@ impl Attempts {
 
     /// Records the end of an attempt.
     pub fn finish(&mut self, failure: Option<&SshError>) {
-        self.delay =
-            failure.map_or(Duration::ZERO, |_| (self.delay * 2).clamp(MIN_DELAY, MAX_DELAY));
+        self.failures = if failure.is_some() { self.failures.saturating_add(1) } else { 0 };
         self.failure = failure.cloned();
     }
 
     /// Returns the last failure until the next attempt is due.
     pub fn check(&self, now: Instant) -> Result<(), SshError> {
         let Some(failure) = &self.failure else { return Ok(()) };
-        let delay = match self.rejections.len() {
-            _ if !failure.needs_prompt() => self.delay,
-            _ if failure.kind == SshErrorKind::Waiting => APPROVAL_DELAY,
-            _ if !self.may_connect(now) => Duration::MAX,
-            0 | 1 => FIRST_REJECTION_DELAY,
+        if now - failure.at < self.pause_after(failure, now) {
+            Err(failure.clone())
+        } else {
+            Ok(())
+        }
+    }
+
+    fn pause_after(&self, failure: &SshError, now: Instant) -> Duration {
+        if !failure.needs_prompt() {
+            let retries = self.failures.checked_sub(1);
+            retries.map_or(Duration::ZERO, |retries| BACKOFF.delay_after(retries))
+        } else if failure.kind == SshErrorKind::Waiting {
+            APPROVAL_DELAY
+        } else if !self.may_connect(now) {
+            Duration::MAX
+        } else if self.rejections.len() <= 1 {
+            FIRST_REJECTION_DELAY
+        } else {
             // Spreading the attempts lets an unattended skep recover sooner than a burst would.
-            _ => REJECTION_WINDOW / 2,
-        };
-        if now - failure.at < delay { Err(failure.clone()) } else { Ok(()) }
+            REJECTION_WINDOW / 2
+        }
     }
 }
 

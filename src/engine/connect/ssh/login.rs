@@ -59,7 +59,7 @@ pub(in crate::connect) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// Allows an immediate attempt on every host that was unreachable.
 pub fn reset_login_backoff() {
-    lock(&HOSTS).values().for_each(|host| lock(&host.state).attempts.delay = Duration::ZERO);
+    lock(&HOSTS).values().for_each(|host| lock(&host.state).attempts.failures = 0);
 }
 
 impl Host {

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use skep_base::backoff::Backoff;
 use skep_cluster::hosts::Machine;
 use skep_engine::{Engine, NodeInfo, connect::prompts::PendingLogin};
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{NodeAccess, NodeAccessError, NodeAccessStatus};
-use crate::access::{backoff::Backoff, exit_feed::ExitFeed};
+use crate::access::exit_feed::ExitFeed;
 
 /// A connection to a node's engine whose identity has been verified.
 #[derive(Clone, Debug)]

@@ -2,6 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
+use skep_base::backoff::Backoff;
 use skep_base::sort::SharedSort;
 use skep_cluster::{NodeId, hosts::Machine};
 use skep_engine::{Engine, EngineError, TaskExit, connect::prompts::PendingLogin};
@@ -15,7 +16,7 @@ use super::{
     NodeAccess, NodeAccessError, NodeAccessStatus, NodeAccessUpdate,
     node_entry::{ConnectionState, NodeConnection, NodeEntry, Waiter},
 };
-use crate::access::{backoff::Backoff, exit_feed::ExitFeed, panics::catch_panic};
+use crate::access::{exit_feed::ExitFeed, panics::catch_panic};
 
 /// The pool's timeouts and intervals.
 #[derive(Clone, Copy, Debug)]

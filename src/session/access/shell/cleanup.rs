@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use skep_base::backoff::Backoff;
 use skep_cluster::grant::ShellGrant;
 use skep_engine::{Engine, EngineError, ExecSpec, Process, process_tree};
 use skep_state::{LockedShell, StoredShell};
@@ -12,9 +13,8 @@ use crate::access::nodes::NodeEngines;
 
 /// The timeout for one cleanup attempt.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(15);
-/// The initial delay between cleanup attempts. It doubles up to [`MAX_RETRY_DELAY`].
-const INITIAL_RETRY_DELAY: Duration = Duration::from_secs(2);
-const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
+/// The delays between cleanup attempts.
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(60));
 
 /// The output limit for the cleanup script, which should print nothing but errors.
 const MAX_SCRIPT_OUTPUT: usize = 64 << 10;
@@ -162,12 +162,11 @@ impl ShellCleaner {
     /// Retries the cleanup until it finishes or skep exits.
     /// The next run picks up any remaining records.
     pub async fn retry_until_done(self, mut record: LockedShell, reporter: ShellReporter) {
-        let mut delay = INITIAL_RETRY_DELAY;
+        let mut backoff = RETRY_BACKOFF;
         while let Err((returned, reason)) = self.try_once(record, &reporter).await {
             record = returned;
             tracing::warn!(task = record.record().task, reason, "failed to clean up a shell");
-            tokio::time::sleep(delay).await;
-            delay = (delay * 2).min(MAX_RETRY_DELAY);
+            tokio::time::sleep(backoff.next_delay()).await;
         }
     }
 }

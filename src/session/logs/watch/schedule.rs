@@ -5,6 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use skep_base::backoff::Backoff;
 use skep_base::sort::SharedSort;
 use skep_cluster::{
     Period, ServiceId, Since, TaskId, Timestamp, evidence::LogActivity, logs::RawLine,
@@ -95,7 +96,7 @@ struct Log {
     read_at: Option<Instant>,
     /// The time from which the log waits for its next stream.
     due_at: Instant,
-    retry_delay: Duration,
+    backoff: Backoff,
     stall_time: Duration,
     removed_at: Option<Instant>,
 }
@@ -119,7 +120,7 @@ impl Log {
             stream: None,
             read_at: None,
             due_at: now,
-            retry_delay: MIN_PAUSE,
+            backoff: Backoff::new(MIN_PAUSE, MAX_RETRY_DELAY),
             stall_time: MIN_STALL_TIME,
             removed_at: None,
         }
@@ -140,7 +141,7 @@ impl Log {
         if self.is_live(now) {
             self.recording.finish_loading();
             self.read_at = Some(now);
-            self.retry_delay = MIN_PAUSE;
+            self.backoff.reset();
         }
         if self.stream.take().is_some() {
             self.due_at = now + pause;
@@ -149,8 +150,7 @@ impl Log {
 
     fn fail(&mut self, now: Instant) {
         self.stream = None;
-        self.due_at = now + self.retry_delay;
-        self.retry_delay = (2 * self.retry_delay).min(MAX_RETRY_DELAY);
+        self.due_at = now + self.backoff.next_delay();
     }
 
     /// Records that the stream works, or closes it if it doesn't seem to or is no longer needed.

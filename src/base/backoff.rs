@@ -2,33 +2,51 @@
 
 use std::time::Duration;
 
-/// A retry delay that doubles from 250 ms to 10 s. Jitter keeps multiple skep instances from
-/// reconnecting at the same time.
-#[derive(Debug)]
+/// A delay that doubles with each retry, up to a maximum.
+#[derive(Clone, Copy, Debug)]
 pub struct Backoff {
-    next: Duration,
+    initial: Duration,
+    max: Duration,
+    has_jitter: bool,
+    retries: u32,
 }
 
 const INITIAL_DELAY: Duration = Duration::from_millis(250);
 const MAX_DELAY: Duration = Duration::from_secs(10);
 
+/// The backoff for connections. Its jitter keeps several skep instances from reconnecting at the
+/// same time.
 impl Default for Backoff {
     fn default() -> Self {
-        Self { next: INITIAL_DELAY }
+        Self { has_jitter: true, ..Self::new(INITIAL_DELAY, MAX_DELAY) }
     }
 }
 
 impl Backoff {
+    pub const fn new(initial: Duration, max: Duration) -> Self {
+        Self { initial, max, has_jitter: false, retries: 0 }
+    }
+
     /// Returns true if there has been no retry since the backoff was created or reset.
     pub fn is_fresh(&self) -> bool {
-        self.next == INITIAL_DELAY
+        self.retries == 0
+    }
+
+    pub fn reset(&mut self) {
+        self.retries = 0;
+    }
+
+    /// Returns the delay that follows `retries` earlier ones, for a caller that counts them itself.
+    pub fn delay_after(&self, retries: u32) -> Duration {
+        let delay = self.initial.saturating_mul(2_u32.saturating_pow(retries)).min(self.max);
+        if self.has_jitter { delay.mul_f64(0.75 + 0.5 * fastrand::f64()) } else { delay }
     }
 
     /// Returns the delay before the next attempt and doubles the following one.
     pub fn next_delay(&mut self) -> Duration {
-        let delay = self.next;
-        self.next = (delay * 2).min(MAX_DELAY);
-        delay.mul_f64(0.75 + 0.5 * fastrand::f64())
+        let delay = self.delay_after(self.retries);
+        self.retries = self.retries.saturating_add(1);
+        delay
     }
 }
 
