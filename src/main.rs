@@ -5,10 +5,12 @@ use std::process::ExitCode;
 use clap::Parser;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use skep::{
-    cli::{Cli, disambiguate_demo_flag},
     cluster::use_system_zone,
-    commands::{complete_names, print_usage, run},
-    connect::run_ssh_holder,
+    commands::{
+        cli::{Cli, disambiguate_demo_flag},
+        complete_names, print_usage, run,
+    },
+    engine::connect::run_ssh_holder,
 };
 
 /// The desired soft limit on open files. macOS rejects a higher one (`OPEN_MAX`).

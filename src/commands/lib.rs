@@ -145,7 +145,7 @@ fn run_cluster_command(cli: Cli) -> Result<u8> {
         prompt_in_command();
     }
     let _log = log_to_file(&cli.log_level);
-    skep_action::recorder::clean_up_stale_recordings();
+    skep_action::deploy_recorder::clean_up_stale_recordings();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()

@@ -80,7 +80,7 @@ pub use stacks::{
 };
 
 /// Types that events carry, re-exported so that the UI doesn't need to import other modules.
-pub use skep_action::{execute::Outcome, recorder::DeployOptions};
+pub use skep_action::{deploy_recorder::DeployOptions, execute::Outcome};
 pub use skep_engine::{
     DecodeErrors, DecodedList, JournalKind, LogFrame, Output, TerminalSize,
     connect::{Transport, prompts::LoginRequest},

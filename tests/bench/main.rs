@@ -24,8 +24,6 @@ mod traffic;
 mod usage;
 mod volumes;
 
-use support::{cluster_fixture, driver, forward_process, live, monitor_process};
-
 use std::{
     cell::Cell,
     fmt::Write,
@@ -34,6 +32,9 @@ use std::{
     time::{Duration, Instant},
 };
 
+use cluster_fixture::{Cluster, NOW, cluster};
+use crashes::Scenario;
+use driver::Driver;
 use ratatui::{Terminal, backend::CrosstermBackend};
 use skep::{
     cluster::{
@@ -44,10 +45,7 @@ use skep::{
     triage::{Thresholds, Triage, problems},
     ui::draw,
 };
-
-use cluster_fixture::{Cluster, NOW, cluster};
-use crashes::Scenario;
-use driver::Driver;
+use support::{cluster_fixture, driver, forward_process, live, monitor_process};
 
 /// Calls `run` `runs` times and returns the median duration.
 fn median(runs: usize, mut run: impl FnMut()) -> Duration {
@@ -320,7 +318,7 @@ fn idle_bytes() {
 
 /// Measures the memory use and filtering speed of a log with a million lines.
 fn logs() {
-    use skep::logs::{Buffer, LineKind, RawLine};
+    use skep::cluster::logs::{Buffer, LineKind, RawLine};
     let resident = || -> f64 {
         let statm = std::fs::read_to_string("/proc/self/statm").unwrap();
         let pages: f64 = statm.split_whitespace().nth(1).unwrap().parse().unwrap();

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use skep::{
     cluster::{Store, Task},
-    connect::{Connector, Endpoint},
+    engine::connect::{Connector, Endpoint},
     session::load_once,
 };
 

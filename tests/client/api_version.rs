@@ -1,6 +1,9 @@
 //! API version negotiation.
 
-use skep::{cluster::Timestamp, connect::Connector, engine::Engine};
+use skep::{
+    cluster::Timestamp,
+    engine::{Engine, connect::Connector},
+};
 
 use super::{
     mock_proxy::{MockProxy, ProxyAction},

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 use skep::{
-    connect::Endpoint,
     demo::{Demo, Faults, Options, Size},
+    engine::connect::Endpoint,
 };
 
 use super::{

@@ -6,11 +6,10 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use skep::{
     action::plan::{Change, Confirmation, Document, Plan, ScaleTo},
-    cluster::Store,
+    cluster::{Store, grant::ClusterNo},
     commands::write_grant,
-    connect::{Connector, Endpoint, NodeSettings},
     demo::Demo,
-    grant::ClusterNo,
+    engine::connect::{Connector, Endpoint, NodeSettings},
     session::{
         Budget, Command, ConnectionStatus, Event, Outcome, SessionConfig, SessionEvent, Sessions,
     },

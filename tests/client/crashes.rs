@@ -13,9 +13,8 @@ use std::{
 
 use serde_json::{Value, json};
 use skep::{
-    connect::Connector,
     demo::{Demo, Faults, Options, Size, TaskLocation},
-    engine::{Engine, EngineError, TaskExit},
+    engine::{Engine, EngineError, TaskExit, connect::Connector},
 };
 
 use super::{

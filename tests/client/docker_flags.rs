@@ -4,8 +4,7 @@
 use serde_json::{Value, json};
 use skep::{
     action::plan::{Change, Document, Plan},
-    cluster::Store,
-    grant::ClusterNo,
+    cluster::{Store, grant::ClusterNo},
 };
 
 use super::{docker_cli::have_docker, host, run, serve};

@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use skep::{
+use skep::engine::{
+    Engine,
     connect::{Connector, Endpoint},
-    engine::Engine,
 };
 
 use super::{

@@ -7,8 +7,8 @@ use futures_util::future::join_all;
 use serde_json::Value;
 use skep::{
     cluster::Store,
-    connect::{Connector, Endpoint},
     demo::Demo,
+    engine::connect::{Connector, Endpoint},
     session::load_once,
     triage::{RuleId, Thresholds, next_steps, problems},
 };

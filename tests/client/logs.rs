@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use skep::{
     cluster::{Delta, Node, Task, evidence::Reading},
-    connect::{Connector, Endpoint},
+    engine::connect::{Connector, Endpoint},
     session::{Collector, LogAccess, connect_and_probe, load_once},
     triage::evidence::EvidenceRequest,
 };

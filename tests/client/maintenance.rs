@@ -4,8 +4,8 @@ use crossterm::event::{KeyCode, KeyModifiers};
 use skep::{
     action::plan::maintenance::Maintenance,
     cluster::{Availability, Node, Service, Store},
-    connect::{Connector, Endpoint},
     demo::Demo,
+    engine::connect::{Connector, Endpoint},
     session::load_once,
 };
 

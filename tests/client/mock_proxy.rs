@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use skep::connect::Endpoint;
+use skep::engine::connect::Endpoint;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{UnixListener, UnixStream},

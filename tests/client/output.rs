@@ -2,7 +2,7 @@
 
 use std::{fs::File, process::Stdio};
 
-use skep::help::{TOPICS, look_up};
+use skep::commands::help::{TOPICS, look_up};
 
 use crate::{
     host, serve, skep,

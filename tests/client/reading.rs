@@ -5,12 +5,13 @@ use std::{collections::BTreeSet, time::Duration};
 
 use crossterm::event::{KeyCode, KeyModifiers};
 use skep::{
-    cluster::StatePart,
+    cluster::{StatePart, grant::ClusterNo},
     commands::write_grant,
-    connect::{Connector, Endpoint},
     demo::Demo,
-    engine::{Engine, ServiceReader},
-    grant::ClusterNo,
+    engine::{
+        Engine, ServiceReader,
+        connect::{Connector, Endpoint},
+    },
     session::load_once,
     ui::{
         Keymap,
@@ -24,7 +25,7 @@ use super::{
     serve, skep,
     tui::LONG_TIMEOUT,
 };
-use crate::{support::Sweep, support::skep_command};
+use crate::support::{Sweep, skep_command};
 
 /// The stream goes silent while its task keeps logging. No line may be shown twice afterward.
 #[tokio::test(flavor = "multi_thread")]
@@ -479,8 +480,10 @@ async fn report_skips_and_names_unreadable_history_files() {
 async fn read_only_engine_client_sends_no_writes() {
     use skep::{
         cluster::{NodeId, ServiceId},
-        connect::{Connector, Endpoint},
-        engine::{Engine, EngineError},
+        engine::{
+            Engine, EngineError,
+            connect::{Connector, Endpoint},
+        },
     };
     let (demo, _dir) = serve("calm", &[]);
     let engine = Engine::new(Connector::new(Endpoint::Unix(demo.socket().to_owned())));

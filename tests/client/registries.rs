@@ -4,7 +4,7 @@ use std::{fs, os::unix::fs::PermissionsExt};
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE};
 use serde_json::{Value, json};
-use skep::connect::{CredentialError, CredentialStore};
+use skep::engine::connect::{CredentialError, CredentialStore};
 
 use crate::{host, live::HeadlessUi, mock_proxy::MockProxy, serve, skep};
 

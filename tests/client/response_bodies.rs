@@ -13,9 +13,11 @@ use crossterm::event::{KeyCode, KeyModifiers};
 use serde_json::Value;
 use skep::{
     cluster::StatePart,
-    connect::{Connector, Endpoint},
     demo::Demo,
-    engine::{Engine, EngineError},
+    engine::{
+        Engine, EngineError,
+        connect::{Connector, Endpoint},
+    },
     session::load_once,
 };
 use tokio::{
@@ -29,7 +31,7 @@ use super::{
     serve, skep,
     tui::LONG_TIMEOUT,
 };
-use crate::{support::Sweep, support::skep_command};
+use crate::support::{Sweep, skep_command};
 
 #[derive(Clone, Copy, Debug)]
 enum Body {

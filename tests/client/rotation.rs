@@ -5,8 +5,8 @@ use std::{path::Path, process::Stdio};
 use crossterm::event::{KeyCode, KeyModifiers};
 use serde_json::Value;
 use skep::{
+    cluster::grant::ClusterNo,
     demo::Demo,
-    grant::ClusterNo,
     ui::{EditorText, Msg},
 };
 use tokio::io::AsyncWriteExt;

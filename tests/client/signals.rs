@@ -16,11 +16,10 @@ use rustix::{
     termios::{LocalModes, tcgetattr},
 };
 use skep::{
-    connect::{Connector, Endpoint, NodeSettings},
     demo::{Demo, Faults, Options},
-    session::{Budget, SessionConfig, Sessions},
+    engine::connect::{Connector, Endpoint, NodeSettings},
+    session::{Budget, SessionConfig, Sessions, terminal::ExitSignals},
     state::{History, SpecHistory},
-    terminal::ExitSignals,
     ui::{App, OpenCluster, StartupOptions, TerminalOptions, run},
 };
 

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use skep::connect::Endpoint;
+use skep::engine::connect::Endpoint;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{UnixListener, UnixStream},

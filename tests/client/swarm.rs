@@ -4,9 +4,11 @@ use serde_json::Value;
 use skep::{
     action::swarm::read_settings,
     cluster::{JoinRole, SwarmSettings},
-    connect::{Connector, Endpoint},
     demo::Demo,
-    engine::Engine,
+    engine::{
+        Engine,
+        connect::{Connector, Endpoint},
+    },
 };
 
 use crate::{live::HeadlessUi, serve};

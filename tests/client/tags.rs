@@ -10,8 +10,10 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::json;
 use skep::{
     cluster::{TagError, TagList},
-    connect::{Connector, CredentialStore, Endpoint},
-    engine::Engine,
+    engine::{
+        Engine,
+        connect::{Connector, CredentialStore, Endpoint},
+    },
     session::{TagSource, list_tags},
 };
 

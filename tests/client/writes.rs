@@ -10,11 +10,12 @@ use skep::{
         execute::{Executor, Outcome, StepEvent},
         plan::{Change, ConfirmMode, Confirmation, Document, NodeChange, Plan, ScaleTo},
     },
-    cluster::Store,
+    cluster::{Store, grant::ClusterNo},
     commands::write_grant,
-    connect::{Connector, Endpoint},
-    engine::Engine,
-    grant::ClusterNo,
+    engine::{
+        Engine,
+        connect::{Connector, Endpoint},
+    },
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

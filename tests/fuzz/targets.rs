@@ -4,14 +4,12 @@ use std::{fs, path::PathBuf};
 
 use skep::{
     action::spec::{from_yaml, to_yaml},
-    cluster::Task,
+    cluster::{Task, logs::ansi},
     config::ConfigFile,
-    connect::Endpoint,
     engine::{
-        EventReader, LogReader, ServiceReader, TaskReader, decode_configs, decode_containers,
-        decode_networks, decode_nodes, decode_secrets,
+        EventReader, LogReader, ServiceReader, TaskReader, connect::Endpoint, decode_configs,
+        decode_containers, decode_networks, decode_nodes, decode_secrets,
     },
-    logs::ansi,
     ui::{
         KeyOverride, Keymap,
         actions::{ActionKind, KeyContext},
@@ -439,18 +437,18 @@ fn check_text(input: &[u8]) {
     assert!(line.len() >= joined.len(), "parsing colors should not add text");
     let plain = ansi::strip_escapes(&line);
     assert!(text::clean(&plain).chars().all(is_printable));
-    let _ = (skep::logs::compact(&plain, &[]), skep::logs::expand(&plain));
-    let parsed = skep::logs::ParsedLine::parse(&plain);
-    let _ = skep::logs::StatedError::parse(&plain);
-    let mut grouper = skep::logs::ErrorGrouper::new(0..=1);
+    let _ = (skep::cluster::logs::compact(&plain, &[]), skep::cluster::logs::expand(&plain));
+    let parsed = skep::cluster::logs::ParsedLine::parse(&plain);
+    let _ = skep::cluster::logs::StatedError::parse(&plain);
+    let mut grouper = skep::cluster::logs::ErrorGrouper::new(0..=1);
     for text in plain.lines() {
-        grouper.push(&skep::logs::RawLine {
+        grouper.push(&skep::cluster::logs::RawLine {
             at: 1,
-            kind: skep::logs::LineKind::Stdout,
+            kind: skep::cluster::logs::LineKind::Stdout,
             text: text.into(),
         });
     }
-    assert!(grouper.finish().errors.by_pattern.len() <= skep::logs::MAX_GROUPS);
+    assert!(grouper.finish().errors.by_pattern.len() <= skep::cluster::logs::MAX_GROUPS);
     let _ = parsed.request.map(|request| (request.path(), request.details()));
 }
 

@@ -21,11 +21,10 @@ use skep::{
     },
     cluster::{
         Availability, EngineTaskCounts, Entry, EntryCategory, EntryLevel, Mode, StackDeploy,
-        Subject, TaskState, Timestamp, UpdateState, spec::CurrentSpec,
+        Subject, TaskState, Timestamp, UpdateState, grant::ClusterNo, spec::CurrentSpec,
     },
     commands::{CheckError, ClusterSnapshot, check, keymap},
     config::ConfigFile,
-    grant::ClusterNo,
     state::{History, SpecHistory},
     triage::{
         Evidence, Onset, PrecedingChange, Problem, Quiet, RULES, Rule, RuleId, Severity,

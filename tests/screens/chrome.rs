@@ -47,7 +47,10 @@ fn status_message_is_capitalized_unless_it_starts_with_a_name() {
         ("skep has stopped", "skep has stopped"),
     ] {
         let mut driver = Driver::new(&shop(), false);
-        driver.send(Event::Job(Default::default(), skep::job::JobEvent::Warning(message.into())));
+        driver.send(Event::Job(
+            Default::default(),
+            skep::session::job::JobEvent::Warning(message.into()),
+        ));
         assert_eq!(line(&driver, (80, 24), 22).trim(), shown);
     }
 }

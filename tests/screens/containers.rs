@@ -2,10 +2,12 @@
 
 use serde_json::{Value, json};
 use skep::{
-    access::{NodeAccess, NodeAccessError, NodeAccessStatus},
     cluster::{ContainerId, NodeId, TaskState},
     engine::decode_containers,
-    session::{Command, Event, FollowedLog, LogFrame, LogSourceId, Output, Token},
+    session::{
+        Command, Event, FollowedLog, LogFrame, LogSourceId, Output, Token,
+        access::{NodeAccess, NodeAccessError, NodeAccessStatus},
+    },
     ui::Effect,
 };
 
@@ -428,7 +430,7 @@ fn container_log_is_read_from_its_own_node() {
     };
     let older = driver.effects.iter().find_map(older).expect("older lines should be requested");
     assert_eq!(older, [(writer("d2d2"), NOW.add_nanos(-9_000_000_000), 2)]);
-    let reason = Some(skep::logs::SourceError::NotFound("no such container".into()));
+    let reason = Some(skep::cluster::logs::SourceError::NotFound("no such container".into()));
     driver.send(Event::LogError(token, writer("d2d2"), reason));
     assert!(driver.screen(80, 24).contains("cannot read exporter: no such container"));
     // Back in the list, the log of an exited container is read to its end instead of followed.

@@ -1,8 +1,8 @@
 //! The Contexts list, which offers clusters that are not open yet.
 
 use skep::{
+    cluster::grant::ClusterNo,
     commands::write_grant,
-    grant::ClusterNo,
     session::SessionEvent,
     ui::{AvailableCluster, Effect, OpenCluster, StartupOptions},
 };

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use skep::{
     cluster::{
         Delta,
+        grant::ClusterNo,
         usage::{Metric, Sample, SampleBatch, SampleSource, USAGE_HISTORY_LEN},
     },
     commands::write_grant,
-    grant::ClusterNo,
     session::Event,
     ui::{Effect, KeyOverride, Keymap, OpenCluster, StartupOptions},
 };

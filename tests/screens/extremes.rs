@@ -5,10 +5,9 @@ use std::{collections::HashMap, time::Duration};
 use serde_json::{Value, json};
 use skep::{
     action::plan::{Change, Document, NodeChange, Plan, ScaleTo},
-    cluster::{Availability, Since},
+    cluster::{Availability, Since, grant::ClusterNo},
     commands::{ClusterSnapshot, check, snapshot_text},
     engine::{ServiceReader, TaskReader, decode_nodes},
-    grant::ClusterNo,
     session::Command,
     triage::Thresholds,
     ui::Effect,

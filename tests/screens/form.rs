@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use skep::{
     action::plan::{Change, Document, Step},
-    grant::ClusterNo,
+    cluster::grant::ClusterNo,
     session::Command,
     ui::{EditorText, Effect, Msg},
 };

@@ -2,8 +2,10 @@
 
 use skep::{
     action::plan::{ForwardPlan, PortMapping},
-    forward::{ForwardError, ForwardEvent, ForwardTraffic},
-    session::{Command, Event, Token},
+    session::{
+        Command, Event, Token,
+        forward::{ForwardError, ForwardEvent, ForwardTraffic},
+    },
     ui::Effect,
 };
 

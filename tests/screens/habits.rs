@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use skep::{
     action::plan::PluginPlan,
-    cluster::Delta,
+    cluster::{Delta, grant::ClusterNo},
     commands::{keymap, shell_grant, write_grant},
     config::ConfigFile,
-    grant::ClusterNo,
     session::{Command, LogSourceId},
     ui::{
         Effect, Keymap, OpenCluster, StartupOptions,

@@ -1,8 +1,10 @@
 //! The Logs view beyond the loaded lines: searches, periods, context, and a node's own logs.
 
 use skep::{
-    cluster::Timestamp,
-    logs::{LineKind, LogLevel, MAX_LINES, RawLine, Selector},
+    cluster::{
+        Timestamp,
+        logs::{LineKind, LogLevel, MAX_LINES, RawLine, Selector},
+    },
     session::{Command, Event, JournalKind, LogSearch, LogSourceId, SearchUpdate, Token},
     ui::Effect,
 };

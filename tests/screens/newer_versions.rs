@@ -2,9 +2,8 @@
 
 use skep::{
     action::plan::ImageFacts,
-    cluster::{Manifest, TagError, TagList},
+    cluster::{Manifest, TagError, TagList, grant::ClusterNo},
     commands::write_grant,
-    grant::ClusterNo,
     session::{Command, Event, Token},
     ui::{Effect, OpenCluster, StartupOptions},
 };

@@ -3,13 +3,15 @@
 use std::sync::Arc;
 
 use skep::{
-    access::{NodeAccess, NodeAccessStatus},
     cluster::{
         NodeId,
+        grant::ClusterNo,
         hosts::{Disk, DiskScope, DiskUsage, Machine},
     },
-    grant::ClusterNo,
-    session::{Command, Event, StorageEvent, StorageRequest},
+    session::{
+        Command, Event, StorageEvent, StorageRequest,
+        access::{NodeAccess, NodeAccessStatus},
+    },
     ui::{Effect, OpenCluster},
 };
 

@@ -216,7 +216,7 @@ fn skipped_lines_are_mentioned_after_their_marker_has_scrolled_away() {
 
 #[test]
 fn hidden_log_gives_its_ssh_sessions_to_the_preview() {
-    use skep::logs::SourceError;
+    use skep::cluster::logs::SourceError;
     for (error, remaining) in
         [(SourceError::Other("gone".into()), 2), (SourceError::SessionLimit("full".into()), 0)]
     {

@@ -1,10 +1,12 @@
 //! Shells in task containers: the prompt, confirmation, terminal handover and status messages.
 
 use skep::{
-    access::{ShellError, ShellHandle, ShellOutcome, ShellWarning, ShellWarningKind},
+    cluster::grant::ClusterNo,
     commands::{shell_grant, write_grant},
-    grant::ClusterNo,
-    session::{ConnectionStatus, Event, Generation, Token},
+    session::{
+        ConnectionStatus, Event, Generation, Token,
+        access::{ShellError, ShellHandle, ShellOutcome, ShellWarning, ShellWarningKind},
+    },
     ui::{Effect, Msg, OpenCluster, ShellExit},
 };
 use tokio::sync::{mpsc, watch};

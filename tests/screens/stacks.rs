@@ -11,9 +11,10 @@ use skep::{
         },
         spec::StackObject,
     },
-    cluster::{Delta, FailureAction, StackDeploy, TaskState, UpdateConfig, UpdateState},
+    cluster::{
+        Delta, FailureAction, StackDeploy, TaskState, UpdateConfig, UpdateState, grant::ClusterNo,
+    },
     commands::write_grant,
-    grant::ClusterNo,
     session::{Command, DeployedFiles, Event, Outcome, StackRequest, Token},
     ui::{Effect, Msg, OpenCluster},
 };

@@ -64,7 +64,7 @@ fn theme_names_ignore_case() {
 fn every_command_with_a_counterpart_in_the_ui_is_found_by_its_name() {
     let without_counterpart =
         ["monitor", "demo-serve", "doctor", "completions", "man", "stack config"];
-    for command in skep::cli::Cli::command().get_subcommands() {
+    for command in skep::commands::cli::Cli::command().get_subcommands() {
         let subcommands = command.get_subcommands().map(|sub| format!("{command} {sub}"));
         let names = subcommands.chain((!command.has_subcommands()).then(|| command.to_string()));
         for name in names.filter(|name| !without_counterpart.contains(&name.as_str())) {

@@ -3,9 +3,8 @@
 use serde_json::json;
 use skep::{
     action::plan::{Change, Document, Refusal, ResolvedImage},
-    cluster::{RegistryError, TagError, TagList},
+    cluster::{RegistryError, TagError, TagList, grant::ClusterNo},
     commands::write_grant,
-    grant::ClusterNo,
     session::{Command, Event, Token},
     ui::{Effect, OpenCluster, StartupOptions},
 };

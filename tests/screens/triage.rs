@@ -333,7 +333,7 @@ fn with_working_dir(read_only: bool) -> Driver {
     };
     let open = OpenCluster {
         endpoint: "unix:///test.sock".into(),
-        grant: skep::commands::write_grant(skep::grant::ClusterNo(0), read_only, false),
+        grant: skep::commands::write_grant(skep::cluster::grant::ClusterNo(0), read_only, false),
         ..OpenCluster::default()
     };
     let mut driver = Driver::with_options(opening, vec![open]);

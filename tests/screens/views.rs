@@ -378,7 +378,7 @@ fn service_logs_match_snapshots() {
     }
     let is_web_task = |t: &&skep::cluster::Task| t.service.as_str() == "id-of-shop_web";
     let first = cluster.tasks.iter().find(is_web_task).unwrap().id.clone();
-    let error = skep::logs::SourceError::Other("node node-5 is not available".into());
+    let error = skep::cluster::logs::SourceError::Other("node node-5 is not available".into());
     driver.send(Event::LogError(token, first.into(), Some(error)));
     assert_snapshots("logs", &driver);
 }
@@ -525,7 +525,7 @@ fn clusters_view_and_header_summarize_several_clusters() {
     let open = |index, name: &str, production| skep::ui::OpenCluster {
         name: Some(name.into()),
         endpoint: format!("ssh://ops@{name}-1"),
-        grant: skep::commands::write_grant(skep::grant::ClusterNo(index), false, false),
+        grant: skep::commands::write_grant(skep::cluster::grant::ClusterNo(index), false, false),
         production,
         ..skep::ui::OpenCluster::default()
     };
@@ -583,7 +583,7 @@ fn clusters_view_and_header_summarize_several_clusters() {
 
 #[test]
 fn production_requires_typing_the_name_for_every_plan() {
-    let grant = skep::commands::write_grant(skep::grant::ClusterNo(0), false, true);
+    let grant = skep::commands::write_grant(skep::cluster::grant::ClusterNo(0), false, true);
     let open = skep::ui::OpenCluster {
         name: Some("prod".into()),
         endpoint: "unix:///test.sock".into(),

@@ -9,9 +9,10 @@ use ratatui::{
 };
 use skep::{
     action::plan::{Document, ReadBack, ResolvedImage, ServiceHistory},
-    cluster::{Delta, RegistryError, Timestamp, hosts::NodeFacts, spec::SpecVersion},
+    cluster::{
+        Delta, RegistryError, Timestamp, grant::ClusterNo, hosts::NodeFacts, spec::SpecVersion,
+    },
     commands::{cleanup_grant, shell_grant, write_grant},
-    grant::ClusterNo,
     session::{
         Command, ConnectionStatus, Event, Generation, SessionEvent, StorageEvent, StorageRequest,
         Token,

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use skep::{
-    cluster::{TaskState, Timestamp},
-    logs::{ErrorGrouper, LineKind, RawLine},
+    cluster::{
+        TaskState, Timestamp,
+        logs::{ErrorGrouper, LineKind, RawLine},
+    },
     triage::facts::errors::{ErrorQuery, ErrorTally, LogScan, ServiceErrors, TaskLog},
 };
 

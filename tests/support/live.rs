@@ -5,11 +5,10 @@ use std::time::{Duration, Instant};
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ratatui::{Terminal, backend::TestBackend};
 use skep::{
-    cluster::Timestamp,
+    cluster::{Timestamp, grant::ClusterNo},
     commands::{cleanup_grant, write_grant},
-    connect::{Connector, Endpoint, NodeSettings},
     demo::Demo,
-    grant::ClusterNo,
+    engine::connect::{Connector, Endpoint, NodeSettings},
     session::{Budget, Command, ConnectionStatus, Event, SessionConfig, SessionEvent, Sessions},
     state::{History, SpecHistory},
     triage::{SiteRequests, Thresholds},

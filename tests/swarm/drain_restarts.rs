@@ -2,7 +2,7 @@
 
 use skep::{
     cluster::scheduling::{NoRestart, simulate_eviction},
-    connect::{Connector, Endpoint},
+    engine::connect::{Connector, Endpoint},
     session::load_once,
 };
 

@@ -4,10 +4,9 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use skep::{
-    cluster::{Network, StatePart, Store, Timestamp},
+    cluster::{Network, StatePart, Store, Timestamp, grant::ClusterNo},
     commands::write_grant,
-    connect::{Connector, Endpoint, NodeSettings},
-    grant::ClusterNo,
+    engine::connect::{Connector, Endpoint, NodeSettings},
     session::{Budget, Event, SessionConfig, SessionEvent, Sessions, load_once},
     state::{History, SpecHistory},
 };

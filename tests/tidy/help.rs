@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use clap::{Command, CommandFactory};
 use skep::{
-    cli::Cli,
-    help::{Answer, EXAMPLES, TOPICS, Topic, look_up},
+    commands::{
+        cli::Cli,
+        help::{Answer, EXAMPLES, TOPICS, Topic, look_up},
+    },
     triage::RULES,
     ui::actions::ACTIONS,
 };
@@ -90,7 +92,7 @@ fn every_command_has_an_example() {
 
 #[test]
 fn help_for_the_view_flag_names_every_view() {
-    let command = <skep::cli::Cli as clap::CommandFactory>::command();
+    let command = <skep::commands::cli::Cli as clap::CommandFactory>::command();
     let flag = command.get_arguments().find(|argument| argument.get_id() == "view").unwrap();
     let help = flag.get_help().unwrap().to_string();
     let names = help.split([' ', ',']).filter_map(skep::ui::View::from_name);

@@ -8,13 +8,15 @@ use std::{collections::BTreeSet, fs, path::PathBuf};
 use clap::{Arg, Command, CommandFactory, Parser as _};
 use pulldown_cmark::{Event, Options, Parser, Tag};
 use skep::{
-    cli::{Cli, disambiguate_demo_flag},
+    commands::{
+        cli::{Cli, disambiguate_demo_flag},
+        help::{EXAMPLES, TOPICS, Topic},
+    },
     config::{ColorDepth, EXAMPLE_CONFIG, TerminalColors, Themes},
     engine::{
         ALLOWED_CLEANUP_REQUESTS, ALLOWED_READS, ALLOWED_SHELL_REQUESTS, ALLOWED_TRANSFER_REQUESTS,
         ALLOWED_WRITES,
     },
-    help::{EXAMPLES, TOPICS, Topic},
     triage::{RULES, Role, Rule},
     ui::{
         Keymap,

@@ -4,7 +4,7 @@ use std::{
     io::IsTerminal, os::unix::fs::PermissionsExt, path::Path, process::Stdio, time::Duration,
 };
 
-use skep_action::recorder::{CliError, ComposeDefect, compose_version, docker_cli_version};
+use skep_action::deploy_recorder::{CliError, ComposeDefect, compose_version, docker_cli_version};
 use skep_config::{ColorDepth, ConfigError, ConfigFile, default_path, state_dir};
 use skep_session::terminal::is_utf8;
 use skep_state::{DISK, ensure_private_dir};

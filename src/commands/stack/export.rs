@@ -9,8 +9,8 @@ use std::{
 use anyhow::{Context, Result, bail};
 use skep_action::{
     compose::{ConfigStyle, Export},
+    deploy_recorder::DeployOptions,
     plan::{Rotation, StackPlan},
-    recorder::DeployOptions,
 };
 use skep_cluster::grant::ClusterNo;
 use skep_session::{Needs, StackRequest, direct::DirectSession, read_stack, terminal::ExitSignals};

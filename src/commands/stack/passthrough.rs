@@ -3,7 +3,7 @@
 use std::{ffi::OsString, path::PathBuf};
 
 use anyhow::Result;
-use skep_action::recorder::query;
+use skep_action::deploy_recorder::query;
 use skep_base::text::clean;
 use skep_engine::Engine;
 use skep_session::{Needs, terminal::ExitSignals};

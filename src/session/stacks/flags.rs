@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use skep_action::{plan::Rotation, recorder::DeployOptions};
+use skep_action::{deploy_recorder::DeployOptions, plan::Rotation};
 
 /// The options that determine the plan of a deploy, apart from its stack and its Compose files.
 #[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]

@@ -8,12 +8,12 @@ pub(crate) mod flags;
 use std::{path::PathBuf, sync::Arc};
 
 use skep_action::{
+    deploy_recorder::{CliError, DeployOptions, record},
     execute::find,
     plan::{
         ContentRequest, KnownObjects, OriginalPolicy, PastDeploy, PlanOutline, ReadBack, Recording,
         Rotation, SilenceRequest, StackPlan, StackWarning, Step, Target, WrittenObjects, id_of,
     },
-    recorder::{CliError, DeployOptions, record},
     spec::StackObject,
 };
 use skep_base::{sort::SharedSort, text::shell_quote};

@@ -11,13 +11,14 @@ use ratatui::{
     text::{Line, Span, Text},
     widgets::{Block, BorderType, Borders, Clear, Widget},
 };
+use skep_base::text::filter::Filter;
 use skep_cluster::{StatePart, Store};
 use skep_config::Slot;
 use skep_session::observer::ConnectionState;
 
 use crate::{
     state::cluster::Cluster,
-    table::{Row, Table, columns::Column, draw::TableStyle, filter::Filter, hidden::HiddenRows},
+    table::{Row, Table, columns::Column, draw::TableStyle, hidden::HiddenRows},
     widget::text,
 };
 

@@ -8,7 +8,7 @@ use skep_config::Slot;
 use crate::{
     actions::{ActionKind, views::View},
     pane::{draw_border, draw_rows, title},
-    screen::{Count, Cx, FollowUp, Handled, Screen, list::column},
+    screen::{Count, Cx, FollowUp, Handled, Screen, generic_list::column},
     state::cluster::Cluster,
     table::{
         Row, Sorting, Table,

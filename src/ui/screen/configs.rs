@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use skep_cluster::{DataKind, StatePart, Store, Subject};
 
 use crate::{
-    screen::list::{
+    screen::generic_list::{
         List, ListKind,
         secrets_and_configs::{self as both, SecretOrConfig},
     },

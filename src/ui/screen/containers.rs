@@ -20,7 +20,7 @@ use skep_session::access::{NodeAccess, NodeAccessError};
 use crate::{
     names::order::natural_cmp,
     pane::{draw_border, draw_empty, draw_rows_with_staleness, title},
-    screen::{Count, Cx, Screen, list::column},
+    screen::{Count, Cx, Screen, generic_list::column},
     state::{cluster::Cluster, containers::NodeContainers, model::Model},
     table::{
         Row, Sorting, Table,

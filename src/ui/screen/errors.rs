@@ -22,7 +22,7 @@ use skep_triage::facts::errors::{
 use crate::{
     actions::ActionKind,
     pane::{draw_border, draw_empty, draw_notes, draw_rows, title},
-    screen::{Cx, FollowUp, Handled, Screen, list::column},
+    screen::{Cx, FollowUp, Handled, Screen, generic_list::column},
     state::cluster::Cluster,
     table::{
         Row, Sorting, Table,

@@ -9,7 +9,7 @@ use skep_session::Token;
 use crate::{
     actions::ActionKind,
     pane::{draw_border, draw_empty, draw_notes, draw_rows_with_staleness, title},
-    screen::{Count, Cx, Handled, Screen, list::column},
+    screen::{Count, Cx, Handled, Screen, generic_list::column},
     state::{cluster::Cluster, forwards::OpenForward},
     table::{
         Row, Sorting, Table,

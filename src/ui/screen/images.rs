@@ -12,7 +12,7 @@ use crate::{
     actions::{ActionKind, KeyContext},
     names::{image, order::natural_cmp},
     pane::{draw_border, draw_empty, draw_notes, draw_rows, title},
-    screen::{Cx, Screen, list::column, volumes::name_list_cell},
+    screen::{Cx, Screen, generic_list::column, volumes::name_list_cell},
     state::cluster::Cluster,
     table::{
         Row, Sorting, Table,

@@ -12,8 +12,8 @@ pub(crate) mod events;
 #[cfg(test)]
 pub(crate) mod fixture;
 pub(crate) mod forwards;
+pub(crate) mod generic_list;
 pub(crate) mod images;
-pub(crate) mod list;
 pub(crate) mod logs;
 pub(crate) mod map;
 pub(crate) mod navigate;

@@ -8,7 +8,7 @@ use skep_config::Slot;
 
 use crate::{
     names::order::natural_cmp,
-    screen::list::{List, ListKind, column, usage_cell},
+    screen::generic_list::{List, ListKind, column, usage_cell},
     state::{cluster::Cluster, column_layout::label_value, model::Model},
     table::{
         Row,

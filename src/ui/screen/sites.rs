@@ -22,7 +22,7 @@ use crate::{
     pane::{draw_border, draw_notes, draw_rows},
     screen::{
         Count, Cx, FollowUp, Handled, Screen,
-        list::{List, ListKind, column},
+        generic_list::{List, ListKind, column},
         preview::charts,
     },
     state::{cluster::Cluster, model::Model},

@@ -10,7 +10,7 @@ use skep_triage::{Problem, Severity};
 use crate::{
     names::{image::short_version, order::natural_cmp, without_prefix},
     screen::{
-        list::{List, ListKind, column},
+        generic_list::{List, ListKind, column},
         problems::format,
         usage::columns::{HasUsage, cpu_column, memory_column},
     },

@@ -17,7 +17,7 @@ use crate::{
     actions::{ActionKind, KeyContext},
     names::order::natural_cmp,
     screen::{
-        list::{List, ListKind, column},
+        generic_list::{List, ListKind, column},
         nodes::access_notice,
     },
     state::{cluster::Cluster, model::Model},

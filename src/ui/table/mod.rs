@@ -8,19 +8,18 @@ mod pins;
 pub(crate) mod rows;
 mod widths;
 
-pub(crate) use skep_base::text::filter;
-
 use std::{
     cell::{Cell, RefCell},
     collections::HashSet,
     hash::Hash,
 };
 
+use skep_base::text::{filter, filter::Filter};
 use skep_cluster::{NodeId, ServiceId, Store, Timestamp};
 
 use crate::{
     state::column_layout::{ChosenColumn, ColumnLayout, label_value},
-    table::{columns::Key, draw::Measurements, filter::Filter, pins::Pins},
+    table::{columns::Key, draw::Measurements, pins::Pins},
 };
 
 /// A table row with a stable identity.

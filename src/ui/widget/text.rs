@@ -5,8 +5,6 @@ use std::borrow::Cow;
 use unicode_segmentation::UnicodeSegmentation;
 use unicode_width::UnicodeWidthStr;
 
-pub use skep_base::text::{format_age, format_bytes, format_bytes_ratio, format_cpus};
-
 /// Maximum number of bytes of a string to render. A label or error can be as large as an entire
 /// engine response, and the cost of a frame should depend only on what is visible.
 pub const MAX_TEXT_BYTES: usize = 16 << 10;

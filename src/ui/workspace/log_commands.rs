@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use skep_base::{sort::SharedSort, text::parse_ago};
+use skep_base::{
+    sort::SharedSort,
+    text::{filter::Filter, parse_ago},
+};
 use skep_cluster::{
     NodeId, ServiceId, Since, Subject, Task, Timestamp, display_zone, logs::LogLevel,
 };
@@ -17,7 +20,6 @@ use crate::{
         sites::RequestLines,
     },
     state::effect::Effect,
-    table::filter::Filter,
     workspace::{Workspace, commands::find_service_or_stack},
 };
 

@@ -15,9 +15,8 @@ use skep::{
         },
         spec::StackObject,
     },
-    cluster::{Mode, RestartCondition, TaskState, UpdateState},
+    cluster::{Mode, RestartCondition, TaskState, UpdateState, grant::ClusterNo},
     commands::write_grant,
-    grant::ClusterNo,
 };
 
 use crate::{

@@ -7,8 +7,7 @@ use skep::{
         plan::{CredentialHasher, Credentials, Document, Recording, StackPlan, StackWarning},
         spec::StackObject,
     },
-    cluster::{Mode, RestartCondition, TaskState},
-    grant::ClusterNo,
+    cluster::{Mode, RestartCondition, TaskState, grant::ClusterNo},
 };
 
 use crate::compose::stacks::{plan, recording, sent_spec, stored, swarm};

@@ -1,7 +1,6 @@
 //! Tests for stack plans: blockers, the order of port handovers, and descriptions of new services.
 
 use serde_json::{Value, json};
-use skep::cluster::spec::{Quantity, Unit};
 use skep::{
     action::{
         plan::{
@@ -9,7 +8,10 @@ use skep::{
         },
         spec::{Rejection, StackObject},
     },
-    grant::ClusterNo,
+    cluster::{
+        grant::ClusterNo,
+        spec::{Quantity, Unit},
+    },
 };
 
 use crate::{

@@ -14,11 +14,11 @@ use skep::{
     },
     cluster::{
         Delta, NodeId, PublishMode,
+        grant::ClusterNo,
         hosts::{NodeContents, NodeFacts, StoredImage},
         spec::template_fingerprint,
     },
     commands::{plan_text, stack_plan_json, write_grant},
-    grant::ClusterNo,
 };
 
 use crate::cluster_fixture::{Cluster, ago, cluster, drift};

@@ -467,7 +467,7 @@ fn container_exit_details_are_added_to_the_finding() {
     );
     let unhealthy = "task: non-zero exit (137): dockerexec: unhealthy container";
     let check = ContainerExit {
-        health_output: skep::logs::mask_credentials("db unreachable"),
+        health_output: skep::cluster::logs::mask_credentials("db unreachable"),
         ..ContainerExit::default()
     };
     let reported = problem_with_exit_details(unhealthy, 0, &check);

@@ -3,7 +3,7 @@
 use std::{fs, path::Path};
 
 use regex::Regex;
-use skep::logs::{ErrorKind, StatedError, ansi::plain_text, crash_reason};
+use skep::cluster::logs::{ErrorKind, StatedError, ansi::plain_text, crash_reason};
 
 #[test]
 fn reason_kind_and_host_are_found_in_real_outputs() {

@@ -6,8 +6,8 @@ use clap::Parser;
 use serde_json::{Value, json};
 use skep::{
     action::plan::UpdateFlags,
-    cli::Cli,
     cluster::{TaskState, UpdateState, volumes::Repin},
+    commands::cli::Cli,
     triage::{Caution, Fix, NextStep, Setting},
 };
 

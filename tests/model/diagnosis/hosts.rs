@@ -3,12 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use skep::{
-    access::{NodeAccess, NodeAccessStatus},
     cluster::{
         Delta, NodeId, Store, TaskState, Timestamp, UpdateState,
         hosts::{Disk, Machine},
     },
     monitor::{HostPoller, MAX_CONCURRENT_POLLS},
+    session::access::{NodeAccess, NodeAccessStatus},
     triage::{RuleId, Thresholds, problems},
 };
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use skep::logs::{LogLevel, ParsedLine, RequestDetails, SplitRequests};
+use skep::cluster::logs::{LogLevel, ParsedLine, RequestDetails, SplitRequests};
 
 /// Returns the details of a request. A duration of 0 and empty text stand for missing values.
 fn details(micros: u64, texts: [&str; 3]) -> RequestDetails<'_> {

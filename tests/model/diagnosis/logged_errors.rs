@@ -1,8 +1,11 @@
 //! The errors in logs: their groups, which of them are new, and the verification of a release.
 
 use skep::{
-    cluster::{ServiceId, Store, TaskState, Timestamp, wiring::SocketCheck},
-    logs::{GroupKind, MAX_GROUPS},
+    cluster::{
+        ServiceId, Store, TaskState, Timestamp,
+        logs::{GroupKind, MAX_GROUPS},
+        wiring::SocketCheck,
+    },
     triage::{
         facts::errors::{
             BaselineGap, Coverage, ErrorQuery, Novelty, ServiceErrors, TaskLog, ranked,

@@ -6,10 +6,10 @@ use skep::{
     action::plan::{Confirmation, ProbeId, ProbePlan},
     cluster::{
         Delta, NodeState, Store, Subject, TaskState, Timestamp,
+        grant::ClusterNo,
         overlay::{NetworkView, ProbeOutput, ProbeRun, ProbeTargets, ServiceEntry},
     },
     commands::shell_grant,
-    grant::ClusterNo,
     triage::{
         RuleId, Thresholds,
         checks::network_check::{IssueKind, NetworkResult, NetworkStatus, PathState, Survey},

@@ -7,10 +7,9 @@ use skep::{
     action::plan::{Change, ConfirmMode, Document, NodeChange, Plan, Refusal, Risk},
     cluster::{
         Availability, Delta, Leaderless, ManagerReport, Node, NodeState, Reachability, Role, Since,
-        Store, TaskState, Timestamp, UpdateState, UpdateStatus, VoteLoss,
+        Store, TaskState, Timestamp, UpdateState, UpdateStatus, VoteLoss, grant::ClusterNo,
     },
     commands::{ClusterSnapshot, Verdict, check, snapshot_text},
-    grant::ClusterNo,
     triage::{
         Onset, Problem, Remedy, RuleId, Severity, Thresholds, Triage, blast_radius, problems,
     },

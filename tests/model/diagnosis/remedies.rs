@@ -5,8 +5,7 @@ use std::sync::Arc;
 use serde_json::json;
 use skep::{
     action::plan::{Change, ConfirmMode, Document, Plan, Risk},
-    cluster::{Port, PublishMode, Resources, Subject, TaskState, UpdateState},
-    grant::ClusterNo,
+    cluster::{Port, PublishMode, Resources, Subject, TaskState, UpdateState, grant::ClusterNo},
     triage::{Fix, Onset, Problem, Remedy, RuleId, Setting, Severity, Thresholds, problems},
 };
 

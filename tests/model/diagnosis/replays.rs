@@ -12,13 +12,13 @@ use skep::{
         Delta, ListId, ListScope, Store, TaskId, Timestamp,
         evidence::{LogTail, Reading, TaskOutput},
         hosts::HostReading,
+        logs::{CRASH_LOG_LINES, ErrorGrouper, RawLine},
         sites::{RequestError, Response},
     },
     engine::{
         EventReader, LogReader, ServiceReader, TaskReader, decode_configs, decode_networks,
         decode_nodes, decode_secrets,
     },
-    logs::{CRASH_LOG_LINES, ErrorGrouper, RawLine},
     triage::{
         Context, Thresholds,
         evidence::{Depth, EvidenceRequest, Scope},

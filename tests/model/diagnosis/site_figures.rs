@@ -7,10 +7,10 @@ use skep::{
     cluster::{
         Delta, Period, Store,
         evidence::Reading,
+        logs::Fingerprint,
         sites::{LogGap, OwnRequest, Response},
         wiring::ProxyFiles,
     },
-    logs::Fingerprint,
     triage::{
         RuleId, Thresholds,
         facts::{

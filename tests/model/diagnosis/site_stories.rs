@@ -8,9 +8,9 @@ use skep::{
     cluster::{
         Delta, Store, Timestamp, UpdateState,
         evidence::Reading,
+        logs::{ErrorGrouper, LineKind, RawLine},
         sites::{Response, SITE_ENTRY, SiteState},
     },
-    logs::{ErrorGrouper, LineKind, RawLine},
     session::{Command, Event},
     triage::{
         Problem, RuleId,

@@ -7,10 +7,10 @@ use skep::{
     cluster::{
         Delta, Store, TaskState, Timestamp, UpdateState,
         evidence::Reading,
+        logs::mask_credentials,
         sites::{RequestError, RequestResult, Response, SiteState},
         wiring::RouteState,
     },
-    logs::mask_credentials,
     triage::{
         Context, Remedy, RuleId, Severity, Thresholds,
         evidence::{BackgroundReads, Depth, EvidenceRequest, Investigation, Scope, Situation},

@@ -9,13 +9,13 @@ use skep::{
     cluster::{
         Delta, Store,
         evidence::Reading,
+        grant::ClusterNo,
         hosts::NodeFacts,
         wiring::{
             Effect::{Degraded, Down, Uncertain},
             RouteState, SocketCheck,
         },
     },
-    grant::ClusterNo,
     triage::{
         RuleId, Thresholds,
         checks::reach::{Exchange, ReachQuery, ReachReport, Response, StepKind, UrlTrace, Verdict},

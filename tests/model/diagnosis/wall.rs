@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use ratatui::{Terminal, backend::TestBackend, buffer::Buffer, style::Color};
 use skep::{
-    cluster::{Subject, Timestamp},
+    cluster::{Subject, Timestamp, grant::ClusterNo},
     config::Slot,
-    grant::ClusterNo,
     session::{ConnectionStatus, Event, Generation, SessionEvent},
     triage::{RuleId, Severity},
     ui::{App, Appearance, Msg, OpenCluster, StartupOptions, WallSettings, draw},

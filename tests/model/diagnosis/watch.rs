@@ -7,9 +7,9 @@ use skep::{
     cluster::{
         Delta, Store, Timestamp,
         evidence::{LogActivity, Reading},
+        logs::{ErrorKind, LineKind, RawLine},
         sites::SiteState,
     },
-    logs::{ErrorKind, LineKind, RawLine},
     session::{Command, Event},
     triage::{
         Problem, RuleId,

@@ -6,10 +6,9 @@ use serde_json::json;
 use skep::{
     cluster::{
         Availability, Delta, Mode, Store, TaskState, Timestamp, UpdateState, evidence::Reading,
-        hosts::HostReading, wiring::SocketCheck,
+        hosts::HostReading, logs::ErrorKind, wiring::SocketCheck,
     },
     commands::{ClusterSnapshot, check},
-    logs::ErrorKind,
     triage::{
         Context, Fix, Remedy, RuleId, Severity, Thresholds,
         evidence::{Depth, EvidenceRequest, Scope},

@@ -15,11 +15,11 @@ use skep::{
     cluster::{
         Delta, NodeId, RestartCondition, Store, TaskState,
         evidence::Reading,
+        grant::ClusterNo,
         overlay::{ConnectResult, ProbeOutput},
         wiring::{Affected, Effect, RouteState, SocketCheck},
     },
     engine::decode_service,
-    grant::ClusterNo,
     triage::{
         RuleId, Thresholds, blast_radius,
         checks::reach::{

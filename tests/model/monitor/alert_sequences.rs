@@ -7,7 +7,7 @@ use fastrand::Rng;
 use skep::{
     cluster::Timestamp,
     config::{AlertSeverity, TargetKind},
-    notify::{Alert, AlertTracker, DeliveryError, Message, Observation, Outbox, Policy},
+    monitor::notify::{Alert, AlertTracker, DeliveryError, Message, Observation, Outbox, Policy},
 };
 
 use crate::{

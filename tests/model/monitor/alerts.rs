@@ -4,16 +4,19 @@ use std::time::Duration;
 
 use serde_json::Value;
 use skep::{
-    cluster::{Delta, Leaderless, Reachability, StatePart, TaskState, Timestamp, UpdateState},
-    config::{AlertSeverity, CONNECTION_RULE, ConfigFile, TargetKind},
-    logs::ErrorKind,
-    monitor::RouteState,
-    notify::{
-        Alert, AlertTracker, DeliveryError, DeliveryOutcome, MAX_QUEUED_NOTICES, Message, Notice,
-        Observation, Outbox, Policy,
+    cluster::{
+        Delta, Leaderless, Reachability, StatePart, TaskState, Timestamp, UpdateState,
+        logs::ErrorKind,
     },
-    observer::Observer,
-    session::{ConnectionStatus, Event, Generation},
+    config::{AlertSeverity, CONNECTION_RULE, ConfigFile, TargetKind},
+    monitor::{
+        RouteState,
+        notify::{
+            Alert, AlertTracker, DeliveryError, DeliveryOutcome, MAX_QUEUED_NOTICES, Message,
+            Notice, Observation, Outbox, Policy,
+        },
+    },
+    session::{ConnectionStatus, Event, Generation, observer::Observer},
     state::{History, SpecHistory},
     triage::{Quiet, SuppressedProblem, Thresholds, evidence::EvidenceRequest},
 };
@@ -634,8 +637,10 @@ fn docker_commands_use_the_connected_manager() {
     let docker = ["m1", "m2"].map(|host| (host.to_owned(), format!("-H {host}"))).into();
     let mut observation = sim.observe();
     observation.conditions[0].alert.commands[0] = "docker node rm w1".into();
-    observation
-        .direct_commands(&skep::notify::CommandTarget { skep: String::new(), docker }, Some("m2"));
+    observation.direct_commands(
+        &skep::monitor::notify::CommandTarget { skep: String::new(), docker },
+        Some("m2"),
+    );
     let command = &observation.conditions[0].alert.commands[0];
     assert_eq!(command, "docker -H m2 node rm w1");
 }

@@ -6,7 +6,7 @@ use skep::{
     cluster::{Delta, Mode, StatePart, TaskState},
     config::{ConfigFile, MonitorConfig},
     monitor::metrics::{ClusterMetrics, Exposition, Family, MAX_SERIES_PER_FAMILY},
-    observer::Observer,
+    session::observer::Observer,
     triage::Thresholds,
 };
 

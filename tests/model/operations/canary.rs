@@ -8,8 +8,10 @@ use skep::{
         follow::{ActionTracker, NextStep, Phase},
         plan::{Change, Document, Plan, Risk, ScaleTo},
     },
-    cluster::{FailureAction, TaskState, UpdateConfig, UpdateState, spec::template_fingerprint},
-    grant::ClusterNo,
+    cluster::{
+        FailureAction, TaskState, UpdateConfig, UpdateState, grant::ClusterNo,
+        spec::template_fingerprint,
+    },
 };
 
 use crate::{

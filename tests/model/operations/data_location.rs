@@ -16,11 +16,11 @@ use skep::{
     },
     cluster::{
         Availability, Delta, Mode, NodeId, NodeState, Store, Task, TaskState,
+        grant::ClusterNo,
         hosts::NodeFacts,
         scheduling::may_run,
         volumes::{DataLocation, Lineage, NodeSurvey, VolumeCopy, VolumeUse, locate_data},
     },
-    grant::ClusterNo,
 };
 
 use super::transfers;

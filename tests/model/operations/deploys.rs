@@ -9,8 +9,7 @@ use skep::{
         plan::{RecordedWrite, Recording, StackPlan, Target, WriteTarget},
         spec::StackObject,
     },
-    cluster::{TaskState, Timestamp, UpdateState},
-    grant::ClusterNo,
+    cluster::{TaskState, Timestamp, UpdateState, grant::ClusterNo},
 };
 
 use crate::cluster_fixture::{Cluster, NOW, cluster};

@@ -7,8 +7,7 @@ use skep::{
         follow::{ActionTracker, Phase},
         plan::{Change, Document, Plan, ReadBack, ScaleTo},
     },
-    cluster::{NodeState, TaskState, UpdateState, spec::template_fingerprint},
-    grant::ClusterNo,
+    cluster::{NodeState, TaskState, UpdateState, grant::ClusterNo, spec::template_fingerprint},
 };
 
 use crate::cluster_fixture::{Cluster, NOW, cluster};

@@ -13,9 +13,10 @@ use skep::{
             StackGoal, Step, Target,
         },
     },
-    cluster::{Availability, Mode, RemainingTask, StackRemains, Store, TaskState},
+    cluster::{
+        Availability, Mode, RemainingTask, StackRemains, Store, TaskState, grant::ClusterNo,
+    },
     commands::write_grant,
-    grant::ClusterNo,
     session::{
         StackRequest,
         lifecycle::{

@@ -18,6 +18,7 @@ use skep::{
     cluster::{
         Availability, Mode, Mount, NodeId, NodeState, PublishMode, Reachability, Reference,
         RestartCondition, Store, Task, TaskState, Timestamp, UpdateState,
+        grant::ClusterNo,
         scheduling::{NoRestart, is_eligible, unmet_constraint},
         spec::{
             HANDOVER_LABEL, HandoverSettings, SpecVersion, with_handover, without_temporary_changes,
@@ -25,7 +26,6 @@ use skep::{
     },
     commands::{plan_text, write_grant},
     engine::decode_configs,
-    grant::ClusterNo,
 };
 
 use crate::cluster_fixture::{Cluster, NOW, cluster};

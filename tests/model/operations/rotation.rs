@@ -14,10 +14,10 @@ use skep::{
     },
     cluster::{
         Mode, RestartCondition, TaskState, Timestamp,
+        grant::ClusterNo,
         rotation::FAMILY_LABEL,
         spec::{CurrentSpec, same_spec, without_temporary_changes},
     },
-    grant::ClusterNo,
     state::SpecHistory,
 };
 

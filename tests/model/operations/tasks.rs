@@ -10,11 +10,11 @@ use skep::{
     },
     cluster::{
         Availability, Mode, Mount, ONE_OFF_LABEL, RestartCondition, TaskState,
+        grant::ClusterNo,
         scheduling::NoRestart,
         spec::{STOPPED_LABEL, STOPPED_NODE_LABEL},
     },
-    grant::ClusterNo,
-    job::unpack::Staging,
+    session::job::unpack::Staging,
     triage::{Thresholds, Triage},
 };
 use tar::{Builder, EntryType, Header};

@@ -4,28 +4,31 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use skep::{
-    action::plan::{
-        self, Change, ConfirmMode, Document, NodeChange, Plan, Refusal, Risk, StaleUse, Target,
-        cleanup::{CleanupPlan, CleanupWarning},
-        task::{TaskOperation, TaskPlan, TaskRefusal, TaskRequest, TaskWarning},
-        transfer::{
-            ArchiveInfo, Backup, BackupMode, CopyChoice, Existing, Protection, Recovery, Transfer,
-            TransferRefusal, TransferRequest, TransferWarning,
+    action::{
+        plan,
+        plan::{
+            Change, ConfirmMode, Document, NodeChange, Plan, Refusal, Risk, StaleUse, Target,
+            cleanup::{CleanupPlan, CleanupWarning},
+            task::{TaskOperation, TaskPlan, TaskRefusal, TaskRequest, TaskWarning},
+            transfer::{
+                ArchiveInfo, Backup, BackupMode, CopyChoice, Existing, Protection, Recovery,
+                Transfer, TransferRefusal, TransferRequest, TransferWarning,
+            },
         },
     },
     cluster::{
         Availability, Delta, ListId, ListScope, Mode, NodeId, Store, TaskState,
+        grant::ClusterNo,
         hosts::{ContainerStorage, MountedVolume, NodeContents, NodeFacts, StoredVolume},
         volumes::{
             CopyState, EngineSetup, ImageBuild, Lineage, NodeSurvey, Repin, StaleCopy, Staleness,
             Storage, Stray, VolumeCopy, VolumeUser,
         },
     },
-    grant::ClusterNo,
     triage::{
         Context, RuleId, Severity, Thresholds,
         evidence::Scope,
-        explain::why::{self, Explanation},
+        explain::{why, why::Explanation},
         problems,
     },
 };

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use skep::job::archive::{Manifest, Root};
+use skep::session::job::archive::{Manifest, Root};
 use tar::{Archive, Builder, EntryType, Header};
 
 /// An entry's type, its name, and its content or link target.

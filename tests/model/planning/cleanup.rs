@@ -13,6 +13,7 @@ use skep::{
     },
     cluster::{
         Availability, NodeId, Service, ServiceId, TaskState,
+        grant::ClusterNo,
         hosts::{
             CacheRecord, DiskUsage, LogOwner, LogUsage, NodeDiskUsage, NodeListings, StoredImage,
             StoredVolume,
@@ -20,7 +21,6 @@ use skep::{
         spec::SpecVersion,
     },
     commands::cleanup_grant,
-    grant::ClusterNo,
 };
 
 use crate::cluster_fixture::{Cluster, NOW, ago, cluster};

@@ -9,8 +9,9 @@ use skep::{
         follow::{ActionTracker, Phase},
         plan::{Change, ConfirmMode, Document, OnFailure, Plan, Risk, ScaleTo},
     },
-    cluster::{Mode, NodeState, RestartCondition, TaskState, Timestamp, UpdateState},
-    grant::ClusterNo,
+    cluster::{
+        Mode, NodeState, RestartCondition, TaskState, Timestamp, UpdateState, grant::ClusterNo,
+    },
 };
 
 use crate::{

@@ -21,11 +21,11 @@ use skep::{
     },
     cluster::{
         Availability, Delta, Mode, Mount, NodeId, Store, TaskState,
+        grant::ClusterNo,
         hosts::{ContainerStorage, MountedVolume, NodeContents, NodeFacts, Pull, StoredImage},
         spec::template_fingerprint,
         volumes::{NodeSurvey, VolumeCopy},
     },
-    grant::ClusterNo,
 };
 
 use crate::{

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use serde_json::json;
 use skep::{
     action::plan::{Change, Document, Plan, ScaleTo},
-    cluster::{Delta, ListId, ListScope, Mode, Resources, Store, Task, TaskState},
+    cluster::{
+        Delta, ListId, ListScope, Mode, Resources, Store, Task, TaskState, grant::ClusterNo,
+    },
     commands::plan_text,
-    grant::ClusterNo,
 };
 
 use crate::cluster_fixture::{Cluster, NOW, cluster};

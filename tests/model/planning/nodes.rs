@@ -8,9 +8,8 @@ use skep::{
     },
     cluster::{
         Availability, Mode, NodeState, Platform, PublishMode, Reachability, Role, TaskState,
-        UpdateState,
+        UpdateState, grant::ClusterNo,
     },
-    grant::ClusterNo,
 };
 
 use crate::{

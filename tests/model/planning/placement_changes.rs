@@ -5,8 +5,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use skep::{
     action::plan::{Risk, StackChange, StackPlan, StackWarning},
-    cluster::{Mode, Port, PublishMode, TaskState, spec::template_fingerprint},
-    grant::ClusterNo,
+    cluster::{Mode, Port, PublishMode, TaskState, grant::ClusterNo, spec::template_fingerprint},
 };
 
 use crate::{

@@ -10,11 +10,10 @@ use skep::{
         spec::ImageError,
     },
     cluster::{
-        Mode, NodeState, PublishMode, TaskState, UpdateState, scheduling::CapacityLimit,
-        spec::template_fingerprint,
+        Mode, NodeState, PublishMode, TaskState, UpdateState, grant::ClusterNo,
+        scheduling::CapacityLimit, spec::template_fingerprint,
     },
     commands::write_grant,
-    grant::ClusterNo,
 };
 
 use crate::cluster_fixture::{Cluster, cluster};

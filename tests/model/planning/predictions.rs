@@ -10,10 +10,10 @@ use skep::{
     },
     cluster::{
         Availability, Mode, RestartCondition, RestartPolicy, TaskState,
+        grant::ClusterNo,
         scheduling::{Constraint, NoRestart},
         spec::template_fingerprint,
     },
-    grant::ClusterNo,
 };
 
 use crate::cluster_fixture::{Cluster, ago, cluster};

@@ -10,9 +10,9 @@ use skep::{
     },
     cluster::{
         Manifest, Platform, RegistryError, TaskState,
+        grant::ClusterNo,
         hosts::{ImageInUse, StoredImage},
     },
-    grant::ClusterNo,
 };
 
 use crate::{

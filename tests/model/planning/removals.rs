@@ -10,8 +10,7 @@ use skep::{
         },
         spec::StackObject,
     },
-    cluster::{Delta, Reference, StatePart},
-    grant::ClusterNo,
+    cluster::{Delta, Reference, StatePart, grant::ClusterNo},
 };
 
 use crate::{

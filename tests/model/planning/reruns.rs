@@ -6,8 +6,7 @@ use std::{sync::Arc, time::Duration};
 use serde_json::{Value, json};
 use skep::{
     action::plan::{Change, ConfirmMode, Document, OnFailure, Plan, Risk, ScaleTo},
-    cluster::{Mode, RestartCondition, RestartPolicy, TaskState, UpdateState},
-    grant::ClusterNo,
+    cluster::{Mode, RestartCondition, RestartPolicy, TaskState, UpdateState, grant::ClusterNo},
 };
 
 use crate::{

@@ -1,15 +1,17 @@
 //! Tests shell plans, task lookup by name, and the audit records of shell sessions.
 
 use skep::{
-    access::{NodeEngines, OpenShells, ShellError, ShellIo, ShellStarter},
     action::{
         audit::{Audit, ShellRecord},
         plan::{ApprovalError, ConfirmMode, Confirmation, ShellPlan, ShellRefusal},
     },
-    cluster::{AuditResult, Store, TaskState, Timestamp},
+    cluster::{
+        AuditResult, Store, TaskState, Timestamp,
+        grant::{ClusterNo, ShellGrant},
+    },
     commands::shell_grant,
-    connect::NodeSettings,
-    grant::{ClusterNo, ShellGrant},
+    engine::connect::NodeSettings,
+    session::access::{NodeEngines, OpenShells, ShellError, ShellIo, ShellStarter},
     state::{History, ShellStore, SpecHistory},
 };
 

@@ -9,8 +9,7 @@ use skep::{
             Risk, Target,
         },
     },
-    cluster::{Store, spec::ParseElementError},
-    grant::ClusterNo,
+    cluster::{Store, grant::ClusterNo, spec::ParseElementError},
 };
 
 use crate::cluster_fixture::{Cluster, NOW, cluster};

@@ -11,8 +11,7 @@ use skep::{
         plan::{Change, Document, DocumentError, NodeChange, Plan, ScaleTo, parse_labels},
         spec::from_yaml,
     },
-    cluster::{Availability, Role, Store, spec::changes},
-    grant::ClusterNo,
+    cluster::{Availability, Role, Store, grant::ClusterNo, spec::changes},
 };
 
 use crate::{cluster_fixture::cluster, support::Sweep};

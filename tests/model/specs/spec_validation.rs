@@ -8,8 +8,7 @@ use skep::{
         },
         spec::{Rejection, StackObject, TemplateError},
     },
-    cluster::Delta,
-    grant::ClusterNo,
+    cluster::{Delta, grant::ClusterNo},
 };
 
 use crate::{

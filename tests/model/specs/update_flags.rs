@@ -4,7 +4,7 @@ use clap::Parser;
 use serde_json::{Value, json};
 use skep::{
     action::plan::Document,
-    cli::{Cli, CliCommand, ServiceCommand},
+    commands::cli::{Cli, CliCommand, ServiceCommand},
 };
 
 use crate::cluster_fixture::cluster;

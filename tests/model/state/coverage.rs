@@ -5,8 +5,7 @@ use std::{path::Path, time::Duration};
 use skep::{
     cluster::{EngineEvent, Entry, EntryCategory, EntryLevel, Period, Store, Subject},
     commands::ClusterSnapshot,
-    observer::Observer,
-    session::{Command, Event},
+    session::{Command, Event, observer::Observer},
     state::{History, Retention, SpecHistory},
     triage::Thresholds,
 };

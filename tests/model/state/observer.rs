@@ -8,8 +8,10 @@ use skep::{
         evidence::Reading,
         hosts::{OutageCause, OutageVerdict},
     },
-    observer::{ClusterHealth, Notification, Observer},
-    session::{Command, ConnectionStatus, Event, Generation},
+    session::{
+        Command, ConnectionStatus, Event, Generation,
+        observer::{ClusterHealth, Notification, Observer},
+    },
     triage::{Quiet, RuleId, Thresholds, evidence::EvidenceRequest},
 };
 

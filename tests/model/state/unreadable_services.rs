@@ -8,9 +8,8 @@ use skep::{
         follow::{ActionTracker, Phase},
         plan::{Change, Document, Plan, ScaleTo},
     },
-    cluster::{Delta, Service, StatePart, Store, TaskState},
+    cluster::{Delta, Service, StatePart, Store, TaskState, grant::ClusterNo},
     engine::ServiceReader,
-    grant::ClusterNo,
     triage::{Thresholds, Triage},
 };
 

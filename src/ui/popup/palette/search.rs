@@ -6,10 +6,10 @@ use nucleo_matcher::{
     Config, Matcher, Utf32Str,
     pattern::{Atom, AtomKind, CaseMatching, Normalization},
 };
-use skep_base::sort::SharedSort;
+use skep_base::{sort::SharedSort, text::filter::Needle};
 use skep_cluster::{PublishMode, Service, Store, Subject, TaskState};
 
-use crate::{names::order::natural_cmp, table::filter::Needle};
+use crate::names::order::natural_cmp;
 
 /// A search result.
 #[derive(Clone, Debug, PartialEq, Eq)]

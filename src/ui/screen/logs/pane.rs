@@ -11,7 +11,7 @@ use std::{
 use jiff::tz::TimeZone;
 use skep_base::{
     sort::SharedSort,
-    text::{clean, sanitize_multiline},
+    text::{clean, filter::Filter, sanitize_multiline},
 };
 use skep_cluster::{
     ContainerId, NamedServices, NodeId, ServiceId, Since, Store, Task, TaskId, Timestamp,
@@ -30,10 +30,7 @@ use super::{
 };
 use crate::{
     screen::events::filter::PERIODS,
-    table::{
-        filter::Filter,
-        rows::{Navigable, Rows},
-    },
+    table::rows::{Navigable, Rows},
 };
 
 /// The tasks, container or host that a log is read from.

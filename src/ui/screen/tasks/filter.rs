@@ -4,6 +4,7 @@
 use std::fmt::Write;
 
 use hashbrown::HashMap;
+use skep_base::text::filter::{Filter, MIN_ID_PREFIX_LEN};
 use skep_cluster::{NodeId, ServiceId, Store, Task, TaskRef, TaskState};
 use skep_config::Slot;
 
@@ -13,7 +14,6 @@ use crate::{
         entry::{SharedFields, TaskEntry},
         slot,
     },
-    table::filter::{Filter, MIN_ID_PREFIX_LEN},
 };
 
 /// The state shown for a running task whose node is down.

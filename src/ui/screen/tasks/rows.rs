@@ -7,7 +7,7 @@
 use std::ops::Range;
 
 use hashbrown::{HashMap, HashSet};
-use skep_base::sort::SharedSort;
+use skep_base::{sort::SharedSort, text::filter::Filter};
 use skep_cluster::{ServiceId, TaskRef};
 
 use crate::{
@@ -18,7 +18,6 @@ use crate::{
         has_problem,
     },
     state::model::Model,
-    table::filter::Filter,
 };
 
 /// A per-service cache of task rows.
@@ -295,15 +294,13 @@ mod tests {
     use std::collections::BTreeSet;
 
     use fastrand::Rng;
+    use skep_base::text::filter::MIN_ID_PREFIX_LEN;
     use skep_cluster::{Delta, ListId, ListScope, NodeId, Store, Task, TaskState, Timestamp};
     use skep_config::Slot;
     use skep_engine::{ServiceReader, TaskReader, decode_nodes};
 
     use super::*;
-    use crate::{
-        screen::tasks::{filter::NODE_DOWN_LABEL, slot},
-        table::filter::MIN_ID_PREFIX_LEN,
-    };
+    use crate::screen::tasks::{filter::NODE_DOWN_LABEL, slot};
 
     const WORDS: &[&str] = &["web", "api.7", "a1", "7", "db"];
     const STATES: &[&str] = &["running", "failed", "pending", "shutdown", "dreaming"];

@@ -13,7 +13,7 @@ use skep_config::Slot;
 use crate::{
     screen::{
         Cx,
-        list::{List, ListKind, column},
+        generic_list::{List, ListKind, column},
         usage::columns::{HasUsage, cpu_column, key, memory_column, total},
     },
     state::{cluster::Cluster, model::Model},

@@ -8,8 +8,7 @@ use skep::{
         ContainerExit, Delta, HealthCheck, Platform, TaskHealthCheck, TaskState, UpdateState,
         evidence::Reading, spec::SpecFault,
     },
-    observer::Observer,
-    session::{ConnectionStatus, Event, Generation},
+    session::{ConnectionStatus, Event, Generation, observer::Observer},
     triage::{
         Fix, HealthFailure, Problem, Remedy, RuleId, Setting, Thresholds,
         evidence::EvidenceRequest, next_steps, problems,
@@ -48,7 +47,7 @@ fn problem(c: &Cluster, exit: ContainerExit) -> Arc<Problem> {
 fn failed_checks(count: u32, output: &str) -> ContainerExit {
     ContainerExit {
         failed_checks: count,
-        health_output: skep::logs::mask_credentials(output),
+        health_output: skep::cluster::logs::mask_credentials(output),
         ..ContainerExit::default()
     }
 }

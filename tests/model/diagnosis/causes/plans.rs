@@ -10,10 +10,10 @@ use skep::{
     },
     cluster::{
         Delta, NodeId, Platform, Store,
+        grant::ClusterNo,
         hosts::{NodeContents, NodeFacts},
         spec::{QuotedVariables, SpecFault},
     },
-    grant::ClusterNo,
 };
 
 use crate::{

@@ -3,7 +3,7 @@
 
 use std::{borrow::Cow, collections::HashMap, sync::Arc};
 
-use skep_base::sort::SharedSort;
+use skep_base::{sort::SharedSort, text::format_bytes};
 use skep_cluster::{
     Config, Secret, Store, Subject, Timestamp, rotation::FAMILY_LABEL, rotation_base_name,
 };
@@ -12,7 +12,7 @@ use skep_config::Slot;
 use crate::{
     names::order::natural_cmp,
     screen::{
-        list::{column, usage_cell},
+        generic_list::{column, usage_cell},
         networks::pairs,
     },
     state::{column_layout::label_value, model::Model},
@@ -20,7 +20,6 @@ use crate::{
         Row,
         columns::{Cell, Column, Key},
     },
-    widget::text::format_bytes,
 };
 
 /// A row of the Secrets or Configs screen.
