@@ -155,6 +155,8 @@ fn container_on_one_node_keeps_its_image_on_all_nodes() {
 fn failed_task_stands_in_for_its_container_until_its_node_is_read() {
     let mut scene = Scene::new("app:9");
     scene.swarm = scene.swarm.clone().task(1, TaskState::Failed, "task: non-zero exit (1)", 60);
+    let previous = json!({ "TaskTemplate": { "ContainerSpec": { "Image": "app:8" } } });
+    scene.swarm.last().previous = Some(previous.to_string().into());
     let task_image = StoredImage { digests: Vec::new(), ..image("1", "shop/api:1.8") };
     assert_eq!(scene.rules().reason(&task_image), Some(KeepReason::Container));
     scene.list("m1", Vec::new());

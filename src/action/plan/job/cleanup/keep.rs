@@ -328,8 +328,12 @@ fn task_images<'s>(store: &'s Store, listings: &NodeListings<StoredImage>) -> Ha
     };
     // Tasks share their specs, and comparing addresses is much cheaper than hashing image names.
     let mut seen = hashbrown::HashSet::new();
-    let tasks = store.tasks().filter(|task| may_have_container(task));
+    // The tasks of a service that has never been updated have its current image, which is kept anyway.
+    let was_updated = |service: &&Service| service.previous.is_some() || service.update.is_some();
+    let tasks =
+        store.services().filter(was_updated).flat_map(|service| store.tasks_of(&service.id));
     tasks
+        .filter(|task| may_have_container(task))
         .filter(|task| seen.insert(Arc::as_ptr(&task.spec)))
         .map(|task| &*task.spec.image)
         .collect()
