@@ -37,7 +37,7 @@ const ROWS: [(&str, &str, Option<&str>); 17] = [
     ("stack ps", "stack ps bench", None),
     ("nodes", "nodes", Some("node ls")),
     ("logs -n 20", "service logs -n 20 bench_db", None),
-    ("exec", "exec bench_db -- hostname", Some("exec {container} hostname")),
+    ("exec", "exec bench_db -- echo hi", Some("exec {container} echo hi")),
     ("cp", "cp bench_db:/etc/hostname {out}", Some("cp {container}:/etc/hostname {out}")),
     ("df", "df", Some("system df")),
     ("images", "images", None),
