@@ -97,7 +97,7 @@ pub(crate) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
     for essential in [ActionKind::Filter, ActionKind::Palette].map(action) {
         let is_offered = offered.iter().any(|(act, _)| *act == essential.kind);
         if !is_offered && state.is_available(essential) {
-            offered.push((essential.kind, essential.label));
+            offered.push((essential.kind, essential.label()));
         }
     }
     if !screen.is_following() {

@@ -7,7 +7,7 @@ use ratatui::{
     text::{Line, Span},
     widgets::Paragraph,
 };
-use skep_base::text::pluralize;
+use skep_base::text::{format_age, pluralize};
 use skep_cluster::{StatePart, describe_clock_skew, hosts::HostReading};
 use skep_config::Slot;
 use skep_session::{Reachability, Transport, observer::ConnectionState};
@@ -253,7 +253,7 @@ fn right_side(cluster: &Cluster, name_width: usize) -> Line<'static> {
         spans.push(Span::styled(" PLAIN TCP", cluster.style(Slot::Warn)));
     }
     if let Some(at) = cluster.model.paused_at() {
-        let age = text::format_age(at.age(cluster.now()));
+        let age = format_age(at.age(cluster.now()));
         spans.push(Span::styled(format!(" PAUSED {age} "), cluster.style(Slot::Banner)));
     }
     if let Some(offset) = describe_clock_skew(cluster.connection().skew) {

@@ -4,7 +4,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use ratatui::{Frame, layout::Rect, text::Line};
 use skep_action::plan::cleanup::{KeepReason, SwarmImage};
-use skep_base::sort::SharedSort;
+use skep_base::{sort::SharedSort, text::format_bytes};
 use skep_cluster::{DataKind, Store, Subject};
 use skep_config::Slot;
 
@@ -20,7 +20,6 @@ use crate::{
         order::sort,
         rows::Rows,
     },
-    widget::text,
 };
 
 #[derive(Clone, Debug)]
@@ -92,7 +91,7 @@ const COLUMNS: &[Column<ImageRow>] = &[
         (9, 10),
         0,
         true,
-        |r, _| Cell::text(text::format_bytes(r.entry.image.size)),
+        |r, _| Cell::text(format_bytes(r.entry.image.size)),
         |r, _| Key::Number(-(r.entry.image.size as i64)),
     ),
     column(
@@ -165,7 +164,7 @@ fn notes(cluster: &Cluster) -> Vec<(String, Slot)> {
             Some(key) if bytes > 0 && !cluster.is_read_only() => format!(" Press {key} to prune."),
             _ => String::new(),
         };
-        notes.push((format!("{} reclaimable.{hint}", text::format_bytes(bytes)), Slot::Dim));
+        notes.push((format!("{} reclaimable.{hint}", format_bytes(bytes)), Slot::Dim));
     }
     if !storage.images.by_node.is_empty() {
         notes.extend(storage.images.gap(cluster.model.store()).map(|gap| (gap, Slot::Dim)));

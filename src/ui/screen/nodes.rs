@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use ratatui::{Frame, layout::Rect, text::Line};
-use skep_base::text::bar;
+use skep_base::text::{bar, format_bytes, format_bytes_ratio, format_cpus};
 use skep_cluster::{
     Availability, DataKind, Node, NodeId, NodeState, StatePart, Subject, hosts::Machine,
 };
@@ -24,7 +24,6 @@ use crate::{
         order::sort,
         rows::Rows,
     },
-    widget::text,
 };
 
 /// Returns the color for a node's state.
@@ -84,8 +83,8 @@ fn reservation_cell(used: u64, total: u64, format_ratio: fn(u64, u64) -> String)
     cell.with_short_form(move |_| format_ratio(used, total))
 }
 
-fn format_cpus(used: u64, total: u64) -> String {
-    format!("{}/{}", text::format_cpus(used), text::format_cpus(total))
+fn format_cpus_ratio(used: u64, total: u64) -> String {
+    format!("{}/{}", format_cpus(used), format_cpus(total))
 }
 
 /// Returns the color for a usage ratio: a warning from 80%, and critical from 95%.
@@ -203,7 +202,11 @@ pub const COLUMNS: &[Column<Node>] = &[
         align_right: false,
         cell: |n, c| {
             task_stat_cell(c, || {
-                reservation_cell(c.store().node_tally(&n.id).nano_cpus, n.nano_cpus, format_cpus)
+                reservation_cell(
+                    c.store().node_tally(&n.id).nano_cpus,
+                    n.nano_cpus,
+                    format_cpus_ratio,
+                )
             })
         },
         key: |n, c| Key::Number(-(c.store().node_tally(&n.id).nano_cpus as i64)),
@@ -216,11 +219,7 @@ pub const COLUMNS: &[Column<Node>] = &[
         align_right: false,
         cell: |n, c| {
             task_stat_cell(c, || {
-                reservation_cell(
-                    c.store().node_tally(&n.id).memory,
-                    n.memory,
-                    text::format_bytes_ratio,
-                )
+                reservation_cell(c.store().node_tally(&n.id).memory, n.memory, format_bytes_ratio)
             })
         },
         key: |n, c| Key::Number(-(c.store().node_tally(&n.id).memory as i64)),
@@ -308,7 +307,7 @@ pub const COLUMNS: &[Column<Node>] = &[
         drop_priority: 15,
         align_right: true,
         cell: |n, c| match c.storage.overview.reclaimable.get(&n.id) {
-            Some(bytes) => Cell::text(text::format_bytes(*bytes)),
+            Some(bytes) => Cell::text(format_bytes(*bytes)),
             None => Cell::routine("?"),
         },
         key: |n, c| {
@@ -373,7 +372,7 @@ fn machine<'a>(n: &Node, c: &'a Model, read: impl Fn(&'a Machine) -> Option<Cell
 
 /// Returns a cell for free bytes, colored by how full the resource is.
 fn free_bytes_cell(free: u64, total: u64) -> Cell<'static> {
-    Cell::new(text::format_bytes(free), usage_color(total.saturating_sub(free), total))
+    Cell::new(format_bytes(free), usage_color(total.saturating_sub(free), total))
 }
 
 /// Returns a cell for a version, flagged if most nodes run a different one.

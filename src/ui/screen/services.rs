@@ -3,6 +3,7 @@
 use std::{borrow::Cow, collections::HashSet, time::Duration};
 
 use ratatui::{Frame, layout::Rect, text::Line};
+use skep_base::text::format_age;
 use skep_cluster::{
     DataKind, Mode, PortRange, PublishMode, Service, ServiceId, ServiceProgress, StatePart,
     Subject, Timestamp, UpdateState, UpdateStatus,
@@ -132,7 +133,7 @@ pub fn healthy_counts(counts: &ServiceProgress) -> (u64, u64) {
 /// Returns a label for counts that include idle tasks, such as `done` or `next in 3h`.
 pub fn meaning(counts: &ServiceProgress, now: Timestamp) -> Option<String> {
     if let Some(next) = counts.idle.next_run.filter(|_| counts.idle.waiting > 0) {
-        return Some(format!("next in {}", text::format_age(now.age(next))));
+        return Some(format!("next in {}", format_age(now.age(next))));
     }
     let done = counts.idle.done;
     match (counts.job, counts.running) {

@@ -6,6 +6,7 @@ use ratatui::{
     text::{Line, Span},
     widgets::Paragraph,
 };
+use skep_base::text::format_age;
 use skep_config::Slot;
 use skep_session::observer::ConnectionState;
 
@@ -13,7 +14,6 @@ use crate::{
     pane::{nodes_ready, services_healthy, tasks_running},
     screen::problems::format,
     state::cluster::Cluster,
-    widget::text,
 };
 
 /// Draws the fallback view for a terminal that is too small for panes: a summary, as many problems
@@ -50,7 +50,7 @@ pub(crate) fn connection_status(cluster: &Cluster) -> Span<'static> {
         ConnectionState::Live { .. } if cluster.is_live() => {
             match cluster.observer().unresponsive_list() {
                 Some((list, age)) => {
-                    let label = format!("◍ {list} silent {}", text::format_age(age));
+                    let label = format!("◍ {list} silent {}", format_age(age));
                     Span::styled(label, cluster.style(Slot::Warn))
                 }
                 None if cluster.model.live().unavailable().has_read_errors() => {
@@ -60,7 +60,7 @@ pub(crate) fn connection_status(cluster: &Cluster) -> Span<'static> {
             }
         }
         ConnectionState::Live { .. } => {
-            let age = text::format_age(cluster.observer().data_age());
+            let age = format_age(cluster.observer().data_age());
             Span::styled(format!("◍ silent {age}"), cluster.style(Slot::Warn))
         }
         ConnectionState::Lost { .. } => {
@@ -69,10 +69,7 @@ pub(crate) fn connection_status(cluster: &Cluster) -> Span<'static> {
                 None => ("✗ lost", "✗ offline"),
             };
             let age = if cluster.connection().last_update.is_some() {
-                format!(
-                    "{lost_label}, data {} old",
-                    text::format_age(cluster.observer().data_age())
-                )
+                format!("{lost_label}, data {} old", format_age(cluster.observer().data_age()))
             } else {
                 never_connected_label.into()
             };

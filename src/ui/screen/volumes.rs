@@ -7,7 +7,10 @@ use std::{
     sync::Arc,
 };
 
-use skep_base::{sort::SharedSort, text::name_list};
+use skep_base::{
+    sort::SharedSort,
+    text::{format_bytes, name_list},
+};
 use skep_cluster::{
     DataKind, StatePart, Store, Subject, Volume, hosts::StoredVolume, volumes::StaleCopy,
 };
@@ -86,7 +89,7 @@ impl VolumeRow {
     fn size_cell(&self) -> Cell<'static> {
         let Some(size) = self.size() else { return Cell::routine("?") };
         let suffix = if self.sizes.len() < self.nodes.len() { "+" } else { "" };
-        Cell::text(format!("{}{suffix}", text::format_bytes(size)))
+        Cell::text(format!("{}{suffix}", format_bytes(size)))
     }
 }
 

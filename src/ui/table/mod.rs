@@ -14,7 +14,7 @@ use std::{
     hash::Hash,
 };
 
-use skep_base::text::{filter, filter::Filter};
+use skep_base::text::filter::Filter;
 use skep_cluster::{NodeId, ServiceId, Store, Timestamp};
 
 use crate::{

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use skep_base::text::format_bytes;
 use unicode_segmentation::UnicodeSegmentation;
 use unicode_width::UnicodeWidthStr;
 

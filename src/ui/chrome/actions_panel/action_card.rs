@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ratatui::text::{Line, Span};
 use skep_action::follow::{ActionTracker, CanaryStatus, NextStep, Phase, Rollout};
-use skep_base::text::{bar, format_duration, format_duration_exact, pluralize};
+use skep_base::text::{bar, format_age, format_duration, format_duration_exact, pluralize};
 use skep_cluster::{TaskHealthCheck, TaskState};
 use skep_config::Slot;
 
@@ -47,7 +47,7 @@ pub(crate) fn lines(
         Phase::Unknown { .. } => ("?", Slot::Critical, "outcome unknown".into()),
     };
 
-    let age = text::format_age(follow.started_at.age(cluster.manager_now()));
+    let age = format_age(follow.started_at.age(cluster.manager_now()));
     let canary = follow.rollout().and_then(|rollout| rollout.canary.as_ref());
     let canary = canary.filter(|_| follow.phase == Phase::Converging);
     let status_text = match follow.phase {

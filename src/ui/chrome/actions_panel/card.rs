@@ -1,10 +1,13 @@
 //! The layout of an operation's entry in the Actions panel.
 
 use ratatui::text::{Line, Span};
+use skep_base::text::format_age;
 use skep_cluster::Timestamp;
 use skep_config::Slot;
-use skep_session::lifecycle::UnwrittenTarget;
-use skep_session::{job::JobOutcome, lifecycle::TargetResult};
+use skep_session::{
+    job::JobOutcome,
+    lifecycle::{TargetResult, UnwrittenTarget},
+};
 
 use crate::{
     state::{cluster::Cluster, operations::jobs::BackgroundJob},
@@ -28,7 +31,7 @@ impl Card {
             Some(outcome) => (outcome.label().to_owned(), [Some(outcome.to_string()), None]),
             None => {
                 let verb = if job.can_be_canceled() { "running" } else { "canceling" };
-                let status = format!("{verb} {}", text::format_age(job.started_at.age(now)));
+                let status = format!("{verb} {}", format_age(job.started_at.age(now)));
                 (status, [job.status.clone(), job.progress.map(|progress| progress.to_string())])
             }
         };

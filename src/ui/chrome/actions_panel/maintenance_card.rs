@@ -2,7 +2,7 @@
 
 use ratatui::text::Line;
 use skep_action::follow::MaintenanceTracker;
-use skep_base::sort::SharedSort;
+use skep_base::{sort::SharedSort, text::format_age};
 use skep_config::Slot;
 use skep_session::job::JobOutcome;
 
@@ -10,7 +10,6 @@ use crate::{
     actions::{ActionKind, KeyContext},
     chrome::actions_panel::card::Card,
     state::cluster::Cluster,
-    widget::text,
 };
 
 pub(super) fn tracker_card(tracker: &MaintenanceTracker, cluster: &Cluster) -> Card {
@@ -18,7 +17,7 @@ pub(super) fn tracker_card(tracker: &MaintenanceTracker, cluster: &Cluster) -> C
     let is_predicted = tracker.is_degraded_as_predicted();
     let (glyph, slot) =
         if is_predicted { ("✓", Slot::Warn) } else { Card::mark(outcome.as_ref()) };
-    let age = text::format_age(tracker.started_at.age(cluster.manager_now()));
+    let age = format_age(tracker.started_at.age(cluster.manager_now()));
     let (status, failure) = match (&outcome, &tracker.failure) {
         (None, None) => (format!("running {age}"), None),
         (None, Some(cause)) => ("undoing".to_owned(), Some(cause.to_string())),

@@ -3,7 +3,10 @@
 
 use ratatui::text::Line;
 use skep_action::follow::{ActionTracker, Phase, PlanStatus, PlanTracker, Rollout, StopCause};
-use skep_base::{sort::SharedSort, text::pluralize};
+use skep_base::{
+    sort::SharedSort,
+    text::{format_age, pluralize},
+};
 use skep_config::Slot;
 
 use crate::{
@@ -64,7 +67,7 @@ pub(super) fn lines_with_limit(
         PlanStatus::Stopped(_) | PlanStatus::Converged | PlanStatus::Failed => message,
         PlanStatus::Writing | PlanStatus::Converging => {
             let age = plan.started_at.age(cluster.manager_now());
-            format!("{message} {}", text::format_age(age))
+            format!("{message} {}", format_age(age))
         }
     };
     let card = Card { glyph, slot, title: plan.title.clone(), status, details: Vec::new() };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ratatui::text::{Line, Span};
-use skep_base::text::{format_duration, format_elapsed, pluralize};
+use skep_base::text::{format_age, format_bytes, format_duration, format_elapsed, pluralize};
 use skep_config::Slot;
 use skep_session::Usage;
 
@@ -36,7 +36,7 @@ pub(crate) fn lines(view_state: ScreenState<'_>) -> Vec<Line<'static>> {
 /// Summarizes the load on the manager and its limit in one line. Also shown in the help.
 pub(crate) fn budget_summary(usage: &Usage) -> String {
     let rate_limit =
-        usage.rate.map_or(String::new(), |r| format!(" and {}/s", text::format_bytes(r as u64)));
+        usage.rate.map_or(String::new(), |r| format!(" and {}/s", format_bytes(r as u64)));
     let used = percent(usage.used_share());
     let share = percent(usage.share);
     format!("using {used} of manager time, limit {share}{rate_limit} (--budget)")
@@ -56,9 +56,9 @@ fn push_usage(cluster: &Cluster, usage: &Usage, lines: &mut Vec<Line<'static>>) 
         format!(
             " {} · last {}: {}, {}, {}, {}",
             if usage.is_idle { "idle" } else { "busy" },
-            text::format_age(usage.elapsed),
+            format_age(usage.elapsed),
             pluralize(usage.requests, "request", "requests"),
-            text::format_bytes(usage.bytes),
+            format_bytes(usage.bytes),
             pluralize(usage.events, "event", "events"),
             pluralize(usage.failures, "failure", "failures"),
         ),
@@ -79,7 +79,7 @@ fn push_usage(cluster: &Cluster, usage: &Usage, lines: &mut Vec<Line<'static>>) 
                 " {:<18}{:>9}{:>11}{:>12}{:>11}{:>10}",
                 cost.name,
                 cost.requests,
-                text::format_bytes(cost.bytes),
+                format_bytes(cost.bytes),
                 format_elapsed(cost.time),
                 format_elapsed(cost.decoding),
                 format_duration(cost.interval),
@@ -141,7 +141,7 @@ fn push_performance(cluster: &Cluster, performance: &Performance, lines: &mut Ve
         format!(
             "{} drawn, {} written, {} delayed, min interval {}",
             performance.frames,
-            text::format_bytes(performance.bytes),
+            format_bytes(performance.bytes),
             performance.delayed_frames,
             format_elapsed(performance.frame_interval)
         ),
@@ -163,12 +163,7 @@ fn push_performance(cluster: &Cluster, performance: &Performance, lines: &mut Ve
             performance.events_applied
         ),
     );
-    push_field(
-        cluster,
-        lines,
-        "memory",
-        format!("{} resident", text::format_bytes(performance.memory)),
-    );
+    push_field(cluster, lines, "memory", format!("{} resident", format_bytes(performance.memory)));
 }
 
 fn push_field(cluster: &Cluster, lines: &mut Vec<Line<'static>>, name: &str, value: String) {

@@ -1,6 +1,9 @@
 //! Builds the cluster, manager, problem, and event rows of the Clusters screen.
 
-use skep_base::{sort::SharedSort, text::format_elapsed};
+use skep_base::{
+    sort::SharedSort,
+    text::{format_age, format_elapsed},
+};
 use skep_cluster::{Entry, EntryLevel, NodeId, Subject, Timestamp, grant::ClusterNo};
 use skep_config::Slot;
 use skep_session::{
@@ -265,7 +268,7 @@ pub(super) fn problem_rows(cluster: &Cluster) -> Vec<ClusterProblem> {
             since: cluster
                 .connection()
                 .last_update
-                .map_or(String::new(), |_| text::format_age(cluster.observer().data_age())),
+                .map_or(String::new(), |_| format_age(cluster.observer().data_age())),
             subject: Subject::Other,
         }),
         _ => None,
@@ -300,5 +303,5 @@ pub(super) fn newest_events<'c>(clusters: impl Iterator<Item = &'c Cluster>) -> 
 
 /// Formats an age for a table cell. `None` becomes an empty string.
 pub(crate) fn age(age: Option<std::time::Duration>) -> String {
-    age.map_or(String::new(), text::format_age)
+    age.map_or(String::new(), format_age)
 }

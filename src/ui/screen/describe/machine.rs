@@ -1,6 +1,6 @@
 //! Describes a node's host: how skep connects to it, and its versions and metrics.
 
-use skep_base::text::bar;
+use skep_base::text::{bar, format_bytes, format_bytes_ratio};
 use skep_cluster::{Node, hosts::Machine};
 use skep_config::Slot;
 use skep_session::access::NodeAccess;
@@ -9,7 +9,6 @@ use crate::{
     actions::ActionKind,
     screen::{describe::PageBuilder, nodes::usage_color},
     state::storage::DiskMeasurement,
-    widget::text,
 };
 
 /// The number of logs that are listed below their total.
@@ -76,13 +75,13 @@ impl PageBuilder<'_> {
             Err(reason) => return self.styled_field("unavailable", reason, Slot::Warn),
         };
         for (name, size) in usage.sizes() {
-            self.field(name, size.map_or_else(|| "?".to_owned(), text::format_bytes));
+            self.field(name, size.map_or_else(|| "?".to_owned(), format_bytes));
         }
         if let Err(reason) = &usage.logs {
             self.styled_field("", reason, Slot::Dim);
         }
         for log in usage.logs.iter().flatten().take(MAX_LISTED_LOGS) {
-            let line = format!("{} from {}", text::format_bytes(log.size), log.owner.name());
+            let line = format!("{} from {}", format_bytes(log.size), log.owner.name());
             self.styled_field("", line, Slot::Dim);
         }
         for log in usage.unrotated_logs() {
@@ -131,12 +130,12 @@ impl PageBuilder<'_> {
                     Slot::Dim => Slot::Text,
                     full => full,
                 };
-                let part = text::format_bytes_ratio(used, total);
-                let free = text::format_bytes(free);
+                let part = format_bytes_ratio(used, total);
+                let free = format_bytes(free);
                 let value = format!("{} {part}, {free} free", bar(used, total, 10));
                 self.styled_field(name, value, slot);
             }
-            (None, Some(total)) => self.field(name, format!("? of {}", text::format_bytes(total))),
+            (None, Some(total)) => self.field(name, format!("? of {}", format_bytes(total))),
             _ => self.field(name, "?"),
         }
     }

@@ -20,7 +20,10 @@ use std::time::Duration;
 use ratatui::text::{Line, Span};
 use serde_json::Value;
 use skep_action::{plan::assess_node_loss, spec::mask_command_of};
-use skep_base::{sort::SharedSort, text::format_duration_exact};
+use skep_base::{
+    sort::SharedSort,
+    text::{format_age, format_duration_exact},
+};
 use skep_cluster::{NodeId, StatePart, Subject, Task, Timestamp};
 use skep_config::Slot;
 
@@ -268,9 +271,9 @@ impl PageBuilder<'_> {
         let Some(at) = at.into() else { return String::new() };
         let now = self.cluster.model.now;
         let relative = if at > now {
-            format!("in {}", text::format_age(now.age(at)))
+            format!("in {}", format_age(now.age(at)))
         } else {
-            format!("{} ago", text::format_age(at.age(now)))
+            format!("{} ago", format_age(at.age(now)))
         };
         format!("{} ({relative})", at.format_date_time())
     }

@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use skep_base::{sort::SharedSort, text::bar};
+use skep_base::{
+    sort::SharedSort,
+    text::{bar, format_bytes, format_cpus},
+};
 use skep_cluster::{Node, NodeId, Resource, StatePart, Subject, Task};
 use skep_config::Slot;
 
 use crate::{
     pane::unavailable_message,
     screen::describe::{PageBuilder, json_str},
-    widget::text,
 };
 
 impl PageBuilder<'_> {
@@ -45,10 +47,10 @@ impl PageBuilder<'_> {
                 format!(
                     "{} {} of {} reserved",
                     bar(t.nano_cpus, node.nano_cpus, 10),
-                    text::format_cpus(t.nano_cpus),
-                    text::format_cpus(node.nano_cpus)
+                    format_cpus(t.nano_cpus),
+                    format_cpus(node.nano_cpus)
                 ),
-                text::format_cpus(node.nano_cpus),
+                format_cpus(node.nano_cpus),
             ),
         );
         self.field(
@@ -57,10 +59,10 @@ impl PageBuilder<'_> {
                 format!(
                     "{} {} of {} reserved",
                     bar(t.memory, node.memory, 10),
-                    text::format_bytes(t.memory),
-                    text::format_bytes(node.memory)
+                    format_bytes(t.memory),
+                    format_bytes(node.memory)
                 ),
-                text::format_bytes(node.memory),
+                format_bytes(node.memory),
             ),
         );
         let reservations = store.reserved_on(node);

@@ -7,7 +7,7 @@ use serde_json::Value;
 use skep_action::spec::{Mark, diff_specs};
 use skep_base::{
     sort::SharedSort,
-    text::{format_bytes, format_duration_exact, pluralize},
+    text::{format_age, format_bytes, format_cpus, format_duration_exact, pluralize},
 };
 use skep_cluster::{
     Mode, PublishMode, Service, ServiceId, SlotKey, StatePart, Store, Subject, Task,
@@ -24,7 +24,6 @@ use crate::{
         describe::{PageBuilder, join_strings, json_duration, json_str},
         services,
     },
-    widget::text,
 };
 
 /// Maximum number of spec diff lines to show.
@@ -398,7 +397,7 @@ impl PageBuilder<'_> {
                     _ => store.config(json_str(&reference[id])).and_then(|c| c.created),
                 };
                 let age = created.map_or(String::new(), |at| {
-                    format!(", created {} ago", text::format_age(at.age(self.cluster.model.now)))
+                    format!(", created {} ago", format_age(at.age(self.cluster.model.now)))
                 });
                 let permissions = file_permissions(&reference["File"]);
                 self.field(kind, format!("{}{file}{permissions}{age}", json_str(&reference[name])));
@@ -523,7 +522,7 @@ impl PageBuilder<'_> {
 pub(super) fn resources(r: &skep_cluster::Resources) -> String {
     let mut parts = Vec::new();
     if r.nano_cpus > 0 {
-        parts.push(format!("{} CPU", text::format_cpus(r.nano_cpus)));
+        parts.push(format!("{} CPU", format_cpus(r.nano_cpus)));
     }
     if r.memory > 0 {
         parts.push(format!("{} memory", format_bytes(r.memory)));

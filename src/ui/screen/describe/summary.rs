@@ -2,7 +2,10 @@
 
 use ratatui::text::{Line, Span};
 use serde_json::Value;
-use skep_base::sort::SharedSort;
+use skep_base::{
+    sort::SharedSort,
+    text::{format_bytes, format_cpus},
+};
 use skep_cluster::{Node, ServiceId, StatePart, Subject, Task, usage::Metric};
 use skep_config::Slot;
 
@@ -120,11 +123,11 @@ impl PageBuilder<'_> {
             self.note(&format!(
                 "CPU {}{} of {} reserved · memory {}{} of {} reserved",
                 used(Metric::Cpu),
-                text::format_cpus(tally.nano_cpus),
-                text::format_cpus(node.nano_cpus),
+                format_cpus(tally.nano_cpus),
+                format_cpus(node.nano_cpus),
                 used(Metric::Memory),
-                text::format_bytes(tally.memory),
-                text::format_bytes(node.memory),
+                format_bytes(tally.memory),
+                format_bytes(node.memory),
             ));
         }
     }

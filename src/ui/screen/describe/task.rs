@@ -1,16 +1,16 @@
 //! Describes a task: its timeline, its placement, and Docker commands for inspecting it.
 
 use serde_json::Value;
-use skep_base::{sort::SharedSort, text::shell_quote};
+use skep_base::{
+    sort::SharedSort,
+    text::{format_age, shell_quote},
+};
 use skep_cluster::{Subject, Task, TaskId, Timestamp};
 use skep_config::Slot;
 
-use crate::{
-    screen::{
-        describe::{PageBuilder, json_str},
-        tasks,
-    },
-    widget::text,
+use crate::screen::{
+    describe::{PageBuilder, json_str},
+    tasks,
 };
 
 impl PageBuilder<'_> {
@@ -53,7 +53,7 @@ impl PageBuilder<'_> {
         let mut previous: Option<Timestamp> = None;
         for (at, description) in steps {
             let elapsed =
-                previous.map_or(String::new(), |b| format!("  +{}", text::format_age(b.age(at))));
+                previous.map_or(String::new(), |b| format!("  +{}", format_age(b.age(at))));
             self.field(
                 &at.format_time_or_date(self.cluster.model.now),
                 format!("{description}{elapsed}"),
@@ -65,7 +65,7 @@ impl PageBuilder<'_> {
                 "{:>16}  {} for {}",
                 "",
                 t.state,
-                text::format_age(since.age(self.cluster.model.now))
+                format_age(since.age(self.cluster.model.now))
             ));
         }
     }

@@ -12,6 +12,7 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
+use skep_base::text::format_age;
 use skep_cluster::{
     Consequence, Entry, EntryLevel, Period, Store, Subject, TaskState, Timestamp, failures,
     task_reason,
@@ -137,7 +138,7 @@ fn routine_steps(store: &Store) -> HashSet<u64> {
 
 /// Summarizes the failures that followed an event, such as `12 failures 8s later`.
 fn describe_consequence(entry: &Entry, effect: &Consequence) -> String {
-    let after = text::format_age(entry.at.age(effect.first));
+    let after = format_age(entry.at.age(effect.first));
     match effect.failures {
         1 => format!("1 failure {after} later"),
         n => format!("{n} failures {after} later"),
@@ -427,7 +428,7 @@ impl Events {
             journal.iter().next().map_or(Duration::ZERO, |oldest| oldest.at.age(now));
         let period = self.filter.period().unwrap_or(journal_span.max(MIN_HISTOGRAM_PERIOD));
         let nanos = i64::try_from(period.as_nanos()).unwrap_or(i64::MAX);
-        let period_label = text::format_age(period);
+        let period_label = format_age(period);
         let bar_count = area.width.saturating_sub(2) as usize;
         let counts = failures(journal, now.add_nanos(-nanos), now, bar_count);
         let total = counts.iter().sum::<u32>();
@@ -451,7 +452,7 @@ impl Events {
         let gaps = cluster.model.store().unobserved(Period { from, to: now });
         let unobserved = match gaps.iter().map(|gap| gap.duration()).sum::<Duration>() {
             time if time.as_secs() == 0 => String::new(),
-            time => format!(" ({} not watched)", text::format_age(time)),
+            time => format!(" ({} not watched)", format_age(time)),
         };
         let is_unobserved = |bar: usize| {
             let middle = from.add_nanos(nanos / (2 * bar_count as i64) * (2 * bar as i64 + 1));

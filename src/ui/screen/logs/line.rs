@@ -7,7 +7,7 @@ use ratatui::{
     style::{Color, Modifier, Style},
     text::{Line as Row, Span},
 };
-use skep_base::text::{clean, filter::Filter};
+use skep_base::text::{clean, filter::Filter, format_age};
 use skep_cluster::{
     Day, display_zone,
     logs::{
@@ -166,9 +166,7 @@ impl<'l> LineRenderer<'l> {
         let format = self.log.timestamp_format;
         match (time_of(line), format) {
             (None, _) | (_, TimestampFormat::Off) => String::new(),
-            (Some(at), TimestampFormat::Relative) => {
-                text::format_age(at.age(self.cluster.model.now))
-            }
+            (Some(at), TimestampFormat::Relative) => format_age(at.age(self.cluster.model.now)),
             (Some(at), _) => at.format_time_in(&format.zone()),
         }
     }

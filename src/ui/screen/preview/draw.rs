@@ -5,7 +5,7 @@ use ratatui::{
     layout::{Margin, Rect},
     text::{Line, Span},
 };
-use skep_base::text::pluralize;
+use skep_base::text::{format_age, pluralize};
 use skep_cluster::Subject;
 use skep_config::Slot;
 
@@ -150,7 +150,7 @@ impl Preview {
         let has_skipped = skipped_at.is_some_and(|at| at.age(cluster.model.now) < SKIP_NOTICE_TIME);
         let pause = paused_until.map(|end| cluster.model.now.age(end)).unwrap_or_default();
         let coverage = match log.unfollowed.len() {
-            _ if !pause.is_zero() => format!("high volume, paused for {}", text::format_age(pause)),
+            _ if !pause.is_zero() => format!("high volume, paused for {}", format_age(pause)),
             0 if has_skipped => "lines skipped".to_owned(),
             others if has_skipped => format!("{live} of {} tasks, lines skipped", live + others),
             0 => "tail".to_owned(),

@@ -6,7 +6,7 @@ use ratatui::{
     style::Modifier,
     text::{Line, Span},
 };
-use skep_base::text::truncate_middle;
+use skep_base::text::{format_age, truncate_middle};
 use skep_cluster::{
     TaskId, Timestamp,
     evidence::{LogTail, TaskOutput},
@@ -196,7 +196,7 @@ impl DetailBuilder<'_> {
     }
 
     fn ago(&self, at: Timestamp) -> String {
-        format!("{} ago", text::format_age(at.age(self.cluster.model.now)))
+        format!("{} ago", format_age(at.age(self.cluster.model.now)))
     }
 }
 
@@ -322,7 +322,7 @@ fn accent(problem: &Problem) -> Slot {
 /// Adds when a resolved problem has ended.
 fn push_end(builder: &mut DetailBuilder<'_>, problem: &Problem) {
     let Some(at) = problem.resolved_at else { return };
-    let lasted = |since: Timestamp| text::format_age(since.age(at));
+    let lasted = |since: Timestamp| format_age(since.age(at));
     let duration = match (problem.since.exact(), problem.since.at_latest().or(problem.detected_at))
     {
         (Some(since), _) => format!(", after {}", lasted(since)),
@@ -378,7 +378,7 @@ fn push_details(builder: &mut DetailBuilder<'_>, chain: &Chain) {
         );
     }
     if let Some(silence) = &problem.silence {
-        let left = text::format_age(cluster.model.now.age(silence.until));
+        let left = format_age(cluster.model.now.age(silence.until));
         let mut content = format!("{}, {left} left", silence.scope.describe());
         for (separator, field) in [(", by ", &silence.author), (": ", &silence.comment)] {
             if !field.is_empty() {

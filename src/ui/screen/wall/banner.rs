@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use ratatui::{buffer::Buffer, layout::Rect, style::Modifier, text::Line, widgets::Widget};
-use skep_base::sort::SharedSort;
+use skep_base::{sort::SharedSort, text::format_age};
 use skep_cluster::spec::without_variable_values;
 use skep_config::Slot;
 use skep_session::observer::ConnectionState;
@@ -70,12 +70,12 @@ pub(super) fn draw(all: &[Assessment<'_>], max_rows: u16, area: Rect, buf: &mut 
 fn data_notice(assessment: &Assessment<'_>) -> Option<String> {
     let cluster = assessment.cluster;
     let observer = assessment.cluster.observer();
-    let age = text::format_age(observer.data_age());
+    let age = format_age(observer.data_age());
     match (&cluster.connection().state, observer.unresponsive_list()) {
         (ConnectionState::Lost { .. }, _) => observer.disconnect_reason().map(Into::into),
         (ConnectionState::Connecting { endpoint }, _) => Some(format!("connecting to {endpoint}")),
         _ if observer.is_stale() => Some(format!("the manager has been silent for {age}")),
-        (_, Some((list, age))) => Some(format!("{list} silent for {}", text::format_age(age))),
+        (_, Some((list, age))) => Some(format!("{list} silent for {}", format_age(age))),
         _ if assessment.status == Status::Paused => Some("the display is paused".to_owned()),
         _ => cluster.model.live().unavailable().essential_summary(),
     }

@@ -8,6 +8,7 @@ use ratatui::{
     text::{Line, Span},
     widgets::Widget,
 };
+use skep_base::text::format_age;
 use skep_config::{Slot, WallPage};
 use skep_session::observer::ConnectionState;
 use skep_triage::facts::sites::site_tally;
@@ -158,7 +159,7 @@ fn draw_heading(
     let cluster = assessment.cluster;
     let store = cluster.model.live();
     let observer = cluster.observer();
-    let age = text::format_age(observer.data_age());
+    let age = format_age(observer.data_age());
     let (state, slot) = match &cluster.connection().state {
         ConnectionState::Lost { retry_at, .. } => match cluster.now().age(*retry_at).as_secs() {
             0 => ("✗ lost, retrying".to_owned(), Slot::Critical),

@@ -8,7 +8,10 @@ use ratatui::{
     text::{Line, Span},
     widgets::Widget,
 };
-use skep_base::{sort::SharedSort, text::pluralize};
+use skep_base::{
+    sort::SharedSort,
+    text::{format_age, pluralize},
+};
 use skep_cluster::{
     Entry, EntryCategory, Node, Period, Service, StatePart, Store, Subject, Timestamp, failures,
     sites::SiteState, spec::without_variable_values, usage::Metric, wiring::Site,
@@ -285,7 +288,7 @@ fn draw_last_hour(cluster: &Cluster, label_width: u16, area: Rect, buf: &mut Buf
         let qualifier = if may_be_superseded { "last seen " } else { "" };
         parts.push(format!(
             "▲ {qualifier}{} ago: {} {}",
-            text::format_age(change.at.age(now)),
+            format_age(change.at.age(now)),
             cluster.model.names.title(&text::clean(&change.service), name_width),
             without_variable_values(&change.description)
         ));
