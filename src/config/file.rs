@@ -226,7 +226,7 @@ fn expanded_path<'de, D: serde::Deserializer<'de>>(d: D) -> Result<Option<PathBu
 /// Deserializes the URL of an HTTP server. The error omits the URL, which may contain a password.
 fn http_url<'de, D: serde::Deserializer<'de>>(d: D) -> Result<Option<String>, D::Error> {
     let url = trim_pasted(&String::deserialize(d)?).to_owned();
-    let is_valid = url.parse::<ureq::http::Uri>().is_ok_and(|uri| {
+    let is_valid = url.parse::<http::Uri>().is_ok_and(|uri| {
         matches!(uri.scheme_str(), Some("http" | "https")) && uri.query().is_none()
     });
     if is_valid {

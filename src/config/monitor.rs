@@ -125,7 +125,7 @@ impl TryFrom<String> for SecretUrl {
     fn try_from(url: String) -> Result<Self, Self::Error> {
         let url = trim_pasted(&url).to_owned();
         let has_scheme = url.starts_with("http://") || url.starts_with("https://");
-        if has_scheme && url.parse::<ureq::http::Uri>().is_ok() {
+        if has_scheme && url.parse::<http::Uri>().is_ok() {
             Ok(Self(url))
         } else {
             Err("expected a URL that starts with http:// or https://")

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use hyper::Uri;
+use http::Uri;
 
 const MAX_URL_BYTES: usize = 2_048;
 const MAX_HOST_BYTES: usize = 253;
