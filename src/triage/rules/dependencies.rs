@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use skep_base::text::pluralize;
-use skep_cluster::{Task, TaskState};
+use skep_cluster::{Network, NetworkId, Store, Task, TaskState};
 
 use super::{
     containers::{describe_port_holder, taken_port},
@@ -116,6 +116,8 @@ pub fn address_conflict(s: &ServiceContext<'_>) -> Option<Finding> {
 /// Explains `ip addresses may be exhausted`, as well as tasks that stay `new` on a nearly full
 /// network, for which the manager reports no error. In testing, a /29 provided 5 addresses, one of
 /// which went to the service's VIP.
+///
+/// A task may stay `new` for [`crate::Thresholds::grace`].
 pub fn address_exhaustion(s: &ServiceContext<'_>) -> Option<Finding> {
     let reported = s.tasks_with_error(|class| *class == ErrorClass::NoAddress);
     let stuck: Vec<&Task> =
@@ -125,38 +127,27 @@ pub fn address_exhaustion(s: &ServiceContext<'_>) -> Option<Finding> {
     if reported.is_empty() && !stuck_long {
         return None;
     }
-    let store = s.cx.store;
-    // Assume that every node uses one address, because the API does not list those.
-    let network_ids = reported.iter().chain(&stuck).flat_map(|task| &task.spec.networks);
-    let full = network_ids.collect::<BTreeSet<_>>().into_iter().find_map(|id| {
-        let network = store.network(id.as_str())?;
-        let addresses = network.address_capacity()?;
-        let joined = store.services().filter(|other| other.networks.contains(id));
-        let used: u64 = joined
-            .map(|other| {
-                let has_address = |t: &&Task| !t.state.is_terminal() && t.state != TaskState::New;
-                1 + store.tasks_of(&other.id).filter(has_address).count() as u64
-            })
-            .sum();
-        let nodes = store.nodes().len() as u64;
-        (used + nodes >= addresses).then_some((network, addresses))
-    });
-    let caused_by = full.map(|(network, _)| CauseEdge::NoAddress(network.id.clone()));
-    let (detail, network) = match full {
-        Some((network, n)) => {
-            let subnets = network.format_subnets();
-            (format!("network {} is out of addresses ({subnets} has {n})", network.name), true)
-        }
-        None => ("one of its networks is out of addresses".to_owned(), false),
-    };
-    if reported.is_empty() && !network {
+
+    let network_ids: BTreeSet<&NetworkId> =
+        reported.iter().chain(&stuck).flat_map(|task| &task.spec.networks).collect();
+    let full = network_ids.into_iter().find_map(|id| exhausted_network(s.cx.store, id));
+    if reported.is_empty() && full.is_none() {
         return None;
     }
+
+    let detail = match full {
+        Some((network, n)) => {
+            let subnets = network.format_subnets();
+            format!("network {} is out of addresses ({subnets} has {n})", network.name)
+        }
+        None => "one of its networks is out of addresses".to_owned(),
+    };
     let waiting_suffix = if stuck.is_empty() {
         String::new()
     } else {
         format!(", {} waiting", pluralize(stuck.len(), "task", "tasks"))
     };
+
     let mut finding = Finding::cause(format!("{detail}{waiting_suffix}"))
         .explanation(
             "Every task, service VIP and node on the network uses one address. A subnet can't be \
@@ -165,8 +156,24 @@ pub fn address_exhaustion(s: &ServiceContext<'_>) -> Option<Finding> {
         .remedy(Remedy::Scale, "run fewer tasks on this network")
         .remedy(Remedy::Update, "use a network with a larger subnet")
         .tasks(s.cx, reported.into_iter().chain(stuck));
-    finding.caused_by = caused_by;
+    finding.caused_by = full.map(|(network, _)| CauseEdge::NoAddress(network.id.clone()));
     Some(finding)
+}
+
+/// Returns the network `id` and its number of addresses, if all of them appear to be in use.
+fn exhausted_network<'s>(store: &'s Store, id: &NetworkId) -> Option<(&'s Network, u64)> {
+    let network = store.network(id.as_str())?;
+    let capacity = network.address_capacity()?;
+
+    // Assume that every node uses one address, because the API does not list those.
+    let mut used = store.nodes().len() as u64;
+    for member in store.services().filter(|member| member.networks.contains(id)) {
+        let tasks = store.tasks_of(&member.id);
+        let with_address = tasks.filter(|t| !t.state.is_terminal() && t.state != TaskState::New);
+        // The service's VIP uses one more.
+        used += with_address.count() as u64 + 1;
+    }
+    (used >= capacity).then_some((network, capacity))
 }
 
 /// Explains `no space left on device`. Blames the node if all failures are on the same one.
@@ -174,6 +181,7 @@ pub fn disk_full(s: &ServiceContext<'_>) -> Option<Finding> {
     let tasks = s.tasks_with_error(|class| *class == ErrorClass::DiskFull);
     let node = tasks.first()?.node.clone();
     let is_single_node = tasks.iter().all(|task| task.node == node);
+
     let can_drain = node.as_ref().is_some_and(|node| has_other_active_node(s.cx.store, node));
     let drain = if can_drain { ", or drain it" } else { "" };
     let mut finding =
@@ -184,7 +192,9 @@ pub fn disk_full(s: &ServiceContext<'_>) -> Option<Finding> {
                 format!("free up space on the node (docker system df, skep prune){drain}"),
             )
             .tasks(s.cx, tasks);
-    finding.caused_by = node.filter(|_| is_single_node).map(CauseEdge::NodeFailure);
+    if is_single_node {
+        finding.caused_by = node.map(CauseEdge::NodeFailure);
+    }
     Some(finding)
 }
 
@@ -194,10 +204,12 @@ pub fn port_taken(s: &ServiceContext<'_>) -> Option<Finding> {
     let tasks = s.tasks_with_error(|class| *class == ErrorClass::PortInUse);
     let store = s.cx.store;
     let newest = *tasks.first()?;
+
     let port = taken_port(store, newest);
     let holder =
         port.and_then(|port| describe_port_holder(store, newest, port)).zip(newest.node.as_ref());
     let port = port.map_or("port".to_owned(), |port| format!("port {port}"));
+
     let finding = match holder {
         Some((holder, node)) => {
             Finding::cause(format!("{port} is in use by {holder} on {}", store.hostname(node)))

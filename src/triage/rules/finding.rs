@@ -10,6 +10,9 @@ use crate::{
     problem::{CauseEdge, Evidence, Fix, Onset, Remedy, Severity, Statement, Wording},
 };
 
+/// The maximum number of tasks, nodes or other objects that one list of evidence shows.
+pub const MAX_EVIDENCE_ITEMS: usize = 5;
+
 /// A rule's check function, by the kind of object that it inspects.
 #[derive(Clone, Copy)]
 pub enum Check {
@@ -155,14 +158,14 @@ impl Finding {
         self
     }
 
-    /// Adds up to five of `tasks` as evidence. If the finding has no logged error yet, it takes the
-    /// crash reason of the first task.
+    /// Adds up to [`MAX_EVIDENCE_ITEMS`] of `tasks` as evidence. If the finding has no logged error
+    /// yet, it takes the crash reason of the first task.
     pub fn tasks<'t>(
         mut self,
         cx: &Context<'_>,
         tasks: impl IntoIterator<Item = &'t Task>,
     ) -> Self {
-        let tasks = Vec::from_iter(tasks.into_iter().take(5));
+        let tasks = Vec::from_iter(tasks.into_iter().take(MAX_EVIDENCE_ITEMS));
         let reason = || cx.store.crash_reason(tasks.first()?).cloned();
         self.logged_error = self.logged_error.or_else(reason);
         self.evidence.extend(tasks.iter().map(|task| Evidence::task(cx, task)));

@@ -102,20 +102,16 @@ fn ran_out_of_retries(task: &Task, exit: &ContainerExit) -> bool {
 /// Explains `dockerexec: unhealthy container`, and clean exits that a node attributes to
 /// the health check.
 pub fn unhealthy(s: &ServiceContext<'_>) -> Option<Finding> {
-    let exit = |task: &Task| s.cx.store.container_exit(&task.id);
     let mut tasks = s.tasks_with_error(|class| matches!(class, ErrorClass::Unhealthy(_)));
-    let mut completed = s.retained_loop_tasks();
-    completed.retain(|task| task.completed_unexpectedly());
-    if completed.is_empty() {
-        completed = s.exits_of_failed_update();
-    }
-    if completed.iter().any(|task| exit(task).is_some_and(|end| ran_out_of_retries(task, end))) {
-        tasks.extend(completed);
+    let clean_exits = unhealthy_clean_exits(s);
+    if !clean_exits.is_empty() {
+        tasks.extend(clean_exits);
         tasks.shared_sort_by_key(|task| std::cmp::Reverse(task.since));
     }
     if tasks.is_empty() {
         return None;
     }
+
     let finding = Finding::cause(format!(
         "stopped because its health check failed{}",
         failure_count_suffix(s, &tasks)
@@ -125,6 +121,20 @@ pub fn unhealthy(s: &ServiceContext<'_>) -> Option<Finding> {
     .remedy(Remedy::Logs, "read the task's last output")
     .remedy(Remedy::Edit, HealthFailure::Other.fix());
     Some(with_check_diagnosis(finding, s, &tasks).tasks(s.cx, tasks))
+}
+
+/// Returns the unexpected exits with code 0, if a node attributes any of them to the health check.
+fn unhealthy_clean_exits<'a>(s: &ServiceContext<'a>) -> Vec<&'a Task> {
+    let mut completed = s.retained_loop_tasks();
+    completed.retain(|task| task.completed_unexpectedly());
+    if completed.is_empty() {
+        completed = s.exits_of_failed_update();
+    }
+
+    let was_unhealthy = completed.iter().any(|task| {
+        s.cx.store.container_exit(&task.id).is_some_and(|exit| ran_out_of_retries(task, exit))
+    });
+    if was_unhealthy { completed } else { Vec::new() }
 }
 
 /// Adds the output of the health check of `tasks` to `finding`, and bases the advice on it.
@@ -137,10 +147,12 @@ pub(super) fn with_check_diagnosis(
     if let Some(output) = output {
         finding = finding.suffix(&format!("; check output: {output}"));
     }
+
     let failure = output.map_or(HealthFailure::Other, HealthFailure::from_output);
     if failure != HealthFailure::Other {
         finding = with_fix(finding.explanation(failure.explanation()), failure.fix());
     }
+
     if failure == HealthFailure::Refused {
         let hosts = checked_hosts(s.service);
         if hosts.iter().any(|host| host == "localhost") {
@@ -151,21 +163,30 @@ pub(super) fn with_check_diagnosis(
         }
         finding = finding.fix(tasks.first().and_then(|task| longer_start_period(s, task)));
     }
-    if let Some(peer) = waiting_peer(s).filter(|_| failure != HealthFailure::MissingCommand) {
-        let name = &s.service.name;
-        let other = &peer.name;
-        finding.caused_by = Some(CauseEdge::Server(peer.id.clone(), ServerFault::Down));
-        finding.explanation = format!(
-            "The health checks of {name} and {other} wait for each other. A service's name \
-             resolves only while it has a healthy task."
-        );
-        return with_fix(finding, &format!("remove {other} from the health check of {name}"));
-    }
+
     // Nothing else matters until the check can run.
-    match tasks.first().filter(|_| failure != HealthFailure::MissingCommand) {
+    if failure == HealthFailure::MissingCommand {
+        return finding;
+    }
+    if let Some(peer) = waiting_peer(s) {
+        return with_deadlock(finding, s.service, peer);
+    }
+    match tasks.first() {
         Some(task) => with_spec_faults(finding, s, task, Stage::HealthCheck),
         None => finding,
     }
+}
+
+/// Blames `peer`, whose health check and that of `service` wait for each other.
+fn with_deadlock(mut finding: Finding, service: &Service, peer: &Service) -> Finding {
+    let name = &service.name;
+    let other = &peer.name;
+    finding.caused_by = Some(CauseEdge::Server(peer.id.clone(), ServerFault::Down));
+    finding.explanation = format!(
+        "The health checks of {name} and {other} wait for each other. A service's name resolves \
+         only while it has a healthy task."
+    );
+    with_fix(finding, &format!("remove {other} from the health check of {name}"))
 }
 
 fn checked_hosts(service: &Service) -> Vec<String> {
@@ -180,6 +201,7 @@ fn waiting_peer<'s>(s: &ServiceContext<'s>) -> Option<&'s Service> {
     if hosts.is_empty() || !s.running.is_empty() {
         return None;
     }
+
     store.services().find(|peer| {
         peer.id != s.service.id
             && hosts.iter().any(|host| peer.has_name(host))
@@ -194,13 +216,22 @@ fn waiting_peer<'s>(s: &ServiceContext<'s>) -> Option<&'s Service> {
 /// lived longer had been healthy, so it was not starting.
 fn longer_start_period(s: &ServiceContext<'_>, task: &Task) -> Option<Fix> {
     let TaskHealthCheck::Defined(check) = task.spec.health else { return None };
+    if task.spec.template != s.service.template {
+        return None;
+    }
+
     let allowed = check.max_startup_time();
     let delays = [s.service.restart.delay, task.spec.stop_grace, check.interval, TASK_OVERHEAD];
-    let was_starting = task.created?.age(task.since?)
-        <= delays.into_iter().fold(allowed, Duration::saturating_add);
+    let max_lifetime = delays.into_iter().fold(allowed, Duration::saturating_add);
+    if task.created?.age(task.since?) > max_lifetime {
+        return None;
+    }
+
     let period = allowed.saturating_mul(2).max(MIN_START_PERIOD);
-    (was_starting && period <= MAX_START_PERIOD && task.spec.template == s.service.template)
-        .then(|| Fix::Update(s.service.id.clone(), Setting::StartPeriod(period)))
+    if period > MAX_START_PERIOD {
+        return None;
+    }
+    Some(Fix::Update(s.service.id.clone(), Setting::StartPeriod(period)))
 }
 
 /// Returns the check output of the first of `tasks` that has any, among those of the same spec.
