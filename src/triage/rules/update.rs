@@ -29,9 +29,15 @@ fn status<'s>(s: &ServiceContext<'s>, state: &UpdateState) -> Option<&'s UpdateS
 /// Returns when the update stopped. A pause has no timestamp of its own, but it is the last write
 /// to the service (observed on Docker 26.1).
 fn stopped_at(s: &ServiceContext<'_>, update: &UpdateStatus) -> Option<Timestamp> {
+    if update.completed.is_some() {
+        return update.completed;
+    }
+
     let is_paused = matches!(update.state, UpdateState::Paused | UpdateState::RollbackPaused);
-    let paused = s.service.updated.filter(|at| is_paused && Some(*at) > update.started);
-    update.completed.or(paused).or_else(|| first_failure_at(s, update))
+    if is_paused && s.service.updated > update.started {
+        return s.service.updated;
+    }
+    first_failure_at(s, update)
 }
 
 /// Returns when the update's first task failed, or the closest known time.
@@ -41,8 +47,11 @@ fn first_failure_at(s: &ServiceContext<'_>, update: &UpdateStatus) -> Option<Tim
     if failed.is_empty() && s.cx.is_recent(update.started, RECENT_WINDOW) {
         return None;
     }
-    let first = failed.last().filter(|_| !s.history_is_full());
-    first.map_or(update.started, |t| t.since)
+
+    match failed.last() {
+        Some(first) if !s.history_is_full() => first.since,
+        _ => update.started,
+    }
 }
 
 /// Returns the update's failed tasks, newest first.
@@ -76,14 +85,23 @@ fn completed_tasks<'s>(
     let created =
         s.tasks().iter().copied().filter(|t| t.created >= update.started && is_from_update(t));
     let mut tasks: Vec<&Task> = created.collect();
-    let is_done = |t: &Task| t.state == TaskState::Complete && !t.completed_unexpectedly();
+
     let nothing_failed = match task_in_message(&tasks, update) {
         Some(task) => is_done(task),
         // The task was pruned, or the status message does not name one.
         None => !tasks.iter().any(|t| t.state.is_failure() && !t.was_orphaned_by_node_removal()),
     };
-    tasks.retain(|t| nothing_failed && is_done(t));
+    if !nothing_failed {
+        return Vec::new();
+    }
+
+    tasks.retain(|task| is_done(task));
     tasks
+}
+
+/// Returns true if `task` completed and was meant to.
+fn is_done(task: &Task) -> bool {
+    task.state == TaskState::Complete && !task.completed_unexpectedly()
 }
 
 /// Returns the task named in the status message `… due to failure or early termination of task X`.
@@ -94,27 +112,31 @@ fn task_in_message<'s>(tasks: &[&'s Task], update: &UpdateStatus) -> Option<&'s 
 
 /// Returns the task that paused the update, if it was stopped deliberately, for example by a drain.
 fn stopped_task<'s>(s: &ServiceContext<'s>, update: &UpdateStatus) -> Option<&'s Task> {
+    let task = task_in_message(s.tasks(), update)?;
     let was_stopped =
-        |t: &&Task| t.state == TaskState::Shutdown || t.was_canceled() || t.is_stopping();
-    task_in_message(s.tasks(), update).filter(was_stopped)
+        task.state == TaskState::Shutdown || task.was_canceled() || task.is_stopping();
+    was_stopped.then_some(task)
 }
 
 /// Returns true if the final state of the task that stopped the update has not been fetched yet.
 /// Services are fetched before their tasks, and only the task shows whether it really failed.
 fn is_task_state_pending(s: &ServiceContext<'_>, update: &UpdateStatus) -> bool {
     let stop_time = update.completed.or(s.service.updated);
-    let is_unread = match task_in_message(s.tasks(), update) {
-        Some(task) => task.is_wanted() && !task.state.is_terminal(),
-        None if update.is_rollback()
-            && s.history.failures.iter().any(|t| s.is_from_rolled_back_update(update, t)) =>
-        {
-            false
-        }
-        None => {
-            s.cx.store.tasks_listed_at(&s.service.id).is_some_and(|heard| Some(heard) < stop_time)
-        }
+    let is_outdated = if let Some(task) = task_in_message(s.tasks(), update) {
+        task.is_wanted() && !task.state.is_terminal()
+    } else if is_rollback_explained(s, update) {
+        false
+    } else {
+        let listed_at = s.cx.store.tasks_listed_at(&s.service.id);
+        listed_at.is_some_and(|at| Some(at) < stop_time)
     };
-    is_unread && s.cx.is_recent(stop_time, s.cx.thresholds.grace)
+    is_outdated && s.cx.is_recent(stop_time, s.cx.thresholds.grace)
+}
+
+/// Returns true if `update` is a rollback, and a failure of the rolled-back update is known.
+fn is_rollback_explained(s: &ServiceContext<'_>, update: &UpdateStatus) -> bool {
+    update.is_rollback()
+        && s.history.failures.iter().any(|task| s.is_from_rolled_back_update(update, task))
 }
 
 /// Counts the slots that a paused update did not reach. Returns `None` unless the pause was caused
@@ -129,6 +151,7 @@ fn slots_not_updated(s: &ServiceContext<'_>, update: &UpdateStatus) -> Option<us
     if completed_tasks(s, update, is_new).is_empty() && !has_lost_its_runs {
         return None;
     }
+
     let newest =
         s.history.tasks.slots().filter_map(|slot| slot.newest(|t| t.desired != TaskState::Remove));
     Some(newest.filter(|t| !is_new(t)).count())
@@ -140,112 +163,126 @@ const ANY_EXIT_EXPLANATION: &str = "The engine treats any task exit during the u
 /// Returns true if every replica runs the intended spec and has outlived the update's failures.
 /// Docker keeps the state `paused` until the next update.
 fn has_recovered(s: &ServiceContext<'_>, update: &UpdateStatus) -> bool {
-    let store = s.cx.store;
-    let grace = s.cx.thresholds.grace;
-    let is_intended = |task: &&Task| {
-        // A task's template doesn't include its placement.
-        let node = task.node.as_ref().and_then(|id| store.node(id));
-        store.is_up_to_date(task, s.service)
-            && node.is_none_or(|node| unmet_constraint(&s.service.constraints, node).is_none())
-    };
-    // A task that ran until it was shut down also proves that the spec works. Otherwise, draining
-    // its node would make the paused update a problem again.
-    let proves_spec = |task: &&Task| {
-        let has_lasted = match task.state {
-            TaskState::Running => s.cx.has_elapsed(running_since(task, grace), grace),
-            TaskState::Shutdown => {
-                task.created.map(|at| at.saturating_add(SETTLE_TIME)) <= task.since
-            }
-            _ => false,
-        };
-        task.created >= update.started
-            && task.container.is_some()
-            && is_intended(task)
-            && has_lasted
-    };
+    if s.is_failing || (s.is_missing_tasks() && s.is_overdue()) {
+        return false;
+    }
+
     let mut crashes = s.tasks().iter().filter_map(|task| s.history.unresolved_crash(task));
-    let is_short = s.is_failing || s.is_missing_tasks() && s.is_overdue();
-    !is_short
-        && crashes.all(|crash| crash.run_time >= SETTLE_TIME)
-        && s.running.iter().chain(&s.waiting).all(is_intended)
-        && s.tasks().iter().any(proves_spec)
+    if crashes.any(|crash| crash.run_time < SETTLE_TIME) {
+        return false;
+    }
+
+    s.running.iter().chain(&s.waiting).all(|task| is_as_intended(s, task))
+        && s.tasks().iter().any(|task| proves_spec(s, update, task))
+}
+
+/// Returns true if `task` has the current spec and its node meets the current constraints.
+fn is_as_intended(s: &ServiceContext<'_>, task: &Task) -> bool {
+    let store = s.cx.store;
+    // A task's template doesn't include its placement.
+    let node = task.node.as_ref().and_then(|id| store.node(id));
+    store.is_up_to_date(task, s.service)
+        && node.is_none_or(|node| unmet_constraint(&s.service.constraints, node).is_none())
+}
+
+/// Returns true if `task` comes from `update` and has run long enough to show that the spec works.
+fn proves_spec(s: &ServiceContext<'_>, update: &UpdateStatus, task: &Task) -> bool {
+    let has_lasted = match task.state {
+        TaskState::Running => has_outlasted_grace(s, task),
+        // A task that ran until it was shut down also counts. Otherwise, draining its node would
+        // make the paused update a problem again.
+        TaskState::Shutdown => task.created.map(|at| at.saturating_add(SETTLE_TIME)) <= task.since,
+        _ => false,
+    };
+    has_lasted
+        && task.created >= update.started
+        && task.container.is_some()
+        && is_as_intended(s, task)
+}
+
+/// Returns true if `task` has been running for [`crate::Thresholds::grace`].
+fn has_outlasted_grace(s: &ServiceContext<'_>, task: &Task) -> bool {
+    let grace = s.cx.thresholds.grace;
+    s.cx.has_elapsed(running_since(task, grace), grace)
 }
 
 /// Returns true if no old task is left, and the service fails while a server that it uses is down.
 /// That outage is the problem, whereas the pause may date from an earlier failure.
 fn only_lacks_its_server(s: &ServiceContext<'_>) -> bool {
     let store = s.cx.store;
-    let servers =
-        store.wiring().dependencies_of(&s.service.id).flat_map(|dependency| &dependency.servers);
-    let mut servers = servers.filter(|id| **id != s.service.id).filter_map(|id| store.service(id));
+    let dependencies = store.wiring().dependencies_of(&s.service.id);
+    let mut servers = dependencies
+        .flat_map(|dependency| &dependency.servers)
+        .filter(|id| **id != s.service.id)
+        .filter_map(|id| store.service(id));
+
     s.is_unstable()
         && s.running.iter().chain(&s.waiting).all(|task| store.is_up_to_date(task, s.service))
-        && servers.any(|server| {
-            let server = ServiceContext::new(s.cx, server);
-            server.stable_count() == 0
-                && (server.is_unstable() || server.is_missing_tasks() && server.is_overdue())
-        })
+        && servers.any(|server| is_down(&ServiceContext::new(s.cx, server)))
+}
+
+/// Returns true if `server` has no stable task, and is crash-looping or late to start one.
+fn is_down(server: &ServiceContext<'_>) -> bool {
+    server.stable_count() == 0
+        && (server.is_unstable() || (server.is_missing_tasks() && server.is_overdue()))
 }
 
 /// Reports an update that Docker shows as paused, although its tasks have completed or recovered.
 pub fn paused_when_done(s: &ServiceContext<'_>) -> Option<Finding> {
     let update =
         status(s, &UpdateState::Paused).or_else(|| status(s, &UpdateState::RollbackPaused))?;
-    if slots_not_updated(s, update) != Some(0) {
-        return has_recovered(s, update).then(|| {
-            Finding::advice(format!(
-                "{}: Docker shows the update as {}, but all replicas have recovered",
-                s.service.name, update.state
-            ))
-            .explanation("Docker keeps this state until the next update. No action is needed.")
-        });
+    let name = &s.service.name;
+    let state = &update.state;
+
+    if slots_not_updated(s, update) == Some(0) {
+        let message =
+            format!("{name}: Docker shows the update as {state}, but all tasks completed");
+        let finding = Finding::advice(message)
+            .explanation(format!("{ANY_EXIT_EXPLANATION} No action is needed."))
+            .remedy(
+                Remedy::Update,
+                "set the failure action to 'continue' so that such updates complete",
+            );
+        return Some(finding);
     }
-    Some(
-        Finding::advice(format!(
-            "{}: Docker shows the update as {}, but all tasks completed",
-            s.service.name, update.state
-        ))
-        .explanation(format!("{ANY_EXIT_EXPLANATION} No action is needed."))
-        .remedy(
-            Remedy::Update,
-            "set the failure action to 'continue' so that such updates complete",
-        ),
-    )
+
+    if !has_recovered(s, update) {
+        return None;
+    }
+    let message =
+        format!("{name}: Docker shows the update as {state}, but all replicas have recovered");
+    let explanation = "Docker keeps this state until the next update. No action is needed.";
+    Some(Finding::advice(message).explanation(explanation))
 }
 
 /// Reports `update paused due to failure or early termination of task X`. This can be critical,
 /// because the service runs a mix of old and new tasks until someone intervenes.
 pub fn paused(s: &ServiceContext<'_>) -> Option<Finding> {
-    let update =
-        status(s, &UpdateState::Paused).filter(|update| !is_task_state_pending(s, update))?;
+    let update = status(s, &UpdateState::Paused)?;
+    if is_task_state_pending(s, update) {
+        return None;
+    }
+
     match slots_not_updated(s, update) {
         Some(0) => return None,
         Some(remaining) => return Some(paused_by_completed_task(s, update, remaining)),
-        None if has_recovered(s, update) || only_lacks_its_server(s) => return None,
         None => {}
     }
+    if has_recovered(s, update) || only_lacks_its_server(s) {
+        return None;
+    }
+
     let message = format!("{}'s update is paused ({})", s.service.name, s.format_running());
     if let Some(task) = stopped_task(s, update) {
         return Some(paused_by_stopped_task(s, update, (message, task), "resume the update"));
     }
-    // Users are unaffected while all replicas are running, but a task that just started
-    // may fail too.
-    let is_fresh = |t: &&Task| {
-        t.spec.template == s.service.template
-            && !s.cx.has_elapsed(running_since(t, s.cx.thresholds.grace), s.cx.thresholds.grace)
+
+    let severity = pause_severity(s, update);
+    let old_count = s.running.iter().filter(|t| t.spec.template != s.service.template).count();
+    let old_versions = match old_count {
+        0 => String::new(),
+        n => format!(" {} an earlier spec.", pluralize(n, "task still runs", "tasks still run")),
     };
-    let may_fail =
-        s.running.iter().any(is_fresh) && s.cx.is_recent(stopped_at(s, update), SETTLE_TIME);
-    let is_worse = s.is_missing_tasks() || s.is_unstable() || may_fail;
-    let severity = if is_worse { Severity::Critical } else { Severity::Warning };
-    let old_versions =
-        match s.running.iter().filter(|t| t.spec.template != s.service.template).count() {
-            0 => String::new(),
-            count => format!(
-                " {} an earlier spec.",
-                pluralize(count, "task still runs", "tasks still run")
-            ),
-        };
     Some(
         Finding::new(severity, message, stopped_at(s, update))
             .brief("'s update is paused")
@@ -258,6 +295,20 @@ pub fn paused(s: &ServiceContext<'_>) -> Option<Finding> {
             .remedy(Remedy::Logs, "read the failed task's output")
             .remedy(Remedy::Update, "fix the image or spec"),
     )
+}
+
+/// Rates a paused update. Users are unaffected while all replicas are running, but a task that has
+/// just started may fail too, for up to [`SETTLE_TIME`] after the pause.
+fn pause_severity(s: &ServiceContext<'_>, update: &UpdateStatus) -> Severity {
+    let mut new_tasks = s.running.iter().filter(|t| t.spec.template == s.service.template);
+    let may_fail = new_tasks.any(|task| !has_outlasted_grace(s, task))
+        && s.cx.is_recent(stopped_at(s, update), SETTLE_TIME);
+
+    if s.is_missing_tasks() || s.is_unstable() || may_fail {
+        Severity::Critical
+    } else {
+        Severity::Warning
+    }
 }
 
 const STOPPED_TASK_EXPLANATION: &str = "A new task was stopped during the update's monitor period, \
@@ -300,16 +351,19 @@ fn paused_by_completed_task(
 
 /// Reports `rollback_paused`, which is critical because the previous spec is failing too.
 pub fn rollback_paused(s: &ServiceContext<'_>) -> Option<Finding> {
-    let should_report = |update: &&UpdateStatus| {
-        !is_task_state_pending(s, update)
-            && slots_not_updated(s, update) != Some(0)
-            && !has_recovered(s, update)
-    };
-    let update = status(s, &UpdateState::RollbackPaused).filter(should_report)?;
+    let update = status(s, &UpdateState::RollbackPaused)?;
+    if is_task_state_pending(s, update)
+        || slots_not_updated(s, update) == Some(0)
+        || has_recovered(s, update)
+    {
+        return None;
+    }
+
     let message = format!("{}'s rollback is paused ({})", s.service.name, s.format_running());
     if let Some(task) = stopped_task(s, update) {
         return Some(paused_by_stopped_task(s, update, (message, task), "resume the rollback"));
     }
+
     Some(
         Finding::critical(message, stopped_at(s, update))
             .brief("'s rollback is paused")
@@ -327,44 +381,28 @@ pub fn rollback_paused(s: &ServiceContext<'_>) -> Option<Finding> {
 
 /// Reports an automatic rollback. The service is running, but not the intended version.
 ///
-/// While a rollback is in progress, its message shows whether it is automatic or manual. Both end
-/// with `rollback completed`, but only a manual rollback keeps a `PreviousSpec` (swarmkit
-/// `orchestrator/update`, `manager/controlapi/service.go`).
+/// The warning becomes advice after [`ROLLBACK_WARNING_PERIOD`].
 pub fn rolled_back(s: &ServiceContext<'_>) -> Option<Finding> {
     let update = s.service.update.as_ref()?;
-    let mentions_failure = update.message.contains("due to failure");
-    let should_report = match update.state {
-        UpdateState::RollbackStarted => mentions_failure,
-        UpdateState::RollbackCompleted => mentions_failure || s.service.previous.is_none(),
-        _ => false,
-    };
-    if !should_report || is_task_state_pending(s, update) {
+    if !is_automatic_rollback(s, update) || is_task_state_pending(s, update) {
         return None;
     }
+
     let done = completed_tasks(s, update, |t| t.spec.template != s.service.template);
-    let summary = match (done.is_empty(), update.state == UpdateState::RollbackStarted) {
-        (true, true) => "update failed, rolling back",
-        (true, false) => "update rolled back",
-        (false, true) => "rolling back although its tasks exited with code 0",
-        (false, false) => "update rolled back although its tasks exited with code 0",
-    };
-    // Omit the counts if replicas are missing for a reason unrelated to the rollback.
-    let message = if s.has_problem_after_rollback {
-        Statement::from(format!("{}: {summary}", s.service.name))
-    } else {
-        predicate(format!("{}: {summary}", s.format_counts()))
-    };
+    let message = rollback_message(s, update, &done);
     // Date the problem from the first failure, not from the end of the rollback.
     let started_at = if failed_tasks(s, update).is_empty() {
         stopped_at(s, update)
     } else {
         first_failure_at(s, update)
     };
+
     let mut finding = Finding::warning(message, started_at);
     finding.is_resolved = s.has_problem_after_rollback || super::exits::oom_repeated(s).is_some();
     if update.completed.is_some() && !s.cx.is_recent(update.completed, ROLLBACK_WARNING_PERIOD) {
         finding.severity = Severity::Advice;
     }
+
     if !done.is_empty() {
         let explanation = format!(
             "{ANY_EXIT_EXPLANATION} The failure action is rollback, so the previous spec was \
@@ -381,6 +419,7 @@ pub fn rolled_back(s: &ServiceContext<'_>) -> Option<Finding> {
                 ),
         );
     }
+
     let explanation = match stopped_task(s, update) {
         Some(_) => format!("{STOPPED_TASK_EXPLANATION} The failure action is rollback."),
         None => "Tasks with the new spec failed, and the failure action is rollback.".into(),
@@ -395,6 +434,42 @@ pub fn rolled_back(s: &ServiceContext<'_>) -> Option<Finding> {
     )
 }
 
+/// Returns true if `update` is a running or completed rollback that the engine started by itself.
+///
+/// While a rollback is in progress, its message shows whether it is automatic or manual. Both end
+/// with `rollback completed`, but only a manual rollback keeps a `PreviousSpec` (swarmkit
+/// `orchestrator/update`, `manager/controlapi/service.go`).
+fn is_automatic_rollback(s: &ServiceContext<'_>, update: &UpdateStatus) -> bool {
+    let mentions_failure = update.message.contains("due to failure");
+    match update.state {
+        UpdateState::RollbackStarted => mentions_failure,
+        UpdateState::RollbackCompleted => mentions_failure || s.service.previous.is_none(),
+        _ => false,
+    }
+}
+
+/// Describes a rollback. `done` holds the update's tasks that completed successfully.
+fn rollback_message(s: &ServiceContext<'_>, update: &UpdateStatus, done: &[&Task]) -> Statement {
+    let summary = match (done.is_empty(), update.state == UpdateState::RollbackStarted) {
+        (true, true) => "update failed, rolling back",
+        (true, false) => "update rolled back",
+        (false, true) => "rolling back although its tasks exited with code 0",
+        (false, false) => "update rolled back although its tasks exited with code 0",
+    };
+
+    // Omit the counts if replicas are missing for a reason unrelated to the rollback.
+    if s.has_problem_after_rollback {
+        Statement::from(format!("{}: {summary}", s.service.name))
+    } else {
+        predicate(format!("{}: {summary}", s.format_counts()))
+    }
+}
+
+/// The time that one batch of an update is expected to need for stopping and starting its tasks.
+const BATCH_OVERHEAD: Duration = Duration::from_secs(30);
+/// How many times its expected duration an update may take before it counts as slow.
+const SLOW_FACTOR: u32 = 2;
+
 /// Estimates how long an update should take. Each batch needs the update delay, the monitor period,
 /// and some time to stop and start its tasks.
 fn expected_duration(s: &ServiceContext<'_>) -> Duration {
@@ -402,78 +477,95 @@ fn expected_duration(s: &ServiceContext<'_>) -> Duration {
     let tasks = s.missing.desired.max(1);
     let batch_size = if config.parallelism == 0 { tasks } else { config.parallelism };
     let batches = u32::try_from(tasks.div_ceil(batch_size)).unwrap_or(u32::MAX);
-    (config.delay + config.monitor + Duration::from_secs(30)).saturating_mul(batches)
+    (config.delay + config.monitor + BATCH_OVERHEAD).saturating_mul(batches)
 }
 
 /// Reports an update that has taken more than twice as long as its settings suggest.
+///
+/// The thresholds are [`SLOW_FACTOR`] and [`crate::Thresholds::update_slow`].
 pub fn slow(s: &ServiceContext<'_>) -> Option<Finding> {
     let update = s.service.update.as_ref().filter(|update| update.is_running())?;
-    let limit = (expected_duration(s) * 2).max(s.cx.thresholds.update_slow);
+    let limit = (expected_duration(s) * SLOW_FACTOR).max(s.cx.thresholds.update_slow);
     let started = update.started?;
-    s.cx.has_elapsed(started, limit).then(|| {
-        let new = s.running.iter().filter(|t| s.cx.store.is_up_to_date(t, s.service)).count();
-        Finding::warning(
-            predicate(format!(
-                "{}: {} for {}, {} updated so far",
-                s.format_counts(),
-                update.state,
-                format_duration(started.age(s.cx.now)),
-                pluralize(new, "task", "tasks")
-            )),
-            started,
-        )
-        .explanation(format!(
-            "Based on its settings, the update should take about {}.",
-            format_duration(expected_duration(s))
-        ))
-        .tasks(s.cx, s.waiting.iter().copied())
-        .remedy(Remedy::Tasks, "see which task the update is waiting for")
-        .remedy(Remedy::Rollback, "undo the update")
-    })
+    if !s.cx.has_elapsed(started, limit) {
+        return None;
+    }
+
+    let new = s.running.iter().filter(|t| s.cx.store.is_up_to_date(t, s.service)).count();
+    let finding = Finding::warning(
+        predicate(format!(
+            "{}: {} for {}, {} updated so far",
+            s.format_counts(),
+            update.state,
+            format_duration(started.age(s.cx.now)),
+            pluralize(new, "task", "tasks")
+        )),
+        started,
+    )
+    .explanation(format!(
+        "Based on its settings, the update should take about {}.",
+        format_duration(expected_duration(s))
+    ))
+    .tasks(s.cx, s.waiting.iter().copied())
+    .remedy(Remedy::Tasks, "see which task the update is waiting for")
+    .remedy(Remedy::Rollback, "undo the update");
+    Some(finding)
 }
 
 /// Reports a start-first update whose new task cannot be scheduled while the old one is running.
 /// The service stays up, but the update will never finish.
+///
+/// The threshold is [`crate::Thresholds::grace`].
 pub fn stuck(s: &ServiceContext<'_>) -> Option<Finding> {
     let Some(stall) = stalled_update(s.service, s.cx.store) else { return blocked_by_error(s) };
+    if !s.cx.has_elapsed(stall.started_at(), s.cx.thresholds.grace) {
+        return None;
+    }
+
     let brief = stall.conflict.map_or_else(|| stall.explain(), StartFirstConflict::label);
-    s.cx.has_elapsed(stall.started_at(), s.cx.thresholds.grace).then(|| {
-        Finding::warning(
-            predicate(format!("{}: update stuck: {}", s.format_counts(), stall.explain())),
-            stall.started_at(),
-        )
-        .brief(format!(" {}: update stuck: {brief}", s.format_counts()))
-        .explanation(
-            "The update order is start-first, so the old task is not stopped until the new one is \
-             running.",
-        )
-        .tasks(s.cx, [stall.task])
-        .remedy(Remedy::Update, "set the update order to stop-first to unblock the update")
-        .remedy(Remedy::Rollback, "undo the update")
-    })
+    let finding = Finding::warning(
+        predicate(format!("{}: update stuck: {}", s.format_counts(), stall.explain())),
+        stall.started_at(),
+    )
+    .brief(format!(" {}: update stuck: {brief}", s.format_counts()))
+    .explanation(
+        "The update order is start-first, so the old task is not stopped until the new one is \
+         running.",
+    )
+    .tasks(s.cx, [stall.task])
+    .remedy(Remedy::Update, "set the update order to stop-first to unblock the update")
+    .remedy(Remedy::Rollback, "undo the update");
+    Some(finding)
 }
+
+/// How many grace periods a new task may wait with an error before its update counts as stuck.
+const BLOCKED_GRACE_PERIODS: u32 = 2;
 
 /// Reports an update whose new tasks are waiting with a persistent error, such as a failed pull
 /// that Docker 29 keeps retrying. The old tasks keep running but cannot be replaced if
 /// they are lost.
 fn blocked_by_error(s: &ServiceContext<'_>) -> Option<Finding> {
     let update = s.service.update.as_ref().filter(|update| update.is_running())?;
-    let is_new = |t: &&&Task| t.spec.template == s.service.template && t.created >= update.started;
-    let blocked: Vec<&Task> = s
-        .waiting
-        .iter()
-        .filter(is_new)
+    let waiting = s.waiting.iter().copied();
+    let blocked: Vec<&Task> = waiting
+        .filter(|t| t.spec.template == s.service.template && t.created >= update.started)
         .filter(|t| !t.err.is_empty() && s.has_persistent_error(t))
-        .copied()
         .collect();
     let since = blocked.first()?.created;
-    s.cx.has_elapsed(since, s.cx.thresholds.grace * 2).then(|| {
+    if !s.cx.has_elapsed(since, s.cx.thresholds.grace * BLOCKED_GRACE_PERIODS) {
+        return None;
+    }
+
+    let finding =
         Finding::warning(predicate(format!("{}: update stuck", s.format_counts())), since)
             .explanation("The new tasks can't start.")
             .tasks(s.cx, blocked)
-            .remedy(Remedy::Rollback, "undo the update")
-    })
+            .remedy(Remedy::Rollback, "undo the update");
+    Some(finding)
 }
+
+/// The number of failed new tasks from which an update that ignores failures is reported.
+const MIN_IGNORED_FAILURES: usize = 2;
 
 /// Reports an update with failure action `continue` whose new tasks all fail. This is critical,
 /// because it replaces every healthy task and then reports success.
@@ -485,22 +577,21 @@ pub fn continuing_despite_failures(s: &ServiceContext<'_>) -> Option<Finding> {
     if !ignores_failures || s.has_failed_cron_run() || !(s.is_missing_tasks() || s.is_unstable()) {
         return None;
     }
-    let has_current_spec = |t: &&&Task| t.spec.template == s.service.template;
-    let stable_count = s.stable.iter().filter(has_current_spec).count();
-    let failed: Vec<&Task> = s
-        .history
-        .failures
-        .iter()
-        .filter(has_current_spec)
-        .filter(|t| t.since >= update.started)
-        .copied()
-        .collect();
-    if stable_count > 0
-        || failed.len() < 2
-        || (is_complete && !failed_during_update(s, update, &failed))
-    {
+    if s.stable.iter().any(|t| t.spec.template == s.service.template) {
         return None;
     }
+
+    let failures = s.history.failures.iter().copied();
+    let failed: Vec<&Task> = failures
+        .filter(|t| t.spec.template == s.service.template && t.since >= update.started)
+        .collect();
+    if failed.len() < MIN_IGNORED_FAILURES {
+        return None;
+    }
+    if is_complete && !failed_during_update(s, update, &failed) {
+        return None;
+    }
+
     let (summary, explanation) = if is_complete {
         ("completed, but all new tasks are failing", "replaced every task with a failing one")
     } else {
