@@ -44,68 +44,76 @@ enum Distinction {
 /// Reports a running service that keeps failing to connect to a service that is unreachable.
 pub fn dependency_failing(s: &ServiceContext<'_>) -> Option<Finding> {
     const CONDITION: &str = "keeps failing to connect";
-    let logged = leading_error(s, Distinction::UnreachableServer)?;
+    let (distinction, logged) = leading_error(s)?;
+    if distinction != Distinction::UnreachableServer {
+        return None;
+    }
     Some(finding(s, logged, Severity::Warning, CONDITION, "").condition(CONDITION))
 }
 
 /// Reports an error that came with a recent deploy, that keeps the service from working, or that is
 /// the only symptom of a site.
+///
+/// The thresholds are [`NEW_ERROR_PERIOD`], [`MIN_SYMPTOM_TIME`] and those of
+/// [`crate::facts::blocked_work`].
 pub fn errors_new(s: &ServiceContext<'_>) -> Option<Finding> {
-    if let Some(logged) = leading_error(s, Distinction::BlocksWork) {
-        if logged.has_ended_work {
-            let text = "has logged nothing since an error";
-            let explanation = "It had logged continuously until then, so it may hang.";
-            return Some(finding(s, logged, Severity::Warning, text, explanation));
+    let (distinction, logged) = leading_error(s)?;
+    let (text, explanation) = match distinction {
+        Distinction::BlocksWork if logged.has_ended_work => (
+            "has logged nothing since an error",
+            "It had logged continuously until then, so it may hang.",
+        ),
+        Distinction::BlocksWork => ("keeps logging a new error", ""),
+        Distinction::OnlySymptom => {
+            ("keeps logging a new error", "No access log shows whether requests fail.")
         }
-        return Some(finding(s, logged, Severity::Warning, "keeps logging a new error", ""));
-    }
-    if let Some(logged) = leading_error(s, Distinction::OnlySymptom) {
-        let explanation = "No access log shows whether requests fail.";
-        return Some(finding(
-            s,
-            logged,
-            Severity::Warning,
-            "keeps logging a new error",
-            explanation,
-        ));
-    }
-    let logged = leading_error(s, Distinction::New)?;
-    let explanation = "The tasks of the previous spec did not log this error.";
-    Some(finding(
-        s,
-        logged,
-        Severity::Warning,
-        "logs a new error since its last deploy",
-        explanation,
-    ))
+        Distinction::New => (
+            "logs a new error since its last deploy",
+            "The tasks of the previous spec did not log this error.",
+        ),
+        Distinction::UnreachableServer | Distinction::NodeFault | Distinction::OneNode => {
+            return None;
+        }
+    };
+    Some(finding(s, logged, Severity::Warning, text, explanation))
 }
 
+/// Returns true if `logged` keeps recurring behind a site whose requests skep can't observe.
 fn is_only_symptom(s: &ServiceContext<'_>, logged: &RunningError) -> bool {
+    if logged.recurring_since().age(logged.last) < MIN_SYMPTOM_TIME {
+        return false;
+    }
+
     let store = s.cx.store;
     let observation = store.recent_errors(&s.service.id).and_then(|log| log.observation_of(logged));
+    if !observation.is_some_and(Observation::is_recurring_error) {
+        return false;
+    }
+
     let sites = store.wiring().sites().iter().filter(|site| store.is_unobserved(site));
     let fronts = sites.filter_map(|site| store.service(&site.service)).take(MAX_TRACES);
-    logged.recurring_since().age(logged.last) >= MIN_SYMPTOM_TIME
-        && observation.is_some_and(Observation::is_recurring_error)
-        && fronts
-            .flat_map(|front| suspects_of(store, front, None, s.cx.now))
-            .any(|behind| !behind.is_guess && behind.service.id == s.service.id)
+    fronts
+        .flat_map(|front| suspects_of(store, front, None, s.cx.now))
+        .any(|behind| !behind.is_guess && behind.service.id == s.service.id)
 }
 
 /// Reports an error that only one node logs.
 /// It is advice, unless it is about a disk or the network.
 pub fn errors_on_one_node(s: &ServiceContext<'_>) -> Option<Finding> {
-    let (logged, severity) = match leading_error(s, Distinction::NodeFault) {
-        Some(logged) => (logged, Severity::Warning),
-        None => (leading_error(s, Distinction::OneNode)?, Severity::Advice),
+    let (distinction, logged) = leading_error(s)?;
+    let severity = match distinction {
+        Distinction::NodeFault => Severity::Warning,
+        Distinction::OneNode => Severity::Advice,
+        _ => return None,
     };
+
     let text = format!("logs an error only on {}", logged.only_on.as_ref()?);
     Some(finding(s, logged, severity, &text, "The replicas on other nodes don't log this error."))
 }
 
-/// Returns the service's most telling error, if it has the distinction `expected`. One fault often
-/// causes several errors, which would otherwise become several problems.
-fn leading_error<'a>(s: &ServiceContext<'a>, expected: Distinction) -> Option<&'a RunningError> {
+/// Returns the service's most telling error and its distinction. One fault often causes
+/// several errors, which would otherwise become several problems.
+fn leading_error<'a>(s: &ServiceContext<'a>) -> Option<(Distinction, &'a RunningError)> {
     let store = s.cx.store;
     let id = &s.service.id;
     let is_current = s.cx.is_recent(store.recent_errors(id)?.read_at, EVIDENCE_VALIDITY);
@@ -113,13 +121,12 @@ fn leading_error<'a>(s: &ServiceContext<'a>, expected: Distinction) -> Option<&'
     if !is_current || s.has_own_failures || !s.looping.is_empty() {
         return None;
     }
-    let errors =
-        store.running_errors(id).filter(|logged| logged.keeps_occurring || logged.has_ended_work);
-    let errors = errors.filter_map(|logged| Some((distinction(s, logged)?, logged)));
-    let (distinction, logged) = errors.min_by_key(|(distinction, logged)| {
-        (!blocks_work(store, s.service, logged), *distinction)
-    })?;
-    (distinction == expected).then_some(logged)
+
+    store
+        .running_errors(id)
+        .filter(|logged| logged.keeps_occurring || logged.has_ended_work)
+        .filter_map(|logged| Some((distinction(s, logged)?, logged)))
+        .min_by_key(|(distinction, logged)| (!blocks_work(store, s.service, logged), *distinction))
 }
 
 fn distinction(s: &ServiceContext<'_>, logged: &RunningError) -> Option<Distinction> {
@@ -135,27 +142,33 @@ fn distinction(s: &ServiceContext<'_>, logged: &RunningError) -> Option<Distinct
         Some(_) => return Some(Distinction::UnreachableServer),
         None => {}
     }
+
     // The failed requests in a proxy's log belong to its sites.
     if logged.is_request && s.service.wiring.proxy.is_some() {
         return None;
     }
+
     let is_new = s.cx.is_recent(logged.new_since, NEW_ERROR_PERIOD)
         && began_with_release(logged, s.service, s.cx.store);
     let is_about_node = error.is_connection_failure()
         || matches!(error.kind, Some(ErrorKind::DiskFull | ErrorKind::ReadOnly));
-    match (&logged.only_on, is_new) {
-        (Some(_), _) if is_about_node => Some(Distinction::NodeFault),
-        (_, true) => Some(Distinction::New),
-        _ if is_only_symptom(s, logged) => Some(Distinction::OnlySymptom),
-        // Failing requests are the clearer symptom, and their trace finds the same error.
-        _ if blocks_work(s.cx.store, s.service, logged)
-            && failing_requests(s.cx, &s.service.id).is_none() =>
-        {
-            Some(Distinction::BlocksWork)
-        }
-        (Some(_), false) => Some(Distinction::OneNode),
-        (None, false) => None,
+    let is_on_one_node = logged.only_on.is_some();
+    if is_on_one_node && is_about_node {
+        return Some(Distinction::NodeFault);
     }
+    if is_new {
+        return Some(Distinction::New);
+    }
+    if is_only_symptom(s, logged) {
+        return Some(Distinction::OnlySymptom);
+    }
+
+    // Failing requests are the clearer symptom, and their trace finds the same error.
+    if blocks_work(s.cx.store, s.service, logged) && failing_requests(s.cx, &s.service.id).is_none()
+    {
+        return Some(Distinction::BlocksWork);
+    }
+    is_on_one_node.then_some(Distinction::OneNode)
 }
 
 /// Returns true if the errors ended when their server started, so they only record its absence.

@@ -25,19 +25,18 @@ use crate::{
 /// Explains the exit of `task` by its log, once that has been read.
 pub(super) fn with_crash_reason(finding: Finding, s: &ServiceContext<'_>, task: &Task) -> Finding {
     let store = s.cx.store;
-    match (store.crash_reason(task), store.task_output(task).map(|output| &output.tail)) {
-        (Some(error), _) => {
-            let finding = finding.explanation("The process logged an error and exited.");
-            with_mount_owner(with_stated_error(finding, s, error), s, task, error)
-        }
-        (None, Some(Ok(_))) => finding.explanation(
-            "The process exited with an error. No line at the end of its log states a reason.",
-        ),
-        (None, Some(Err(_))) => {
-            finding.explanation("The process exited with an error. Its log can't be read.")
-        }
-        (None, None) => finding,
+    if let Some(error) = store.crash_reason(task) {
+        let finding = finding.explanation("The process logged an error and exited.");
+        let finding = with_stated_error(finding, s, error);
+        return with_mount_owner(finding, s, task, error);
     }
+
+    let Some(output) = store.task_output(task) else { return finding };
+    finding.explanation(if output.tail.is_ok() {
+        "The process exited with an error. No line at the end of its log states a reason."
+    } else {
+        "The process exited with an error. Its log can't be read."
+    })
 }
 
 /// Names the user that was denied access to a mount, and the mount's owner or a command
@@ -48,11 +47,15 @@ fn with_mount_owner(
     task: &Task,
     error: &StatedError,
 ) -> Finding {
-    let mount =
-        mount_of(s.service, error).filter(|_| error.kind == Some(ErrorKind::PermissionDenied));
+    if error.kind != Some(ErrorKind::PermissionDenied) {
+        return finding;
+    }
+    let Some(mount) = mount_of(s.service, error) else { return finding };
     let mut same_spec = s.tasks().iter().filter(|other| other.spec.template == task.spec.template);
-    let exit = same_spec.find_map(|other| s.cx.store.container_exit(&other.id));
-    let Some((mount, exit)) = mount.zip(exit) else { return finding };
+    let Some(exit) = same_spec.find_map(|other| s.cx.store.container_exit(&other.id)) else {
+        return finding;
+    };
+
     let user = if exit.user.is_empty() { "root" } else { &exit.user };
     finding.explanation += &format!(" It runs as user {user}.");
     if let Some((_, owner)) = exit.mount_owners.iter().find(|(target, _)| *target == mount.target) {
@@ -64,20 +67,25 @@ fn with_mount_owner(
         );
         return finding.remedy(Remedy::Manual, step);
     }
-    let directory = match mount.host_path() {
-        Some(path) => shell_quote(path),
-        None if mount.is_local_volume() && !mount.source.contains("{{") => {
-            format!(
-                "\"$(docker volume inspect -f '{{{{.Mountpoint}}}}' {})\"",
-                shell_quote(&mount.source)
-            )
-        }
-        None => return finding,
-    };
+
+    let Some(directory) = host_directory_argument(mount) else { return finding };
     let host = s.format_hostnames(&[task]);
     let step =
         format!("give user {user} access. To see the owner on {host}, run ls -ldn {directory}");
     finding.remedy(Remedy::Manual, step)
+}
+
+/// Returns a shell argument that expands to the directory of `mount` on its host.
+fn host_directory_argument(mount: &Mount) -> Option<String> {
+    if let Some(path) = mount.host_path() {
+        return Some(shell_quote(path));
+    }
+    if !mount.is_local_volume() || mount.source.contains("{{") {
+        return None;
+    }
+
+    let volume = shell_quote(&mount.source);
+    Some(format!("\"$(docker volume inspect -f '{{{{.Mountpoint}}}}' {volume})\""))
 }
 
 /// Returns the mount that holds the path in `error`.
@@ -105,6 +113,7 @@ fn with_obstacle(mut finding: Finding, s: &ServiceContext<'_>, obstacle: &Obstac
     finding.caused_by = obstacle.edge();
     let suffix = format!("; {}", obstacle.cause());
     let explanation = format!("The process can't connect, because {}.", obstacle.cause());
+
     let (fix, remedy) = match obstacle {
         Obstacle::Unresolvable(fault) => {
             finding.fixes.extend(fault_fix(s.cx.store, fault));
@@ -129,23 +138,29 @@ fn with_obstacle(mut finding: Finding, s: &ServiceContext<'_>, obstacle: &Obstac
         // Grouping names the server.
         Obstacle::Server(..) => return finding.explanation(explanation),
     };
+
     finding.remedies.insert(0, (Remedy::Update, remedy.to_owned()));
     finding.extend_statement(&suffix).explanation(format!("{explanation} {fix}"))
 }
 
 fn explain(s: &ServiceContext<'_>, error: &StatedError, kind: ErrorKind) -> String {
+    if kind.is_connection_failure() && error.host.as_deref().is_some_and(is_loopback) {
+        return "The process connects to localhost, which is its own container. Another service is \
+            reached by its name."
+            .into();
+    }
+
     let servers =
         if kind.involves_server() { servers_of(s.cx.store, s.service, error) } else { Vec::new() };
     let server = servers.first().map(|server| server.service);
     // Without a host in the error, the server is only a guess from the spec.
-    let name = server.filter(|_| error.host.is_some()).map_or("a server", |server| &server.name);
+    let name = match server {
+        Some(server) if error.host.is_some() => &*server.name,
+        _ => "a server",
+    };
     let location = describe_mount_of(s.service, error);
+
     match kind {
-        _ if kind.is_connection_failure() && error.host.as_deref().is_some_and(is_loopback) => {
-            "The process connects to localhost, which is its own container. Another service is \
-             reached by its name."
-                .into()
-        }
         ErrorKind::NameNotResolved if error.host.is_some() && server.is_none() => {
             "The process can't resolve a host name, and no other service on its networks has that \
              name."
@@ -202,18 +217,18 @@ fn credential_change(service: &Service) -> Option<(Timestamp, String)> {
     let after = variables_and_secrets(&service.spec);
     let changed = before.symmetric_difference(&after).filter_map(|entry| entry.split('=').next());
     let names = BTreeSet::from_iter(changed);
+    if names.is_empty() {
+        return None;
+    }
+
     let at = service.spec_changed_at()?;
-    (!names.is_empty()).then(|| {
-        (
-            at,
-            format!(
-                " The last update of {} changed {} ({}).",
-                service.name,
-                name_list(names),
-                at.format_date_time()
-            ),
-        )
-    })
+    let sentence = format!(
+        " The last update of {} changed {} ({}).",
+        service.name,
+        name_list(names),
+        at.format_date_time()
+    );
+    Some((at, sentence))
 }
 
 fn variables_and_secrets(spec: &str) -> BTreeSet<String> {
