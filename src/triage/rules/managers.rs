@@ -28,6 +28,8 @@ fn hostnames(nodes: &[&Node]) -> String {
 /// Docker 28.5 rejected any 20.10 or 26.1 manager whose certificate had been renewed since its
 /// engine started (`missing selected ALPN property`), which is true of all managers after a few
 /// weeks. The role change completes once those engines are restarted.
+///
+/// The threshold is [`crate::Thresholds::stuck`].
 pub fn role_pending(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let is_manager = node.manager.is_some();
     let should_be_manager = node.role == Role::Manager;
@@ -37,6 +39,7 @@ pub fn role_pending(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     {
         return None;
     }
+
     let (desired_role, current_role) =
         if should_be_manager { ("manager", "worker") } else { ("worker", "manager") };
     let finding = Finding::warning(
@@ -58,6 +61,7 @@ pub fn role_pending(cx: &Context<'_>, node: &Node) -> Option<Finding> {
                 ),
         );
     }
+
     let finding = finding.explanation(
         "The node can't get a certificate for its new role. Search \
         its engine log for 'failed to renew the certificate'.",
@@ -92,6 +96,9 @@ const OUTAGE_WINDOW: Duration = Duration::from_secs(60);
 /// Reports frequent leader changes that no node outage explains. Elections follow missed heartbeats
 /// (Raft `ElectionTick` is 10), so likely causes are a manager that keeps restarting or losing its
 /// connection, slow disks, or a poor network.
+///
+/// The thresholds are [`crate::Thresholds::leader_changes`] and
+/// [`crate::Thresholds::leader_changes_within`].
 pub fn leader_changes(cx: &Context<'_>) -> Option<Finding> {
     let limit = cx.thresholds.leader_changes;
     let within = cx.thresholds.leader_changes_within;
@@ -102,18 +109,17 @@ pub fn leader_changes(cx: &Context<'_>) -> Option<Finding> {
         .filter(|node| node.role == Role::Manager)
         .filter_map(|node| Some((node, memory.node(&node.id)?)))
         .collect();
-    // A lost leader is replaced immediately but marked as down up to a minute later, or never if it
-    // returns before then.
-    let near = |all: &VecDeque<Timestamp>, at: Timestamp| {
-        all.iter().any(|lost| at.nanos_until(*lost).abs() <= nanos(OUTAGE_WINDOW))
-    };
+
     let recent: Vec<Timestamp> =
         memory.leader_changes().iter().copied().filter(|at| cx.is_recent(*at, within)).collect();
-    let is_loss = |at: &&Timestamp| managers.iter().any(|(_, seen)| near(&seen.losses, **at));
-    let unexplained: Vec<&Timestamp> = recent.iter().filter(|at| !is_loss(at)).collect();
+    let unexplained: Vec<&Timestamp> = recent
+        .iter()
+        .filter(|at| !managers.iter().any(|(_, seen)| is_near_outage(&seen.losses, **at)))
+        .collect();
     if unexplained.len() < limit {
         return None;
     }
+
     let leader = cx.store.nodes().find(|n| n.is_leader()).map_or("none", |n| &n.hostname);
     let finding = Finding::warning(
         format!(
@@ -123,9 +129,10 @@ pub fn leader_changes(cx: &Context<'_>) -> Option<Finding> {
         ),
         recent[0],
     );
+
     let mut unreachable: Vec<&Node> = managers
         .iter()
-        .filter(|(_, seen)| unexplained.iter().any(|at| near(&seen.manager_losses, **at)))
+        .filter(|(_, seen)| unexplained.iter().any(|at| is_near_outage(&seen.manager_losses, **at)))
         .map(|(node, _)| *node)
         .collect();
     if unreachable.is_empty() {
@@ -138,6 +145,7 @@ pub fn leader_changes(cx: &Context<'_>) -> Option<Finding> {
                 .remedy(Remedy::Node, "check the managers' load and disks"),
         );
     }
+
     unreachable.shared_sort_by(|a, b| a.hostname.cmp(&b.hostname));
     let unreachable = hostnames(&unreachable);
     Some(
@@ -154,6 +162,12 @@ pub fn leader_changes(cx: &Context<'_>) -> Option<Finding> {
                 ),
             ),
     )
+}
+
+/// Returns true if `at` is within [`OUTAGE_WINDOW`] of one of `losses`. A lost leader is replaced
+/// immediately but marked as down up to a minute later, or never if it returns before then.
+fn is_near_outage(losses: &VecDeque<Timestamp>, at: Timestamp) -> bool {
+    losses.iter().any(|lost| at.nanos_until(*lost).abs() <= nanos(OUTAGE_WINDOW))
 }
 
 /// Reports an even number of managers, which tolerates no more failures than one manager fewer.
@@ -223,6 +237,8 @@ pub fn engine_skew(cx: &Context<'_>) -> Option<Finding> {
 
 /// Reports a manager whose tasks reserve much of its capacity, which can slow down elections and
 /// scheduling. Reservations are used because the API does not expose the actual load.
+///
+/// The threshold is [`crate::Thresholds::manager_load_percent`].
 pub fn load(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let workers = cx.store.nodes().any(|n| n.manager.is_none());
     if node.manager.is_none() || node.availability != Availability::Active || !workers {
@@ -255,6 +271,8 @@ pub fn load(cx: &Context<'_>, node: &Node) -> Option<Finding> {
 
 /// Reports nodes that have trusted different root certificates (`Description.TLSInfo.TrustRoot`)
 /// for too long. `docker swarm ca --rotate` does not finish until every node has a new certificate.
+///
+/// The threshold is [`crate::Thresholds::rotation`].
 pub fn ca_rotation(cx: &Context<'_>) -> Option<Finding> {
     let mut nodes_by_root: BTreeMap<u64, Vec<&Node>> = BTreeMap::new();
     for node in cx.store.nodes().filter(|n| n.trust_root_fingerprint != 0) {
@@ -263,6 +281,7 @@ pub fn ca_rotation(cx: &Context<'_>) -> Option<Finding> {
     if nodes_by_root.len() < 2 {
         return None;
     }
+
     // Assume that the most recently updated group has the new root.
     let newest =
         nodes_by_root.values().max_by_key(|nodes| nodes.iter().map(|n| n.updated).max())?;
@@ -273,21 +292,25 @@ pub fn ca_rotation(cx: &Context<'_>) -> Option<Finding> {
         .filter(|n| n.trust_root_fingerprint != root)
         .collect();
     behind.shared_sort_by(|a, b| a.hostname.cmp(&b.hostname));
+
     let started_at =
         cx.store.nodes().filter(|n| n.trust_root_fingerprint == root).map(|n| n.updated).min()?;
-    cx.has_elapsed(started_at, cx.thresholds.rotation).then(|| {
-        Finding::warning(
-            format!(
-                "root CA rotation is stuck: {} still {} the old root",
-                hostnames(&behind),
-                if behind.len() == 1 { "trusts" } else { "trust" }
-            ),
-            started_at,
-        )
-        .explanation("A rotation waits for every node, so a node that is down blocks it.")
-        .remedy(
-            Remedy::Node,
-            format!("bring {} back, or remove it from the Swarm", hostnames(&behind)),
-        )
-    })
+    if !cx.has_elapsed(started_at, cx.thresholds.rotation) {
+        return None;
+    }
+
+    let finding = Finding::warning(
+        format!(
+            "root CA rotation is stuck: {} still {} the old root",
+            hostnames(&behind),
+            if behind.len() == 1 { "trusts" } else { "trust" }
+        ),
+        started_at,
+    )
+    .explanation("A rotation waits for every node, so a node that is down blocks it.")
+    .remedy(
+        Remedy::Node,
+        format!("bring {} back, or remove it from the Swarm", hostnames(&behind)),
+    );
+    Some(finding)
 }

@@ -62,9 +62,11 @@ pub fn down(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     if node.state != NodeState::Down || is_stale_entry(cx, node) {
         return None;
     }
+
     let since = cx.state_since(node);
     let tasks = stranded_tasks(cx, node);
     let finding = node_loss(node, "is down", since).affected_tasks(tasks.len());
+
     // A former manager does not need to be demoted after `--force-new-cluster`.
     let was_manager = node.role == Role::Manager && node.manager.is_none();
     let finding = if was_manager {
@@ -76,6 +78,7 @@ pub fn down(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     } else {
         finding
     };
+
     Some(
         finding
             .explanation(explain_loss(cx, node))
@@ -130,23 +133,27 @@ pub fn has_other_active_node(store: &Store, id: &NodeId) -> bool {
 /// Reports a nameless node entry that stays `unknown` because its engine got a certificate but
 /// never connected. Docker creates a task of each global service for it, and those
 /// tasks never start.
+///
+/// The threshold is [`crate::Thresholds::grace`].
 pub fn never_joined(cx: &Context<'_>, node: &Node) -> Option<Finding> {
-    let never_connected = node.never_joined() && cx.has_elapsed(node.created, cx.thresholds.grace);
-    let waiting = || cx.store.tasks_on(&node.id).filter(|t| t.is_wanted());
-    never_connected.then(|| {
-        let tasks = match waiting().count() {
-            0 => String::new(),
-            n => format!(", {} for it", pluralize(n, "task is waiting", "tasks are waiting")),
-        };
-        Finding::advice(format!("node entry {} never joined{tasks}", node.hostname))
-            .explanation(
-                "The join was interrupted: the engine got a certificate but never \
-                connected. A later attempt creates a separate entry.",
-            )
-            .fact(node.created, format!("{} was issued a certificate", node.hostname))
-            .tasks(cx, waiting())
-            .remedy(Remedy::Delete, "remove the entry; nothing is running on it")
-    })
+    if !node.never_joined() || !cx.has_elapsed(node.created, cx.thresholds.grace) {
+        return None;
+    }
+
+    let waiting: Vec<&Task> = cx.store.tasks_on(&node.id).filter(|t| t.is_wanted()).collect();
+    let tasks = match waiting.len() {
+        0 => String::new(),
+        n => format!(", {} for it", pluralize(n, "task is waiting", "tasks are waiting")),
+    };
+    let finding = Finding::advice(format!("node entry {} never joined{tasks}", node.hostname))
+        .explanation(
+            "The join was interrupted: the engine got a certificate but never \
+            connected. A later attempt creates a separate entry.",
+        )
+        .fact(node.created, format!("{} was issued a certificate", node.hostname))
+        .tasks(cx, waiting)
+        .remedy(Remedy::Delete, "remove the entry; nothing is running on it");
+    Some(finding)
 }
 
 /// The time that a node gets to report to a new leader. Its state is `unknown` until it does.
@@ -160,49 +167,53 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(35);
 ///
 /// Also warns about a node in an unrecognized state, and about one that stays `unknown` after an
 /// election. With a long heartbeat period, the manager takes minutes to mark it as down.
+///
+/// The thresholds are [`crate::Thresholds::grace`] for `disconnected`, and otherwise
+/// [`REPORT_TIMEOUT`].
 pub fn disconnected(cx: &Context<'_>, node: &Node) -> Option<Finding> {
+    let timeout = match node.state {
+        NodeState::Disconnected => cx.thresholds.grace,
+        NodeState::Unknown if !node.never_joined() => REPORT_TIMEOUT,
+        NodeState::Other(_) => REPORT_TIMEOUT,
+        _ => return None,
+    };
     let since = cx.state_since(node);
-    if node.state == NodeState::Unknown && !node.never_joined() && !is_stale_entry(cx, node) {
-        return cx.has_elapsed(since, REPORT_TIMEOUT).then(|| {
-            Finding::warning(predicate("is not reporting").with_noun(role_label(node)), since)
-                .explanation(
-                    "Nodes normally report to a new leader within seconds, but this one has not.",
-                )
-                .tasks(cx, stranded_tasks(cx, node))
-                .remedy(Remedy::Tasks, "see what is running there")
-        });
+    if is_stale_entry(cx, node) || !cx.has_elapsed(since, timeout) {
+        return None;
     }
-    if let NodeState::Other(state) = &node.state
-        && !is_stale_entry(cx, node)
-    {
-        let description = match state.as_str() {
-            "" => "has no state".to_owned(),
-            state => format!("is in an unrecognized state: {state}"),
-        };
-        return cx.has_elapsed(since, REPORT_TIMEOUT).then(|| {
-            Finding::warning(predicate(description).with_noun(role_label(node)), since)
-                .explanation(
-                    "The manager does not report the node as ready, so its tasks may not be \
-                     running.",
-                )
-                .tasks(cx, stranded_tasks(cx, node))
-                .remedy(Remedy::Tasks, "see what is running there")
-        });
-    }
-    let is_lost = node.state == NodeState::Disconnected && !is_stale_entry(cx, node);
-    (is_lost && cx.has_elapsed(since, cx.thresholds.grace)).then(|| {
-        node_loss(node, "is disconnected", since)
-            .explanation(
-                "The node lost its connection to the manager. Its tasks may still be running but \
-                 can't be changed.",
-            )
-            .tasks(cx, stranded_tasks(cx, node))
-            .remedy(Remedy::Tasks, "see what is running there")
-    })
+
+    let finding = match &node.state {
+        NodeState::Disconnected => node_loss(node, "is disconnected", since).explanation(
+            "The node lost its connection to the manager. Its tasks may still be running but \
+             can't be changed.",
+        ),
+        NodeState::Other(state) => unrecognized_state(node, state.as_str(), since),
+        _ => not_reporting(node, since),
+    };
+    let finding = finding.tasks(cx, stranded_tasks(cx, node));
+    Some(finding.remedy(Remedy::Tasks, "see what is running there"))
+}
+
+fn not_reporting(node: &Node, since: Option<Timestamp>) -> Finding {
+    Finding::warning(predicate("is not reporting").with_noun(role_label(node)), since)
+        .explanation("Nodes normally report to a new leader within seconds, but this one has not.")
+}
+
+fn unrecognized_state(node: &Node, state: &str, since: Option<Timestamp>) -> Finding {
+    let description = if state.is_empty() {
+        "has no state".to_owned()
+    } else {
+        format!("is in an unrecognized state: {state}")
+    };
+    Finding::warning(predicate(description).with_noun(role_label(node)), since).explanation(
+        "The manager does not report the node as ready, so its tasks may not be running.",
+    )
 }
 
 /// Reports a node where tasks ran out of disk space and none has started since. This is a warning,
 /// because running tasks are unaffected until they write to disk.
+///
+/// A failure counts for [`RECENT_WINDOW`].
 pub fn disk_full(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let is_recent_disk_error =
         |t: &&Task| has_disk_full_error(t) && cx.is_recent(t.since, RECENT_WINDOW);
@@ -212,6 +223,7 @@ pub fn disk_full(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     if !node.is_up() || has_space_again(cx, &node.id) {
         return None;
     }
+
     Some(
         Finding::warning(predicate("has no disk space left").with_noun(role_label(node)), since)
             .explanation(
@@ -226,38 +238,40 @@ pub fn disk_full(cx: &Context<'_>, node: &Node) -> Option<Finding> {
 
 /// Reports a node that went down several times within minutes, even if it is up now. Every outage
 /// reschedules its tasks.
+///
+/// The thresholds are [`crate::Thresholds::flaps`] and [`crate::Thresholds::flaps_within`].
 pub fn flapping(cx: &Context<'_>, node: &Node) -> Option<Finding> {
-    let limit = cx.thresholds.flaps;
+    let observations = cx.store.observations().node(&node.id)?;
+    if is_stale_entry(cx, node) {
+        return None;
+    }
+
     let within = cx.thresholds.flaps_within;
-    let memory = cx.store.observations().node(&node.id).filter(|_| !is_stale_entry(cx, node))?;
     let lost: Vec<Timestamp> =
-        memory.losses.iter().copied().filter(|at| cx.is_recent(*at, within)).collect();
-    (lost.len() >= limit).then(|| {
-        let mut finding = Finding::warning(
-            predicate(format!(
-                "went down {} in {}",
-                pluralize(lost.len(), "time", "times"),
-                format_duration(within)
-            ))
-            .with_noun(role_label(node)),
-            lost[0],
-        )
+        observations.losses.iter().copied().filter(|at| cx.is_recent(*at, within)).collect();
+    if lost.len() < cx.thresholds.flaps {
+        return None;
+    }
+
+    let times = pluralize(lost.len(), "time", "times");
+    let message = predicate(format!("went down {times} in {}", format_duration(within)));
+    let mut finding = Finding::warning(message.with_noun(role_label(node)), lost[0])
         .explanation("The network is unstable, or the engine keeps restarting.")
         .remedy(Remedy::Drain, "keep tasks off it until it is stable")
         .remedy(Remedy::Tasks, "see what is running there")
         .remedy(Remedy::NodeLogs, "read the engine's log");
-        for at in lost {
-            let Some(cause) = cx.store.outage_cause(&node.id, at) else {
-                finding = finding.fact(at, format!("{} went down", node.hostname));
-                continue;
-            };
-            finding.evidence.extend(outage_evidence(&node.hostname, cause));
-            if let Some(explanation) = outage_explanation(cause) {
-                finding.explanation = explanation;
-            }
+
+    for at in lost {
+        let Some(cause) = cx.store.outage_cause(&node.id, at) else {
+            finding = finding.fact(at, format!("{} went down", node.hostname));
+            continue;
+        };
+        finding.evidence.extend(outage_evidence(&node.hostname, cause));
+        if let Some(explanation) = outage_explanation(cause) {
+            finding.explanation = explanation;
         }
-        finding
-    })
+    }
+    Some(finding)
 }
 
 /// Returns the verdict on an outage, followed by the log lines that it quotes.
@@ -275,28 +289,20 @@ pub fn outage_explanation(cause: &OutageCause) -> Option<String> {
 
 /// Reports tasks that remain on a drained node. The orchestrator replaces tasks immediately, so any
 /// that remain either cannot move or are not stopping.
+///
+/// The threshold is [`crate::Thresholds::stuck`].
 pub fn task_on_drained(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     if node.availability != Availability::Drain || node.state != NodeState::Ready {
         return None;
     }
-    let mut tasks: Vec<&Task> =
-        cx.store.tasks_on(&node.id).filter(|t| !t.state.is_terminal()).collect();
-    // Draining updates the node's timestamp, and the stop request updates the task's. Allow for the
-    // stop grace period on top of that. A task in its restart delay is not moved until the delay
-    // expires (swarmkit `orchestrator/restart`).
-    tasks.retain(|t| {
-        let (requested_at, grace) = match (t.is_wanted(), &t.state) {
-            _ if t.is_in_restart_delay() => (t.created, t.spec.restart.delay),
-            (true, TaskState::Ready) => (node.updated.max(t.updated), Duration::ZERO),
-            (true, _) => (node.updated, Duration::ZERO),
-            (false, _) => (node.updated.max(t.updated), t.spec.stop_grace),
-        };
-        cx.has_elapsed(requested_at, cx.thresholds.stuck.saturating_add(grace))
-    });
+
+    let tasks = cx.store.tasks_on(&node.id).filter(|t| !t.state.is_terminal());
+    let mut tasks: Vec<&Task> = tasks.filter(|task| is_late_to_leave(cx, node, task)).collect();
     tasks.shared_sort_by_cached_key(|t| cx.store.task_name(t));
     if tasks.is_empty() {
         return None;
     }
+
     Some(
         Finding::warning(
             format!(
@@ -313,6 +319,22 @@ pub fn task_on_drained(cx: &Context<'_>, node: &Node) -> Option<Finding> {
         .tasks(cx, tasks)
         .remedy(Remedy::Tasks, "inspect the remaining tasks"),
     )
+}
+
+/// Returns true if `task` should have left the drained `node` by now.
+fn is_late_to_leave(cx: &Context<'_>, node: &Node, task: &Task) -> bool {
+    // Draining updates the node's timestamp, and the stop request updates the task's.
+    let (requested_at, grace) = if task.is_in_restart_delay() {
+        // The task is not moved until the delay expires (swarmkit `orchestrator/restart`).
+        (task.created, task.spec.restart.delay)
+    } else if !task.is_wanted() {
+        (node.updated.max(task.updated), task.spec.stop_grace)
+    } else if task.state == TaskState::Ready {
+        (node.updated.max(task.updated), Duration::ZERO)
+    } else {
+        (node.updated, Duration::ZERO)
+    };
+    cx.has_elapsed(requested_at, cx.thresholds.stuck.saturating_add(grace))
 }
 
 /// Reports a paused node, which is easy to forget and can leave tasks unschedulable.
@@ -339,17 +361,15 @@ pub fn cert_expiry(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     if !is_offline || lifetime.is_zero() || is_stale_entry(cx, node) {
         return None;
     }
+
     let lost = cx.state_since(node)?;
-    // A node that was lost in the first half of the lifetime still has its original certificate.
-    let joined = node.created.filter(|joined| lost <= joined.add_nanos(nanos(lifetime / 2)));
-    let earliest = joined.map_or_else(
-        || lost.add_nanos(nanos(lifetime / 5)),
-        |joined| joined.add_nanos(nanos(lifetime)),
-    );
+    let earliest = earliest_cert_expiry(node, lost, lifetime);
     if earliest.age(cx.now).is_zero() {
+        // Schedule another evaluation for the time of the expiry.
         cx.has_elapsed(earliest, Duration::from_nanos(1));
         return None;
     }
+
     let is_certain = lost.age(cx.now) > lifetime;
     let status = if is_certain { "has expired" } else { "may have expired" };
     Some(
@@ -375,6 +395,20 @@ pub fn cert_expiry(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     )
 }
 
+/// Returns the earliest time at which the certificate of an offline node can expire.
+fn earliest_cert_expiry(node: &Node, lost_at: Timestamp, lifetime: Duration) -> Timestamp {
+    let age_at_earliest_renewal = lifetime / 2;
+    let left_at_latest_renewal = lifetime / 5;
+
+    // A node that was lost before it could renew still has its original certificate.
+    if let Some(joined_at) = node.created
+        && lost_at <= joined_at.add_nanos(nanos(age_at_earliest_renewal))
+    {
+        return joined_at.add_nanos(nanos(lifetime));
+    }
+    lost_at.add_nanos(nanos(left_at_latest_renewal))
+}
+
 /// Reports a node whose clock differs from the leader's, which skews logs and
 /// eventually breaks TLS.
 ///
@@ -382,6 +416,8 @@ pub fn cert_expiry(cx: &Context<'_>, node: &Node) -> Option<Finding> {
 /// `CreatedAt` and `UpdatedAt` come from the leader's (verified by testing; see swarmkit
 /// `agent/exec/controller.go` and `manager/state/store`). A status later than `UpdatedAt` means
 /// that the node's clock is ahead, and one earlier than `CreatedAt` means that it is behind.
+///
+/// The threshold is [`crate::Thresholds::clock_skew`].
 pub fn clock_skew(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let limit = nanos(cx.thresholds.clock_skew);
     let mut ahead = 0_i64;
@@ -391,8 +427,14 @@ pub fn clock_skew(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     for task in cx.store.tasks_on(&node.id) {
         let uses_node_clock =
             matches!(task.state, TaskState::Running | TaskState::Complete | TaskState::Failed);
-        let times = task.created.zip(task.updated).zip(task.since).filter(|_| uses_node_clock);
-        let Some(((created, updated), since)) = times else { continue };
+        if !uses_node_clock {
+            continue;
+        }
+        let (Some(created), Some(updated), Some(since)) = (task.created, task.updated, task.since)
+        else {
+            continue;
+        };
+
         seen += 1;
         let fast = updated.nanos_until(since);
         let slow = since.nanos_until(created);
@@ -402,11 +444,13 @@ pub fn clock_skew(cx: &Context<'_>, node: &Node) -> Option<Finding> {
         ahead = ahead.max(fast);
         behind = behind.max(slow);
     }
+
     let skew = ahead.max(behind);
     // Require at least half of the tasks to agree, because a single status may be reported late.
     if skew <= limit || skewed_tasks.len() * 2 < seen || node.state != NodeState::Ready {
         return None;
     }
+
     let direction = if ahead > behind { "ahead of" } else { "behind" };
     let skew = format_duration(Duration::from_nanos(skew.unsigned_abs()));
     Some(

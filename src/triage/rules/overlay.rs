@@ -21,11 +21,14 @@ const PEER_LIST_VALIDITY: Duration = Duration::from_secs(300);
 /// Reports nodes that run tasks on overlay networks but are missing from the manager's peer lists.
 ///
 /// If the manager has lost all of several peers, the manager itself is reported.
+///
+/// The thresholds are [`JOIN_TIME`] and [`PEER_LIST_VALIDITY`].
 pub fn peer_missing(cx: &Context<'_>) -> Vec<Finding> {
     let store = cx.store;
     let Some(manager) = store.node(&NodeId::from(&*store.info().manager_id)) else {
         return Vec::new();
     };
+
     let mut findings: BTreeMap<&NodeId, Finding> = BTreeMap::new();
     let mut lists: Vec<_> = store.peer_lists().collect();
     lists.shared_sort_by_key(|(id, _)| *id);
@@ -37,21 +40,8 @@ pub fn peer_missing(cx: &Context<'_>) -> Vec<Finding> {
         {
             continue;
         }
-        let mut absent: Vec<(&Node, &Absence)> = list
-            .absent
-            .iter()
-            .filter_map(|(id, absence)| Some((store.node(id)?, absence)))
-            .collect();
-        // A node that returns from a partition announces that the others have failed, which can
-        // remove healthy nodes from the peer lists until the next full exchange of state.
-        let is_settling = store.nodes().any(|node| has_just_changed_state(cx, node, list));
-        absent.retain(|(node, absence)| {
-            absence.is_confirmed
-                && (!is_settling || absence.since.age(list.read_at) >= JOIN_TIME)
-                && has_had_time_to_join(cx, node, list)
-                && !overlay_tasks(cx, node).is_empty()
-        });
-        absent.shared_sort_by_key(|(node, _)| &node.hostname);
+
+        let absent = confirmed_absences(cx, list);
         let is_manager_cut_off = list.is_alone && list.absent.len() > 1;
         let missing = name_list(absent.iter().map(|(node, _)| &*node.hostname));
         for (node, absence) in absent {
@@ -63,6 +53,25 @@ pub fn peer_missing(cx: &Context<'_>) -> Vec<Finding> {
         }
     }
     findings.into_values().collect()
+}
+
+/// Returns the nodes that run overlay tasks and should be in `list` by now, sorted by hostname.
+fn confirmed_absences<'a>(cx: &Context<'a>, list: &'a PeerList) -> Vec<(&'a Node, &'a Absence)> {
+    let store = cx.store;
+    let mut absent: Vec<(&Node, &Absence)> =
+        list.absent.iter().filter_map(|(id, absence)| Some((store.node(id)?, absence))).collect();
+
+    // A node that returns from a partition announces that the others have failed, which can remove
+    // healthy nodes from the peer lists until the next full exchange of state.
+    let is_settling = store.nodes().any(|node| has_just_changed_state(cx, node, list));
+    absent.retain(|(node, absence)| {
+        absence.is_confirmed
+            && (!is_settling || absence.since.age(list.read_at) >= JOIN_TIME)
+            && has_had_time_to_join(cx, node, list)
+            && !overlay_tasks(cx, node).is_empty()
+    });
+    absent.shared_sort_by_key(|(node, _)| &node.hostname);
+    absent
 }
 
 fn has_had_time_to_join(cx: &Context<'_>, node: &Node, list: &PeerList) -> bool {

@@ -34,14 +34,24 @@ fn effective_quorum<'a>(cx: &Context<'a>) -> Quorum<'a> {
     let quorum = cx.store.quorum();
     let timeout =
         if quorum.fault_tolerance().is_none() { grace.min(UNREACHABLE_GRACE) } else { grace };
-    quorum.treat_as_reachable(|voter| {
-        let node = voter.node;
-        let is_being_demoted = node.role == Role::Worker && !cx.has_elapsed(node.updated, grace);
-        let missed = voter.lost == Some(VoteLoss::Unreachable) && node.state != NodeState::Down;
-        let is_certain = || lost_leadership_at(cx, node).is_some();
-        is_being_demoted
-            || (missed && !is_certain() && !cx.has_elapsed(unreachable_since(cx, node), timeout))
-    })
+    quorum.treat_as_reachable(|voter| is_within_grace(cx, voter, timeout))
+}
+
+/// Returns true if `voter` is being demoted, or has been unreachable for less than `timeout`.
+fn is_within_grace(cx: &Context<'_>, voter: &Voter<'_>, timeout: Duration) -> bool {
+    let node = voter.node;
+    let is_being_demoted =
+        node.role == Role::Worker && !cx.has_elapsed(node.updated, cx.thresholds.grace);
+    if is_being_demoted {
+        return true;
+    }
+
+    let is_only_unreachable =
+        voter.lost == Some(VoteLoss::Unreachable) && node.state != NodeState::Down;
+    if !is_only_unreachable || lost_leadership_at(cx, node).is_some() {
+        return false;
+    }
+    !cx.has_elapsed(unreachable_since(cx, node), timeout)
 }
 
 /// Returns when `node` lost leadership, if it was replaced because it became unreachable.
@@ -56,10 +66,9 @@ fn lost_leadership_at(cx: &Context<'_>, node: &Node) -> Option<Timestamp> {
 /// Returns when a manager became unreachable. Reachability does not update the node's timestamps,
 /// so this is only known if skep observed the change or the node is also down.
 fn unreachable_since(cx: &Context<'_>, node: &Node) -> Option<Timestamp> {
-    let seen = || cx.store.observations().node(&node.id).and_then(|m| m.reachability_since);
-    lost_leadership_at(cx, node)
-        .or_else(seen)
-        .or(node.updated.filter(|_| node.state == NodeState::Down))
+    let observed = lost_leadership_at(cx, node)
+        .or_else(|| cx.store.observations().node(&node.id)?.reachability_since);
+    if node.state == NodeState::Down { observed.or(node.updated) } else { observed }
 }
 
 fn since(cx: &Context<'_>, lost: &[&Voter<'_>]) -> Option<Timestamp> {
@@ -81,6 +90,8 @@ fn stale_entry_label(node: &Node) -> String {
 }
 
 /// Reports lost quorum. This is critical because failed tasks are no longer replaced.
+///
+/// The thresholds are [`UNREACHABLE_GRACE`] and [`MAX_ELECTION_TIME`].
 pub fn lost(cx: &Context<'_>) -> Option<Finding> {
     // The last known manager states remain valid until there is a leader again.
     let no_leader = cx.store.leaderless().and_then(|leaderless| leader_lost(cx, leaderless));
@@ -89,26 +100,31 @@ pub fn lost(cx: &Context<'_>) -> Option<Finding> {
 
 fn managers_lost(cx: &Context<'_>) -> Option<Finding> {
     let quorum = effective_quorum(cx);
+    if quorum.total() == 0 || quorum.fault_tolerance().is_some() {
+        return None;
+    }
+
+    // A manager that cannot reach any other may itself be the isolated one.
+    let manager = &cx.store.info().manager;
+    let isolation_note = if quorum.reachable() == 1 && quorum.total() > 1 && !manager.is_empty() {
+        format!(", or {manager} is isolated")
+    } else {
+        String::new()
+    };
+
     let lost = quorum.lost();
-    (quorum.total() > 0 && quorum.fault_tolerance().is_none()).then(|| {
-        // A manager that cannot reach any other may itself be the isolated one.
-        let isolation_note = match quorum.reachable() {
-            1 if quorum.total() > 1 => match &*cx.store.info().manager {
-                "" => String::new(),
-                manager => format!(", or {manager} is isolated"),
-            },
-            _ => String::new(),
-        };
-        let message = format!(
-            "quorum lost{isolation_note}: {} of {} managers reachable, {} needed (lost: {})",
-            quorum.reachable(),
-            quorum.total(),
-            quorum.needed(),
-            voter_names(&lost)
-        );
-        quorum_lost_finding(cx, message, since(cx, &lost), &voter_names(&lost))
-    })
+    let lost_names = voter_names(&lost);
+    let message = format!(
+        "quorum lost{isolation_note}: {} of {} managers reachable, {} needed (lost: {lost_names})",
+        quorum.reachable(),
+        quorum.total(),
+        quorum.needed()
+    );
+    Some(quorum_lost_finding(cx, message, since(cx, &lost), &lost_names))
 }
+
+/// The impact of a slow election. It ranks below lost quorum, because it may resolve on its own.
+const SLOW_ELECTION_IMPACT: u8 = 90;
 
 /// Reports that the managers have no leader, either because too few of them respond or because an
 /// election is taking too long.
@@ -116,64 +132,71 @@ fn leader_lost(cx: &Context<'_>, leaderless: &Leaderless) -> Option<Finding> {
     if !leaderless.is_quorum_lost() && !cx.has_elapsed(leaderless.since, MAX_ELECTION_TIME) {
         return None;
     }
-    let responding = leaderless.responding.iter().map(|a| &*a.name).filter(|n| !n.is_empty());
-    let mut responding: Vec<&str> = responding.collect();
-    responding.sort_unstable();
-    let others = leaderless.missing_managers(cx.store);
-    let others = name_list(others.iter().map(String::as_str));
-    let response_count = leaderless.responding.len();
-    let total = leaderless.total();
+
     // A manager waits up to 30 seconds for the old leader before it reports that there is none.
     let since = Onset::By(leaderless.since);
-    if total == 0 {
+    if leaderless.total() == 0 {
         let message = "quorum lost: the Swarm has no leader, and manager details are unavailable";
         return Some(quorum_lost_finding(cx, message.into(), since, "the other managers"));
     }
-    let verb = if response_count == 1 { "responds" } else { "respond" };
-    let responder_names = if responding.is_empty() {
+
+    let responding = leaderless.responding.iter().map(|a| &*a.name).filter(|n| !n.is_empty());
+    let mut responding: Vec<&str> = responding.collect();
+    responding.sort_unstable();
+    let responses = describe_responses(leaderless, &responding);
+
+    let others = leaderless.missing_managers(cx.store);
+    let others = name_list(others.iter().map(String::as_str));
+    let others_note = if others.is_empty() {
         String::new()
+    } else if leaderless.is_quorum_lost() {
+        format!("; no response from {others}")
     } else {
-        format!(" ({})", name_list(responding.iter().copied()))
+        format!("; not contacted or not responding: {others}")
     };
-    let others_note = match (leaderless.is_quorum_lost(), others.is_empty()) {
-        (_, true) => String::new(),
-        (true, _) => format!("; no response from {others}"),
-        (false, _) => format!("; not contacted or not responding: {others}"),
-    };
-    if response_count >= leaderless.needed() {
-        let message = format!(
-            "no leader, although {response_count} of {total} managers \
-             {verb}{responder_names}{others_note}"
-        );
-        let mut finding = Finding::critical(message, since)
-            .explanation(
-                "Enough managers are running. They are still electing a leader, or they can't \
-                 reach each other.",
-            )
-            .remedy(
-                Remedy::Node,
-                "wait a minute, then check the network between the managers (port 2377)",
-            );
-        // Rank this below lost quorum, because it may resolve on its own.
-        finding.impact = Some(90);
-        return Some(finding);
+
+    let needed = leaderless.needed();
+    if leaderless.responding.len() >= needed {
+        let message = format!("no leader, although {responses}{others_note}");
+        return Some(slow_election_finding(message, since));
     }
+
     // If the other managers were not contacted, this one may be the isolated one.
-    let isolation_note = match (leaderless.is_quorum_lost(), responding.as_slice()) {
-        (false, [only]) => format!(", or {only} is isolated"),
+    let isolation_note = match responding[..] {
+        [only] if !leaderless.is_quorum_lost() => format!(", or {only} is isolated"),
         _ => String::new(),
     };
     let message = format!(
-        "quorum lost{isolation_note}: no leader, {response_count} of {total} managers \
-         {verb}{responder_names}, {} needed{others_note}",
-        leaderless.needed()
+        "quorum lost{isolation_note}: no leader, {responses}, {needed} needed{others_note}"
     );
-    Some(quorum_lost_finding(
-        cx,
-        message,
-        since,
-        if others.is_empty() { "the lost managers" } else { &others },
-    ))
+    let lost_managers = if others.is_empty() { "the lost managers" } else { &others };
+    Some(quorum_lost_finding(cx, message, since, lost_managers))
+}
+
+/// Returns a clause such as `1 of 3 managers responds (node1)`.
+fn describe_responses(leaderless: &Leaderless, names: &[&str]) -> String {
+    let count = leaderless.responding.len();
+    let verb = if count == 1 { "responds" } else { "respond" };
+    let names = if names.is_empty() {
+        String::new()
+    } else {
+        format!(" ({})", name_list(names.iter().copied()))
+    };
+    format!("{count} of {} managers {verb}{names}", leaderless.total())
+}
+
+fn slow_election_finding(message: String, since: Onset) -> Finding {
+    let mut finding = Finding::critical(message, since)
+        .explanation(
+            "Enough managers are running. They are still electing a leader, or they can't reach \
+             each other.",
+        )
+        .remedy(
+            Remedy::Node,
+            "wait a minute, then check the network between the managers (port 2377)",
+        );
+    finding.impact = Some(SLOW_ELECTION_IMPACT);
+    finding
 }
 
 fn quorum_lost_finding(
@@ -220,23 +243,33 @@ fn surviving_manager<'a>(cx: &Context<'a>) -> Option<(&'a str, SocketAddr)> {
         let (_, address) = report.managers.iter().find(|(id, _)| *id == report.id)?;
         Some((&*report.name, address.parse::<SocketAddr>().ok()?))
     });
-    let connected = || {
-        let node = cx.store.node(&(&*cx.store.info().manager_id).into())?;
-        Some((&*node.hostname, node.manager.as_ref()?.addr.parse::<SocketAddr>().ok()?))
-    };
-    let is_usable =
-        |(name, address): &(&str, SocketAddr)| !name.is_empty() && !address.ip().is_unspecified();
-    reported.filter(is_usable).min().or_else(|| connected().filter(is_usable))
+    reported
+        .filter(is_usable_manager)
+        .min()
+        .or_else(|| connected_manager(cx).filter(is_usable_manager))
+}
+
+/// Returns the name and the Raft address of the manager that skep is connected to.
+fn connected_manager<'a>(cx: &Context<'a>) -> Option<(&'a str, SocketAddr)> {
+    let node = cx.store.node(&(&*cx.store.info().manager_id).into())?;
+    Some((&*node.hostname, node.manager.as_ref()?.addr.parse().ok()?))
+}
+
+fn is_usable_manager((name, address): &(&str, SocketAddr)) -> bool {
+    !name.is_empty() && !address.ip().is_unspecified()
 }
 
 /// Reports that losing one more manager would break quorum. Users are not affected yet, but this is
 /// critical because skep cannot repair lost quorum.
+///
+/// The threshold is [`crate::Thresholds::grace`].
 pub fn risk(cx: &Context<'_>) -> Option<Finding> {
     let quorum = effective_quorum(cx);
     let lost = quorum.lost();
     if lost.is_empty() || quorum.fault_tolerance() != Some(0) || cx.store.leaderless().is_some() {
         return None;
     }
+
     let message = format!(
         "quorum at risk: {} of {} managers reachable, can't lose another (lost: {})",
         quorum.reachable(),
@@ -248,30 +281,29 @@ pub fn risk(cx: &Context<'_>) -> Option<Finding> {
         quorum.total(),
         quorum.needed()
     ));
-    let old: Vec<&Voter<'_>> =
+
+    let stale: Vec<&Voter<'_>> =
         lost.iter().copied().filter(|v| matches!(v.lost, Some(VoteLoss::Replaced(_)))).collect();
-    finding = if let Some(running) =
-        lost.iter().find(|voter| voter.node.state == NodeState::Ready).filter(|_| old.is_empty())
-    {
+    let step = if !stale.is_empty() {
+        format!("demote {}, then remove it", voter_names(&stale))
+    } else if let Some(running) = lost.iter().find(|voter| voter.node.state == NodeState::Ready) {
         let (explanation, step) = explain_running_manager(cx, running.node);
         finding.explanation = format!("{explanation} {}", finding.explanation);
-        finding.remedy(Remedy::Node, step)
-    } else if old.is_empty() {
-        finding.remedy(
-            Remedy::Node,
-            format!("bring {} back, or remove it and add another manager", voter_names(&lost)),
-        )
+        step
     } else {
-        finding.remedy(Remedy::Node, format!("demote {}, then remove it", voter_names(&old)))
+        format!("bring {} back, or remove it and add another manager", voter_names(&lost))
     };
+
     if let [only] = lost.as_slice() {
         finding.caused_by = Some(CauseEdge::NodeFailure(only.node.id.clone()));
     }
-    Some(finding)
+    Some(finding.remedy(Remedy::Node, step))
 }
 
 /// Reports a manager that cannot vote because it is unreachable (`ManagerStatus.Reachability`), is
 /// down, or has rejoined under a new ID. The quorum rules escalate this when necessary.
+///
+/// [`effective_quorum`] decides how long a manager may be unreachable.
 pub fn unreachable(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     // Skip workers before computing the quorum, because there may be thousands of them.
     node.manager.as_ref()?;
@@ -279,48 +311,35 @@ pub fn unreachable(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let lost = quorum.voter(&node.id)?.lost.clone()?;
     let left = format!("{} of {} managers left", quorum.reachable(), quorum.total());
     let since = unreachable_since(cx, node);
-    Some(match lost {
-        VoteLoss::Replaced(new) => Finding::warning(
-            format!("{} still counts toward quorum: {left}", stale_entry_label(node)),
-            since,
-        )
-        .explanation(format!(
+
+    if let VoteLoss::Replaced(new) = &lost {
+        let message = format!("{} still counts toward quorum: {left}", stale_entry_label(node));
+        let explanation = format!(
             "The host rejoined as {}. Its stale entry can't vote but still counts toward quorum.",
             new.short()
-        ))
-        .remedy(Remedy::Demote, "demote the stale entry, then remove it"),
-        VoteLoss::Unreachable if node.state == NodeState::Ready => {
-            let (explanation, step) = explain_running_manager(cx, node);
-            Finding::warning(
-                predicate(format!("is unreachable: {left}")).with_noun("manager"),
-                since,
-            )
-            .explanation(explanation)
-            .remedy(Remedy::Node, step)
-        }
-        VoteLoss::Down | VoteLoss::Unreachable => Finding::warning(
-            predicate(format!("is unreachable: {left}")).with_noun("manager"),
-            since,
-        )
-        .explanation(
-            "Its engine is down, its network is disconnected, or port 2377 is blocked between \
-             managers.",
-        )
-        .remedy(Remedy::Describe, "see its address and what was running there"),
-    })
+        );
+        let finding = Finding::warning(message, since).explanation(explanation);
+        return Some(finding.remedy(Remedy::Demote, "demote the stale entry, then remove it"));
+    }
+
+    let message = predicate(format!("is unreachable: {left}")).with_noun("manager");
+    let finding = Finding::warning(message, since);
+    if lost == VoteLoss::Unreachable && node.state == NodeState::Ready {
+        let (explanation, step) = explain_running_manager(cx, node);
+        return Some(finding.explanation(explanation).remedy(Remedy::Node, step));
+    }
+
+    let finding = finding.explanation(
+        "Its engine is down, its network is disconnected, or port 2377 is blocked between \
+         managers.",
+    );
+    Some(finding.remedy(Remedy::Describe, "see its address and what was running there"))
 }
 
 /// Returns the explanation and the next step for a manager that is ready, but unreachable.
 fn explain_running_manager(cx: &Context<'_>, node: &Node) -> (String, String) {
     let name = &node.hostname;
-    let addresses = node.raft_address().zip(node.addr.parse::<IpAddr>().ok());
-    // A host with several addresses may connect from one and listen on another.
-    let has_moved = |(old, new): &(IpAddr, IpAddr)| {
-        old != new
-            && !new.is_loopback()
-            && cx.store.host_facts(&node.id).is_none_or(|facts| facts.lacks(*old))
-    };
-    match addresses.filter(has_moved) {
+    match address_change(cx, node) {
         Some((old, new)) => (
             format!("{name} is running at {new}, but the other managers expect it at {old}."),
             format!(
@@ -336,6 +355,19 @@ fn explain_running_manager(cx: &Context<'_>, node: &Node) -> (String, String) {
             format!("check the load of {name}, and port 2377 between the managers"),
         ),
     }
+}
+
+/// Returns the old and the new address of a manager that no longer has its Raft address.
+fn address_change(cx: &Context<'_>, node: &Node) -> Option<(IpAddr, IpAddr)> {
+    let old = node.raft_address()?;
+    let new: IpAddr = node.addr.parse().ok()?;
+    if old == new || new.is_loopback() {
+        return None;
+    }
+
+    // A host with several addresses may connect from one and listen on another.
+    let has_moved = cx.store.host_facts(&node.id).is_none_or(|facts| facts.lacks(old));
+    has_moved.then_some((old, new))
 }
 
 /// Reports the stale entry of a host that rejoined. The entry is harmless but stays `down` forever.

@@ -1,5 +1,7 @@
 //! Rules for tasks that are stuck before `running`. The states in order are new, allocated,
 //! pending, assigned, accepted, preparing, ready and starting (swarmkit `api/types.proto`).
+//!
+//! [`ServiceContext::is_late`] decides how long a task may stay in each state.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -166,35 +168,51 @@ pub(crate) fn waits_for_its_node(task: &Task) -> bool {
         || task.state == Starting && task.spec.health == TaskHealthCheck::Disabled
 }
 
+/// Returns true if `task` has been waiting for its node's engine for too long.
+fn is_stalled(cx: &Context<'_>, task: &Task) -> bool {
+    let limit = match task.state {
+        TaskState::Preparing => cx.thresholds.preparing,
+        TaskState::Starting => cx.thresholds.starting,
+        // A working node accepts a task at once.
+        _ => cx.thresholds.stuck,
+    };
+    task.is_wanted() && waits_for_its_node(task) && cx.has_elapsed(task.since, limit)
+}
+
+/// The number of services with stuck tasks from which their node is blamed.
+const MIN_STALLED_SERVICES: usize = 2;
+
 /// Reports a ready node on which the new tasks of several services are stuck, and none starts.
+///
+/// The thresholds are [`crate::Thresholds::stuck`], [`crate::Thresholds::preparing`] and
+/// [`crate::Thresholds::starting`].
 pub fn node_stalled(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let store = cx.store;
-    let is_stuck = |task: &&Task| {
-        let limit = match task.state {
-            TaskState::Preparing => cx.thresholds.preparing,
-            TaskState::Starting => cx.thresholds.starting,
-            // A working node accepts a task at once.
-            _ => cx.thresholds.stuck,
-        };
-        task.is_wanted() && waits_for_its_node(task) && cx.has_elapsed(task.since, limit)
-    };
-    let stuck = Vec::from_iter(store.tasks_on(&node.id).filter(is_stuck));
+    let stuck = Vec::from_iter(store.tasks_on(&node.id).filter(|task| is_stalled(cx, task)));
     let services = BTreeSet::from_iter(stuck.iter().map(|task| &task.service));
-    if services.len() < 2 || node.state != NodeState::Ready || store.leaderless().is_some() {
+    if services.len() < MIN_STALLED_SERVICES
+        || node.state != NodeState::Ready
+        || store.leaderless().is_some()
+    {
         return None;
     }
     // The services already have alerts, so only a full investigation adds this explanation.
     if !store.has_searched_logs() && store.observations().oldest_event.is_none() {
         return None;
     }
+
     let since = stuck.iter().filter_map(|task| task.since).min();
     let has_started_others =
         store.tasks_on(&node.id).any(|t| t.state == TaskState::Running && t.since > since);
     // A slow registry holds up the same services on every node.
-    let mut replicas = services.iter().flat_map(|service| store.tasks_of(service)).filter(is_stuck);
+    let mut replicas = services
+        .iter()
+        .flat_map(|service| store.tasks_of(service))
+        .filter(|task| is_stalled(cx, task));
     if has_started_others || replicas.any(|task| task.node.as_ref() != Some(&node.id)) {
         return None;
     }
+
     let statement =
         predicate(format!("is ready, but has started none of its {} new tasks", stuck.len()));
     let finding = Finding::warning(statement, since)
