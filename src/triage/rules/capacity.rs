@@ -16,6 +16,8 @@ use crate::{
 
 /// Reports that reservations use almost all capacity of the available nodes, so new tasks may stay
 /// pending. For generic resources this is only advice, since GPUs are meant to be fully allocated.
+///
+/// The threshold is [`crate::Thresholds::full_percent`].
 pub fn full(cx: &Context<'_>) -> Option<Finding> {
     let mut used = Resources::default();
     let mut total = Resources::default();

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use skep_base::text::name_list;
 use skep_cluster::{
-    Service,
+    Service, Task,
     evidence::{ReachedLimit, VITALS_VALIDITY},
 };
 
@@ -16,26 +16,35 @@ use crate::{
 };
 
 /// Reports a task that has reached a limit. `cpu-throttled` covers the CPU limit.
+///
+/// [`skep_cluster::Store::reached_limits`] decides when a limit counts as reached.
 pub fn limit_reached(s: &ServiceContext<'_>) -> Option<Finding> {
     let mut limits = s.cx.store.reached_limits(&s.service.id, s.cx.now).into_iter();
-    let (task, limit) = limits.find(|(task, limit)| match limit {
+    let (task, limit) = limits.find(|(task, limit)| is_reported(s, task, limit))?;
+    // Schedule another evaluation, so that the finding disappears when the vitals expire.
+    s.cx.has_elapsed(s.cx.now, VITALS_VALIDITY / 10);
+
+    let since = match limit {
+        ReachedLimit::Memory { .. } => {
+            s.cx.store.memory_kills(&s.service.id).map(|(_, at)| at).min()
+        }
+        _ => None,
+    };
+    let finding = Finding::warning(predicate(limit.to_string()), Onset::from(since))
+        .condition(limit.condition())
+        .tasks(s.cx, [task]);
+    Some(with_remedy_for(finding, s.service, &limit))
+}
+
+fn is_reported(s: &ServiceContext<'_>, task: &Task, limit: &ReachedLimit) -> bool {
+    match limit {
         ReachedLimit::Cpu { .. } | ReachedLimit::Workers(1) => false,
         // A server often opens its port before its workers are ready.
         ReachedLimit::Workers(_) => {
             s.cx.store.is_running(task) && s.cx.has_elapsed(task.since, s.cx.thresholds.grace)
         }
         _ => !limit.is_only_near(),
-    })?;
-    // Schedule another evaluation, so that the finding disappears when the vitals expire.
-    s.cx.has_elapsed(s.cx.now, VITALS_VALIDITY / 10);
-    let kills = s.cx.store.memory_kills(&s.service.id).map(|(_, at)| at);
-    let since = kills.min().filter(|_| matches!(limit, ReachedLimit::Memory { .. }));
-    let finding = Finding::warning(predicate(limit.to_string()), Onset::from(since));
-    Some(with_remedy_for(
-        finding.condition(limit.condition()).tasks(s.cx, [task]),
-        s.service,
-        &limit,
-    ))
+    }
 }
 
 pub(crate) fn with_remedy_for(

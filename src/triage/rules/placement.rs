@@ -7,7 +7,7 @@ use skep_base::{
     text::{name_list, pluralize},
 };
 use skep_cluster::{
-    Availability, Node, NodeState, PortNumbers, Resource, format_resource,
+    Availability, Node, NodeState, PortNumbers, Resource, Resources, format_resource,
     scheduling::{
         blocked_replacement, constraint_key_and_value, supports_platform, unmet_constraint,
     },
@@ -21,7 +21,7 @@ use crate::{
         placement_diagnosis::{PlacementDiagnosis, host_ports, is_available},
     },
     problem::{CauseEdge, Remedy},
-    rules::finding::Finding,
+    rules::finding::{Finding, MAX_EVIDENCE_ITEMS},
 };
 
 /// Returns the placement diagnosis if `reason` is its primary reason.
@@ -57,9 +57,9 @@ fn eligible_nodes<'a>(diagnosis: &PlacementDiagnosis<'a>) -> Vec<&'a Node> {
 /// Builds a finding from `message` and any secondary reasons. Uses the engine's error instead of
 /// `message` if the model does not explain the failure.
 fn finding(s: &ServiceContext<'_>, diagnosis: &PlacementDiagnosis<'_>, message: String) -> Finding {
-    let mut text = match diagnosis.tasks.first().filter(|_| diagnosis.is_unexplained) {
-        Some(task) => task.err.to_string(),
-        None => message,
+    let mut text = match diagnosis.tasks.first() {
+        Some(task) if diagnosis.is_unexplained => task.err.to_string(),
+        _ => message,
     };
     let all = s.cx.store.nodes().len();
     for (reason, nodes) in &diagnosis.secondary_reasons {
@@ -134,7 +134,9 @@ impl DataHosts {
             let used = started_tasks(s.service, store).filter_map(|task| task.node.as_ref());
             nodes.extend(used.filter(is_vacant));
         }
-        nodes.first()?;
+        if nodes.is_empty() {
+            return None;
+        }
 
         let hosts = name_list(nodes.iter().map(|node| store.hostname(node)));
         let clause = if is_certain {
@@ -202,7 +204,7 @@ pub fn constraint(s: &ServiceContext<'_>) -> Option<Finding> {
         }
     }
 
-    for node in nodes.iter().take(5) {
+    for node in nodes.iter().take(MAX_EVIDENCE_ITEMS) {
         for constraint in &failing {
             let (key, has) = constraint_key_and_value(constraint, node);
             let has = if has.is_empty() { "is not set".to_owned() } else { format!("is {has}") };
@@ -218,6 +220,7 @@ pub fn resources(s: &ServiceContext<'_>) -> Option<Finding> {
     if let Some(found) = not_retried(s, diagnosis, "enough resources are now free") {
         return Some(found);
     }
+
     let required = &diagnosis.spec.reserved;
     let store = s.cx.store;
     let mut nodes = eligible_nodes(diagnosis);
@@ -228,6 +231,7 @@ pub fn resources(s: &ServiceContext<'_>) -> Option<Finding> {
     let (kind, n) = required.amounts().max_by_key(|(kind, n)| lacking(kind, *n))?;
     let free = |node: &Node| store.free_on(node).get(&kind);
     nodes.shared_sort_by_cached_key(|node| std::cmp::Reverse(free(node)));
+
     let best = nodes.first().map_or_else(
         || "no node is eligible".to_owned(),
         |node| {
@@ -245,6 +249,7 @@ pub fn resources(s: &ServiceContext<'_>) -> Option<Finding> {
         }
         _ => format!("no node has {} to reserve (best: {best})", format_resource(&kind, n)),
     };
+
     let found = finding(s, diagnosis, text);
     let (remedy, description) = if let Some(data) = DataHosts::of(s) {
         (Remedy::Node, format!("make room on {}", data.clause))
@@ -270,29 +275,40 @@ pub fn resources(s: &ServiceContext<'_>) -> Option<Finding> {
             .remedy(Remedy::Edit, "remove the reservation (Resources.Reservations)")
             .remedy(Remedy::Node, "add a node that has it")
     };
-    for node in nodes.iter().take(5) {
-        let free = store.free_on(node);
-        let has: Vec<String> =
-            required.amounts().map(|(k, _)| format_resource(&k, free.get(&k))).collect();
-        let shortfall: Vec<String> = required
-            .amounts()
-            .filter(|(k, n)| *n > free.get(k))
-            .map(|(k, n)| format_resource(&k, n - free.get(&k)))
-            .collect();
-        let shortfall = if shortfall.is_empty() {
-            String::new()
-        } else {
-            format!(", short by {}", shortfall.join(" and "))
-        };
-        let text = match &kind {
-            Resource::Generic(name) if !has_any(node) => {
-                format!("{}: has no {name}", node.hostname)
-            }
-            _ => format!("{}: {} free{shortfall}", node.hostname, has.join(" and ")),
-        };
-        found = found.fact(None, text);
+
+    for node in nodes.iter().take(MAX_EVIDENCE_ITEMS) {
+        found = found.fact(None, describe_free_resources(s, node, required, &kind));
     }
     Some(found)
+}
+
+/// Compares the free resources of `node` with the `required` ones, of which `scarcest` is reported.
+fn describe_free_resources(
+    s: &ServiceContext<'_>,
+    node: &Node,
+    required: &Resources,
+    scarcest: &Resource,
+) -> String {
+    if let Resource::Generic(name) = scarcest
+        && node.capacity().get(scarcest) == 0
+    {
+        return format!("{}: has no {name}", node.hostname);
+    }
+
+    let free = s.cx.store.free_on(node);
+    let has: Vec<String> =
+        required.amounts().map(|(k, _)| format_resource(&k, free.get(&k))).collect();
+    let shortfall: Vec<String> = required
+        .amounts()
+        .filter(|(k, n)| *n > free.get(k))
+        .map(|(k, n)| format_resource(&k, n - free.get(&k)))
+        .collect();
+    let shortfall = if shortfall.is_empty() {
+        String::new()
+    } else {
+        format!(", short by {}", shortfall.join(" and "))
+    };
+    format!("{}: {} free{shortfall}", node.hostname, has.join(" and "))
 }
 
 /// Like [`format_resource`], but omits the resource name where the message already includes it.
@@ -300,6 +316,63 @@ fn format_remaining(kind: &Resource, n: u64) -> String {
     match kind {
         Resource::Generic(_) => n.to_string(),
         _ => format_resource(kind, n).trim_end_matches(" of memory").to_owned(),
+    }
+}
+
+/// The services that use a service's host ports on its eligible nodes.
+#[derive(Default)]
+struct PortUsers<'a> {
+    /// The names of the other services, sorted.
+    other_services: Vec<&'a str>,
+    /// The hosts on which another service uses a port.
+    other_hosts: Vec<&'a str>,
+    /// The remaining hosts on which the service itself has a task.
+    own_hosts: Vec<&'a str>,
+}
+
+impl<'a> PortUsers<'a> {
+    fn find(s: &ServiceContext<'a>, nodes: &[&'a Node], ports: &[u32]) -> Self {
+        let store = s.cx.store;
+        let mut users = Self::default();
+        for node in nodes {
+            let tasks = || store.tasks_on(&node.id).filter(|task| task.is_wanted());
+            let others: Vec<&str> = tasks()
+                .filter(|task| task.service != s.service.id)
+                .filter_map(|task| store.service(&task.service))
+                .filter(|other| host_ports(other).iter().any(|port| ports.contains(port)))
+                .map(|other| &*other.name)
+                .collect();
+
+            if !others.is_empty() {
+                users.other_services.extend(others);
+                users.other_hosts.push(&node.hostname);
+            } else if tasks().any(|task| task.service == s.service.id) {
+                users.own_hosts.push(&node.hostname);
+            }
+        }
+
+        users.other_services.sort_unstable();
+        users.other_services.dedup();
+        users
+    }
+
+    /// Returns a phrase such as `by proxy on node1`.
+    fn describe(&self, s: &ServiceContext<'_>, node_count: usize) -> String {
+        if self.other_services.is_empty() {
+            return format!(
+                "by its own tasks: one per node, {} for {}",
+                pluralize(node_count, "node", "nodes"),
+                pluralize(s.missing.desired as usize, "replica", "replicas")
+            );
+        }
+
+        let services = name_list(self.other_services.iter().copied());
+        let hosts = name_list(self.other_hosts.iter().copied());
+        if self.own_hosts.is_empty() {
+            return format!("by {services} on {hosts}");
+        }
+        let own_hosts = name_list(self.own_hosts.iter().copied());
+        format!("by {services} on {hosts}, by its own tasks on {own_hosts}")
     }
 }
 
@@ -313,54 +386,22 @@ pub fn port(s: &ServiceContext<'_>) -> Option<Finding> {
     {
         return Some(found);
     }
+
     let nodes = eligible_nodes(diagnosis);
-    let mut others: Vec<&str> = Vec::new();
-    // Split the nodes by whether another service is using the port there.
-    let (elsewhere, own): (Vec<&Node>, Vec<&Node>) = nodes.iter().copied().partition(|node| {
-        let tasks = store.tasks_on(&node.id).filter(|task| task.is_wanted());
-        let users = tasks
-            .filter(|task| task.service != s.service.id)
-            .filter_map(|task| store.service(&task.service))
-            .filter(|other| host_ports(other).iter().any(|port| ports.contains(port)));
-        let known = others.len();
-        others.extend(users.map(|other| &*other.name));
-        others.len() > known
-    });
-    let has_one = |node: &&Node| {
-        let mut tasks = store.tasks_on(&node.id).filter(|task| task.is_wanted());
-        tasks.any(|task| task.service == s.service.id)
-    };
-    let own: Vec<&Node> = own.into_iter().filter(has_one).collect();
-    others.sort_unstable();
-    others.dedup();
-    let hosts = |nodes: &[&Node]| name_list(nodes.iter().map(|node| &*node.hostname));
-    let port_users = if others.is_empty() {
-        format!(
-            "by its own tasks: one per node, {} for {}",
-            pluralize(nodes.len(), "node", "nodes"),
-            pluralize(s.missing.desired as usize, "replica", "replicas")
-        )
-    } else if own.is_empty() {
-        format!("by {} on {}", name_list(others.iter().copied()), hosts(&elsewhere))
-    } else {
-        format!(
-            "by {} on {}, by its own tasks on {}",
-            name_list(others.iter().copied()),
-            hosts(&elsewhere),
-            hosts(&own)
-        )
-    };
+    let users = PortUsers::find(s, &nodes, &ports);
+    let port_users = users.describe(s, nodes.len());
     let found =
         finding(s, diagnosis, format!("host port {} is in use {port_users}", format_ports(&ports)))
             .explanation("Only one task per node can publish a given port in host mode.");
+
     let offline: Vec<&str> =
         store.nodes().filter(|node| !node.is_up()).map(|node| &*node.hostname).collect();
-    let found = if others.is_empty() && !offline.is_empty() {
+    let found = if users.other_services.is_empty() && !offline.is_empty() {
         found.remedy(
             Remedy::Node,
             format!("bring {} back so the task can run there", name_list(offline)),
         )
-    } else if others.is_empty() && s.service.mode.can_scale() {
+    } else if users.other_services.is_empty() && s.service.mode.can_scale() {
         found.remedy(Remedy::Scale, "run at most one replica per node")
     } else {
         found
@@ -465,46 +506,19 @@ pub fn unavailable(s: &ServiceContext<'_>) -> Option<Finding> {
         unmet_constraint(&spec.constraints, n).is_none() && supports_platform(&spec.platforms, n)
     };
     let candidates: Vec<&Node> = nodes.iter().filter(is_eligible).copied().collect();
-    let status_of = |n: &Node| {
-        match (&n.state, &n.availability) {
-            (NodeState::Ready, Availability::Pause) => "paused",
-            (NodeState::Ready, Availability::Drain) => "drained",
-            (NodeState::Ready, other) => other.as_str(),
-            (state, _) => state.as_str(),
-        }
-        .to_owned()
-    };
     let failing = unmet_constraints(&spec.constraints, &nodes);
-    let message = if failing.is_empty() {
-        let text: Vec<String> =
-            candidates.iter().map(|n| format!("{} is {}", n.hostname, status_of(n))).collect();
-        format!("no eligible node is available: {}", name_list(text.iter().map(|s| &**s)))
-    } else {
-        let states: Vec<String> = candidates.iter().map(|n| status_of(n)).collect();
-        format!(
-            "only {} {} {}, but {} unavailable ({})",
-            name_list(candidates.iter().map(|n| &*n.hostname)),
-            if candidates.len() == 1 { "meets" } else { "meet" },
-            failing.join(", "),
-            if candidates.len() == 1 { "it is" } else { "they are" },
-            name_list(states.iter().map(|s| &**s)),
-        )
-    };
-    let all_down = candidates.iter().all(|node| !node.is_up());
-    let any_down = candidates.iter().any(|node| node.state != NodeState::Ready);
-    let mut options = Vec::from_iter((any_down || all_down).then_some("bring the node back"));
-    // For a single node, the edge below leads to the fix.
-    options.extend(
-        (!all_down && candidates.len() > 1).then_some("make the node active again (activate)"),
-    );
     let data = DataHosts::of(s);
     let may_move = data.is_none();
-    options
-        .extend((may_move && uses_node_label(&failing)).then_some("add the label to another node"));
-    let mut found = finding(s, diagnosis, message)
+
+    let mut found = finding(s, diagnosis, describe_unavailable(&candidates, &failing))
         .explanation("A node only accepts new tasks when it is ready and active.");
     if let Some(DataHosts { clause, warning }) = data {
         found.explanation = format!("{} The service needs {clause}. {warning}", found.explanation);
+    }
+
+    let mut options = ways_to_restore(&candidates);
+    if may_move && uses_node_label(&failing) {
+        options.push("add the label to another node");
     }
     if !options.is_empty() {
         found = found.remedy(Remedy::Node, options.join(", or "));
@@ -513,9 +527,53 @@ pub fn unavailable(s: &ServiceContext<'_>) -> Option<Finding> {
     if !failing.is_empty() && may_move && s.service.local_volume().is_none() {
         found = found.remedy(Remedy::Update, "change the constraint");
     }
+
     if let [only] = candidates.as_slice() {
         found.caused_by = Some(CauseEdge::OnlyNode(only.id.clone()));
-        found = found.brief(format!("{} is {}", only.hostname, status_of(only)));
+        found = found.brief(format!("{} is {}", only.hostname, node_status(only)));
     }
     Some(found)
+}
+
+/// Explains why none of the `candidates` can run a task. The other nodes don't meet `failing`.
+fn describe_unavailable(candidates: &[&Node], failing: &[&str]) -> String {
+    if failing.is_empty() {
+        let text: Vec<String> =
+            candidates.iter().map(|n| format!("{} is {}", n.hostname, node_status(n))).collect();
+        return format!("no eligible node is available: {}", name_list(text.iter().map(|s| &**s)));
+    }
+
+    let (verb, subject) =
+        if candidates.len() == 1 { ("meets", "it is") } else { ("meet", "they are") };
+    format!(
+        "only {} {verb} {}, but {subject} unavailable ({})",
+        name_list(candidates.iter().map(|n| &*n.hostname)),
+        failing.join(", "),
+        name_list(candidates.iter().map(|n| node_status(n))),
+    )
+}
+
+fn node_status(node: &Node) -> &str {
+    match (&node.state, &node.availability) {
+        (NodeState::Ready, Availability::Pause) => "paused",
+        (NodeState::Ready, Availability::Drain) => "drained",
+        (NodeState::Ready, other) => other.as_str(),
+        (state, _) => state.as_str(),
+    }
+}
+
+/// Returns the steps that would make one of the `candidates` available again.
+fn ways_to_restore(candidates: &[&Node]) -> Vec<&'static str> {
+    let all_down = candidates.iter().all(|node| !node.is_up());
+    let any_down = candidates.iter().any(|node| node.state != NodeState::Ready);
+
+    let mut options = Vec::new();
+    if any_down || all_down {
+        options.push("bring the node back");
+    }
+    // For a single node, `CauseEdge::OnlyNode` leads to the fix.
+    if !all_down && candidates.len() > 1 {
+        options.push("make the node active again (activate)");
+    }
+    options
 }

@@ -1,6 +1,6 @@
 //! Rules for how tasks are spread across nodes, and what the loss of a node would cost.
 
-use std::collections::HashMap;
+use std::time::Duration;
 
 use skep_base::{
     sort::SharedSort,
@@ -14,7 +14,7 @@ use skep_cluster::{
 
 use super::placement::unmet_constraints;
 use crate::{
-    facts::context::{Context, RECENT_WINDOW, ServiceContext},
+    facts::context::{Context, ServiceContext},
     problem::{Fix, Remedy, Setting, wording::predicate},
     rules::finding::Finding,
 };
@@ -33,32 +33,46 @@ pub fn all_on_one(s: &ServiceContext<'_>) -> Option<Finding> {
         return None;
     }
     let others = s.cx.store.nodes().filter(|n| n.id != *first && is_eligible(s.service, n)).count();
-    (others > 0).then(|| {
-        Finding::advice(format!(
-            "{}: all {} replicas are on {}, although {} could run them",
-            s.service.name,
-            s.running.len(),
-            s.cx.store.hostname(first),
-            pluralize(others, "other node", "other nodes"),
-        ))
-        .explanation("The scheduler does not move running tasks.")
-        .remedy(Remedy::Force, "rebalance the tasks")
-    })
+    if others == 0 {
+        return None;
+    }
+
+    let finding = Finding::advice(format!(
+        "{}: all {} replicas are on {}, although {} could run them",
+        s.service.name,
+        s.running.len(),
+        s.cx.store.hostname(first),
+        pluralize(others, "other node", "other nodes"),
+    ))
+    .explanation("The scheduler does not move running tasks.")
+    .remedy(Remedy::Force, "rebalance the tasks");
+    Some(finding)
 }
+
+/// How long after its return a node can be reported as unbalanced.
+const UNBALANCED_PERIOD: Duration = Duration::from_secs(24 * 3_600);
+/// The number of tasks that the other nodes must average for an imbalance to matter.
+const MIN_AVERAGE_TASKS: u64 = 4;
+/// How many times as many tasks the other nodes must average.
+const IMBALANCE_FACTOR: u64 = 4;
 
 /// Reports a node that came back a while ago and still has far fewer tasks than the others. Swarm
 /// does not rebalance tasks automatically.
+///
+/// The node first gets [`crate::Thresholds::starting`] to receive tasks.
 pub fn unbalanced(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let is_usable = node.state == NodeState::Ready && node.availability == Availability::Active;
     if !is_usable || cx.store.tasks_unavailable() {
         return None;
     }
+
     let returned_at = cx.store.observations().node(&node.id).and_then(|m| m.recovered_at)?;
     if !cx.has_elapsed(returned_at, cx.thresholds.starting)
-        || !cx.is_recent(returned_at, RECENT_WINDOW * 96)
+        || !cx.is_recent(returned_at, UNBALANCED_PERIOD)
     {
         return None;
     }
+
     let mut nodes = 0;
     let mut tasks = 0;
     for other in cx.schedulable_nodes().filter(|n| n.id != node.id) {
@@ -67,17 +81,20 @@ pub fn unbalanced(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     }
     let average = tasks.checked_div(nodes)?;
     let running = cx.store.node_tally(&node.id).running;
-    (average >= 4 && running * 4 <= average).then(|| {
-        Finding::advice(predicate(format!(
-            "is back but runs {}, while other nodes average {average}",
-            pluralize(running as usize, "task", "tasks")
-        )))
-        .explanation(
-            "The scheduler puts new tasks on the least loaded node but does not move running \
-             tasks.",
-        )
-        .remedy(Remedy::Tasks, "force an update (f) of services that are safe to move")
-    })
+    if average < MIN_AVERAGE_TASKS || running * IMBALANCE_FACTOR > average {
+        return None;
+    }
+
+    let finding = Finding::advice(predicate(format!(
+        "is back but runs {}, while other nodes average {average}",
+        pluralize(running as usize, "task", "tasks")
+    )))
+    .explanation(
+        "The scheduler puts new tasks on the least loaded node but does not move running \
+         tasks.",
+    )
+    .remedy(Remedy::Tasks, "force an update (f) of services that are safe to move");
+    Some(finding)
 }
 
 /// Reports a service that is tied to one node by its constraints or by a local volume.
@@ -85,11 +102,13 @@ pub fn pinned(s: &ServiceContext<'_>) -> Option<Finding> {
     if !matches!(s.service.mode, Mode::Replicated(_)) || s.running.is_empty() {
         return None;
     }
-    let nodes = s.cx.store.nodes().len();
+    if s.cx.store.nodes().len() <= 1 {
+        return None;
+    }
+
     let meets = |n: &&Node| unmet_constraint(&s.service.constraints, n).is_none();
     let mut meeting = s.cx.store.nodes().filter(meets);
     if let (Some(only), None) = (meeting.next(), meeting.next())
-        && nodes > 1
         && !s.service.constraints.is_empty()
     {
         return Some(
@@ -101,31 +120,34 @@ pub fn pinned(s: &ServiceContext<'_>) -> Option<Finding> {
             .remedy(Remedy::Describe, "check the placement"),
         );
     }
-    let volume = s.service.local_volume().filter(|_| !s.service.is_disposable())?;
-    let mut tasks_per_node: HashMap<&NodeId, usize> = HashMap::new();
-    for task in &s.running {
-        *tasks_per_node.entry(task.node.as_ref()?).or_default() += 1;
+
+    let volume = s.service.local_volume()?;
+    if s.service.is_disposable() || s.running.iter().any(|task| task.node.is_none()) {
+        return None;
     }
-    (nodes > 1).then(|| {
-        Finding::advice(predicate(format!(
-            "uses the local volume {} and starts empty if it moves",
-            volume.source
-        )))
-        .explanation(
-            "Each node has its own copy of a local volume, so the data does not move with \
-            the task. 'skep service move' takes it along.",
-        )
-        .remedy(Remedy::Describe, "check the mounts and placement")
-    })
+
+    let finding = Finding::advice(predicate(format!(
+        "uses the local volume {} and starts empty if it moves",
+        volume.source
+    )))
+    .explanation(
+        "Each node has its own copy of a local volume, so the data does not move with \
+        the task. 'skep service move' takes it along.",
+    )
+    .remedy(Remedy::Describe, "check the mounts and placement");
+    Some(finding)
 }
 
 /// Reports a single-replica service that an update, drain or node failure moved away from
 /// its local volume.
+///
+/// The warning lasts for [`STRAY_WARNING_PERIOD`].
 pub fn volume_left(s: &ServiceContext<'_>) -> Option<Finding> {
     let Some(stray) = Stray::of_service(s.service, s.cx.store) else { return older_copy(s) };
     if !s.cx.is_recent(stray.since, STRAY_WARNING_PERIOD) {
         return older_copy(s);
     }
+
     let name = &s.service.name;
     let source = &stray.volume;
     let others = &stray.left;
@@ -139,6 +161,7 @@ pub fn volume_left(s: &ServiceContext<'_>) -> Option<Finding> {
         });
         stays.collect::<Vec<_>>().join(", ")
     };
+
     let Some(home) = stray.home() else {
         let caveat = if stray.may_have_gaps { " and possibly other nodes" } else { "" };
         let message = predicate(format!(
@@ -155,6 +178,7 @@ pub fn volume_left(s: &ServiceContext<'_>) -> Option<Finding> {
                 .remedy(Remedy::Manual, compare),
         );
     };
+
     let data_host = s.cx.store.hostname(home);
     let mut reason = "Each node has its own copy of a local volume. The task moved and started \
         with an empty one."
@@ -175,20 +199,23 @@ pub fn volume_left(s: &ServiceContext<'_>) -> Option<Finding> {
     reason += &format!(" To return to the data, run: {}", repin.command(name));
     let finding = finding.explanation(reason);
     // Pinning the service to an unavailable node would take it down.
-    let unavailable_state =
-        s.cx.store.node(home).and_then(|node| match (&node.state, &node.availability) {
-            (NodeState::Ready, Availability::Active) => None,
-            (NodeState::Ready, Availability::Drain) => Some("drained".to_owned()),
-            (NodeState::Ready, Availability::Pause) => Some("paused".to_owned()),
-            (NodeState::Ready, other) => Some(other.to_string()),
-            (state, _) => Some(state.to_string()),
-        });
-    let finding = match unavailable_state {
+    let finding = match s.cx.store.node(home).and_then(unavailable_state) {
         Some(state) => finding
             .remedy(Remedy::Node, format!("make {data_host} available first (currently {state})")),
         None => finding.fix(Fix::Update(s.service.id.clone(), Setting::Constraints(repin))),
     };
     Some(finding.remedy(Remedy::Describe, "check the mounts and placement"))
+}
+
+/// Returns the state that keeps `node` from accepting tasks, if any.
+fn unavailable_state(node: &Node) -> Option<String> {
+    match (&node.state, &node.availability) {
+        (NodeState::Ready, Availability::Active) => None,
+        (NodeState::Ready, Availability::Drain) => Some("drained".to_owned()),
+        (NodeState::Ready, Availability::Pause) => Some("paused".to_owned()),
+        (NodeState::Ready, other) => Some(other.to_string()),
+        (state, _) => Some(state.to_string()),
+    }
 }
 
 /// Reports an idle copy that is older than the one in use. This is only advice, because someone may

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use skep_base::text::{format_bytes, format_cpus, format_duration};
 use skep_cluster::{
-    Node, Task,
+    Node, Task, Timestamp,
     evidence::{ReachedLimit, VITALS_VALIDITY},
     usage::{HostUsage, Metric, TaskUsage},
 };
@@ -48,6 +48,8 @@ fn is_nearly_full(cx: &Context<'_>, free: u64, total: u64) -> bool {
 }
 
 /// Reports the task that is closest to its memory limit.
+///
+/// The threshold is [`crate::Thresholds::full_percent`].
 pub fn memory_near_limit(s: &ServiceContext<'_>) -> Option<Finding> {
     let with_percent = sampled_tasks(s).filter_map(|(task, usage)| {
         let used = usage.latest.get(Metric::Memory)?;
@@ -72,33 +74,48 @@ pub fn memory_near_limit(s: &ServiceContext<'_>) -> Option<Finding> {
     })
 }
 
-/// Reports the task that its CPU limit has been slowing down for the longest time.
-pub fn cpu_throttled(s: &ServiceContext<'_>) -> Option<Finding> {
-    let throttled = sampled_tasks(s).filter_map(|(task, usage)| {
-        let since = usage.throttled_since.filter(|at| at.age(usage.at) >= MIN_THROTTLED_TIME)?;
-        (task.spec.limits.nano_cpus > 0).then_some((
-            task,
-            usage.at,
-            usage.latest.throttled_percent?,
-            since,
-        ))
-    });
+/// A measurement that shows a task to be throttled.
+struct Throttling<'a> {
+    task: &'a Task,
+    at: Timestamp,
+    percent: f64,
+    since: Timestamp,
+}
+
+fn sampled_throttling<'a>(task: &'a Task, usage: &TaskUsage) -> Option<Throttling<'a>> {
+    let since = usage.throttled_since?;
+    if since.age(usage.at) < MIN_THROTTLED_TIME || task.spec.limits.nano_cpus == 0 {
+        return None;
+    }
+    Some(Throttling { task, at: usage.at, percent: usage.latest.throttled_percent?, since })
+}
+
+fn investigated_throttling<'a>(
+    s: &ServiceContext<'_>,
+    task: &'a Task,
+    limit: &ReachedLimit,
+) -> Option<Throttling<'a>> {
+    let ReachedLimit::Cpu { percent, .. } = *limit else { return None };
+    let mut readings = s.cx.store.vitals_readings(&s.service.id, s.cx.now);
+    let at = readings.find(|reading| reading.task == task.id)?.read_at;
+
     // An investigation has only one sample, so ignore young tasks, which may be busy starting up.
-    let measured = s.cx.store.reached_limits(&s.service.id, s.cx.now).into_iter().filter_map(
-        |(task, limit)| {
-            let ReachedLimit::Cpu { percent, .. } = limit else { return None };
-            let at =
-                s.cx.store
-                    .vitals_readings(&s.service.id, s.cx.now)
-                    .find(|r| r.task == task.id)?
-                    .read_at;
-            let counts =
-                task.since?.age(at) >= MIN_THROTTLED_TIME && s.cx.is_recent(at, VITALS_VALIDITY);
-            counts.then_some((task, at, percent.into(), at))
-        },
-    );
-    let (task, at, percent, since) =
-        throttled.chain(measured).min_by_key(|(task, .., since)| (*since, &task.id))?;
+    if task.since?.age(at) < MIN_THROTTLED_TIME || !s.cx.is_recent(at, VITALS_VALIDITY) {
+        return None;
+    }
+    Some(Throttling { task, at, percent: percent.into(), since: at })
+}
+
+/// Reports the task that its CPU limit has been slowing down for the longest time.
+///
+/// The threshold is [`MIN_THROTTLED_TIME`].
+pub fn cpu_throttled(s: &ServiceContext<'_>) -> Option<Finding> {
+    let sampled = sampled_tasks(s).filter_map(|(task, usage)| sampled_throttling(task, usage));
+    let limits = s.cx.store.reached_limits(&s.service.id, s.cx.now).into_iter();
+    let investigated = limits.filter_map(|(task, limit)| investigated_throttling(s, task, &limit));
+    let Throttling { task, at, percent, since } =
+        sampled.chain(investigated).min_by_key(|found| (found.since, &found.task.id))?;
+
     let name = s.cx.store.task_name(task);
     let limit = format_cpus(task.spec.limits.nano_cpus);
     let higher = Setting::CpuLimit(task.spec.limits.nano_cpus.saturating_mul(2));
@@ -119,6 +136,7 @@ pub fn cpu_throttled(s: &ServiceContext<'_>) -> Option<Finding> {
     )
 }
 
+/// Reports a node whose memory usage has reached [`crate::Thresholds::full_percent`].
 pub fn node_memory_low(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let host = host(cx, node)?;
     let free = host.machine.available_memory?;
@@ -135,6 +153,8 @@ pub fn node_memory_low(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     })
 }
 
+/// Reports a node whose inode or disk usage has reached [`crate::Thresholds::full_percent`]. A disk
+/// with [`ENOUGH_FREE_DISK`] is exempt.
 pub fn node_disk_low(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let host = host(cx, node)?;
     if let Some(inodes) = host.machine.inodes.filter(|i| is_nearly_full(cx, i.free, i.total)) {
@@ -166,6 +186,8 @@ pub fn node_disk_low(cx: &Context<'_>, node: &Node) -> Option<Finding> {
 }
 
 /// Reports a disk that keeps filling fast, however much of it is still free.
+///
+/// The threshold is [`FILL_HORIZON`].
 pub fn node_disk_filling(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     let host = host(cx, node)?;
     let disks = host.machine.disks().into_iter().zip(&host.disk_trends).zip(DISK_CONTENTS);
