@@ -1,5 +1,7 @@
 //! Best-practice recommendations for service specs.
 
+use std::time::Duration;
+
 use skep_base::text::format_duration;
 use skep_cluster::{Service, scheduling::Overlap};
 
@@ -37,12 +39,18 @@ pub fn no_limits(s: &ServiceContext<'_>) -> Option<Finding> {
 }
 
 /// Reports a service that has run an unpinned `latest` tag for a long time without an update.
+///
+/// The threshold is [`crate::Thresholds::latest`].
 pub fn image_latest(s: &ServiceContext<'_>) -> Option<Finding> {
     let tag = s.service.image_tag();
     let name = tag.rsplit('/').next().unwrap_or(tag);
     let latest = name.ends_with(":latest") || !name.contains(':');
     let pinned = s.service.image.contains('@');
-    let changed = s.changed_at.filter(|_| latest && !pinned)?;
+    if !latest || pinned {
+        return None;
+    }
+
+    let changed = s.changed_at?;
     if !s.cx.has_elapsed(changed, s.cx.thresholds.latest) {
         return None;
     }
@@ -64,8 +72,11 @@ pub fn start_first_with_data(s: &ServiceContext<'_>) -> Option<Finding> {
     let service = s.service;
     let overlaps =
         &*service.update_config.order == "start-first" && service.overlap() != Overlap::Allow;
-    let mount =
-        service.exclusive_mounts().next().filter(|_| overlaps && !service.is_disposable())?;
+    if !overlaps || service.is_disposable() {
+        return None;
+    }
+
+    let mount = service.exclusive_mounts().next()?;
     Some(
         Finding::advice(predicate(format!(
             "updates start-first, so two copies write to {} at \
@@ -80,24 +91,27 @@ pub fn start_first_with_data(s: &ServiceContext<'_>) -> Option<Finding> {
     )
 }
 
+/// The number of updates within [`UPDATE_WINDOW`] that is reported.
+const MIN_UPDATES: usize = 10;
+const UPDATE_WINDOW: Duration = Duration::from_secs(3_600);
+
 /// Reports a service that is updated repeatedly, usually by a script.
 pub fn frequent_updates(s: &ServiceContext<'_>) -> Option<Finding> {
-    const MIN_UPDATES: usize = 10;
-    const HOUR: std::time::Duration = std::time::Duration::from_secs(3_600);
-    let updates =
-        s.cx.store
-            .observations()
-            .updates(&s.service.id)
-            .filter(|at| s.cx.is_recent(*at, HOUR))
-            .count();
-    // A job is run by updating it.
-    let is_job = || {
-        s.service.mode.is_job()
-            || s.service.labels.iter().any(|(key, _)| key.starts_with("swarm.cronjob."))
-    };
-    (updates >= MIN_UPDATES && !is_job()).then(|| {
-        Finding::advice(predicate(format!("was updated at least {updates} times in the last hour")))
-            .explanation("A script may be updating it. Each update can replace its tasks.")
-            .remedy(Remedy::Events, "see the updates")
-    })
+    let observed = s.cx.store.observations().updates(&s.service.id);
+    let updates = observed.filter(|at| s.cx.is_recent(*at, UPDATE_WINDOW)).count();
+    if updates < MIN_UPDATES || is_run_by_updates(s.service) {
+        return None;
+    }
+
+    let finding = Finding::advice(predicate(format!(
+        "was updated at least {updates} times in the last hour"
+    )))
+    .explanation("A script may be updating it. Each update can replace its tasks.")
+    .remedy(Remedy::Events, "see the updates");
+    Some(finding)
+}
+
+/// Returns true for a job, which is run by updating it.
+fn is_run_by_updates(service: &Service) -> bool {
+    service.mode.is_job() || service.labels.iter().any(|(key, _)| key.starts_with("swarm.cronjob."))
 }

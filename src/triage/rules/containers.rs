@@ -17,7 +17,7 @@ use crate::{
         error_class::{ErrorClass, classify},
     },
     problem::{Onset, Remedy, Severity, wording::predicate},
-    rules::finding::Finding,
+    rules::finding::{Finding, MAX_EVIDENCE_ITEMS},
 };
 
 fn current_hosts<'a>(cx: &Context<'a>) -> impl Iterator<Item = (&'a Node, &'a Host)> {
@@ -42,41 +42,46 @@ pub fn leftover(cx: &Context<'_>) -> Vec<Finding> {
             by_service.entry(service).or_default().push((node, container));
         }
     }
-    let findings = by_service.into_iter().filter_map(|(id, containers)| {
-        let service = cx.store.service(id)?;
-        let (node, container) = *containers.first()?;
-        let has_data = !service.is_disposable() && service.mounts.iter().any(Mount::holds_data);
-        let (severity, consequence, remedy) = if has_data {
-            // PostgreSQL's shutdown writes a checkpoint, which discards the other copy's commits.
-            (
-                Severity::Critical,
-                "Two copies may be writing to the same data. Don't use docker stop: a database \
-                 that shuts down cleanly can overwrite what the other copy has written.",
-                format!(
-                    "dump the data through the current task. Then, {}",
-                    describe_docker_command(node, "kill", container)
-                ),
-            )
-        } else {
-            (
-                Severity::Warning,
-                "The container gets no updates, and may still do work.",
-                describe_docker_command(node, "stop", container),
-            )
-        };
-        let count = pluralize(containers.len(), "container", "containers");
-        let message = predicate(format!(
-            "has {count} on {} that Swarm no longer manages",
-            hostnames(&containers)
-        ));
-        let since = container.task.as_ref().and_then(|task| cx.store.task(task)?.since);
-        let finding = Finding::new(severity, message, since).explanation(format!(
-            "{consequence} After docker restart or docker start, Swarm \
-                replaces the task, but the old container runs on."
-        ));
-        Some(about_containers(finding, id, &containers).remedy(Remedy::Manual, remedy))
-    });
-    findings.collect()
+
+    by_service.iter().filter_map(|(id, containers)| leftover_finding(cx, id, containers)).collect()
+}
+
+fn leftover_finding(
+    cx: &Context<'_>,
+    id: &ServiceId,
+    containers: &[(&Node, &Container)],
+) -> Option<Finding> {
+    let service = cx.store.service(id)?;
+    let (node, container) = *containers.first()?;
+    let has_data = !service.is_disposable() && service.mounts.iter().any(Mount::holds_data);
+    let (severity, consequence, remedy) = if has_data {
+        // PostgreSQL's shutdown writes a checkpoint, which discards the other copy's commits.
+        (
+            Severity::Critical,
+            "Two copies may be writing to the same data. Don't use docker stop: a database \
+             that shuts down cleanly can overwrite what the other copy has written.",
+            format!(
+                "dump the data through the current task. Then, {}",
+                describe_docker_command(node, "kill", container)
+            ),
+        )
+    } else {
+        (
+            Severity::Warning,
+            "The container gets no updates, and may still do work.",
+            describe_docker_command(node, "stop", container),
+        )
+    };
+
+    let count = pluralize(containers.len(), "container", "containers");
+    let message =
+        predicate(format!("has {count} on {} that Swarm no longer manages", hostnames(containers)));
+    let since = container.task.as_ref().and_then(|task| cx.store.task(task)?.since);
+    let finding = Finding::new(severity, message, since).explanation(format!(
+        "{consequence} After docker restart or docker start, Swarm \
+            replaces the task, but the old container runs on."
+    ));
+    Some(about_containers(finding, id, containers).remedy(Remedy::Manual, remedy))
 }
 
 /// Reports the tasks that Swarm counts as running although their containers are paused.
@@ -87,23 +92,29 @@ pub fn paused(cx: &Context<'_>) -> Vec<Finding> {
             by_service.entry(&task.service).or_default().push((node, container));
         }
     }
-    let findings = by_service.into_iter().filter_map(|(id, containers)| {
-        let (node, container) = *containers.first()?;
-        let count = containers.len() as u64;
-        let running = cx.store.tally(id).running;
-        let severity = if count >= running { Severity::Critical } else { Severity::Warning };
-        let tasks = pluralize(running, "task", "tasks");
-        let message =
-            predicate(format!("has {count} of {tasks} paused on {}", hostnames(&containers)));
-        let finding = Finding::new(severity, message, Onset::Unknown).explanation(
-            "Swarm counts a paused container as running, so the requests that it gets hang.",
-        );
-        Some(
-            about_containers(finding, id, &containers)
-                .remedy(Remedy::Manual, describe_docker_command(node, "unpause", container)),
-        )
-    });
-    findings.collect()
+
+    by_service.iter().filter_map(|(id, containers)| paused_finding(cx, id, containers)).collect()
+}
+
+fn paused_finding(
+    cx: &Context<'_>,
+    id: &ServiceId,
+    containers: &[(&Node, &Container)],
+) -> Option<Finding> {
+    let (node, container) = *containers.first()?;
+    let count = containers.len() as u64;
+    let running = cx.store.tally(id).running;
+    let severity = if count >= running { Severity::Critical } else { Severity::Warning };
+
+    let tasks = pluralize(running, "task", "tasks");
+    let message = predicate(format!("has {count} of {tasks} paused on {}", hostnames(containers)));
+    let finding = Finding::new(severity, message, Onset::Unknown).explanation(
+        "Swarm counts a paused container as running, so the requests that it gets hang.",
+    );
+    Some(
+        about_containers(finding, id, containers)
+            .remedy(Remedy::Manual, describe_docker_command(node, "unpause", container)),
+    )
 }
 
 fn paused_tasks<'s>(
@@ -129,7 +140,7 @@ fn about_containers(
     service: &ServiceId,
     containers: &[(&Node, &Container)],
 ) -> Finding {
-    for (node, container) in containers.iter().take(5) {
+    for (node, container) in containers.iter().take(MAX_EVIDENCE_ITEMS) {
         finding = finding.fact(
             None,
             format!(
@@ -154,6 +165,7 @@ fn stopped_proxies(store: &Store) -> BTreeMap<&str, (&StandaloneProxy, BTreeSet<
     if store.standalone_proxies().all(StandaloneProxy::is_running) {
         return proxies;
     }
+
     for route in store.wiring().routes() {
         if let Some(proxy) = store.stopped_proxy_of(route) {
             let (_, sites) =
@@ -161,6 +173,7 @@ fn stopped_proxies(store: &Store) -> BTreeMap<&str, (&StandaloneProxy, BTreeSet<
             sites.insert(route.address());
         }
     }
+
     // A hosting panel keeps its routes in files, so no label shows that its proxy is needed.
     let has_other = store.standalone_proxies().any(StandaloneProxy::is_running)
         || store.services().any(|service| service.wiring.proxy.is_some() && service.wants_tasks());
@@ -208,48 +221,54 @@ fn failed_containers(host: &Host) -> impl Iterator<Item = &ContainerDetails> {
 
 /// Reports the standalone containers on overlay networks that should restart, but failed to.
 pub fn failed(cx: &Context<'_>) -> Vec<Finding> {
-    let findings = current_hosts(cx).filter_map(|(node, host)| {
-        // A proxy matters only while routes rely on it, which `proxy_stopped` decides.
-        let failed = Vec::from_iter(failed_containers(host).filter(|details| {
-            cx.store.standalone_proxy(&details.container.id.as_str().into()).is_none()
-        }));
-        let first = failed.first()?;
-        let names = name_list(failed.iter().map(|details| &*details.container.name));
-        let message =
-            format!("container {names} on {} failed to start: {}", node.hostname, first.error);
-        let step = if first.container.has_lost_networks {
-            format!(
-                "on {}, recreate {}. With docker start, it would run without its \
-                networks",
-                node.hostname, first.container.name
-            )
-        } else {
-            describe_docker_command(node, "start", &first.container)
-        };
-        let finding = Finding::warning(message, first.stopped_at)
-            .about(Subject::Node(node.id.clone()))
-            .explanation(
-                "The container is on an overlay network and has a restart policy, but the \
-                engine does not retry a failed start.",
-            )
-            .remedy(Remedy::Manual, format!("fix that error. Then, {step}"));
-        Some(failed.iter().fold(finding, |finding, details| {
-            finding
-                .fact(details.stopped_at, format!("{}: {}", details.container.name, details.error))
-        }))
-    });
-    findings.collect()
+    current_hosts(cx).filter_map(|(node, host)| failed_finding(cx, node, host)).collect()
+}
+
+fn failed_finding(cx: &Context<'_>, node: &Node, host: &Host) -> Option<Finding> {
+    // A proxy matters only while routes rely on it, which `proxy_stopped` decides.
+    let failed = Vec::from_iter(failed_containers(host).filter(|details| {
+        cx.store.standalone_proxy(&details.container.id.as_str().into()).is_none()
+    }));
+    let first = failed.first()?;
+
+    let names = name_list(failed.iter().map(|details| &*details.container.name));
+    let message =
+        format!("container {names} on {} failed to start: {}", node.hostname, first.error);
+    let step = if first.container.has_lost_networks {
+        format!(
+            "on {}, recreate {}. With docker start, it would run without its \
+            networks",
+            node.hostname, first.container.name
+        )
+    } else {
+        describe_docker_command(node, "start", &first.container)
+    };
+
+    let finding = Finding::warning(message, first.stopped_at)
+        .about(Subject::Node(node.id.clone()))
+        .explanation(
+            "The container is on an overlay network and has a restart policy, but the \
+            engine does not retry a failed start.",
+        )
+        .remedy(Remedy::Manual, format!("fix that error. Then, {step}"));
+    Some(failed.iter().fold(finding, |finding, details| {
+        finding.fact(details.stopped_at, format!("{}: {}", details.container.name, details.error))
+    }))
 }
 
 /// Returns the host port that `task` could not bind. The engine names it before the target port.
 pub fn taken_port(store: &Store, task: &Task) -> Option<u32> {
+    if classify(task) != Some(ErrorClass::PortInUse) {
+        return None;
+    }
+
     let is_published = |number: &u32| {
         let mut ports = store.service(&task.service).into_iter().flat_map(|service| &service.ports);
         ports.any(|port| port.mode == PublishMode::Host && port.published == *number)
     };
     let mut numbers =
         task.err.split(':').skip(1).filter_map(|part| part.split([' ', '/']).next()?.parse().ok());
-    numbers.find(is_published).filter(|_| classify(task) == Some(ErrorClass::PortInUse))
+    numbers.find(is_published)
 }
 
 /// Describes the container or the process that holds `port` on the node of `task`.

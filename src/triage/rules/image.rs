@@ -38,19 +38,12 @@ pub fn missing(s: &ServiceContext<'_>) -> Option<Finding> {
     });
     // Use the task's image, because the service has a different one after a rollback.
     let image = tasks.first()?.image_tag();
-    let is_specific = |class: &ErrorClass| {
-        matches!(
-            class,
-            ErrorClass::RegistryUnreachable
-                | ErrorClass::RegistryAuth
-                | ErrorClass::RateLimit
-                | ErrorClass::WrongPlatform
-        )
-    };
-    if !is_not_in_registry && s.tasks_with_error(is_specific).iter().any(|t| t.image_tag() == image)
+    if !is_not_in_registry
+        && s.tasks_with_error(is_specific_pull_error).iter().any(|t| t.image_tag() == image)
     {
         return None;
     }
+
     let hosts = s.format_hostnames(&tasks);
     let has_same_spec = |t: &&&Task| t.spec.template == tasks[0].spec.template;
     let running_count = s.running.iter().filter(has_same_spec).count();
@@ -79,6 +72,17 @@ pub fn missing(s: &ServiceContext<'_>) -> Option<Finding> {
         finding.remedy(Remedy::Update, "use another image")
     };
     Some(finding.tasks(s.cx, tasks))
+}
+
+/// Returns true for a pull error that has a rule of its own.
+fn is_specific_pull_error(class: &ErrorClass) -> bool {
+    matches!(
+        class,
+        ErrorClass::RegistryUnreachable
+            | ErrorClass::RegistryAuth
+            | ErrorClass::RateLimit
+            | ErrorClass::WrongPlatform
+    )
 }
 
 /// Describes the pull that shows the registry's response, which the engine leaves out of a task.

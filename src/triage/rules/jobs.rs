@@ -17,15 +17,17 @@ use crate::{
 /// warning, because a job does not serve traffic.
 pub fn failed(s: &ServiceContext<'_>) -> Option<Finding> {
     let Some((done, total)) = s.missing.job else { return failed_cron_run(s) };
-    let failures: Vec<&Task> =
-        s.history.failures.iter().copied().filter(|t| !s.is_resolved(t)).collect();
     if done >= total {
         return None;
     }
+
+    let failures: Vec<&Task> =
+        s.history.failures.iter().copied().filter(|t| !s.is_resolved(t)).collect();
     let stuck = s.waiting.iter().any(|t| !t.err.is_empty());
     if failures.is_empty() && !stuck {
         return None;
     }
+
     let alive = s.running.len() + s.waiting.len();
     // No task exists during the restart delay between two attempts.
     let last = failures.first();
@@ -33,6 +35,7 @@ pub fn failed(s: &ServiceContext<'_>) -> Option<Finding> {
     let pause = delay.saturating_add(s.cx.thresholds.grace);
     let has_given_up = alive == 0 && s.cx.has_elapsed(last.and_then(|t| t.since), pause);
     let retry_status = if has_given_up { "no longer retrying" } else { "still retrying" };
+
     let since = s.degraded_since();
     let shown = failures.iter().copied().chain(s.waiting.iter().copied());
     Some(
@@ -73,6 +76,7 @@ pub fn attempts_used_up(s: &ServiceContext<'_>) -> Option<Finding> {
     {
         return None;
     }
+
     let given_up = |t: &&&Task| s.idle_slots.get(&t.slot_key()) == Some(&IdleState::GivenUp);
     let newest = s.tasks().iter().filter(given_up).max_by_key(|t| t.created)?;
     let policy = &newest.spec.restart;
@@ -85,6 +89,7 @@ pub fn attempts_used_up(s: &ServiceContext<'_>) -> Option<Finding> {
         (_, n) if n > 0 => format!("all {n} restart attempts are used up"),
         _ => return None,
     };
+
     let exit_description = exit_reason(s, newest);
     let mut finding =
         Finding::cause(format!("{exit_description}; not restarted because {policy_reason}"))
@@ -94,6 +99,7 @@ pub fn attempts_used_up(s: &ServiceContext<'_>) -> Option<Finding> {
             .remedy(Remedy::Force, "start new tasks")
             .remedy(Remedy::Edit, "change the restart policy (RestartPolicy)")
             .tasks(s.cx, [*newest]);
+
     // New tasks would fail in the same way for as long as their server is unavailable.
     let obstacle = finding.logged_error.as_ref().and_then(|error| obstacle(s.cx, s.service, error));
     finding.caused_by = obstacle.and_then(|obstacle| obstacle.edge());
@@ -105,9 +111,12 @@ fn exit_reason(s: &ServiceContext<'_>, task: &Task) -> String {
     if let Some(ErrorClass::Exit(code)) = classify(task) {
         return format!("exit {code}");
     }
+    if !task.err.is_empty() {
+        return task.err.to_string();
+    }
+
     let node = task.node.as_ref().and_then(|id| s.cx.store.node(id));
     match (&task.state, node) {
-        _ if !task.err.is_empty() => task.err.to_string(),
         (TaskState::Complete, _) => "exited with code 0".to_owned(),
         (TaskState::Shutdown, Some(node)) if node.availability == Availability::Drain => {
             format!("stopped by the drain of {}", node.hostname)

@@ -27,6 +27,7 @@ const MIN_UNUSED_AGE: Duration = Duration::from_secs(24 * 60 * 60);
 /// between two clients or a restore can still leave one.
 const DANGLING_EXPLANATION: &str = "Running tasks are not affected, but new tasks can't start.";
 
+/// Reports the references that have been missing for [`crate::Thresholds::grace`].
 fn dangling_reference<'n>(
     s: &ServiceContext<'_>,
     (part, kind_name): (StatePart, &str),
@@ -76,19 +77,14 @@ pub fn network_gone(s: &ServiceContext<'_>) -> Option<Finding> {
 
 /// Reports networks that are almost out of addresses. Tasks that are shutting down are not counted,
 /// because an update temporarily uses extra addresses.
+///
+/// The threshold is [`crate::Thresholds::full_percent`].
 pub fn network_full(cx: &Context<'_>) -> Vec<Finding> {
     let store = cx.store;
     if !store.has_list(StatePart::Networks) || store.tasks_unavailable() {
         return Vec::new();
     }
-    let is_full = |network: &Network| -> Option<AddressUsage> {
-        let capacity = network.address_capacity()?;
-        let limit = |used: u64| used * 100 >= capacity * cx.thresholds.full_percent;
-        // The cheap upper bound rules out almost all networks.
-        let usage =
-            limit(store.max_address_usage(network)).then(|| store.address_usage(network))?;
-        limit(usage.used() - usage.stopping).then_some(usage)
-    };
+
     let to_finding = |(network, usage): (&Network, AddressUsage)| {
         let message = format!(
             "network {}: {} of {} addresses are in use ({})",
@@ -107,9 +103,22 @@ pub fn network_full(cx: &Context<'_>) -> Vec<Finding> {
             .remedy(Remedy::Update, "move services to a network with a larger subnet")
     };
     let mut full: Vec<(&Network, AddressUsage)> =
-        store.networks().filter_map(|n| Some((n, is_full(n)?))).collect();
+        store.networks().filter_map(|n| Some((n, usage_if_full(cx, n)?))).collect();
     full.shared_sort_by_key(|(network, _)| (&network.name, &network.id));
     full.into_iter().map(to_finding).collect()
+}
+
+/// Returns the address usage of `network`, if it has reached the threshold.
+fn usage_if_full(cx: &Context<'_>, network: &Network) -> Option<AddressUsage> {
+    let capacity = network.address_capacity()?;
+    let is_full = |used: u64| used * 100 >= capacity * cx.thresholds.full_percent;
+    // The cheap upper bound rules out almost all networks.
+    if !is_full(cx.store.max_address_usage(network)) {
+        return None;
+    }
+
+    let usage = cx.store.address_usage(network);
+    is_full(usage.used() - usage.stopping).then_some(usage)
 }
 
 /// Reports overlay networks that hide the nodes' own network from their tasks. Swarm's default
@@ -175,6 +184,10 @@ pub fn port_conflict(cx: &Context<'_>) -> Option<Finding> {
     Some(finding)
 }
 
+fn named_stacks<'a>(cx: &Context<'a>) -> impl Iterator<Item = &'a Stack> {
+    cx.store.relations().stacks().iter().filter(|stack| !stack.name.is_empty())
+}
+
 /// Describes each image that a stack runs in several versions, ignoring recently updated services.
 fn versions(cx: &Context<'_>, stack: &Stack) -> Vec<String> {
     let mut images: BTreeMap<&str, Vec<(&str, Vec<&Service>)>> = BTreeMap::new();
@@ -206,22 +219,24 @@ fn versions(cx: &Context<'_>, stack: &Stack) -> Vec<String> {
 }
 
 /// Reports stacks whose services run different versions of one image outside of a deploy.
+///
+/// A deploy may take [`crate::Thresholds::update_slow`].
 pub fn stack_versions(cx: &Context<'_>) -> Vec<Finding> {
-    let to_finding = |stack: &Stack| {
-        let text = versions(cx, stack);
-        let (first, others) = text.split_first()?;
-        let more = match others.len() {
-            0 => String::new(),
-            n => format!(", and {n} more"),
-        };
-        let finding = Finding::advice(format!("{first}{more}"))
-            .about(Subject::Stack(stack.name.clone()))
-            .explanation("A deploy did not finish, or a service was updated manually.")
-            .remedy(Remedy::Update, "use the same version for all of them if they should match");
-        Some(others.iter().fold(finding, |finding, mismatch| finding.fact(None, mismatch.clone())))
+    named_stacks(cx).filter_map(|stack| versions_finding(cx, stack)).collect()
+}
+
+fn versions_finding(cx: &Context<'_>, stack: &Stack) -> Option<Finding> {
+    let text = versions(cx, stack);
+    let (first, others) = text.split_first()?;
+    let more = match others.len() {
+        0 => String::new(),
+        n => format!(", and {n} more"),
     };
-    let stacks = cx.store.relations().stacks().iter().filter(|stack| !stack.name.is_empty());
-    stacks.filter_map(to_finding).collect()
+    let finding = Finding::advice(format!("{first}{more}"))
+        .about(Subject::Stack(stack.name.clone()))
+        .explanation("A deploy did not finish, or a service was updated manually.")
+        .remedy(Remedy::Update, "use the same version for all of them if they should match");
+    Some(others.iter().fold(finding, |finding, mismatch| finding.fact(None, mismatch.clone())))
 }
 
 /// The time that a deploy gets to update all of its services.
@@ -231,61 +246,64 @@ const MAX_DRIFTED_LISTED: usize = 2;
 
 /// Reports stacks with changes since their last deploy, which the next deploy would revert.
 pub fn stack_drift(cx: &Context<'_>) -> Vec<Finding> {
-    let to_finding = |stack: &Stack| {
-        let drift = cx.store.drift(&stack.name).filter(|drift| drift.deploy.is_some())?;
-        let services = stack.services.iter().filter_map(|id| cx.store.service(id));
-        let updating: Vec<&str> =
-            services.filter(|entry| entry.is_updating()).map(|entry| &*entry.name).collect();
-        // Skip rollouts in progress, which someone is already watching, and replica changes, which
-        // an autoscaler may make constantly.
-        let drifted = drift.services.iter().filter(|entry| {
-            !entry.is_only_scaled()
-                && !updating.contains(&&*entry.name)
-                && cx.has_elapsed(entry.since, DEPLOY_GRACE)
-        });
-        let drifted: Vec<&ServiceDrift> = drifted.collect();
-        let newest = drifted.iter().max_by_key(|entry| entry.since)?;
-        let briefs = drifted.iter().map(|entry| entry.summary(&stack.name));
-        let mut text = briefs.clone().take(MAX_DRIFTED_LISTED).collect::<Vec<_>>().join("; ");
-        if drifted.len() > MAX_DRIFTED_LISTED {
-            text += &format!("; and {} more", drifted.len() - MAX_DRIFTED_LISTED);
-        }
-        if let Some(author) = newest.causes.last() {
-            text += &format!(" ({author})");
-        }
-        let text = format!("{} has drifted: {text}", stack.name);
-        let finding = Finding::new(Severity::Advice, text, newest.since)
-            .about(Subject::Stack(stack.name.clone()))
-            .explanation("The next deploy reverts this unless you update the Compose file.")
-            .remedy(Remedy::Describe, "see the changes as a Compose file")
-            .remedy(Remedy::Update, "redeploy the stack; the plan shows what will be reverted");
-        Some(briefs.fold(finding, |finding, entry| finding.fact(None, entry)))
-    };
-    let stacks = cx.store.relations().stacks().iter().filter(|stack| !stack.name.is_empty());
-    stacks.filter_map(to_finding).collect()
+    named_stacks(cx).filter_map(|stack| drift_finding(cx, stack)).collect()
+}
+
+fn drift_finding(cx: &Context<'_>, stack: &Stack) -> Option<Finding> {
+    let drift = cx.store.drift(&stack.name).filter(|drift| drift.deploy.is_some())?;
+    let services = stack.services.iter().filter_map(|id| cx.store.service(id));
+    let updating: Vec<&str> =
+        services.filter(|entry| entry.is_updating()).map(|entry| &*entry.name).collect();
+    // Skip rollouts in progress, which someone is already watching, and replica changes, which
+    // an autoscaler may make constantly.
+    let drifted = drift.services.iter().filter(|entry| {
+        !entry.is_only_scaled()
+            && !updating.contains(&&*entry.name)
+            && cx.has_elapsed(entry.since, DEPLOY_GRACE)
+    });
+    let drifted: Vec<&ServiceDrift> = drifted.collect();
+    let newest = drifted.iter().max_by_key(|entry| entry.since)?;
+
+    let briefs = drifted.iter().map(|entry| entry.summary(&stack.name));
+    let mut text = briefs.clone().take(MAX_DRIFTED_LISTED).collect::<Vec<_>>().join("; ");
+    if drifted.len() > MAX_DRIFTED_LISTED {
+        text += &format!("; and {} more", drifted.len() - MAX_DRIFTED_LISTED);
+    }
+    if let Some(author) = newest.causes.last() {
+        text += &format!(" ({author})");
+    }
+
+    let text = format!("{} has drifted: {text}", stack.name);
+    let finding = Finding::new(Severity::Advice, text, newest.since)
+        .about(Subject::Stack(stack.name.clone()))
+        .explanation("The next deploy reverts this unless you update the Compose file.")
+        .remedy(Remedy::Describe, "see the changes as a Compose file")
+        .remedy(Remedy::Update, "redeploy the stack; the plan shows what will be reverted");
+    Some(briefs.fold(finding, |finding, entry| finding.fact(None, entry)))
 }
 
 /// Reports stacks whose last deploy stopped before all of its changes were applied.
 pub fn deploy_unfinished(cx: &Context<'_>) -> Vec<Finding> {
-    let to_finding = |stack: &Stack| {
-        let unfinished = cx.store.drift(&stack.name)?.unfinished.as_ref()?;
-        // Give the user time to resume or roll back the deploy.
-        if unfinished.is_in_progress || !cx.has_elapsed(Some(unfinished.deploy.at), DEPLOY_GRACE) {
-            return None;
-        }
-        let text = format!("{}: {}", stack.name, unfinished.describe());
-        let finding = Finding::new(Severity::Advice, text, Some(unfinished.deploy.at))
-            .about(Subject::Stack(stack.name.clone()))
-            .explanation(
-                "The deploy was interrupted or one of its changes failed, so the stack \
-                only partly matches its Compose file.",
-            )
-            .remedy(Remedy::Update, "redeploy the stack; the plan shows the remaining changes");
-        let remaining = unfinished.changes.iter().skip(unfinished.applied);
-        Some(remaining.fold(finding, |finding, write| finding.fact(None, write.clone())))
-    };
-    let stacks = cx.store.relations().stacks().iter().filter(|stack| !stack.name.is_empty());
-    stacks.filter_map(to_finding).collect()
+    named_stacks(cx).filter_map(|stack| unfinished_deploy_finding(cx, stack)).collect()
+}
+
+fn unfinished_deploy_finding(cx: &Context<'_>, stack: &Stack) -> Option<Finding> {
+    let unfinished = cx.store.drift(&stack.name)?.unfinished.as_ref()?;
+    // Give the user time to resume or roll back the deploy.
+    if unfinished.is_in_progress || !cx.has_elapsed(Some(unfinished.deploy.at), DEPLOY_GRACE) {
+        return None;
+    }
+
+    let text = format!("{}: {}", stack.name, unfinished.describe());
+    let finding = Finding::new(Severity::Advice, text, Some(unfinished.deploy.at))
+        .about(Subject::Stack(stack.name.clone()))
+        .explanation(
+            "The deploy was interrupted or one of its changes failed, so the stack \
+            only partly matches its Compose file.",
+        )
+        .remedy(Remedy::Update, "redeploy the stack; the plan shows the remaining changes");
+    let remaining = unfinished.changes.iter().skip(unfinished.applied);
+    Some(remaining.fold(finding, |finding, write| finding.fact(None, write.clone())))
 }
 
 /// Returns the names of objects that no service uses in its current or previous spec.

@@ -32,14 +32,10 @@ pub(super) fn with_spec_faults(
     task: &Task,
     stage: Stage,
 ) -> Finding {
-    let spec = match task.spec.template {
-        template if template == s.service.template => Some(&s.service.spec),
-        template if Some(template) == s.service.previous_template => s.service.previous.as_ref(),
-        _ => None,
-    };
-    let spec: Value = spec.and_then(|spec| serde_json::from_str(spec).ok()).unwrap_or_default();
+    let spec = spec_of(s, task);
     let same_spec = s.tasks().iter().filter(|other| other.spec.template == task.spec.template);
     let exit = same_spec.filter_map(|other| s.cx.store.container_exit(&other.id)).next();
+
     let is_own_name =
         |fault: &SpecFault| matches!(fault, SpecFault::HealthCheckCallsOwnName { .. });
     let mut faults = SpecFault::find(&spec, exit.map(|exit| &*exit.user));
@@ -54,7 +50,20 @@ pub(super) fn with_spec_faults(
                 .to_owned();
         }
     }
+
     let quoted = QuotedVariables::find(&spec, |_, _| s.service.stack.is_some());
     finding.explanation.extend(quoted.map(|quoted| format!(" {quoted}")));
     faults.iter().skip(1).fold(finding, |finding, fault| finding.fact(None, fault.to_string()))
+}
+
+/// Returns the spec that `task` ran, or null if that is neither the current nor the previous one.
+fn spec_of(s: &ServiceContext<'_>, task: &Task) -> Value {
+    let spec = if task.spec.template == s.service.template {
+        Some(&s.service.spec)
+    } else if Some(task.spec.template) == s.service.previous_template {
+        s.service.previous.as_ref()
+    } else {
+        None
+    };
+    spec.and_then(|spec| serde_json::from_str(spec).ok()).unwrap_or_default()
 }
