@@ -78,25 +78,60 @@ pub struct ServiceHistory<'t> {
     limits: CrashLimits,
 }
 
+/// Summarizes the tasks that followed a crash in its slot.
+#[derive(Default)]
+struct LaterTasks<'t> {
+    /// The task that is running and is meant to keep running.
+    running: Option<&'t Task>,
+    /// The longest run time of the other tasks, excluding those that crashed early.
+    longest_run: Duration,
+    /// True if a task crashed, or if a task of a spec that is still in use never started.
+    has_failed: bool,
+    /// True if a task ran long enough to count as working, and did not crash.
+    has_worked: bool,
+}
+
+impl<'t> LaterTasks<'t> {
+    fn add_crash(&mut self, run_time: Duration) {
+        self.has_failed = true;
+        if run_time >= HEALTHY_RUN_TIME {
+            self.longest_run = self.longest_run.max(run_time);
+        }
+    }
+
+    /// Adds a task that did not crash.
+    fn add_other(&mut self, task: &'t Task, run_time: Duration, has_abandoned_spec: bool) {
+        if task.state == TaskState::Running && task.is_wanted() {
+            self.running = Some(task);
+        } else {
+            self.longest_run = self.longest_run.max(run_time);
+        }
+
+        let never_ran = task.state.is_terminal() && task.container.is_none();
+        if never_ran {
+            self.has_failed |= !has_abandoned_spec;
+        } else {
+            self.has_worked |= run_time >= HEALTHY_RUN_TIME;
+        }
+    }
+}
+
+/// The running tasks of a service that has repeated crashes.
+#[derive(Default)]
+struct Replicas<'t> {
+    /// See [`CrashLoop::stable`].
+    stable: Vec<&'t Task>,
+    /// The number of running tasks whose slot is not in the loop, or has left it.
+    recovered: u64,
+}
+
 impl<'t> ServiceHistory<'t> {
     pub fn new(service: &'t Service, store: &'t Store, limits: CrashLimits, clock: &Clock) -> Self {
         let tasks = store.tasks_of(&service.id).filter(|task| service.is_current_iteration(task));
         let tasks = TaskHistory::new(tasks);
-        let all = || tasks.tasks().iter().copied();
-        let is_failure = |task: &&Task| {
-            task.failed()
-                && !task.was_orphaned_by_node_removal()
-                && !ended_by_engine_restart(task, tasks.slot(task.slot_key()), store, limits.grace)
-        };
-        let mut failures: Vec<&Task> = all().filter(is_failure).collect();
-        failures.shared_sort_by_key(|task| (Reverse(task.since), &task.id));
-        // Run times vary on a busy node, so one premature exit makes all exits count. Unless it is
-        // a server, a service that also has real failures is judged by those alone.
-        let exits_are_crashes = (failures.is_empty() || service.is_server())
-            && all().any(|task| exited_prematurely(task, service));
-        let exits = all().filter(|task| exits_are_crashes && task.completed_unexpectedly());
-        let crashed: HashSet<&TaskId> =
-            failures.iter().copied().chain(exits).map(|task| &task.id).collect();
+        let failures = own_failures(&tasks, store, limits.grace);
+        let crashed = crashed_task_ids(&tasks, &failures, service);
+
         let mut history = Self { tasks, failures, unresolved: Vec::new(), service, store, limits };
         if !crashed.is_empty() {
             let mut unresolved = Vec::new();
@@ -121,47 +156,65 @@ impl<'t> ServiceHistory<'t> {
         clock: &Clock,
         unresolved: &mut Vec<Crash<'t>>,
     ) {
-        let mut running = None;
-        let mut longest_run = Duration::ZERO;
+        let mut later = LaterTasks::default();
         let mut required = Duration::MAX;
-        let mut has_failed_since = false;
-        let mut has_worked_since = false;
         for (index, task) in slot.tasks().enumerate().rev() {
             let run_time = slot.run_time(index);
             if !crashed.contains(&task.id) {
-                match task.state {
-                    TaskState::Complete => return,
-                    // A failed task that is not a crash was ended by its engine.
-                    TaskState::Failed if task.failed() && run_time >= self.limits.grace => return,
-                    TaskState::Running if !self.store.is_running(task) => return,
-                    TaskState::Running if task.is_wanted() => running = Some(task),
-                    _ => longest_run = longest_run.max(run_time),
+                if self.proves_recovery(task, run_time) {
+                    return;
                 }
-                let never_ran = task.state.is_terminal() && task.container.is_none();
-                has_failed_since |= never_ran && !self.has_abandoned_spec(task);
-                has_worked_since |= !never_ran && run_time >= HEALTHY_RUN_TIME;
+                later.add_other(task, run_time, self.has_abandoned_spec(task));
                 continue;
             }
-            if !has_failed_since && self.has_abandoned_spec(task) {
+
+            if !later.has_failed && self.has_abandoned_spec(task) {
                 return;
             }
-            has_failed_since = true;
+
             required = required.min(self.recovery_time(run_time));
-            // A single crash does not trigger extra polling, so rely on the clock in that case.
-            let has_run_long_enough = |task: &Task| match crashed.len() {
-                1 => clock.has_elapsed(running_since(task, self.limits.grace), required),
-                _ => self.was_seen_running_for(task, required, clock),
-            };
-            if longest_run >= required
-                || running.is_some_and(has_run_long_enough)
+            if self.has_any_run_for(&later, required, crashed.len(), clock)
                 || self.was_refilled_by_scaling(slot, index, crashed)
             {
                 return;
             }
-            if run_time >= HEALTHY_RUN_TIME {
-                longest_run = longest_run.max(run_time);
-            }
-            unresolved.push(Crash { task, run_time, has_worked_since });
+
+            unresolved.push(Crash { task, run_time, has_worked_since: later.has_worked });
+            later.add_crash(run_time);
+        }
+    }
+
+    /// Returns true if `task`, which did not crash, resolves all earlier crashes in its slot.
+    fn proves_recovery(&self, task: &Task, run_time: Duration) -> bool {
+        match task.state {
+            TaskState::Complete => true,
+            // A failed task that is not a crash was ended by its engine.
+            TaskState::Failed => task.failed() && run_time >= self.limits.grace,
+            // The task ran until its node was lost.
+            TaskState::Running => !self.store.is_running(task),
+            _ => false,
+        }
+    }
+
+    /// Returns true if one of the `later` tasks has run for the `required` time. `crash_count` is
+    /// the number of crashes in all slots.
+    fn has_any_run_for(
+        &self,
+        later: &LaterTasks<'_>,
+        required: Duration,
+        crash_count: usize,
+        clock: &Clock,
+    ) -> bool {
+        if later.longest_run >= required {
+            return true;
+        }
+        let Some(running) = later.running else { return false };
+
+        // A single crash does not trigger extra polling, so rely on the clock in that case.
+        if crash_count == 1 {
+            clock.has_elapsed(running_since(running, self.limits.grace), required)
+        } else {
+            self.was_seen_running_for(running, required, clock)
         }
     }
 
@@ -186,14 +239,20 @@ impl<'t> ServiceHistory<'t> {
         let Some((next, end)) = slot.0.get(index + 1).zip(slot.ended_at(index)) else {
             return false;
         };
+
         let is_rejected = task.state == TaskState::Rejected;
         let delay = if is_rejected { task.spec.restart.delay } else { Duration::ZERO };
-        let has_changed = || {
-            let changed_at = self.store.spec_changed_at(self.service);
-            changed_at > Some(end) && changed_at < next.since
-        };
-        next.created > Some(end.saturating_add(self.limits.grace.saturating_add(delay)))
-            && (!crashed.contains(&next.id) || has_changed())
+        let retry_deadline = end.saturating_add(self.limits.grace.saturating_add(delay));
+        if next.created <= Some(retry_deadline) {
+            return false;
+        }
+        if !crashed.contains(&next.id) {
+            return true;
+        }
+
+        // The next task crashed too, so the gap counts only if the spec changed in the meantime.
+        let changed_at = self.store.spec_changed_at(self.service);
+        changed_at > Some(end) && changed_at < next.since
     }
 
     /// Returns how long a task must run to resolve a crash that happened after `run_time`.
@@ -208,6 +267,7 @@ impl<'t> ServiceHistory<'t> {
         if !self.store.is_running(task) || !clock.has_elapsed(since, limit) {
             return false;
         }
+
         let fetched_at = since.zip(self.store.tasks_listed_at(&task.service));
         let is_seen = fetched_at.is_none_or(|(since, fetched_at)| since.age(fetched_at) >= limit)
             || clock.has_elapsed(since, limit.saturating_add(MAX_POLL_INTERVAL));
@@ -227,8 +287,12 @@ impl<'t> ServiceHistory<'t> {
 
     /// Returns the crash of `task`, unless the task did not crash or the service has recovered.
     pub fn unresolved_crash(&self, task: &Task) -> Option<&Crash<'t>> {
-        let crashes = slot_range(&self.unresolved, task.slot_key(), |c| c.task.slot_key());
-        crashes.iter().find(|crash| crash.task.id == task.id)
+        self.crashes_in_slot_of(task).iter().find(|crash| crash.task.id == task.id)
+    }
+
+    /// Returns the unresolved crashes in the slot of `task`, newest first.
+    fn crashes_in_slot_of(&self, task: &Task) -> &[Crash<'t>] {
+        slot_range(&self.unresolved, task.slot_key(), |crash| crash.task.slot_key())
     }
 
     /// Marks crashes as resolved, because their cause is known to be gone.
@@ -247,20 +311,24 @@ impl<'t> ServiceHistory<'t> {
     /// Returns the unresolved crashes, newest first, of each slot whose last `count` tasks failed
     /// early and whose current task has not outlived them yet. A crash loop may be starting there.
     pub fn unproven_slots(&self, count: usize, clock: &Clock) -> Vec<&[Crash<'t>]> {
-        let is_unproven = |crashes: &[Crash<'_>]| {
-            let last = crashes.get(..count)?;
-            let newest = last.first()?.task;
-            let run_time = last.iter().map(|c| c.run_time).max()?;
-            let slot = self.tasks.slot(newest.slot_key());
-            let current = slot.newest(|task| task.is_wanted() && !task.state.is_terminal())?;
-            Some(
-                last.iter().all(|crash| crash.task.state == TaskState::Failed)
-                    && run_time < HEALTHY_RUN_TIME
-                    && clock.is_recent(newest.since, OBSERVATION_PERIOD)
-                    && !self.has_outlived(current, run_time, clock),
-            )
+        self.crashes_by_slot().filter(|crashes| self.is_unproven(crashes, count, clock)).collect()
+    }
+
+    /// Returns true if the latest `count` of a slot's `crashes` are recent, early failures that
+    /// the slot's current task has not outlived.
+    fn is_unproven(&self, crashes: &[Crash<'_>], count: usize, clock: &Clock) -> bool {
+        let Some(latest @ [newest, ..]) = crashes.get(..count) else { return false };
+        let slot = self.tasks.slot(newest.task.slot_key());
+        let Some(current) = slot.newest(|task| task.is_wanted() && !task.state.is_terminal())
+        else {
+            return false;
         };
-        self.crashes_by_slot().filter(|crashes| is_unproven(crashes) == Some(true)).collect()
+
+        let run_time = latest.iter().map(|crash| crash.run_time).max().unwrap_or_default();
+        latest.iter().all(|crash| crash.task.state == TaskState::Failed)
+            && run_time < HEALTHY_RUN_TIME
+            && clock.is_recent(newest.task.since, OBSERVATION_PERIOD)
+            && !self.has_outlived(current, run_time, clock)
     }
 
     /// Returns the latest of a slot's `crashes` that could form a loop: those of the current spec
@@ -271,15 +339,27 @@ impl<'t> ServiceHistory<'t> {
         since: Option<Timestamp>,
         clock: &Clock,
     ) -> &'c [Crash<'t>] {
-        let mut next = None;
-        let is_in_streak = |Crash { task, .. }: &&Crash<'_>| {
-            let is_close = match next.replace(task.since) {
-                None => clock.is_recent(task.since, RECENT_WINDOW),
-                Some(next) => task.since.zip(next).is_some_and(|(a, b)| a.age(b) <= RECENT_WINDOW),
+        for (index, Crash { task, .. }) in crashes.iter().enumerate() {
+            let is_close = if index == 0 {
+                clock.is_recent(task.since, RECENT_WINDOW)
+            } else {
+                time_between(task, crashes[index - 1].task).is_some_and(|gap| gap <= RECENT_WINDOW)
             };
-            is_close && task.since > since && task.spec.template == self.service.template
-        };
-        &crashes[..crashes.iter().take_while(is_in_streak).count()]
+            let is_relevant = task.since > since && self.has_current_spec(task);
+            if !is_close || !is_relevant {
+                return &crashes[..index];
+            }
+        }
+        crashes
+    }
+
+    /// Returns the streak of each slot that crashed repeatedly after `since`, sorted by slot. A
+    /// single crash per slot is not a loop, no matter how many slots crashed.
+    fn repeated_crashes(&self, since: Option<Timestamp>, clock: &Clock) -> Vec<&[Crash<'t>]> {
+        self.crashes_by_slot()
+            .map(|crashes| self.streak(crashes, since, clock))
+            .filter(|streak| streak.len() > 1)
+            .collect()
     }
 
     /// Returns true if one slot's `streak` rules out a slow start. It does if the crashes are
@@ -287,72 +367,192 @@ impl<'t> ServiceHistory<'t> {
     fn is_conclusive(&self, streak: &[Crash<'_>], clock: &Clock) -> bool {
         let retained = self.store.info().terminated_tasks_per_slot().unwrap_or(DEFAULT_RETAINED);
         let required = self.limits.crashes.min(retained).max(2);
+
+        let is_frequent = count_within(streak, self.limits.within, clock) >= required;
+        let is_regular = streak.len() >= required && regular_interval(streak).is_some();
+
         // Tasks that were stopped during the streak count too. They did not run long enough to
         // resolve it, so they would probably have crashed.
         let terminated = streak.last().map_or(0, |c| 1 + self.tasks.terminated_after(c.task));
-        count_within(streak, self.limits.within, clock) >= required
-            || (streak.len() >= required && regular_interval(streak).is_some())
-            || terminated >= required.max(retained)
+        let fills_history = terminated >= required.max(retained);
+
+        is_frequent || is_regular || fills_history
+    }
+
+    /// Returns true if the `streaks` of all slots together have enough crashes for a loop.
+    fn add_up_to_loop(&self, streaks: &[&[Crash<'_>]], clock: &Clock) -> bool {
+        let total_within = |period| -> usize {
+            streaks.iter().map(|streak| count_within(streak, period, clock)).sum()
+        };
+        total_within(self.limits.within) >= self.limits.crashes
+            || total_within(RECENT_WINDOW) >= self.limits.crashes + 2
     }
 
     /// Returns true if a slot's `streak` looks like the start of a loop. It does after two crashes
     /// right after startup, or if the slot was already crashing before a recent change at `since`.
     fn is_suspicious(&self, streak: &[Crash<'_>], since: Option<Timestamp>, clock: &Clock) -> bool {
         let [newest, previous, ..] = streak else { return false };
-        let next_crash_within = newest.run_time.saturating_mul(2).saturating_add(MIN_RUN_TIME);
-        let next_crash_within = next_crash_within.saturating_add(newest.task.spec.restart.delay);
-        let crashes = slot_range(&self.unresolved, newest.task.slot_key(), |c| c.task.slot_key());
-        (newest.run_time.max(previous.run_time) < self.limits.grace
-            && clock.is_recent(newest.task.since, next_crash_within))
-            || (crashes.len() > streak.len() && clock.is_recent(since, OBSERVATION_PERIOD))
+
+        let crashes_at_startup = newest.run_time.max(previous.run_time) < self.limits.grace;
+        let next_crash_within = newest
+            .run_time
+            .saturating_mul(2)
+            .saturating_add(MIN_RUN_TIME)
+            .saturating_add(newest.task.spec.restart.delay);
+        if crashes_at_startup && clock.is_recent(newest.task.since, next_crash_within) {
+            return true;
+        }
+
+        let crashed_before_streak = self.crashes_in_slot_of(newest.task).len() > streak.len();
+        crashed_before_streak && clock.is_recent(since, OBSERVATION_PERIOD)
     }
 
     /// Detects a crash loop among the crashes after `since`. A task that has only just started does
     /// not end the loop.
     pub fn crash_loop(&self, since: Option<Timestamp>, clock: &Clock) -> Option<CrashLoop<'t>> {
-        // A single crash per slot is not a loop, no matter how many slots crashed.
-        let streaks = self.crashes_by_slot().map(|crashes| self.streak(crashes, since, clock));
-        let streaks: Vec<&[Crash<'t>]> = streaks.filter(|streak| streak.len() > 1).collect();
-        let total = |period| streaks.iter().map(|s| count_within(s, period, clock)).sum::<usize>();
+        let streaks = self.repeated_crashes(since, clock);
         let is_confirmed = streaks.iter().any(|streak| self.is_conclusive(streak, clock));
-        let is_established = is_confirmed
-            || total(self.limits.within) >= self.limits.crashes
-            || total(RECENT_WINDOW) >= self.limits.crashes + 2;
+        let is_established = is_confirmed || self.add_up_to_loop(&streaks, clock);
         if !is_established && !streaks.iter().any(|s| self.is_suspicious(s, since, clock)) {
             return None;
         }
+
         let mut crashes: Vec<&Task> = streaks.iter().copied().flatten().map(|c| c.task).collect();
-        crashes.shared_sort_by_key(|task| (Reverse(task.since), &task.id));
+        sort_newest_first(&mut crashes);
         let started_at = crashes.last()?.since;
-        // Skip the first crash of each slot, because that task may have been healthy for long.
-        let retries = streaks.iter().flat_map(|streak| &streak[..streak.len() - 1]);
-        let run_time = retries.map(|crash| crash.run_time).max()?;
-        let mut stable = Vec::new();
-        let mut recovered = 0;
-        for task in self.tasks.tasks().iter().copied().filter(|t| self.store.is_running(t)) {
-            let streak = slot_range(&streaks, task.slot_key(), |s| s[0].task.slot_key()).first();
+
+        let replicas = self.classify_replicas(&streaks, started_at, is_established, clock);
+        if replicas.recovered >= self.store.service_progress(self.service).desired {
+            return None;
+        }
+
+        let longest = streaks.iter().max_by_key(|streak| (streak.len(), streak[0].task.since))?;
+        let interval = regular_interval(longest);
+        Some(CrashLoop { crashes, stable: replicas.stable, interval, is_confirmed })
+    }
+
+    /// Compares each running task with the `streaks` of a loop that started at `started_at`.
+    fn classify_replicas(
+        &self,
+        streaks: &[&[Crash<'t>]],
+        started_at: Option<Timestamp>,
+        is_established: bool,
+        clock: &Clock,
+    ) -> Replicas<'t> {
+        let run_time = longest_retry(streaks);
+        let mut replicas = Replicas::default();
+        for task in self.running_tasks() {
+            let streak = slot_range(streaks, task.slot_key(), |s| s[0].task.slot_key()).first();
+
             // A replica that was added after the loop started may crash in the same way.
             let is_unaffected = streak.is_none() && task.created <= started_at;
             let is_stable =
                 task.is_wanted() && (is_unaffected || self.has_outlived(task, run_time, clock));
-            stable.extend(is_stable.then_some(task));
-            // An established loop lasts until its crashes are resolved.
-            let ends_streak = |streak: &&[Crash<'_>]| {
-                !is_established && is_stable && task.created > streak[0].task.created
+            if is_stable {
+                replicas.stable.push(task);
+            }
+
+            let has_recovered = match streak {
+                None => true,
+                // An established loop lasts until its crashes are resolved.
+                Some(streak) => {
+                    !is_established && is_stable && task.created > streak[0].task.created
+                }
             };
-            recovered += u64::from(streak.is_none_or(ends_streak));
+            if has_recovered {
+                replicas.recovered += 1;
+            }
         }
-        let longest = streaks.iter().max_by_key(|streak| (streak.len(), streak[0].task.since))?;
-        let interval = regular_interval(longest);
-        (recovered < self.store.service_progress(self.service).desired).then_some(CrashLoop {
-            crashes,
-            stable,
-            interval,
-            is_confirmed,
-        })
+        replicas
+    }
+
+    /// Returns the running tasks, including those that are being shut down.
+    fn running_tasks(&self) -> impl Iterator<Item = &'t Task> {
+        self.tasks.tasks().iter().copied().filter(|task| self.store.is_running(task))
+    }
+
+    /// Returns the newest unresolved crash of the current spec, ignoring exits with code 0.
+    fn latest_current_failure(&self) -> Option<&Crash<'t>> {
+        self.unresolved
+            .iter()
+            .filter(|crash| self.has_current_spec(crash.task) && crash.task.state.is_failure())
+            .max_by_key(|crash| (crash.task.since, &crash.task.id))
+    }
+
+    /// Returns true if there is evidence that the current spec works despite `crash`.
+    fn works_despite(&self, crash: &Crash<'_>, clock: &Clock) -> bool {
+        if crash.run_time >= HEALTHY_RUN_TIME {
+            return true;
+        }
+
+        let running = || self.running_tasks().filter(|task| self.has_current_spec(task));
+        // Exit code 137 only shows that the container was killed, which can have any cause.
+        let may_be_one_off = running().any(Task::is_wanted)
+            || crash.task.exit_code == Some(137)
+            || crash.task.looks_like_engine_restart();
+        if may_be_one_off && self.crash_loop(None, clock).is_none() {
+            return true;
+        }
+
+        let required = self.recovery_time(crash.run_time);
+        running().any(|task| self.was_seen_running_for(task, required, clock))
+    }
+
+    fn has_current_spec(&self, task: &Task) -> bool {
+        task.spec.template == self.service.template
     }
 }
 
+/// Returns the tasks that failed through their own fault, newest first.
+fn own_failures<'t>(tasks: &TaskHistory<'t>, store: &Store, grace: Duration) -> Vec<&'t Task> {
+    let is_own_failure = |task: &&Task| {
+        task.failed()
+            && !task.was_orphaned_by_node_removal()
+            && !ended_by_engine_restart(task, tasks.slot(task.slot_key()), store, grace)
+    };
+    let mut failures: Vec<&Task> = tasks.tasks().iter().copied().filter(is_own_failure).collect();
+    sort_newest_first(&mut failures);
+    failures
+}
+
+/// Returns the IDs of the `failures`, and of the exits with code 0 that count as crashes.
+fn crashed_task_ids<'t>(
+    tasks: &TaskHistory<'t>,
+    failures: &[&'t Task],
+    service: &Service,
+) -> HashSet<&'t TaskId> {
+    let mut crashed: HashSet<&TaskId> = failures.iter().map(|task| &task.id).collect();
+
+    // Unless it is a server, a service that has real failures is judged by those alone.
+    if !failures.is_empty() && !service.is_server() {
+        return crashed;
+    }
+
+    // Run times vary on a busy node, so one premature exit makes all exits count.
+    if tasks.tasks().iter().any(|task| exited_prematurely(task, service)) {
+        let exits = tasks.tasks().iter().filter(|task| task.completed_unexpectedly());
+        crashed.extend(exits.map(|task| &task.id));
+    }
+    crashed
+}
+
+fn sort_newest_first(tasks: &mut [&Task]) {
+    tasks.shared_sort_by_key(|task| (Reverse(task.since), &task.id));
+}
+
+/// Returns the longest run time in `streaks`. The first crash of each slot is skipped, because
+/// that task may have been healthy for long.
+fn longest_retry(streaks: &[&[Crash<'_>]]) -> Duration {
+    let retries = streaks.iter().flat_map(|streak| &streak[..streak.len() - 1]);
+    retries.map(|crash| crash.run_time).max().unwrap_or_default()
+}
+
+/// Returns the time between the crashes of two tasks.
+fn time_between(earlier: &Task, later: &Task) -> Option<Duration> {
+    Some(earlier.since?.age(later.since?))
+}
+
+/// Counts the crashes in the last `period`.
 fn count_within(crashes: &[Crash<'_>], period: Duration, clock: &Clock) -> usize {
     crashes.iter().filter(|c| c.task.since.is_some_and(|at| at.age(clock.now) <= period)).count()
 }
@@ -360,10 +560,16 @@ fn count_within(crashes: &[Crash<'_>], period: Duration, clock: &Clock) -> usize
 /// Returns the median time between `crashes`, which are sorted newest first. Returns `None` if the
 /// longest gap is more than twice the shortest.
 fn regular_interval(crashes: &[Crash<'_>]) -> Option<Duration> {
-    let gap = |pair: &[Crash<'_>]| Some(pair[1].task.since?.age(pair[0].task.since?));
-    let mut gaps: Vec<Duration> = crashes.windows(2).filter_map(gap).collect();
+    let mut gaps: Vec<Duration> =
+        crashes.windows(2).filter_map(|pair| time_between(pair[1].task, pair[0].task)).collect();
     gaps.shared_sort();
-    (*gaps.last()? <= gaps.first()?.saturating_mul(2)).then(|| gaps[gaps.len() / 2])
+
+    let shortest = *gaps.first()?;
+    let longest = *gaps.last()?;
+    if longest > shortest.saturating_mul(2) {
+        return None;
+    }
+    Some(gaps[gaps.len() / 2])
 }
 
 /// Returns the service's crash loop if the crashes after `since` rule out a slow start. Triage
@@ -393,32 +599,27 @@ pub fn current_spec_failure<'s>(service: &'s Service, store: &'s Store) -> Optio
     let clock = Clock::new(store.tasks_listed_at(&service.id)?);
     let limits = CrashLimits { grace: MIN_PROVEN_UPTIME, ..CrashLimits::DEFAULT };
     let history = ServiceHistory::new(service, store, limits, &clock);
-    let is_current = |task: &Task| task.spec.template == service.template;
-    let crashes =
-        history.unresolved.iter().filter(|c| is_current(c.task) && c.task.state.is_failure());
-    let crash = crashes.max_by_key(|crash| (crash.task.since, &crash.task.id))?;
-    let tasks = history.tasks.tasks().iter().copied();
-    let mut running = tasks.filter(|task| is_current(task) && store.is_running(task));
-    // Exit code 137 only shows that the container was killed, which can have any cause.
-    let may_be_one_off = running.clone().any(|task| task.is_wanted())
-        || crash.task.exit_code == Some(137)
-        || crash.task.looks_like_engine_restart();
-    let required = history.recovery_time(crash.run_time);
-    let works = crash.run_time >= HEALTHY_RUN_TIME
-        || (may_be_one_off && history.crash_loop(None, &clock).is_none())
-        || running.any(|task| history.was_seen_running_for(task, required, &clock));
-    (!works).then_some(crash.task)
+
+    let crash = history.latest_current_failure()?;
+    if history.works_despite(crash, &clock) {
+        return None;
+    }
+    Some(crash.task)
 }
 
 /// Returns true if `task` exited with code 0 when it should have kept running. This applies to an
 /// exit soon after startup, or to any exit if the service has ports or a health check.
 pub fn exited_prematurely(task: &Task, service: &Service) -> bool {
+    if !task.completed_unexpectedly() || service.mode.is_job() {
+        return false;
+    }
+    if service.is_server() {
+        return true;
+    }
+
     // The lifetime may include the restart delay.
     let limit = EARLY_EXIT_THRESHOLD.saturating_add(task.spec.restart.delay);
-    let is_short_lived = task.created.zip(task.since).is_some_and(|(at, end)| at.age(end) < limit);
-    task.completed_unexpectedly()
-        && !service.mode.is_job()
-        && (service.is_server() || is_short_lived)
+    task.created.zip(task.since).is_some_and(|(created, end)| created.age(end) < limit)
 }
 
 /// Estimates when a running task started. Nodes report task states again after a leader change,
@@ -429,5 +630,7 @@ pub fn running_since(task: &Task, grace: Duration) -> Option<Timestamp> {
         TaskHealthCheck::Inherited | TaskHealthCheck::Disabled => grace,
     };
     let startup = task.spec.restart.delay.saturating_add(startup);
-    task.since.into_iter().chain(task.created.map(|at| at.saturating_add(startup))).min()
+
+    let latest_start = task.created.map(|created| created.saturating_add(startup));
+    task.since.into_iter().chain(latest_start).min()
 }
