@@ -22,33 +22,79 @@ pub(super) fn overlap_risk(
     updated: &Service,
     store: &Store,
 ) -> Option<Risk> {
-    let running = running_tasks(service, store);
     if updated.overlap() == Overlap::Allow || service.mode.is_job() {
         return None;
     }
-    let is_replaced = update.outdated_tasks(service, store) > 0;
-    let cause = match update.replicas() {
-        (Some(1), Some(2..)) => OverlapCause::ScaleUp,
-        _ if !is_replaced => return None,
-        _ if update.policy()["Order"] == "start-first" => OverlapCause::StartFirst,
-        _ if running.iter().any(|task| task.spec.stop_grace > MAX_WAIT_FOR_STOP) => {
-            OverlapCause::SlowStop
-        }
-        _ => return None,
-    };
-    // Tasks on different nodes can't share a local volume.
-    let mut homes = running.iter().filter_map(|task| store.node(task.node.as_ref()?));
-    let may_share_node = updated.max_per_node != 1 && homes.any(|node| may_run(updated, node));
-    let is_shared = |mount: &&Mount| {
-        stays_mounted(mount, update)
-            && (may_share_node || !mount.is_local_volume())
-            && !(cause == OverlapCause::ScaleUp && mount.is_per_slot())
-    };
-    let mount = service.exclusive_mounts().find(is_shared).filter(|_| !updated.is_disposable());
-    let must_run_alone = updated.overlap() == Overlap::Never && update.replicas().0 == Some(1);
-    (mount.is_some() || must_run_alone).then(|| Risk::CopiesOverlap {
+
+    let cause = overlap_cause(update, service, store)?;
+    let mount = shared_mount(update, service, updated, cause, store);
+
+    let (replicas_before, _) = update.replicas();
+    let must_run_alone = updated.overlap() == Overlap::Never && replicas_before == Some(1);
+    if mount.is_none() && !must_run_alone {
+        return None;
+    }
+
+    Some(Risk::CopiesOverlap {
         service: service.name.to_string(),
         mount: mount.map(|mount| mount.source.to_string()),
         cause,
     })
+}
+
+/// Returns the reason why `update` starts a new task while an old task is still running.
+fn overlap_cause(update: SpecUpdate<'_>, service: &Service, store: &Store) -> Option<OverlapCause> {
+    if matches!(update.replicas(), (Some(1), Some(2..))) {
+        return Some(OverlapCause::ScaleUp);
+    }
+    if update.outdated_tasks(service, store) == 0 {
+        return None;
+    }
+
+    if update.policy()["Order"] == "start-first" {
+        Some(OverlapCause::StartFirst)
+    } else if may_stop_slowly(service, store) {
+        Some(OverlapCause::SlowStop)
+    } else {
+        None
+    }
+}
+
+/// Returns true if a running task may take longer to stop than Swarm waits.
+fn may_stop_slowly(service: &Service, store: &Store) -> bool {
+    running_tasks(service, store).iter().any(|task| task.spec.stop_grace > MAX_WAIT_FOR_STOP)
+}
+
+/// Returns a mount that the old task has to itself, and that the new task would also write to.
+fn shared_mount<'s>(
+    update: SpecUpdate<'_>,
+    service: &'s Service,
+    updated: &Service,
+    cause: OverlapCause,
+    store: &Store,
+) -> Option<&'s Mount> {
+    if updated.is_disposable() {
+        return None;
+    }
+
+    let may_share_node = may_share_node(service, updated, store);
+    service.exclusive_mounts().find(|mount| {
+        // Tasks on different nodes can't share a local volume.
+        let is_separate_by_node = mount.is_local_volume() && !may_share_node;
+        // An added replica has a new slot, whereas a replacement inherits the old one.
+        let is_separate_by_slot = mount.is_per_slot() && cause == OverlapCause::ScaleUp;
+        stays_mounted(mount, update) && !is_separate_by_node && !is_separate_by_slot
+    })
+}
+
+/// Returns true if a task of `updated` may start on a node that runs a task of `service`.
+fn may_share_node(service: &Service, updated: &Service, store: &Store) -> bool {
+    if updated.max_per_node == 1 {
+        return false;
+    }
+
+    running_tasks(service, store)
+        .iter()
+        .filter_map(|task| store.node(task.node.as_ref()?))
+        .any(|node| may_run(updated, node))
 }
