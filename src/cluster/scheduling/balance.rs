@@ -15,10 +15,10 @@ use std::{
 use serde_json::Value;
 use skep_base::sort::SharedSort;
 
-use super::{is_eligible, supports_platform};
-use crate::{
-    Availability, Node, NodeId, NodeState, PublishMode, Resources, Service, Store, spec::items,
+use super::{
+    conflicts_with_port, host_bindings, is_available, is_eligible, replica_limit, supports_platform,
 };
+use crate::{Node, NodeId, Port, Resources, Service, Store, spec::items};
 
 /// The number of spread preferences that are considered.
 const MAX_PREFERENCES: usize = 8;
@@ -57,7 +57,7 @@ struct NodeLoad<'s> {
     node: &'s Node,
     free: Resources,
     tasks: u64,
-    host_ports: Vec<u32>,
+    host_ports: Vec<Port>,
 }
 
 /// Rebalances services one after another, so that each sees the capacity that the others left.
@@ -127,9 +127,11 @@ impl Spread {
         let with_tasks = (0..self.counts.len()).filter(|n| self.counts[*n] > 0);
         let from = with_tasks.max_by_key(|n| self.fullness(&totals, *n))?;
         let to = self.emptiest(accepts)?;
+
         let mut after = self.clone();
         after.counts[from] -= 1;
         after.counts[to] += 1;
+
         let load = |spread: &Self| {
             [from, to].map(|n| spread.counts[n] + spread.others[n]).into_iter().max()
         };
@@ -157,10 +159,15 @@ impl Spread {
     /// Scales up by `moves` and back down. Returns `None` if the new tasks don't fit.
     fn after(&self, moves: u64) -> Option<Self> {
         let mut spread = self.clone();
-        (0..moves).all(|_| spread.add_task()).then(|| {
-            (0..moves).for_each(|_| spread.remove_task());
-            spread
-        })
+        for _ in 0..moves {
+            if !spread.add_task() {
+                return None;
+            }
+        }
+        for _ in 0..moves {
+            spread.remove_task();
+        }
+        Some(spread)
     }
 
     /// Returns the number of single moves after which no further move improves the spread.
@@ -176,17 +183,19 @@ impl Spread {
     }
 }
 
-fn host_ports(service: &Service) -> impl Iterator<Item = u32> {
-    let ports = service.ports.iter().filter(|p| p.mode == PublishMode::Host && p.published > 0);
-    ports.map(|port| port.published)
+/// Returns true if `node` could run a task of `service`, provided that it has room.
+fn is_suitable(service: &Service, node: &Node) -> bool {
+    is_eligible(service, node) && supports_platform(&service.platforms, node)
 }
 
 /// Returns the node's value for a spread descriptor such as `node.labels.zone`.
 fn spread_value<'n>(descriptor: &str, node: &'n Node) -> &'n str {
     let find = |prefix: &str, labels: &'n [(Arc<str>, Arc<str>)]| {
         let (head, name) = descriptor.split_at_checked(prefix.len())?;
-        let label = labels.iter().find(|(key, _)| &**key == name);
-        label.filter(|_| head.eq_ignore_ascii_case(prefix)).map(|(_, value)| &**value)
+        if !head.eq_ignore_ascii_case(prefix) {
+            return None;
+        }
+        labels.iter().find(|(key, _)| &**key == name).map(|(_, value)| &**value)
     };
     let value = find("node.labels.", &node.labels);
     value.or_else(|| find("engine.labels.", &node.engine_labels)).unwrap_or_default()
@@ -197,7 +206,7 @@ impl<'s> Balancer<'s> {
         let load = |node: &'s Node| {
             let tasks = || store.tasks_on(&node.id).filter(|task| task.is_wanted());
             let services = tasks().filter_map(|task| store.service(&task.service));
-            let host_ports = services.flat_map(host_ports).collect();
+            let host_ports = services.flat_map(host_bindings).cloned().collect();
             NodeLoad { node, free: store.free_on(node), tasks: tasks().count() as u64, host_ports }
         };
         let mut loads: Vec<NodeLoad<'s>> = store.nodes().map(load).collect();
@@ -228,6 +237,7 @@ impl<'s> Balancer<'s> {
                 on_node.entry(node).or_default().push(service);
             }
         }
+
         let mut moves = Vec::new();
         loop {
             let has_services =
@@ -249,19 +259,24 @@ impl<'s> Balancer<'s> {
     /// Returns what keeps the tasks of `service` uneven once `applied` has been accounted for.
     pub fn hindrance(&self, service: &Service, applied: &Rebalancing) -> Option<Hindrance> {
         let spread = self.spread_after(service, applied);
-        let node = |index: usize| self.loads[index].node;
-        let is_active =
-            |n| node(n).state == NodeState::Ready && node(n).availability == Availability::Active;
-        let may_run =
-            |n| is_eligible(service, node(n)) && supports_platform(&service.platforms, node(n));
-        if let Some(after) = spread.after_direct_move(|n| spread.has_room(n)) {
+        if let Some(after) = spread.after_direct_move(|index| spread.has_room(index)) {
             let serves_preference =
                 !spread.branches.is_empty() && after.imbalance() < spread.imbalance();
-            Some(if serves_preference { Hindrance::Preference } else { Hindrance::ScaleDown })
-        } else if spread.after_direct_move(may_run).is_some() {
+            return Some(if serves_preference {
+                Hindrance::Preference
+            } else {
+                Hindrance::ScaleDown
+            });
+        }
+
+        // Relax the scheduler's filters one by one, until a move becomes possible.
+        let node = |index: usize| self.loads[index].node;
+        if spread.after_direct_move(|index| is_suitable(service, node(index))).is_some() {
             Some(Hindrance::NoRoom)
+        } else if spread.after_direct_move(|index| is_available(node(index))).is_some() {
+            Some(Hindrance::Constraints)
         } else {
-            spread.after_direct_move(is_active).map(|_| Hindrance::Constraints)
+            None
         }
     }
 
@@ -275,6 +290,7 @@ impl<'s> Balancer<'s> {
         };
         before.limits[drained] = 0;
         let moves = std::mem::take(&mut before.counts[drained]);
+
         let mut spread = before.clone();
         // Each task is replaced twice, once by the scale-up and once by the drain.
         let placed = (0..moves.saturating_mul(2)).take_while(|_| spread.add_task()).count() as u64;
@@ -295,7 +311,7 @@ impl<'s> Balancer<'s> {
             load.tasks = (load.tasks + to).saturating_sub(from);
             for _ in from..to {
                 load.free = load.free.saturating_sub(&service.reserved);
-                load.host_ports.extend(host_ports(service));
+                load.host_ports.extend(host_bindings(service).cloned());
             }
             for _ in to..from {
                 load.free.add(&service.reserved);
@@ -319,6 +335,7 @@ impl<'s> Balancer<'s> {
         for (node, (_, count)) in &applied.changes {
             on_node.entry(node).or_default().0 = *count;
         }
+
         let own = |load: &NodeLoad<'_>| on_node.get(&load.node.id).copied().unwrap_or_default();
         let (counts, last_slots): (Vec<u64>, Vec<u64>) = self.loads.iter().map(own).unzip();
         let loads = || self.loads.iter().zip(counts.iter().copied());
@@ -351,16 +368,16 @@ impl NodeLoad<'_> {
     /// Returns how many tasks of `service` the scheduler would let the node have, given that
     /// it has `count`.
     fn limit(&self, service: &Service, count: u64) -> u64 {
-        if !is_eligible(service, self.node)
-            || !supports_platform(&service.platforms, self.node)
-            || host_ports(service).any(|port| self.host_ports.contains(&port))
+        if !is_suitable(service, self.node)
+            || self.host_ports.iter().any(|bound| conflicts_with_port(service, bound))
         {
             return 0;
         }
+
         let by_resource = service.reserved.amounts();
         let by_resource = by_resource.map(|(kind, n)| count + self.free.get(&kind) / n);
-        let by_setting = Some(service.max_per_node).filter(|max| *max > 0);
-        let by_port = host_ports(service).next().map(|_| 1);
+        let by_setting = replica_limit(service.max_per_node);
+        let by_port = host_bindings(service).next().map(|_| 1);
         by_resource.chain(by_setting).chain(by_port).min().unwrap_or(u64::MAX)
     }
 }

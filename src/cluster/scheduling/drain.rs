@@ -7,10 +7,13 @@ use std::{
 
 use skep_base::sort::SharedSort;
 
-use super::{NoRestart, is_eligible, no_restart, supports_platform, unmet_constraint};
+use super::{
+    NoRestart, conflicts_with_port, host_bindings, is_at_replica_limit, is_available, is_eligible,
+    meets_constraints, no_restart, replica_limit, supports_platform,
+};
 use crate::{
-    Availability, Node, NodeId, NodeState, PublishMode, Resources, Service, ServiceId, Store, Task,
-    TaskState, history::current_spec_failure,
+    Availability, Node, NodeId, Port, Resources, Service, ServiceId, Store, Task, TaskState,
+    history::current_spec_failure,
 };
 
 /// The effect of an eviction on one service.
@@ -41,6 +44,26 @@ pub struct EvictionImpact {
 }
 
 impl EvictionImpact {
+    /// Creates the impact on `service` before any of its tasks on `node` has been counted.
+    fn new(service: &Service, node: &Node, store: &Store) -> Self {
+        Self {
+            service: service.id.clone(),
+            tasks: 0,
+            waiting: 0,
+            running: 0,
+            unschedulable: 0,
+            not_restarted: 0,
+            no_restart: None,
+            has_unschedulable: false,
+            global: service.mode.is_global(),
+            running_elsewhere: running_elsewhere(store, &service.id, &node.id),
+            spec_error: current_spec_failure(service, store).map(|task| match &*task.err {
+                "" => task.state.as_str().into(),
+                _ => Arc::clone(&task.err),
+            }),
+        }
+    }
+
     /// Returns the number of tasks that are expected to run successfully on other nodes.
     pub fn successful_moves(&self) -> u64 {
         if self.spec_error.is_some() { 0 } else { self.rescheduled() }
@@ -61,7 +84,7 @@ struct CandidateNode<'s> {
     node: &'s Node,
     free: Resources,
     /// The host ports that are in use.
-    ports: Vec<u32>,
+    ports: Vec<&'s Port>,
     /// The task count of each service that has a per-node replica limit.
     limited_task_counts: HashMap<&'s ServiceId, u64>,
 }
@@ -71,7 +94,7 @@ struct CandidateNode<'s> {
 /// Constraints are rechecked whenever a node changes, unless the node is
 /// paused (swarmkit `orchestrator/constraintenforcer`).
 pub fn violates_constraints(store: &Store, node: &Node, task: &Task) -> bool {
-    let is_violated = |service: &Service| unmet_constraint(&service.constraints, node).is_some();
+    let is_violated = |service: &Service| !meets_constraints(&service.constraints, node);
     node.availability == Availability::Active
         && store.service(&task.service).is_some_and(is_violated)
 }
@@ -86,51 +109,56 @@ pub fn simulate_eviction(
     node: &Node,
     is_evicted: impl Fn(&Task) -> bool,
 ) -> Vec<EvictionImpact> {
-    let mut candidates: Vec<CandidateNode<'_>> =
-        store.nodes().filter(|n| n.id != node.id).filter_map(|n| candidate(store, n)).collect();
-    let is_affected = |t: &&Task| t.is_wanted() && !t.state.is_terminal() && is_evicted(t);
-    let on_node = store.tasks_on(&node.id);
-    let on_node = on_node.map(|task| pending_replacement(task, node, store).unwrap_or(task));
-    let mut tasks: Vec<&Task> = on_node.filter(is_affected).collect();
-    tasks.shared_sort_by_key(|t| {
-        let size = (t.spec.reserved.memory, t.spec.reserved.nano_cpus);
-        (t.is_in_restart_delay(), std::cmp::Reverse(size), &t.id)
-    });
+    let mut candidates: Vec<CandidateNode<'_>> = store
+        .nodes()
+        .filter(|other| other.id != node.id && is_available(other))
+        .map(|other| CandidateNode::new(other, store))
+        .collect();
+
     let mut impacts: BTreeMap<&ServiceId, EvictionImpact> = BTreeMap::new();
-    for task in tasks {
+    for task in evicted_tasks(store, node, is_evicted) {
         let Some(service) = store.service(&task.service) else { continue };
-        let impact = impacts.entry(&task.service).or_insert_with(|| EvictionImpact {
-            service: service.id.clone(),
-            tasks: 0,
-            waiting: 0,
-            running: 0,
-            unschedulable: 0,
-            not_restarted: 0,
-            no_restart: None,
-            has_unschedulable: false,
-            global: service.mode.is_global(),
-            running_elsewhere: running_elsewhere(store, &service.id, &node.id),
-            spec_error: current_spec_failure(service, store).map(|task| match &*task.err {
-                "" => task.state.as_str().into(),
-                _ => Arc::clone(&task.err),
-            }),
-        });
+        let impact = impacts
+            .entry(&task.service)
+            .or_insert_with(|| EvictionImpact::new(service, node, store));
+
         let no_restart = no_restart(task, service, store);
         impact.no_restart = impact.no_restart.or(no_restart);
         let is_unschedulable =
             !impact.global && no_restart.is_none() && !try_place(&mut candidates, service, task);
         impact.has_unschedulable |= is_unschedulable;
+
         // A global task is tied to its node, so it stops immediately even during a restart delay.
         if task.is_in_restart_delay() && !impact.global {
             impact.waiting += 1;
             continue;
         }
+
         impact.tasks += 1;
         impact.running += u64::from(store.is_running(task));
         impact.unschedulable += u64::from(is_unschedulable);
         impact.not_restarted += u64::from(no_restart.is_some());
     }
     impacts.into_values().collect()
+}
+
+/// Returns the tasks that have to leave `node`, in the order in which they are placed.
+fn evicted_tasks<'s>(
+    store: &'s Store,
+    node: &Node,
+    is_evicted: impl Fn(&Task) -> bool,
+) -> Vec<&'s Task> {
+    let mut tasks: Vec<&Task> = store
+        .tasks_on(&node.id)
+        .map(|task| pending_replacement(task, node, store).unwrap_or(task))
+        .filter(|task| task.is_wanted() && !task.state.is_terminal() && is_evicted(task))
+        .collect();
+
+    tasks.shared_sort_by_key(|task| {
+        let size = (task.spec.reserved.memory, task.spec.reserved.nano_cpus);
+        (task.is_in_restart_delay(), std::cmp::Reverse(size), &task.id)
+    });
+    tasks
 }
 
 /// Returns the pending replacement for a stopping task. The replacement may be waiting for
@@ -140,6 +168,7 @@ fn pending_replacement<'s>(task: &Task, node: &Node, store: &'s Store) -> Option
     if !task.is_stopping() || !is_eligible(service, node) {
         return None;
     }
+
     let is_unassigned = |next: &Task| next.state == TaskState::Pending && next.node.is_none();
     let mut tasks =
         store.tasks_of(&service.id).filter(|next| next.is_wanted() && is_unassigned(next));
@@ -155,30 +184,23 @@ pub fn running_elsewhere(store: &Store, service: &ServiceId, node: &NodeId) -> u
     running.filter(is_unaffected).count() as u64
 }
 
-fn candidate<'s>(store: &'s Store, node: &'s Node) -> Option<CandidateNode<'s>> {
-    if node.state != NodeState::Ready || node.availability != Availability::Active {
-        return None;
-    }
-    let free = store.free_on(node);
-    let mut place =
-        CandidateNode { node, free, ports: Vec::new(), limited_task_counts: HashMap::new() };
-    for task in store.tasks_on(&node.id).filter(|t| t.is_wanted()) {
-        if let Some(service) = store.service(&task.service) {
-            place.record_task(service);
-        }
-    }
-    Some(place)
-}
-
-fn host_ports(service: &Service) -> impl Iterator<Item = u32> {
-    let host = service.ports.iter().filter(|p| p.mode == PublishMode::Host && p.published > 0);
-    host.map(|p| p.published)
-}
-
 impl<'s> CandidateNode<'s> {
+    fn new(node: &'s Node, store: &'s Store) -> Self {
+        let free = store.free_on(node);
+        let mut candidate =
+            Self { node, free, ports: Vec::new(), limited_task_counts: HashMap::new() };
+
+        for task in store.tasks_on(&node.id).filter(|task| task.is_wanted()) {
+            if let Some(service) = store.service(&task.service) {
+                candidate.record_task(service);
+            }
+        }
+        candidate
+    }
+
     fn record_task(&mut self, service: &'s Service) {
-        self.ports.extend(host_ports(service));
-        if service.max_per_node > 0 {
+        self.ports.extend(host_bindings(service));
+        if replica_limit(service.max_per_node).is_some() {
             *self.limited_task_counts.entry(&service.id).or_default() += 1;
         }
     }
@@ -186,8 +208,8 @@ impl<'s> CandidateNode<'s> {
     fn fits(&self, service: &Service, task: &Task) -> bool {
         let task_count = self.limited_task_counts.get(&service.id).copied().unwrap_or(0);
         task.spec.reserved.fits_in(&self.free)
-            && (service.max_per_node == 0 || task_count < service.max_per_node)
-            && host_ports(service).all(|port| !self.ports.contains(&port))
+            && !is_at_replica_limit(service.max_per_node, task_count)
+            && !self.ports.iter().any(|bound| conflicts_with_port(service, bound))
             && is_eligible(service, self.node)
             && supports_platform(&task.spec.platforms, self.node)
     }

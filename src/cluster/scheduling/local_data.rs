@@ -81,7 +81,10 @@ impl Service {
 
     /// Returns the value of the overlap label if it has no meaning, as after a typo.
     pub fn unknown_overlap_value(&self) -> Option<&str> {
-        self.label(OVERLAP_LABEL).filter(|_| self.overlap() == Overlap::Unspecified)
+        match self.overlap() {
+            Overlap::Unspecified => self.label(OVERLAP_LABEL),
+            Overlap::Never | Overlap::Allow => None,
+        }
     }
 
     /// Returns true if the service is labeled as having no data worth a warning.
@@ -112,44 +115,58 @@ pub fn volume_users<'s>(
     volume: &Mount,
     store: &'s Store,
 ) -> Vec<(&'s Task, bool)> {
-    let all = || store.tasks_of(&service.id).chain(store.observations().removed_tasks(&service.id));
+    let all = || known_tasks(service, store);
     let is_live = |task: &Task| task.is_wanted() && !task.state.is_terminal();
     let Some(current) = all().max_by_key(|task| (is_live(task), task.created)) else {
         return Vec::new();
     };
+
     let source_json = format!("\"Source\":\"{}\"", volume.source);
     let previous_has_volume =
         service.previous.as_ref().is_some_and(|spec| spec.contains(&source_json));
     // A task with a different spec may not have had this volume.
     let had_volume =
         |task: &Task| previous_has_volume || task.spec.template == current.spec.template;
+
     // The replicas that were scaled away ran next to the remaining one, which never had their data.
     let slot_since = all().filter(|t| t.slot == current.slot).filter_map(|t| t.created).min();
     let is_predecessor = |task: &Task| {
         service.has_several_replicas() || task.slot == current.slot || task.since <= slot_since
     };
-    let follows_failure = |task: &Task| {
-        all().any(|other| other.state.is_failure() && other.spec.template == task.spec.template)
-    };
-    let may_have_written = |task: &Task| {
-        let lifetime = task.created.zip(task.since).map(|(created, end)| created.age(end));
-        match &task.state {
-            // A task that failed at startup wrote nothing, unlike one that failed with its node.
-            state if state.is_failure() => lifetime.is_some_and(|time| time > MIN_TIME_TO_WRITE),
-            // The replacement of a failed task does not start until its restart delay has passed.
-            TaskState::Shutdown if lifetime.is_some_and(|time| time <= task.spec.restart.delay) => {
-                !follows_failure(task)
-            }
-            // Periodic work is restarted on any free node.
-            TaskState::Complete => {
-                !task.spec.restart.is_periodic()
-                    && lifetime.is_some_and(|time| time > MAX_PERIODIC_RUN)
-            }
-            state => state.is_terminal() || *state == TaskState::Running,
-        }
-    };
+
     let users = all().filter(|task| had_volume(task) && is_predecessor(task));
-    users.map(|task| (task, may_have_written(task))).collect()
+    users.map(|task| (task, may_have_written(task, service, store))).collect()
+}
+
+/// Returns the service's tasks, including those that the manager deleted while skep was watching.
+fn known_tasks<'s>(service: &Service, store: &'s Store) -> impl Iterator<Item = &'s Task> {
+    store.tasks_of(&service.id).chain(store.observations().removed_tasks(&service.id))
+}
+
+/// Returns true if `task` may have written data worth keeping.
+fn may_have_written(task: &Task, service: &Service, store: &Store) -> bool {
+    let lifetime = task.created.zip(task.since).map(|(created, end)| created.age(end));
+
+    // A task that failed at startup wrote nothing, unlike one that failed with its node.
+    if task.state.is_failure() {
+        return lifetime.is_some_and(|time| time > MIN_TIME_TO_WRITE);
+    }
+
+    // The replacement of a failed task does not start until its restart delay has passed.
+    let ended_within_delay = lifetime.is_some_and(|time| time <= task.spec.restart.delay);
+    if task.state == TaskState::Shutdown && ended_within_delay {
+        let follows_failure = known_tasks(service, store)
+            .any(|other| other.state.is_failure() && other.spec.template == task.spec.template);
+        return !follows_failure;
+    }
+
+    // Periodic work is restarted on any free node.
+    if task.state == TaskState::Complete {
+        return !task.spec.restart.is_periodic()
+            && lifetime.is_some_and(|time| time > MAX_PERIODIC_RUN);
+    }
+
+    task.state.is_terminal() || task.state == TaskState::Running
 }
 
 /// Returns a constraint that only `node` satisfies, by hostname if possible.

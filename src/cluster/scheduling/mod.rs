@@ -23,7 +23,9 @@ pub(super) use local_data::volume_users;
 pub use local_data::{Overlap, pin_constraint};
 pub use paused_nodes::{awaits_activation, is_skipped_by_updates, nodes_awaiting_activation};
 pub use placement::{
-    constraint_key_and_value, is_eligible, may_run, supports_platform, unmet_constraint,
+    conflicts_with_port, constraint_key_and_value, holds_host_ports, host_bindings, host_ports,
+    is_at_replica_limit, is_available, is_eligible, may_run, may_run_image, meets_constraints,
+    replica_limit, supports_platform, unmet_constraint,
 };
 pub use redundancy::{NodeLossImpact, services_at_risk, services_at_risk_on, worst_node_loss};
 pub use restart::{NoRestart, no_restart, no_restart_after_exit};

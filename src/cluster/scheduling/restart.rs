@@ -40,22 +40,27 @@ pub fn no_restart_after_exit(task: &Task, service: &Service, store: &Store) -> O
     if policy.condition == RestartCondition::None {
         return Some(NoRestart::Disabled);
     }
-    (policy.max_attempts > 0 && count_restarts(task, service, store) >= policy.max_attempts)
-        .then_some(NoRestart::AttemptsExhausted(policy.max_attempts))
+    if policy.max_attempts > 0 && count_restarts(task, service, store) >= policy.max_attempts {
+        return Some(NoRestart::AttemptsExhausted(policy.max_attempts));
+    }
+    None
 }
 
 /// Counts the restarts in the task's slot that the engine holds against `max_attempts`.
 fn count_restarts(task: &Task, service: &Service, store: &Store) -> u64 {
     let is_up_to_task = |t: &&Task| t.slot_key() == task.slot_key() && t.created <= task.created;
     let history = TaskHistory::new(store.tasks_of(&service.id).filter(is_up_to_task));
+
     // Any spec change resets the counter, starting with the first task that is created afterwards.
     let reset_at = service.spec_changed_at().filter(|changed| Some(*changed) <= task.created);
+
     // The window ends at the task's last state change, not at the time of the eviction.
     let window = task.spec.restart.window;
     let is_in_window = |restart: &Task| {
         window.is_zero()
             || restart.created.zip(task.since).is_none_or(|(at, end)| at.age(end) < window)
     };
+
     // A task is a restart if the task before it in the slot had the same spec.
     let is_counted = |pair: &&[&Task]| {
         pair[0].spec == pair[1].spec && pair[1].created >= reset_at && is_in_window(pair[1])

@@ -32,6 +32,7 @@ fn wanted_slots<'s>(store: &'s Store, service: &ServiceId) -> Slots<'s> {
 pub fn occupied_slots<'s>(store: &'s Store, service: &Service) -> Slots<'s> {
     let mut slots = wanted_slots(store, &service.id);
     let Mode::Replicated(replicas) = service.mode else { return slots };
+
     let mut ended: Vec<&Task> = store.tasks_of(&service.id).filter(|t| !t.is_wanted()).collect();
     ended.shared_sort_by_key(|task| Reverse(task.created));
     for task in ended {
@@ -49,12 +50,19 @@ fn ranked(store: &Store, slots: &Slots<'_>) -> Vec<(usize, u64)> {
     };
     let mut slots: Vec<_> = slots.values().map(|tasks| (running(tasks), tasks)).collect();
     slots.shared_sort_by_key(|(running, _)| *running == 0);
+
     let mut on_node: HashMap<&NodeId, usize> = HashMap::new();
     let mut order = Vec::new();
     for (running, tasks) in slots {
-        let node = tasks.first().filter(|_| tasks.len() == 1).and_then(|task| task.node.as_ref());
-        let rank = node
-            .map_or(usize::MAX, |node| *on_node.entry(node).and_modify(|n| *n += 1).or_insert(1));
+        let rank = if let [task] = tasks.as_slice()
+            && let Some(node) = &task.node
+        {
+            let count = on_node.entry(node).or_default();
+            *count += 1;
+            *count
+        } else {
+            usize::MAX
+        };
         order.push((rank, running));
     }
     order.shared_sort_by_key(|(rank, _)| *rank);

@@ -1,7 +1,7 @@
 //! Detects start-first updates in which a new task can't start alongside the old one.
 
-use super::is_eligible;
-use crate::{Node, PublishMode, Resources, Service, Store, Task, TaskState, Timestamp};
+use super::{host_bindings, is_at_replica_limit, is_eligible};
+use crate::{Node, Resources, Service, Store, Task, TaskState, Timestamp};
 
 /// The reason why no eligible node can run a new task alongside the old tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,19 +44,15 @@ pub fn start_first_conflict(service: &Service, store: &Store) -> Option<StartFir
     if &*service.update_config.order != "start-first" || service.mode.is_job() {
         return None;
     }
-    let own_tasks = |node: &Node| -> Vec<&Task> {
-        let on_node = store.tasks_of(&service.id).filter(|t| t.node.as_ref() == Some(&node.id));
-        on_node.filter(|t| store.is_running(t) && t.is_wanted()).collect()
-    };
+
     let mut last_conflict = None;
-    let mut nodes = store.nodes().filter(|n| is_eligible(service, n)).peekable();
-    nodes.peek()?;
-    for node in nodes {
-        let own_tasks = own_tasks(node);
+    for node in store.nodes().filter(|node| is_eligible(service, node)) {
+        let own_tasks: Vec<&Task> = store
+            .tasks_of(&service.id)
+            .filter(|t| t.node.as_ref() == Some(&node.id) && store.is_running(t) && t.is_wanted())
+            .collect();
+
         // A global task must be replaced on the same node. Other tasks can use any free node.
-        if own_tasks.is_empty() && !service.mode.is_global() {
-            return None;
-        }
         match conflict_on_node(service, node, &own_tasks, store) {
             Some(conflict) => last_conflict = Some(conflict),
             None if service.mode.is_global() => {}
@@ -93,8 +89,13 @@ impl Stall<'_> {
 /// Returns the stall if a start-first update can't place a new task while the old one is running,
 /// and the update is making no other progress.
 pub fn stalled_update<'s>(service: &Service, store: &'s Store) -> Option<Stall<'s>> {
+    let stall = blocked_replacement(service, store)?;
+
     // Once another new task is running, its predecessor stops and releases its resources.
-    blocked_replacement(service, store).filter(|_| !is_making_progress(service, store))
+    if is_making_progress(service, store) {
+        return None;
+    }
+    Some(stall)
 }
 
 /// Returns true if a new task is starting or an old task is stopping.
@@ -114,6 +115,7 @@ pub fn blocked_replacement<'s>(service: &Service, store: &'s Store) -> Option<St
     if !service.is_updating() || &*service.update_config.order != "start-first" {
         return None;
     }
+
     let tasks = || store.tasks_of(&service.id).filter(|t| t.is_wanted());
     let is_new_and_pending =
         |t: &&Task| t.spec.template == service.template && t.state == TaskState::Pending;
@@ -121,10 +123,12 @@ pub fn blocked_replacement<'s>(service: &Service, store: &'s Store) -> Option<St
         .filter(is_new_and_pending)
         .filter(|t| !t.err.is_empty())
         .max_by_key(|t| t.created)?;
+
     let is_predecessor = |t: &Task| store.is_running(t) && t.slot_key() == pending.slot_key();
-    tasks()
-        .any(is_predecessor)
-        .then(|| Stall { task: pending, conflict: start_first_conflict(service, store) })
+    if !tasks().any(is_predecessor) {
+        return None;
+    }
+    Some(Stall { task: pending, conflict: start_first_conflict(service, store) })
 }
 
 /// Returns the conflict between a new task and the service's existing tasks on `node`.
@@ -137,16 +141,17 @@ fn conflict_on_node(
     if own_tasks.is_empty() {
         return None;
     }
-    let mut ports = service.ports.iter().filter(|p| p.mode == PublishMode::Host && p.published > 0);
-    if let Some(port) = ports.next() {
+
+    if let Some(port) = host_bindings(service).next() {
         return Some(StartFirstConflict::Port(port.published));
     }
-    if service.max_per_node > 0 && own_tasks.len() as u64 >= service.max_per_node {
+    if is_at_replica_limit(service.max_per_node, own_tasks.len() as u64) {
         return Some(StartFirstConflict::MaxPerNode);
     }
     if store.has_room_on(node, &service.reserved) {
         return None;
     }
+
     let free = store.free_on(node);
     let mut reserved_by_own = Resources::default();
     for task in own_tasks {

@@ -12,16 +12,26 @@ pub fn unschedulable_task<'s>(service: &Service, store: &'s Store) -> Option<&'s
     if service.mode.is_job() {
         return None;
     }
+
     let is_new = |t: &&Task| t.is_wanted() && t.spec.template == service.template;
     let new_tasks = || store.tasks_of(&service.id).filter(is_new);
     let is_unschedulable = |t: &&Task| t.state == TaskState::Pending && !t.err.is_empty();
     let pending = new_tasks().filter(is_unschedulable).max_by_key(|t| t.created)?;
+
     // An update also pauses for its configured delay between tasks.
-    let listed_at = store.tasks_listed_at(&service.id);
-    let started_within_delay = |t: &Task| {
-        let times = t.since.zip(listed_at).filter(|_| t.state == TaskState::Running);
-        times.is_some_and(|(since, listed_at)| since.age(listed_at) < service.update_config.delay)
-    };
-    let is_delayed = service.is_updating() && new_tasks().any(started_within_delay);
-    (!is_delayed && !is_making_progress(service, store)).then_some(pending)
+    let is_delayed =
+        service.is_updating() && new_tasks().any(|task| started_within_delay(task, service, store));
+    if is_delayed || is_making_progress(service, store) {
+        return None;
+    }
+    Some(pending)
+}
+
+/// Returns true if `task` had been running for less than the update delay when it was listed.
+fn started_within_delay(task: &Task, service: &Service, store: &Store) -> bool {
+    if task.state != TaskState::Running {
+        return false;
+    }
+    let times = task.since.zip(store.tasks_listed_at(&service.id));
+    times.is_some_and(|(since, listed_at)| since.age(listed_at) < service.update_config.delay)
 }

@@ -6,9 +6,13 @@
 //! never eligible. This module reports the reason that applies to the eligible nodes instead.
 
 use skep_base::sort::SharedSort;
+pub use skep_cluster::scheduling::{host_ports, is_available};
 use skep_cluster::{
-    Availability, Node, NodeId, NodeState, PublishMode, Service, Task, TaskSpec, TaskState,
-    scheduling::{supports_platform, unmet_constraint},
+    Node, NodeId, Task, TaskSpec,
+    scheduling::{
+        conflicts_with_port, holds_host_ports, host_bindings, is_at_replica_limit,
+        meets_constraints, replica_limit, supports_platform,
+    },
 };
 
 use crate::facts::{
@@ -19,6 +23,19 @@ use crate::facts::{
 /// Reasons that make a node ineligible regardless of its current state.
 const INELIGIBLE_REASONS: [PlacementFailure; 2] =
     [PlacementFailure::Constraints, PlacementFailure::Platform];
+
+/// Reasons that can apply to an eligible, available node, in the order of the engine's filters.
+const CAPACITY_REASONS: [PlacementFailure; 5] = [
+    PlacementFailure::Resources,
+    PlacementFailure::Plugin,
+    PlacementFailure::Port,
+    PlacementFailure::MaxPerNode,
+    PlacementFailure::Volume,
+];
+
+/// Reasons that rule out a node regardless of its tasks, in the order of the engine's filters.
+const NODE_REASONS: [PlacementFailure; 3] =
+    [PlacementFailure::Unavailable, PlacementFailure::Constraints, PlacementFailure::Platform];
 
 /// An analysis of why a service's waiting tasks cannot be scheduled.
 #[derive(Debug)]
@@ -49,44 +66,71 @@ impl<'a> PlacementDiagnosis<'a> {
         if !s.cx.store.nodes_known() {
             return None;
         }
+
         let tasks = s.tasks_with_error(|class| matches!(class, ErrorClass::Unschedulable(_)));
         let newest = *tasks.first()?;
         let reported_reasons = s.task_errors.iter().find_map(|(task, class)| match class {
             ErrorClass::Unschedulable(reasons) if task.id == newest.id => Some(reasons.as_slice()),
             _ => None,
         })?;
-        let requirements =
-            Requirements { s, spec: &newest.spec, reported_reasons, ports: host_ports(s.service) };
-        let assigned_nodes: Vec<&NodeId> = tasks.iter().filter_map(|t| t.node.as_ref()).collect();
-        let is_candidate =
-            |node: &&Node| assigned_nodes.is_empty() || assigned_nodes.contains(&&node.id);
-        let mut nodes: Vec<&Node> = s.cx.store.nodes().filter(is_candidate).collect();
-        nodes.shared_sort_by(|a, b| (&a.hostname, &a.id).cmp(&(&b.hostname, &b.id)));
-        let rejections: Vec<(&Node, Vec<PlacementFailure>)> =
-            nodes.iter().map(|node| (*node, requirements.rejection_reasons(node))).collect();
-        let (primary_reason, is_unexplained, secondary_reasons) =
-            rank_reasons(&rejections, reported_reasons);
-        let cx = s.cx;
-        let grace = s.cx.thresholds.grace;
-        let is_new = |n: &Node| !cx.has_elapsed(cx.state_since(n).max(n.updated), grace);
-        let is_about_to_resolve =
-            rejections.iter().any(|(node, reasons)| reasons.is_empty() && is_new(node));
-        // A stopping task holds its ports and memory until it exits.
-        let has_stopping_task = |node: &Node| s.cx.store.tasks_on(&node.id).any(Task::is_stopping);
-        let free = rejections
+
+        let requirements = Requirements { s, spec: &newest.spec, reported_reasons };
+        let checked_nodes = nodes_to_check(s, &tasks);
+        let checks: Vec<NodeCheck<'a>> = checked_nodes
             .iter()
-            .filter(|(node, reasons)| reasons.is_empty() && !has_stopping_task(node));
-        let free = free.map(|(node, _)| *node).collect();
+            .map(|&node| NodeCheck { node, reasons: requirements.rejection_reasons(node) })
+            .collect();
+        let (primary_reason, is_unexplained, secondary_reasons) =
+            rank_reasons(&checks, reported_reasons);
+
+        let accepted = || checks.iter().filter(|c| c.reasons.is_empty()).map(|c| c.node);
+        let is_about_to_resolve = accepted().any(|node| has_just_changed(s, node));
+        // A stopping task holds its ports and memory until it exits.
+        let suitable_nodes = accepted()
+            .filter(|node| !s.cx.store.tasks_on(&node.id).any(Task::is_stopping))
+            .collect();
+
         Some(Self {
             spec: &newest.spec,
             tasks,
             primary_reason,
             is_unexplained,
             secondary_reasons,
-            checked_nodes: nodes,
-            suitable_nodes: free,
+            checked_nodes,
+            suitable_nodes,
             is_about_to_resolve,
         })
+    }
+}
+
+/// Returns the nodes that `tasks` are preassigned to, or else all nodes, sorted by hostname.
+fn nodes_to_check<'a>(s: &ServiceContext<'a>, tasks: &[&Task]) -> Vec<&'a Node> {
+    let assigned: Vec<&NodeId> = tasks.iter().filter_map(|task| task.node.as_ref()).collect();
+    let is_candidate = |node: &&Node| assigned.is_empty() || assigned.contains(&&node.id);
+
+    let mut nodes: Vec<&Node> = s.cx.store.nodes().filter(is_candidate).collect();
+    nodes.shared_sort_by(|a, b| (&a.hostname, &a.id).cmp(&(&b.hostname, &b.id)));
+    nodes
+}
+
+fn has_just_changed(s: &ServiceContext<'_>, node: &Node) -> bool {
+    let changed_at = s.cx.state_since(node).max(node.updated);
+    !s.cx.has_elapsed(changed_at, s.cx.thresholds.grace)
+}
+
+/// A node and all reasons why it cannot run the task.
+struct NodeCheck<'a> {
+    node: &'a Node,
+    reasons: Vec<PlacementFailure>,
+}
+
+impl NodeCheck<'_> {
+    fn has(&self, reason: PlacementFailure) -> bool {
+        self.reasons.contains(&reason)
+    }
+
+    fn is_eligible(&self) -> bool {
+        !INELIGIBLE_REASONS.iter().any(|reason| self.has(*reason))
     }
 }
 
@@ -95,146 +139,137 @@ struct Requirements<'s, 'a> {
     s: &'s ServiceContext<'a>,
     spec: &'a TaskSpec,
     reported_reasons: &'s [(PlacementFailure, u64)],
-    ports: Vec<u32>,
 }
 
 impl Requirements<'_, '_> {
     /// Returns all reasons why `node` cannot run the task, permanent ones first. Plugins and
     /// volumes are not in the model, so the engine's error is trusted if nothing else explains it.
     fn rejection_reasons(&self, node: &Node) -> Vec<PlacementFailure> {
-        let store = self.s.cx.store;
-        let own = |t: &&Task| t.service == self.s.service.id && t.is_wanted();
+        let spec = self.spec;
         let checks = [
-            (
-                PlacementFailure::Constraints,
-                unmet_constraint(&self.spec.constraints, node).is_some(),
-            ),
-            (PlacementFailure::Platform, !supports_platform(&self.spec.platforms, node)),
+            (PlacementFailure::Constraints, !meets_constraints(&spec.constraints, node)),
+            (PlacementFailure::Platform, !supports_platform(&spec.platforms, node)),
             (PlacementFailure::Unavailable, !is_available(node)),
-            (PlacementFailure::Resources, !self.spec.reserved.fits_in(&store.free_on(node))),
-            (PlacementFailure::Port, !self.ports.is_empty() && self.is_port_taken(node)),
-            (PlacementFailure::MaxPerNode, {
-                let limit = self.spec.max_per_node;
-                limit > 0 && store.tasks_on(&node.id).filter(own).count() as u64 >= limit
-            }),
+            (PlacementFailure::Resources, !spec.reserved.fits_in(&self.s.cx.store.free_on(node))),
+            (PlacementFailure::Port, self.is_port_taken(node)),
+            (PlacementFailure::MaxPerNode, self.has_max_replicas(node)),
         ];
-        let mut all: Vec<PlacementFailure> =
+        let mut reasons: Vec<PlacementFailure> =
             checks.iter().filter(|(_, rejects)| *rejects).map(|(reason, _)| *reason).collect();
-        let is_reported =
-            |reason: &PlacementFailure| self.reported_reasons.iter().any(|(r, _)| r == reason);
-        let is_eligible = !all
-            .iter()
-            .any(|r| INELIGIBLE_REASONS.contains(r) || *r == PlacementFailure::Unavailable);
+
         // The engine counts each node only once, so skip nodes that already match one
         // of its reasons.
-        if is_eligible && !all.iter().any(is_reported) {
-            all.extend(
-                [PlacementFailure::Plugin, PlacementFailure::Volume]
-                    .iter()
-                    .filter(|r| is_reported(r)),
-            );
+        let is_explained =
+            reasons.iter().any(|reason| NODE_REASONS.contains(reason) || self.is_reported(*reason));
+        if !is_explained {
+            let unmodeled = [PlacementFailure::Plugin, PlacementFailure::Volume];
+            reasons.extend(unmodeled.into_iter().filter(|reason| self.is_reported(*reason)));
         }
-        all
+        reasons
+    }
+
+    fn is_reported(&self, reason: PlacementFailure) -> bool {
+        self.reported_reasons.iter().any(|(reported, _)| *reported == reason)
     }
 
     fn is_port_taken(&self, node: &Node) -> bool {
+        let service = self.s.service;
+        if host_bindings(service).next().is_none() {
+            return false;
+        }
+
         let store = self.s.cx.store;
-        let placed = |t: &&Task| t.is_wanted() && t.state.ordinal() > TaskState::Pending.ordinal();
-        store.tasks_on(&node.id).filter(placed).any(|task| {
-            store
-                .service(&task.service)
-                .is_some_and(|other| host_ports(other).iter().any(|p| self.ports.contains(p)))
-        })
+        store
+            .tasks_on(&node.id)
+            .filter(|task| holds_host_ports(task))
+            .filter_map(|task| store.service(&task.service))
+            .flat_map(host_bindings)
+            .any(|bound| conflicts_with_port(service, bound))
     }
-}
 
-/// Returns true if the node is ready and active.
-pub fn is_available(node: &Node) -> bool {
-    node.state == NodeState::Ready && node.availability == Availability::Active
-}
+    fn has_max_replicas(&self, node: &Node) -> bool {
+        if replica_limit(self.spec.max_per_node).is_none() {
+            return false;
+        }
 
-/// Returns the ports that a service publishes in host mode.
-pub fn host_ports(service: &Service) -> Vec<u32> {
-    let host = service.ports.iter().filter(|p| p.mode == PublishMode::Host && p.published > 0);
-    host.map(|p| p.published).collect()
+        let is_own = |task: &&Task| task.service == self.s.service.id && task.is_wanted();
+        let count = self.s.cx.store.tasks_on(&node.id).filter(is_own).count();
+        is_at_replica_limit(self.spec.max_per_node, count as u64)
+    }
 }
 
 type SecondaryReasons<'a> = Vec<(PlacementFailure, Vec<&'a Node>)>;
 
 /// Returns the primary reason, whether the model fails to explain it, and the secondary reasons.
 fn rank_reasons<'a>(
-    rejections: &[(&'a Node, Vec<PlacementFailure>)],
+    checks: &[NodeCheck<'a>],
     reported_reasons: &[(PlacementFailure, u64)],
 ) -> (PlacementFailure, bool, SecondaryReasons<'a>) {
-    let first = |reasons: &[PlacementFailure]| reasons.first().copied();
-    let nodes_where = |predicate: &dyn Fn(Option<PlacementFailure>) -> bool| -> Vec<&(&'a Node, Vec<PlacementFailure>)> {
-        rejections.iter().filter(|(_, reasons)| predicate(first(reasons))).collect()
-    };
-    let eligible = nodes_where(&|r| !r.is_some_and(|r| INELIGIBLE_REASONS.contains(&r)));
+    let eligible = Vec::from_iter(checks.iter().filter(|check| check.is_eligible()));
     if eligible.is_empty() {
-        // Nodes that meet the constraints but have the wrong platform are the closest match.
-        let platform = nodes_where(&|r| r == Some(PlacementFailure::Platform));
-        let primary_reason = if platform.is_empty() {
-            PlacementFailure::Constraints
-        } else {
-            PlacementFailure::Platform
-        };
-        let nearest = if platform.is_empty() { rejections.iter().collect() } else { platform };
-        return (
-            primary_reason,
-            rejections.is_empty(),
-            secondary_reasons(&nearest, primary_reason, true),
-        );
+        let (reason, closest) = closest_matches(checks);
+        return (reason, checks.is_empty(), secondary_reasons(&closest, reason, true));
     }
-    let available = nodes_where(&|r| {
-        r.is_none_or(|r| !INELIGIBLE_REASONS.contains(&r) && r != PlacementFailure::Unavailable)
-    });
+
+    let mut available = eligible.clone();
+    available.retain(|check| !check.has(PlacementFailure::Unavailable));
     if available.is_empty() {
-        return (
-            PlacementFailure::Unavailable,
-            false,
-            secondary_reasons(&eligible, PlacementFailure::Unavailable, true),
-        );
+        let reason = PlacementFailure::Unavailable;
+        return (reason, false, secondary_reasons(&eligible, reason, true));
     }
-    let node_count = |reason: PlacementFailure| {
-        available.iter().filter(|(_, reasons)| reasons.contains(&reason)).count() as u64
-    };
-    let reported_count = |reason: PlacementFailure| -> u64 {
-        // `max replicas per node limit exceed` has no number.
-        reported_reasons.iter().filter(|(r, _)| *r == reason).map(|(_, n)| (*n).max(1)).sum()
-    };
-    // Break ties in the order in which the engine applies its filters.
-    let most_common = |nodes_where: &[PlacementFailure],
-                       counts: &dyn Fn(PlacementFailure) -> u64| {
-        let all = nodes_where.iter().copied().rev().filter(|r| counts(*r) > 0);
-        all.max_by_key(|r| (counts(*r), reported_count(*r)))
-    };
-    let order = [
-        PlacementFailure::Resources,
-        PlacementFailure::Plugin,
-        PlacementFailure::Port,
-        PlacementFailure::MaxPerNode,
-        PlacementFailure::Volume,
-    ];
-    if let Some(primary_reason) = most_common(&order, &node_count) {
-        return (primary_reason, false, secondary_reasons(&available, primary_reason, false));
+
+    let node_count = |reason| available.iter().filter(|check| check.has(reason)).count() as u64;
+    if let Some(reason) = most_common(&CAPACITY_REASONS, node_count, reported_reasons) {
+        return (reason, false, secondary_reasons(&available, reason, false));
     }
-    let all =
-        [PlacementFailure::Unavailable, PlacementFailure::Constraints, PlacementFailure::Platform];
-    let primary_reason = most_common(&order, &reported_count)
-        .or_else(|| most_common(&all, &reported_count))
+
+    // The model shows no obstacle, so only the engine's error is left.
+    let reported = |reason| reported_count(reason, reported_reasons);
+    let reason = most_common(&CAPACITY_REASONS, reported, reported_reasons)
+        .or_else(|| most_common(&NODE_REASONS, reported, reported_reasons))
         .unwrap_or(PlacementFailure::Resources);
-    (primary_reason, true, Vec::new())
+    (reason, true, Vec::new())
+}
+
+/// Returns the ineligible nodes that come closest to being eligible, and the reason why they are
+/// not. Nodes that meet the constraints but have the wrong platform are the closest.
+fn closest_matches<'c, 'a>(
+    ineligible: &'c [NodeCheck<'a>],
+) -> (PlacementFailure, Vec<&'c NodeCheck<'a>>) {
+    let wrong_platform =
+        Vec::from_iter(ineligible.iter().filter(|check| !check.has(PlacementFailure::Constraints)));
+    if wrong_platform.is_empty() {
+        (PlacementFailure::Constraints, ineligible.iter().collect())
+    } else {
+        (PlacementFailure::Platform, wrong_platform)
+    }
+}
+
+/// Returns the one of `reasons` with the highest nonzero `count`. Ties go to the reason that the
+/// engine reports for more nodes, and then to the earlier reason.
+fn most_common(
+    reasons: &[PlacementFailure],
+    count: impl Fn(PlacementFailure) -> u64,
+    reported_reasons: &[(PlacementFailure, u64)],
+) -> Option<PlacementFailure> {
+    let applicable = reasons.iter().copied().rev().filter(|reason| count(*reason) > 0);
+    applicable.max_by_key(|reason| (count(*reason), reported_count(*reason, reported_reasons)))
+}
+
+/// Returns the number of nodes for which the engine's error gives `reason`.
+fn reported_count(reason: PlacementFailure, reported_reasons: &[(PlacementFailure, u64)]) -> u64 {
+    // `max replicas per node limit exceed` has no number.
+    reported_reasons.iter().filter(|(r, _)| *r == reason).map(|(_, n)| (*n).max(1)).sum()
 }
 
 /// Returns the secondary reasons on `nodes`. With `on_all`, a reason must apply to all of them.
 fn secondary_reasons<'a>(
-    nodes: &[&(&'a Node, Vec<PlacementFailure>)],
+    nodes: &[&NodeCheck<'a>],
     primary_reason: PlacementFailure,
     on_all: bool,
 ) -> SecondaryReasons<'a> {
     let mut result: SecondaryReasons<'a> = Vec::new();
-    for (node, reasons) in nodes.iter().copied() {
+    for NodeCheck { node, reasons } in nodes {
         for reason in
             reasons.iter().filter(|r| **r != primary_reason && !INELIGIBLE_REASONS.contains(r))
         {
@@ -244,6 +279,7 @@ fn secondary_reasons<'a>(
             }
         }
     }
+
     result.retain(|(_, affected)| !on_all || affected.len() == nodes.len());
     result
 }
