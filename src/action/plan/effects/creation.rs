@@ -29,6 +29,7 @@ pub(in crate::plan) fn predict_new_service(
     let new = new_service(spec, id);
     let room = placement_capacity(&new, OldTasks::StopFirst, removed, store);
     let risks = shortages(&room, &new).map(Risk::Unschedulable).collect();
+
     let summary = match new.mode {
         Mode::Replicated(replicas) => scale_up_summary(0, replicas, room.tasks),
         _ if room.tasks == 0 => "no task starts".into(),
@@ -37,9 +38,11 @@ pub(in crate::plan) fn predict_new_service(
     };
     let mut prediction =
         Prediction { unplaced: unplaced(&room, &new), summary, risks, ..Prediction::default() };
+
     let recreated = store.service(&new.id);
     prediction.absorb(predict_mounts(recreated, &new, spec, store));
     prediction.absorb(predict_startup(None, &new, spec, store));
+
     let starts = (replicas(spec) != Some(0)).then_some(Starts::Additions);
     prediction.uptime = starts.map_or(Uptime::Unaffected, |_| Uptime::Starts);
     let is_image_resolved = new.image.contains('@');

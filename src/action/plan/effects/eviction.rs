@@ -26,21 +26,26 @@ fn impact(leaving: &EvictionImpact) -> Option<Impact> {
     if leaving.global {
         return (running > 0 && elsewhere == 0).then_some(Impact::LastGlobalTask);
     }
+
     if leaving.has_unschedulable {
-        return Some(match running {
-            0 => Impact::CannotStart,
-            _ if elsewhere + leaving.rescheduled() == 0 => Impact::Outage,
-            _ => Impact::ReplicasUnplaced,
+        return Some(if running == 0 {
+            Impact::CannotStart
+        } else if elsewhere + leaving.rescheduled() == 0 {
+            Impact::Outage
+        } else {
+            Impact::ReplicasUnplaced
         });
     }
+
     if running == 0 || leaving.successful_moves() == 0 {
-        return None;
+        None
+    } else if elsewhere == 0 {
+        Some(Impact::Interruption)
+    } else if elsewhere < running {
+        Some(Impact::MostReplicasMove)
+    } else {
+        Some(Impact::SomeReplicasMove)
     }
-    Some(match elsewhere {
-        0 => Impact::Interruption,
-        _ if elsewhere < running => Impact::MostReplicasMove,
-        _ => Impact::SomeReplicasMove,
-    })
 }
 
 /// Combines the [`Risk::Evicted`] entries of several services into one entry per impact, and their
@@ -59,6 +64,7 @@ pub(super) fn merge_impacts(risks: impl Iterator<Item = Risk>) -> Vec<Risk> {
             other => merged.push(other),
         }
     }
+
     if !with_bind_mounts.is_empty() {
         with_bind_mounts.sort_unstable();
         merged.push(Risk::BindMountsStay { services: with_bind_mounts });

@@ -30,7 +30,22 @@ pub(super) fn new_task_failure_risk(
     cause: Cause<'_>,
     store: &Store,
 ) -> Option<Risk> {
-    let starts_current_spec = match cause {
+    let failed = current_spec_failure(service, store)?;
+    if !starts_current_spec(service, cause, store) {
+        return None;
+    }
+
+    let has_recovered = |next: &Task| next.created > failed.created && store.is_running(next);
+    Some(Risk::NewTasksFail {
+        service: service.name.to_string(),
+        error: error_of(failed),
+        is_certain: !store.tasks_of(&service.id).any(has_recovered),
+    })
+}
+
+/// Returns true if the change starts tasks from the task template that the service has now.
+fn starts_current_spec(service: &Service, cause: Cause<'_>, store: &Store) -> bool {
+    match cause {
         Cause::Eviction(leaving) => leaving.running > 0 && leaving.rescheduled() > 0,
         Cause::Update(update) => {
             let (from, to) = update.replicas();
@@ -39,12 +54,5 @@ pub(super) fn new_task_failure_risk(
                 || count_outdated_in_paused_update(service, store).is_some();
             starts_tasks && to != Some(0) && update.keeps_template_except("ForceUpdate")
         }
-    };
-    let failed = current_spec_failure(service, store).filter(|_| starts_current_spec)?;
-    let has_recovered = |next: &Task| next.created > failed.created && store.is_running(next);
-    Some(Risk::NewTasksFail {
-        service: service.name.to_string(),
-        error: error_of(failed),
-        is_certain: !store.tasks_of(&service.id).any(has_recovered),
-    })
+    }
 }

@@ -36,20 +36,22 @@ fn outcome(service: &Service, ending: Vec<&Task>, store: &Store) -> Option<Risk>
     let spec: Value = serde_json::from_str(&service.spec).unwrap_or_default();
     let policy = &spec[if is_rollback { "RollbackConfig" } else { "UpdateConfig" }];
     let monitor = monitor_period(policy);
+
     let last_seen = store.tasks_listed_at(&service.id);
-    let is_watched = |t: &&Task| {
-        let ran = t.since.zip(last_seen).filter(|_| t.state == TaskState::Running);
-        t.spec.template == service.template
-            && t.created >= update.started
-            && ran.is_none_or(|(since, now)| since.age(now) < monitor)
+    let is_monitored = |task: &&Task| {
+        let is_new = task.spec.template == service.template && task.created >= update.started;
+        let has_passed = task.state == TaskState::Running
+            && task.since.zip(last_seen).is_some_and(|(since, now)| since.age(now) >= monitor);
+        is_new && !has_passed
     };
-    let fail = ending.into_iter().filter(is_watched).count();
+    let failures = ending.into_iter().filter(is_monitored).count();
     let allowed = policy["MaxFailureRatio"].as_f64().unwrap_or(0.0);
-    if fail as f64 <= allowed * store.service_progress(service).desired as f64 {
+    if failures as f64 <= allowed * store.service_progress(service).desired as f64 {
         return None;
     }
+
     let is_certain = monitor >= LONG_MONITOR && allowed == 0.0;
-    let then = match policy["FailureAction"].as_str() {
+    let on_failure = match policy["FailureAction"].as_str() {
         Some("continue") => return None,
         Some("rollback") if !is_rollback => OnFailure::RollBack,
         _ => OnFailure::Pause,
@@ -57,7 +59,7 @@ fn outcome(service: &Service, ending: Vec<&Task>, store: &Store) -> Option<Risk>
     Some(Risk::UpdateInterrupted {
         service: service.name.to_string(),
         is_rollback,
-        on_failure: then,
+        on_failure,
         is_certain,
     })
 }

@@ -15,11 +15,11 @@ pub(super) fn predict_limit(
     store: &Store,
 ) -> Prediction {
     let mut prediction = Prediction::default();
-    let limit_of = |spec: &serde_json::Value| {
-        spec["TaskTemplate"]["Resources"]["Limits"]["MemoryBytes"].as_u64().filter(|n| *n > 0)
-    };
-    let is_lower = |new: &u64| limit_of(&update.document.spec).is_none_or(|old| *new < old);
-    let Some(limit) = limit_of(update.after).filter(is_lower) else { return prediction };
+    let Some(limit) = memory_limit(update.after) else { return prediction };
+    if memory_limit(&update.document.spec).is_some_and(|old| old <= limit) {
+        return prediction;
+    }
+
     let mut tasks = running_tasks(service, store);
     tasks.shared_sort_by_key(|task| (task.created, &task.id));
     let mut usage = 0;
@@ -29,11 +29,14 @@ pub(super) fn predict_limit(
         let used = store.node_facts().nodes.get(node).and_then(|facts| facts.memory.get(container));
         usage = usage.max(used.copied().unwrap_or(0));
     }
-    let service = service.name.to_string();
-    prediction.risks.extend((usage > limit).then_some(Risk::MemoryLimitTooLow {
-        service,
-        limit,
-        usage,
-    }));
+
+    if usage > limit {
+        let service = service.name.to_string();
+        prediction.risks.push(Risk::MemoryLimitTooLow { service, limit, usage });
+    }
     prediction
+}
+
+fn memory_limit(spec: &serde_json::Value) -> Option<u64> {
+    spec["TaskTemplate"]["Resources"]["Limits"]["MemoryBytes"].as_u64().filter(|bytes| *bytes > 0)
 }

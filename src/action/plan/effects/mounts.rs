@@ -23,6 +23,7 @@ pub(super) fn predict_mounts(
     if updated.is_disposable() || updated.mode.is_job() {
         return prediction;
     }
+
     let mounts = mounts_of(after);
     let name = || updated.name.to_string();
     for old in current.into_iter().flat_map(Service::exclusive_mounts) {
@@ -34,12 +35,11 @@ pub(super) fn predict_mounts(
             prediction.risks.push(Risk::VolumeUnmounted { service: name(), volume, path });
         }
     }
-    let is_added = |new: &&Mount| {
-        let had_it = current
-            .is_some_and(|service| service.mounts.iter().any(|old| old.source == new.source));
-        new.holds_data() && !new.is_anonymous_volume() && !new.source.contains("{{") && !had_it
-    };
-    for added in mounts.iter().filter(is_added).filter(|_| updated.mode != Mode::Replicated(0)) {
+
+    if updated.mode == Mode::Replicated(0) {
+        return prediction;
+    }
+    for added in mounts.iter().filter(|mount| adds_storage(mount, current)) {
         if let Some(other) = same_server_on(added, updated, after, store) {
             let mount = added.source.to_string();
             let other = other.name.to_string();
@@ -51,6 +51,14 @@ pub(super) fn predict_mounts(
         }
     }
     prediction
+}
+
+/// Returns true if `mount` is storage with a fixed name that `current` does not mount yet.
+fn adds_storage(mount: &Mount, current: Option<&Service>) -> bool {
+    let has_fixed_name = !mount.is_anonymous_volume() && !mount.source.contains("{{");
+    let is_mounted =
+        current.is_some_and(|service| service.mounts.iter().any(|old| old.source == mount.source));
+    mount.holds_data() && has_fixed_name && !is_mounted
 }
 
 /// A volume that exists keeps its options, so its name is enough to identify it.
@@ -96,6 +104,7 @@ fn existing_volume_risk(volume: &Mount, service: &Service, store: &Store) -> Opt
     if homes.is_empty() || !others.iter().filter(is_read).any(|node| may_run(service, node)) {
         return None;
     }
+
     let mut nodes: Vec<String> = homes.iter().map(|node| store.node_label(&node.id)).collect();
     nodes.sort_unstable();
     Some(Risk::VolumeExistsElsewhere {

@@ -35,12 +35,14 @@ pub(in crate::plan) fn predict_constraints(node: &Node, after: &Node, store: &St
     let violates = |node: &Node, task: &Task| violates_constraints(store, node, task);
     let stops = |task: &Task| task.is_wanted() && violates(after, task) && !violates(node, task);
     let mut prediction = predict_evictions(node, stops, store);
+
     let evicted = prediction.leaving.iter().filter_map(|tasks| store.service(&tasks.service));
     let mut services: Vec<String> = evicted.map(|service| service.name.to_string()).collect();
     services.sort_unstable();
     if !services.is_empty() {
         prediction.risks.insert(0, Risk::ConstraintsViolated { services });
     }
+
     let (global, pending) = count_starting_tasks(node, after, store);
     let mut parts = Vec::new();
     if !prediction.leaving.is_empty() || global + pending == 0 {
@@ -106,6 +108,7 @@ fn add_service_risks(id: &NodeId, store: &Store, node: &mut Prediction) {
         node.stops += prediction.stops;
         node.is_destructive |= prediction.is_destructive;
         risks.extend(prediction.risks);
+
         let (move_risks, query) = assess_handover(service, id, store);
         risks.extend(move_risks);
         let is_pinned = service.constraints.iter().any(|constraint| is_pin(constraint));
@@ -115,6 +118,7 @@ fn add_service_risks(id: &NodeId, store: &Store, node: &mut Prediction) {
         node.query.merge(query);
     }
     node.risks.extend(merge_impacts(risks.into_iter()));
+
     let down = node.leaving.iter().filter(|l| l.running > 0 && l.running_elsewhere == 0);
     node.risks.extend(store.affected_by(down.map(|leaving| &leaving.service)).map(Risk::Affects));
 }

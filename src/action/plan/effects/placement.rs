@@ -1,11 +1,12 @@
 //! Predicts whether the scheduler can place the tasks of a new spec.
 
+use serde_json::Value;
 use skep_base::text::pluralize;
 use skep_cluster::{
     Mode, Port, PublishMode, Service, Store, Task,
     scheduling::{
-        OldTasks, PlacementCapacity, StartFirstConflict, is_skipped_by_updates, placement_capacity,
-        start_first_conflict, unmet_constraint,
+        OldTasks, PlacementCapacity, StartFirstConflict, is_skipped_by_updates, meets_constraints,
+        placement_capacity, start_first_conflict,
     },
 };
 
@@ -58,40 +59,82 @@ pub(super) fn predict(
         }
         return outcome;
     }
+
     let outdated = update.outdated_tasks(service, store);
     let policy = update.policy();
+    let rollout = Rollout { service, updated: &updated, space: &space, surviving, outdated, store };
     if policy["Order"] == "start-first" {
-        let beside = placement_capacity(&updated, OldTasks::StartFirst, &[], store);
-        if let Some(reason) = start_first_blocker(&updated, service, store).filter(|_| outdated > 0)
+        rollout.predict_start_first(&mut outcome);
+    } else {
+        rollout.predict_stop_first(policy, &mut outcome);
+    }
+    outcome
+}
+
+/// A rollout of a service that has running tasks.
+struct Rollout<'a> {
+    service: &'a Service,
+    /// The service with the new placement.
+    updated: &'a Service,
+    /// The room for tasks under the new spec.
+    space: &'a PlacementCapacity,
+    /// The number of running tasks that keep their slots.
+    surviving: u64,
+    /// The number of those tasks that have to be replaced.
+    outdated: u64,
+    store: &'a Store,
+}
+
+impl Rollout<'_> {
+    /// Records a stall in `outcome` if no new task can start next to the old tasks.
+    fn predict_start_first(&self, outcome: &mut PlacementOutcome) {
+        let Self { service, updated, space, surviving, outdated, store } = *self;
+        let beside = placement_capacity(updated, OldTasks::StartFirst, &[], store);
+        if outdated > 0
+            && let Some(reason) = start_first_blocker(updated, service, store)
         {
             let stop_first_works = !outcome.may_not_finish;
             outcome.risks.insert(0, Risk::StartFirstBlocked { reason, stop_first_works });
         } else if space.tasks > 0 && beside.tasks == 0 && outdated > 0 {
-            outcome.risks.extend(shortages(&beside, &updated).map(Risk::NoCapacityForStartFirst));
+            outcome.risks.extend(shortages(&beside, updated).map(Risk::NoCapacityForStartFirst));
         } else if space.tasks > 0 {
-            return outcome;
+            return;
         }
+
         outcome.stalled_after = Some(0);
         outcome.unplaced = (outcome.unplaced + outdated).min(space.desired);
-        let rest = keep_running(surviving, &updated, store);
+        let rest = keep_running(surviving, updated, store);
         outcome.summary = Some(format!("no task can be replaced; {rest}"));
-    } else if space.tasks == 0 && outdated > 0 {
-        let first_batch = match policy["Parallelism"].as_u64() {
-            Some(0) => outdated,
-            parallelism => parallelism.unwrap_or(1).min(outdated),
-        };
+    }
+
+    /// Records a stall in `outcome` if the first batch stops and no replacement fits.
+    fn predict_stop_first(&self, policy: &Value, outcome: &mut PlacementOutcome) {
+        let Self { service, updated, space, surviving, outdated, store } = *self;
+        if space.tasks > 0 || outdated == 0 {
+            return;
+        }
+
+        let first_batch = batch_size(policy, outdated);
         let mut summary = stop_without_replacement(first_batch);
         match surviving - first_batch {
             0 => outcome.risks.push(Risk::UpdateCausesOutage),
-            rest => summary += &format!("; {}", keep_running(rest, &updated, store)),
+            rest => summary += &format!("; {}", keep_running(rest, updated, store)),
         }
+        outcome.summary = Some(summary);
         outcome.stalled_after = Some(first_batch);
+
         // The updater takes slots in any order, so it may stall on slots without a running task.
         let slots = store.tasks_of(&service.id).filter(|task| task.is_wanted()).count() as u64;
         outcome.may_not_finish = slots > running(service, store) && policy["Parallelism"] != 0;
-        outcome.summary = Some(summary);
     }
-    outcome
+}
+
+/// Returns how many of the `outdated` tasks `policy` replaces at a time.
+pub(super) fn batch_size(policy: &Value, outdated: u64) -> u64 {
+    match policy["Parallelism"].as_u64().unwrap_or(1) {
+        0 => outdated,
+        parallelism => parallelism.min(outdated),
+    }
 }
 
 /// Returns true if a global service needs no new task, and keeps running on nodes that are paused.
@@ -123,7 +166,7 @@ fn stop_without_replacement(tasks: u64) -> String {
 fn keep_running(tasks: u64, updated: &Service, store: &Store) -> String {
     let is_excluded = |task: &Task| {
         let node = task.node.as_ref().and_then(|id| store.node(id));
-        node.is_some_and(|node| unmet_constraint(&updated.constraints, node).is_some())
+        node.is_some_and(|node| !meets_constraints(&updated.constraints, node))
     };
     if running_tasks(updated, store).into_iter().any(is_excluded) {
         pluralize(tasks, "task", "tasks") + " may stop when Swarm rechecks the constraints"
@@ -177,7 +220,11 @@ fn cannot_finish(
     let is_replaced = update.replaces_tasks()
         && (running(service, store) < space.desired || update.outdated_tasks(service, store) > 0);
     let rolls_out = is_replaced || count_outdated_in_unfinished_update(service, store).is_some();
-    (is_short && rolls_out && !service.mode.is_job()).then(|| Risk::UpdateCannotFinish {
+    if !is_short || !rolls_out || service.mode.is_job() {
+        return None;
+    }
+
+    Some(Risk::UpdateCannotFinish {
         is_rollback: update.is_rollback(),
         // The engine does not wait for replicas that the same write adds, but they
         // compete for room.

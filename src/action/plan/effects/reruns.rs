@@ -59,14 +59,15 @@ pub(super) fn predict_idle_slot_starts(
         |is: fn(&IdleState) -> bool| (idle.values().filter(|i| is(i)).count() as u64).min(starts);
     let done = slots(|idle| matches!(idle, IdleState::Done));
     let waiting = slots(|idle| matches!(idle, IdleState::NextRun(_)));
-    let risks = [
-        (done > 0).then_some(Risk::OneShotRerun { tasks: done }),
-        (waiting > 0).then_some(Risk::ScheduledRunStartsEarly { tasks: waiting }),
-    ];
-    Reruns {
-        summary: (starts > 0).then(|| pluralize(starts, "task starts", "tasks start")),
-        risks: risks.into_iter().flatten().collect(),
+
+    let mut risks = Vec::new();
+    if done > 0 {
+        risks.push(Risk::OneShotRerun { tasks: done });
     }
+    if waiting > 0 {
+        risks.push(Risk::ScheduledRunStartsEarly { tasks: waiting });
+    }
+    Reruns { summary: (starts > 0).then(|| pluralize(starts, "task starts", "tasks start")), risks }
 }
 
 /// Predicts the finished tasks that a rollback reruns. The engine ignores finished tasks during a
@@ -102,16 +103,20 @@ pub(super) fn early_exit_risk(policy: &Value, service: &Service, store: &Store) 
     if !exits || policy["MaxFailureRatio"].as_f64().is_some_and(|ratio| ratio >= 1.0) {
         return None;
     }
+
     let desired = store.service_progress(service).desired;
-    let then = match policy["FailureAction"].as_str() {
+    let has_several_batches = (1..desired).contains(&policy["Parallelism"].as_u64().unwrap_or(1));
+    let on_failure = match policy["FailureAction"].as_str() {
         Some("rollback") => OnFailure::RollBack,
         Some("continue") => return None,
-        _ if (1..desired).contains(&policy["Parallelism"].as_u64().unwrap_or(1)) => {
-            OnFailure::Pause
-        }
-        _ => return None,
+        _ => OnFailure::Pause,
     };
-    Some(Risk::EarlyExitFailsUpdate { monitor: monitor_period(policy), on_failure: then })
+
+    // A pause only holds back later batches.
+    if matches!(on_failure, OnFailure::Pause) && !has_several_batches {
+        return None;
+    }
+    Some(Risk::EarlyExitFailsUpdate { monitor: monitor_period(policy), on_failure })
 }
 
 /// Counts the running tasks that a paused update has not replaced. Any write clears the update
@@ -129,7 +134,9 @@ pub(in crate::plan) fn count_outdated_in_unfinished_update(
     service: &Service,
     store: &Store,
 ) -> Option<u64> {
-    service.update.as_ref().filter(|update| update.is_unfinished())?;
+    if !service.update.as_ref()?.is_unfinished() {
+        return None;
+    }
     outdated_tasks(service, store)
 }
 

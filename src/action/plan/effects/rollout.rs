@@ -30,19 +30,21 @@ impl SpecUpdate<'_> {
         let stops = count_stopped_tasks(self.after, service, store);
         let replaced =
             placement.stalled_after.unwrap_or_else(|| self.outdated_tasks(service, store));
+
         let mut risks: Vec<Risk> = self.scale_to_zero_risk(service, store).into_iter().collect();
-        if let Some(tasks) =
-            count_outdated_in_paused_update(service, store).filter(|_| !self.replaces_tasks())
+        if !self.replaces_tasks()
+            && let Some(tasks) = count_outdated_in_paused_update(service, store)
         {
             risks.push(Risk::ResumesPausedUpdate { tasks });
         }
-        match self.count_tasks(TaskMatch::KeepsOldPorts, service, store) {
-            0 => {}
-            tasks => risks.push(Risk::PortsNotApplied { tasks }),
+        let with_old_ports = self.count_tasks(TaskMatch::KeepsOldPorts, service, store);
+        if with_old_ports > 0 {
+            risks.push(Risk::PortsNotApplied { tasks: with_old_ports });
         }
         risks.extend(self.paused_nodes_risk(service, store));
         risks.extend(self.rerun_risks(service, store));
         risks.extend(placement.risks);
+
         Prediction {
             summary: placement
                 .summary
@@ -71,11 +73,16 @@ impl SpecUpdate<'_> {
         let running = running_tasks(service, store);
         let replaces = self.outdated_tasks(service, store) > 0;
         let adds = self.replaces_tasks() || self.replicas().1 > self.replicas().0;
-        let starts = match desired {
-            0 => (!running.is_empty()).then_some(Starts::Later),
-            _ if replaces => Some(Starts::Replacements),
-            _ => (adds && desired > running.len() as u64).then_some(Starts::Additions),
+        let starts = if desired == 0 {
+            (!running.is_empty()).then_some(Starts::Later)
+        } else if replaces {
+            Some(Starts::Replacements)
+        } else if adds && desired > running.len() as u64 {
+            Some(Starts::Additions)
+        } else {
+            None
         };
+
         let stops = replaces || count_stopped_tasks(self.after, service, store) > 0;
         let is_new_digest = updated.image != service.image && updated.image.contains('@');
         Turnover {
@@ -86,13 +93,17 @@ impl SpecUpdate<'_> {
 
     fn scale_to_zero_risk(self, service: &Service, store: &Store) -> Option<Risk> {
         let (Some(1..), Some(0)) = self.replicas() else { return None };
-        let missing = store.service_progress(service);
-        let idle = (running(service, store) == 0 && missing.is_satisfied()).then_some(missing.idle);
-        match idle {
-            Some(idle) if idle.waiting > 0 => Some(Risk::NextRunCanceled),
-            Some(idle) if idle.done > 0 => None,
-            _ if service.mode.is_job() => Some(Risk::JobScaledToZero),
-            _ => Some(Risk::AllReplicasStop),
+
+        let progress = store.service_progress(service);
+        let is_idle = running(service, store) == 0 && progress.is_satisfied();
+        if is_idle && progress.idle.waiting > 0 {
+            Some(Risk::NextRunCanceled)
+        } else if is_idle && progress.idle.done > 0 {
+            None
+        } else if service.mode.is_job() {
+            Some(Risk::JobScaledToZero)
+        } else {
+            Some(Risk::AllReplicasStop)
         }
     }
 
@@ -123,12 +134,14 @@ impl SpecUpdate<'_> {
         {
             return summary;
         }
+
         let up_to = if may_not_finish { "up to " } else { "" };
         let surviving = self.surviving_tasks(service, store);
         let room = placement::capacity_after(self, service, store).tasks;
         let empty = count_empty_slots(self.document, self.after, service, store)
             .map(|empty| empty.min(room.saturating_sub(surviving)));
         let stops = count_stopped_tasks(self.after, service, store);
+
         let mut parts = Vec::new();
         if service.mode.is_global() && stops > 0 {
             let tasks = pluralize(stops, "running task stops", "running tasks stop");
@@ -159,6 +172,7 @@ impl SpecUpdate<'_> {
             Some((from, to)) if to > from => parts.push(scale_up_summary(from, to, room)),
             _ => {}
         }
+
         if parts.is_empty() {
             return "no tasks are affected".into();
         }
@@ -184,31 +198,42 @@ impl Uptime {
         if running == 0 || service.mode.is_job() {
             return if adds_tasks { Self::Starts } else { Self::Unaffected };
         }
+
         let surviving = running.saturating_sub(prediction.stops);
         if surviving == 0 || prediction.risks.contains(&Risk::UpdateCausesOutage) {
             return Self::Down;
         }
+
         let replaced = prediction.restarts - prediction.stops;
-        let policy = update.policy();
-        let missing = match policy["Parallelism"].as_u64().unwrap_or(1) {
-            _ if policy["Order"] == "start-first" => 0,
-            0 => replaced,
-            batch => batch.min(replaced),
-        };
-        let test = &update.after["TaskTemplate"]["ContainerSpec"]["Healthcheck"]["Test"][0];
-        let has_health_check = test.as_str().is_some_and(|kind| kind != "NONE");
-        let are_new_tasks_ready = has_health_check || replaced == 0 && !adds_tasks;
-        // Clients know the old tasks, so the current endpoint and labels count too.
+        let up = surviving.saturating_sub(count_down_at_once(update.policy(), replaced));
         let updated = with_spec(service, update.after);
+        if up == 0 {
+            return Self::until_replaced(&updated, update.after, store);
+        }
+        if prediction.restarts == 0 && !adds_tasks {
+            return Self::Unaffected;
+        }
+
+        let are_new_tasks_ready = has_health_check(update.after) || (replaced == 0 && !adds_tasks);
+        // Clients know the old tasks, so the current endpoint and labels count too.
         let gap = [service, &updated].into_iter().find_map(|service| {
             RequestGap::find(service, are_new_tasks_ready, prediction.restarts > 0)
         });
-        match surviving.saturating_sub(missing) {
-            0 => Self::until_replaced(&updated, update.after, store),
-            _ if prediction.restarts == 0 && !adds_tasks => Self::Unaffected,
-            up => Self::Up { up, running, gap },
-        }
+        Self::Up { up, running, gap }
     }
+}
+
+/// Returns how many of the `replaced` tasks are down at the same time under `policy`.
+fn count_down_at_once(policy: &Value, replaced: u64) -> u64 {
+    if policy["Order"] == "start-first" {
+        return 0;
+    }
+    placement::batch_size(policy, replaced)
+}
+
+fn has_health_check(spec: &Value) -> bool {
+    let test = &spec["TaskTemplate"]["ContainerSpec"]["Healthcheck"]["Test"][0];
+    test.as_str().is_some_and(|kind| kind != "NONE")
 }
 
 /// Describes how `policy` replaces `replaced` of `running` tasks.
@@ -220,19 +245,24 @@ fn rollout(policy: &Value, replaced: u64, running: u64, gap: Option<HealthGap>) 
         0 => "all at once".to_owned(),
         n => format!("{n} at a time"),
     };
+
     let delay = Duration::from_nanos(policy["Delay"].as_u64().unwrap_or(0));
     let delay = if delay.is_zero() {
         String::new()
     } else {
         format!(", {} apart", format_duration_exact(delay))
     };
+
     let order = setting("Order", "stop-first");
     let stops_all = replaced == running && (parallelism == 0 || parallelism >= replaced);
-    let downtime = match gap {
-        _ if order != "stop-first" || !stops_all => String::new(),
-        Some(gap) => format!(" ({gap} of downtime)"),
-        None => " (brief downtime)".to_owned(),
+    let downtime = if order != "stop-first" || !stops_all {
+        String::new()
+    } else if let Some(gap) = gap {
+        format!(" ({gap} of downtime)")
+    } else {
+        " (brief downtime)".to_owned()
     };
+
     format!(
         "{}, {batch}{delay}, {order}{downtime}; on failure: {}",
         pluralize(replaced, "running task is replaced", "running tasks are replaced"),

@@ -4,7 +4,7 @@ use serde_json::Value;
 use skep_base::text::pluralize;
 use skep_cluster::{
     Mode, Service, Store, Task,
-    scheduling::{stopped_by_scaling, unmet_constraint},
+    scheduling::{meets_constraints, stopped_by_scaling},
 };
 
 use super::specified::with_placement_of;
@@ -26,7 +26,7 @@ pub(super) fn count_stopped_tasks(after: &Value, service: &Service, store: &Stor
 pub(super) fn is_excluded(task: &Task, updated: &Service, store: &Store) -> bool {
     let node = task.node.as_ref().and_then(|node| store.node(node));
     updated.mode == Mode::Global
-        && node.is_some_and(|node| unmet_constraint(&updated.constraints, node).is_some())
+        && node.is_some_and(|node| !meets_constraints(&updated.constraints, node))
 }
 
 /// Counts the slots of a replicated service that remain and have no running task.

@@ -17,43 +17,43 @@ use crate::plan::{
 /// Predicts what happens to the tasks of `service`.
 pub(super) fn predict(service: &Service, cause: Cause<'_>, store: &Store) -> Prediction {
     let mut prediction = match cause {
-        Cause::Update(update) => {
-            let mut prediction = update.predict(service, store);
-            prediction.uptime = Uptime::of_update(update, service, &prediction, store);
-            prediction.absorb(memory::predict_limit(update, service, store));
-            let updated = with_spec(service, update.after);
-            prediction.risks.extend(overlap::overlap_risk(update, service, &updated, store));
-            prediction.risks.extend(volumes::volume_risk(update, service, &updated, store));
-            prediction
-                .risks
-                .extend(volumes::updated_bind_mount_risk(update, service, &updated, store));
-            // The document may be newer than the store.
-            let current = Service { mounts: mounts_of(&update.document.spec), ..service.clone() };
-            prediction.absorb(mounts::predict_mounts(
-                Some(&current),
-                &updated,
-                update.after,
-                store,
-            ));
-            prediction.absorb(update.turnover(service, &updated, store).assess(store));
-            let before = Some((service, &update.document.spec));
-            prediction.absorb(startup::predict_startup(before, &updated, update.after, store));
-            if update.profile.rollout == RolloutRole::EarlierSpec && update.replaces_tasks() {
-                let before = &update.document.spec;
-                prediction.absorb(predict_moved_tag(before, update.after, service, store));
-            }
-            prediction
-        }
+        Cause::Update(update) => predict_spec_change(update, service, store),
         Cause::Eviction(leaving) => {
             let mut prediction = eviction::predict(service, leaving);
             prediction.risks.extend(volumes::eviction_risks(service, leaving, store));
             prediction
         }
     };
+
     if let Some(risk) = failures::new_task_failure_risk(service, cause, store) {
         // An eviction gives up running tasks for the failing ones, and no rollback restores them.
         prediction.is_destructive |= matches!(cause, Cause::Eviction(..));
         prediction.risks.push(risk);
+    }
+    prediction
+}
+
+/// Predicts the rollout of a new spec, its risks to the data, and whether the new tasks can start.
+fn predict_spec_change(update: SpecUpdate<'_>, service: &Service, store: &Store) -> Prediction {
+    let before = &update.document.spec;
+    let after = update.after;
+    let updated = with_spec(service, after);
+
+    let mut prediction = update.predict(service, store);
+    prediction.uptime = Uptime::of_update(update, service, &prediction, store);
+    prediction.absorb(memory::predict_limit(update, service, store));
+
+    prediction.risks.extend(overlap::overlap_risk(update, service, &updated, store));
+    prediction.risks.extend(volumes::volume_risk(update, service, &updated, store));
+    prediction.risks.extend(volumes::updated_bind_mount_risk(update, service, &updated, store));
+    // The document may be newer than the store.
+    let current = Service { mounts: mounts_of(before), ..service.clone() };
+    prediction.absorb(mounts::predict_mounts(Some(&current), &updated, after, store));
+
+    prediction.absorb(update.turnover(service, &updated, store).assess(store));
+    prediction.absorb(startup::predict_startup(Some((service, before)), &updated, after, store));
+    if update.profile.rollout == RolloutRole::EarlierSpec && update.replaces_tasks() {
+        prediction.absorb(predict_moved_tag(before, after, service, store));
     }
     prediction
 }

@@ -35,15 +35,17 @@ pub(super) fn collect(
     if changes_policy(update) {
         risks.push(Risk::RollbackTargetReplaced);
     }
+
     risks.extend(dropped_digest(update));
     risks.extend(kept_build(update));
     risks.extend(major_version_with_data(update));
     risks.extend(unpinned_image(update, service, store));
     risks.extend(service.and_then(|service| pinned_image_failure(update, service, store)));
+
     if update.is_rollback() {
-        risks.extend(
-            service.into_iter().flat_map(|service| rollback_target(update, service, store)),
-        );
+        if let Some(service) = service {
+            risks.extend(rollback_target(update, service, store));
+        }
         let (from, to) = update.replicas();
         if from != to {
             let from = from.unwrap_or(0);
@@ -61,17 +63,18 @@ fn changes_policy(update: SpecUpdate<'_>) -> bool {
 fn unfinished_update(update: SpecUpdate<'_>, service: &Service, store: &Store) -> Option<Risk> {
     let status = service.update.as_ref()?;
     let state = status.state.clone();
-    match state {
-        UpdateState::Paused | UpdateState::RollbackPaused => Some(Risk::UpdatePaused {
-            state,
-            message: store.replace_task_ids(&status.message).to_string(),
-        }),
-        // A policy change is meant to be applied during a rollout.
-        _ if !status.is_running() || changes_policy(update) => None,
-        _ if service.update_config.is_canary() && !update.replaces_tasks() => {
-            Some(Risk::CanaryAdvances)
-        }
-        _ => Some(Risk::UpdateInProgress(state)),
+    if matches!(state, UpdateState::Paused | UpdateState::RollbackPaused) {
+        let message = store.replace_task_ids(&status.message).to_string();
+        return Some(Risk::UpdatePaused { state, message });
+    }
+
+    // A policy change is meant to be applied during a rollout.
+    if !status.is_running() || changes_policy(update) {
+        None
+    } else if service.update_config.is_canary() && !update.replaces_tasks() {
+        Some(Risk::CanaryAdvances)
+    } else {
+        Some(Risk::UpdateInProgress(state))
     }
 }
 
@@ -125,17 +128,22 @@ pub(super) fn major_version_risk(
 /// Returns a warning if the user typed a new tag in front of the old digest.
 fn dropped_digest(update: SpecUpdate<'_>) -> Option<Risk> {
     let typed = update.typed_image?;
-    let (_, digest) = typed.split_once('@').filter(|_| image_of(update.after) != Some(typed))?;
+    if image_of(update.after) == Some(typed) {
+        return None;
+    }
+
+    let (_, digest) = typed.split_once('@')?;
     Some(Risk::OldDigestDropped { digest: digest.get(..SHORT_DIGEST_LEN).unwrap_or(digest).into() })
 }
 
 fn unpinned_image(update: SpecUpdate<'_>, service: Option<&Service>, store: &Store) -> Vec<Risk> {
     // A stack plan reports the images of all its services together.
-    let is_deploy = update.profile.request == Request::Deploy;
-    let is_tag = |image: &&str| !image.contains('@') && !is_image_id(image);
-    let Some(image) = new_image(update).filter(|image| !is_deploy && is_tag(image)) else {
+    if update.profile.request == Request::Deploy {
         return Vec::new();
-    };
+    }
+    let is_tag = |image: &&str| !image.contains('@') && !is_image_id(image);
+    let Some(image) = new_image(update).filter(is_tag) else { return Vec::new() };
+
     let mut risks = vec![Risk::ImageNotPinned { image: image.into() }];
     if !store.running_tasks_near_image(image).any(|task| task.image_tag() == image) {
         match service.and_then(|service| last_failure(service, image, None, store)) {
@@ -149,8 +157,9 @@ fn unpinned_image(update: SpecUpdate<'_>, service: Option<&Service>, store: &Sto
 
 /// Returns a warning if the user chose a pinned image that the service has failed to run before.
 fn pinned_image_failure(update: SpecUpdate<'_>, service: &Service, store: &Store) -> Option<Risk> {
-    let image = new_image(update).filter(|_| update.typed_image.is_some())?;
+    let (Some(image), Some(_)) = (new_image(update), update.typed_image) else { return None };
     let (tag, _) = image.split_once('@')?;
+
     // A task without a container could not pull the image, which says nothing about its content.
     let used_image = |task: &&Task| {
         task.container.is_some() && (*task.spec.image == *image || *task.spec.image == *tag)
@@ -158,9 +167,12 @@ fn pinned_image_failure(update: SpecUpdate<'_>, service: &Service, store: &Store
     if store.running_tasks_near_image(tag).any(|task| used_image(&task)) {
         return None;
     }
+
     let last = store.tasks_of(&service.id).filter(used_image).max_by_key(|task| task.created)?;
-    let risk = || Risk::ImageFailedBefore { image: tag.into(), error: error_of(last) };
-    last.state.is_failure().then(risk)
+    if !last.state.is_failure() {
+        return None;
+    }
+    Some(Risk::ImageFailedBefore { image: tag.into(), error: error_of(last) })
 }
 
 /// Returns the reasons to doubt that the previous spec works.
@@ -173,18 +185,21 @@ fn rollback_target(update: SpecUpdate<'_>, service: &Service, store: &Store) -> 
     {
         risks.push(Risk::RollbackKeepsFailingImage { image: image.into(), error });
     }
+
     if let Some(task) = task_predating_previous_spec(service, store) {
         risks.push(Risk::RollbackTargetNeverRan {
             running: task.image_tag().into(),
             target: image.split_once('@').map_or(image, |(tag, _)| tag).into(),
         });
     }
+
     if service.was_rolled_back() {
         let error = store.failed_before_rollback(service).map(error_of);
         risks.push(Risk::RollbackUndoesRollback { error });
     } else if let Some(task) = store.failed_before_change(service) {
         risks.push(Risk::RollbackTargetWasFailing { error: error_of(task) });
     }
+
     // After a bad release and then a scale, the rollback undoes only the scale.
     if service.previous_template == Some(service.template)
         && skep_cluster::history::current_spec_failure(service, store).is_some()

@@ -27,66 +27,122 @@ pub(super) fn predict_startup(
     after: &Value,
     store: &Store,
 ) -> Prediction {
-    let mut prediction = Prediction::default();
     let before = current.map_or(&Value::Null, |(_, spec)| spec);
     let candidates = match replicas(after) {
         Some(0) => Vec::new(),
         _ => Turnover::new(updated, Vec::new(), Some(Starts::Additions)).candidates(store),
     };
-    let was_candidate = |node: &Node| {
-        current.is_some_and(|(service, spec)| may_run(service, node) && replicas(spec) != Some(0))
-    };
-    let facts = |node: &Node| store.node_facts().nodes.get(&node.id);
-    let service = updated.name.to_string();
-    let image = &updated.image;
-    let is_new_image = image_of(before) != Some(image);
+    let current = current.map(|(service, _)| service);
+    let startup = Startup { current, updated, before, after, candidates, store };
 
-    let old_sources = bind_sources(before);
-    for source in bind_sources(after) {
-        let is_affected = |node: &&Node| !old_sources.contains(source) || !was_candidate(node);
-        let mut nodes: Vec<&Node> = candidates.iter().copied().filter(is_affected).collect();
-        for node in &nodes {
-            prediction.query.add_path(&node.id, source);
-        }
-        nodes.retain(|node| facts(node).and_then(|facts| facts.paths.get(source)) == Some(&false));
-        if !nodes.is_empty() {
-            let service = service.clone();
-            let path = source.to_owned();
-            let nodes = labels(&nodes, store);
-            prediction.risks.push(Risk::BindSourceMissing { service, path, nodes });
-        }
-    }
-
-    let container = |spec: &'_ Value, field| spec["TaskTemplate"]["ContainerSpec"][field].clone();
-    let changes_access =
-        ["Secrets", "User"].into_iter().any(|f| container(before, f) != container(after, f));
-    let mut foreign = Vec::new();
-    let mut platform = None;
-    for &node in &candidates {
-        let is_affected = is_new_image || !was_candidate(node);
-        if is_affected || changes_access {
-            prediction.query.add_inspection(&node.id, image);
-        }
-        let found = facts(node).and_then(|facts| facts.image_platforms.get(image));
-        if is_affected && found.is_some_and(|found| !can_execute(found, image, node, store)) {
-            foreign.push(node);
-            platform = found;
-        }
-    }
-    prediction.risks.extend(platform.map(|platform| Risk::ImageForOtherPlatform {
-        service: service.clone(),
-        image: updated.image_tag().to_owned(),
-        architecture: platform.arch.to_string(),
-        nodes: labels(&foreign, store),
-    }));
-
-    let user = candidates.iter().find_map(|node| facts(node)?.image_users.get(image));
-    let user = user.map(|user| &**user);
-    let existing = SpecFault::find(before, user.filter(|_| !is_new_image));
-    let introduced = SpecFault::find(after, user).into_iter().filter(|f| !existing.contains(f));
-    let to_risk = |fault| Risk::FaultInSpec { service: service.clone(), fault };
-    prediction.risks.extend(introduced.map(to_risk));
+    let mut prediction = Prediction::default();
+    startup.check_bind_sources(&mut prediction);
+    startup.check_image(&mut prediction);
+    startup.check_spec(&mut prediction);
     prediction
+}
+
+/// A change of spec, and the nodes on which its tasks may start.
+struct Startup<'a> {
+    /// The service before the change, unless it is new.
+    current: Option<&'a Service>,
+    updated: &'a Service,
+    /// The spec before the change, which is null for a new service.
+    before: &'a Value,
+    after: &'a Value,
+    candidates: Vec<&'a Node>,
+    store: &'a Store,
+}
+
+impl Startup<'_> {
+    /// Returns true if tasks could already start on `node` before the change.
+    fn was_candidate(&self, node: &Node) -> bool {
+        self.current.is_some_and(|service| may_run(service, node))
+            && replicas(self.before) != Some(0)
+    }
+
+    fn is_new_image(&self) -> bool {
+        image_of(self.before) != Some(&self.updated.image)
+    }
+
+    /// Warns about each bind source that is missing on a node that newly needs it.
+    fn check_bind_sources(&self, prediction: &mut Prediction) {
+        let facts = &self.store.node_facts().nodes;
+        let old_sources = bind_sources(self.before);
+        for source in bind_sources(self.after) {
+            let mut missing = Vec::new();
+            for &node in &self.candidates {
+                if old_sources.contains(source) && self.was_candidate(node) {
+                    continue;
+                }
+                prediction.query.add_path(&node.id, source);
+                if facts.get(&node.id).and_then(|facts| facts.paths.get(source)) == Some(&false) {
+                    missing.push(node);
+                }
+            }
+
+            if !missing.is_empty() {
+                prediction.risks.push(Risk::BindSourceMissing {
+                    service: self.updated.name.to_string(),
+                    path: source.to_owned(),
+                    nodes: labels(&missing, self.store),
+                });
+            }
+        }
+    }
+
+    /// Requests an inspection of the image, and warns if a node can't execute it.
+    fn check_image(&self, prediction: &mut Prediction) {
+        let facts = &self.store.node_facts().nodes;
+        let image = &self.updated.image;
+        let changes_access = ["Secrets", "User"].into_iter().any(|field| {
+            self.before["TaskTemplate"]["ContainerSpec"][field]
+                != self.after["TaskTemplate"]["ContainerSpec"][field]
+        });
+
+        let mut foreign = Vec::new();
+        let mut platform = None;
+        for &node in &self.candidates {
+            let is_affected = self.is_new_image() || !self.was_candidate(node);
+            if is_affected || changes_access {
+                prediction.query.add_inspection(&node.id, image);
+            }
+            let found = facts.get(&node.id).and_then(|facts| facts.image_platforms.get(image));
+            if is_affected
+                && found.is_some_and(|found| !can_execute(found, image, node, self.store))
+            {
+                foreign.push(node);
+                platform = found;
+            }
+        }
+
+        if let Some(platform) = platform {
+            prediction.risks.push(Risk::ImageForOtherPlatform {
+                service: self.updated.name.to_string(),
+                image: self.updated.image_tag().to_owned(),
+                architecture: platform.arch.to_string(),
+                nodes: labels(&foreign, self.store),
+            });
+        }
+    }
+
+    /// Warns about each fault that the new spec has and the old spec did not.
+    fn check_spec(&self, prediction: &mut Prediction) {
+        let facts = &self.store.node_facts().nodes;
+        let image = &self.updated.image;
+        let user =
+            self.candidates.iter().find_map(|node| facts.get(&node.id)?.image_users.get(image));
+        let user = user.map(|user| &**user);
+        let old_user = if self.is_new_image() { None } else { user };
+
+        let existing = SpecFault::find(self.before, old_user);
+        for fault in SpecFault::find(self.after, user) {
+            if !existing.contains(&fault) {
+                let service = self.updated.name.to_string();
+                prediction.risks.push(Risk::FaultInSpec { service, fault });
+            }
+        }
+    }
 }
 
 /// Returns the host paths that must exist. A template differs from task to task.

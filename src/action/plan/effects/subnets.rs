@@ -20,6 +20,10 @@ pub(in crate::plan) fn overlaps(a: &IpNet, b: &IpNet) -> bool {
 /// Returns the subnets in the request that creates a network. Other drivers than overlay have none
 /// here, because a macvlan network, for example, is meant to share the subnet of the nodes.
 fn overlay_subnets(request: &Value) -> Vec<Subnet> {
+    if !matches!(request["Driver"].as_str(), None | Some("" | "overlay")) {
+        return Vec::new();
+    }
+
     let text = |value: &Value| value.as_str().unwrap_or_default().into();
     let subnet = |pool: &Value| Subnet {
         subnet: text(&pool["Subnet"]),
@@ -27,8 +31,7 @@ fn overlay_subnets(request: &Value) -> Vec<Subnet> {
         gateway: text(&pool["Gateway"]),
         reserved: 0,
     };
-    let is_overlay = matches!(request["Driver"].as_str(), None | Some("" | "overlay"));
-    items(&request["IPAM"]["Config"]).iter().filter(|_| is_overlay).map(subnet).collect()
+    items(&request["IPAM"]["Config"]).iter().map(subnet).collect()
 }
 
 /// Returns the conflicts of the network that `request` creates.

@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use skep_cluster::{
     Node, NodeId, Service, Store, Task,
     hosts::{ContainerStorage, ImageNeed, NodeQuery, Pull},
-    scheduling::{may_run, supports_platform},
+    scheduling::may_run_image,
 };
 
 use super::{Prediction, running_tasks, volumes::pin_constraint};
@@ -36,26 +36,36 @@ impl<'a> Turnover<'a> {
         let mut query = NodeQuery::default();
         let with_data = self.service.mounts.iter().filter(|mount| mount.holds_data());
         query.data_paths.extend(with_data.filter_map(|mount| mount.host_path()).map(Arc::from));
-        let unknown = self.service.unknown_overlap_value().filter(|_| !self.stopping.is_empty());
-        let label = unknown.map(|value| Risk::UnknownLabelValue {
-            service: self.service.name.to_string(),
-            value: value.to_owned(),
-        });
-        let risks =
-            [label, self.anonymous_volumes(store, &mut query), self.image(store, &mut query)];
-        Prediction { risks: risks.into_iter().flatten().collect(), query, ..Prediction::default() }
+
+        let mut risks = Vec::new();
+        risks.extend(self.unknown_label());
+        risks.extend(self.anonymous_volumes(store, &mut query));
+        risks.extend(self.image(store, &mut query));
+        Prediction { risks, query, ..Prediction::default() }
     }
 
+    /// Returns a warning if tasks stop and the service's overlap label has no meaning.
+    fn unknown_label(&self) -> Option<Risk> {
+        if self.stopping.is_empty() {
+            return None;
+        }
+        let value = self.service.unknown_overlap_value()?.to_owned();
+        Some(Risk::UnknownLabelValue { service: self.service.name.to_string(), value })
+    }
+
+    /// Returns a warning if the stopping tasks have data in anonymous volumes.
     fn anonymous_volumes(&self, store: &Store, query: &mut NodeQuery) -> Option<Risk> {
         if self.service.is_disposable() || self.service.mode.is_job() || self.service.is_one_off() {
             return None;
         }
+
         // Only a container shows the image's `VOLUME` lines. One node is enough, and the manager's
         // is already connected.
         let nodes = self.stopping.iter().filter_map(|task| task.node.as_ref());
         query
             .nodes
             .extend(nodes.min_by_key(|id| id.as_str() != &*store.info().manager_id).cloned());
+
         let mut paths = BTreeSet::new();
         for task in &self.stopping {
             query.stopping.extend(task.container.clone());
@@ -63,27 +73,40 @@ impl<'a> Turnover<'a> {
             let is_empty = |path: &str| container.is_some_and(|c| c.is_volume_empty(path));
             paths.extend(anonymous_volume_paths(task, container).filter(|path| !is_empty(path)));
         }
-        (!paths.is_empty()).then(|| Risk::AnonymousVolumeLost {
+        if paths.is_empty() {
+            return None;
+        }
+
+        Some(Risk::AnonymousVolumeLost {
             service: self.service.name.to_string(),
             paths: paths.into_iter().map(str::to_owned).collect(),
             is_only_copy: running_tasks(self.service, store).len() == 1,
         })
     }
 
+    /// Returns a warning if a new task may start on a node that can't get the image.
     fn image(&self, store: &Store, query: &mut NodeQuery) -> Option<Risk> {
         let starts = self.starts?;
-        let service = self.service;
-        let facts = store.node_facts();
-        if service.image.is_empty() {
+        if self.service.image.is_empty() {
             return None;
         }
+
         let candidates = self.candidates(store);
         query.nodes.extend(candidates.iter().map(|node| node.id.clone()));
         if self.is_image_resolved {
             return None;
         }
+
+        self.add_image_lookup(&candidates, store, query);
+        self.unavailable_image(starts, &candidates, store)
+    }
+
+    /// Adds the lookups that show whether `candidates` have the image or can pull it.
+    fn add_image_lookup(&self, candidates: &[&Node], store: &Store, query: &mut NodeQuery) {
+        let service = self.service;
         let runs_image = |task: &&Task| store.is_running(task) && task.spec.image == service.image;
         let users: Vec<&Task> = store.tasks_of(&service.id).filter(runs_image).collect();
+
         // A node that runs the image shows whether it was built locally.
         query.nodes.extend(users.first().and_then(|task| task.node.clone()));
         let need = ImageNeed {
@@ -91,8 +114,19 @@ impl<'a> Turnover<'a> {
             containers: users.iter().filter_map(|task| task.container.clone()).collect(),
         };
         query.images.insert(Arc::clone(&service.image), need);
+    }
 
+    /// Returns a warning if the image can't be pulled and some of the `candidates` lack it.
+    fn unavailable_image(
+        &self,
+        starts: Starts,
+        candidates: &[&Node],
+        store: &Store,
+    ) -> Option<Risk> {
+        let service = self.service;
+        let facts = store.node_facts();
         let Some(Pull::Impossible(reason)) = facts.pulls.get(&service.image) else { return None };
+
         let with = |has_image: bool| -> Vec<&Node> {
             let matches =
                 |node: &&Node| facts.has_image(&node.id, &service.image) == Some(has_image);
@@ -104,13 +138,16 @@ impl<'a> Turnover<'a> {
         if missing.is_empty() || starts == Starts::Later && !present.is_empty() {
             return None;
         }
+
         let mut nodes: Vec<String> =
             missing.iter().map(|node| store.node_label(&node.id)).collect();
         nodes.sort_unstable();
+
         let is_hopeless = starts == Starts::Additions
             && missing.len() == candidates.len()
             && running_tasks(service, store).is_empty();
         let starts = if is_hopeless { Starts::Nowhere } else { starts };
+
         let can_pin = self.vacated.is_none() && !service.mode.is_global();
         Some(Risk::ImageUnavailable {
             service: service.name.to_string(),
@@ -129,12 +166,12 @@ impl<'a> Turnover<'a> {
     /// Returns the nodes that may get a new task.
     pub(super) fn candidates<'s>(&self, store: &'s Store) -> Vec<&'s Node> {
         let service = self.service;
-        let data_node = service.stopped_on().filter(|_| self.starts == Some(Starts::Later));
+        let data_node =
+            if self.starts == Some(Starts::Later) { service.stopped_on() } else { None };
         let is_candidate = |node: &&Node| {
             Some(&node.id) != self.vacated
                 && data_node.as_ref().is_none_or(|id| *id == node.id)
-                && may_run(service, node)
-                && supports_platform(&service.platforms, node)
+                && may_run_image(service, node)
         };
         store.nodes().filter(is_candidate).collect()
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::Value;
 use skep_cluster::{
     Mode, Service, Store, Task,
-    scheduling::{is_skipped_by_updates, may_run, unmet_constraint},
+    scheduling::{is_skipped_by_updates, may_run, meets_constraints},
     spec::{endpoint_fingerprint, template_fingerprint},
 };
 
@@ -63,13 +63,15 @@ impl<'a> SpecUpdate<'a> {
 
     /// Returns the number of tasks that the service should have afterwards.
     pub fn desired_tasks(self, store: &Store) -> u64 {
-        let eligible_nodes = || {
-            let service = self.document.target.service().and_then(|id| store.service(id));
-            let updated = service.map(|service| with_placement_of(service, self.after));
-            updated
-                .map_or(0, |updated| store.nodes().filter(|n| may_run(&updated, n)).count() as u64)
+        if let Some(replicas) = replicas(self.after) {
+            return replicas;
+        }
+
+        let Some(service) = self.document.target.service().and_then(|id| store.service(id)) else {
+            return 0;
         };
-        replicas(self.after).unwrap_or_else(eligible_nodes)
+        let updated = with_placement_of(service, self.after);
+        store.nodes().filter(|node| may_run(&updated, node)).count() as u64
     }
 
     /// Counts the running tasks that keep their slots.
@@ -126,18 +128,21 @@ impl<'a> SpecUpdate<'a> {
         let template = template_fingerprint(self.after);
         let updated = with_placement_of(service, self.after);
         let constraints = &updated.constraints;
+
         // The template's fingerprint excludes placement, so check the task's node instead.
         let is_well_placed = |task: &Task| {
             let node = task.node.as_ref().and_then(|node| store.node(node));
             task.spec.constraints == *constraints
-                || node.is_some_and(|node| unmet_constraint(constraints, node).is_none())
+                || node.is_some_and(|node| meets_constraints(constraints, node))
         };
+
         // A task keeps the ports that it was created with.
         let endpoint = endpoint_fingerprint(&self.after.to_string());
         let same_endpoint = self.document.spec["EndpointSpec"] == self.after["EndpointSpec"];
         let has_new_ports = |task: &Task| {
             store.observations().endpoint_of(task).map_or(same_endpoint, |own| own == endpoint)
         };
+
         // The placement may also have changed in an earlier update that kept the task.
         let only_placement = self.changes_only_placement();
         let has_other_placement = |task: &Task| {
@@ -145,6 +150,7 @@ impl<'a> SpecUpdate<'a> {
                 || task.spec.constraints != *constraints
                 || task.spec.max_per_node != updated.max_per_node
         };
+
         let compare = |task: &Task| {
             if Some(task.spec.template) != template || !is_well_placed(task) {
                 TaskMatch::Differs

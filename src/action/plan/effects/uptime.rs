@@ -1,7 +1,10 @@
 //! Predicts whether a service keeps serving while a change is applied.
 
 use serde_json::Value;
-use skep_cluster::{EndpointMode, NodeId, PublishMode, Service, Store, scheduling::EvictionImpact};
+use skep_cluster::{
+    EndpointMode, NodeId, Service, Store,
+    scheduling::{EvictionImpact, host_bindings},
+};
 
 use super::{HealthGap, scaling::running};
 
@@ -94,16 +97,20 @@ impl Uptime {
         node: Option<&NodeId>,
         store: &Store,
     ) -> Self {
+        if leaving.running == 0 || service.mode.is_job() {
+            return Self::Unaffected;
+        }
+
         let up = leaving.running_elsewhere;
-        match up {
-            _ if leaving.running == 0 || service.mode.is_job() => Self::Unaffected,
-            0 if leaving.rescheduled() == 0 => Self::Down,
-            0 if leaving.spec_error.is_some() => Self::MayStayDown,
-            0 => Self::until_restarted(service, node, store),
-            _ => {
-                let gap = RequestGap::find(service, leaving.global || service.health_check, true);
-                Self::Up { up, running: up + leaving.running, gap }
-            }
+        if up > 0 {
+            let gap = RequestGap::find(service, leaving.global || service.health_check, true);
+            Self::Up { up, running: up + leaving.running, gap }
+        } else if leaving.rescheduled() == 0 {
+            Self::Down
+        } else if leaving.spec_error.is_some() {
+            Self::MayStayDown
+        } else {
+            Self::until_restarted(service, node, store)
         }
     }
 }
@@ -117,7 +124,7 @@ impl RequestGap {
         // Traefik reads the addresses of the tasks only every 15 seconds.
         let has_direct_clients = service.endpoint_mode == EndpointMode::RoundRobin
             || service.has_router_labels()
-            || service.ports.iter().any(|p| p.mode == PublishMode::Host && p.published > 0);
+            || host_bindings(service).next().is_some();
         if are_new_tasks_ready {
             (stops_tasks && has_direct_clients).then_some(Self::DirectClients)
         } else {

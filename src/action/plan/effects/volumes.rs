@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use skep_cluster::{
     Mode, Mount, Node, NodeId, Service, Store,
-    scheduling::{EvictionImpact, Overlap, may_run, supports_platform, unmet_constraint},
+    scheduling::{EvictionImpact, Overlap, may_run, may_run_image, meets_constraints},
     spec::{is_stopped_spec, start_pin},
     volumes::{locate_data, split_volumes, started_tasks},
 };
@@ -31,7 +31,11 @@ pub(in crate::plan) fn movable_volumes(service: &Service) -> impl Iterator<Item 
 /// Returns true if `mount` is a host path with data, unless it is on a network or cluster file
 /// system on each of the service's nodes that could be checked.
 pub(in crate::plan) fn may_stay_behind(mount: &Mount, service: &Service, store: &Store) -> bool {
-    let Some(path) = mount.host_path().filter(|_| mount.holds_data()) else { return false };
+    if !mount.holds_data() {
+        return false;
+    }
+    let Some(path) = mount.host_path() else { return false };
+
     let homes = nodes_with_data(service, store);
     let nodes = store.nodes().filter(|node| may_run(service, node) || homes.contains(&node.id));
     let contents = nodes.filter_map(|node| store.node_facts().nodes.get(&node.id));
@@ -48,20 +52,26 @@ pub(super) fn eviction_risks(
     if leaving.rescheduled() == 0 || service.mode.is_job() || service.is_disposable() {
         return Vec::new();
     }
+
     let name = || service.name.to_string();
-    let volume = movable_volumes(service).next().map(|volume| Risk::VolumeMayMove {
-        service: name(),
-        volume: volume.source.to_string(),
-        pin: None,
-        other_copies: Vec::new(),
-        is_movable: service.mode == Mode::Replicated(1),
-    });
-    let has_bind = service.mounts.iter().any(|mount| may_stay_behind(mount, service, store));
-    let bind = has_bind.then(|| match empty_bind_mount(service, store) {
-        Some((path, nodes)) => Risk::BindMountEmpty { service: name(), path, nodes, pin: None },
-        None => Risk::BindMountsStay { services: vec![name()] },
-    });
-    volume.into_iter().chain(bind).collect()
+    let mut risks = Vec::new();
+    if let Some(volume) = movable_volumes(service).next() {
+        risks.push(Risk::VolumeMayMove {
+            service: name(),
+            volume: volume.source.to_string(),
+            pin: None,
+            other_copies: Vec::new(),
+            is_movable: service.mode == Mode::Replicated(1),
+        });
+    }
+
+    if service.mounts.iter().any(|mount| may_stay_behind(mount, service, store)) {
+        risks.push(match empty_bind_mount(service, store) {
+            Some((path, nodes)) => Risk::BindMountEmpty { service: name(), path, nodes, pin: None },
+            None => Risk::BindMountsStay { services: vec![name()] },
+        });
+    }
+    risks
 }
 
 /// Returns a warning if a new task may find an empty volume where its data used to be. `updated` is
@@ -76,71 +86,123 @@ pub(super) fn volume_risk(
     if updated.is_disposable() {
         return None;
     }
-    let name = service.name.to_string();
-    let source = volume.source.to_string();
+
     if let Some(node) = updated.stopped_on() {
-        let is_new = service.stopped_on().is_none() && allowed_nodes(updated, store) > 1;
-        let node = store.node_label(&node);
-        return is_new.then_some(Risk::DataNodeRecorded { service: name, volume: source, node });
+        if service.stopped_on().is_some() || allowed_nodes(updated, store) <= 1 {
+            return None;
+        }
+        return Some(Risk::DataNodeRecorded {
+            service: service.name.to_string(),
+            volume: volume.source.to_string(),
+            node: store.node_label(&node),
+        });
     }
+
     if !replaces_or_revives(update, service, store) {
-        let is_unpinned = allowed_nodes(updated, store) > 1;
-        let pin = start_pin(&update.document.spec)
-            .or_else(|| removed_pin(service, updated, store))
-            .filter(|_| is_unpinned)?
-            .to_owned();
-        return Some(Risk::PinRemoved { service: name, volume: source, pin });
+        return Some(Risk::PinRemoved {
+            service: service.name.to_string(),
+            volume: volume.source.to_string(),
+            pin: lost_pin(update, service, updated, store)?,
+        });
     }
-    let is_candidate =
-        |node: &&Node| may_run(updated, node) && supports_platform(&updated.platforms, node);
-    let candidates: Vec<&Node> = store.nodes().filter(is_candidate).collect();
-    let homes = nodes_with_data(service, store);
-    // With a template in its name, such as `data{{.Task.Slot}}`, each task has its own volume.
-    let is_per_task = volume.source.contains("{{") && candidates.len() > 1;
-    let may_move = if !is_per_task && is_refilling_nodes(service, updated, candidates.len(), store)
-    {
-        false
-    } else if homes.is_empty() {
+
+    let placement = VolumePlacement {
+        service,
+        volume,
+        candidates: store.nodes().filter(|node| may_run_image(updated, node)).collect(),
+        homes: nodes_with_data(service, store),
+        store,
+    };
+    if placement.may_move(update, updated) {
+        return Some(placement.move_risk());
+    }
+
+    let missing = missing_volume(update, service, &placement.candidates, store)?;
+    Some(Risk::VolumeGone { service: service.name.to_string(), volume: missing.source.to_string() })
+}
+
+/// The nodes that have the data of a local volume, and the nodes on which a new task may start.
+struct VolumePlacement<'a> {
+    /// The service before the update.
+    service: &'a Service,
+    volume: &'a Mount,
+    /// The nodes that may get a new task.
+    candidates: Vec<&'a Node>,
+    /// The nodes that are known to have the current data.
+    homes: BTreeSet<NodeId>,
+    store: &'a Store,
+}
+
+impl VolumePlacement<'_> {
+    /// Returns true if a new task may start on a node that lacks its current data.
+    fn may_move(&self, update: SpecUpdate<'_>, updated: &Service) -> bool {
+        let Self { service, volume, candidates, homes, store } = self;
+        let has_choice = candidates.len() > 1;
+
+        // With a template in its name, such as `data{{.Task.Slot}}`, each task has its own volume.
+        let may_swap_volumes = volume.source.contains("{{") && has_choice;
+        if !may_swap_volumes && is_refilling_nodes(service, updated, candidates.len(), store) {
+            return false;
+        }
+        if !homes.is_empty() {
+            return may_swap_volumes || candidates.iter().any(|node| !homes.contains(&node.id));
+        }
+
         // Swarm deletes the tasks of a stopped service, but its data is still on one node.
-        let has_run_elsewhere = |node: &&Node| {
+        if has_choice && is_idle_after_running(update, service) {
+            return true;
+        }
+        candidates.iter().any(|node| {
             started_tasks(service, store).any(|task| task.node.as_ref() != Some(&node.id))
-        };
-        is_idle_after_running(update, service) && candidates.len() > 1
-            || candidates.iter().any(has_run_elsewhere)
-    } else {
-        is_per_task || candidates.iter().any(|node| !homes.contains(&node.id))
-    };
-    if !may_move {
-        let volume = missing_volume(update, service, &candidates, store)?.source.to_string();
-        return Some(Risk::VolumeGone { service: name, volume });
+        })
     }
-    let other_copies = nodes_with_other_copies(service, volume, &homes, store);
-    // A recreated service has no history, but the node shows that it has a copy.
-    let has_copy = |node: &Node| {
-        let contents = store.node_facts().nodes.get(&node.id);
-        other_copies.iter().any(|name| **name == *node.hostname)
-            || contents.is_some_and(|contents| contents.volumes.contains(&volume.source))
-                && store.stale_copy(&volume.source, &node.id).is_none()
-    };
-    if let [only] = candidates.as_slice()
-        && has_copy(only)
-    {
-        let node = only.hostname.to_string();
-        return Some(Risk::EarlierCopyUsed { service: name, volume: source, node });
+
+    /// Returns the warning for a task that may start away from its current data.
+    fn move_risk(&self) -> Risk {
+        let service = self.service.name.to_string();
+        let volume = self.volume.source.to_string();
+        let other_copies =
+            nodes_with_other_copies(self.service, self.volume, &self.homes, self.store);
+
+        if let [only] = self.candidates.as_slice()
+            && self.has_earlier_copy(only, &other_copies)
+        {
+            return Risk::EarlierCopyUsed { service, volume, node: only.hostname.to_string() };
+        }
+
+        let pin = self.node_to_pin(&other_copies).map(|node| pin_constraint(node, self.store));
+        let is_movable = self.service.mode == Mode::Replicated(1);
+        Risk::VolumeMayMove { service, volume, pin, other_copies, is_movable }
     }
-    let home = if homes.is_empty() {
-        only_node_with_copy(volume, &candidates, store)
-    } else {
+
+    /// Returns true if `node` has the volume from an earlier task.
+    fn has_earlier_copy(&self, node: &Node, other_copies: &[String]) -> bool {
+        if other_copies.iter().any(|name| **name == *node.hostname) {
+            return true;
+        }
+
+        // A recreated service has no history, but the node shows that it has a copy.
+        let source = &self.volume.source;
+        let contents = self.store.node_facts().nodes.get(&node.id);
+        contents.is_some_and(|contents| contents.volumes.contains(source))
+            && self.store.stale_copy(source, &node.id).is_none()
+    }
+
+    /// Returns the candidate that certainly has the data of the service's only task.
+    fn node_to_pin(&self, other_copies: &[String]) -> Option<&Node> {
+        if self.service.has_several_replicas() {
+            return None;
+        }
+        if self.homes.is_empty() {
+            return only_node_with_copy(self.volume, &self.candidates, self.store);
+        }
+
         // If the task has moved before, its current node may have only an empty copy.
-        let is_unambiguous = homes.len() == 1 && other_copies.is_empty();
-        candidates.iter().copied().find(|node| is_unambiguous && homes.contains(&node.id))
-    };
-    let pin = match home {
-        Some(node) if !service.has_several_replicas() => Some(pin_constraint(node, store)),
-        _ => None,
-    };
-    let is_movable = service.mode == Mode::Replicated(1);
-    Some(Risk::VolumeMayMove { service: name, volume: source, pin, other_copies, is_movable })
+        if self.homes.len() > 1 || !other_copies.is_empty() {
+            return None;
+        }
+        self.candidates.iter().copied().find(|node| self.homes.contains(&node.id))
+    }
 }
 
 /// Returns the one among `nodes` that has `volume`, if all of them have been read.
@@ -157,10 +219,25 @@ fn only_node_with_copy<'n>(volume: &Mount, nodes: &[&'n Node], store: &Store) ->
     store.stale_copy(&volume.source, &only.id).is_none().then_some(only)
 }
 
-/// Returns a constraint that tied `service` to one node, and that `updated` lacks.
-fn removed_pin<'s>(service: &'s Service, updated: &Service, store: &Store) -> Option<&'s str> {
+/// Returns the constraint that tied `service` to one node, if `updated` may run on several nodes.
+fn lost_pin(
+    update: SpecUpdate<'_>,
+    service: &Service,
+    updated: &Service,
+    store: &Store,
+) -> Option<String> {
+    if allowed_nodes(updated, store) <= 1 {
+        return None;
+    }
+    if let Some(pin) = start_pin(&update.document.spec) {
+        return Some(pin.to_owned());
+    }
+
+    if allowed_nodes(service, store) != 1 {
+        return None;
+    }
     let removed = service.constraints.iter().find(|old| !updated.constraints.contains(old))?;
-    (allowed_nodes(service, store) == 1).then_some(removed)
+    Some(removed.to_string())
 }
 
 /// Returns true if the service has a replica for each of its `nodes`, and some replicas are down.
@@ -219,11 +296,12 @@ pub(in crate::plan) fn bind_mount_risk(service: &Service, store: &Store) -> Opti
     {
         return None;
     }
+
     let homes = nodes_with_data(service, store);
-    let is_candidate =
-        |node: &&Node| may_run(service, node) && supports_platform(&service.platforms, node);
-    let (candidate_homes, others): (Vec<&Node>, Vec<&Node>) =
-        store.nodes().filter(is_candidate).partition(|node| homes.contains(&node.id));
+    let (candidate_homes, others): (Vec<&Node>, Vec<&Node>) = store
+        .nodes()
+        .filter(|node| may_run_image(service, node))
+        .partition(|node| homes.contains(&node.id));
     // If the node with the files is unknown, a single candidate is assumed to be that node.
     if others.len() <= usize::from(homes.is_empty()) {
         return None;
@@ -279,14 +357,17 @@ pub(in crate::plan) fn split_risks(written: &[(&str, &Value)], store: &Store) ->
         Service { mounts: mounts_of(spec), ..new_service(spec, id) }
     };
     let updated: Vec<Service> = written.iter().map(to_service).collect();
+
     let before = split_volumes(store.services(), store);
     let after = store.services().filter(|service| !is_written(service)).chain(&updated);
+
     let mut risks = Vec::new();
     for split in split_volumes(after, store) {
         let old = before.iter().filter(|old| old.name == split.name).flat_map(|old| &old.services);
         if split.services.iter().all(|new| old.clone().any(|old| old.id == new.id)) {
             continue;
         }
+
         let pin = split.meeting_node(store).map(|node| pin_constraint(node, store));
         for service in split.services.iter().filter(|service| is_written(service)) {
             let others = split.services.iter().filter(|other| other.name != service.name);
@@ -294,7 +375,7 @@ pub(in crate::plan) fn split_risks(written: &[(&str, &Value)], store: &Store) ->
                 service: service.name.to_string(),
                 volume: split.name.to_owned(),
                 others: others.map(|other| other.name.to_string()).collect(),
-                pin: pin.clone().filter(|_| allowed_nodes(service, store) > 1),
+                pin: if allowed_nodes(service, store) > 1 { pin.clone() } else { None },
             });
         }
     }
@@ -303,7 +384,7 @@ pub(in crate::plan) fn split_risks(written: &[(&str, &Value)], store: &Store) ->
 
 /// Counts the nodes that meet the service's constraints, whether or not they are available now.
 pub(in crate::plan) fn allowed_nodes(service: &Service, store: &Store) -> usize {
-    store.nodes().filter(|node| unmet_constraint(&service.constraints, node).is_none()).count()
+    store.nodes().filter(|node| meets_constraints(&service.constraints, node)).count()
 }
 
 /// Returns true if the new spec still lets tasks write to `mount`.
@@ -323,6 +404,7 @@ fn replaces_or_revives(update: SpecUpdate<'_>, service: &Service, store: &Store)
         // This is the last chance to warn with the node's name, because Swarm deletes the tasks.
         return running(service, store) > 0;
     }
+
     let revives = running(service, store) == 0 && (update.replaces_tasks() || from == Some(0));
     (revives || update.outdated_tasks(service, store) > 0)
         && capacity_after(update, service, store).tasks > 0

@@ -46,26 +46,8 @@ impl WiringChange<'_> {
         if self.services.is_empty() {
             return Vec::new();
         }
-        let mut topology = Topology::of(store);
-        // The store knows the host network only while a service uses it.
-        let host = NetworkFacts {
-            name: "host".into(),
-            is_internal: false,
-            is_host: true,
-            is_swarm_scoped: false,
-        };
-        topology.networks.insert(self.host_network.unwrap_or("host").into(), host);
-        for spec in &self.networks {
-            let name = spec["Name"].as_str().unwrap_or_default();
-            let is_internal = spec["Internal"] == true;
-            let facts = NetworkFacts {
-                name: name.into(),
-                is_internal,
-                is_host: false,
-                is_swarm_scoped: true,
-            };
-            topology.networks.insert(name.into(), facts);
-        }
+
+        let topology = self.topology_with_networks(store);
         let written = self.services.iter().filter(|(_, spec)| !spec.is_null());
         let planned: Vec<Service> =
             written.map(|(name, spec)| planned_service(name, spec, store, &topology)).collect();
@@ -83,6 +65,7 @@ impl WiringChange<'_> {
         };
         let down: Vec<&ServiceId> =
             current.into_iter().filter(is_down_afterward).map(|s| &s.id).collect();
+
         let mut faults = route_faults(before, &after, store);
         faults.extend(lost_hosts(before, &after, &topology, store));
         let keeping_tasks =
@@ -91,8 +74,35 @@ impl WiringChange<'_> {
             .extend(keeping_tasks.flat_map(|service| closed_ports(service, &after, store, query)));
         faults.extend(planned.iter().flat_map(|service| proxy_faults(service, store)));
         faults.extend(dependency_faults(before, &after, &topology, &down));
+
         let affected = store.affected_by(down).map(Risk::Affects);
         faults.into_iter().map(|fault| Risk::Miswired(fault.into())).chain(affected).collect()
+    }
+
+    /// Returns the current topology with the networks that the new specs may refer to.
+    fn topology_with_networks<'s>(&self, store: &'s Store) -> Topology<'s> {
+        let mut topology = Topology::of(store);
+
+        // The store knows the host network only while a service uses it.
+        let host = NetworkFacts {
+            name: "host".into(),
+            is_internal: false,
+            is_host: true,
+            is_swarm_scoped: false,
+        };
+        topology.networks.insert(self.host_network.unwrap_or("host").into(), host);
+
+        for spec in &self.networks {
+            let name = spec["Name"].as_str().unwrap_or_default();
+            let facts = NetworkFacts {
+                name: name.into(),
+                is_internal: spec["Internal"] == true,
+                is_host: false,
+                is_swarm_scoped: true,
+            };
+            topology.networks.insert(name.into(), facts);
+        }
+        topology
     }
 }
 
@@ -148,6 +158,7 @@ fn route_faults(before: &Wiring, after: &Wiring, store: &Store) -> Vec<NewFault>
         else {
             continue;
         };
+
         let address = route.address();
         let earlier: Vec<&Route> = before
             .routes_to(&route.service)
@@ -156,6 +167,7 @@ fn route_faults(before: &Wiring, after: &Wiring, store: &Store) -> Vec<NewFault>
         if earlier.iter().flat_map(|route| &route.faults).any(|old| is_same_kind(fault, old)) {
             continue;
         }
+
         let is_regression = store.tally(&route.service).running > 0
             && !matches!(fault.kind, FaultKind::UnknownResolver { .. })
             && earlier.iter().any(|route| !route.is_down());
@@ -173,7 +185,9 @@ fn add_site(faults: &mut Vec<NewFault>, fault: Fault, site: String, is_regressio
     match faults.iter_mut().find(|known| known.fault == fault) {
         Some(known) => {
             known.is_regression |= is_regression;
-            known.sites.extend((!known.sites.contains(&site)).then_some(site));
+            if !known.sites.contains(&site) {
+                known.sites.push(site);
+            }
         }
         None => faults.push(NewFault { fault, sites: vec![site], is_regression }),
     }
@@ -207,6 +221,7 @@ fn lost_hosts(
     for (_, router) in &remaining {
         router.hosts().into_iter().for_each(|host| named.entry(host).or_default().push(router));
     }
+
     let mut faults = Vec::new();
     for route in
         before.routes().iter().filter(|route| active.contains(&route.service) && !route.is_down())
@@ -221,6 +236,7 @@ fn lost_hosts(
             {
                 continue;
             }
+
             let request =
                 Request { host: &host.to_ascii_lowercase(), path: router.path().unwrap_or("/") };
             // The catch-all of another service typically serves an error page.
@@ -229,8 +245,11 @@ fn lost_hosts(
                     && (**id == service.id || !other.is_catch_all())
             });
             successors.extend(by_pattern.map(|(_, other)| *other));
-            let redirect = https_redirect(after, service, host);
-            if let Some(redirect) = redirect.filter(|_| successors.is_empty() && !router.has_tls) {
+
+            if successors.is_empty()
+                && !router.has_tls
+                && let Some(redirect) = https_redirect(after, service, host)
+            {
                 // Behind a load balancer that ends TLS, the middleware passes the requests on.
                 let kind = FaultKind::NoHttps { router: redirect.name.clone() };
                 let fault = Fault::new(service, kind, Effect::Degraded);
@@ -292,9 +311,14 @@ fn closed_ports(
         }))
     });
     new.retain(|route| !old.contains(route));
+
     // A plan has no clock, so the task never counts as starting.
     let sockets = store.socket_query(service, Timestamp::from_nanos(i64::MAX));
-    let Some(sockets) = sockets.filter(|_| !new.is_empty()) else { return Vec::new() };
+    let Some(sockets) = sockets else { return Vec::new() };
+    if new.is_empty() {
+        return Vec::new();
+    }
+
     let check = store.node_facts().sockets_of(&sockets);
     query.sockets.push(sockets);
     let mut faults = Vec::new();
@@ -365,6 +389,7 @@ fn dependency_faults(
                 ),
                 _ => continue,
             };
+
             let is_new = match (&fault.kind, fault.stage()) {
                 (FaultKind::ContainerName { .. }, _) => true,
                 (_, FaultStage::Name) => {
@@ -372,8 +397,9 @@ fn dependency_faults(
                 }
                 _ => has_lost_path,
             };
-            let is_regression = worked.is_some();
-            faults.extend(is_new.then_some(NewFault { fault, sites: Vec::new(), is_regression }));
+            if is_new {
+                faults.push(NewFault { fault, sites: Vec::new(), is_regression: worked.is_some() });
+            }
         }
     }
     faults.shared_sort_by(|a, b| a.fault.service_name.cmp(&b.fault.service_name));
