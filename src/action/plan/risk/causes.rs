@@ -38,19 +38,32 @@ pub struct NewFault {
 
 impl NewFault {
     pub(in crate::plan) fn message(&self) -> String {
-        let Self { fault, sites, is_regression } = self;
-        let sites = name_list(sites.iter().map(String::as_str));
-        let consequence = match (fault.effect, fault.stage()) {
-            (_, FaultStage::Name) => "Connections may reach the wrong service".into(),
-            (Effect::Degraded, FaultStage::Proxy) if sites.is_empty() => {
-                "Routes may be lost".into()
-            }
-            (_, FaultStage::Proxy) if sites.is_empty() => "No route will work".into(),
-            _ if sites.is_empty() => "Connections will fail".into(),
-            (Effect::Down, _) if *is_regression => format!("Takes {sites} down"),
-            (Effect::Down, _) => format!("{sites} will not work"),
-            _ => format!("{sites} will be unreliable"),
-        };
-        format!("{consequence}: {}. {}", fault.cause(), fault.fix())
+        format!("{}: {}. {}", self.consequence(), self.fault.cause(), self.fault.fix())
+    }
+
+    /// Describes what users will notice, in a clause that starts the message.
+    fn consequence(&self) -> String {
+        let sites = name_list(self.sites.iter().map(String::as_str));
+        let effect = self.fault.effect;
+        let stage = self.fault.stage();
+        if matches!(stage, FaultStage::Name) {
+            return "Connections may reach the wrong service".into();
+        }
+
+        if sites.is_empty() {
+            return match (stage, effect) {
+                (FaultStage::Proxy, Effect::Degraded) => "Routes may be lost".into(),
+                (FaultStage::Proxy, _) => "No route will work".into(),
+                _ => "Connections will fail".into(),
+            };
+        }
+
+        if effect != Effect::Down {
+            format!("{sites} will be unreliable")
+        } else if self.is_regression {
+            format!("Takes {sites} down")
+        } else {
+            format!("{sites} will not work")
+        }
     }
 }

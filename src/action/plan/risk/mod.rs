@@ -501,8 +501,10 @@ impl WarningKey {
     /// Returns the service whose running tasks may be the only reason for the warning. `subject` is
     /// the object of a warning that names none.
     pub(super) fn depends_on_tasks_of<'k>(&'k self, subject: Option<&'k str>) -> Option<&'k str> {
-        let named = self.service.as_deref().or(self.object.as_deref());
-        named.or(subject).filter(|_| !self.is_lasting)
+        if self.is_lasting {
+            return None;
+        }
+        self.service.as_deref().or(self.object.as_deref()).or(subject)
     }
 }
 

@@ -17,19 +17,22 @@ pub(in crate::plan) fn notices(
             None => groups.push(vec![warning]),
         }
     }
-    let notice = |group: &Vec<Warning>| {
-        let severity = group.iter().map(Warning::severity).max()?;
-        let first = &group[0];
+    groups.iter().filter_map(|group| notice(group)).collect()
+}
+
+/// Returns the one statement for a group of warnings that have the same cause.
+fn notice(group: &[Warning]) -> Option<(Severity, String)> {
+    let severity = group.iter().map(Warning::severity).max()?;
+
+    let first = &group[0];
+    let is_shared = group.len() > 1 && first.object.is_some() && first.risk.service().is_none();
+    let text = if is_shared {
         let objects = group.iter().filter_map(|warning| warning.object.as_deref());
-        let is_shared = group.len() > 1 && first.object.is_some() && first.risk.service().is_none();
-        let text = if is_shared {
-            format!("{}: {}", name_list(objects), first.risk)
-        } else {
-            describe_missing_images(group).unwrap_or_else(|| first.to_string())
-        };
-        Some((severity, text))
+        format!("{}: {}", name_list(objects), first.risk)
+    } else {
+        describe_missing_images(group).unwrap_or_else(|| first.to_string())
     };
-    groups.iter().filter_map(notice).collect()
+    Some((severity, text))
 }
 
 fn has_same_cause(first: &Risk, second: &Risk) -> bool {
@@ -49,7 +52,10 @@ fn describe_missing_images(group: &[Warning]) -> Option<String> {
     let [Warning { risk: Risk::ImageUnavailable { reason, .. }, .. }, _, ..] = group else {
         return None;
     };
-    let [mut services, mut images, mut all_nodes] = [(); 3].map(|()| BTreeSet::new());
+
+    let mut services = BTreeSet::new();
+    let mut images = BTreeSet::new();
+    let mut all_nodes = BTreeSet::new();
     for warning in group {
         if let Risk::ImageUnavailable { service, image, nodes, .. } = &warning.risk {
             services.insert(service.as_str());
@@ -57,6 +63,7 @@ fn describe_missing_images(group: &[Warning]) -> Option<String> {
             all_nodes.extend(nodes.iter().map(String::as_str));
         }
     }
+
     let [services, images, nodes] = [services, images, all_nodes].map(name_list);
     Some(format!(
         "New tasks of {services} fail on {nodes}. {images} can't be pulled: {reason}. Use 'skep \
