@@ -6,8 +6,8 @@ use std::{cmp::Reverse, collections::HashMap, sync::Arc};
 use skep_base::sort::SharedSort;
 
 use super::{
-    holds_host_ports, host_bindings, host_ports, may_run, meets_constraints, replica_limit,
-    supports_platform,
+    conflicts_with_port, holds_host_ports, host_bindings, host_ports, may_run, meets_constraints,
+    replica_limit, supports_platform,
 };
 use crate::{
     Availability, Mode, Node, NodeId, Port, Resource, Resources, Service, ServiceId, Store, Task,
@@ -210,10 +210,8 @@ impl<'s> Scenario<'s> {
 
     /// Returns true if a task on `node` already binds the service's host port `number`.
     fn is_port_in_use(&self, number: u32, node: &Node) -> bool {
-        let conflicts = |bound: &Port| {
-            let mut requested = host_bindings(self.service).filter(|port| port.published == number);
-            bound.published == number && requested.any(|port| port.protocol == bound.protocol)
-        };
+        let conflicts =
+            |bound: &Port| bound.published == number && conflicts_with_port(self.service, bound);
         self.store
             .services()
             .filter(|other| host_bindings(other).any(conflicts) && !self.frees_resources(&other.id))

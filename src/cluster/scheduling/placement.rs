@@ -74,9 +74,11 @@ pub fn host_ports(service: &Service) -> Vec<u32> {
     host_bindings(service).map(|port| port.published).collect()
 }
 
-/// Returns true if a task of `service` can't start on a node where `bound` is in use.
+/// Returns true if a task of `service` can't start on a node where `bound` is in use. TCP and
+/// UDP ports with the same number don't conflict (swarmkit `manager/scheduler/nodeinfo.go`).
 pub fn conflicts_with_port(service: &Service, bound: &Port) -> bool {
-    host_bindings(service).any(|port| port.published == bound.published)
+    host_bindings(service)
+        .any(|port| port.published == bound.published && port.protocol == bound.protocol)
 }
 
 /// Returns true if `task` occupies the host ports of its service. A pending task does not, even
