@@ -5,11 +5,12 @@ use skep::{
     cluster::{
         Delta, NetworkId,
         evidence::Reading,
+        sites::Response,
         wiring::{ContainerWiring, SocketCheck},
     },
     session::{Command, Event},
     triage::{
-        checks::reach::{Exchange, ReachQuery, Response, UrlTrace},
+        checks::reach::{Exchange, ReachQuery, UrlTrace},
         evidence::EvidenceRequest,
     },
     ui::Effect,

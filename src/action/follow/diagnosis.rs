@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use skep_cluster::{
-    Node, PublishMode, RestartCondition, Service, Store, Task, TaskId, TaskState, Timestamp,
+    Node, RestartCondition, Service, Store, Task, TaskId, TaskState, Timestamp,
     history::{CrashLoop, IdleState, TaskHistory, confirmed_crash_loop, exited_prematurely},
-    scheduling::{may_run, stalled_update, unschedulable_task},
+    scheduling::{host_bindings, may_run, stalled_update, unschedulable_task},
 };
 
 use super::{Phase, TaskCounts};
@@ -174,8 +174,7 @@ pub(super) fn never_starts(service: &Service, store: &Store) -> Option<String> {
 /// Returns true if no node is known to accept the rejected tasks of `crash_loop`, for example
 /// because its image is missing. Otherwise, Swarm moves them there after a few more attempts.
 fn has_no_working_node(crash_loop: &CrashLoop<'_>, service: &Service, store: &Store) -> bool {
-    let has_host_port =
-        service.ports.iter().any(|p| p.mode == PublishMode::Host && p.published > 0);
+    let has_host_port = host_bindings(service).next().is_some();
     let limit = if has_host_port || service.mode.is_global() { 1 } else { service.max_per_node };
     !crash_loop.stable.iter().any(|task| {
         let is_neighbor = |other: &&&Task| other.node == task.node;

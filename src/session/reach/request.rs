@@ -28,10 +28,10 @@ use skep_cluster::{
     Node, Period, Timestamp,
     logs::{Quote, mask_credentials},
     overlay::{ConnectResult, ProbeOutput},
-    sites::RequestResult,
+    sites::{RequestError, RequestResult, Response},
 };
 use skep_engine::connect::{Connector, Endpoint, TlsFiles, Transport, Tunnel};
-use skep_triage::checks::reach::{Destination, Exchange, RequestError, Response, TargetUrl};
+use skep_triage::checks::reach::{Destination, Exchange, TargetUrl};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     time::{Instant, timeout, timeout_at},

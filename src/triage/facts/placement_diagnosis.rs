@@ -6,7 +6,7 @@
 //! never eligible. This module reports the reason that applies to the eligible nodes instead.
 
 use skep_base::sort::SharedSort;
-pub use skep_cluster::scheduling::{host_ports, is_available};
+use skep_cluster::scheduling::is_available;
 use skep_cluster::{
     Node, NodeId, Task, TaskSpec,
     scheduling::{

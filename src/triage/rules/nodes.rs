@@ -8,12 +8,13 @@ use skep_base::{
 };
 use skep_cluster::{
     Availability, Node, NodeId, NodeState, Role, Store, Task, TaskState, Timestamp,
+    history::RECENT_WINDOW,
     hosts::{HostReading, Liveness, OutageCause, OutageVerdict},
 };
 
 use crate::{
     facts::context::{
-        Context, RECENT_WINDOW,
+        Context,
         expected_delays::{has_disk_full_error, has_space_again},
         nanos,
     },

@@ -9,16 +9,16 @@ use skep_base::{
 use skep_cluster::{
     Availability, Node, NodeState, PortNumbers, Resource, Resources, format_resource,
     scheduling::{
-        blocked_replacement, constraint_key_and_value, supports_platform, unmet_constraint,
+        blocked_replacement, conflicts_with_port, constraint_key_and_value, host_bindings,
+        host_ports, is_available, supports_platform, unmet_constraint,
     },
     volumes::{locate_data, started_tasks},
 };
 
 use crate::{
     facts::{
-        context::ServiceContext,
-        error_class::PlacementFailure,
-        placement_diagnosis::{PlacementDiagnosis, host_ports, is_available},
+        context::ServiceContext, error_class::PlacementFailure,
+        placement_diagnosis::PlacementDiagnosis,
     },
     problem::{CauseEdge, Remedy},
     rules::finding::{Finding, MAX_EVIDENCE_ITEMS},
@@ -331,7 +331,7 @@ struct PortUsers<'a> {
 }
 
 impl<'a> PortUsers<'a> {
-    fn find(s: &ServiceContext<'a>, nodes: &[&'a Node], ports: &[u32]) -> Self {
+    fn find(s: &ServiceContext<'a>, nodes: &[&'a Node]) -> Self {
         let store = s.cx.store;
         let mut users = Self::default();
         for node in nodes {
@@ -339,7 +339,9 @@ impl<'a> PortUsers<'a> {
             let others: Vec<&str> = tasks()
                 .filter(|task| task.service != s.service.id)
                 .filter_map(|task| store.service(&task.service))
-                .filter(|other| host_ports(other).iter().any(|port| ports.contains(port)))
+                .filter(|other| {
+                    host_bindings(other).any(|port| conflicts_with_port(s.service, port))
+                })
                 .map(|other| &*other.name)
                 .collect();
 
@@ -388,7 +390,7 @@ pub fn port(s: &ServiceContext<'_>) -> Option<Finding> {
     }
 
     let nodes = eligible_nodes(diagnosis);
-    let users = PortUsers::find(s, &nodes, &ports);
+    let users = PortUsers::find(s, &nodes);
     let port_users = users.describe(s, nodes.len());
     let found =
         finding(s, diagnosis, format!("host port {} is in use {port_users}", format_ports(&ports)))

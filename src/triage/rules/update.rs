@@ -5,12 +5,12 @@ use std::time::Duration;
 use skep_base::text::{format_duration, pluralize};
 use skep_cluster::{
     FailureAction, Task, TaskId, TaskState, Timestamp, UpdateState, UpdateStatus,
-    history::running_since,
+    history::{RECENT_WINDOW, running_since},
     scheduling::{StartFirstConflict, stalled_update, unmet_constraint},
 };
 
 use crate::{
-    facts::context::{RECENT_WINDOW, ServiceContext},
+    facts::context::ServiceContext,
     problem::{Remedy, Severity, Statement, wording::predicate},
     rules::finding::Finding,
 };

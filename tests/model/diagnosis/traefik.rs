@@ -11,6 +11,7 @@ use skep::{
         evidence::Reading,
         grant::ClusterNo,
         hosts::NodeFacts,
+        sites::Response,
         wiring::{
             Effect::{Degraded, Down, Uncertain},
             RouteState, SocketCheck,
@@ -18,7 +19,7 @@ use skep::{
     },
     triage::{
         RuleId, Thresholds,
-        checks::reach::{Exchange, ReachQuery, ReachReport, Response, StepKind, UrlTrace, Verdict},
+        checks::reach::{Exchange, ReachQuery, ReachReport, StepKind, UrlTrace, Verdict},
         problems,
     },
 };

@@ -17,14 +17,14 @@ use skep::{
         evidence::Reading,
         grant::ClusterNo,
         overlay::{ConnectResult, ProbeOutput},
+        sites::{RequestError, Response},
         wiring::{Affected, Effect, RouteState, SocketCheck},
     },
     engine::decode_service,
     triage::{
         RuleId, Thresholds, blast_radius,
         checks::reach::{
-            Exchange, QueryError, ReachQuery, RequestError, Response, ServiceTrace, StepKind,
-            UrlTrace, Verdict,
+            Exchange, QueryError, ReachQuery, ServiceTrace, StepKind, UrlTrace, Verdict,
         },
         problems,
     },

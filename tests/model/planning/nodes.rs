@@ -489,6 +489,24 @@ fn drain_respects_replica_limits_host_ports_and_reservations() {
 }
 
 #[test]
+fn drain_finds_room_on_a_node_that_uses_the_same_host_port_for_another_protocol() {
+    let summary = |protocol: &str| {
+        let mut c = cluster().manager("m1").node("w1");
+        for (name, protocol) in [("dns", protocol), ("web", "tcp")] {
+            c = c.service(name, 1).port(53);
+            c.last().ports[0].mode = skep::cluster::PublishMode::Host;
+            c.last().ports[0].protocol = protocol.into();
+        }
+        for (task, node) in c.tasks.iter_mut().zip(&c.nodes) {
+            task.node = Some(node.id.clone());
+        }
+        plan(&c, "w1", NodeChange::Availability(Availability::Drain)).steps.remove(0).task_summary
+    };
+    assert!(summary("udp").starts_with("1 task moves to another node"));
+    assert_eq!(summary("tcp"), "1 task stops and fits on no other node");
+}
+
+#[test]
 fn drain_is_tracked_until_no_task_runs_on_the_node() {
     let mut c = three_manager_cluster();
     for task in &mut c.tasks {

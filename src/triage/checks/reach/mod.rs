@@ -19,7 +19,6 @@ pub use self::{
     service::{ConnectionTest, ServiceTrace},
     url::{Destination, Exchange, UrlTrace},
 };
-pub use skep_cluster::sites::{RequestError, Response};
 
 /// The fault of a step that quotes the proxy's own error about the request's router.
 pub const PROXY_ERROR: &str = "proxy-error";

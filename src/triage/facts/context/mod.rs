@@ -20,7 +20,7 @@ use super::{
     placement_diagnosis::PlacementDiagnosis,
 };
 use crate::problem::{Onset, Thresholds};
-pub use skep_cluster::history::RECENT_WINDOW;
+use skep_cluster::history::RECENT_WINDOW;
 
 /// The model at one point in time.
 pub struct Context<'a> {
