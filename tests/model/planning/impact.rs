@@ -222,6 +222,22 @@ fn missing_image(risks: &[Risk]) -> Option<(Vec<String>, Starts, Severity)> {
 }
 
 #[test]
+fn scale_up_reads_only_the_nodes_that_may_lack_the_image() {
+    let queried = |image: &str, mounts: &[Value]| {
+        let mut setup = Setup::new(1, mounts)
+            .edited(|spec| spec["TaskTemplate"]["ContainerSpec"]["Image"] = image.into());
+        setup.cluster.last().image = image.into();
+        Arc::make_mut(&mut setup.cluster.tasks[0].spec).image = image.into();
+        let query = setup.plan(&Change::Scale(ScaleTo::Exactly(2))).query;
+        Vec::from_iter(query.nodes.iter().map(|id| id.as_str().to_owned()))
+    };
+    let pinned = format!("db:1@sha256:{:064}", 1);
+    assert_eq!(queried(&pinned, &[]), ["id-of-m1"]);
+    assert_eq!(queried("db:1", &[]), ["id-of-m1", "id-of-w1"], "a tag may have been removed");
+    assert_eq!(queried(&pinned, &[volume()]), ["id-of-m1", "id-of-w1"]);
+}
+
+#[test]
 fn start_first_with_one_writer_is_a_danger_that_stop_first_removes() {
     for (mount, source) in [(volume(), "data"), (bind("/srv/db"), "/srv/db")] {
         let setup = Setup::new(1, &[mount]).pinned().start_first();

@@ -92,7 +92,10 @@ impl<'a> Turnover<'a> {
         }
 
         let candidates = self.candidates(store);
-        query.nodes.extend(candidates.iter().map(|node| node.id.clone()));
+        // The risks of the mounts depend on what these nodes have.
+        if !self.service.mounts.is_empty() {
+            query.nodes.extend(candidates.iter().map(|node| node.id.clone()));
+        }
         if self.is_image_resolved {
             return None;
         }
@@ -101,19 +104,37 @@ impl<'a> Turnover<'a> {
         self.unavailable_image(starts, &candidates, store)
     }
 
-    /// Adds the lookups that show whether `candidates` have the image or can pull it.
-    fn add_image_lookup(&self, candidates: &[&Node], store: &Store, query: &mut NodeQuery) {
+    /// Returns the running tasks that have the service's image.
+    fn image_users<'s>(&self, store: &'s Store) -> Vec<&'s Task> {
         let service = self.service;
         let runs_image = |task: &&Task| store.is_running(task) && task.spec.image == service.image;
-        let users: Vec<&Task> = store.tasks_of(&service.id).filter(runs_image).collect();
+        store.tasks_of(&service.id).filter(runs_image).collect()
+    }
 
-        // A node that runs the image shows whether it was built locally.
-        query.nodes.extend(users.first().and_then(|task| task.node.clone()));
-        let need = ImageNeed {
-            nodes: candidates.iter().map(|node| node.id.clone()).collect(),
-            containers: users.iter().filter_map(|task| task.container.clone()).collect(),
-        };
-        query.images.insert(Arc::clone(&service.image), need);
+    /// Returns the nodes that have the image, because they run it by its digest. A tag proves
+    /// nothing, because it can be removed or moved while a container runs.
+    fn nodes_with_digest<'s>(&self, store: &'s Store) -> BTreeSet<&'s NodeId> {
+        if !self.service.image.contains('@') {
+            return BTreeSet::new();
+        }
+        self.image_users(store).into_iter().filter_map(|task| task.node.as_ref()).collect()
+    }
+
+    /// Adds the lookups that show whether `candidates` have the image or can pull it.
+    fn add_image_lookup(&self, candidates: &[&Node], store: &Store, query: &mut NodeQuery) {
+        let known = self.nodes_with_digest(store);
+        let ids = candidates.iter().map(|node| &node.id);
+        let nodes: BTreeSet<NodeId> = ids.filter(|id| !known.contains(id)).cloned().collect();
+        query.nodes.extend(nodes.iter().cloned());
+
+        // A node that runs a tag shows whether its image was built locally.
+        let users = self.image_users(store);
+        if known.is_empty() {
+            query.nodes.extend(users.first().and_then(|task| task.node.clone()));
+        }
+
+        let containers = users.iter().filter_map(|task| task.container.clone()).collect();
+        query.images.insert(Arc::clone(&self.service.image), ImageNeed { nodes, containers });
     }
 
     /// Returns a warning if the image can't be pulled and some of the `candidates` lack it.
@@ -127,13 +148,18 @@ impl<'a> Turnover<'a> {
         let facts = store.node_facts();
         let Some(Pull::Impossible(reason)) = facts.pulls.get(&service.image) else { return None };
 
-        let with = |has_image: bool| -> Vec<&Node> {
-            let matches =
-                |node: &&Node| facts.has_image(&node.id, &service.image) == Some(has_image);
-            candidates.iter().copied().filter(matches).collect()
-        };
-        let present = with(true);
-        let missing = with(false);
+        let known = self.nodes_with_digest(store);
+        let mut present = Vec::new();
+        let mut missing = Vec::new();
+        for node in candidates {
+            let has_image = facts.has_image(&node.id, &service.image);
+            if has_image == Some(true) || known.contains(&node.id) {
+                present.push(*node);
+            } else if has_image == Some(false) {
+                missing.push(*node);
+            }
+        }
+
         // The plan that starts the service again reports a partial lack.
         if missing.is_empty() || starts == Starts::Later && !present.is_empty() {
             return None;
