@@ -157,6 +157,11 @@ fn sum(values: impl Iterator<Item = u64>) -> u64 {
 }
 
 impl ContainerCounters {
+    /// Returns true if the container has reached its CPU limit at any time since it started.
+    pub(super) fn was_throttled(&self) -> bool {
+        self.throttled_periods > 0
+    }
+
     /// Returns the share of throttled periods, if the container was busy for most of a second.
     pub(super) fn throttled_percent_since(&self, previous: &Self) -> Option<u8> {
         const MIN_PERIODS: u64 = 8;

@@ -46,8 +46,17 @@ impl Engine {
         // The first reading has proved that the shell runs on the container's host.
         let file_times = file_times.filter(|_| earlier.is_some());
         let read_times = async { self.connector().run_on_host(&file_times?).await.ok() };
-        let (times, ()) = tokio::join!(read_times, tokio::time::sleep(SAMPLE_TIME));
-        let (vitals, counters) = read().await;
+        let sockets = earlier.as_ref().and_then(|earlier| earlier.sockets.as_ref());
+        let needs_confirmation = sockets.is_some_and(may_be_stalled)
+            || earlier_counters.is_some_and(|counters| counters.was_throttled());
+        let read_again = async {
+            if !needs_confirmation {
+                return (earlier.clone(), earlier_counters);
+            }
+            tokio::time::sleep(SAMPLE_TIME).await;
+            read().await
+        };
+        let (times, (vitals, counters)) = tokio::join!(read_times, read_again);
 
         let mut vitals = vitals.unwrap_or_default();
         vitals.files = times.unwrap_or_default().lines().filter_map(parse_file_time).collect();
@@ -95,6 +104,18 @@ fn parse_file_time(line: &str) -> Option<(String, Timestamp)> {
         path.to_owned(),
         Timestamp::from_nanos(seconds.parse::<i64>().ok()?.saturating_mul(1_000_000_000)),
     ))
+}
+
+/// Returns true if `table` has a connection that waits. Only a second reading shows whether it lasts.
+fn may_be_stalled(table: &SocketTable) -> bool {
+    let may_wait = |to: &Connections| {
+        to.unacknowledged > 0
+            || to.open > 0 && to.waits.as_ref().is_none_or(|waits| !waits.is_empty())
+    };
+    table.queued > 0
+        || table.unattended > 0
+        || !table.silent_clients.is_empty()
+        || table.servers.iter().any(may_wait)
 }
 
 /// Keeps the lower count of the two readings, because even a healthy server has brief queues.
