@@ -59,6 +59,7 @@ pub fn simulated() {
 
         let mut swarm = Swarm::prepare(&direct);
         swarm.measure(&format!("{size}, local"), &direct);
+        swarm.reset();
         swarm.measure(&format!("{size}, 100 ms"), &slow);
     }
 }
@@ -146,7 +147,6 @@ impl Swarm {
             let detail = format!("{:.2} s / {:.2} s", own.as_secs_f64(), docker.as_secs_f64());
             print_row(&format!("{label}: {name} / Docker's"), ratio(own, docker), &detail);
         }
-        self.reset();
     }
 
     fn arguments(&mut self, line: &str) -> Vec<String> {
