@@ -83,7 +83,7 @@ fn k9s_preset_leaves_every_action_a_key() {
             assert!(has_key(&k9s) || !has_key(&default), "{} in {}", action.id, context.id());
         }
     }
-    let bindings = "Ctrl-d remove, s scale, r force, p previous-log, Ctrl-a all, - last-view, \
+    let bindings = "Ctrl-d remove, s scale, r restart, p previous-log, Ctrl-a all, - last-view, \
                     Ctrl-o rollback, Ctrl-p pause, _ demote, Ctrl-f half-down";
     for (key, id) in bindings.split(", ").map(|pair| pair.split_once(' ').unwrap()) {
         let action = k9s.lookup(KeyContext::Table, &Keymap::parse_key(key).unwrap());
@@ -214,7 +214,8 @@ fn config_errors_name_their_line() {
         (plugin(r#"["/bin/bash", "-lc", "echo {name}"]"#, ""), 4),
         (plugin(r#"["true"]"#, "mode = \"popup\""), 5),
         (plugin(r#"["true"]"#, "views = [\n\"nodes\",\n\"pods\"]"), 7),
-        (valid.replace("\"J\"", "\"d\""), 3),
+        (valid.replace("\"J\"", "\"Esc\""), 3),
+        (format!("{valid}[keys]\ndescribe = \"J\""), 3),
         (valid.replace("\"J\"", "\"Hyper-x\""), 3),
         (format!("{valid}{valid}"), 7),
         (format!("{valid}{}", valid.replace("test", "other")), 8),
