@@ -232,6 +232,20 @@ fn config_errors_name_their_line() {
 }
 
 #[test]
+fn plugin_takes_a_default_key_only_in_its_own_views() {
+    let config =
+        plugin(r#"["true"]"#, "views = [\"nodes\"]\nsafe = true").replace("\"J\"", "\"d\"");
+    let mut driver = start(&config, &shop());
+    driver.keys("3d");
+    assert_eq!(plugin_runs(&driver).len(), 1);
+    assert!(!footer(&driver).contains("d describe"), "{}", footer(&driver));
+
+    let mut driver = start(&config, &shop());
+    driver.keys("2");
+    assert!(footer(&driver).contains("d describe"), "{}", footer(&driver));
+}
+
+#[test]
 fn example_config_is_valid_with_either_preset() {
     let example = skep::config::EXAMPLE_CONFIG.replace("\n#: ", "\n");
     assert_eq!(ConfigFile::parse(&example).unwrap().plugins.len(), 3);

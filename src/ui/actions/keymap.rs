@@ -10,6 +10,7 @@ use crate::actions::{
     chord::Chord,
     presets::{PRESETS, Preset},
     table::VIEWS,
+    views::View,
 };
 
 /// The config section that applies to every context. `[keys.global]` is equivalent to `[keys]`.
@@ -77,8 +78,8 @@ impl Binding {
     }
 
     /// Returns true if the user would be stuck without a key for this binding.
-    fn is_exit(&self) -> bool {
-        matches!(self.act, ActionKind::Quit | ActionKind::Back)
+    fn is_essential(&self) -> bool {
+        matches!(self.act, ActionKind::Quit | ActionKind::Back | ActionKind::Palette)
     }
 }
 
@@ -91,6 +92,8 @@ pub struct Keymap {
     task_shell_key: Option<Chord>,
     /// The keymap that applies while a task or container is selected, if it differs.
     on_tasks: Option<Box<Self>>,
+    /// The keymaps of the views in which a plugin has taken a default key.
+    in_views: Vec<(View, Self)>,
 }
 
 impl Default for Keymap {
@@ -103,8 +106,13 @@ impl Default for Keymap {
 
 impl Keymap {
     fn from_bindings(bindings: Vec<Binding>) -> Self {
-        let mut map =
-            Self { bindings, actions_by_key: HashMap::new(), task_shell_key: None, on_tasks: None };
+        let mut map = Self {
+            bindings,
+            actions_by_key: HashMap::new(),
+            task_shell_key: None,
+            on_tasks: None,
+            in_views: Vec::new(),
+        };
         map.rebuild_index();
         map
     }
@@ -135,7 +143,7 @@ impl Keymap {
             }
         }
         map.resolve_conflicts()?;
-        map.check_exit_keys()?;
+        map.check_essential_keys()?;
         map.rebuild_index();
         Ok(map)
     }
@@ -158,22 +166,35 @@ impl Keymap {
         self.task_shell_key = preset.task_shell_key.and_then(Chord::parse);
     }
 
-    /// Frees `key` in `context` for a plugin. Like any of the user's bindings, a plugin takes
-    /// precedence over a default key.
+    /// Frees `key` for a plugin in `view`, which has `context`. Like any of the user's bindings, a
+    /// plugin takes precedence over a default key.
     ///
     /// # Errors
     /// Returns the action that keeps the key.
-    pub(crate) fn release(&mut self, key: Chord, context: KeyContext) -> Result<(), ActionKind> {
-        let owner = self.bindings.iter_mut().find(|b| b.context == context && b.has(key));
+    pub(crate) fn release(
+        &mut self,
+        key: Chord,
+        view: View,
+        context: KeyContext,
+    ) -> Result<(), ActionKind> {
+        let mut map = Self { in_views: Vec::new(), ..self.for_view(view).clone() };
+        let owner = map.bindings.iter_mut().find(|b| b.context == context && b.has(key));
         let Some(owner) = owner else { return Ok(()) };
-        let is_last_exit_key = owner.is_exit() && owner.keys.len() == 1;
-        if owner.priority() > Priority::Default || is_last_exit_key {
+        let is_last_essential_key = owner.is_essential() && owner.keys.len() == 1;
+        if owner.priority() > Priority::Default || is_last_essential_key {
             return Err(owner.act);
         }
 
         owner.keys.retain(|bound| *bound != key);
-        self.rebuild_index();
+        map.rebuild_index();
+        self.in_views.retain(|(other, _)| *other != view);
+        self.in_views.push((view, map));
         Ok(())
+    }
+
+    /// Returns the keymap that applies while `view` has the focus.
+    pub(crate) fn for_view(&self, view: View) -> &Self {
+        self.in_views.iter().find(|(other, _)| *other == view).map_or(self, |(_, map)| map)
     }
 
     fn apply_override(&mut self, index: usize, change: &KeyOverride<'_>) -> Result<(), String> {
@@ -192,6 +213,14 @@ impl Keymap {
             None => None,
             Some(name) => Some(parse_context(name, action)?),
         };
+        // An action with one context gets the same errors as in the section of that context.
+        let only_context = match action.contexts {
+            [only] if only_context.is_none() && change.keys != action.keys => {
+                Some(parse_context(only.id(), action)?)
+            }
+            _ => only_context,
+        };
+
         for binding in &mut self.bindings {
             let context = binding.context;
             if binding.act != action.kind
@@ -257,21 +286,22 @@ impl Keymap {
         Ok(())
     }
 
-    /// Ensures that quit and back are always bound, so that the user cannot get stuck.
-    fn check_exit_keys(&self) -> Result<(), KeymapError> {
-        let Some(unbound) = self.bindings.iter().find(|b| b.is_exit() && b.keys.is_empty()) else {
+    /// Ensures that quit, back and the palette are always bound, so that the user cannot get stuck.
+    fn check_essential_keys(&self) -> Result<(), KeymapError> {
+        let Some(unbound) = self.bindings.iter().find(|b| b.is_essential() && b.keys.is_empty())
+        else {
             return Ok(());
         };
 
-        let exit = action(unbound.act);
-        let defaults = Binding::default_for(exit, unbound.context);
+        let essential = action(unbound.act);
+        let defaults = Binding::default_for(essential, unbound.context);
         let has_taken_key = |other: &&Binding| {
             other.context == unbound.context && other.keys.iter().any(|key| defaults.has(*key))
         };
         let taken_by = self.bindings.iter().find(has_taken_key).and_then(|other| other.change);
         Err(KeymapError {
             change: unbound.change.or(taken_by),
-            message: format!("{} needs a key {}", exit.id, unbound.context.location_phrase()),
+            message: format!("{} needs a key {}", essential.id, unbound.context.location_phrase()),
         })
     }
 
@@ -576,6 +606,9 @@ mod tests {
             (("scael", "u"), "unknown action 'scael' (run 'skep help keys'"),
             (("force", "u"), "unknown action 'force'"),
             (("scale", "Esc"), "back needs a key in a table"),
+            (("scale", ":"), "palette needs a key in a table"),
+            (("canary", "y"), "cannot bind y to canary in a plan"),
+            (("show-plan", "a"), "a is used for typing in the editor"),
             (("scale", "Hyper-x"), "invalid key 'Hyper-x'"),
             (("lgo.scale", "u"), "unknown context 'lgo' (available: global, table, "),
             (("log.restart", "F2"), "restart is not available in a log (valid contexts: table, "),

@@ -73,7 +73,7 @@ fn resolve_plugin(
             return Err((*line, format!("{key} also runs {} in {}", other.name(), view.name())));
         }
         let context = screens.get(*view).context();
-        keymap.release(key, context).map_err(|owner| {
+        keymap.release(key, *view, context).map_err(|owner| {
             let id = action(owner).id;
             let location = context.location_phrase();
             (*line, format!("{key} is bound to {id} {location} (use another key, or rebind {id})"))

@@ -164,7 +164,10 @@ fn lines(
         LIST_VIEWS.iter().all(|view| a.contexts.contains(view))
             && matches!(a.requires, Requirement::Nothing | Requirement::Rows)
     };
-    let keymap = cluster.settings.keymap.for_subject(subject.as_ref());
+    let keymap = match page {
+        Some(_) => cluster.settings.keymap.for_subject(subject.as_ref()),
+        None => view_state.keymap(),
+    };
     let has_key = |act: ActionKind| keymap.first_key(act, context).is_some();
     let is_listed = |action: &&Action| match page {
         Some(page) => page.offered.contains(&action.kind),

@@ -39,7 +39,8 @@ impl<'a> ScreenState<'a> {
 
     /// Returns the key bindings that apply to the object under the cursor.
     pub fn keymap(&self) -> &'a Keymap {
-        self.cluster.settings.keymap.for_subject(self.subject().as_ref())
+        let keymap = self.cluster.settings.keymap.for_view(self.screens.focus());
+        keymap.for_subject(self.subject().as_ref())
     }
 
     /// Returns the plugins that apply to the focused screen.
