@@ -89,7 +89,7 @@ fn default_key_bindings_are_stable() {
         half-down, Ctrl-u half-up, PgDn page-down, PgUp page-up, Enter open, Esc back, / filter, : \
         palette, ? help, l logs-of, y yaml, Space mark, c copy, p pause, z zoom, w wall, R report, \
         Ctrl-x failed-log, Ctrl-l redraw, q quit, Ctrl-c quit";
-    let table = "s scale, u update, r rollback, f force, d describe, o sort, O reverse, e edit, \
+    let table = "s scale, u update, r rollback, f restart, d describe, o sort, O reverse, e edit, \
                  t labels, b blast";
     let log = "f page-down, b page-up, d half-down, u half-up, F bottom, e next-error, t times";
     let keymap = Keymap::default();
