@@ -281,6 +281,40 @@ fn quitting_warns_about_a_failed_deploy_in_another_cluster() {
 }
 
 #[test]
+fn service_is_excluded_from_a_deploy_and_included_again() {
+    let mut driver = with_plan();
+    driver.keys("<c-e> j ");
+    insta::assert_snapshot!("stack_exclusions", driver.screen(80, 24));
+    driver.keys("k <enter>");
+    insta::assert_snapshot!("stack_plan_with_exclusion", driver.screen(80, 24));
+
+    driver.keys("y");
+    let written = commands(&driver).find_map(|command| match command {
+        Command::Deploy(approved) => Some(approved.plan().steps()),
+        _ => None,
+    });
+    let names = Vec::from_iter(written.unwrap().into_iter().map(|step| step.name));
+    assert_eq!(names, ["shop_api", "shop_web"]);
+    let screen = driver.screen(120, 40);
+    assert!(screen.contains("still differs from its files, because shop_mail"), "{screen}");
+}
+
+#[test]
+fn key_plans_a_deploy_again_without_pinning_unchanged_tags() {
+    let mut recording = deploy();
+    let pinned = format!("shop_db:1@sha256:{:064}", 7);
+    recording.writes[2].body = spec("shop_db", &pinned, 1);
+    let mut driver = Driver::new(&shop(), false);
+    driver.keys("9jucompose.yml<enter>");
+    record(&mut driver, Ok(recording));
+    insta::assert_snapshot!("stack_plan_that_pins_a_tag", driver.screen(120, 40));
+
+    driver.keys("<c-f>");
+    let Some((_, StackRequest::Deploy(deploy, _))) = stack_request(&driver) else { panic!() };
+    assert_eq!(deploy.resolve_image.as_deref(), Some("changed"));
+}
+
+#[test]
 fn one_card_tracks_the_whole_deploy() {
     let mut driver = with_plan();
     driver.keys("y");

@@ -57,6 +57,8 @@ pub struct DeployOptions {
     pub compose_spec: bool,
     /// The Compose profiles to enable.
     pub profiles: Vec<String>,
+    /// The services to leave as they are, with or without the stack's prefix.
+    pub excluded: Vec<String>,
     /// The working directory. Defaults to the current directory.
     pub dir: Option<PathBuf>,
     /// The contents of pipes. See [`DeployOptions::buffer_pipes`].

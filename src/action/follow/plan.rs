@@ -78,6 +78,8 @@ pub struct PlanTracker {
     pub started_at: Timestamp,
     /// The error that prevented recording the writes in the audit log.
     pub audit_error: Option<String>,
+    /// Describes how the stack differs from its files even after the plan has succeeded.
+    pub remaining_difference: Option<String>,
     /// True if a written service logs new errors, which is a reason to offer an undo.
     pub has_new_errors: bool,
     /// A tracker for each written service whose new version has reached the store.
@@ -108,6 +110,7 @@ impl PlanTracker {
             title,
             started_at: now,
             audit_error: None,
+            remaining_difference: None,
             has_new_errors: false,
             services: Vec::new(),
             removal: Removal::default(),

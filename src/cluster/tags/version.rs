@@ -106,6 +106,17 @@ impl<'t> TagVersion<'t> {
         self.numbers.iter().zip(&other.numbers).take_while(|(own, other)| own == other).count()
     }
 
+    /// Returns true if this is an earlier version of the same series than `other`. A shorter tag,
+    /// such as `16` for `16.4`, follows the latest of its versions, so it is not older than those.
+    pub fn is_older_than(&self, other: &Self) -> bool {
+        let is_same_series = self.prefix == other.prefix
+            && self.variant == other.variant
+            && self.scheme() == other.scheme();
+        let is_shorter_form =
+            self.numbers.len() < other.numbers.len() && other.numbers.starts_with(&self.numbers);
+        is_same_series && !is_shorter_form && self.age_key() < other.age_key()
+    }
+
     /// Returns the key that orders the versions of a series, oldest first.
     pub(super) fn age_key(&self) -> impl Ord + use<> {
         (self.numbers.clone(), self.stage.clone(), self.revision.clone())

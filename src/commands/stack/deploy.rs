@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use clap::{ArgAction, builder::BoolishValueParser};
-use skep_action::plan::{OriginalPolicy, overrides_original};
+use skep_action::plan::{OriginalPolicy, StackPlan, overrides_original};
 use skep_cluster::Service;
 use skep_config::FailOn;
 use skep_session::{
@@ -77,7 +77,11 @@ pub(super) async fn run(
     applier.prepare_verification(options.verify);
     let result = applier.run(|_| Ok(Request::Stack(deploy))).await;
     let kept_builds = services_with_kept_build(&applier);
+    let difference = applied_plan(&applier).and_then(StackPlan::remaining_difference);
     let code = finish(&mut applier, result, &files.name, options).await?;
+    if code == 0 {
+        print_notices(difference.as_slice());
+    }
 
     if code == 0 && !kept_builds.is_empty() {
         bail!(
@@ -90,15 +94,18 @@ pub(super) async fn run(
     Ok(code)
 }
 
+/// Returns the plan of the deploy, unless it was only shown.
+fn applied_plan<'a>(applier: &'a PlanApplier<'_>) -> Option<&'a StackPlan> {
+    match applier.operation.as_ref().and_then(Operation::proposal) {
+        Some(Proposal::Stack(plan)) if !applier.is_dry_run() => Some(plan),
+        _ => None,
+    }
+}
+
 /// Returns the services whose tags the applied deploy could not resolve.
 fn services_with_kept_build(applier: &PlanApplier<'_>) -> Vec<String> {
-    let proposal = applier.operation.as_ref().and_then(Operation::proposal);
-    match proposal {
-        Some(Proposal::Stack(plan)) if !applier.is_dry_run() => {
-            plan.services_with_kept_build().into_iter().map(str::to_owned).collect()
-        }
-        _ => Vec::new(),
-    }
+    let services = applied_plan(applier).map(StackPlan::services_with_kept_build);
+    services.into_iter().flatten().map(str::to_owned).collect()
 }
 
 /// Verifies a deploy that has ended with `result`, and completes or undoes it. Returns the exit code.

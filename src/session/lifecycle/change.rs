@@ -294,7 +294,9 @@ impl ChangeDraft {
                 Some(image) if shown.may_need_login() => image.stores_login = true,
                 _ => return Err(OperationError::NotAdjustable),
             },
-            Adjustment::RotateConfigs => return Err(OperationError::NotAdjustable),
+            Adjustment::RotateConfigs | Adjustment::ToggleExclusion(_) => {
+                return Err(OperationError::NotAdjustable);
+            }
         }
         Ok(())
     }

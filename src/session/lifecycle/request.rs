@@ -129,6 +129,9 @@ pub enum Adjustment {
     Fix(Fix),
     /// Gives the changed configs of a deploy new names.
     RotateConfigs,
+    /// Excludes a service from a deploy, or includes it again. Holds its position among the plan's
+    /// excludable services.
+    ToggleExclusion(usize),
     /// Stores the user's registry login in the service, as `--with-registry-auth` does.
     StoreLogin,
 }

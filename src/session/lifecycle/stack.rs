@@ -55,6 +55,13 @@ impl StackDraft {
         recording.watch = self.options.canary;
 
         let mut plan = StackPlan::new(cluster, &recording, store);
+        if let StackRequest::Deploy(deploy, _) = &self.options.request
+            && !deploy.excluded.is_empty()
+        {
+            recording.exclude(&deploy.excluded, &plan);
+            plan = StackPlan::new(cluster, &recording, store);
+        }
+
         for fix in &self.fixes {
             recording.apply_fix(*fix, &plan);
             plan = StackPlan::new(cluster, &recording, store);
@@ -80,6 +87,16 @@ impl StackDraft {
             (Adjustment::ToggleCanary(_), ..) => return Err(OperationError::NothingToRollOut),
             (Adjustment::Fix(fix), ..) if shown.fix_values(fix).next().is_some() => {
                 self.fixes.push(fix);
+            }
+            (Adjustment::ToggleExclusion(index), StackRequest::Deploy(deploy, _), _) => {
+                let services = shown.excludable_services();
+                let service = *services.get(index).ok_or(OperationError::NotAdjustable)?;
+                deploy.excluded.clone_from(&shown.excluded);
+                if shown.excluded.iter().any(|name| name == service) {
+                    deploy.excluded.retain(|name| name != service);
+                } else {
+                    deploy.excluded.push(service.to_owned());
+                }
             }
             (Adjustment::RotateConfigs, StackRequest::Deploy(_, rotation), Some(recording))
                 if !rotation.configs && shown.changes_config_content() =>

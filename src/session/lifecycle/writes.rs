@@ -80,6 +80,10 @@ impl Writes {
             tracker.continue_from(earlier);
         }
 
+        if let Some(Approval::Stack(approved)) = &self.approval {
+            tracker.remaining_difference = approved.plan().remaining_difference();
+        }
+
         let first = match self.approval {
             Some(Approval::Stack(approved)) if approved.plan().is_sequential() => {
                 tracker.send_in_turn(approved);

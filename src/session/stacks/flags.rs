@@ -19,6 +19,9 @@ pub struct DeployFlags {
     /// Remove services that are not in the Compose files
     #[arg(long)]
     pub prune: bool,
+    /// Leave this service as it is (can be repeated)
+    #[arg(long, value_name = "SERVICE")]
+    pub exclude: Vec<String>,
     /// When to query the registry for image digests [default: always]
     #[arg(long, value_name = "WHEN", value_parser = ["always", "changed", "never"])]
     pub resolve_image: Option<String>,
@@ -62,6 +65,7 @@ impl DeployFlags {
             resolve_image: self.resolve_image.clone(),
             compose_spec: self.compose_spec,
             profiles: self.profiles.clone(),
+            excluded: self.exclude.clone(),
             ..DeployOptions::default()
         })
     }

@@ -117,10 +117,13 @@ impl StackRequest {
     pub fn outline(&self, plan: &StackPlan, rotate_hint: &str) -> PlanOutline {
         let is_canary = plan.monitor().is_some();
         // Docker has no equivalent for a rotation, a rollback of a whole stack, a canary
-        // rollout or `--compose-spec`.
+        // rollout, an exclusion or `--compose-spec`.
         let has_command = match self {
             Self::Deploy(deploy, rotation) => {
-                !is_canary && !deploy.compose_spec && *rotation == Rotation::default()
+                !is_canary
+                    && !deploy.compose_spec
+                    && plan.excluded.is_empty()
+                    && *rotation == Rotation::default()
             }
             request => matches!(request, Self::Removal(_)),
         };

@@ -119,6 +119,8 @@ pub enum ActionKind {
     ExternalEditor,
     ToggleCanary,
     RotateConfigs,
+    ExcludeService,
+    KeepTags,
     PinToNode,
     UseStopFirst,
     UseEarlierBuild,

@@ -44,6 +44,24 @@ pub(super) fn actions() -> Vec<Action> {
             ..DEFAULTS
         },
         Action {
+            kind: ActionKind::ExcludeService,
+            id: "exclude",
+            keys: &["e", "Ctrl-e"],
+            description: "exclude a service from a deploy, or include it again",
+            contexts: &[Plan],
+            writes: true,
+            ..DEFAULTS
+        },
+        Action {
+            kind: ActionKind::KeepTags,
+            id: "keep-tags",
+            keys: &["Ctrl-f"],
+            description: "deploy without pinning the unchanged tags to digests",
+            contexts: &[Plan],
+            writes: true,
+            ..DEFAULTS
+        },
+        Action {
             kind: ActionKind::ProbeNetwork,
             id: "probe",
             keys: &["p"],

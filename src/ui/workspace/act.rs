@@ -361,6 +361,8 @@ impl Workspace<'_> {
             | ActionKind::ExternalEditor
             | ActionKind::ToggleCanary
             | ActionKind::RotateConfigs
+            | ActionKind::ExcludeService
+            | ActionKind::KeepTags
             | ActionKind::ProbeNetwork
             | ActionKind::PinToNode
             | ActionKind::UseStopFirst

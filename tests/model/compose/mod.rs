@@ -7,3 +7,4 @@ pub mod registry_auth;
 pub mod stack_blockers;
 pub mod stack_rollouts;
 pub mod stacks;
+mod unexpected_changes;

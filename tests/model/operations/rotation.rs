@@ -7,8 +7,8 @@ use skep::{
     action::{
         plan::{
             Change, Content, ContentAction, ContentKind, ContentRequest, ContentSource, Document,
-            KnownObjects, Plan, Recording, Refusal, Rotation, StackPlan, StackWarning, WriteTarget,
-            name_of,
+            KnownObjects, Plan, Recording, Refusal, Rotation, StackPlan, StackWarning, Step,
+            WriteTarget, name_of,
         },
         spec::StackObject,
     },
@@ -298,4 +298,50 @@ fn stop_and_start_leave_the_history_unchanged() {
         };
         assert_eq!(add(record), original);
     }
+}
+
+#[test]
+fn rotation_updates_a_server_before_its_clients_and_the_others_one_at_a_time() {
+    use crate::diagnosis::wiring::{client, spec, swarm};
+    let plan = |variable: &str| {
+        let specs = [
+            client("shop_api", &["shop_back"], variable),
+            spec("shop_backup", &["shop_back"]),
+            spec("shop_redis", &["shop_back"]),
+            client("shop_worker", &["shop_back"], variable),
+        ];
+        let specs = specs.map(|spec| with_secrets(spec, &["pw"]));
+        let mut objects = KnownObjects::default();
+        objects.insert(StackObject::Secret, object(json!({ "Name": "pw" })));
+        objects.extend(StackObject::Service, specs.iter().cloned().map(object).collect());
+
+        let content = Content(b"new".into());
+        let request = ContentRequest {
+            action: ContentAction::Rotate,
+            kind: ContentKind::Secret,
+            name: "pw".into(),
+            source: ContentSource::Inline(content.clone()),
+        };
+        let recording = Recording::for_content(&request, &content, &objects).unwrap();
+        StackPlan::new(ClusterNo(0), &recording, &swarm(&specs).store())
+    };
+    let order = |plan: &StackPlan| {
+        let steps = plan.steps();
+        let names = |range: std::ops::Range<usize>| {
+            Vec::from_iter(steps[range].iter().map(|step: &Step| &*step.name))
+        };
+        let stages = plan.stages().into_iter().skip(1);
+        Vec::from_iter(stages.map(|stage| names(stage.steps).join("+"))).join(" ")
+    };
+
+    let connected = plan("REDIS_HOST=redis");
+    assert_eq!(order(&connected), "shop_redis shop_api+shop_worker shop_backup");
+    let clients = vec!["shop_api".into(), "shop_worker".into()];
+    let warning =
+        StackWarning::ClientsKeepOldSecret { clients, servers: vec!["shop_redis".into()] };
+    assert!(connected.warnings.contains(&warning), "{:?}", connected.warnings);
+
+    let unrelated = plan("MODE=fast");
+    assert_eq!(order(&unrelated), "shop_api shop_backup shop_redis shop_worker");
+    assert!(!unrelated.warnings.contains(&warning));
 }

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use skep::{
     action::{
         plan::{
-            Change, ConfirmMode, Document, Fix, MissingData, NodeChange, OverlapCause, Plan,
+            Change, ConfirmMode, Document, Fix, Level, MissingData, NodeChange, OverlapCause, Plan,
             Recording, Refusal, Risk, ScaleTo, Severity, StackPlan, StackWarning, Starts,
             WriteTarget,
             maintenance::MaintenancePlan,
@@ -235,6 +235,19 @@ fn scale_up_reads_only_the_nodes_that_may_lack_the_image() {
     assert_eq!(queried(&pinned, &[]), ["id-of-m1"]);
     assert_eq!(queried("db:1", &[]), ["id-of-m1", "id-of-w1"], "a tag may have been removed");
     assert_eq!(queried(&pinned, &[volume()]), ["id-of-m1", "id-of-w1"]);
+}
+
+#[test]
+fn requests_may_fail_only_if_the_service_takes_some_and_a_task_stops() {
+    let level = |setup: &Setup, change| setup.plan(&change).outline(&setup.store()).verdict.level;
+    let worker = Setup::new(2, &[]);
+    let mut site = worker.clone();
+    site.cluster = site.cluster.port(8080);
+
+    assert_eq!(level(&site, Change::Force), Level::Neutral);
+    assert_eq!(level(&site, Change::Scale(ScaleTo::Exactly(3))), Level::Safe);
+    assert_eq!(level(&worker, Change::Force), Level::Safe);
+    assert_eq!(level(&worker, Change::Scale(ScaleTo::Exactly(3))), Level::Safe);
 }
 
 #[test]

@@ -214,11 +214,15 @@ impl Uptime {
             return Self::Unaffected;
         }
 
+        if prediction.restarts == 0 {
+            return Self::Up { up, running, gap: None };
+        }
+
         let are_new_tasks_ready = has_health_check(update.after) || (replaced == 0 && !adds_tasks);
         // Clients know the old tasks, so the current endpoint and labels count too.
-        let gap = [service, &updated].into_iter().find_map(|service| {
-            RequestGap::find(service, are_new_tasks_ready, prediction.restarts > 0)
-        });
+        let gap = [service, &updated]
+            .into_iter()
+            .find_map(|service| RequestGap::find(service, are_new_tasks_ready, store));
         Self::Up { up, running, gap }
     }
 }

@@ -21,6 +21,8 @@ pub enum Uptime {
     DownUntilHealthy(HealthGap),
     /// All tasks stop until their replacements run.
     DownBriefly,
+    /// The tasks keep an old secret for a while after their server has got the new one.
+    FailsUntilRestarted,
     /// New tasks may fail, but no running task stops before that shows.
     MayFail,
     /// The service has not been loaded.
@@ -75,7 +77,7 @@ impl Uptime {
     /// Returns the uptime of a service whose replacements start before its tasks stop.
     pub(in crate::plan) fn of_handover(service: &Service, store: &Store) -> Self {
         let running = running(service, store);
-        let gap = RequestGap::find(service, service.health_check, true);
+        let gap = RequestGap::find(service, service.health_check, store);
         if running == 0 { Self::Starts } else { Self::Up { up: running, running, gap } }
     }
 
@@ -84,9 +86,11 @@ impl Uptime {
         let running = running(service, store);
         match running.saturating_sub(replaced) {
             0 => Self::until_restarted(service, None, store),
-            up => {
-                Self::Up { up, running, gap: RequestGap::find(service, service.health_check, true) }
-            }
+            up => Self::Up {
+                up,
+                running,
+                gap: RequestGap::find(service, service.health_check, store),
+            },
         }
     }
 
@@ -103,7 +107,7 @@ impl Uptime {
 
         let up = leaving.running_elsewhere;
         if up > 0 {
-            let gap = RequestGap::find(service, leaving.global || service.health_check, true);
+            let gap = RequestGap::find(service, leaving.global || service.health_check, store);
             Self::Up { up, running: up + leaving.running, gap }
         } else if leaving.rescheduled() == 0 {
             Self::Down
@@ -116,19 +120,32 @@ impl Uptime {
 }
 
 impl RequestGap {
+    /// Returns the gap in the requests to `service` while some of its tasks stop.
     pub(super) fn find(
         service: &Service,
         are_new_tasks_ready: bool,
-        stops_tasks: bool,
+        store: &Store,
     ) -> Option<Self> {
+        if !takes_requests(service, store) {
+            return None;
+        }
+        if !are_new_tasks_ready {
+            return Some(Self::NoHealthCheck);
+        }
+
         // Traefik reads the addresses of the tasks only every 15 seconds.
         let has_direct_clients = service.endpoint_mode == EndpointMode::RoundRobin
             || service.has_router_labels()
             || host_bindings(service).next().is_some();
-        if are_new_tasks_ready {
-            (stops_tasks && has_direct_clients).then_some(Self::DirectClients)
-        } else {
-            Some(Self::NoHealthCheck)
-        }
+        has_direct_clients.then_some(Self::DirectClients)
     }
+}
+
+/// Returns true if `service` has a port or a route, or if another service names it.
+fn takes_requests(service: &Service, store: &Store) -> bool {
+    let wiring = store.wiring();
+    !service.ports.is_empty()
+        || service.has_router_labels()
+        || wiring.routes_involving(&service.id).next().is_some()
+        || wiring.clients_of(&service.id).any(|dependency| dependency.client != service.id)
 }

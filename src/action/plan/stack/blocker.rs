@@ -39,6 +39,8 @@ pub enum Blocker {
     DependencyNeedsPort { service: String, dependency: String },
     /// A new object has the name of one that belongs to another stack, or to none.
     NameTaken { kind: StackObject, name: String, stack: Option<String> },
+    /// The user has excluded a service that the deploy doesn't have.
+    UnknownExclusion { name: String },
     /// A new network has the name of a local network on the manager.
     LocalNetworkExists { name: String },
     /// Another service still publishes a port when `service` is written.
@@ -84,6 +86,9 @@ impl fmt::Display for Blocker {
                     StackObject::Network => write!(f, ". Set external: true to use it"),
                     _ => Ok(()),
                 }
+            }
+            Self::UnknownExclusion { name } => {
+                write!(f, "--exclude names {name}, but the deploy has no such service")
             }
             Self::LocalNetworkExists { name } => {
                 write!(f, "network {name} already exists as a local network on the manager")

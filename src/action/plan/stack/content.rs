@@ -284,10 +284,8 @@ impl Recording {
                 StackWarning::DeployRevertsRotation { new_name: new_name.clone() }
             });
         }
-        match users {
-            0 => self.warnings.push(StackWarning::NoServiceToRotate),
-            1 => {}
-            _ => self.warnings.push(StackWarning::OneServiceAtATime),
+        if users == 0 {
+            self.warnings.push(StackWarning::NoServiceToRotate);
         }
     }
 }

@@ -7,10 +7,12 @@ mod content;
 mod credentials;
 mod emptied_values;
 mod env_files;
+mod exclude;
 mod fix;
 mod goal;
 mod history;
 mod ignored_keys;
+mod image_changes;
 mod images;
 mod losses;
 mod network;
@@ -22,6 +24,7 @@ mod private;
 mod recording;
 mod rollback;
 mod rotate;
+mod rotation_order;
 mod service;
 mod silence;
 mod steps;
@@ -104,6 +107,8 @@ pub struct StackChange {
     pub warnings: Vec<StackWarning>,
     /// The dependencies that have to become ready before the service is written.
     pub waits_for: Vec<Dependency>,
+    /// The position of the service in a rotation. Services of one round are written together.
+    round: Option<usize>,
     /// The current spec, or null if the object does not exist.
     pub before: Value,
     /// The new spec as the engine will store it, or null if the object is removed.
@@ -118,6 +123,8 @@ pub struct StackChange {
     query: NodeQuery,
     /// Whether the change is destructive, and therefore requires a typed confirmation.
     is_dangerous: bool,
+    /// Whether tasks restart, and wouldn't if the image stayed the same.
+    restarts_only_for_image: bool,
     /// Whether other services wait for this service to complete.
     is_migration: bool,
     /// The names of the migrations that depend on this service.
@@ -148,6 +155,8 @@ pub struct StackPlan {
     pub not_checked: Option<String>,
     /// Reasons why the deploy would fail partway through.
     pub blockers: Vec<Blocker>,
+    /// The services that would change, but that the user has excluded.
+    pub excluded: Vec<String>,
     /// The confirmation that is required to apply the plan.
     pub confirm: ConfirmMode,
     /// The services that change, worst first.
@@ -165,7 +174,7 @@ pub struct StackPlan {
     is_deploy: bool,
     /// Whether the plan creates or rotates one secret or config, or undoes that.
     is_standalone: bool,
-    /// Whether each service must converge before the next write is sent.
+    /// Whether the services of each round must converge before the next write is sent.
     is_one_at_a_time: bool,
     /// The deploy that this plan rolls back, if any.
     pub undone: Option<RolledBackDeploy>,
@@ -190,6 +199,7 @@ impl StackPlan {
             query: NodeQuery::default(),
             not_checked: None,
             blockers: recording.blockers.clone(),
+            excluded: recording.excluded.clone(),
             confirm: ConfirmMode::Yes,
             rows: Vec::new(),
             verdict: Verdict::neutral(""),
@@ -253,12 +263,15 @@ impl StackPlan {
         }
         plan.blockers.extend(order::plan_waits(&mut plan.changes, recording, store));
         plan.changes.iter_mut().for_each(|change| order::warn_about_migrations(change, store));
+        if plan.is_one_at_a_time {
+            plan.warnings.extend(rotation_order::plan_rounds(&mut plan.changes, store));
+        }
         plan.changes.shared_sort_by_cached_key(|change| {
             let is_removal = change.action == StackAction::Remove;
             let order =
                 if is_removal { StackObject::REMOVE_ORDER } else { StackObject::CREATE_ORDER };
             let kind = order.iter().position(|kind| *kind == change.kind);
-            (is_removal, kind, recording.dependency_rank(change), change.name.clone())
+            (is_removal, kind, change.round, recording.dependency_rank(change), change.name.clone())
         });
         plan.changes = ports::ordered(plan.changes);
         plan.blockers.extend(order::order_blockers(&plan.changes));
@@ -277,6 +290,8 @@ impl StackPlan {
                 let overwritten = drift.and_then(|drift| plan_risks::reverted_drift(change, drift));
                 change.warnings.extend(overwritten);
                 change.warnings.extend(plan_risks::kept_image(change));
+                change.warnings.extend(image_changes::downgrade(change));
+                change.warnings.extend(image_changes::restart_for_digest(change, store));
                 if recording.is_from_compose_spec() {
                     change.warnings.extend(plan_risks::reparsed_variables(change));
                 }
@@ -425,6 +440,7 @@ impl StackChange {
             restart_reasons: Vec::new(),
             warnings: Vec::new(),
             waits_for: Vec::new(),
+            round: None,
             before,
             after,
             desired_tasks: 0,
@@ -432,6 +448,7 @@ impl StackChange {
             write: write.clone(),
             query: NodeQuery::default(),
             is_dangerous: false,
+            restarts_only_for_image: false,
             is_migration: false,
             needed_by: Vec::new(),
             is_unconverged: false,

@@ -81,6 +81,8 @@ pub enum DependencyFailure {
     TaskEnded { task: String, error: String },
     #[error("its update is paused")]
     UpdatePaused,
+    #[error("it is excluded and doesn't exist yet")]
+    Excluded,
     #[error("it is crash-looping")]
     CrashLoop,
 }
@@ -223,6 +225,9 @@ pub(super) fn plan_waits(
         Some(false) => Readiness::Pending,
         None => {
             let Some(service) = store.service_by_name(&dependency.service) else {
+                if recording.excluded.contains(&dependency.service) {
+                    return Readiness::Failed(DependencyFailure::Excluded);
+                }
                 return Readiness::Pending;
             };
             // The deploy may repair a crash loop by changing a service further upstream.
@@ -294,7 +299,7 @@ pub(super) fn order_blockers(changes: &[StackChange]) -> Vec<Blocker> {
 
 impl StackChange {
     /// Returns true if the change gives a service a new spec.
-    fn is_service_write(&self) -> bool {
+    pub(super) fn is_service_write(&self) -> bool {
         self.kind == StackObject::Service
             && !matches!(self.action, StackAction::Unchanged | StackAction::Remove)
     }
@@ -335,28 +340,37 @@ impl StackPlan {
     fn stages_of(&self, steps: &[Step]) -> Vec<Stage> {
         let mut stages: Vec<Stage> = Vec::new();
         let mut awaited: Vec<&Dependency> = Vec::new();
+        let mut last_round = None;
         for (index, step) in steps.iter().enumerate() {
             let is_service = step.target.kind() == StackObject::Service.as_str();
             let change = self.changes.iter().find(|c| is_service && c.writes_service(&step.name));
             let mut new: Vec<&Dependency> = change.iter().flat_map(|c| &c.waits_for).collect();
             new.retain(|dependency| !awaited.contains(dependency));
             awaited.extend(&new);
-            let gate = match stages.last_mut() {
-                _ if self.is_one_at_a_time => Gate::Convergence,
-                Some(stage) if new.is_empty() => {
-                    stage.steps.end += 1;
-                    continue;
-                }
-                _ => Gate::Dependencies(new.into_iter().cloned().collect()),
+
+            let round = change.and_then(|change| change.round);
+            let is_same_round = round.is_some() && round == last_round;
+            last_round = round;
+            let needs_gate = if self.is_one_at_a_time { !is_same_round } else { !new.is_empty() };
+            if !needs_gate && let Some(stage) = stages.last_mut() {
+                stage.steps.end += 1;
+                continue;
+            }
+
+            let gate = if self.is_one_at_a_time {
+                Gate::Convergence
+            } else {
+                Gate::Dependencies(new.into_iter().cloned().collect())
             };
             stages.push(Stage { steps: index..index + 1, gate });
         }
         stages
     }
 
-    /// Lists the services in the order in which they are written, if the deploy has to wait.
+    /// Lists the services in the order in which they are written, if the plan has to wait.
     pub(super) fn order_lines(&self) -> Vec<OutlineLine> {
-        if !self.waits_for_dependencies() {
+        let has_rounds = self.changes.iter().any(|change| change.round > Some(0));
+        if !self.waits_for_dependencies() && !has_rounds {
             return Vec::new();
         }
         let steps = self.steps();

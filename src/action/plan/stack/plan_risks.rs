@@ -59,7 +59,11 @@ pub(super) fn add_plan_warnings(plan: &mut StackPlan, recording: &Recording, sto
     let orphans: Vec<String> = services
         .map(|service| name_of(service).to_owned())
         .filter(|name| !is_planned(name) && !recording.inactive_services.contains(name))
+        .filter(|name| !recording.excluded.contains(name))
         .collect();
+    if !recording.excluded.is_empty() {
+        plan.warnings.push(StackWarning::Excluded(recording.excluded.clone()));
+    }
     if !recording.inactive_services.is_empty() {
         plan.warnings.push(StackWarning::InactiveServices(recording.inactive_services.clone()));
     }

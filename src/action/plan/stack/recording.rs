@@ -114,6 +114,8 @@ pub struct Recording {
     pub container_names: Vec<(String, String)>,
     /// The names of the stack's services that belong to inactive profiles.
     pub inactive_services: Vec<String>,
+    /// The names of the services that would change, but that the user has excluded.
+    pub excluded: Vec<String>,
     /// The services whose `env_file` Docker reads, each with the names in its `environment`.
     pub env_file_users: BTreeMap<String, BTreeSet<String>>,
     /// The values that were substituted into the Compose files.

@@ -22,7 +22,10 @@ use crate::{
         review::{StackAction, outline::named_differences},
         risk::Risk,
     },
-    spec::{StackObject, image::drops_only_digest},
+    spec::{
+        StackObject,
+        image::{drops_only_digest, image_of},
+    },
 };
 
 /// Plans the change to a service. Returns `None` if an existing service is missing from the
@@ -181,6 +184,13 @@ pub(super) fn plan_service(
         };
         change.restart_reasons =
             describe_changes(&task_fields(&change.before), &task_fields(&change.after), names);
+
+        let mut with_old_image = change.after.clone();
+        let old_image = image_of(&change.before).unwrap_or_default();
+        change.restarts_only_for_image =
+            set_field(&mut with_old_image, &["TaskTemplate", "ContainerSpec", "Image"], old_image)
+                .is_ok()
+                && !effects::replaces_tasks(&document, &with_old_image);
     }
     Some(change)
 }

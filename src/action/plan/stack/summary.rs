@@ -11,7 +11,7 @@ use skep_cluster::{
     spec::{field_label, without_image_label},
 };
 
-use super::{Blocker, StackChange, StackPlan, StackWarning};
+use super::{Blocker, StackChange, StackPlan, StackWarning, image_changes::is_same_tag};
 use crate::{
     plan::{
         object::policy::set_policy,
@@ -81,7 +81,14 @@ impl StackPlan {
             let names = unchanged.iter().map(|change| change.name.clone()).collect();
             outline.details.push(OutlineLine::Unchanged(names));
         }
-        outline.details.extend(self.order_lines());
+
+        // The order of a rotation matters to the user only if some services depend on others.
+        let has_clients = |w: &StackWarning| matches!(w, StackWarning::ClientsKeepOldSecret { .. });
+        if self.warnings.iter().any(has_clients) {
+            outline.changes.extend(self.order_lines());
+        } else {
+            outline.details.extend(self.order_lines());
+        }
     }
 
     /// Returns a row for each service that changes, worst first. Edits come before reverted drift.
@@ -105,14 +112,19 @@ impl StackPlan {
             if let Some(drift) = drifted.iter().find(|drift| *drift.name == *change.name)
                 && change.reverted_drift().is_some()
             {
-                let reverted = ServiceRow::of_specs("", [&before, &drift.specs[0]], names);
+                let mut reverted = ServiceRow::of_specs("", [&before, &drift.specs[0]], names);
+                // The digest of the deployed tag may have been resolved or have moved since.
+                if is_same_tag(&after, &drift.specs[0]) && !is_same_tag(&before, &after) {
+                    reverted.changes.extend(row.image_change.clone());
+                }
                 row.changes.shared_sort_by_key(|text| reverted.changes.contains(text));
                 if row.changes.iter().all(|text| reverted.changes.contains(text))
                     && row.removals == reverted.removals
                 {
                     only_reverted.insert(change.name.clone());
                 }
-                for text in row.changes.iter_mut().chain(&mut row.removals) {
+                let texts = row.changes.iter_mut().chain(&mut row.removals);
+                for text in texts.chain(&mut row.image_change) {
                     if reverted.changes.contains(text) || reverted.removals.contains(text) {
                         text.insert_str(0, "revert: ");
                     }

@@ -62,6 +62,8 @@ pub enum StackWarning {
     VariablesReparsed(Vec<String>),
     /// These variables keep the quotes that they have in an env file.
     QuotesKept(QuotedVariables),
+    /// These services would change, but the user has excluded them.
+    Excluded(Vec<String>),
     /// These services belong to inactive profiles and are left alone.
     InactiveServices(Vec<String>),
     /// The Compose files define networks that no service uses.
@@ -97,8 +99,10 @@ pub enum StackWarning {
     RotationSkipsRerun { service: String },
     /// No service uses the rotated object.
     NoServiceToRotate,
-    /// A rotation waits for each service to converge before it updates the next.
-    OneServiceAtATime,
+    /// A rotation waits for services to converge before it updates the next ones.
+    WaitsBetweenSteps,
+    /// The `clients` have the old secret for a while after their `servers` have got the new one.
+    ClientsKeepOldSecret { clients: Vec<String>, servers: Vec<String> },
 
     /// A service is removed early, because `successor` needs its port.
     RemovedForPort { successor: String, port: u64 },
@@ -126,6 +130,11 @@ pub enum StackWarning {
     NoDigest { images: Vec<String>, cause: Option<String> },
     /// An image keeps its digest, because the registry could not be queried.
     DigestKept { image: String, digest: String, cause: String },
+    /// A service goes back to an older version of its image.
+    Downgrade { from: String, to: String },
+    /// Tasks restart only because their tag gets a digest. `is_same_build` is false if the nodes
+    /// could not be read.
+    RestartsForDigest { is_same_build: bool },
     /// A service keeps an image that was set by hand, instead of the one in the Compose files.
     ImageKept { image: String, in_file: String },
     /// Unchanged services are written to refresh their registry credentials.
@@ -246,7 +255,8 @@ impl StackWarning {
             | Self::SecretNotCompared
             | Self::TrailingNewline
             | Self::Rotated { .. }
-            | Self::OneServiceAtATime
+            | Self::WaitsBetweenSteps
+            | Self::Excluded(_)
             | Self::UnchangedJob
             | Self::ImageKept { .. }
             | Self::UnfinishedDeploy(_)
@@ -269,6 +279,9 @@ impl StackWarning {
             | Self::DeployRevertsRotation { .. }
             | Self::RotationSkipsRerun { .. }
             | Self::NoServiceToRotate
+            | Self::ClientsKeepOldSecret { .. }
+            | Self::Downgrade { .. }
+            | Self::RestartsForDigest { .. }
             | Self::RevertsDrift { .. }
             | Self::StartsStoppedService
             | Self::NotInFiles { .. }
@@ -435,9 +448,23 @@ impl fmt::Display for StackWarning {
                 )
             }
             Self::NoServiceToRotate => f.write_str("No service is updated."),
-            Self::OneServiceAtATime => f.write_str(
-                "Each service must converge before the next is updated. Keep skep running until \
-                 then.",
+            Self::WaitsBetweenSteps => f.write_str(
+                "Each step must converge before the next one starts. Keep skep running until then.",
+            ),
+            Self::ClientsKeepOldSecret { clients, servers } => write!(
+                f,
+                "Connections from {} to {} may fail until the clients have restarted with the new \
+                 secret.",
+                list(clients),
+                list(servers)
+            ),
+            Self::Excluded(services) => f.write_str(&super::exclude::describe_exclusion(services)),
+            Self::Downgrade { from, to } => write!(f, "Goes back from {from} to the older {to}."),
+            Self::RestartsForDigest { is_same_build } => write!(
+                f,
+                "Restarts only because its tag gets pinned to {}. Pass --resolve-image changed to \
+                 avoid that.",
+                if *is_same_build { "the digest that it already runs" } else { "a digest" }
             ),
             Self::RemovedForPort { successor, port } => {
                 write!(f, "Port {port} is down until {successor} takes it over.")

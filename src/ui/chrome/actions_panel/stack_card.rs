@@ -107,6 +107,9 @@ pub(super) fn lines_with_limit(
             }
         }
     }
+    if let Some(difference) = &plan.remaining_difference {
+        push_detail(difference, Slot::Warn, max_lines);
+    }
     for dependency in plan.pending_dependencies() {
         push_detail(&format!("waiting until {dependency}"), Slot::Busy, max_lines);
     }

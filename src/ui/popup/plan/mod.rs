@@ -2,12 +2,13 @@
 
 mod changes;
 mod dialog;
+mod exclusions;
 mod prompt;
 mod recheck;
 mod sheet;
 mod versions;
 
-use crossterm::event::KeyEvent;
+use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::{Frame, layout::Rect};
 use skep_action::plan::{ConfirmMode, PlanOutline, Suggestion};
 use skep_config::Slot;
@@ -16,7 +17,7 @@ use crate::{
     actions::{ActionKind, KeyContext},
     pane::scroll::Scroll,
     popup::{
-        behavior::{PopupBehavior, Reaction, redraw},
+        behavior::{PopupBehavior, Reaction, move_cursor, redraw},
         request::OperatorRequest,
         review::{Response, Review},
     },
@@ -47,6 +48,8 @@ pub struct PlanPopup {
     /// Whether the hints avoid letter keys, which are text while a name is being typed. This is
     /// decided once, so that no hint changes while the popup is open.
     avoids_letters: bool,
+    /// The position of the cursor while the user selects the services to exclude.
+    selected_service: Option<usize>,
 }
 
 impl PlanPopup {
@@ -63,6 +66,7 @@ impl PlanPopup {
             notice,
             is_expanded: false,
             avoids_letters,
+            selected_service: None,
         }
     }
 
@@ -85,6 +89,25 @@ impl PlanPopup {
             }
         }
         self.scroll = Scroll::default();
+        Reaction::Stay
+    }
+
+    /// Handles a key in the list of the services to exclude, whose cursor is at `selected`.
+    fn select_exclusions(
+        &mut self,
+        key: &KeyEvent,
+        selected: usize,
+        cluster: &Cluster,
+    ) -> Reaction {
+        if let Some(index) = move_cursor(key, selected, self.review.exclusions().len()) {
+            self.selected_service = Some(index);
+        } else if matches!(key.code, KeyCode::Enter | KeyCode::Esc) {
+            self.selected_service = None;
+        } else if key.code == KeyCode::Char(' ')
+            && let Some(response) = self.review.toggle_exclusion(selected, cluster)
+        {
+            return self.respond(response, cluster);
+        }
         Reaction::Stay
     }
 
@@ -124,8 +147,16 @@ fn prompt_for(outline: &PlanOutline, fallback: ConfirmMode, cluster: &Cluster) -
 impl PopupBehavior for PlanPopup {
     fn key(&mut self, key: &KeyEvent, below: ScreenState<'_>) -> Reaction {
         let cluster = below.cluster;
+        if let Some(selected) = self.selected_service {
+            return self.select_exclusions(key, selected, cluster);
+        }
+
         let act = self.prompt.action_for(key, cluster);
         match act {
+            Some(ActionKind::ExcludeService) if !self.review.exclusions().is_empty() => {
+                self.selected_service = Some(0);
+                return Reaction::Stay;
+            }
             Some(ActionKind::Back) => return Reaction::Cancel,
             Some(ActionKind::Redraw) => return redraw(),
             Some(ActionKind::ToggleDiff) => {
@@ -159,6 +190,11 @@ impl PopupBehavior for PlanPopup {
     }
 
     fn draw(&self, below: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
+        if let Some(selected) = self.selected_service {
+            let services = self.review.exclusions();
+            return exclusions::draw(&services, selected, below.cluster, frame, area);
+        }
+
         let width = (area.width - 4).min(MAX_WIDTH);
         let mut sheet = PlanSheet::new(below.cluster, usize::from(width) - 4);
         if let Some(notice) = &self.notice {

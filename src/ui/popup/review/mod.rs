@@ -53,6 +53,16 @@ pub(crate) trait Review: Debug + Send {
         None
     }
 
+    /// Returns the services that can be excluded from the plan, each with true if it is.
+    fn exclusions(&self) -> Vec<(String, bool)> {
+        Vec::new()
+    }
+
+    /// Excludes the service at `index` of [`Self::exclusions`], or includes it again.
+    fn toggle_exclusion(&mut self, _index: usize, _cluster: &Cluster) -> Option<Response> {
+        None
+    }
+
     /// Replaces the plan if changes in the cluster have made it riskier, and returns a notice.
     fn refresh(&mut self, _cluster: &Cluster) -> Option<String> {
         None

@@ -83,6 +83,34 @@ impl OperationReview {
         )
     }
 
+    /// Returns the request for the same deploy with `--resolve-image changed`, if that spares a
+    /// service a restart.
+    fn deploy_keeping_tags(&self) -> Option<OperatorRequest> {
+        let Proposal::Stack(plan) = self.operation.proposal()? else { return None };
+        let StackRequest::Deploy(deploy, rotation) = self.operation.stack_request()? else {
+            return None;
+        };
+        if !plan.restarts_for_digest() {
+            return None;
+        }
+
+        let mut deploy = deploy.clone();
+        deploy.resolve_image = Some("changed".into());
+        Some(OperatorRequest::PlanDeploy {
+            request: StackRequest::Deploy(deploy, rotation.clone()),
+            is_canary: plan.monitor().is_some(),
+            can_apply: !self.is_preview,
+        })
+    }
+
+    fn adjust(&mut self, adjustment: Adjustment, cluster: &Cluster) -> Option<Response> {
+        match self.operation.adjust(adjustment, cluster.situation()) {
+            Ok(()) => Some(Response::Replanned(None)),
+            Err(OperationError::NotAdjustable) => None,
+            Err(reason) => Some(Response::Refused(reason.to_string())),
+        }
+    }
+
     /// Returns the label of the key that switches to another way of doing the same.
     fn switch_label(&self, cluster: &Cluster) -> Option<String> {
         let watch = cluster.settings.canary_duration;
@@ -169,7 +197,13 @@ impl Review for OperationReview {
         if self.can_rotate() {
             keys.push((ActionKind::RotateConfigs, "create a new config version".into()));
         }
+        if self.deploy_keeping_tags().is_some() {
+            keys.push((ActionKind::KeepTags, "don't pin unchanged tags".into()));
+        }
         keys.extend(self.switch_label(cluster).map(|label| (ActionKind::ToggleCanary, label)));
+        if !self.exclusions().is_empty() {
+            keys.push((ActionKind::ExcludeService, "exclude".into()));
+        }
         keys
     }
 
@@ -185,16 +219,34 @@ impl Review for OperationReview {
                 Some(reaction) => return Some(Response::React(reaction)),
                 None => Adjustment::ToggleCanary(cluster.settings.canary_duration),
             },
+            ActionKind::KeepTags => {
+                return Some(Response::React(Reaction::close_and(self.deploy_keeping_tags()?)));
+            }
             ActionKind::RotateConfigs => Adjustment::RotateConfigs,
             ActionKind::StoreLogin => Adjustment::StoreLogin,
             _ => Adjustment::Fix(FIXES.into_iter().find(|(_, bound, _)| *bound == action)?.0),
         };
+        self.adjust(adjustment, cluster)
+    }
 
-        match self.operation.adjust(adjustment, cluster.situation()) {
-            Ok(()) => Some(Response::Replanned(None)),
-            Err(OperationError::NotAdjustable) => None,
-            Err(reason) => Some(Response::Refused(reason.to_string())),
+    fn exclusions(&self) -> Vec<(String, bool)> {
+        let (Some(StackRequest::Deploy(..)), Some(Proposal::Stack(plan))) =
+            (self.operation.stack_request(), self.operation.proposal())
+        else {
+            return Vec::new();
+        };
+
+        // Excluding the only change would be the same as canceling.
+        let services = plan.excludable_services();
+        if services.len() < 2 && plan.excluded.is_empty() {
+            return Vec::new();
         }
+        let is_excluded = |name: &str| plan.excluded.iter().any(|excluded| excluded == name);
+        services.into_iter().map(|name| (name.to_owned(), is_excluded(name))).collect()
+    }
+
+    fn toggle_exclusion(&mut self, index: usize, cluster: &Cluster) -> Option<Response> {
+        self.adjust(Adjustment::ToggleExclusion(index), cluster)
     }
 
     fn refresh(&mut self, cluster: &Cluster) -> Option<String> {

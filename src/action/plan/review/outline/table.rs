@@ -76,6 +76,9 @@ impl ServiceRow {
                 if difference.topic == Topic::Image {
                     text = new_tag(&before, &after).unwrap_or(text) + &new_digest(&before, &after);
                 }
+                if difference.topic == Topic::ImageDigest {
+                    text = first_digest(&before, &after).unwrap_or(text);
+                }
                 if matches!(difference.topic, Topic::Image | Topic::ImageDigest) {
                     row.image_change = Some(text.clone());
                 }
@@ -138,6 +141,7 @@ impl ServiceRow {
                     Uptime::Down
                     | Uptime::MayStayDown
                     | Uptime::DownDuringTransfer
+                    | Uptime::FailsUntilRestarted
                     | Uptime::MayFail
                     | Uptime::Unknown
                     | Uptime::Unaffected => self.uptime,
@@ -162,7 +166,7 @@ impl ServiceRow {
             Uptime::MayStayDown => "may stay down",
             Uptime::DownDuringTransfer | Uptime::DownBriefly => "down briefly",
             Uptime::DownUntilHealthy(gap) => return format!("down {gap}"),
-            Uptime::MayFail => "may fail",
+            Uptime::FailsUntilRestarted | Uptime::MayFail => "may fail",
             Uptime::Unknown => "unknown",
             Uptime::Up { up, running, .. } => return format!("{up} of {running} stay up"),
             Uptime::Starts => "starts",
@@ -190,6 +194,13 @@ fn new_tag(before: &Value, after: &Value) -> Option<String> {
     let (old_repository, old) = split(before)?;
     let (repository, new) = split(after)?;
     (old_repository == repository).then(|| format!("image {old} → {new}"))
+}
+
+/// Describes the digest that an unchanged tag gets, if it had none.
+fn first_digest(before: &Value, after: &Value) -> Option<String> {
+    let (tag, digest) = image_of(after)?.split_once("@sha256:")?;
+    let digest: String = digest.chars().take(8).collect();
+    (image_of(before)? == tag).then(|| format!("image {tag} pinned to digest {digest}"))
 }
 
 /// Describes a change of digest, such as ` (digest 1a2b3c4d → 5e6f7a8b)`, for an image whose tag

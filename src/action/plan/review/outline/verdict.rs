@@ -50,6 +50,7 @@ impl Uptime {
             Self::DownDuringTransfer
             | Self::DownUntilHealthy(_)
             | Self::DownBriefly
+            | Self::FailsUntilRestarted
             | Self::MayFail => Level::Disruptive,
             Self::Unknown | Self::Up { gap: Some(_), .. } => Level::Neutral,
             Self::Up { gap: None, .. } | Self::Starts | Self::Unaffected => Level::Safe,
@@ -115,6 +116,10 @@ fn describe_harm(services: &[ServiceRow], store: &Store) -> Vec<String> {
         describe_health_gaps(services),
         with(Uptime::DownBriefly, ["goes down briefly", "go down briefly"]),
         store.affected_by(down).map(|affected| format!("This affects {affected}.")),
+        with(
+            Uptime::FailsUntilRestarted,
+            ["may fail until it has restarted", "may fail until they have restarted"],
+        ),
         with(Uptime::MayFail, ["may fail with its new tasks", "may fail with their new tasks"]),
         with(Uptime::Unknown, ["has not been checked", "have not been checked"]),
     ];
