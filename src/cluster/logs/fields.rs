@@ -19,7 +19,9 @@ pub(super) fn fields_containing<'l>(
     line: &'l str,
     part: &'static str,
 ) -> impl Iterator<Item = Field<'l>> {
-    memmem::find_iter(line.as_bytes(), part).filter_map(|offset| field_around(line, offset))
+    // Most lines lack most keys, and preparing a search for all matches costs more than this test.
+    let offsets = line.contains(part).then(|| memmem::find_iter(line.as_bytes(), part));
+    offsets.into_iter().flatten().filter_map(|offset| field_around(line, offset))
 }
 
 /// Returns the field with the first of `keys` that the line has.

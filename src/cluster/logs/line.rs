@@ -1,7 +1,5 @@
 //! Parses a log line into its level, its message and its request.
 
-use memchr::memmem;
-
 use super::{
     LogLevel, Request,
     message::{body_offset, has_error_field, message_of},
@@ -81,7 +79,7 @@ pub(super) fn prefix_of(text: &str, max_bytes: usize) -> &str {
 
 /// Returns the wrapped line that states the highest level. nginx joins all messages of a request.
 fn most_severe_wrapped(line: &str) -> Option<(&str, StatedLevel)> {
-    let contains = |wrapper: &&&str| memmem::find(line.as_bytes(), wrapper.as_bytes()).is_some();
+    let contains = |wrapper: &&&str| line.contains(**wrapper);
     // In JSON, the wrapped line is escaped, and the level field belongs to it.
     let wrapper = WRAPPERS.iter().find(contains).filter(|_| !line.starts_with('{'))?;
     // nginx appends its activity and the client's request.
