@@ -58,6 +58,9 @@ async fn command_about_one_object_sends_few_requests_and_never_lists_all_tasks()
     for (code, out, err) in futures_util::future::join_all(updates).await {
         assert_eq!(code, 0, "{out}{err}");
     }
+    // The rollback must not bring the reservations back.
+    let update = format!("-H {host} service update -y --no-resolve-image --env-add A=1 {SERVICE}");
+    assert_eq!(skep(&Vec::from_iter(update.split(' '))).await.0, 0);
     requests.lock().unwrap().clear();
 
     for (command, limit) in COMMANDS {
