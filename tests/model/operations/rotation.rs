@@ -81,6 +81,18 @@ fn rotation_names_the_version_as_a_deploy_does() {
 }
 
 #[test]
+fn create_command_of_a_rotation_has_the_inherited_settings() {
+    for (field, value, flag) in [
+        ("Labels", json!({ "a": "b" }), "--label a=b "),
+        ("Templating", json!({ "Name": "golang" }), "--template-driver golang "),
+    ] {
+        let rotation = rotate_among(&[json!({ "Name": "pw", field: value })], "pw", &[]);
+        let commands = plan(&rotation).commands();
+        assert!(commands[0].contains(flag), "{commands:?}");
+    }
+}
+
+#[test]
 fn rotation_replaces_one_version_per_service_and_keeps_its_file() {
     let rotation = rotate(
         "pw",

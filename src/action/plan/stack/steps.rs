@@ -219,7 +219,11 @@ fn standalone_write(change: &StackChange, target: &Target, version: u64) -> (Cha
                 let label = format!("{key}={}", value.as_str().unwrap_or_default());
                 format!("--label {} ", quote_arg(&mask_text(&label)))
             };
-            let flags: String = labels.map(flag).collect();
+            let mut flags: String = labels.map(flag).collect();
+            // A new version inherits the template driver. Secrets with a driver are not rotated.
+            if let Some(driver) = change.after["Templating"]["Name"].as_str() {
+                flags += &format!("--template-driver {} ", quote_arg(driver));
+            }
             (Change::CreateContent, format!("docker {kind} create {flags}{name} FILE"))
         }
         (StackAction::Remove, _) => (Change::Remove, format!("docker {kind} rm {name}")),
