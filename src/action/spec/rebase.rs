@@ -33,8 +33,10 @@ pub fn rebase_field(field: &Field, before: &Value, edited: &Value, current: &Val
         }
         (Value::Array(before), Value::Array(edited), Value::Array(current)) => {
             let element = match field.kind {
-                Kind::List(element) if element != Element::Plain => element,
-                // A command line or a list of DNS servers can't be merged element by element.
+                Kind::List(element) if !matches!(element, Element::Plain | Element::Platform) => {
+                    element
+                }
+                // A command line, DNS servers and an image's platforms only make sense as a whole.
                 _ => return edited.clone().into(),
             };
             let key = |item: &Value| element.identity(item);
@@ -43,6 +45,9 @@ pub fn rebase_field(field: &Field, before: &Value, edited: &Value, current: &Val
             let is_new = |item: &&Value| !before.contains(item);
             // Keep a current element unless the user edited or removed one with the same key.
             let is_retained = |item: &&Value| {
+                if before.contains(item) {
+                    return edited.contains(item);
+                }
                 let is_edited = edited.iter().filter(is_new).any(|new| key(new) == key(item));
                 !is_edited && (contains_key(edited, item) || !contains_key(before, item))
             };

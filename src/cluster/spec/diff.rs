@@ -11,7 +11,7 @@ use skep_base::sort::SharedSort;
 use super::{
     element::Element,
     field::{Fallback, Field, Kind, Topic, field_label},
-    normalize::{same_field, with_implied_fields},
+    normalize::{align_list, same_field, with_implied_fields},
     path::{child_path, field_names, items, plain_text, select, select_mut},
     variable_values::{VARIABLE_NOUN, quote_value},
 };
@@ -221,10 +221,7 @@ fn platforms(list: &Value) -> String {
         let parts = [&platform["OS"], &platform["Architecture"]].map(Value::as_str);
         Vec::from_iter(parts.into_iter().flatten()).join("/")
     };
-    let mut names = Vec::from_iter(items(list).iter().map(name));
-    // A manifest lists its attestations with this platform.
-    names.retain(|name| name != "unknown/unknown");
-    names.dedup();
+    let names = Vec::from_iter(Element::Platform.effective(items(list)).into_iter().map(name));
     if names.is_empty() { "any".to_owned() } else { names.join(" or ") }
 }
 
@@ -257,6 +254,10 @@ fn describe_elements(
     before: &Value,
     after: &Value,
 ) -> Vec<(String, bool)> {
+    // An entry that is only spelled differently is no change.
+    let aligned = after.as_array().map(|list| align_list(field, list, items(before)));
+    let after = aligned.as_ref().unwrap_or(after);
+
     let pairs = |value: &Value| -> BTreeMap<String, String> {
         let Kind::List(element) = field.kind else {
             let entries = value.as_object().into_iter().flatten();
@@ -604,7 +605,7 @@ mod tests {
             "Hosts": ["10.0.0.9 db"], "DNSConfig": { "Nameservers": ["10.0.0.3"], "Search": ["shop"] } });
         let with_hosts =
             |hosts: &[&str]| json!({ "TaskTemplate": { "ContainerSpec": { "Hosts": hosts } } });
-        let descriptions = differences(&with_hosts(&["a b", "c d"]), &with_hosts(&["c d", "a b"]));
+        let descriptions = differences(&with_hosts(&["a b", "c b"]), &with_hosts(&["c b", "a b"]));
         assert_eq!(descriptions, ["hosts reordered"]);
         let descriptions = differences(&spec(before, &[]), &spec(after, &["node.labels.zone"]));
         assert_eq!(

@@ -1,4 +1,4 @@
-//! The elements of the lists in a spec: how they are identified, ordered and written for Docker.
+//! The elements of the lists in a spec: how they are named, ordered and written for Docker.
 
 use serde_json::Value;
 
@@ -13,9 +13,11 @@ pub enum Element {
     Config,
     Constraint,
     Env,
+    Group,
     Host,
     Mount,
     Network,
+    Platform,
     Port,
     Preference,
     Resource,
@@ -24,18 +26,8 @@ pub enum Element {
 }
 
 impl Element {
-    /// Returns true if the order of such elements has no effect.
-    pub fn is_unordered(self) -> bool {
-        use Element::{Config, Constraint, Env, Mount, Network, Port, Secret};
-        matches!(self, Config | Constraint | Env | Mount | Network | Port | Secret)
-    }
-
-    /// Returns true if Docker's add flag replaces an element with the same [`Element::key`].
-    pub fn is_replaced_by_add(self) -> bool {
-        matches!(self, Self::Env | Self::Mount | Self::Resource | Self::Ulimit)
-    }
-
-    /// Returns the value by which Docker's remove flag finds the element.
+    /// Returns the value by which Docker's remove flag finds the element. It depends on the
+    /// element's spelling, so compare elements by [`Element::identity`].
     pub fn key(self, item: &Value) -> String {
         match self {
             Self::Env => text(item).split('=').next().unwrap_or_default().to_owned(),
@@ -48,23 +40,17 @@ impl Element {
                 text(&item["TargetPort"])
             }
             Self::Port => port(item, None),
-            Self::Plain | Self::Capability | Self::Constraint | Self::Host | Self::Preference => {
-                self.docker_notation(item).unwrap_or_else(|| text(item))
-            }
+            Self::Plain
+            | Self::Capability
+            | Self::Constraint
+            | Self::Group
+            | Self::Host
+            | Self::Platform
+            | Self::Preference => self.docker_notation(item).unwrap_or_else(|| text(item)),
         }
     }
 
-    /// Returns the value that makes two elements versions of each other in a merge.
-    pub fn identity(self, item: &Value) -> String {
-        match (self, item["File"]["Name"].as_str()) {
-            // A rotated secret or config has a new name, but the same file.
-            (Self::Secret | Self::Config, Some(file)) => file.to_owned(),
-            (Self::Resource, _) => item.to_string(),
-            _ => self.key(item),
-        }
-    }
-
-    /// Returns the key that orders a normalized list, or `None` if the order is significant.
+    /// Returns the key that orders a normalized list, or `None` if the list keeps its order.
     ///
     /// Stored hashes depend on this order, and thus on the exact text of the key.
     pub(super) fn sort_key(self, item: &Value) -> Option<String> {
@@ -116,7 +102,7 @@ impl Element {
     /// `None` if the CLI can't express the element.
     pub fn docker_notation(self, item: &Value) -> Option<String> {
         let notation = match self {
-            Self::Plain | Self::Constraint | Self::Env => text(item),
+            Self::Plain | Self::Constraint | Self::Env | Self::Group | Self::Platform => text(item),
             // The CLI does not combine `ALL` with other capabilities.
             Self::Capability => {
                 Some(text(item)).filter(|name| !name.eq_ignore_ascii_case("ALL"))?
@@ -215,11 +201,11 @@ fn port(port: &Value, published: Option<u64>) -> String {
 }
 
 /// Returns the published port, unless the engine chooses it.
-fn published_port(port: &Value) -> Option<u64> {
+pub(super) fn published_port(port: &Value) -> Option<u64> {
     port["PublishedPort"].as_u64().filter(|number| *number > 0)
 }
 
-fn protocol(port: &Value) -> &str {
+pub(super) fn protocol(port: &Value) -> &str {
     port["Protocol"].as_str().filter(|protocol| !protocol.is_empty()).unwrap_or("tcp")
 }
 

@@ -11,9 +11,7 @@ use std::{
 use serde_json::Value;
 use skep_base::text::name_list;
 
-use super::{health_hosts::called_hosts, items};
-
-const SECRETS_DIR: &str = "/run/secrets";
+use super::{Element, health_hosts::called_hosts, identity::SECRETS_DIR, items};
 
 /// A mistake in a service spec. It holds no environment values.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,13 +67,15 @@ impl fmt::Display for SpecFault {
     }
 }
 
-/// Returns the names and values of a service spec's environment variables.
+/// Returns the names and values of a service spec's environment variables. If a variable is set
+/// twice, only the last value counts.
 pub fn variables(spec: &Value) -> impl Iterator<Item = (&str, &str)> {
     container_variables(&spec["TaskTemplate"]["ContainerSpec"])
 }
 
 fn container_variables(container: &Value) -> impl Iterator<Item = (&str, &str)> {
-    strings(&container["Env"]).filter_map(|entry| entry.split_once('='))
+    let entries = Element::Env.effective(items(&container["Env"]));
+    entries.into_iter().filter_map(|entry| entry.as_str()?.split_once('='))
 }
 
 /// The variables whose values are enclosed in quotes, as `docker stack` leaves them in an env file.

@@ -12,6 +12,7 @@ mod field;
 mod fingerprint;
 mod handover;
 mod health_hosts;
+mod identity;
 mod normalize;
 mod path;
 mod stopped;
@@ -36,8 +37,8 @@ pub use self::{
         DRAIN_LABEL, ForcedUpdate, HANDOVER_LABEL, HandoverMarker, HandoverSettings, undo_handover,
         with_handover,
     },
-    normalize::{align_notation, normalize_spec, same_field, same_spec},
-    path::{child_path, field_names, items, plain_text, select, select_mut},
+    normalize::{align_notation, normalize_spec, same_element, same_field, same_spec},
+    path::{child_path, clean_path, field_names, items, plain_text, select, select_mut},
     stopped::{
         PIN_LABEL, STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, TEMPORARY_PIN_LABEL,
         TRANSFER_LABEL, TRANSFER_OWNER_LABEL, TRANSFER_STAYS_STOPPED_LABEL, TRANSFER_TARGET_LABEL,

@@ -9,7 +9,10 @@
 use serde_json::{Map, Value};
 use skep_base::sort::SharedSort;
 
-use super::field::{Field, Implied, Kind};
+use super::{
+    element::Element,
+    field::{Field, Implied, Kind},
+};
 
 /// Returns true if `value` is null, false, zero or empty.
 fn is_empty(value: &Value) -> bool {
@@ -79,7 +82,8 @@ fn sort_key(list: &Field, item: &Value) -> Option<String> {
     element.sort_key(item)
 }
 
-/// Normalizes a spec. Equivalent specs give equal results, apart from the order of fields.
+/// Normalizes a spec. The spec history hashes the result, so this keeps the spelling of list
+/// entries. Compare specs with [`same_spec`].
 pub fn normalize_spec(spec: &Value) -> Value {
     normalize_value(Field::root(), spec)
 }
@@ -91,7 +95,36 @@ pub fn same_spec(left: &Value, right: &Value) -> bool {
 
 /// Returns true if two values of a field are equivalent.
 pub fn same_field(field: &Field, left: &Value, right: &Value) -> bool {
-    left == right || normalize_field(field, left) == normalize_field(field, right)
+    left == right || meaning(field, left) == meaning(field, right)
+}
+
+/// Returns the normalized value of a field, with each list in its canonical form.
+fn meaning(field: &Field, value: &Value) -> Value {
+    let mut value = normalize_field(field, value);
+    canonicalize_lists(field, &mut value);
+    value
+}
+
+fn canonicalize_lists(field: &Field, value: &mut Value) {
+    match (value, field.kind) {
+        (Value::Array(items), Kind::List(element)) => *items = element.meaning(items),
+        (Value::Object(map), kind) if kind != Kind::Map => {
+            for (name, child) in map {
+                canonicalize_lists(field.child(name), child);
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Returns true if two elements of `list` are the same entry with the same settings.
+pub fn same_element(list: &Field, left: &Value, right: &Value) -> bool {
+    let alone = |item: &Value| Value::Array(vec![item.clone()]);
+    let is_same_entry = match list.kind {
+        Kind::List(element) => element.identity(left) == element.identity(right),
+        _ => true,
+    };
+    is_same_entry && same_field(list, &alone(left), &alone(right))
 }
 
 /// Rewrites `desired` to use the same notation as `current` wherever the two are equivalent, so
@@ -131,37 +164,54 @@ fn align_object(
     Value::Object(aligned)
 }
 
-fn align_list(list: &Field, desired: &[Value], current: &[Value]) -> Value {
-    let align_item = |item: &Value, old: Option<&Value>| match (item, old) {
-        (Value::Object(item), Some(Value::Object(old))) => align_object(list.item(), item, old),
-        (item, _) => item.clone(),
+/// Like [`align_notation`], for the elements of a list.
+pub(super) fn align_list(list: &Field, desired: &[Value], current: &[Value]) -> Value {
+    let element = match list.kind {
+        Kind::List(element) => element,
+        _ => Element::Plain,
     };
-    let keys = |entries: &[Value]| -> Option<Vec<String>> {
-        let keys = entries.iter().map(|item| sort_key(list, item)).collect::<Option<Vec<_>>>()?;
-        let is_unique = (1..keys.len()).all(|index| !keys[..index].contains(&keys[index]));
-        is_unique.then_some(keys)
-    };
-    let (Some(desired_keys), Some(current_keys)) = (keys(desired), keys(current)) else {
+    if !element.is_unordered() {
         let is_paired = desired.len() == current.len();
+        let paired = if is_paired { current } else { &[] };
         let items = desired.iter().enumerate();
-        return items
-            .map(|(index, item)| align_item(item, current.get(index).filter(|_| is_paired)))
-            .collect();
-    };
-    let position =
-        |keys: &[String], key: &String| keys.iter().position(|candidate| candidate == key);
-    let is_permuted =
-        desired.len() == current.len() && desired_keys.iter().all(|key| current_keys.contains(key));
-    if is_permuted {
-        let in_current_order = current_keys.iter().zip(current).filter_map(|(key, old)| {
-            Some(align_item(&desired[position(&desired_keys, key)?], Some(old)))
-        });
-        return in_current_order.collect();
+        return items.map(|(index, item)| align_item(list, item, paired.get(index))).collect();
     }
-    let keyed = desired_keys.iter().zip(desired);
-    keyed
-        .map(|(key, item)| {
-            align_item(item, position(&current_keys, key).map(|index| &current[index]))
-        })
-        .collect()
+
+    // Each current element is the counterpart of at most one desired element.
+    let mut unpaired = Vec::from_iter(current.iter().map(|old| Some(element.identity(old))));
+    let mut aligned = Vec::new();
+    for item in desired {
+        let identity = Some(element.identity(item));
+        let index = unpaired.iter().position(|other| *other == identity);
+        if let Some(index) = index {
+            unpaired[index] = None;
+        }
+        aligned.push((index, align_item(list, item, index.map(|index| &current[index]))));
+    }
+
+    let is_permuted = desired.len() == current.len() && unpaired.iter().all(Option::is_none);
+    if is_permuted {
+        aligned.sort_unstable_by_key(|(index, _)| *index);
+    }
+    aligned.into_iter().map(|(_, item)| item).collect()
+}
+
+/// Rewrites an element of `list` in the notation of `old`, which is its current version.
+fn align_item(list: &Field, item: &Value, old: Option<&Value>) -> Value {
+    let Some(old) = old else { return item.clone() };
+    if same_element(list, item, old) {
+        return old.clone();
+    }
+    let (Value::Object(fields), Value::Object(old_fields)) = (item, old) else {
+        return item.clone();
+    };
+
+    let mut aligned = align_object(list.item(), fields, old_fields);
+    if let Kind::List(element) = list.kind
+        && let Some(pointer) = element.name_pointer()
+        && let Some((name, old_name)) = aligned.pointer_mut(pointer).zip(old.pointer(pointer))
+    {
+        name.clone_from(old_name);
+    }
+    aligned
 }

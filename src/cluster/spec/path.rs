@@ -46,6 +46,24 @@ pub fn items(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 
+/// Resolves repeated slashes, `.` and `..` in an absolute Unix path, as the engine does. Any other
+/// path is returned as it is.
+pub fn clean_path(path: &str) -> String {
+    if !path.starts_with('/') {
+        return path.to_owned();
+    }
+
+    let mut parts = Vec::new();
+    for part in path.split('/') {
+        match part {
+            "" | "." => {}
+            ".." => _ = parts.pop(),
+            _ => parts.push(part),
+        }
+    }
+    format!("/{}", parts.join("/"))
+}
+
 /// Returns a string without quotes, an empty string for null, and JSON for any other value.
 pub fn plain_text(value: &Value) -> String {
     match value {

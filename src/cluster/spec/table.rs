@@ -5,7 +5,7 @@
 //! `manager/controlapi`, and the API versions from moby's `daemon/cluster/convert`.
 //!
 //! The spec history stores hashes of normalized specs. Changing a field's `or`, `zero_matters` or
-//! `implied`, or whether a list is ordered, changes those hashes.
+//! `implied`, or the `sort_key` of a list, changes those hashes.
 
 use super::{
     element::Element,
@@ -117,7 +117,7 @@ const TASK_TEMPLATE: &[Field] = &[
         list("Constraints", Element::Constraint, TEXTS).label("constraints").each("constraint").topic(Topic::Constraint).flags("constraint-add", "constraint-rm"),
         list("Preferences", Element::Preference, OBJECTS).label("preferences").each("preference").flags("placement-pref-add", "placement-pref-rm"),
         count("MaxReplicas").label("max replicas per node").flag("replicas-max-per-node"),
-        list("Platforms", Element::Plain, OBJECTS),
+        list("Platforms", Element::Platform, OBJECTS),
     ]),
     NETWORKS.flags("network-add", "network-rm"),
     section("LogDriver", &[
@@ -156,7 +156,7 @@ const CONTAINER: &[Field] = &[
     list("Configs", Element::Config, &[section("*", &[text("ConfigID"), text("ConfigName"), FILE, section("Runtime", &[])])])
         .label("configs").each("config").flags("config-add", "config-rm"),
     list("Hosts", Element::Host, TEXTS).label("hosts").each("host").flags("host-add", "host-rm"),
-    texts("Groups").label("groups").each("group").flags("group-add", "group-rm"),
+    list("Groups", Element::Group, TEXTS).label("groups").each("group").flags("group-add", "group-rm"),
     // `--cap-drop` undoes `--cap-add`, and vice versa.
     list("CapabilityAdd", Element::Capability, TEXTS).label("cap-add").each("cap-add").flags("cap-add", "cap-drop"),
     list("CapabilityDrop", Element::Capability, TEXTS).label("cap-drop").each("cap-drop").flags("cap-drop", "cap-add"),

@@ -83,6 +83,8 @@ fn each_input_changes_only_its_own_field() {
         ("variable", "LOG=a=b c", container, "Env", json!(["LOG=a=b c", "DB_PASSWORD=hunter2"])),
         ("command", "sh -c 'sleep 1'", container, "Args", json!(["sh", "-c", "sleep 1"])),
         ("port", "9000:80", "/EndpointSpec/Ports/0", "PublishedPort", json!(9000)),
+        ("port", "8080:81", "/EndpointSpec/Ports/0", "TargetPort", json!(81)),
+        ("mount", "other:/data/", "/TaskTemplate/ContainerSpec/Mounts/0", "Source", json!("other")),
         ("memory limit", "128M", "/TaskTemplate/Resources/Limits", "MemoryBytes", json!(128 << 20)),
         (
             "CPU reservation",
@@ -115,6 +117,20 @@ fn each_input_changes_only_its_own_field() {
         let mut after = spec();
         after.pointer_mut(parent).unwrap()[key] = expected;
         assert_eq!(plan(&draft, &store()).steps[0].after, after, "{label}");
+    }
+}
+
+#[test]
+fn another_spelling_of_an_entry_changes_nothing() {
+    for (label, text) in [
+        ("mount", "data://data/."),
+        ("constraint", "Node.Role == worker"),
+        ("secret", "key:/run/secrets/key"),
+        ("network", "name=id-of-back,alias=api"),
+    ] {
+        let mut draft = Draft::edit(document(spec()), &store());
+        set(&mut draft, label, text).unwrap();
+        assert_eq!(draft.spec(&store()), Ok(spec()), "{label}");
     }
 }
 
@@ -211,8 +227,6 @@ fn invalid_input_leaves_the_draft_unchanged() {
         ("variable", "A=<hidden 9>"),
         ("port", "70000:80"),
         ("port", "81:81/quic"),
-        ("port", "8080:81"),
-        ("port", "8079-8080:81-82"),
         ("port", "7000-7002:70-71"),
         ("port", "7002-7000"),
         ("port", "1-65535"),

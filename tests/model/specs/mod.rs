@@ -2,6 +2,7 @@
 
 pub mod editable;
 pub mod editor_validation;
+mod entries;
 pub mod form;
 pub mod lossless;
 pub mod malformed_documents;

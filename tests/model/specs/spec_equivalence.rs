@@ -22,8 +22,20 @@ const DEFAULTS: [(&str, &str); 14] = [
 ];
 
 /// Lists whose order is insignificant.
-const UNORDERED: [&str; 7] =
-    ["Constraints", "Env", "Mounts", "Networks", "Ports", "Secrets", "Configs"];
+const UNORDERED: [&str; 12] = [
+    "Constraints",
+    "Env",
+    "Mounts",
+    "Networks",
+    "Ports",
+    "Secrets",
+    "Configs",
+    "CapabilityAdd",
+    "CapabilityDrop",
+    "Groups",
+    "Hosts",
+    "Ulimits",
+];
 
 /// Strips defaults and empty values from a field as stored by an engine.
 fn normalize(path: &str, value: &Value) -> Value {

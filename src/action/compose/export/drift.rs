@@ -4,7 +4,10 @@
 //! are merged, lists are extended, and nothing can be removed.
 
 use serde_json::{Map, Value, json};
-use skep_cluster::{Drift, Store, spec::items};
+use skep_cluster::{
+    Drift, Store,
+    spec::{align_notation, items},
+};
 
 use super::{ConfigStyle, Exporter, StackSource};
 use crate::{
@@ -53,8 +56,12 @@ impl DriftOverride {
             drift.services.iter().map(|s| exporter.comparable_service(&s.specs[0])).collect();
         let defined = SECTIONS.map(|section| exporter.section(section));
         let known_omissions = exporter.omissions.len();
-        let mut new: Vec<Value> =
-            drift.services.iter().map(|s| exporter.comparable_service(&s.specs[1])).collect();
+        // Docker merges an override's entries by their exact spelling.
+        let mut new: Vec<Value> = drift
+            .services
+            .iter()
+            .map(|s| exporter.comparable_service(&align_notation(&s.specs[1], &s.specs[0])))
+            .collect();
 
         let mut document = json!({ "services": {} });
         let renamed = undo_rotations(&old, &mut new, &unchanged);

@@ -1,5 +1,7 @@
 //! The side effects that `--yes` doesn't confirm.
 
+use skep_cluster::spec::clean_path;
+
 use super::{Consequence, Risk, Severity};
 
 /// A side effect that loses data, may leave it behind, runs a second writer on it or opens access.
@@ -53,9 +55,8 @@ impl Risk {
 
     /// Returns true if removing the mounts at `targets` is the only cause of this risk.
     pub(in crate::plan) fn follows_from_unmounting(&self, targets: &[String]) -> bool {
-        let is_unmounted = |path: &String| {
-            targets.iter().any(|target| target.trim_end_matches('/') == path.trim_end_matches('/'))
-        };
+        let is_unmounted =
+            |path: &String| targets.iter().any(|target| clean_path(target) == clean_path(path));
         match self {
             Self::VolumeUnmounted { path, .. } => is_unmounted(path),
             Self::AnonymousVolumeLost { paths, .. } => paths.iter().all(is_unmounted),

@@ -206,7 +206,7 @@ fn removal_that_matches_nothing_suggests_a_spelling_that_matches() {
     for (flag, value, expected) in [
         ("publish-rm", "7000-7009", Some("7000-7009/udp")),
         ("publish-rm", "80", None),
-        ("constraint-rm", "node.role==worker", Some("node.role == worker")),
+        ("constraint-rm", "node.role==wroker", Some("node.role == worker")),
         ("secret-rm", "key", Some("shop_key")),
         ("env-rm", "VERBOS", Some("VERBOSE")),
         ("env-rm", "B", None),

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use skep_cluster::{
     StatePart, Store,
-    spec::{plain_text, select, select_mut},
+    spec::{Element, plain_text, select, select_mut},
 };
 
 use crate::{
@@ -14,6 +14,8 @@ use crate::{
 const NETWORKS: &str = "TaskTemplate.Networks";
 /// The length of an ID that the engine assigns.
 const ID_LEN: usize = 25;
+/// The length of an ID as Docker prints it.
+const SHORT_ID_LEN: usize = 12;
 
 /// Where a spec refers to secrets or to configs.
 struct FileReferences {
@@ -66,6 +68,23 @@ pub(in crate::plan) fn replace_network_ids(spec: &mut Value, store: &Store) {
 /// Returns the name of the network with the ID `target`, unless it could be mistaken for an ID.
 fn network_name<'s>(target: &Value, store: &'s Store) -> Option<&'s str> {
     Some(&*store.network(target.as_str()?)?.name).filter(|name| name.len() != ID_LEN)
+}
+
+/// Rewrites the value of a network flag so that it has the network's name in place of its ID.
+pub(in crate::plan) fn with_network_name(text: &str, store: &Store) -> String {
+    let Ok(network) = Element::Network.parse(text) else { return text.to_owned() };
+    let id = Element::Network.key(&network);
+    // A name wins over an ID.
+    if store.networks().any(|known| *known.name == *id) {
+        return text.to_owned();
+    }
+
+    let has_id = |full: &str| full == id || id.len() >= SHORT_ID_LEN && full.starts_with(&id);
+    let found = store.networks().find(|known| has_id(known.id.as_str()));
+    match found.and_then(|known| network_name(&known.id.as_str().into(), store)) {
+        Some(name) => text.replacen(&id, name, 1),
+        None => text.to_owned(),
+    }
 }
 
 /// Undoes [`replace_ids`]. A reference that `original` already had gets the same ID as there.

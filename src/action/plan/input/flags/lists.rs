@@ -1,15 +1,19 @@
 //! The flags that add to or remove from the lists and maps of a spec.
 
-use std::{collections::BTreeSet, net::IpAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
 
 use serde_json::{Value, json};
 use skep_base::sort::SharedSort;
 use skep_cluster::{
     Store,
-    spec::{Element, items, plain_text, split_assignment},
+    spec::{Element, clean_path, items, plain_text, same_element, split_assignment},
 };
 
-use super::{FlagError, FlagUsage, UpdateFlag, UpdateFlags, set_at, value_at};
+use super::{FlagError, FlagUsage, UpdateFlag, UpdateFlags, names, set_at, value_at};
+use crate::{plan::object::Refusal, spec::Rejection};
 
 const ADDED_CAPABILITIES: &str = "TaskTemplate.ContainerSpec.CapabilityAdd";
 const DROPPED_CAPABILITIES: &str = "TaskTemplate.ContainerSpec.CapabilityDrop";
@@ -42,36 +46,34 @@ pub(super) fn edit_list(
     let mut list = old.to_vec();
     for text in element.expand(text).map_err(|error| FlagError::Syntax(flag.name, error))? {
         // The spec refers to networks by name.
-        let network = store.network(&text).filter(|_| element == Element::Network);
-        let text = network.map_or(&*text, |network| &network.name);
+        let text =
+            if element == Element::Network { names::with_network_name(&text, store) } else { text };
+        let text = text.as_str();
         if flag.usage == FlagUsage::Remove {
             let key = removal_key(flag, element, text)?;
             check_removed_value(flag, element, &list, text)?;
             match element {
                 Element::Host => list.retain_mut(|line| remove_host(line, &key)),
                 Element::Port => remove_port(flag, &mut list, text, &key)?,
+                Element::Mount => remove_mount(&mut list, &key),
+                Element::Constraint => {
+                    let identity = element.identity(&key.into());
+                    list.retain(|item| element.identity(item) != identity);
+                }
+                Element::Ulimit => list.retain(|item| element.identity(item) != key.to_lowercase()),
                 _ => list.retain(|item| element.key(item) != key),
             }
             continue;
         }
         let new = parse(flag, element, text)?;
-        let is_replaced = |item: &Value| match element {
-            Element::Network => element.key(item) == element.key(&new),
-            // Two secrets or configs can't be the same file.
-            Element::Secret | Element::Config => element.identity(item) == element.identity(&new),
-            Element::Port => element.docker_notation(item) == element.docker_notation(&new),
-            _ if element.is_replaced_by_add() => element.key(item) == element.key(&new),
-            _ => *item == new,
-        };
-        match list.iter().position(is_replaced) {
-            // Naming an attached network again must not drop its aliases.
-            Some(_) if element == Element::Network && !text.contains('=') => {}
-            Some(index) => list[index] = new,
-            None => list.push(new),
+        // Naming an attached network again must not drop its aliases.
+        let is_bare_network = element == Element::Network && !text.contains('=');
+        if !is_bare_network || element.position(&list, &new).is_none() {
+            element.put(&mut list, new);
         }
     }
-    // Docker sorts these lists, although their order is significant.
-    if matches!(element, Element::Plain | Element::Ulimit) && list != old {
+    // Docker sorts these lists, although the order of DNS settings is significant.
+    if matches!(element, Element::Plain | Element::Group | Element::Ulimit) && list != old {
         list.shared_sort_by_key(|item| element.key(item));
     }
     Ok(list.into())
@@ -138,9 +140,9 @@ fn check_removed_value(
     }
     let Some((key, _)) = text.split_once('=') else { return Ok(()) };
 
-    let named = element.docker_notation(&parse(flag, element, text)?);
-    let mut removed = list.iter().filter(|item| element.key(item) == key);
-    if removed.any(|item| element.docker_notation(item) != named) {
+    let named = parse(flag, element, text)?;
+    let removed = element.position(list, &named);
+    if removed.is_some_and(|index| !same_element(flag.field, &list[index], &named)) {
         return Err(FlagError::OtherValue { flag: flag.name, key: key.to_owned() });
     }
     Ok(())
@@ -157,9 +159,9 @@ fn remove_port(
     let named = published(&parse(flag, Element::Port, text)?);
     let has_key = |port: &Value| Element::Port.key(port) == key;
     // The spec lacks the number of a port that Swarm has assigned.
-    let is_named = |port: &Value| {
-        has_key(port) && named.zip(published(port)).is_none_or(|(named, own)| named == own)
-    };
+    let is_listed = ports.iter().any(|port| has_key(port) && published(port) == named);
+    let number = if is_listed { named } else { None };
+    let is_named = |port: &Value| has_key(port) && (named.is_none() || published(port) == number);
 
     if ports.iter().any(has_key) && !ports.iter().any(is_named) {
         return Err(FlagError::OtherValue { flag: flag.name, key: key.to_owned() });
@@ -168,11 +170,25 @@ fn remove_port(
     Ok(())
 }
 
+/// Removes the mount at `target`. If a spec has several spellings of that target, the exact one is
+/// removed and the others stay.
+fn remove_mount(mounts: &mut Vec<Value>, target: &str) {
+    if mounts.iter().any(|mount| Element::Mount.key(mount) == target) {
+        mounts.retain(|mount| Element::Mount.key(mount) != target);
+    } else {
+        mounts.retain(|mount| Element::Mount.identity(mount) != clean_path(target));
+    }
+}
+
 /// Removes `HOST` or `HOST:IP` from a line of a hosts file. Returns true if a name remains.
 fn remove_host(line: &mut Value, key: &str) -> bool {
     let text = plain_text(line);
     let Some((address, names)) = text.split_once(char::is_whitespace) else { return true };
-    let is_removed = |name: &str| name == key || format!("{name}:{address}") == key;
+    let (host, named_address) = key.split_once(['=', ':']).unwrap_or((key, address));
+    let named_address = named_address.trim_matches(['[', ']']);
+    let has_address = named_address == address
+        || address.parse::<IpAddr>().is_ok_and(|address| named_address.parse() == Ok(address));
+    let is_removed = |name: &str| has_address && name.eq_ignore_ascii_case(host);
     let remaining: Vec<&str> = names.split_whitespace().filter(|name| !is_removed(name)).collect();
     if names.split_whitespace().any(is_removed) {
         *line = format!("{address} {}", remaining.join(" ")).into();
@@ -180,13 +196,27 @@ fn remove_host(line: &mut Value, key: &str) -> bool {
     !remaining.is_empty()
 }
 
-/// Rejects two added mounts with one target, because the second would replace the first.
-pub(super) fn check_mount_targets(flags: &UpdateFlags) -> Result<(), FlagError> {
+/// Rejects two added mounts with one target, and two different uses of one published port, because
+/// the second would replace the first.
+pub(super) fn check_repeated_additions(flags: &UpdateFlags) -> Result<(), FlagError> {
     let mounts = flags.values("mount-add").filter_map(|text| Element::Mount.parse(text).ok());
     let mut seen = BTreeSet::new();
-    let mut targets = mounts.map(|mount| Element::Mount.key(&mount));
-    let duplicate = targets.find(|target| !seen.insert(target.clone()));
-    duplicate.map(FlagError::DuplicateMount).map_or(Ok(()), Err)
+    let mut targets = mounts.map(|mount| Element::Mount.identity(&mount));
+    if let Some(target) = targets.find(|target| !seen.insert(target.clone())) {
+        return Err(FlagError::DuplicateMount(target));
+    }
+
+    let texts =
+        flags.values("publish-add").flat_map(|text| Element::Port.expand(text).unwrap_or_default());
+    let mut seen = BTreeMap::new();
+    for port in texts.filter_map(|text| Element::Port.parse(&text).ok()) {
+        let earlier = seen.insert(Element::Port.identity(&port), port.clone());
+        if earlier.is_some_and(|earlier| earlier != port) {
+            let number = port["PublishedPort"].as_u64().unwrap_or_default();
+            return Err(Refusal::from(Rejection::DuplicatePort(number)).into());
+        }
+    }
+    Ok(())
 }
 
 /// Applies `--cap-add` and then `--cap-drop`. Each first undoes the other. `RESET` clears the
@@ -224,7 +254,5 @@ pub(super) fn edit_capabilities(flags: &UpdateFlags, spec: &mut Value) -> Result
 
 /// Returns the canonical name of a capability, such as `CAP_NET_ADMIN`.
 fn capability(text: &str) -> String {
-    let name = text.trim().to_ascii_uppercase();
-    let is_complete = name.starts_with("CAP_") || name == "ALL" || name == "RESET";
-    if is_complete { name } else { format!("CAP_{name}") }
+    Element::Capability.identity(&text.into())
 }

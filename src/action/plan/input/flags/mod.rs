@@ -212,7 +212,7 @@ impl UpdateFlags {
     /// # Errors
     /// Fails if a value is malformed, or names a network, secret or config that doesn't exist.
     pub fn change(&self, document: &Document, store: &Store) -> Result<Change, FlagError> {
-        lists::check_mount_targets(self)?;
+        lists::check_repeated_additions(self)?;
         if let Some((flag, _)) = self.0.iter().find(|(flag, _)| flag.is_health_setting())
             && self.has(NO_HEALTHCHECK)
         {

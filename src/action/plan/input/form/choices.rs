@@ -34,6 +34,10 @@ impl Draft {
         };
         for item in items(values::value(&self.edited, setting)) {
             choices.remove(&element.key(item));
+            if element == Element::Constraint {
+                let identity = element.identity(item);
+                choices.retain(|choice| element.identity(&choice.as_str().into()) != identity);
+            }
         }
         let filter = filter.trim().to_lowercase();
         choices.into_iter().filter(|choice| choice.to_lowercase().contains(&filter)).collect()

@@ -8,7 +8,9 @@ mod values;
 use serde_json::{Value, json};
 use skep_cluster::{
     IMAGE_LABEL, ONE_OFF_LABEL, STACK_LABEL, Store,
-    spec::{Kind, align_notation, same_field, same_spec, select_mut, without_temporary_changes},
+    spec::{
+        Element, Kind, align_notation, same_field, same_spec, select_mut, without_temporary_changes,
+    },
 };
 
 use self::layout::{IMAGE, NAME};
@@ -164,7 +166,11 @@ impl Draft {
     /// or gives a spec that the engine would reject.
     pub fn set(&mut self, row: FormRow, text: &str, store: &Store) -> Result<(), InputError> {
         let mut edited = self.edited.clone();
-        values::set(&mut edited, row, text)?;
+        if row.setting().field().kind == Kind::List(Element::Network) {
+            values::set(&mut edited, row, &names::with_network_name(text, store))?;
+        } else {
+            values::set(&mut edited, row, text)?;
+        }
         let after = self.resolve(&edited, store)?;
         // An object that was picked earlier may have been removed since.
         let before = self.resolve(&self.edited, store).unwrap_or_else(|_| self.original.clone());

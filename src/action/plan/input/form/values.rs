@@ -124,16 +124,22 @@ pub(super) fn is_changed(spec: &Value, initial: &Value, row: FormRow) -> bool {
     }
 }
 
-/// Returns the index of the only entry that has the same name or target as `text`.
+/// Returns the index of the entry that `text` replaces.
 pub(super) fn replaced_index(spec: &Value, setting: &Setting, text: &str) -> Option<usize> {
     let value = value(spec, setting);
     let Kind::List(element) = setting.field().kind else {
         let (key, _) = split_assignment(text).ok()?;
         return value.as_object()?.keys().position(|existing| existing == key);
     };
-    let identity = element.identity(&element.parse(text).ok()?);
-    let entries = items(value).iter().enumerate();
-    let mut same = entries.filter(|(_, item)| element.identity(item) == identity);
+    let new = element.parse(text).ok()?;
+    let index = element.position(items(value), &new);
+    if index.is_some() || element != Element::Port {
+        return index;
+    }
+
+    // Typing a port for a target that has only one port moves that port.
+    let ports = items(value).iter().enumerate();
+    let mut same = ports.filter(|(_, port)| element.key(port) == element.key(&new));
     same.next().filter(|_| same.next().is_none()).map(|(index, _)| index)
 }
 
@@ -202,6 +208,11 @@ fn edit_list(
                 Some(shown) => rebase_field(list.item(), &shown, &new, &old[index]),
                 None => new,
             };
+            // A later version of the entry would override the edit.
+            if element.last_wins() {
+                let edited = entries[index].clone();
+                element.put(&mut entries, edited);
+            }
         }
         (Some(index), None) => drop(entries.remove(index)),
         (None, new) => entries.extend(new),

@@ -3,6 +3,8 @@
 mod create;
 mod quote;
 
+use std::collections::BTreeSet;
+
 pub(in crate::plan) use create::create_command;
 pub(in crate::plan) use quote::quote_arg;
 use serde_json::Value;
@@ -12,7 +14,10 @@ use skep_base::{
 };
 use skep_cluster::{
     PortRange, SECRET_PLACEHOLDER,
-    spec::{Element, Fallback, Field, Kind, child_path, field_names, items, plain_text},
+    spec::{
+        Element, Fallback, Field, Kind, child_path, field_names, items, plain_text, same_element,
+        same_field,
+    },
 };
 
 use super::Document;
@@ -118,7 +123,7 @@ impl Flags {
                 self.add(flag, &words.join(" "));
             }
             (_, Kind::List(element), Some(remove)) => {
-                self.add_list(path, element, (flag, remove), items(old), items(new));
+                self.add_list(path, (field, element), (flag, remove), items(old), items(new));
             }
             (_, Kind::Map, Some(remove)) => self.add_map(path, field, (flag, remove), old, new),
             _ if flag_value(field, old) == flag_value(field, new) => {}
@@ -147,28 +152,47 @@ impl Flags {
     fn add_list(
         &mut self,
         path: &str,
-        element: Element,
+        (field, element): (&Field, Element),
         (add_flag, remove_flag): (&str, &str),
         old: &[Value],
         new: &[Value],
     ) {
-        let count =
-            |list: &[Value], key: &str| list.iter().filter(|item| element.key(item) == key).count();
-        let mut removed = Vec::from_iter(old.iter().filter(|item| !new.contains(item)));
-        let mut added = Vec::from_iter(new.iter().filter(|item| !old.contains(item)));
-        // The remove flag removes every element with a given key, so it can't remove just one.
-        let is_ambiguous = !element.is_replaced_by_add()
-            && removed.iter().any(|item| count(old, &element.key(item)) > 1);
+        let has_key = |list: &[Value], key: &str| list.iter().any(|item| element.key(item) == key);
+        let mut removed = missing_from(new, old, field, element);
+        let mut added = missing_from(old, new, field, element);
+        if removed.is_empty() && added.is_empty() && same_field(field, &old.into(), &new.into()) {
+            return;
+        }
+
+        // Docker's add flag replaces these by key. Its remove flag removes every element with a
+        // key, so it can't remove just one of them.
+        let is_replaced_by_add =
+            matches!(element, Element::Env | Element::Mount | Element::Resource | Element::Ulimit);
+        let kept = Vec::from_iter(old.iter().filter(|item| !removed.contains(item)).cloned());
+        let is_ambiguous =
+            !is_replaced_by_add && removed.iter().any(|item| has_key(&kept, &element.key(item)));
         let has_notation = |item| element.docker_notation(item).is_some();
-        if is_ambiguous || !old.iter().chain(new).all(has_notation) {
+        // One command can't move a capability between the lists, because each flag first undoes
+        // the other.
+        let is_moved = element == Element::Capability
+            && [(remove_flag, &removed), (add_flag, &added)].into_iter().any(|(flag, list)| {
+                list.iter()
+                    .any(|item| self.args.contains(&format!("--{flag} {}", element.key(item))))
+            });
+        if is_ambiguous || is_moved || !old.iter().chain(new).all(has_notation) {
             return self.unsupported.push(path.to_owned());
+        }
+        if !self.gives_list((field, element), kept, &added, new) {
+            self.unsupported.push(path.to_owned());
         }
 
         for range in take_port_ranges(element, &mut removed) {
             self.add(remove_flag, &format!("{}{}", range.target, range.protocol_suffix()));
         }
+        let mut seen = BTreeSet::new();
         for key in removed.into_iter().map(|item| element.key(item)) {
-            if !element.is_replaced_by_add() || count(new, &key) == 0 {
+            let is_replaced = is_replaced_by_add && has_key(new, &key);
+            if !is_replaced && seen.insert(key.clone()) {
                 self.add(remove_flag, &key);
             }
         }
@@ -183,6 +207,31 @@ impl Flags {
                 _ => mask_document(&mut item),
             }
             self.add(add_flag, &element.docker_notation(&item).unwrap_or_default());
+        }
+    }
+
+    /// Returns false if Docker, by adding `added` to `kept`, would give the list `new` another order
+    /// or leave out an option of a mount.
+    fn gives_list(
+        &self,
+        (field, element): (&Field, Element),
+        mut kept: Vec<Value>,
+        added: &[&Value],
+        new: &[Value],
+    ) -> bool {
+        match element {
+            Element::Mount => added.iter().all(|mount| {
+                let parsed = element.parse(&element.docker_notation(mount).unwrap_or_default());
+                parsed.ok().is_none_or(|parsed| same_element(field, mount, &parsed))
+            }),
+            Element::Host | Element::Plain | Element::Preference => {
+                kept.extend(added.iter().copied().cloned());
+                if element == Element::Plain && !self.is_for_create {
+                    kept.shared_sort_by_key(|item| element.key(item));
+                }
+                same_field(field, &kept.into(), &new.into())
+            }
+            _ => true,
         }
     }
 
@@ -220,6 +269,26 @@ impl Flags {
             self.add("log-opt", &format!("{key}={}", plain_text(value)));
         }
     }
+}
+
+/// Returns the effective elements of `list` that `other` lacks.
+fn missing_from<'v>(
+    other: &[Value],
+    list: &'v [Value],
+    field: &Field,
+    element: Element,
+) -> Vec<&'v Value> {
+    // Docker's flags can change the spelling of a constraint.
+    if element == Element::Constraint {
+        return list.iter().filter(|item| !other.contains(item)).collect();
+    }
+
+    let other = element.effective(other);
+    let mut missing = element.effective(list);
+    missing.retain(|item| {
+        !other.contains(item) && !other.iter().any(|known| same_element(field, item, known))
+    });
+    missing
 }
 
 /// Removes the ports that one flag can name as a range from `items`, and returns the ranges. Docker
