@@ -17,6 +17,6 @@ pub use mask::{
     PrivateValues, mask_command_of, mask_document, mask_env, mask_file, mask_for_editing, mask_text,
 };
 pub use object::StackObject;
-pub use validate::{Adjustment, ApiVersion, DroppedField, Rejection, TemplateError};
+pub use validate::{Adjustment, ApiVersion, DroppedField, RejectedValue, Rejection, TemplateError};
 pub use volume_options::{OptionChange, VolumeChange};
 pub use yaml::{EditError, from_yaml, to_yaml};

@@ -161,7 +161,7 @@ fn update_warns_about_a_bind_mount_only_if_the_task_may_leave_it() {
     let warns = |constraints: &[&str], labels: serde_json::Value| {
         let mut spec = spec(constraints);
         spec["TaskTemplate"]["ContainerSpec"]["Mounts"] =
-            json!([{ "Type": "bind", "Source": "/srv/db" }]);
+            json!([{ "Type": "bind", "Source": "/srv/db", "Target": "/data" }]);
         spec["Labels"] = labels;
         has(&plan_service(&c, &spec, &Change::Force), |risk| {
             matches!(risk, Risk::BindMountsStay { .. })

@@ -6,6 +6,7 @@ mod entries;
 pub mod form;
 pub mod lossless;
 pub mod malformed_documents;
+mod rejected_values;
 pub mod spec_equivalence;
 pub mod spec_validation;
 mod update_flags;

@@ -16,7 +16,7 @@ use skep_cluster::{
 use super::{Change, ResolvedImage, Step, outdated::TaskImpact};
 use crate::{
     plan::{
-        effects::{Uptime, WiringChange, volumes::split_risks},
+        effects::{Uptime, WiringChange, check_startup, volumes::split_risks},
         object::{
             Document, Refusal, Skipped, ports::check_ports_available, stale_use::check_stale_use,
             target::TargetNames,
@@ -87,6 +87,13 @@ pub(in crate::plan) fn checked_spec(
     }
     check_ports_available(document, batch, &after, store)?;
     check_stale_use(&document.spec, &after, store)?;
+    // A drain must be able to put back the spec that it found.
+    if !change.is_removal()
+        && !matches!(change, Change::Maintenance(_))
+        && let Some(rejection) = check_startup(&document.spec, &after, store).into_iter().next()
+    {
+        return Err(rejection.into());
+    }
 
     drop(operation);
     Ok((change, after, adjustments))

@@ -38,6 +38,7 @@ pub(super) use self::{
     prediction::Prediction,
     scaling::running_tasks,
     service::{assess_removal, predict_update},
+    startup::check_startup,
     turnover::Turnover,
     update::{SpecUpdate, replaces_tasks},
     wiring::WiringChange,

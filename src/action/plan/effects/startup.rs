@@ -1,22 +1,22 @@
-//! The reasons why the tasks of a new spec would not work: a fault in the spec, or a bind source or
-//! an image that doesn't suit a node. Only what the change introduces is reported.
+//! The reasons why the tasks of a new spec would not work: a fault in the spec, or a value, a bind
+//! source or an image that doesn't suit a node. Only what the change introduces is reported.
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use serde_json::Value;
 use skep_cluster::{
     Node, Platform, Service, Store,
-    scheduling::{may_run, supports_platform},
-    spec::{SpecFault, items},
+    scheduling::{may_run, may_run_image, supports_platform},
+    spec::{SpecFault, items, template_fingerprint},
 };
 
-use super::{Prediction, Turnover};
+use super::{Prediction, Turnover, specified::new_service};
 use crate::{
     plan::{
         object::document::replicas,
         risk::{Risk, Starts},
     },
-    spec::image::image_of,
+    spec::{RejectedValue, Rejection, image::image_of, validate::rejected_values},
 };
 
 /// Predicts whether the tasks of `updated`, whose spec is `after`, can work. `current` is the
@@ -39,7 +39,68 @@ pub(super) fn predict_startup(
     startup.check_bind_sources(&mut prediction);
     startup.check_image(&mut prediction);
     startup.check_spec(&mut prediction);
+    startup.check_values(&mut prediction);
     prediction
+}
+
+/// Returns a rejection for each value that keeps every eligible node from starting a task, if the
+/// change from `before` to `after` starts tasks. `before` is null or empty for a new service.
+pub(in crate::plan) fn check_startup(
+    before: &Value,
+    after: &Value,
+    store: &Store,
+) -> Vec<Rejection> {
+    if !starts_tasks(before, after) {
+        return Vec::new();
+    }
+
+    let eligible = eligible_nodes(after, store);
+    let rejected = unproven_values(before, after, &eligible, store).into_iter();
+    rejected
+        .filter(|(_, nodes)| nodes.len() == eligible.len())
+        .map(|(value, _)| Rejection::NoNodeAccepts(value))
+        .collect()
+}
+
+fn starts_tasks(before: &Value, after: &Value) -> bool {
+    let has_new_tasks =
+        ["TaskTemplate", "EndpointSpec"].iter().any(|part| before[part] != after[part]);
+    match (replicas(before), replicas(after)) {
+        (_, Some(0)) => false,
+        (Some(old), Some(new)) => has_new_tasks || new > old,
+        (old, new) => has_new_tasks || old != new,
+    }
+}
+
+fn eligible_nodes<'s>(spec: &Value, store: &'s Store) -> Vec<&'s Node> {
+    let service = new_service(spec, "");
+    store.nodes().filter(|node| may_run_image(&service, node)).collect()
+}
+
+/// Returns the values of `after` that some of `nodes` reject. A value is left out if one of those
+/// nodes runs a task that has it, because that engine evidently has other rules.
+fn unproven_values<'n>(
+    before: &Value,
+    after: &Value,
+    nodes: &[&'n Node],
+    store: &Store,
+) -> Vec<(RejectedValue, Vec<&'n Node>)> {
+    let mut rejected = rejected_values(after, nodes, store);
+    if rejected.is_empty() {
+        return rejected;
+    }
+
+    let template = template_fingerprint(before);
+    let runs_current_spec = |node: &&Node| {
+        let mut tasks = store.tasks_on(&node.id);
+        tasks.any(|task| store.is_running(task) && Some(task.spec.template) == template)
+    };
+    for (accepted, nodes) in rejected_values(before, nodes, store) {
+        if nodes.iter().any(runs_current_spec) {
+            rejected.retain(|(value, _)| *value != accepted);
+        }
+    }
+    rejected
 }
 
 /// A change of spec, and the nodes on which its tasks may start.
@@ -123,6 +184,25 @@ impl Startup<'_> {
                 architecture: platform.arch.to_string(),
                 nodes: labels(&foreign, self.store),
             });
+        }
+    }
+
+    /// Warns about each value that a node rejects, unless [`check_startup`] blocks the plan for it.
+    fn check_values(&self, prediction: &mut Prediction) {
+        let starts_tasks = starts_tasks(self.before, self.after);
+        let eligible = eligible_nodes(self.after, self.store);
+        let existing = rejected_values(self.before, &eligible, self.store);
+        for (value, nodes) in unproven_values(self.before, self.after, &eligible, self.store) {
+            let is_reported = if starts_tasks {
+                nodes.len() < eligible.len()
+            } else {
+                existing.iter().all(|(old, _)| *old != value)
+            };
+            if is_reported {
+                let service = self.updated.name.to_string();
+                let nodes = labels(&nodes, self.store);
+                prediction.risks.push(Risk::ValueRejected { service, value, nodes });
+            }
         }
     }
 

@@ -44,6 +44,7 @@ impl Risk {
             | Self::ImageFailedBefore { .. }
             | Self::LoginNotStored { own_login: OwnLogin::Missing, .. }
             | Self::BindSourceMissing { .. }
+            | Self::ValueRejected { .. }
             | Self::FaultInSpec { .. }
             | Self::MemoryLimitTooLow { .. }
             | Self::NewTasksFail { .. }

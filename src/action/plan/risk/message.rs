@@ -57,6 +57,9 @@ impl Risk {
             Self::FaultInSpec { service, fault } => {
                 format!("{service} may fail: {fault}. To fix it, {}.", fault.fix())
             }
+            Self::ValueRejected { service, value, nodes } => {
+                format!("{service} can't start on {}, because {value}.", list(nodes))
+            }
             Self::BindSourceMissing { service, path, nodes } => format!(
                 "{service} can't start on {}, where {path} does not exist. Swarm doesn't create \
                  bind sources.",

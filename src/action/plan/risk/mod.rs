@@ -30,7 +30,7 @@ pub use self::{
     loss::{Loss, Waiver},
     shortage::Shortage,
 };
-use crate::spec::{Adjustment, VolumeChange};
+use crate::spec::{Adjustment, RejectedValue, VolumeChange};
 
 /// The length of `sha256:` plus the 12 digits that Docker shows of a digest.
 pub(super) const SHORT_DIGEST_LEN: usize = 19;
@@ -143,6 +143,12 @@ pub enum Risk {
     FaultInSpec {
         service: String,
         fault: SpecFault,
+    },
+    /// The engines on `nodes`, which may get a task, can't start a container with `value`.
+    ValueRejected {
+        service: String,
+        value: RejectedValue,
+        nodes: Vec<String>,
     },
     /// The source of a bind mount does not exist on `nodes`, which may get a task.
     BindSourceMissing {
@@ -555,6 +561,7 @@ impl Risk {
             | Self::VolumeGone { service, .. }
             | Self::MovableWithData { service }
             | Self::FaultInSpec { service, .. }
+            | Self::ValueRejected { service, .. }
             | Self::BindSourceMissing { service, .. }
             | Self::BindMountEmpty { service, .. }
             | Self::ImageForOtherPlatform { service, .. }

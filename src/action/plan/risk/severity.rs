@@ -49,6 +49,7 @@ impl Risk {
             | Self::SubnetTooSmall { .. }
             | Self::FaultInSpec { .. }
             | Self::BindSourceMissing { .. }
+            | Self::ValueRejected { .. }
             | Self::ImageForOtherPlatform { .. }
             | Self::MemoryLimitTooLow { .. }
             | Self::BindMountsStay { .. }

@@ -9,6 +9,7 @@ use super::{DependencyFailure, Recording, StackChange};
 use crate::{
     compose::Unsupported,
     plan::{
+        effects::check_startup,
         object::{StaleUse, id_of, stale_use::check_stale_use},
         review::StackAction,
     },
@@ -112,6 +113,10 @@ pub(super) fn rejected_specs(changes: &[StackChange], store: &Store) -> Vec<Bloc
             continue;
         }
         let mut reasons = check_object(change.kind, &change.after, &change.before, store);
+        // Swarm's own rejection comes first, and may be about the same value.
+        if reasons.is_empty() {
+            reasons = check_startup(&change.before, &change.after, store);
+        }
         for target in network_targets(&change.after) {
             let is_target = |n: &&&StackChange| n.name == target || id_of(&n.after) == target;
             let network = local.iter().find(is_target);

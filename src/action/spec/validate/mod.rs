@@ -3,6 +3,8 @@
 //! The rules come from swarmkit's `manager/controlapi` and moby's `daemon/cluster/convert`. A check
 //! reports only certain rejections, because a false one would block a valid deploy.
 
+mod container;
+mod log_options;
 mod rejection;
 mod service;
 mod stored;
@@ -14,6 +16,7 @@ use serde_json::Value;
 use skep_cluster::{StatePart, Store, spec::select};
 
 pub use self::{
+    container::{RejectedValue, rejected_values},
     rejection::{ApiVersion, Rejection},
     stored::{Adjustment, DroppedField},
     template::TemplateError,

@@ -2,7 +2,7 @@
 
 use skep_cluster::spec::Quantity;
 
-use super::TemplateError;
+use super::{RejectedValue, TemplateError};
 use crate::spec::ImageError;
 
 /// A reason for which the engine would reject a spec, or would store it unsafely.
@@ -41,6 +41,9 @@ pub enum Rejection {
     IngressPortWithDnsrr,
     #[error("more than one {kind} has the target {target}")]
     DuplicateTarget { kind: &'static str, target: String },
+    /// Swarm would store the spec, but every node that may run a task would reject the value.
+    #[error("no node can start a task, because {0}")]
+    NoNodeAccepts(RejectedValue),
     #[error("a job can't have an update_config")]
     JobWithUpdateConfig,
     #[error("network {0} has local scope. Services need a Swarm network, such as an overlay")]
