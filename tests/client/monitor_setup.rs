@@ -55,6 +55,25 @@ fn table_or_string_in_place_of_a_list_gets_a_hint() {
     }
 }
 
+#[test]
+fn failed_command_shows_the_end_of_its_standard_error() {
+    let dir = tempfile::tempdir().unwrap();
+    for (script, expected) in [
+        ("echo no route >&2; echo to host >&2; exit 7", Some("7): no route to host")),
+        (r"printf '\033[2Jdenied\377' >&2; exit 1", Some("denied")),
+        ("yes | head -c 3000000 >&2; echo last >&2; exit 1", Some("y y last")),
+        ("sleep 5 & echo gone >&2; exit 1", Some("1): gone")),
+        ("echo chatter >&2", None),
+    ] {
+        let config = format!("[[notify]]\ntype = 'command'\ncommand = ['sh', '-c', {script:?}]");
+        let output = test_command(dir.path(), &config).output().unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert_eq!(output.status.success(), expected.is_none(), "{text}");
+        assert!(text.contains(expected.unwrap_or_default()), "{text}");
+        assert!(text.len() < 2000 && !text.contains('\x1b') && !text.contains("chatter"), "{text}");
+    }
+}
+
 /// Listens on loopback. Returns the address, and a channel that reports the first connection.
 fn accept_once() -> (String, std::sync::mpsc::Receiver<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
