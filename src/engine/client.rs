@@ -12,6 +12,7 @@ use skep_cluster::grant::{CleanupGrant, ShellGrant, WriteGrant};
 use super::{
     error::Result,
     gate::{EngineResponse, Gate, Limits, Traffic},
+    probe::parse_api_version,
     transport_error::ssh_error,
 };
 use crate::connect::{Connector, Endpoint, Transport};
@@ -94,6 +95,11 @@ impl Engine {
     /// Returns the API version in use.
     pub fn api(&self) -> &str {
         self.gate.api()
+    }
+
+    /// Returns true if the API version in use is older than `version`, such as `1.44`.
+    pub fn is_api_before(&self, version: &str) -> bool {
+        parse_api_version(self.api()) < parse_api_version(version)
     }
 
     /// Returns the cumulative cost of all requests sent so far.

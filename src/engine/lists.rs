@@ -242,7 +242,12 @@ impl Engine {
     /// Fetches an object's raw JSON. `kind` is the API path segment, such as `services`.
     pub async fn inspect_raw(&self, kind: &str, id: &str) -> Result<Bytes> {
         let path = format!("/{kind}/{}", percent_encode(id));
-        self.list(&path, LIST_TIMEOUT, Limits::BUFFERED).await?.read_body().await
+        match self.list(&path, LIST_TIMEOUT, Limits::BUFFERED).await {
+            Err(error @ EngineError::Api { .. }) if kind == "networks" => {
+                self.uninspectable_network(id).await.ok_or(error)
+            }
+            response => response?.read_body().await,
+        }
     }
 
     /// Sends a GET request. If the response is slow, checks `/info` for a cause such

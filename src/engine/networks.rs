@@ -6,14 +6,31 @@ use std::{
 };
 
 use bollard::Docker;
+use bytes::Bytes;
 use skep_cluster::{Network, NetworkId, Timestamp};
 
 use super::{client::Engine, error::Result, gate::Limits, lists::percent_encode};
 
 /// Timeout for the response headers of optional lookups.
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// From this API version on, inspecting a network that Swarm couldn't allocate fails.
+const STRICT_INSPECT_API: &str = "1.52";
 
 impl Engine {
+    /// Returns the JSON of a Swarm network from the list, after inspecting it has failed.
+    ///
+    /// Engine 29 can't inspect a network that Swarm couldn't allocate. While such a network exists,
+    /// inspecting another one by name can fail too.
+    pub async fn uninspectable_network(&self, id_or_name: &str) -> Option<Bytes> {
+        if self.is_api_before(STRICT_INSPECT_API) {
+            return None;
+        }
+        let mut networks = self.list_json("networks").await.ok()?;
+        networks.retain(|network| network["Scope"] == "swarm");
+        let find = |key: &str| networks.iter().find(|network| network[key] == id_or_name);
+        find("Id").or_else(|| find("Name")).map(|network| network.to_string().into())
+    }
+
     /// Looks up a network that is missing from the network list.
     /// Returns `None` if it does not exist.
     ///
