@@ -4,6 +4,7 @@ use serde_json::{Map, Number, Value};
 use serde_norway::Value as Yaml;
 
 use super::{
+    bounded_yaml::{self, Size},
     mask,
     schema::{self, PathSegment},
 };
@@ -48,10 +49,14 @@ pub fn from_yaml(text: &str, original: &Value) -> Result<Value, EditError> {
 
 /// Parses text that must hold a map of fields.
 pub fn parse_yaml(text: &str) -> Result<Value, EditError> {
-    let parsed: Yaml = serde_norway::from_str(text).map_err(|e| EditError {
-        line: e.location().map_or(1, |location| line_at(text, location.index())),
-        message: strip_position(&e.to_string()),
+    let mut documents = bounded_yaml::parse(text, &mut Size::default()).map_err(|e| EditError {
+        line: e.line.clamp(1, text.lines().count().max(1)),
+        message: e.reason.to_string(),
     })?;
+    if documents.len() > 1 {
+        return Err(EditError { line: 1, message: "the spec must be one YAML document".into() });
+    }
+    let parsed = documents.pop().unwrap_or_default();
     let spec = yaml_to_json(parsed).map_err(|e| EditError { line: 1, message: e.to_string() })?;
     if !spec.is_object() {
         return Err(EditError { line: 1, message: "the spec must be a map of fields".into() });
@@ -74,12 +79,6 @@ pub fn check_schema(text: &str, spec: &mut Value, original: &Value) -> Result<()
         .map_err(|(path, e)| EditError { line: find_line(text, &path), message: e.to_string() })?;
     restore_number_formatting(spec, original);
     Ok(())
-}
-
-/// Converts a byte offset to a line number as an editor counts lines. The parser's own line numbers
-/// can differ because YAML recognizes line breaks other than `\n`.
-fn line_at(text: &str, byte: usize) -> usize {
-    text.bytes().take(byte).filter(|b| *b == b'\n').count() + 1
 }
 
 /// Returns the 1-based line number of `path` in block-style YAML. Falls back to the nearest parent
@@ -142,11 +141,6 @@ pub fn find_line(text: &str, path: &[PathSegment]) -> usize {
         from = if matches!(segment, PathSegment::Index(_)) { line } else { line + 1 };
     }
     found
-}
-
-/// Strips the position from a serde error message, because the line is reported separately.
-fn strip_position(message: &str) -> String {
-    message.split(" at line ").next().unwrap_or(message).to_owned()
 }
 
 /// Converts JSON to YAML manually, because serde_json's `arbitrary_precision` feature serializes
@@ -264,6 +258,15 @@ mod tests {
         check("- A=1", "- A: 1", "A: 1", "a string");
         check("Name: web", "Name: shop", "Name", "renamed");
         check("Mode:", "Mode: [", "", "");
+    }
+
+    #[test]
+    fn edit_beyond_the_limits_is_rejected() {
+        let aliases = format!("a: &a [{}]\nb: [{}]", "1, ".repeat(1000), "*a, ".repeat(1000));
+        for (text, message) in [("[".repeat(200_000), "levels deep"), (aliases, "aliases")] {
+            let error = from_yaml(&text, &spec()).unwrap_err();
+            assert!(error.message.contains(message), "{error}");
+        }
     }
 
     #[test]
