@@ -243,7 +243,9 @@ impl Engine {
     pub async fn inspect_raw(&self, kind: &str, id: &str) -> Result<Bytes> {
         let path = format!("/{kind}/{}", percent_encode(id));
         match self.list(&path, LIST_TIMEOUT, Limits::BUFFERED).await {
-            Err(error @ EngineError::Api { .. }) if kind == "networks" => {
+            Err(error @ (EngineError::NotFound { .. } | EngineError::Api { .. }))
+                if kind == "networks" =>
+            {
                 self.uninspectable_network(id).await.ok_or(error)
             }
             response => response?.read_body().await,
