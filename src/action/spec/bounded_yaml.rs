@@ -3,17 +3,22 @@
 //! An alias shares the node of its anchor until the whole text is known to be within the limits. As
 //! a result, a rejected text is never expanded.
 
-use std::{collections::HashMap, rc::Rc};
+use std::{collections::HashMap, fmt, rc::Rc};
 
 use granit_parser::{ErrorKind, Event, Parser, ScalarStyle, Tag};
+use serde::de::{self, Deserialize, DeserializeSeed, VariantAccess};
 use serde_norway::{
-    Mapping, Value,
+    Deserializer, Mapping, Value,
     value::{self, TaggedValue},
 };
 
 const MAX_DEPTH: usize = 128;
-const MAX_VALUES: usize = 500_000;
+const MAX_VALUES: usize = 250_000;
 const MAX_TEXT_BYTES: usize = 32 << 20;
+/// Maximum length of a text for the lenient parser, which stores all events before it checks any.
+const MAX_LENIENT_LEN: usize = 512 << 10;
+/// Maximum of that length times the opening brackets, which bounds the lenient parser's time.
+const MAX_LENIENT_COST: usize = 100_000_000;
 
 /// The reason why a text was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -60,6 +65,45 @@ impl Size {
 
 /// Returns the documents in `text`, and adds their size to `total`, which the limits apply to.
 pub fn parse(text: &str, total: &mut Size) -> Result<Vec<Value>, Error> {
+    let before = *total;
+    match parse_strictly(text, total) {
+        Err(error) if matches!(error.reason, Reason::Syntax(_)) => {
+            *total = before;
+            parse_leniently(text, total).map_err(|limit| match limit {
+                Some(reason) => Error { line: 1, reason },
+                None => error,
+            })
+        }
+        parsed => parsed,
+    }
+}
+
+/// Parses the slightly invalid YAML that Docker accepts, such as `[a]#comment`. The error has the
+/// limit that was exceeded, if any.
+fn parse_leniently(text: &str, total: &mut Size) -> Result<Vec<Value>, Option<Reason>> {
+    let brackets = text.matches(['[', '{']).count() - text.matches("${").count();
+    if text.len() > MAX_LENIENT_LEN || text.len().saturating_mul(brackets) > MAX_LENIENT_COST {
+        return Err(None);
+    }
+    for document in Deserializer::from_str(text) {
+        if let Err(error) = Measure(total).deserialize(document) {
+            // The deserializer's own limits may apply first, and only its message identifies them.
+            let message = error.to_string();
+            if message.starts_with("recursion limit") {
+                return Err(Some(Reason::TooDeep));
+            }
+            if message.starts_with("repetition limit") {
+                return Err(Some(Reason::TooManyValues));
+            }
+            return Err(total.add(Size::default()).err());
+        }
+    }
+    Deserializer::from_str(text)
+        .map(|document| Value::deserialize(document).or(Err(None)))
+        .collect()
+}
+
+fn parse_strictly(text: &str, total: &mut Size) -> Result<Vec<Value>, Error> {
     let mut tree = Tree::default();
     for event in Parser::new_from_str(text.trim_start_matches('\u{feff}')) {
         let (event, span) = event.map_err(|error| Error {
@@ -73,6 +117,64 @@ pub fn parse(text: &str, total: &mut Size) -> Result<Vec<Value>, Error> {
         tree.push(&event, line, total).map_err(|reason| Error { line, reason })?;
     }
     tree.documents.iter().map(|document| document.expand()).collect()
+}
+
+/// Adds the size of a value to a total without storing the value, and stops at a limit.
+struct Measure<'s>(&'s mut Size);
+
+impl Measure<'_> {
+    fn count<E: de::Error>(&mut self, bytes: usize) -> Result<(), E> {
+        self.0.add(Size { values: 1, bytes }).map_err(E::custom)
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for Measure<'_> {
+    type Value = ();
+
+    fn deserialize<D: de::Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        deserializer.deserialize_any(self)
+    }
+}
+
+/// Implements the visitor methods for the scalars that hold no text.
+macro_rules! count_scalars {
+    ($($method:ident($($kind:ty)?)),*) => {
+        $(fn $method<E: de::Error>(mut self $(, _: $kind)?) -> Result<(), E> {
+            self.count(0)
+        })*
+    };
+}
+
+impl<'de> de::Visitor<'de> for Measure<'_> {
+    type Value = ();
+
+    count_scalars!(visit_unit(), visit_none(), visit_bool(bool), visit_f64(f64));
+    count_scalars!(visit_i64(i64), visit_u64(u64), visit_i128(i128), visit_u128(u128));
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a YAML value")
+    }
+
+    fn visit_str<E: de::Error>(mut self, text: &str) -> Result<(), E> {
+        self.count(text.len())
+    }
+
+    fn visit_seq<A: de::SeqAccess<'de>>(mut self, mut items: A) -> Result<(), A::Error> {
+        while items.next_element_seed(Measure(self.0))?.is_some() {}
+        self.count(0)
+    }
+
+    fn visit_map<A: de::MapAccess<'de>>(mut self, mut entries: A) -> Result<(), A::Error> {
+        while entries.next_key_seed(Measure(self.0))?.is_some() {
+            entries.next_value_seed(Measure(self.0))?;
+        }
+        self.count(0)
+    }
+
+    fn visit_enum<A: de::EnumAccess<'de>>(self, tagged: A) -> Result<(), A::Error> {
+        let ((), value) = tagged.variant_seed(Measure(self.0))?;
+        value.newtype_variant_seed(self)
+    }
 }
 
 enum Content {
@@ -231,6 +333,7 @@ mod tests {
             "a: !reset []\nb: !override { c: 1 }\nd: !reset null\ne: !reset\nf: !!str 1\ng: !!int '2'",
             "---\ntest: [\n  'a',\n  \"b\"\n]\nc: \"one\n  two\"\n...\n",
             "a:\n  test: [\n  'a',\n  'b'\n  ]\n  c:\td\n",
+            "a: [b]#comment\nc: !reset [\n\t'd', -, 1.5, ~]",
         ] {
             let expected: Value = serde_norway::from_str(text).unwrap();
             assert_eq!(parse(text, &mut Size::default()), Ok(vec![expected]), "{text}");
