@@ -9,7 +9,7 @@ use super::{docker_cli::have_docker, host, live::HeadlessUi, run, serve, skep};
 use crate::support::binary;
 
 /// Like [`have_docker`], for the Compose plugin.
-async fn have_compose() -> bool {
+pub async fn have_compose() -> bool {
     let installed = have_docker().await && run("docker", &["compose", "version"]).await.0 == 0;
     if !installed {
         assert!(std::env::var_os("SKEP_SWARM").is_none(), "Docker Compose is missing");

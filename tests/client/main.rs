@@ -56,6 +56,7 @@ mod signals;
 mod silences;
 mod ssh_config;
 mod stack_command_line;
+mod stack_files;
 mod stacks;
 mod swapped_swarm;
 mod swarm;

@@ -26,11 +26,9 @@ const SERVICE_KEYS: [&str; 16] = [
 ];
 
 /// Returns the settings in `files` that Docker Compose accepts but `docker stack deploy` does not.
-pub fn compose_spec_keys(files: &[String]) -> Vec<&'static str> {
+pub fn compose_spec_keys(files: &[&Value]) -> Vec<&'static str> {
     let mut found = BTreeSet::new();
-    for text in files {
-        let Ok(mut file) = serde_norway::from_str::<Value>(text) else { continue };
-        let _ = file.apply_merge();
+    for file in files {
         found.extend(TOP_LEVEL_KEYS.into_iter().filter(|key| file.get(key).is_some()));
         for service in values(&file["services"]) {
             found.extend(SERVICE_KEYS.into_iter().filter(|key| service.get(key).is_some()));

@@ -12,7 +12,8 @@ use skep_base::text::{clean, truncate_message};
 use skep_engine::Engine;
 
 use super::{
-    BufferedInputs, CliError, DeployOptions, compose_texts,
+    BufferedInputs, CliError, DeployOptions,
+    compose_files::{ComposeFile, ComposeFiles},
     docker_cli::{docker_command, staged_path, warnings},
     encoding::is_active,
     input::display_name,
@@ -25,6 +26,7 @@ use super::{
 use crate::{
     compose::{Attachment, Conversion},
     plan::{ComposeSetting, Recording, StackWarning, UnsetReference},
+    spec::bounded_yaml::Size,
 };
 
 /// The project name for a stack whose own name Compose would reject, such as `Shop`. It is replaced
@@ -88,14 +90,16 @@ pub(super) async fn record(
     engine: &Engine,
     deploy: &DeployOptions,
     variables: &Variables,
+    sources: &ComposeFiles,
 ) -> Result<Recording, CliError> {
-    let compose = Compose { engine, deploy, variables };
+    let compose = Compose { engine, deploy, variables, sources };
     let output = compose.config(&deploy.profiles, "--format=json").await?;
     let project = output.stdout.replace(SUBSTITUTE_PROJECT, &deploy.stack);
     let project: Value = serde_json::from_str(&project).or_else(|error| {
         // Compose 2.25.0 ignores `--format`.
-        let yaml = serde_norway::from_str(&project).ok().filter(Value::is_object);
-        yaml.ok_or_else(|| {
+        let yaml = parse_output(project.clone());
+        let json = yaml.document().and_then(|document| serde_json::to_value(document).ok());
+        json.filter(Value::is_object).ok_or_else(|| {
             CliError::Failed(format!("compose config printed invalid JSON ({error})"))
         })
     })?;
@@ -115,11 +119,10 @@ pub(super) async fn record(
             attachments: attachments(&conversion, deploy, variables).await?,
             ..DeployOptions::from_text(&deploy.stack, conversion.text.clone())
         };
-        recording =
-            record_files(engine, &converted, variables).await.map_err(|error| match error {
-                CliError::InvalidFiles { message, .. } => compose.invalid(message),
-                other => other,
-            })?;
+        recording = match record_files(engine, &converted, variables).await {
+            Ok(recording) => recording,
+            Err(error) => return Err(compose.explain(error, &output.stderr).await),
+        };
     }
     conversion.complete(&mut recording);
     if recording.has_unlisted_services() {
@@ -159,8 +162,14 @@ async fn attachments(
 }
 
 /// Returns true if the settings of a file's services may come from elsewhere.
-fn may_use_other_files(file: &str) -> bool {
-    file.contains("include") || file.contains("extends")
+fn uses_other_files(file: &serde_norway::Value) -> bool {
+    let mut services = file["services"].as_mapping().into_iter().flatten();
+    file.get("include").is_some() || services.any(|(_, service)| service.get("extends").is_some())
+}
+
+/// Parses the YAML that Compose has printed.
+fn parse_output(text: String) -> ComposeFile {
+    ComposeFile::parse(text.into(), &mut Size::default()).unwrap_or_default()
 }
 
 /// Returns true if `text` has the variable `name` as a whole word.
@@ -173,6 +182,7 @@ struct Compose<'c> {
     engine: &'c Engine,
     deploy: &'c DeployOptions,
     variables: &'c Variables,
+    sources: &'c ComposeFiles,
 }
 
 impl Compose<'_> {
@@ -204,7 +214,7 @@ impl Compose<'_> {
         args.extend((!deploy.env_files.is_empty()).then(|| "--env-file=/dev/null".into()));
         args.extend(profiles.iter().map(|profile| format!("--profile={profile}").into()));
         args.extend(["config".into(), option.into()]);
-        let mut command = docker_command(&socket.path(), self.variables.iter());
+        let mut command = socket.docker_command(self.variables.iter());
         command.arg("compose").args(args).stdin(Stdio::null());
         if let Some(dir) = &deploy.dir {
             command.current_dir(dir);
@@ -218,25 +228,48 @@ impl Compose<'_> {
             return Ok(output);
         }
         version_with(self.variables).await.ok_or(CliError::ComposeMissing)?;
-        Err(self.invalid(truncate_message(&self.messages(&output.stderr).join(" ")).into_owned()))
+        let message = truncate_message(&self.messages(&output.stderr).join(" ")).into_owned();
+        Err(self.explain(self.invalid(message), &output.stderr).await)
+    }
+
+    /// Adds the user's files and their unset variables to `error`. `warnings` is Compose's error
+    /// output.
+    async fn explain(&self, error: CliError, warnings: &str) -> CliError {
+        let error = match error {
+            CliError::InvalidFiles { message, .. } => self.invalid(message),
+            other => other,
+        };
+        let mut unset = self.variables.find_missing(self.deploy, &self.sources.all()).await;
+        // An included project has its own env files, so only Compose knows what it lacks.
+        unset.empty.retain(|name| mentions(warnings, name));
+        error.with_unset(unset)
     }
 
     /// Returns the settings whose variables are unset. `warnings` is Compose's error output.
     async fn unset_references(&self, warnings: &str) -> Vec<UnsetReference> {
-        let mut files = compose_texts(self.deploy).await;
-        let has_other_files = files.iter().any(|file| may_use_other_files(file));
-        if has_other_files
-            && let Ok(merged) = self.config(&self.deploy.profiles, "--no-interpolate").await
+        let documents = self.sources.all();
+        let mut merged = ComposeFile::default();
+        if documents.iter().copied().any(uses_other_files)
+            && let Ok(output) = self.config(&self.deploy.profiles, "--no-interpolate").await
         {
-            files.push(merged.stdout);
+            merged = parse_output(output.stdout);
         }
+        let mut files = self.sources.named();
+        files.extend(merged.document());
 
         // An included project has its own env files, so only Compose knows what it lacks.
         let is_unset = |setting: &ComposeSetting, name: &str| {
             let is_passed = matches!(setting, ComposeSetting::PassedVariable(_));
             self.variables.is_unset(name) && (is_passed || mentions(warnings, name))
         };
-        unset_references::find(&self.deploy.stack, &files, is_unset)
+        // Compose doesn't report a default. The plan finds it in the new value, except in a number.
+        let has_includes = documents.iter().any(|file| file.get("include").is_some());
+        let (loaded, _) = self.variables.with_dot_env(self.deploy).await;
+        let falls_back = |setting: &ComposeSetting, name: &str| {
+            let is_uncertain = has_includes && matches!(setting, ComposeSetting::Number { .. });
+            self.variables.is_unset(name) && !loaded.contains_key(name) && !is_uncertain
+        };
+        unset_references::find(&self.deploy.stack, &files, is_unset, falls_back)
     }
 
     /// Returns the warnings and errors that Compose printed, without the values of variables.

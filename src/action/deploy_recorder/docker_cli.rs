@@ -19,9 +19,10 @@ use tokio::{
 use super::{
     input::{BufferedInputs, STDIN},
     query::NO_SOCKET,
+    socket::RecordingSocket,
     variables::Variables,
 };
-use crate::compose::ATTACHMENT_DIR_VARIABLE;
+use crate::{compose::ATTACHMENT_DIR_VARIABLE, plan::UnsetVariables};
 
 /// The CLI is considered hung if it sends no request for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -108,7 +109,7 @@ impl DeployOptions {
     /// CLIs reject.
     pub(super) fn start(
         &self,
-        socket: &Path,
+        socket: &RecordingSocket,
         variables: &Variables,
         detach: bool,
     ) -> Result<DeployRun, CliError> {
@@ -120,11 +121,11 @@ impl DeployOptions {
             Some(_) => Some(self.resolve(&Path::new(".").join(self.project_dir()))),
             None => self.dir.clone(),
         };
-        let files = self.stage_files(socket, stdin.is_some());
+        let files = self.stage_files(&socket.path(), stdin.is_some());
         let files = files.map_err(|error| CliError::Socket(error.to_string()))?;
-        let mut command = docker_command(socket, variables.iter());
+        let mut command = socket.docker_command(variables.iter());
         command.args(self.arguments(&files, detach));
-        command.env(ATTACHMENT_DIR_VARIABLE, socket.with_file_name(""));
+        command.env(ATTACHMENT_DIR_VARIABLE, socket.path().with_file_name(""));
         command.stdin(if stdin.is_some() { Stdio::piped() } else { Stdio::null() });
         if let Some(dir) = dir {
             command.current_dir(dir);
@@ -148,49 +149,17 @@ impl DeployOptions {
         for (name, contents) in self.attachments.iter() {
             std::fs::write(socket.with_file_name(name), contents)?;
         }
-        let read = |file: &PathBuf| match self.buffered.get(file) {
-            Some(contents) => Some(contents.to_vec()),
-            None => {
-                let path = self.resolve(file);
-                let is_small = path
-                    .metadata()
-                    .is_ok_and(|m| m.is_file() && m.len() <= super::input::MAX_FILE_SIZE);
-                is_small.then(|| std::fs::read(path).ok())?
+        let stage = |(index, file): (usize, &PathBuf)| match self.buffered.get(file) {
+            Some(_) if index == 0 => Ok(STDIN.into()),
+            Some(contents) => {
+                let path = staged_path(socket, index);
+                std::fs::write(&path, contents).map(|()| path)
             }
-        };
-        let version = self.files.get(1).and(self.files.first()).and_then(read);
-        let version = version.and_then(|first| format_version(&first));
-        let stage = |(index, file): (usize, &PathBuf)| {
-            let completed = version.as_ref().and_then(|version| with_version(read(file)?, version));
-            match completed.as_deref().or(self.buffered.get(file).map(|contents| &contents[..])) {
-                Some(_) if index == 0 => Ok(STDIN.into()),
-                Some(contents) => {
-                    let path = staged_path(socket, index);
-                    std::fs::write(&path, contents).map(|()| path)
-                }
-                None if changes_dir => std::path::absolute(self.resolve(file)),
-                None => Ok(file.clone()),
-            }
+            None if changes_dir => std::path::absolute(self.resolve(file)),
+            None => Ok(file.clone()),
         };
         self.files.iter().enumerate().map(stage).collect()
     }
-}
-
-/// Returns the `version` of a Compose file.
-fn format_version(file: &[u8]) -> Option<String> {
-    let file: serde_norway::Value = serde_norway::from_slice(file).ok()?;
-    file["version"].as_str().map(str::to_owned)
-}
-
-/// Appends `version` to a Compose file that has none, because Docker requires the same version in
-/// all files. Returns `None` if that is unnecessary or does not work.
-fn with_version(mut file: Vec<u8>, version: &str) -> Option<Vec<u8>> {
-    if format_version(&file).is_some() {
-        return None;
-    }
-    let separator = if file.ends_with(b"\n") { "" } else { "\n" };
-    file.extend(format!("{separator}version: {version:?}\n").bytes());
-    format_version(&file).map(|_| file)
 }
 
 /// Returns where the copy of a buffered Compose file is stored while Docker reads it.
@@ -245,6 +214,12 @@ pub enum CliError {
         /// The settings that only Docker Compose reads.
         keys: Vec<&'static str>,
     },
+    /// The Docker CLI rejected files that refer to unset variables.
+    #[error("{}. {}", error.to_string().trim_end_matches('.'), unset.as_cause())]
+    UnsetVariables { error: Box<CliError>, unset: UnsetVariables },
+    /// The Docker CLI failed because a request did not reach the engine.
+    #[error("docker: {0}")]
+    Connection(String),
     /// The Docker CLI has no Compose plugin.
     #[error(
         "--compose-spec needs Docker Compose 2 or newer. Install the plugin \
@@ -278,6 +253,14 @@ pub enum CliError {
 const UNKNOWN_DETACH_FLAG: &str = "unknown flag: --detach";
 
 impl CliError {
+    /// Adds the `unset` variables to an error that the content of the files may have caused.
+    pub(super) fn with_unset(self, unset: UnsetVariables) -> Self {
+        if unset.is_empty() || !matches!(self, Self::Failed(_) | Self::InvalidFiles { .. }) {
+            return self;
+        }
+        Self::UnsetVariables { error: Box::new(self), unset }
+    }
+
     /// Returns true if the CLI rejected `--detach`. CLIs before version 26 always detach.
     pub(super) fn is_detach_unsupported(&self) -> bool {
         matches!(self, Self::InvalidFiles { message, .. } if message.contains(UNKNOWN_DETACH_FLAG))

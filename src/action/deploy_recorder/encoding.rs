@@ -11,7 +11,9 @@ use std::{
 use serde_norway::Value;
 
 use super::{
-    CliError, DeployOptions, env_file,
+    CliError, DeployOptions,
+    compose_files::ComposeFiles,
+    env_file,
     input::unreadable,
     variables::{Variables, inherited},
 };
@@ -30,13 +32,15 @@ enum Error {
     CarriageReturn(usize),
 }
 
-/// Fails if an env file of `deploy` would be misread. Docker itself reports missing files.
+/// Fails if an env file of `deploy` would be misread, or if a file exceeds a limit. Docker itself
+/// reports missing files.
 pub(super) async fn check_env_files(
     deploy: &DeployOptions,
     variables: &Variables,
+    sources: &mut ComposeFiles,
 ) -> Result<(), CliError> {
-    for file in find_env_files(deploy, variables).await {
-        if let Some(bytes) = deploy.read_regular(&file).await {
+    for file in find_env_files(deploy, variables, sources).await? {
+        if let Some(bytes) = deploy.read_regular(&file).await? {
             check(&bytes, deploy.compose_spec).map_err(|error| unreadable(&file, error))?;
         }
     }
@@ -60,7 +64,11 @@ fn check(bytes: &[u8], skips_comments: bool) -> Result<(), Error> {
 }
 
 /// Returns the env files and label files of the active services, and the `.env` of each project.
-async fn find_env_files(deploy: &DeployOptions, variables: &Variables) -> BTreeSet<PathBuf> {
+async fn find_env_files(
+    deploy: &DeployOptions,
+    variables: &Variables,
+    sources: &mut ComposeFiles,
+) -> Result<BTreeSet<PathBuf>, CliError> {
     let mut found = BTreeSet::from_iter(deploy.dot_env_files());
     // Compose reports syntax errors itself, and accepts more than skep does.
     let (known, _) = variables.with_dot_env(deploy).await;
@@ -78,10 +86,9 @@ async fn find_env_files(deploy: &DeployOptions, variables: &Variables) -> BTreeS
         deploy.files.iter().map(|file| (file.clone(), deploy.project_dir(), None)).collect();
     for _ in 0..MAX_SEARCHES {
         let Some((file, dir, only)) = pending.pop_front() else { break };
-        let text = deploy.read_text(&file).await.unwrap_or_default();
-        let mut document: Value = serde_norway::from_str(&text).unwrap_or_default();
-        let _ = document.apply_merge();
-        for (name, service) in document["services"].as_mapping().into_iter().flatten() {
+        let source = sources.get(deploy, &file).await?;
+        let services = source.documents.iter().filter_map(|root| root["services"].as_mapping());
+        for (name, service) in services.flatten() {
             let own = items(&service["profiles"]).iter().filter_map(Value::as_str);
             if !only.as_ref().map_or_else(|| is_active(own, &profiles), |only| only == name) {
                 continue;
@@ -95,7 +102,8 @@ async fn find_env_files(deploy: &DeployOptions, variables: &Variables) -> BTreeS
                 None => {}
             }
         }
-        for include in items(&document["include"]).iter().filter(|_| only.is_none()) {
+        let includes = source.documents.iter().flat_map(|root| items(&root["include"]));
+        for include in includes.filter(|_| only.is_none()) {
             let files = paths(&dir, include.get("path").unwrap_or(include));
             let project_dir = paths(&dir, &include["project_directory"]).pop();
             let Some(project_dir) = project_dir.or(files.first().map(parent)) else { continue };
@@ -104,7 +112,7 @@ async fn find_env_files(deploy: &DeployOptions, variables: &Variables) -> BTreeS
             pending.extend(files.into_iter().map(|file| (file, project_dir.clone(), None)));
         }
     }
-    found
+    Ok(found)
 }
 
 /// Returns true if a service with the profiles `own` is deployed. `enabled` is comma-separated.
@@ -155,7 +163,9 @@ mod tests {
         }
         let files = vec!["app/compose.yml".into()];
         let deploy = DeployOptions { files, dir: Some(dir.path().into()), ..deploy };
-        let found = find_env_files(&deploy, &Variables::default()).await;
+        let found = find_env_files(&deploy, &Variables::default(), &mut ComposeFiles::default())
+            .await
+            .unwrap();
         found.iter().map(|path| path.display().to_string()).collect()
     }
 

@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use super::{CliError, DeployOptions};
 
 /// Maximum size of a file that skep reads itself.
-pub(super) const MAX_FILE_SIZE: u64 = 16 << 20;
+const MAX_FILE_SIZE: u64 = 16 << 20;
 const NOT_UTF8: &str = "is not valid UTF-8. Save the file as UTF-8.";
 /// The file name that stands for standard input.
 pub(super) const STDIN: &str = "-";
@@ -115,10 +115,11 @@ impl DeployOptions {
     }
 
     /// Returns the content of a regular file. Reading anything else could consume it or block.
-    pub(super) async fn read_regular(&self, file: &Path) -> Option<Bytes> {
-        let path = self.resolve(file);
-        tokio::fs::metadata(&path).await.ok().filter(std::fs::Metadata::is_file)?;
-        read_file(&path, file).await.ok()
+    pub(super) async fn read_regular(&self, file: &Path) -> Result<Option<Bytes>, CliError> {
+        if !tokio::fs::metadata(self.resolve(file)).await.is_ok_and(|meta| meta.is_file()) {
+            return Ok(None);
+        }
+        self.read_if_possible(file).await
     }
 
     /// Returns the text of an input.
@@ -130,6 +131,15 @@ impl DeployOptions {
     pub(super) async fn check_encoding(&self, file: &Path) -> Option<CliError> {
         let bytes = self.read(file).await.ok()?;
         decode(&bytes).is_none().then(|| unreadable(file, NOT_UTF8))
+    }
+
+    /// Returns the content of an input that Docker reads too. Fails only if it is too large,
+    /// because Docker reports the other errors.
+    pub(super) async fn read_if_possible(&self, file: &Path) -> Result<Option<Bytes>, CliError> {
+        match self.read(file).await {
+            Err(error) if error == too_large(file) => Err(error),
+            result => Ok(result.ok()),
+        }
     }
 
     async fn read(&self, file: &Path) -> Result<Bytes, CliError> {
@@ -166,9 +176,13 @@ async fn read_limited(reader: impl AsyncRead + Unpin, name: &Path) -> Result<Byt
     let mut bytes = Vec::new();
     let read = reader.take(MAX_FILE_SIZE + 1).read_to_end(&mut bytes).await;
     if read.map_err(|error| unreadable(name, error))? as u64 > MAX_FILE_SIZE {
-        return Err(unreadable(name, format!("is larger than {} MiB", MAX_FILE_SIZE >> 20)));
+        return Err(too_large(name));
     }
     Ok(bytes.into())
+}
+
+fn too_large(file: &Path) -> CliError {
+    unreadable(file, format!("is larger than {} MiB", MAX_FILE_SIZE >> 20))
 }
 
 pub(super) fn unreadable(file: &Path, reason: impl fmt::Display) -> CliError {
@@ -180,7 +194,7 @@ pub(super) fn unreadable(file: &Path, reason: impl fmt::Display) -> CliError {
 ///
 /// Windows PowerShell writes UTF-16 for `> file`. The result uses Unix line endings and has no
 /// byte order mark.
-fn decode(bytes: &[u8]) -> Option<String> {
+pub(super) fn decode(bytes: &[u8]) -> Option<String> {
     let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let units: Option<Vec<u16>> =
             bytes.chunks(2).map(|pair| pair.try_into().ok().map(unit)).collect();

@@ -26,6 +26,48 @@ pub(super) fn tokens(mut text: &str) -> Vec<Token<'_>> {
     tokens
 }
 
+/// A reference to an unset variable.
+pub(super) struct UnsetVariable {
+    pub name: String,
+    pub default: Option<String>,
+    /// The literal characters on both sides of the reference.
+    pub neighbors: [Option<char>; 2],
+}
+
+/// Returns the references in `text` that lack a value. For `${A:-$B}`, that is `B` if both are
+/// unset. `${A:+text}` needs no value.
+pub(super) fn unset_variables(text: &str, is_unset: &dyn Fn(&str) -> bool) -> Vec<UnsetVariable> {
+    let tokens = tokens(text);
+    let literal = |index: usize| match tokens.get(index) {
+        Some(Token::Text(text)) => text.chars(),
+        _ => "".chars(),
+    };
+    let mut unset = Vec::new();
+    for (index, token) in tokens.iter().enumerate() {
+        let Token::Variable { mut name, mut modifier } = *token else { continue };
+        while is_unset(name)
+            && let Some(nested) = operation(modifier).strip_prefix("-$")
+            && let Some(inner) = split_name(nested.trim_start_matches('{'))
+        {
+            (name, modifier) = inner;
+        }
+        if is_unset(name) && !operation(modifier).starts_with('+') {
+            unset.push(UnsetVariable {
+                name: name.to_owned(),
+                default: operation(modifier).strip_prefix('-').map(|text| text.replace("$$", "$")),
+                // Literal text, which may be empty, precedes every reference.
+                neighbors: [literal(index - 1).next_back(), literal(index + 1).next()],
+            });
+        }
+    }
+    unset
+}
+
+/// Returns a modifier without its colon.
+fn operation(modifier: &str) -> &str {
+    modifier.strip_prefix(':').unwrap_or(modifier)
+}
+
 /// Parses the reference that follows a `$`, and returns it with the remaining text.
 fn reference(text: &str) -> Option<(Token<'_>, &str)> {
     let Some(braced) = text.strip_prefix('{') else {

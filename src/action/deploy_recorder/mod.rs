@@ -2,10 +2,11 @@
 //!
 //! The user's Docker CLI runs against a private socket. Its reads are forwarded to the manager,
 //! while its writes are recorded and get simulated success responses. As a result, skep needs no
-//! Compose parser, and a plan contains exactly what the user's CLI would send.
+//! Compose loader, and a plan contains exactly what the user's CLI would send.
 
 mod cleanup;
 mod compose;
+mod compose_files;
 mod docker_cli;
 mod encoding;
 mod env_file;
@@ -21,6 +22,7 @@ mod variables;
 use std::{io, sync::Arc};
 
 use serde_json::json;
+use serde_norway::Value;
 use tokio::task::JoinSet;
 
 pub use cleanup::clean_up_stale_recordings;
@@ -32,6 +34,7 @@ use skep_base::sort::SharedSort;
 use skep_engine::Engine;
 
 use self::{
+    compose_files::ComposeFiles,
     input::display_name,
     pending_removal::{foreign_networks, wait_for_pending_removal},
     socket::RecordingSocket,
@@ -55,35 +58,55 @@ const MAX_NETWORK_LOOKUPS: usize = 50;
 /// Fails if an input is unreadable, or if the Docker CLI is missing, fails or times out.
 pub async fn record(engine: &Engine, deploy: &DeployOptions) -> Result<Recording, CliError> {
     deploy.reject_devices().await?;
+    let mut sources = ComposeFiles::load(deploy).await?;
     let variables = &Variables::load(deploy).await?;
-    encoding::check_env_files(deploy, variables).await?;
+    encoding::check_env_files(deploy, variables, &mut sources).await?;
+    let files = sources.named();
     if deploy.compose_spec {
-        let recording = compose::record(engine, deploy, variables).await?;
-        let files = compose_texts(deploy).await;
+        let recording = compose::record(engine, deploy, variables, &sources).await?;
         let container_names = container_names(&deploy.stack, &files);
         let private_values = private_values(variables.with_dot_env(deploy).await.0, &files);
         return Ok(Recording { container_names, private_values, ..recording });
     }
-    let recorded = record_files(engine, deploy, variables).await;
-    let files = compose_texts(deploy).await;
-    let mut recording = recorded.map_err(|error| match (error, compose_spec_keys(&files)) {
-        (error @ CliError::InvalidFiles { .. }, keys) if !keys.is_empty() => {
-            CliError::NeedsComposeSpec { error: Box::new(error), keys }
-        }
-        (error, _) => error,
-    })?;
-    separate_harmless_keys(&mut recording.warnings, &files);
-    recording.warnings.extend(extra_warnings(&files));
-    recording.note_env_files(&files);
+
+    let recorded = record_files(engine, &sources.with_same_version(deploy), variables).await;
+    let mut recording = match recorded {
+        Ok(recording) => recording,
+        Err(error) => return Err(explain_error(error, deploy, variables, &sources).await),
+    };
+    // These checks draw conclusions from what no file has.
+    let all_or_none: &[&Value] = if sources.is_complete() { &files } else { &[] };
+    separate_harmless_keys(&mut recording.warnings, all_or_none);
+    recording.note_env_files(all_or_none);
+    recording.warnings.extend(files.iter().copied().flat_map(ignored_key_warnings));
+    let unused = unused_networks(all_or_none);
+    if !unused.is_empty() {
+        recording.warnings.push(StackWarning::UnusedNetworks(unused));
+    }
+
     let unset = variables.find_unset(deploy, &files).await;
     recording.warnings.extend((!unset.is_empty()).then_some(StackWarning::UnsetVariables(unset)));
-    recording.unset_references =
-        unset_references::find(&deploy.stack, &files, |_, name| variables.is_unset(name));
+    let is_unset = |_: &_, name: &str| variables.is_unset(name);
+    recording.unset_references = unset_references::find(&deploy.stack, &files, is_unset, is_unset);
     let loaded = variables.iter().map(|(name, value)| (name.clone(), value.clone()));
     recording.private_values = private_values(loaded.collect(), &files);
     recording.command = deploy.command();
     recording.container_names = container_names(&deploy.stack, &files);
     Ok(recording)
+}
+
+/// Adds the likely cause to the error of a deploy in the stack format.
+async fn explain_error(
+    error: CliError,
+    deploy: &DeployOptions,
+    variables: &Variables,
+    sources: &ComposeFiles,
+) -> CliError {
+    let keys = compose_spec_keys(&sources.named());
+    if matches!(error, CliError::InvalidFiles { .. }) && !keys.is_empty() {
+        return CliError::NeedsComposeSpec { error: Box::new(error), keys };
+    }
+    error.with_unset(variables.find_missing(deploy, &sources.all()).await)
 }
 
 /// Records the deploy of files in the stack format.
@@ -152,7 +175,7 @@ async fn record_once(
 ) -> Result<Recording, CliError> {
     let io = |error: io::Error| CliError::Socket(error.to_string());
     let socket = Arc::new(RecordingSocket::bind(engine.clone()).map_err(io)?);
-    let run = deploy.start(&socket.path(), variables, detach)?;
+    let run = deploy.start(&socket, variables, detach)?;
     socket.serve_only(run.group());
     let serving = Arc::clone(&socket);
     // Dropping the set stops the server, even if this future is canceled.
@@ -161,6 +184,9 @@ async fn record_once(
     let result = run.wait(|| socket.last_request()).await;
     server.shutdown().await;
     let warnings = result.map_err(|error| match socket.explain(error) {
+        CliError::Failed(message) if socket.has_failed() => {
+            CliError::Connection(variables.redact(&message))
+        }
         CliError::Failed(message) if socket.has_loaded_files() => {
             CliError::Failed(variables.redact(&message))
         }
@@ -199,23 +225,4 @@ async fn resolve_network_names(engine: &Engine, recording: &mut Recording) {
             read.insert(StackObject::Network, json!({ "Id": id, "Name": &*network.name }));
         }
     }
-}
-
-/// Returns the text of each Compose file that can be read again.
-async fn compose_texts(deploy: &DeployOptions) -> Vec<String> {
-    let mut texts = Vec::new();
-    for file in &deploy.files {
-        texts.extend(deploy.read_text(file).await.ok());
-    }
-    texts
-}
-
-/// Returns warnings about the Compose files that Docker itself does not report.
-fn extra_warnings(files: &[String]) -> Vec<StackWarning> {
-    let mut warnings: Vec<_> = files.iter().flat_map(|file| ignored_key_warnings(file)).collect();
-    let unused = unused_networks(files.iter().map(String::as_str));
-    if !unused.is_empty() {
-        warnings.push(StackWarning::UnusedNetworks(unused));
-    }
-    warnings
 }

@@ -36,8 +36,10 @@ pub struct QueryOutput {
 pub async fn query(engine: Option<&Engine>, args: &[OsString]) -> Result<QueryOutput, CliError> {
     let socket = engine.map(|engine| RecordingSocket::bind(engine.clone())).transpose();
     let socket = socket.map_err(|error| CliError::Socket(error.to_string()))?;
-    let path = socket.as_ref().map_or_else(|| Path::new(NO_SOCKET).into(), RecordingSocket::path);
-    let mut command = docker_command(&path, []);
+    let mut command = match &socket {
+        Some(socket) => socket.docker_command([]),
+        None => docker_command(Path::new(NO_SOCKET), []),
+    };
     // `stack config -c -` reads a Compose file from standard input.
     command.arg("stack").args(args).stdin(Stdio::inherit());
     match capture(command, socket.as_ref()).await? {

@@ -19,11 +19,15 @@ use rustix::process::{Pid, geteuid, getpgid};
 use serde_json::{Value, json};
 use skep_base::text::{clean, truncate_message};
 use skep_engine::{Engine, EngineError, RelayedResponse, connect::create_private_dir};
-use tokio::net::{UnixListener, UnixStream, unix::SocketAddr};
+use tokio::{
+    net::{UnixListener, UnixStream, unix::SocketAddr},
+    process::Command,
+};
 
 use super::{
     CliError,
     cleanup::{PidFile, SOCKET_NAME},
+    docker_cli::docker_command,
     request_log::RequestLog,
 };
 use crate::{
@@ -35,6 +39,8 @@ use crate::{
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Maximum size of a request body. A config is at most 1 MB.
 const MAX_BODY_SIZE: usize = 8 << 20;
+/// Docker CLIs 29.0 to 29.2 don't negotiate an older API version than this.
+const MIN_NEGOTIATED_API: &str = "1.44";
 
 /// The reason why a read could not be forwarded to the engine.
 #[derive(Debug, thiserror::Error)]
@@ -91,6 +97,18 @@ impl RecordingSocket {
         self.dir.join(SOCKET_NAME)
     }
 
+    /// Returns a `docker` command that connects to this socket.
+    pub fn docker_command<'a>(
+        &self,
+        variables: impl IntoIterator<Item = (&'a String, &'a String)>,
+    ) -> Command {
+        let mut command = docker_command(&self.path(), variables);
+        if self.engine.is_api_before(MIN_NEGOTIATED_API) {
+            command.env("DOCKER_API_VERSION", self.engine.api());
+        }
+        command
+    }
+
     /// Restricts connections to processes in `group`.
     pub fn serve_only(&self, group: Option<Pid>) {
         self.pid_file.write(group);
@@ -105,6 +123,11 @@ impl RecordingSocket {
     /// Returns true if the CLI got past loading the Compose files.
     pub fn has_loaded_files(&self) -> bool {
         self.state().has_loaded_files
+    }
+
+    /// Returns true if a request of the CLI could not be served.
+    pub fn has_failed(&self) -> bool {
+        self.state().failure.is_some()
     }
 
     /// Returns everything recorded so far.
@@ -228,6 +251,13 @@ impl RecordingSocket {
             }
             (Err(error), _) => return Err(error.into()),
         };
+        if let (Some(StackObject::Network), [_, id_or_name]) = (kind, path.as_slice())
+            && relayed.status != 200
+            && let Some(network) = self.engine.uninspectable_network(id_or_name).await
+        {
+            relayed.status = 200;
+            relayed.body = network;
+        }
         let is_found = relayed.status == 200;
         match (kind, path.as_slice()) {
             (Some(kind), [_]) if is_found => {

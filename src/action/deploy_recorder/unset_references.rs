@@ -1,11 +1,17 @@
 //! Finds the settings of services that refer to unset variables.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use serde_norway::Value;
 
-use super::variables::References;
-use crate::plan::{ComposeSetting, UnsetReference};
+use super::{
+    interpolation::unset_variables,
+    variables::{References, strings},
+};
+use crate::plan::{ComposeSetting, Fallback, UnsetReference};
 
 /// The Compose keys that accept an empty value, each with the fields of the spec that it sets.
 const FIELDS: [(&str, &str); 11] = [
@@ -27,61 +33,104 @@ const VOLUME_OPTIONS: ComposeSetting = ComposeSetting::Field {
     path: "TaskTemplate.ContainerSpec.Mounts.*.VolumeOptions.DriverConfig",
 };
 
-/// The variables without a default that each setting of each service refers to.
-type Required = BTreeMap<(String, ComposeSetting), BTreeSet<String>>;
+/// The Compose keys that hold a number, each with the field of the spec that it sets.
+const NUMBERS: [(&str, &str); 11] = [
+    ("deploy.replicas", "Mode.Replicated.Replicas"),
+    ("deploy.resources.limits.cpus", "TaskTemplate.Resources.Limits.NanoCPUs"),
+    ("deploy.resources.limits.memory", "TaskTemplate.Resources.Limits.MemoryBytes"),
+    ("deploy.resources.limits.pids", "TaskTemplate.Resources.Limits.Pids"),
+    ("deploy.resources.reservations.cpus", "TaskTemplate.Resources.Reservations.NanoCPUs"),
+    ("deploy.resources.reservations.memory", "TaskTemplate.Resources.Reservations.MemoryBytes"),
+    ("scale", "Mode.Replicated.Replicas"),
+    ("cpus", "TaskTemplate.Resources.Limits.NanoCPUs"),
+    ("mem_limit", "TaskTemplate.Resources.Limits.MemoryBytes"),
+    ("pids_limit", "TaskTemplate.Resources.Limits.Pids"),
+    ("mem_reservation", "TaskTemplate.Resources.Reservations.MemoryBytes"),
+];
 
 /// Returns the settings in the Compose `files` whose variables are unset. A setting in a later file
 /// replaces the one in an earlier file.
+///
+/// `is_unset` decides for the variables without a default, and `falls_back` for the others.
 pub(super) fn find(
     stack: &str,
-    files: &[String],
+    files: &[&Value],
     is_unset: impl Fn(&ComposeSetting, &str) -> bool,
+    falls_back: impl Fn(&ComposeSetting, &str) -> bool,
 ) -> Vec<UnsetReference> {
-    let mut required = Required::new();
-    for text in files {
-        // Docker reports syntax errors itself.
-        let Ok(mut file) = serde_norway::from_str::<Value>(text) else { continue };
-        let _ = file.apply_merge();
+    let mut references = BTreeMap::new();
+    for file in files {
         for (name, service) in file["services"].as_mapping().into_iter().flatten() {
             let Some(name) = name.as_str() else { continue };
-            let settings = settings_of(service, &file["volumes"]).into_iter();
-            let service = format!("{stack}_{name}");
-            required.extend(settings.map(|(setting, names)| ((service.clone(), setting), names)));
+            for (setting, value) in settings_of(service, &file["volumes"]) {
+                let mut variables = required_variables(&setting, &value);
+                variables.retain(|name| is_unset(&setting, name));
+                let fallbacks = fallbacks(&value, &|name| falls_back(&setting, name));
+                let service = format!("{stack}_{name}");
+                let key = (service.clone(), setting.clone());
+                if variables.is_empty() && fallbacks.is_empty() {
+                    references.remove(&key);
+                } else {
+                    references
+                        .insert(key, UnsetReference { service, setting, variables, fallbacks });
+                }
+            }
         }
     }
-
-    let mut references = Vec::new();
-    for ((service, setting), mut variables) in required {
-        variables.retain(|name| is_unset(&setting, name));
-        if !variables.is_empty() {
-            references.push(UnsetReference { service, setting, variables });
-        }
-    }
-    references
+    references.into_values().collect()
 }
 
-/// Returns the settings of `service`, each with the variables that it requires.
-fn settings_of(service: &Value, volumes: &Value) -> Vec<(ComposeSetting, BTreeSet<String>)> {
+/// Returns the variables without which `setting` loses a part of its `value`.
+fn required_variables(setting: &ComposeSetting, value: &Value) -> BTreeSet<String> {
+    match setting {
+        ComposeSetting::PassedVariable(name) if value.is_null() => BTreeSet::from([name.clone()]),
+        // A shorter image name or number doesn't indicate a loss.
+        ComposeSetting::Image | ComposeSetting::Number { .. } => BTreeSet::new(),
+        _ => References::required_in(value),
+    }
+}
+
+/// Returns the defaults that take the place of unset variables in `value`.
+fn fallbacks(value: &Value, is_unset: &dyn Fn(&str) -> bool) -> Vec<Fallback> {
+    let mut fallbacks = Vec::new();
+    for unset in strings(value).into_iter().flat_map(|text| unset_variables(text, is_unset)) {
+        if let Some(default) = unset.default {
+            fallbacks.push(Fallback { variable: unset.name, default, neighbors: unset.neighbors });
+        }
+    }
+    fallbacks
+}
+
+/// Returns the settings of `service`, each with its value in the file.
+fn settings_of<'v>(
+    service: &'v Value,
+    volumes: &'v Value,
+) -> Vec<(ComposeSetting, Cow<'v, Value>)> {
     let mut settings = Vec::new();
     for (name, value) in assignments(&service["environment"]) {
-        settings.push((ComposeSetting::Variable(name.clone()), References::required_in(&value)));
-        let passed = if value.is_null() { BTreeSet::from([name.clone()]) } else { BTreeSet::new() };
-        settings.push((ComposeSetting::PassedVariable(name), passed));
+        // Only a null value passes a variable through.
+        let passed = if value.is_null() { Value::Null } else { Value::Bool(false) };
+        settings.push((ComposeSetting::Variable(name.clone()), Cow::Owned(value)));
+        settings.push((ComposeSetting::PassedVariable(name), Cow::Owned(passed)));
     }
     for (name, value) in assignments(&service["labels"]) {
-        settings.push((ComposeSetting::ContainerLabel(name), References::required_in(&value)));
+        settings.push((ComposeSetting::ContainerLabel(name), Cow::Owned(value)));
     }
     for (name, value) in assignments(&service["deploy"]["labels"]) {
-        settings.push((ComposeSetting::ServiceLabel(name), References::required_in(&value)));
+        settings.push((ComposeSetting::ServiceLabel(name), Cow::Owned(value)));
     }
 
-    for (key, path) in FIELDS {
-        if let Some(value) = service.get(key) {
-            settings.push((ComposeSetting::Field { key, path }, References::required_in(value)));
+    let fields = FIELDS.map(|(key, path)| (key, ComposeSetting::Field { key, path }));
+    let numbers = NUMBERS.map(|(key, path)| (key, ComposeSetting::Number { key, path }));
+    for (key, setting) in
+        fields.into_iter().chain(numbers).chain([("image", ComposeSetting::Image)])
+    {
+        if let Some(value) = key.split('.').try_fold(service, |value, part| value.get(part)) {
+            settings.push((setting, Cow::Borrowed(value)));
         }
     }
     if !volumes.is_null() {
-        settings.push((VOLUME_OPTIONS, References::required_in(volumes)));
+        settings.push((VOLUME_OPTIONS, Cow::Borrowed(volumes)));
     }
     settings
 }

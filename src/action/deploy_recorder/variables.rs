@@ -2,7 +2,7 @@
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, btree_set::Union},
 };
 
 use serde_norway::Value;
@@ -11,7 +11,7 @@ use skep_base::sort::SharedSort;
 use super::{
     CliError, DeployOptions, env_file,
     input::unreadable,
-    interpolation::{Token, tokens},
+    interpolation::{Token, tokens, unset_variables},
 };
 use crate::{
     plan::{DotEnv, UnsetVariables},
@@ -66,7 +66,7 @@ impl Variables {
     ) -> (BTreeMap<String, String>, Option<CliError>) {
         let mut variables = self.0.clone();
         for path in deploy.dot_env_files() {
-            let bytes = deploy.read_regular(&path).await.unwrap_or_default();
+            let bytes = deploy.read_regular(&path).await.ok().flatten().unwrap_or_default();
             // Compose accepts invalid UTF-8 in comments.
             let text = String::from_utf8_lossy(&bytes);
             let text = text.trim_start_matches('\u{feff}');
@@ -100,23 +100,55 @@ impl Variables {
     pub async fn find_unset(
         &self,
         deploy: &DeployOptions,
-        compose_files: &[String],
+        compose_files: &[&Value],
     ) -> UnsetVariables {
         let mut references = References::from_files(compose_files);
         let is_unset = |name: &String| self.is_unset(name);
         references.required.retain(is_unset);
         references.optional.retain(is_unset);
 
-        let path = deploy.project_dir().join(".env");
-        let text = deploy.read_text(&path).await.unwrap_or_default();
-        let defined: BTreeSet<&str> = env_file::defined_names(&text).into_iter().collect();
-        let unset = references.required.union(&references.optional);
-        let names: Vec<String> =
-            unset.filter(|name| defined.contains(name.as_str())).cloned().collect();
-        UnsetVariables {
-            empty: references.required.into_iter().collect(),
-            dot_env: (!names.is_empty()).then_some(DotEnv { path, names }),
+        let dot_env = unread_dot_env(deploy, references.required.union(&references.optional)).await;
+        UnsetVariables { empty: references.required.into_iter().collect(), dot_env }
+    }
+
+    /// Finds the unset variables that may be the reason why `compose_files` were rejected.
+    pub async fn find_missing(
+        &self,
+        deploy: &DeployOptions,
+        compose_files: &[&Value],
+    ) -> UnsetVariables {
+        let visible = Self(self.with_dot_env(deploy).await.0);
+        let mut missing = BTreeSet::new();
+        for text in compose_files.iter().copied().flat_map(strings) {
+            let unset = unset_variables(text, &|name| visible.is_unset(name));
+            missing.extend(unset.into_iter().filter(|v| v.default.is_none()).map(|v| v.name));
         }
+
+        let mut optional = References::from_files(compose_files).optional;
+        optional.retain(|name| visible.is_unset(name));
+        let dot_env = unread_dot_env(deploy, missing.union(&optional)).await;
+        UnsetVariables { empty: missing.into_iter().collect(), dot_env }
+    }
+}
+
+/// Returns the `.env` beside the first Compose file if it defines some of the `unset` variables.
+async fn unread_dot_env(deploy: &DeployOptions, unset: Union<'_, String>) -> Option<DotEnv> {
+    let path = deploy.project_dir().join(".env");
+    let text = deploy.read_text(&path).await.ok()?;
+    let defined: BTreeSet<&str> = env_file::defined_names(&text).into_iter().collect();
+    let names: Vec<String> =
+        unset.filter(|name| defined.contains(name.as_str())).cloned().collect();
+    (!names.is_empty()).then_some(DotEnv { path, names })
+}
+
+/// Returns the strings in `value` that Docker interpolates, which keys are not.
+pub(super) fn strings(value: &Value) -> Vec<&str> {
+    match value {
+        Value::String(text) => vec![text],
+        Value::Sequence(items) => items.iter().flat_map(strings).collect(),
+        Value::Mapping(entries) => entries.values().flat_map(strings).collect(),
+        Value::Tagged(tagged) => strings(&tagged.value),
+        Value::Null | Value::Bool(_) | Value::Number(_) => Vec::new(),
     }
 }
 
@@ -129,7 +161,7 @@ pub(super) fn inherited(name: &str) -> Option<String> {
 /// `compose_files` take from skep's environment.
 pub(super) fn private_values(
     mut loaded: BTreeMap<String, String>,
-    compose_files: &[String],
+    compose_files: &[&Value],
 ) -> PrivateValues {
     let References { required, optional } = References::from_files(compose_files);
     for name in required.into_iter().chain(optional) {
@@ -155,13 +187,10 @@ impl References {
         references.required
     }
 
-    fn from_files(compose_files: &[String]) -> Self {
+    fn from_files(compose_files: &[&Value]) -> Self {
         let mut references = Self::default();
-        for text in compose_files {
-            // Docker reports syntax errors itself.
-            let Ok(mut file) = serde_norway::from_str::<Value>(text) else { continue };
-            let _ = file.apply_merge();
-            references.scan(&file);
+        for file in compose_files {
+            references.scan(file);
             for service in
                 file["services"].as_mapping().into_iter().flat_map(|services| services.values())
             {
@@ -171,22 +200,13 @@ impl References {
         references
     }
 
-    /// Collects the references in all values. Docker does not interpolate keys or comments.
     fn scan(&mut self, value: &Value) {
-        match value {
-            Value::String(text) => {
-                for token in tokens(text) {
-                    match token {
-                        Token::Variable { name, modifier: "" } => self.required.insert(name.into()),
-                        Token::Variable { name, .. } => self.optional.insert(name.into()),
-                        Token::Text(_) => continue,
-                    };
-                }
-            }
-            Value::Sequence(items) => items.iter().for_each(|item| self.scan(item)),
-            Value::Mapping(entries) => entries.values().for_each(|item| self.scan(item)),
-            Value::Tagged(tagged) => self.scan(&tagged.value),
-            Value::Null | Value::Bool(_) | Value::Number(_) => {}
+        for token in strings(value).into_iter().flat_map(tokens) {
+            match token {
+                Token::Variable { name, modifier: "" } => self.required.insert(name.into()),
+                Token::Variable { name, .. } => self.optional.insert(name.into()),
+                Token::Text(_) => continue,
+            };
         }
     }
 }
@@ -214,7 +234,7 @@ services:
     labels: { $KEY: '${BRACED}' }
     environment: [PASSED, SET=1]
 ";
-        let references = References::from_files(&[file.into()]);
+        let references = References::from_files(&[&serde_norway::from_str(file).unwrap()]);
         assert_eq!(Vec::from_iter(references.required), ["BRACED", "PLAIN"]);
         assert_eq!(Vec::from_iter(references.optional), ["PASSED", "TAG"]);
     }

@@ -165,7 +165,7 @@ fn dependency_that_must_complete_warns_only_if_it_always_restarts() {
 
 #[test]
 fn only_files_with_newer_keys_need_the_flag() {
-    let keys = |text: &str| compose_spec_keys(&[text.into()]);
+    let keys = |text: &str| compose_spec_keys(&[&serde_norway::from_str(text).unwrap()]);
     assert_eq!(keys("name: a\nservices: { a: { profiles: [b] } }"), ["name", "profiles"]);
     assert!(keys("services: { a: { depends_on: [b], imagee: x } }").is_empty());
 }
@@ -456,7 +456,7 @@ fn unsupported_key_that_matters_gets_its_own_warning() {
     let unsupported = |keys| StackWarning::Docker(format!("Ignoring unsupported options: {keys}"));
     let mut warnings = vec![unsupported("ipc, shm_size")];
     let file = "services: { db: { shm_size: 1g }, web: { ipc: host } }";
-    separate_harmless_keys(&mut warnings, &[file.into()]);
+    separate_harmless_keys(&mut warnings, &[&serde_norway::from_str(file).unwrap()]);
     let [rest, StackWarning::IgnoredKey { key: "shm_size", services, .. }] = &warnings[..] else {
         panic!("{warnings:?}")
     };

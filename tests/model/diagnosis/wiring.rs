@@ -181,7 +181,7 @@ fn deploy_faults(
     let recording = Recording {
         stack: "staging".into(),
         writes: new.iter().map(create).collect(),
-        container_names: container_names("staging", &[file.to_owned()]),
+        container_names: container_names("staging", &[&serde_norway::from_str(file).unwrap()]),
         ..Recording::default()
     };
     let warnings = StackPlan::new(ClusterNo(0), &recording, &swarm(running).store()).warnings;

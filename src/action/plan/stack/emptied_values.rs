@@ -1,10 +1,13 @@
-//! Finds the values that a deploy empties because their variables are not set.
+//! Finds the values that a deploy empties or resets because their variables are not set.
 
 use std::{collections::BTreeSet, fmt};
 
 use serde_json::Value;
 use skep_base::text::name_list;
-use skep_cluster::spec::{plain_text, select, variables};
+use skep_cluster::{
+    Drift,
+    spec::{plain_text, select, variables},
+};
 
 use super::{Recording, StackAction, StackChange, StackWarning};
 
@@ -21,15 +24,70 @@ pub enum ComposeSetting {
         key: &'static str,
         path: &'static str,
     },
+    /// Like `Field`, for a number that the spec may store in another unit.
+    Number {
+        key: &'static str,
+        path: &'static str,
+    },
+    Image,
 }
 
-/// A setting that refers to unset variables without a default.
+/// A setting that refers to unset variables.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnsetReference {
     /// The name of the service, with its stack's prefix.
     pub service: String,
     pub setting: ComposeSetting,
+    /// The variables without a default.
     pub variables: BTreeSet<String>,
+    pub fallbacks: Vec<Fallback>,
+}
+
+/// A default that takes the place of an unset variable.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Fallback {
+    pub variable: String,
+    pub default: String,
+    /// The literal characters before and after the reference in the Compose file.
+    pub neighbors: [Option<char>; 2],
+}
+
+/// The settings of one service whose running values give way to defaults. Holds names only.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DefaultedValue {
+    pub settings: Vec<String>,
+    pub variables: BTreeSet<String>,
+}
+
+impl Fallback {
+    /// Returns true if the default, rather than another edit, changes `setting` between two specs.
+    fn changes(&self, setting: &ComposeSetting, before: &Value, after: &Value) -> bool {
+        let old = setting.texts_in(before);
+        let new = setting.texts_in(after);
+        if let ComposeSetting::Number { .. } = setting {
+            return !old.is_empty() && old != new;
+        }
+        if self.default.is_empty() {
+            return setting.is_emptied(before, after);
+        }
+
+        let removed = Vec::from_iter(old.iter().filter(|text| !new.contains(text)));
+        let mut added = new.iter().filter(|text| !old.contains(text));
+        // Docker makes a relative path absolute, and splits a command into words.
+        let words = self.default.trim_start_matches(['.', '~']).split_whitespace();
+        let has_default = added.any(|text| words.clone().any(|word| text.contains(word)));
+        has_default && !removed.is_empty() && !removed.iter().any(|text| self.is_in(text))
+    }
+
+    /// Returns true if `text` has the default between the same characters as the file has.
+    fn is_in(&self, text: &str) -> bool {
+        text.match_indices(&self.default).any(|(start, default)| {
+            let previous = text[..start].chars().next_back();
+            let next = text[start + default.len()..].chars().next();
+            let mut sides = [previous, next].into_iter().zip(self.neighbors);
+            sides.all(|(found, expected)| found.is_none() || found == expected)
+        })
+    }
 }
 
 /// The settings of one service that lose all or a part of their values. Holds names only.
@@ -42,8 +100,8 @@ pub struct EmptiedValue {
 impl ComposeSetting {
     /// Returns true if the value in the spec `after` lacks text that it has in `before`.
     fn is_emptied(&self, before: &Value, after: &Value) -> bool {
-        let old_len = self.value_in(before).len();
-        let new_len = self.value_in(after).len();
+        let old_len = self.texts_in(before).concat().len();
+        let new_len = self.texts_in(after).concat().len();
         if let Self::PassedVariable(_) = self {
             // An env file of the service may still provide a value.
             return new_len == 0 && old_len > 0;
@@ -51,28 +109,34 @@ impl ComposeSetting {
         new_len < old_len
     }
 
-    fn value_in(&self, spec: &Value) -> String {
+    fn texts_in(&self, spec: &Value) -> Vec<String> {
         let container = &spec["TaskTemplate"]["ContainerSpec"];
         match self {
             Self::Variable(name) | Self::PassedVariable(name) => {
                 let values = variables(spec).filter(|(other, _)| other == name);
-                values.last().map(|(_, value)| value.to_owned()).unwrap_or_default()
+                Vec::from_iter(values.last().map(|(_, value)| value.to_owned()))
             }
             Self::ContainerLabel(name) => all_text(&container["Labels"][name]),
             Self::ServiceLabel(name) => all_text(&spec["Labels"][name]),
-            Self::Field { path, .. } => select(spec, path).into_iter().map(all_text).collect(),
+            Self::Field { path, .. } | Self::Number { path, .. } => {
+                select(spec, path).into_iter().flat_map(all_text).collect()
+            }
+            Self::Image => {
+                let name = container["Image"].as_str().and_then(|image| image.split('@').next());
+                Vec::from_iter(name.map(str::to_owned))
+            }
         }
     }
 }
 
-/// Concatenates the strings and the nonzero numbers in `value`.
-fn all_text(value: &Value) -> String {
+/// Returns the strings and the nonzero numbers in `value`.
+fn all_text(value: &Value) -> Vec<String> {
     match value {
-        Value::Array(items) => items.iter().map(all_text).collect(),
-        Value::Object(fields) => fields.values().map(all_text).collect(),
-        Value::String(text) => text.clone(),
-        Value::Number(number) if number.as_u64() != Some(0) => plain_text(value),
-        Value::Number(_) | Value::Bool(_) | Value::Null => String::new(),
+        Value::Array(items) => items.iter().flat_map(all_text).collect(),
+        Value::Object(fields) => fields.values().flat_map(all_text).collect(),
+        Value::String(text) => vec![text.clone()],
+        Value::Number(number) if number.as_u64() != Some(0) => vec![plain_text(value)],
+        Value::Number(_) | Value::Bool(_) | Value::Null => Vec::new(),
     }
 }
 
@@ -81,7 +145,8 @@ impl fmt::Display for ComposeSetting {
         match self {
             Self::Variable(name) | Self::PassedVariable(name) => write!(f, "env {name}"),
             Self::ContainerLabel(name) | Self::ServiceLabel(name) => write!(f, "label {name}"),
-            Self::Field { key, .. } => f.write_str(key),
+            Self::Field { key, .. } | Self::Number { key, .. } => f.write_str(key),
+            Self::Image => f.write_str("image"),
         }
     }
 }
@@ -100,24 +165,64 @@ impl fmt::Display for EmptiedValue {
     }
 }
 
-/// Warns if `change` empties values because their variables are not set.
-pub(super) fn emptied_values(change: &StackChange, recording: &Recording) -> Option<StackWarning> {
+impl fmt::Display for DefaultedValue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let settings = name_list(self.settings.iter().map(String::as_str));
+        let variables = name_list(self.variables.iter().map(String::as_str));
+        let (verb, pronoun) =
+            if self.variables.len() == 1 { ("is", "it") } else { ("are", "them") };
+        write!(
+            f,
+            "A default replaces the running value of {settings}, because {variables} {verb} not \
+             set. Export {pronoun}, or pass --env-file."
+        )
+    }
+}
+
+/// Warns if `change` empties values, or resets them to defaults, because variables are not set.
+pub(super) fn emptied_values(change: &StackChange, recording: &Recording) -> Vec<StackWarning> {
     let is_rewritten = matches!(change.action, StackAction::Update | StackAction::Replace);
     if !is_rewritten {
-        return None;
+        return Vec::new();
     }
 
-    let is_emptied = |reference: &&UnsetReference| {
-        reference.service == change.name
-            && reference.setting.is_emptied(&change.before, &change.after)
-    };
-    let emptied = Vec::from_iter(recording.unset_references.iter().filter(is_emptied));
-    if emptied.is_empty() {
-        return None;
-    }
+    let references = recording.unset_references.iter();
+    let references = Vec::from_iter(references.filter(|other| other.service == change.name));
+    let emptied = find_emptied(change, &references).map(StackWarning::ValueEmptied);
+    let defaulted = find_defaulted(change, &references, recording.drift.as_ref());
+    emptied.into_iter().chain(defaulted.map(StackWarning::ValueDefaulted)).collect()
+}
 
-    Some(StackWarning::ValueEmptied(EmptiedValue {
-        settings: emptied.iter().map(|reference| reference.setting.to_string()).collect(),
-        variables: emptied.iter().flat_map(|reference| reference.variables.clone()).collect(),
-    }))
+fn find_emptied(change: &StackChange, references: &[&UnsetReference]) -> Option<EmptiedValue> {
+    let mut value = EmptiedValue { settings: Vec::new(), variables: BTreeSet::new() };
+    for UnsetReference { setting, variables, .. } in references {
+        if !variables.is_empty() && setting.is_emptied(&change.before, &change.after) {
+            value.settings.push(setting.to_string());
+            value.variables.extend(variables.iter().cloned());
+        }
+    }
+    (!value.settings.is_empty()).then_some(value)
+}
+
+fn find_defaulted(
+    change: &StackChange,
+    references: &[&UnsetReference],
+    drift: Option<&Drift>,
+) -> Option<DefaultedValue> {
+    let drifted = drift.and_then(|drift| drift.services.iter().find(|s| *s.name == change.name));
+    let deployed = drifted.map(|service| &service.specs[0]);
+    let mut value = DefaultedValue { settings: Vec::new(), variables: BTreeSet::new() };
+    for UnsetReference { setting, fallbacks, .. } in references {
+        // If the last deploy had the default too, the running value is a manual change.
+        let is_manual = deployed
+            .is_some_and(|deployed| setting.texts_in(deployed) == setting.texts_in(&change.after));
+        let is_cause =
+            |fallback: &&Fallback| fallback.changes(setting, &change.before, &change.after);
+        let causes = Vec::from_iter(fallbacks.iter().filter(is_cause));
+        if !is_manual && !causes.is_empty() {
+            value.settings.push(setting.to_string());
+            value.variables.extend(causes.into_iter().map(|cause| cause.variable.clone()));
+        }
+    }
+    (!value.settings.is_empty()).then_some(value)
 }

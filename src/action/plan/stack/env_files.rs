@@ -9,12 +9,10 @@ use super::{Recording, StackChange, StackWarning, ignored_keys::entries};
 
 impl Recording {
     /// Records which services have an `env_file` in the Compose `files` that Docker has read.
-    pub fn note_env_files(&mut self, files: &[String]) {
+    pub fn note_env_files(&mut self, files: &[&Value]) {
         let mut inline: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
         let mut users = BTreeSet::new();
         for file in files {
-            let Ok(mut file) = serde_norway::from_str::<Value>(file) else { return };
-            let _ = file.apply_merge();
             for (name, service) in entries(&file["services"]) {
                 let name = format!("{}_{name}", self.stack);
                 let environment = &service["environment"];

@@ -33,11 +33,10 @@ pub(super) fn unsupported_key(key: &str) -> Option<(&'static str, &'static str)>
 }
 
 /// Returns a warning that explains an unsupported key and names the services that have it.
-fn explain_key(key: &str, files: &[String]) -> Option<StackWarning> {
+fn explain_key(key: &str, files: &[&Value]) -> Option<StackWarning> {
     let (key, effect) = unsupported_key(key)?;
     let mut services = Vec::new();
-    for mut file in files.iter().filter_map(|file| serde_norway::from_str::<Value>(file).ok()) {
-        let _ = file.apply_merge();
+    for file in files {
         let users = entries(&file["services"]).filter(|(_, service)| has_key(service, key));
         services.extend(users.map(|(name, _)| name.to_owned()));
     }
@@ -47,11 +46,7 @@ fn explain_key(key: &str, files: &[String]) -> Option<StackWarning> {
 }
 
 /// Returns a warning for each ignored key in a Compose file.
-///
-/// Invalid YAML produces no warnings, because Docker reports that error itself.
-pub fn ignored_key_warnings(file: &str) -> Vec<StackWarning> {
-    let Ok(mut file) = serde_norway::from_str::<Value>(file) else { return Vec::new() };
-    let _ = file.apply_merge();
+pub fn ignored_key_warnings(file: &Value) -> Vec<StackWarning> {
     let mut warnings = Vec::new();
     for (key, effect) in IGNORED_SERVICE_KEYS {
         let services = entries(&file["services"]).filter(|(_, service)| has_key(service, key));
@@ -75,7 +70,7 @@ pub fn ignored_key_warnings(file: &str) -> Vec<StackWarning> {
 
 /// Moves the keys that make no difference from Docker's warnings to one note, and explains those
 /// that do. A `container_name` that another service uses has a warning of its own.
-pub fn separate_harmless_keys(warnings: &mut Vec<StackWarning>, files: &[String]) {
+pub fn separate_harmless_keys(warnings: &mut Vec<StackWarning>, files: &[&Value]) {
     const UNSUPPORTED: &str = "Ignoring unsupported options: ";
     const DEPRECATED: &str = "Ignoring deprecated options: ";
     let is_restart_harmless = always_restarts(files);
@@ -108,11 +103,9 @@ pub fn separate_harmless_keys(warnings: &mut Vec<StackWarning>, files: &[String]
 
 /// Returns true if the files have `restart` keys, and each agrees with Swarm's default or is
 /// overridden by a restart policy.
-fn always_restarts(files: &[String]) -> bool {
+fn always_restarts(files: &[&Value]) -> bool {
     let mut verdicts = Vec::new();
     for file in files {
-        let Ok(mut file) = serde_norway::from_str::<Value>(file) else { return false };
-        let _ = file.apply_merge();
         let services =
             entries(&file["services"]).filter(|(_, service)| has_key(service, "restart"));
         verdicts.extend(services.map(|(_, service)| {
@@ -124,9 +117,9 @@ fn always_restarts(files: &[String]) -> bool {
 }
 
 /// Returns each `container_name` in the files, with the full name of its service.
-pub fn container_names(stack: &str, files: &[String]) -> Vec<(String, String)> {
+pub fn container_names(stack: &str, files: &[&Value]) -> Vec<(String, String)> {
     let mut names = Vec::new();
-    for file in files.iter().filter_map(|file| serde_norway::from_str::<Value>(file).ok()) {
+    for file in files {
         for (service, settings) in entries(&file["services"]) {
             let name = settings["container_name"].as_str();
             names.extend(name.map(|name| (name.to_owned(), format!("{stack}_{service}"))));
@@ -136,12 +129,10 @@ pub fn container_names(stack: &str, files: &[String]) -> Vec<(String, String)> {
 }
 
 /// Returns the networks that the files define but no service joins. Docker does not create them.
-pub fn unused_networks<'f>(files: impl Iterator<Item = &'f str>) -> Vec<String> {
+pub fn unused_networks(files: &[&Value]) -> Vec<String> {
     let mut defined = Vec::new();
     let mut joined = Vec::new();
     for file in files {
-        let Ok(mut file) = serde_norway::from_str::<Value>(file) else { return Vec::new() };
-        let _ = file.apply_merge();
         defined.extend(entries(&file["networks"]).map(|(name, _)| name.to_owned()));
         for (_, service) in entries(&file["services"]) {
             let networks = &service["networks"];
@@ -182,7 +173,7 @@ mod tests {
             ];
             let mut warnings = lines.map(|line| StackWarning::Docker(line.into())).to_vec();
             let file = format!("services: {{ web: {{ restart: '{restart}' }} }}");
-            separate_harmless_keys(&mut warnings, &[file]);
+            separate_harmless_keys(&mut warnings, &[&serde_norway::from_str(&file).unwrap()]);
             warnings.iter().map(StackWarning::severity).collect::<Vec<_>>()
         };
         use crate::plan::Severity::{Caution, Note};
@@ -203,12 +194,13 @@ services:
   db: { image: 'db:${TAG:-1}' }
 networks: { front: {}, back: {}, spare: {} }
 ";
-        let keys = ignored_key_warnings(file).into_iter().map(|warning| match warning {
+        let mut file: Value = serde_norway::from_str(file).unwrap();
+        file.apply_merge().unwrap();
+        let keys = ignored_key_warnings(&file).into_iter().map(|warning| match warning {
             StackWarning::IgnoredKey { key, services, .. } if services == ["web"] => key,
             other => panic!("{other:?}"),
         });
         assert_eq!(keys.collect::<Vec<_>>(), ["depends_on", "tmpfs", "ipv4_address"]);
-        assert_eq!(unused_networks([file].into_iter()), ["spare"]);
-        assert_eq!(ignored_key_warnings("services: [}"), []);
+        assert_eq!(unused_networks(&[&file]), ["spare"]);
     }
 }

@@ -35,7 +35,7 @@ pub use content::{
     Content, ContentAction, ContentError, ContentKind, ContentRequest, ContentSource, config_in_use,
 };
 pub use credentials::CredentialHasher;
-pub use emptied_values::{ComposeSetting, EmptiedValue, UnsetReference};
+pub use emptied_values::{ComposeSetting, DefaultedValue, EmptiedValue, Fallback, UnsetReference};
 pub use goal::StackGoal;
 pub use history::{PastDeploy, PastService, SpecHistorySource, detect_drift, past_deploys};
 pub use ignored_keys::{

@@ -27,6 +27,28 @@ impl UnsetVariables {
     pub fn is_empty(&self) -> bool {
         self.empty.is_empty() && self.dot_env.is_none()
     }
+
+    /// Describes the variables as a possible cause of an error, and how to set them.
+    pub fn as_cause(&self) -> String {
+        let (verb, pronoun) = if self.empty.len() == 1 { ("is", "it") } else { ("are", "them") };
+        let hint = self.dot_env_hint();
+        let hint = hint.unwrap_or_else(|| format!("Export {pronoun}, or pass --env-file."));
+        if self.empty.is_empty() {
+            return hint;
+        }
+        format!("{} {verb} not set. {hint}", self.empty.join(", "))
+    }
+
+    fn dot_env_hint(&self) -> Option<String> {
+        let DotEnv { path, names } = self.dot_env.as_ref()?;
+        let path = shell_quote(&path.to_string_lossy());
+        let names = match names.len() {
+            _ if *names != self.empty => names.join(", "),
+            1 => "it".into(),
+            _ => "them".into(),
+        };
+        Some(format!("{path} defines {names} but is not read. Add --env-file {path}."))
+    }
 }
 
 impl fmt::Display for UnsetVariables {
@@ -36,15 +58,7 @@ impl fmt::Display for UnsetVariables {
             [name] => Some(format!("{name} is not set and becomes an empty string.")),
             names => Some(format!("{} are not set and become empty strings.", names.join(", "))),
         };
-        let hint = self.dot_env.as_ref().map(|DotEnv { path, names }| {
-            let path = shell_quote(&path.to_string_lossy());
-            let names = match names.len() {
-                _ if *names != self.empty => names.join(", "),
-                1 => "it".into(),
-                _ => "them".into(),
-            };
-            format!("{path} defines {names} but is not read. Add --env-file {path}.")
-        });
+        let hint = self.dot_env_hint();
         f.write_str(&empty.into_iter().chain(hint).collect::<Vec<_>>().join(" "))
     }
 }

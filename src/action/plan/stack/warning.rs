@@ -10,7 +10,7 @@ use serde::{Serialize, Serializer};
 use skep_base::text::{format_duration_exact, pluralize};
 use skep_cluster::{UnfinishedDeploy, hosts::NetworkInUse, spec::QuotedVariables};
 
-use super::{EmptiedValue, UnsetVariables, ignored_keys::unsupported_key};
+use super::{DefaultedValue, EmptiedValue, UnsetVariables, ignored_keys::unsupported_key};
 use crate::{
     plan::risk::{Risk, Severity, Warning, WarningKey},
     spec::StackObject,
@@ -40,6 +40,8 @@ pub enum StackWarning {
     UnsetVariables(UnsetVariables),
     /// A value that is set now loses the part that unset variables stand for.
     ValueEmptied(EmptiedValue),
+    /// A running value gives way to the default of an unset variable.
+    ValueDefaulted(DefaultedValue),
     /// The Compose file binds a port to one address, which Swarm ignores.
     PortOnAllAddresses { port: String },
     /// Docker ignores a Compose key without a warning.
@@ -256,6 +258,7 @@ impl StackWarning {
             | Self::CanaryPolicyRemains => Severity::Note,
             Self::Docker(_)
             | Self::UnsetVariables(_)
+            | Self::ValueDefaulted(_)
             | Self::IgnoredKey { .. }
             | Self::DroppedKey { .. }
             | Self::VariablesReparsed(_)
@@ -305,6 +308,7 @@ impl StackWarning {
             | Self::ReferencesRenewed { service: name, .. }
             | Self::RemovedForPort { successor: name, .. } => name.clone(),
             Self::ValueEmptied(value) => value.settings.join(","),
+            Self::ValueDefaulted(value) => value.settings.join(","),
             Self::Skipped { kind, name, .. } => format!("{}/{name}", kind.path()),
             Self::NoDigest { images: names, .. } | Self::CredentialsSkipped { services: names } => {
                 names.join(",")
@@ -334,6 +338,7 @@ impl fmt::Display for StackWarning {
             Self::Service(warning) => warning.fmt(f),
             Self::UnsetVariables(variables) => variables.fmt(f),
             Self::ValueEmptied(value) => value.fmt(f),
+            Self::ValueDefaulted(value) => value.fmt(f),
             Self::NetworkInUse(network) => network.fmt(f),
             Self::Docker(text) | Self::CanarySkipped(text) => f.write_str(text),
             Self::PortOnAllAddresses { port } => write!(

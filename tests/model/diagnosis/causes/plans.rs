@@ -280,7 +280,7 @@ fn quotes_are_reported_only_for_new_values_from_an_env_file() {
     let env = json!({ "Env": ["A=\"two words\"", "CSP='self'", "LIST=\"a\" \"b\"", "B=1"] });
     let quoted = |file: &str, before: Value| {
         let mut recording = recording(with(sent_spec(), &env), before);
-        recording.note_env_files(&[file.to_owned()]);
+        recording.note_env_files(&[&serde_norway::from_str(file).unwrap()]);
         warnings(&recording, &swarm().store()).into_iter().find_map(|warning| match warning {
             StackWarning::QuotesKept(QuotedVariables(names)) => Some(names),
             _ => None,

@@ -1,0 +1,156 @@
+//! Stack files that exceed the limits, or that refer to unset variables.
+
+use std::{fs, path::Path};
+
+use skep::demo::Demo;
+
+use super::{compose::have_compose, docker_cli::have_docker, host, serve, support};
+
+/// Runs `skep stack LINE` on the file `s.yml` in `dir`. Returns the exit code and all output.
+async fn stack(demo: &Demo, dir: &Path, line: &str) -> (i32, String) {
+    let mut command = support::skep_command();
+    command.current_dir(dir).args(["-H", &host(demo), "stack"]).args(line.split_whitespace());
+    command.args(["t", "--resolve-image=never", "-c", "s.yml"]);
+    let (code, out, err) = support::output(command).await;
+    (code, Vec::from_iter(format!("{out}{err}").split_whitespace()).join(" "))
+}
+
+fn write_service(dir: &Path, settings: &str) {
+    fs::write(dir.join("s.yml"), format!("version: '3.9'\nservices:\n  a: {{ {settings} }}\n"))
+        .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn file_beyond_a_limit_is_rejected() {
+    let (demo, dir) = serve("calm", &[]);
+    let dir = dir.path();
+    let chain = |item: fn(usize) -> String, len| {
+        let links = (1..len).map(|i| format!("x-{i}: &a{i} [{}]\n", item(i - 1)));
+        format!("x-0: &a0 x\n{}", String::from_iter(links))
+    };
+    for (text, expected) in [
+        (format!("x: {}{}", "[".repeat(200_000), "]".repeat(200_000)), "levels deep"),
+        (format!("{}x", "- ".repeat(200_000)), "levels deep"),
+        (format!("x: 1\n---\n{}", "{a: ".repeat(300)), "levels deep"),
+        ("x: &x [*x]".into(), "levels deep"),
+        (chain(|i| format!("*a{i}"), 200), "levels deep"),
+        (chain(|i| format!("*a{i}, ").repeat(9), 12), "keys and values"),
+        (format!("a: &a {}\nb: [{}]", "x".repeat(1 << 16), "*a, ".repeat(600)), "MiB of text"),
+        (
+            format!("x: [a]#lenient\n{}", chain(|i| format!("*a{i}, ").repeat(900), 3)),
+            "keys and values",
+        ),
+        (
+            format!("x: [a]#lenient\na: &a {}\nb: [{}]", "x".repeat(1 << 16), "*a, ".repeat(600)),
+            "MiB of text",
+        ),
+        ("#".repeat(17 << 20), "larger than 16 MiB"),
+    ] {
+        fs::write(dir.join("big.yml"), &text).unwrap();
+        for (main, line, name) in [
+            (text.as_str(), "plan", "s.yml"),
+            (&text, "plan --compose-spec", "s.yml"),
+            ("include: [big.yml]", "plan --compose-spec", "big.yml"),
+            ("services: { a: { extends: { file: big.yml } } }", "plan --compose-spec", "big.yml"),
+        ] {
+            fs::write(dir.join("s.yml"), main).unwrap();
+            let (code, output) = stack(&demo, dir, line).await;
+            assert!(code == 1 && output.contains(expected) && output.contains(name), "{output}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn files_as_people_save_them_are_planned() {
+    if !have_compose().await {
+        return;
+    }
+    let (demo, dir) = serve("calm", &[]);
+    let base = "version: '3.9'\nx-a: &a\n  image: lab/app:1.0\nservices:\n  a:\n    <<: *a\n    tmpfs: /run\n";
+    for (text, line) in [
+        (format!("\u{feff}{}", base.replace('\n', "\r\n")), "plan"),
+        (format!("---\n{base}---\nservices: {{}}\n"), "plan"),
+        (format!("{base}    ports: !reset []\n    dns: !override []\n"), "plan --compose-spec"),
+        (format!("{base}    command: [\n\ta, -]#comment\n    dns: !override []\n"), "plan"),
+        (format!("{base}x-b: {}{}\n", "[".repeat(100), "]".repeat(100)), "plan"),
+    ] {
+        fs::write(dir.path().join("s.yml"), &text).unwrap();
+        let (code, output) = stack(&demo, dir.path(), line).await;
+        assert!(code == 2 && output.contains("lab/app:1.0"), "{text}: {output}");
+        // Only skep's own parser finds this ignored key.
+        if line == "plan" && !text.starts_with("---") {
+            assert!(output.contains("Nothing is mounted"), "{text}: {output}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rejected_file_names_its_unset_variables() {
+    if !have_compose().await {
+        return;
+    }
+    let (demo, dir) = serve("calm", &[]);
+    let dir = dir.path();
+    fs::write(dir.join(".env"), "T_FILED=s3cr3t\n").unwrap();
+    let export = "T_UNSET is not set. Export it, or pass --env-file.";
+    let dot_env = "T_FILED is not set. .env defines it but is not read. Add --env-file .env.";
+    for (settings, line, expected) in [
+        ("image: 'app:${T_FILED}'", "plan", dot_env),
+        ("image: 'app:${T_FILED}'", "plan --compose-spec --env-file /dev/null", dot_env),
+        ("image: 'app:$T_UNSET'", "plan", export),
+        ("image: 'app:$T_UNSET'", "plan --compose-spec", export),
+        ("image: 'app:${T_UNSET:?}'", "plan", export),
+        ("image: app, deploy: { replicas: '${T_UNSET}' }", "plan", export),
+        ("image: app, volumes: ['${T_UNSET}:/data']", "plan", export),
+    ] {
+        write_service(dir, settings);
+        let (code, output) = stack(&demo, dir, line).await;
+        assert!(code == 1 && output.contains(expected), "{settings}: {output}");
+        assert!(!output.contains("s3cr3t"), "{output}");
+    }
+
+    write_service(dir, "image: 'app:${T_UNSET:-1}', user: '$T_FILED', typo: $$T_ESCAPED");
+    let (code, output) = stack(&demo, dir, "plan --env-file .env").await;
+    assert!(code == 1 && !output.contains("T_"), "{output}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn default_is_named_only_if_it_changes_a_running_value() {
+    if !have_docker().await {
+        return;
+    }
+    let (demo, dir) = serve("calm", &[]);
+    let dir = dir.path();
+    let running = "image: 'lab/app:1.1', environment: [URL=db:5432], command: sleep 60, \
+                   deploy: { replicas: 2, resources: { limits: { memory: 64M } } }";
+    write_service(dir, running);
+    let (code, output) = stack(&demo, dir, "deploy --yes --detach").await;
+    assert_eq!(code, 0, "{output}");
+
+    for (from, to, setting) in [
+        ("1.1", "${T_VAR:-1.0}", Some("image")),
+        ("1.1", "${T_VAR-1}", Some("image")),
+        ("lab/app:1.1", "${T_OTHER:-lab}/app:${T_VAR:-1.0}", Some("image")),
+        ("replicas: 2", "replicas: '${T_VAR:-1}'", Some("deploy.replicas")),
+        ("64M", "'${T_VAR:-32M}'", Some("deploy.resources.limits.memory")),
+        ("URL=db:5432", "'URL=${T_VAR:-db}'", Some("env URL")),
+        ("sleep 60", "'sleep ${T_VAR:-6}'", Some("command")),
+        ("1.1", "${T_VAR:-1.1}", None),
+        ("lab/app:1.1", "lab/other:${T_VAR:-1.1}", None),
+        ("replicas: 2", "replicas: '${T_VAR:-2}'", None),
+        ("URL=db:5432", "'URL=${T_VAR:-db}:6432', 'NEW=${T_VAR:-1}'", None),
+        ("sleep 60", "'sleep ${T_VAR:-60} 5'", None),
+    ] {
+        write_service(dir, &running.replace(from, to));
+        let (code, output) = stack(&demo, dir, "plan").await;
+        assert_ne!(code, 1, "{to}: {output}");
+        let expected = setting.map(|name| format!("value of {name}, because T_VAR is not set"));
+        assert_eq!(output.contains("A default replaces"), setting.is_some(), "{to}: {output}");
+        assert!(output.contains(&expected.unwrap_or_default()), "{to}: {output}");
+    }
+
+    fs::write(dir.join("vars"), "T_VAR=1.0").unwrap();
+    write_service(dir, &running.replace("1.1", "${T_VAR:-1.0}"));
+    let (_, output) = stack(&demo, dir, "plan --env-file vars").await;
+    assert!(output.contains("1.0") && !output.contains("T_VAR is not set"), "{output}");
+}
