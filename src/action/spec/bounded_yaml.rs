@@ -31,6 +31,8 @@ pub enum Reason {
     TooManyValues,
     #[error("the YAML has more than {} MiB of text, with its aliases expanded", MAX_TEXT_BYTES >> 20)]
     TooMuchText,
+    #[error("the YAML has too many levels, or too many keys and values with its aliases expanded")]
+    TooComplex,
 }
 
 /// A text that is invalid or exceeds a limit.
@@ -65,6 +67,7 @@ impl Size {
 
 /// Returns the documents in `text`, and adds their size to `total`, which the limits apply to.
 pub fn parse(text: &str, total: &mut Size) -> Result<Vec<Value>, Error> {
+    let text = text.trim_start_matches('\u{feff}');
     let before = *total;
     match parse_strictly(text, total) {
         Err(error) if matches!(error.reason, Reason::Syntax(_)) => {
@@ -85,17 +88,15 @@ fn parse_leniently(text: &str, total: &mut Size) -> Result<Vec<Value>, Option<Re
     if text.len() > MAX_LENIENT_LEN || text.len().saturating_mul(brackets) > MAX_LENIENT_COST {
         return Err(None);
     }
+
+    // Skipping a document checks its syntax without expanding an alias.
     for document in Deserializer::from_str(text) {
-        if let Err(error) = Measure(total).deserialize(document) {
-            // The deserializer's own limits may apply first, and only its message identifies them.
-            let message = error.to_string();
-            if message.starts_with("recursion limit") {
-                return Err(Some(Reason::TooDeep));
-            }
-            if message.starts_with("repetition limit") {
-                return Err(Some(Reason::TooManyValues));
-            }
-            return Err(total.add(Size::default()).err());
+        de::IgnoredAny::deserialize(document).or(Err(None))?;
+    }
+    for document in Deserializer::from_str(text) {
+        if Measure(total).deserialize(document).is_err() {
+            // The deserializer has limits of its own, which may apply first.
+            return Err(total.add(Size::default()).err().or(Some(Reason::TooComplex)));
         }
     }
     Deserializer::from_str(text)
@@ -105,7 +106,7 @@ fn parse_leniently(text: &str, total: &mut Size) -> Result<Vec<Value>, Option<Re
 
 fn parse_strictly(text: &str, total: &mut Size) -> Result<Vec<Value>, Error> {
     let mut tree = Tree::default();
-    for event in Parser::new_from_str(text.trim_start_matches('\u{feff}')) {
+    for event in Parser::new_from_str(text) {
         let (event, span) = event.map_err(|error| Error {
             line: error.marker().line(),
             reason: match error.kind() {
@@ -335,7 +336,8 @@ mod tests {
             "a:\n  test: [\n  'a',\n  'b'\n  ]\n  c:\td\n",
             "a: [b]#comment\nc: !reset [\n\t'd', -, 1.5, ~]",
         ] {
-            let expected: Value = serde_norway::from_str(text).unwrap();
+            let expected: Value =
+                serde_norway::from_str(text.trim_start_matches('\u{feff}')).unwrap();
             assert_eq!(parse(text, &mut Size::default()), Ok(vec![expected]), "{text}");
         }
     }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use skep_base::text::pluralize;
-use skep_cluster::Store;
+use skep_cluster::{Store, spec::same_spec};
 
 use super::{RecordedWrite, Recording, StackChange, StackWarning, WriteTarget};
 use crate::plan::review::outline::new_service;
@@ -22,10 +22,7 @@ use crate::{
         review::{StackAction, outline::named_differences},
         risk::Risk,
     },
-    spec::{
-        StackObject,
-        image::{drops_only_digest, image_of},
-    },
+    spec::{StackObject, image::drops_only_digest},
 };
 
 /// Plans the change to a service. Returns `None` if an existing service is missing from the
@@ -184,15 +181,24 @@ pub(super) fn plan_service(
         };
         change.restart_reasons =
             describe_changes(&task_fields(&change.before), &task_fields(&change.after), names);
-
-        let mut with_old_image = change.after.clone();
-        let old_image = image_of(&change.before).unwrap_or_default();
-        change.restarts_only_for_image =
-            set_field(&mut with_old_image, &["TaskTemplate", "ContainerSpec", "Image"], old_image)
-                .is_ok()
-                && !effects::replaces_tasks(&document, &with_old_image);
+        change.restarts_only_for_image = differs_only_in_image(&change.before, &change.after);
     }
     Some(change)
+}
+
+/// Returns true if nothing but the image makes the engine replace the tasks of the spec `before`.
+/// The platforms come from the registry along with the image.
+fn differs_only_in_image(before: &Value, after: &Value) -> bool {
+    let without_image = |spec: &Value| {
+        let mut template = spec["TaskTemplate"].clone();
+        for (section, field) in [("ContainerSpec", "Image"), ("Placement", "Platforms")] {
+            if let Some(Value::Object(fields)) = template.get_mut(section) {
+                fields.shift_remove(field);
+            }
+        }
+        json!({ "TaskTemplate": template, "EndpointSpec": spec["EndpointSpec"] })
+    };
+    same_spec(&without_image(before), &without_image(after))
 }
 
 fn describe_changes(before: &Value, after: &Value, names: &[(&str, &str)]) -> Vec<String> {

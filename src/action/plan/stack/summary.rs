@@ -176,6 +176,9 @@ impl StackPlan {
         if !self.has_changes() && self.can_be_applied() {
             return "nothing to change unless a secret differs from its file".into();
         }
+        if !self.has_changes() && !self.excluded.is_empty() {
+            return "nothing to change apart from the excluded services".into();
+        }
         if !self.has_changes() {
             return "nothing to change".into();
         }
@@ -193,6 +196,7 @@ impl StackPlan {
         let counts = parts
             .into_iter()
             .map(|(action, label)| (shown.clone().filter(|a| *a == action).count(), label));
+        let counts = counts.chain([(self.excluded.len(), "excluded")]);
         let counts: Vec<String> =
             counts.filter(|(n, _)| *n > 0).map(|(n, label)| format!("{n} {label}")).collect();
         let restarts: u64 = self.changes.iter().filter_map(|change| change.restarts).sum();

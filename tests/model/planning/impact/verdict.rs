@@ -46,7 +46,9 @@ fn verdict_is_green_only_if_checked_tasks_stay_up_and_all_lookups_have_run() {
     let web = Setup::new(3, &[]).healthy();
     assert_eq!(web.clone().checked().level(&Change::Force), Level::Safe);
     assert_eq!(web.level(&Change::Force), Level::Neutral, "the nodes were not read");
-    assert_eq!(Setup::new(3, &[]).checked().level(&Change::Force), Level::Neutral);
+    let mut unchecked = Setup::new(3, &[]).checked();
+    unchecked.cluster = unchecked.cluster.port(8080);
+    assert_eq!(unchecked.level(&Change::Force), Level::Neutral);
     let routed = web.clone().label("traefik.http.routers.db.rule", "Host(`db.example`)");
     assert_eq!(routed.checked().outline(&Change::Force).verdict.level, Level::Neutral);
 
