@@ -13,7 +13,7 @@ use crate::{
 const SERVICE: &str = "stack0_svc0001";
 const STACK: &str = "stack0";
 
-/// Each command, and the most requests that it may send. `logs` sends one for each of six tasks.
+/// Each command, and the most requests that it may send. `logs` sends one for each of nine tasks.
 /// Each change has its own service, because a rollout in progress would cause a second plan.
 const COMMANDS: [(&str, usize); 14] = [
     ("service ls", 4),
@@ -25,7 +25,7 @@ const COMMANDS: [(&str, usize); 14] = [
     ("stack services STACK", 4),
     ("nodes", 3),
     ("df", 4),
-    ("logs -n 20 SERVICE", 12),
+    ("logs -n 20 SERVICE", 15),
     ("service scale -d -y stack0_svc0002=5", 22),
     ("service update -d -y --no-resolve-image --env-add A=1 stack0_svc0003", 22),
     ("service rollback -d -y SERVICE", 22),
