@@ -133,7 +133,7 @@ fn leader_lost(cx: &Context<'_>, leaderless: &Leaderless) -> Option<Finding> {
         return None;
     }
 
-    // A manager waits up to 30 seconds for the old leader before it reports that there is none.
+    // The loss may be older, because a manager waits up to 30 seconds before it reports it.
     let since = Onset::By(leaderless.since);
     if leaderless.total() == 0 {
         let message = "quorum lost: the Swarm has no leader, and manager details are unavailable";

@@ -160,7 +160,7 @@ fn slots_not_updated(s: &ServiceContext<'_>, update: &UpdateStatus) -> Option<us
 const ANY_EXIT_EXPLANATION: &str = "The engine treats any task exit during the update's monitor \
     period as a failure, even exit 0.";
 
-/// Returns true if every replica runs the intended spec and has outlived the update's failures.
+/// Returns true if every replica has the intended spec, and one task has shown that this spec works.
 /// Docker keeps the state `paused` until the next update.
 fn has_recovered(s: &ServiceContext<'_>, update: &UpdateStatus) -> bool {
     if s.is_failing || (s.is_missing_tasks() && s.is_overdue()) {

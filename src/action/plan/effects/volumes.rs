@@ -87,6 +87,7 @@ pub(super) fn volume_risk(
         return None;
     }
 
+    // A stop records the node that has the data, so that the start can return to it.
     if let Some(node) = updated.stopped_on() {
         if service.stopped_on().is_some() || allowed_nodes(updated, store) <= 1 {
             return None;
@@ -99,10 +100,11 @@ pub(super) fn volume_risk(
     }
 
     if !replaces_or_revives(update, service, store) {
+        let pin = lost_pin(update, service, updated, store)?;
         return Some(Risk::PinRemoved {
             service: service.name.to_string(),
             volume: volume.source.to_string(),
-            pin: lost_pin(update, service, updated, store)?,
+            pin,
         });
     }
 
