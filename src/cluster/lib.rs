@@ -10,6 +10,7 @@
 
 mod addresses;
 mod audit_result;
+pub mod bounded_yaml;
 mod delta;
 pub mod evidence;
 pub mod grant;

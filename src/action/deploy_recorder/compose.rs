@@ -9,6 +9,7 @@ use std::{
 
 use serde_json::Value;
 use skep_base::text::{clean, truncate_message};
+use skep_cluster::bounded_yaml::Size;
 use skep_engine::Engine;
 
 use super::{
@@ -26,7 +27,6 @@ use super::{
 use crate::{
     compose::{Attachment, Conversion},
     plan::{ComposeSetting, Recording, StackWarning, UnsetReference},
-    spec::bounded_yaml::Size,
 };
 
 /// The project name for a stack whose own name Compose would reject, such as `Shop`. It is replaced

@@ -8,12 +8,15 @@ use std::{
 
 use bytes::Bytes;
 use serde_norway::Value;
+use skep_cluster::{
+    bounded_yaml,
+    bounded_yaml::{Reason, Size},
+};
 
 use super::{
     CliError, DeployOptions,
     input::{decode, unreadable},
 };
-use crate::spec::bounded_yaml::{self, Reason, Size};
 
 /// A Compose file. It has no documents if it is missing or invalid, which Docker reports itself.
 #[derive(Default)]

@@ -1,6 +1,5 @@
 //! Reads, prints, compares and validates specs. This module performs no I/O, and knows no plans.
 
-pub(crate) mod bounded_yaml;
 pub(crate) mod diff;
 pub(crate) mod fields;
 pub mod image;

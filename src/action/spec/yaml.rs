@@ -2,12 +2,9 @@
 
 use serde_json::{Map, Number, Value};
 use serde_norway::Value as Yaml;
+use skep_cluster::{bounded_yaml, bounded_yaml::Size};
 
-use super::{
-    bounded_yaml::{self, Size},
-    mask,
-    schema::{self, PathSegment},
-};
+use super::{mask, schema, schema::PathSegment};
 
 /// An error in an edited spec.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

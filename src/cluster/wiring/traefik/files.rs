@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::Deserialize;
 use serde_norway::Value;
 use skep_base::sort::SharedSort;
 
@@ -14,6 +13,7 @@ use super::{
     labels::{Kind, Object, URL},
     logging::ACCESS_LOGS,
 };
+use crate::bounded_yaml::{self, Reason, Size};
 
 pub const MAX_PROXY_FILES: usize = 500;
 pub const MAX_PROXY_FILE_BYTES: usize = 256 << 10;
@@ -117,15 +117,7 @@ impl ProxyFiles {
     }
 
     fn parse(&mut self, path: &str, content: &str) -> Option<Value> {
-        let document = match path.ends_with(".toml") {
-            _ if content.len() > MAX_PROXY_FILE_BYTES => Err("is larger than 256 KiB"),
-            true => toml::from_str::<Value>(content).map_err(|_| "is not valid TOML"),
-            // Traefik reads only the first document.
-            false => serde_norway::Deserializer::from_str(content)
-                .next()
-                .map_or(Ok(Value::Null), Value::deserialize)
-                .map_err(|_| "is not valid YAML"),
-        };
+        let document = parse_file(path, content);
         document.inspect_err(|reason| self.gaps.push(format!("{path} {reason}"))).ok()
     }
 
@@ -228,4 +220,36 @@ fn flatten(document: &Value) -> BTreeMap<String, String> {
     let mut flat = BTreeMap::new();
     entries(document).for_each(|(key, value)| add(&key, value, &mut flat));
     flat
+}
+
+/// Parses a TOML or YAML file. The error completes a sentence that starts with the file's path.
+fn parse_file(path: &str, content: &str) -> Result<Value, &'static str> {
+    if content.len() > MAX_PROXY_FILE_BYTES {
+        return Err("is larger than 256 KiB");
+    }
+    if path.ends_with(".toml") {
+        return toml::from_str(content).map_err(|_| "is not valid TOML");
+    }
+
+    match bounded_yaml::parse(content, &mut Size::default()) {
+        // Traefik reads only the first document.
+        Ok(documents) => Ok(documents.into_iter().next().unwrap_or_default()),
+        Err(error) if matches!(error.reason, Reason::Syntax(_)) => Err("is not valid YAML"),
+        Err(_) => Err("is nested too deeply or has too many aliases"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deeply_nested_file_is_rejected() {
+        let nested = format!("a: {}{}", "[".repeat(100_000), "]".repeat(100_000));
+        assert_eq!(
+            parse_file("a.yml", &nested),
+            Err("is nested too deeply or has too many aliases")
+        );
+        assert!(parse_file("a.yml", "a: [[1]]").is_ok());
+    }
 }
