@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use hashbrown::{HashMap, HashSet};
 use skep_base::{sort::SharedSort, text::filter::Filter};
-use skep_cluster::{ServiceId, TaskRef};
+use skep_cluster::{DataKind, ServiceId, TaskRef};
 
 use crate::{
     screen::tasks::{
@@ -33,7 +33,29 @@ pub struct RowsByService {
     /// Whether some services have changed but have not been sorted again yet.
     has_deferred_work: bool,
     /// The parts of the latest rows that can have tasks in trouble, in ascending order.
-    suspect_ranges: Vec<Range<usize>>,
+    suspects: Vec<SuspectRows>,
+    /// The slots that were in trouble when each service's rows were last examined.
+    troubled: HashMap<ServiceId, TroubledSlots>,
+    /// The revision of the nodes for which `troubled` holds.
+    nodes_revision: u64,
+}
+
+/// Rows that can have tasks in trouble.
+#[derive(Debug)]
+struct SuspectRows {
+    range: Range<usize>,
+    /// The service and the revision of its tasks, if the rows are those of one service.
+    service: Option<(ServiceId, u64)>,
+}
+
+/// The result of examining the rows of one service. Time alone only takes a slot out of trouble, so
+/// the other slots need no second look until the rows, the tasks or the nodes change.
+#[derive(Debug)]
+struct TroubledSlots {
+    revision: u64,
+    rows: Vec<TaskRow>,
+    /// The position of each slot in trouble among the service's slots, in ascending order.
+    positions: Vec<usize>,
 }
 
 /// How many of the changed tasks to sort in one call.
@@ -95,7 +117,11 @@ impl RowsByService {
         };
         let mut task_filter = TaskFilter::new(store, order, filter);
         let mut rows = Vec::new();
-        self.suspect_ranges.clear();
+        self.suspects.clear();
+        let nodes_revision = store.revision_of(DataKind::Nodes);
+        if std::mem::replace(&mut self.nodes_revision, nodes_revision) != nodes_revision {
+            self.troubled.clear();
+        }
         match scope {
             TaskScope::Node(id) => {
                 let passing = store.task_refs_on(id).filter(|(_, t)| {
@@ -104,7 +130,7 @@ impl RowsByService {
                 });
                 let (lines, _) = sort_tasks(order, passing);
                 fold(&lines, shows_history, |_| true, &mut rows);
-                self.suspect_ranges.push(0..rows.len());
+                self.suspects.push(SuspectRows { range: 0..rows.len(), service: None });
             }
             TaskScope::Service(id) => {
                 self.append_service_rows(
@@ -114,7 +140,7 @@ impl RowsByService {
                     (shows_history, &SortBudget::All),
                     &mut rows,
                 );
-                self.suspect_ranges.push(0..rows.len());
+                self.suspects.push(SuspectRows { range: 0..rows.len(), service: None });
             }
             TaskScope::All => {
                 rows.reserve(store.task_count());
@@ -133,7 +159,8 @@ impl RowsByService {
                         &mut rows,
                     );
                     if has_problem(id, model) {
-                        self.suspect_ranges.push(start..rows.len());
+                        let service = Some((id.clone(), store.tasks_revision(id)));
+                        self.suspects.push(SuspectRows { range: start..rows.len(), service });
                     }
                 }
             }
@@ -144,22 +171,42 @@ impl RowsByService {
     /// Moves the slots that are in trouble to the top of `rows`, which [`Self::build_rows`] has
     /// just returned. This is much faster than sorting all rows.
     pub fn with_trouble_first(
-        &self,
+        &mut self,
         rows: Vec<TaskRow>,
         is_in_trouble: impl Fn(&TaskRow) -> bool,
     ) -> Vec<TaskRow> {
-        if self.suspect_ranges.is_empty() {
+        if self.suspects.is_empty() {
             return rows;
         }
 
         let mut first = Vec::new();
         let mut others = Vec::with_capacity(rows.len());
         let mut handled = 0;
-        for range in &self.suspect_ranges {
+        let mut known = std::mem::take(&mut self.troubled);
+        for SuspectRows { range, service } in &self.suspects {
             others.extend_from_slice(&rows[handled..range.start]);
-            for slot in rows[range.clone()].chunk_by(|_, next| next.nested) {
-                let group = if is_in_trouble(&slot[0]) { &mut first } else { &mut others };
-                group.extend_from_slice(slot);
+            let own_rows = &rows[range.clone()];
+            let earlier = service.as_ref().and_then(|(id, revision)| {
+                known.remove(id).filter(|old| old.revision == *revision && old.rows == own_rows)
+            });
+
+            let mut positions = Vec::new();
+            for (position, slot) in own_rows.chunk_by(|_, next| next.nested).enumerate() {
+                let is_candidate = earlier
+                    .as_ref()
+                    .is_none_or(|old| old.positions.binary_search(&position).is_ok());
+                if is_candidate && is_in_trouble(&slot[0]) {
+                    positions.push(position);
+                    first.extend_from_slice(slot);
+                } else {
+                    others.extend_from_slice(slot);
+                }
+            }
+
+            if let Some((id, revision)) = service {
+                let rows = earlier.map_or_else(|| own_rows.to_vec(), |old| old.rows);
+                self.troubled
+                    .insert(id.clone(), TroubledSlots { revision: *revision, rows, positions });
             }
             handled = range.end;
         }
