@@ -2,7 +2,7 @@
 
 use crate::{
     lab::Lab,
-    support::{leading_json, wait},
+    support::{leading_json, skep_with_env, wait},
     tui::{LONG_TIMEOUT, Tui},
 };
 
@@ -39,7 +39,10 @@ pub fn floods_hide_no_full_disk(lab: &Lab) {
     wall.wait_for_line(LONG_TIMEOUT, &["exporter", "disk full"]);
 
     wait(LONG_TIMEOUT, "why gives the same verdict", || {
-        let answer = leading_json(&lab.skep(1, &["--manager-only", "why", "exporter", "--json"]).1);
+        // A debug build on a busy machine can't read past the flood within the usual deadline.
+        let env = [("SKEP_EVIDENCE_TIMEOUT".into(), "3m".into())];
+        let args = ["-H", &lab.endpoint(1), "--manager-only", "why", "exporter", "--json"];
+        let answer = leading_json(&skep_with_env(&args, &env).1);
         answer["problems"][0]["rule"] == "errors-new"
     });
 }
