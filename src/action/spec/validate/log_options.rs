@@ -22,6 +22,10 @@ pub(super) fn check_log_options(driver: &Value, found: &mut Findings) {
         return;
     }
 
+    if let Some(meant) = misspelled_driver(name) {
+        found.add("log driver", name, &format!("is unknown, but {meant} exists"));
+    }
+
     let options = &driver["Options"];
     let writes_files = matches!(name, "json-file" | "local");
     for (key, value) in options.as_object().into_iter().flatten() {
@@ -42,6 +46,14 @@ pub(super) fn check_log_options(driver: &Value, found: &mut Findings) {
             found.add("log option", format_args!("{key}={value}"), problem);
         }
     }
+}
+
+/// Returns the built-in driver from which `name` differs only in case or punctuation. Any other
+/// unknown name may be that of a plugin.
+fn misspelled_driver(name: &str) -> Option<&'static str> {
+    let letters = |name: &str| name.to_ascii_lowercase().replace(['-', '_'], "");
+    let mut built_in = STREAMING_DRIVERS.split(' ').chain(["json-file", "local", "none"]);
+    built_in.find(|driver| *driver != name && letters(driver) == letters(name))
 }
 
 /// Checks an option that all drivers share.
@@ -84,4 +96,19 @@ fn size_number(text: &str) -> Option<f64> {
     let text = text.strip_suffix('i').unwrap_or(text);
     let text = text.strip_suffix(['k', 'm', 'g', 't', 'p']).unwrap_or(text);
     text.trim_end().parse().ok().filter(|number| *number >= 0.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn misspelled_driver_is_distinguished_from_a_plugin() {
+        for name in ["jsonfile", "json_file", "JSON-File"] {
+            assert_eq!(misspelled_driver(name), Some("json-file"));
+        }
+        for name in ["json-file", "loki", "grafana/loki-docker-driver:latest", "local2"] {
+            assert_eq!(misspelled_driver(name), None);
+        }
+    }
 }
