@@ -115,6 +115,27 @@ async fn rejected_file_names_its_unset_variables() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn yes_does_not_reset_a_password_to_its_default() {
+    if !have_docker().await {
+        return;
+    }
+    let (demo, dir) = serve("calm", &[]);
+    let dir = dir.path();
+    let deploy = async |variables: &str| {
+        fs::write(dir.join("vars"), variables).unwrap();
+        stack(&demo, dir, "deploy --yes --detach --env-file vars").await
+    };
+    let variables = "['DB_PASSWORD=${T_PW:-changeme}', 'LEVEL=${T_LEVEL:-info}']";
+    write_service(dir, &format!("image: 'lab/app:1.1', environment: {variables}"));
+    assert_eq!(deploy("T_PW=plum-7731\nT_LEVEL=debug").await.0, 0);
+
+    let (code, output) = deploy("T_LEVEL=debug").await;
+    assert!(code == 1 && output.contains("T_PW is not set"), "{output}");
+    assert_eq!(deploy("T_PW=plum-7731").await.0, 0, "another value may fall back");
+    assert_eq!(deploy("T_PW=changeme").await.0, 0, "the default can be set on purpose");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn default_is_named_only_if_it_changes_a_running_value() {
     if !have_docker().await {
         return;

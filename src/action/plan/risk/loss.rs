@@ -19,6 +19,8 @@ pub enum Waiver {
     Disposable,
     /// A reference of the form `${VAR:-}`.
     EmptyDefault,
+    /// The variable itself, set to the value of its default.
+    SetVariable,
 }
 
 impl Waiver {
@@ -26,6 +28,7 @@ impl Waiver {
         match self {
             Self::Disposable => "If the data can be lost, add the label skep.disposable=true.",
             Self::EmptyDefault => "If the value should be empty, write ${VAR:-} in the file.",
+            Self::SetVariable => "If the default is intended, set the variable to it.",
         }
     }
 }

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fmt};
 use serde_json::Value;
 use skep_base::text::name_list;
 use skep_cluster::{
-    Drift,
+    Drift, looks_secret,
     spec::{plain_text, select, variables},
 };
 
@@ -57,6 +57,8 @@ pub struct Fallback {
 pub struct DefaultedValue {
     pub settings: Vec<String>,
     pub variables: BTreeSet<String>,
+    /// True if one of the running values looks like a password or a key.
+    pub replaces_secret: bool,
 }
 
 impl Fallback {
@@ -107,6 +109,11 @@ impl ComposeSetting {
             return new_len == 0 && old_len > 0;
         }
         new_len < old_len
+    }
+
+    fn is_secret_in(&self, spec: &Value) -> bool {
+        let (Self::Variable(name) | Self::PassedVariable(name)) = self else { return false };
+        self.texts_in(spec).iter().any(|value| looks_secret(name, value))
     }
 
     fn texts_in(&self, spec: &Value) -> Vec<String> {
@@ -211,7 +218,8 @@ fn find_defaulted(
 ) -> Option<DefaultedValue> {
     let drifted = drift.and_then(|drift| drift.services.iter().find(|s| *s.name == change.name));
     let deployed = drifted.map(|service| &service.specs[0]);
-    let mut value = DefaultedValue { settings: Vec::new(), variables: BTreeSet::new() };
+    let mut value =
+        DefaultedValue { settings: Vec::new(), variables: BTreeSet::new(), replaces_secret: false };
     for UnsetReference { setting, fallbacks, .. } in references {
         // If the last deploy had the default too, the running value is a manual change.
         let is_manual = deployed
@@ -221,6 +229,7 @@ fn find_defaulted(
         let causes = Vec::from_iter(fallbacks.iter().filter(is_cause));
         if !is_manual && !causes.is_empty() {
             value.settings.push(setting.to_string());
+            value.replaces_secret |= setting.is_secret_in(&change.before);
             value.variables.extend(causes.into_iter().map(|cause| cause.variable.clone()));
         }
     }

@@ -47,6 +47,11 @@ impl StackChange {
             if let StackWarning::ValueEmptied(value) = warning {
                 let message = format!("{}: {value}", self.name);
                 losses.push(Loss { message, waiver: Some(Waiver::EmptyDefault) });
+            } else if let StackWarning::ValueDefaulted(value) = warning
+                && value.replaces_secret
+            {
+                let message = format!("{}: {value}", self.name);
+                losses.push(Loss { message, waiver: Some(Waiver::SetVariable) });
             } else if !is_stop {
                 losses.extend(warning.risk().and_then(|risk| risk.loss()));
             }
