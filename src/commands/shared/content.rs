@@ -20,7 +20,7 @@ use crate::{
 pub enum ContentCommand {
     /// Create one from a file or standard input
     Create(ContentArgs),
-    /// Create the next version (NAME-HASH), and update the services that use it one at a time
+    /// Create the next version (NAME-HASH), and update the services that use it, servers first
     Rotate(ContentArgs),
 }
 

@@ -357,3 +357,35 @@ fn rotation_updates_a_server_before_its_clients_and_the_others_one_at_a_time() {
     assert_eq!(order(&unrelated), "shop_api shop_backup shop_redis shop_worker");
     assert!(!unrelated.warnings.contains(&warning));
 }
+
+#[test]
+fn deploy_that_replaces_a_shared_secret_names_the_clients_and_the_excluded_users() {
+    use crate::diagnosis::wiring::{client, spec, swarm};
+    let warnings = |variable: &str, excluded: &[String]| {
+        let specs =
+            [client("shop_api", &["shop_back"], variable), spec("shop_redis", &["shop_back"])];
+        let mut recording = Recording { stack: "shop".into(), ..Recording::default() };
+        for spec in &specs {
+            let current = object(with_secrets(spec.clone(), &["pw"]));
+            let id = current["ID"].as_str().unwrap().to_owned();
+            let new = with_secrets(spec.clone(), &["pw-0a1b2c3d"]);
+            let target = WriteTarget::Existing { id, version: 7 };
+            recording.writes.push(write(StackObject::Service, target, new));
+            recording.known_objects.insert(StackObject::Service, current);
+        }
+
+        let store = swarm(&specs.map(|spec| with_secrets(spec, &["pw"]))).store();
+        let whole = StackPlan::new(ClusterNo(0), &recording, &store);
+        recording.exclude(excluded, &whole);
+        StackPlan::new(ClusterNo(0), &recording, &store).warnings
+    };
+    let names_clients = StackWarning::ClientsKeepOldSecret {
+        clients: vec!["shop_api".into()],
+        servers: vec!["shop_redis".into()],
+    };
+    assert!(warnings("REDIS_HOST=redis", &[]).contains(&names_clients));
+    assert!(!warnings("MODE=fast", &[]).contains(&names_clients));
+
+    let left_behind = StackWarning::ExcludedKeepOldSecret(vec!["shop_redis".into()]);
+    assert!(warnings("REDIS_HOST=redis", &["redis".into()]).contains(&left_behind));
+}

@@ -265,6 +265,10 @@ impl StackPlan {
         plan.changes.iter_mut().for_each(|change| order::warn_about_migrations(change, store));
         if plan.is_one_at_a_time {
             plan.warnings.extend(rotation_order::plan_rounds(&mut plan.changes, store));
+        } else {
+            let warnings =
+                rotation_order::warn_about_deploy(&mut plan.changes, &recording.excluded, store);
+            plan.warnings.extend(warnings);
         }
         plan.changes.shared_sort_by_cached_key(|change| {
             let is_removal = change.action == StackAction::Remove;

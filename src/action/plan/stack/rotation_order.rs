@@ -3,7 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use skep_cluster::Store;
+use serde_json::Value;
+use skep_cluster::{Store, spec::items};
 
 use super::{StackChange, StackWarning};
 use crate::{plan::effects::Uptime, spec::StackObject};
@@ -24,25 +25,79 @@ pub(super) fn plan_rounds(changes: &mut [StackChange], store: &Store) -> Vec<Sta
     }
 
     let rounds = rounds(&servers);
-    let mut clients = Vec::new();
     for change in changes.iter_mut().filter(|change| change.is_service_write()) {
         change.round = rounds.iter().position(|round| round.contains(&change.name));
-        if !servers[&change.name].is_empty() && change.restarts > Some(0) {
-            change.uptime = change.uptime.min(Uptime::FailsUntilRestarted);
-            clients.push(change.name.clone());
-        }
     }
 
-    let mut warnings = Vec::new();
-    if !clients.is_empty() {
-        let their_servers = BTreeSet::from_iter(clients.iter().flat_map(|name| &servers[name]));
-        let servers = their_servers.into_iter().cloned().collect();
-        warnings.push(StackWarning::ClientsKeepOldSecret { clients, servers });
-    }
+    let mut warnings = Vec::from_iter(warn_about_clients(changes, &servers));
     if rounds.len() > 1 {
         warnings.push(StackWarning::WaitsBetweenSteps);
     }
     warnings
+}
+
+/// Warns about a deploy that replaces a shared secret. It writes the servers and their clients
+/// together, but they don't restart at the same moment, and an excluded service doesn't at all.
+pub(super) fn warn_about_deploy(
+    changes: &mut [StackChange],
+    excluded: &[String],
+    store: &Store,
+) -> Vec<StackWarning> {
+    let mut users: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for change in changes.iter().filter(|change| change.is_service_write()) {
+        for id in replaced_secrets(change) {
+            users.entry(id.to_owned()).or_default().insert(change.name.clone());
+        }
+    }
+
+    let mut servers = Servers::new();
+    for names in users.values() {
+        for name in names {
+            servers.entry(name.clone()).or_default().extend(servers_of(name, names, store));
+        }
+    }
+
+    let uses_old_secret = |name: &&String| {
+        let secrets = store.service_by_name(name).into_iter().flat_map(|service| &service.secrets);
+        secrets.into_iter().any(|secret| users.contains_key(secret.id.as_str()))
+    };
+    let left_behind = Vec::from_iter(excluded.iter().filter(uses_old_secret).cloned());
+
+    let mut warnings = Vec::from_iter(warn_about_clients(changes, &servers));
+    if !left_behind.is_empty() {
+        warnings.push(StackWarning::ExcludedKeepOldSecret(left_behind));
+    }
+    warnings
+}
+
+/// Returns the IDs of the secrets whose files get another secret.
+fn replaced_secrets(change: &StackChange) -> impl Iterator<Item = &str> {
+    let [before, after] = [&change.before, &change.after]
+        .map(|spec| items(&spec["TaskTemplate"]["ContainerSpec"]["Secrets"]));
+    let is_replaced = move |old: &&Value| {
+        let has_same_file = |new: &&Value| new["File"]["Name"] == old["File"]["Name"];
+        after.iter().find(has_same_file).is_some_and(|new| new["SecretID"] != old["SecretID"])
+    };
+    before.iter().filter(is_replaced).filter_map(|old| old["SecretID"].as_str())
+}
+
+/// Marks the running services that have `servers` as failing until they restart, and names them.
+fn warn_about_clients(changes: &mut [StackChange], servers: &Servers) -> Option<StackWarning> {
+    let mut clients = Vec::new();
+    for change in changes.iter_mut().filter(|change| change.is_service_write()) {
+        let has_servers = servers.get(&change.name).is_some_and(|own| !own.is_empty());
+        if has_servers && change.restarts > Some(0) {
+            change.uptime = change.uptime.min(Uptime::FailsUntilRestarted);
+            clients.push(change.name.clone());
+        }
+    }
+    if clients.is_empty() {
+        return None;
+    }
+
+    let their_servers = BTreeSet::from_iter(clients.iter().flat_map(|name| &servers[name]));
+    let servers = their_servers.into_iter().cloned().collect();
+    Some(StackWarning::ClientsKeepOldSecret { clients, servers })
 }
 
 /// Returns those of the services `among` that the service `name` connects to.

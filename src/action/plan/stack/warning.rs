@@ -66,6 +66,8 @@ pub enum StackWarning {
     QuotesKept(QuotedVariables),
     /// These services would change, but the user has excluded them.
     Excluded(Vec<String>),
+    /// These excluded services keep a secret that the deploy replaces in others.
+    ExcludedKeepOldSecret(Vec<String>),
     /// These services belong to inactive profiles and are left alone.
     InactiveServices(Vec<String>),
     /// The Compose files define networks that no service uses.
@@ -283,6 +285,7 @@ impl StackWarning {
             | Self::RotationSkipsRerun { .. }
             | Self::NoServiceToRotate
             | Self::ClientsKeepOldSecret { .. }
+            | Self::ExcludedKeepOldSecret(_)
             | Self::Downgrade { .. }
             | Self::RestartsForDigest { .. }
             | Self::RevertsDrift { .. }
@@ -464,6 +467,12 @@ impl fmt::Display for StackWarning {
                 list(servers)
             ),
             Self::Excluded(services) => f.write_str(&super::exclude::describe_exclusion(services)),
+            Self::ExcludedKeepOldSecret(services) => write!(
+                f,
+                "The old secret stays in {}, so connections to or from the services with the new \
+                 one may fail.",
+                list(services)
+            ),
             Self::Downgrade { from, to } => write!(f, "Goes back from {from} to the older {to}."),
             Self::RestartsForDigest { is_same_build } => write!(
                 f,

@@ -71,6 +71,7 @@ fn is_plain_plan(plan: &PlanTracker) -> bool {
     matches!(plan.status(), PlanStatus::Converged)
         && plan.audit_error.is_none()
         && plan.removal.note.is_none()
+        && plan.remaining_difference.is_none()
         && !plan.has_new_errors
         && !plan.is_canary()
 }
