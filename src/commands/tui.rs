@@ -288,7 +288,13 @@ pub(super) async fn run(
     let is_paced = can_fix && cli.demo.as_deref() == Some(skep_demo::STORY);
     let next_incident = demo.filter(|_| is_paced).map(skep_demo::Demo::pace_by_user);
     let opening = StartupOptions {
-        appearance: Appearance { theme, themes: Arc::new(themes), ascii, borders: file.borders },
+        appearance: Appearance {
+            theme,
+            themes: Arc::new(themes),
+            ascii,
+            is_linux_console: std::env::var("TERM").is_ok_and(|term| term.starts_with("linux")),
+            borders: file.borders,
+        },
         keymap: Arc::new(keymap),
         customization: Arc::new(customization),
         wall: skep_ui::WallSettings {

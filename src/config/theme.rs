@@ -424,13 +424,15 @@ mod tests {
                 let on_screen = contrast(file.paint[&slot].fg.unwrap(), file.background);
                 assert!(on_screen >= plain, "{name} {slot:?}: {on_screen:.2}");
             }
-            // The cursor replaces the colors of its row, and may take that of a warning
-            // or an error.
+            // The selected row keeps its colors.
             let cursor = &file.paint[&Slot::Selected];
-            let status_colors = [Slot::Warn, Slot::Critical].map(|slot| file.paint[&slot].fg);
-            for bar in status_colors.into_iter().chain([cursor.bg]).map(Option::unwrap) {
-                assert!(contrast(bar, file.background) >= plain, "{name}: the cursor is faint");
-                assert!(contrast(bar, cursor.fg.unwrap()) >= plain, "{name}: its text is faint");
+            let bar = cursor.bg.unwrap();
+            assert!(cursor.fg.is_none(), "{name}");
+            assert!(contrast(bar, file.background) >= 1.2, "{name}: the cursor is faint");
+            assert!(contrast(bar, file.paint[&Slot::Text].fg.unwrap()) >= plain, "{name}");
+            for slot in TEXT_SLOTS {
+                let on_cursor = contrast(bar, file.paint[&slot].fg.unwrap());
+                assert!(on_cursor >= 3.0, "{name} {slot:?} on the cursor: {on_cursor:.2}");
             }
             for slot in [Slot::Header, Slot::Banner] {
                 let paint = &file.paint[&slot];

@@ -197,7 +197,7 @@ fn charts_show_the_limit_restarts_and_deploys() {
     driver.keys("%/web<enter>");
     let screen = driver.screen(160, 45);
     assert!(screen.contains("✗ restart") && screen.contains("▲ deploy"), "{screen}");
-    insta::assert_snapshot!("usage_charts_160x45", screen);
+    insta::assert_snapshot!("historys_160x45", screen);
     driver.keys("/db<enter>");
     let screen = driver.screen(160, 45);
     assert!(!screen.contains("✗ restart") && !screen.contains("▲ deploy"), "{screen}");

@@ -31,6 +31,9 @@ pub struct AccessLog {
     pub own_requests: BTreeMap<Timestamp, RequestGroup>,
     /// How long the last reading took.
     pub cost: Duration,
+    /// True if the log was read only because its service is on screen. Which problems are reported
+    /// must not depend on that.
+    pub is_for_display: bool,
 }
 
 /// A request that skep has sent to a site of `service`.
@@ -73,10 +76,15 @@ impl Store {
         self.proxies.access_logs.get(service)
     }
 
+    pub fn access_logs(&self) -> impl Iterator<Item = &Arc<AccessLog>> {
+        self.proxies.access_logs.values()
+    }
+
     /// Returns the latest judgment of a service's requests, from an investigation or
     /// a regular reading.
     pub fn logged_requests(&self, service: &ServiceId) -> Option<&RecentErrors> {
-        let regular = self.access_log(service).map(|log| &log.summary);
+        let regular =
+            self.access_log(service).filter(|log| !log.is_for_display).map(|log| &log.summary);
         let is_better = |investigated: &&RecentErrors| {
             regular.is_none_or(|regular| {
                 let both_fail =
@@ -114,7 +122,7 @@ impl Store {
         self.bump_revision(DataKind::Swarm);
         // An investigation also finds hosts in a proxy's errors, which a regular reading
         // must not drop.
-        if log.names_sites() {
+        if log.names_sites() && !log.is_for_display {
             self.record_logged_hosts(&log.summary);
         }
         let mut all = std::mem::take(&mut self.proxies.access_logs);

@@ -1,7 +1,7 @@
 //! Drives the investigation of an observer, and passes its requests to the session.
 
 use skep_cluster::{
-    Delta, NodeId, TaskId,
+    Delta, NodeId, ServiceId, TaskId,
     evidence::{LogActivity, Reading},
 };
 use skep_triage::{
@@ -44,6 +44,11 @@ impl Observer {
     /// Changes the evidence that is read regularly.
     pub fn read_in_background(&mut self, reads: BackgroundReads) {
         self.investigation.read_in_background(reads);
+    }
+
+    /// Counts the requests in the logs of `services`, even if they are no site.
+    pub fn count_requests_of(&mut self, services: Vec<ServiceId>) {
+        self.investigation.count_requests_of(services);
     }
 
     /// Returns the numbers of finished and of all requests while a full investigation runs.

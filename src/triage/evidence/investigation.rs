@@ -8,11 +8,12 @@ use std::{
     time::Duration,
 };
 
-use skep_cluster::{NodeId, Store, Timestamp, hosts::Login};
+use skep_cluster::{NodeId, ServiceId, Store, Timestamp, hosts::Login};
 
 use super::{
     Depth, EvidenceKey, EvidenceRequest, Purpose, needs,
     request::{Limit, MAX_OUTAGE_AGE, Quota},
+    traffic::read_listed_traffic,
     watch::LogSelection,
 };
 use crate::{facts::errors::WatchedService, problem::Problem};
@@ -95,6 +96,8 @@ struct Round {
 #[derive(Debug, Default)]
 struct Background {
     reads: BackgroundReads,
+    /// The services whose request figures are on screen.
+    listed: Vec<ServiceId>,
     scanned_at: Option<Timestamp>,
     logs: LogSelection,
     /// The requests that count toward each quota.
@@ -136,6 +139,13 @@ impl Investigation {
         if let Some(background) = self.background.as_mut().filter(|b| b.reads != reads) {
             background.reads = reads;
             background.scanned_at = None;
+        }
+    }
+
+    /// Counts the requests in the logs of `services`, even if they are no site.
+    pub fn count_requests_of(&mut self, services: Vec<ServiceId>) {
+        if let Some(background) = &mut self.background {
+            background.listed = services;
         }
     }
 
@@ -187,6 +197,7 @@ impl Investigation {
             background.scanned_at = Some(cx.now);
             background.logs.update(cx, background.reads);
             needs::of_background_reads(&mut plan, background.reads);
+            read_listed_traffic(&mut plan, &background.listed);
         }
         plan.into_batch()
     }

@@ -111,6 +111,42 @@ pub(super) fn read_traffic(plan: &mut Plan<'_>, is_shown: bool) {
     }
 }
 
+/// Reads the logs of the `listed` services that are no site, but have logged new requests.
+pub(super) fn read_listed_traffic(plan: &mut Plan<'_>, listed: &[ServiceId]) {
+    let Situation { store, now, .. } = plan.cx;
+    let key = |service: &Service| EvidenceKey::AccessLog(service.id.clone());
+    let has_requests = |service: &&Service| {
+        store.log_activity(&service.id).is_some_and(|activity| activity.last_request.is_some())
+    };
+    let mut services =
+        Vec::from_iter(listed.iter().filter_map(|id| store.service(id)).filter(has_requests));
+    if services.is_empty() {
+        return;
+    }
+
+    let sources = sources(store);
+    let sites = store.wiring().sites();
+    services.retain(|service| {
+        sources.iter().all(|source| source.id != service.id)
+            && sites.iter().all(|site| site.service != service.id)
+    });
+    let pending = services.extract_if(.., |service| plan.is_pending(&key(service))).count();
+    services.retain(|service| {
+        store.access_log(&service.id).is_none_or(|log| {
+            let pause = if has_new_requests(store, log) { REGULAR_PAUSE } else { IDLE_PAUSE };
+            log.summary.read_at.age(now) >= pause.max(log.cost * 10)
+        })
+    });
+
+    for service in services.into_iter().take(MAX_PENDING.saturating_sub(pending)) {
+        plan.add(key(service), || {
+            let mut query = AccessLogQuery::next(service, store, now);
+            query.is_for_display = true;
+            Some(EvidenceRequest::AccessLog(query.into()))
+        });
+    }
+}
+
 fn has_new_requests(store: &Store, log: &AccessLog) -> bool {
     let activity = store.log_activity(&log.summary.service);
     activity.is_some_and(|activity| activity.last_request > Some(log.summary.read_at))

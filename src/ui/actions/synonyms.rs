@@ -31,7 +31,6 @@ const SYNONYMS: &[(&str, &str)] = &[
     ("unlock", "swarm"),
     ("join-token", "swarm"),
     ("search", "filter"),
-    ("grep", "filter"),
     ("color", "theme"),
     ("colors", "theme"),
     ("check", "problems"),

@@ -7,7 +7,7 @@ use crate::{
     actions::views::{MultiClusterView, View},
     app::App,
     screen::{Cx, Screen},
-    state::{cluster::Cluster, effect::Effect, sparkline_scales::SparklineScales},
+    state::{cluster::Cluster, effect::Effect, sampling::SampleScope, sparkline_scale::cpu_scale},
     workspace::layers::Layers,
 };
 
@@ -113,6 +113,9 @@ impl App {
         if screens.visible().contains(&View::Services) {
             model.refresh_traffic();
         }
+        if screens.shows_sidebar() && !model.is_paused() {
+            model.site_traffic.refresh(model.observer.store());
+        }
         if screens.visible().contains(&View::Events) {
             model.refresh_consequences();
         }
@@ -145,12 +148,18 @@ impl App {
             None => Vec::new(),
         };
 
+        let is_overview =
+            self.multi_cluster.active.is_none() && layers.screens.view == View::Overview;
+        let scope = if is_overview { SampleScope::OnScreen } else { SampleScope::WholeSmallSwarm };
+        let listed = if is_shown { layers.screens.listed_services(cx.cluster) } else { Vec::new() };
+
         let cluster = &mut self.clusters[index];
+        cluster.model.observer.count_requests_of(listed);
         cluster.subscribe(services, nodes, container_node);
         if self.multi_cluster.active.is_none() {
-            cluster.model.sparkline_scales = SparklineScales::new(&sampled, &cluster.model);
+            cluster.model.cpu_sparkline_scale = cpu_scale(&sampled, &cluster.model);
         }
-        cluster.sample(sampled);
+        cluster.sample(sampled, scope);
     }
 
     /// Returns true if any deferred work remains. Pending table rows count only once the previous

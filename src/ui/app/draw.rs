@@ -24,6 +24,8 @@ pub fn draw(app: &App, frame: &mut Frame<'_>) {
     sanitize_buffer(frame.buffer_mut());
     if appearance.ascii {
         ascii::convert_to_ascii(frame.buffer_mut());
+    } else if appearance.is_linux_console {
+        ascii::convert_for_console(frame.buffer_mut());
     }
 }
 

@@ -418,10 +418,9 @@ fn problem_line(cluster: &Cluster, available: usize) -> Line<'static> {
         None => format::fit_message(worst, names, available),
     };
     let style = cluster.style(format::slot(worst.severity));
-    Line::from(vec![
-        Span::styled(format!(" {glyph} "), style),
-        Span::styled(text::truncate(&message, available).into_owned(), style),
-        Span::styled(since.to_owned(), cluster.style(Slot::Dim)),
-        Span::styled(format!("{more}{key}"), cluster.style(Slot::Key)),
-    ])
+    let mut line = Line::from(Span::styled(format!(" {glyph} "), style));
+    line.extend(format::emphasize(worst, &text::truncate(&message, available), cluster));
+    line.push_span(Span::styled(since.to_owned(), cluster.style(Slot::Dim)));
+    line.push_span(Span::styled(format!("{more}{key}"), cluster.style(Slot::Key)));
+    line
 }

@@ -58,6 +58,8 @@ pub struct Names {
     shared_host_start: String,
     widest_host: usize,
     widest_service: usize,
+    /// The number of services in each stack.
+    stack_sizes: HashMap<String, usize>,
 }
 
 fn first_label(hostname: &str) -> &str {
@@ -84,7 +86,10 @@ impl Names {
         let mut names = Self { stacks: stacks.collect(), ..Self::default() };
         names.stacks.shared_sort();
         names.stacks.dedup();
-        for (service, _) in services {
+        for (service, stack) in services {
+            if let Some(stack) = stack {
+                *names.stack_sizes.entry_ref(*stack).or_default() += 1;
+            }
             let service = sanitize(service);
             let unprefixed = service[names.prefix_len(&service)..].to_owned();
             *names.unprefixed_counts.entry(unprefixed).or_default() += 1;
@@ -143,6 +148,35 @@ impl Names {
     /// Returns the width of the longest name of a service.
     pub fn widest_service(&self) -> usize {
         self.widest_service
+    }
+
+    /// Returns true if a list gives `stack` a heading, because it has several services.
+    pub fn has_heading(&self, stack: &str) -> bool {
+        self.stack_sizes.get(stack).is_some_and(|size| *size > 1)
+    }
+
+    /// Returns the name of a service or a task without its stack's prefix, if no other service has
+    /// the same rest. A prefix that is too short to be cut stays, as in `shop_api`.
+    pub fn unique_part<'n>(&self, name: &'n str) -> &'n str {
+        let prefix_len = self.prefix_len(name);
+        let rest = &name[prefix_len..];
+        let service = if self.services.contains(name) { rest } else { first_label(rest) };
+        let is_long = prefix_len > MIN_STACK_WIDTH + 1;
+        let is_unique = self.unprefixed_counts.get(service) == Some(&1);
+        let is_service = self.services.contains(&name[..prefix_len + service.len()]);
+        if is_long && is_unique && is_service { rest } else { name }
+    }
+
+    /// Replaces each service and task in a sentence with its [unique part](Self::unique_part). A
+    /// name in quotes or in an address stays whole, because its spelling matters there.
+    pub fn without_prefixes(&self, sentence: &str) -> String {
+        let words = sentence.split(' ').map(|word| {
+            let (opening, word) = word.split_at(usize::from(word.starts_with('(')));
+            let (name, punctuation) = split_punctuation(word);
+            let owner = name.strip_suffix("'s").unwrap_or(name);
+            [opening, self.unique_part(owner), &name[owner.len()..], punctuation].concat()
+        });
+        words.collect::<Vec<_>>().join(" ")
     }
 
     /// Returns the length in bytes of the stack's name and the underscore that start `name`.
@@ -284,13 +318,9 @@ impl Names {
         (text::width(own_part) < width).then(|| Cut::new(name, width, 0))
     }
 
-    /// Fits a name for a title or the banner, which omits the stack's prefix rather than cut it if
-    /// no other service has the same name without its prefix.
+    /// Fits the [unique part](Self::unique_part) of a name into a title or the banner.
     pub fn title(&self, name: &str, width: usize) -> String {
-        let short = self.without_domain(name);
-        let unprefixed = &short[self.prefix_len(short)..];
-        let is_unique = self.unprefixed_counts.get(first_label(unprefixed)) == Some(&1);
-        let shown = if is_unique && text::width(short) > width { unprefixed } else { short };
+        let shown = self.unique_part(self.without_domain(name));
         self.fit(NameKind::Object, shown, &[], width).text
     }
 

@@ -17,6 +17,7 @@ use skep_config::Slot;
 use skep_session::observer::ConnectionState;
 
 use crate::{
+    actions::ActionKind,
     state::cluster::Cluster,
     table::{Row, Table, columns::Column, draw::TableStyle, hidden::HiddenRows},
     widget::text,
@@ -186,7 +187,8 @@ pub(crate) fn draw_empty(
             _ => "connecting…",
         }
     } else if let Some(hidden) = hidden.filter(HiddenRows::has_filters) {
-        &hidden.message(area.width.saturating_sub(2) as usize)
+        let key = cluster.key_hint(ActionKind::OpenMoreLogs);
+        &hidden.message(&key, area.width.saturating_sub(2) as usize)
     } else {
         empty_message
     };

@@ -118,7 +118,7 @@ impl PopupBehavior for Contexts {
             ]);
             frame.render_widget(line, row_area);
             if row == self.selected {
-                frame.buffer_mut().set_style(row_area, cursor::style(cluster.theme(), Slot::Text));
+                cursor::draw(row_area, cluster.theme(), frame.buffer_mut());
             }
         }
         let Some(entry) = entries.get(self.selected) else { return };

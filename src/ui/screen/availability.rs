@@ -139,6 +139,7 @@ impl ScreenState<'_> {
                 screens.visible().contains(&View::Tasks) && screens.tasks.has_history()
             }
             ActionKind::OpenLogs => !(screens.view == View::Logs && screens.logs.log.is_some()),
+            ActionKind::OpenMoreLogs if self.text_for_all_logs().is_some() => true,
             ActionKind::OpenMoreLogs => match self.subject() {
                 Some(Subject::Stack(name)) => !name.is_empty(),
                 Some(Subject::Service(id) | Subject::Task(_, id)) => {

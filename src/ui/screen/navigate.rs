@@ -104,13 +104,10 @@ impl Screens {
     /// Returns the objects whose usage the visible screens need.
     pub fn sampled_subjects(&self, cx: Cx<'_>) -> Vec<Subject> {
         let parent = self.task_parent(cx.cluster);
-        // A zoomed pane hides the other panes.
-        let is_zoomed = self.view == View::Overview && self.overview.zoomed;
-        let views = self.visible().iter().filter(|view| !is_zoomed || **view == self.focus());
+        let views = self.visible().iter().filter(|view| self.is_on_screen(**view));
         views
             .flat_map(|view| self.get(*view).sampled_subjects(self.cx(*view, cx, parent.as_ref())))
             .chain(self.preview.sampled_subject())
-            .chain(self.sidebar_subject(cx.cluster))
             .collect()
     }
 

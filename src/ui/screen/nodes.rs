@@ -2,7 +2,11 @@
 
 use std::borrow::Cow;
 
-use ratatui::{Frame, layout::Rect, text::Line};
+use ratatui::{
+    Frame,
+    layout::Rect,
+    text::{Line, Span},
+};
 use skep_base::text::{bar, format_bytes, format_bytes_ratio, format_cpus};
 use skep_cluster::{
     Availability, DataKind, Node, NodeId, NodeState, StatePart, Subject, hosts::Machine,
@@ -13,6 +17,7 @@ use crate::{
     pane::{draw_border, draw_empty, title, unavailable_message},
     screen::{
         Count, Cx, Screen,
+        overview::node_meters,
         usage::columns::{
             HasUsage, cpu_column, draw_notice, draw_rows_with_usage, memory_column, sampled_rows,
         },
@@ -40,7 +45,7 @@ pub(crate) fn glyph(node: &Node) -> Cell<'static> {
     match (&node.state, &node.availability) {
         (NodeState::Down | NodeState::Disconnected, _) => Cell::new("✗", Slot::Critical),
         (NodeState::Ready, Availability::Active) if node.is_leader() => Cell::new("★", Slot::Title),
-        (NodeState::Ready, Availability::Active) => Cell::dim("·"),
+        (NodeState::Ready, Availability::Active) => Cell::new("●", Slot::Ok),
         _ => Cell::new("!", Slot::Warn),
     }
 }
@@ -445,6 +450,15 @@ impl Screen for Nodes {
         if !cluster.model.store().nodes_known() {
             heading = Line::styled(" Nodes ? ", cluster.style(Slot::Title));
         }
+        let store = cluster.model.store();
+        let has_meters =
+            !cx.is_full_size && node_meters::are_wanted(cluster) && store.has_cluster_usage();
+        if has_meters
+            && let Some(note) =
+                node_meters::scope_note(&Vec::from_iter(store.nodes()), &cluster.model)
+        {
+            heading.push_span(Span::styled(format!("· {note} "), cluster.style(Slot::Dim)));
+        }
         let inner = draw_border(cluster, frame, area, heading, cx.focused);
         if table.rows().is_empty() {
             let unknown = unavailable_message(cluster, StatePart::Nodes);
@@ -452,8 +466,10 @@ impl Screen for Nodes {
             let hidden = table.hidden_rows("nodes", SEARCH_FIELDS);
             return draw_empty(cluster, frame, inner, hidden, empty_message);
         }
-        let store = cluster.model.store();
-        let columns = columns(&cluster.model, cx.is_full_size);
+        let mut columns = columns(&cluster.model, cx.is_full_size);
+        if has_meters {
+            columns = columns.into_iter().map(node_meters::with_meter).collect();
+        }
         draw_rows_with_usage(cx, frame, inner, (table, &columns), |id| store.node(id));
         // The notice about usage has the same place, and usually the same cause.
         if cx.is_full_size && cluster.sampling.notice(&cluster.model).is_none() {
@@ -467,6 +483,9 @@ impl Screen for Nodes {
     }
 
     fn sampled_subjects(&self, cx: Cx<'_>) -> Vec<Subject> {
+        if !cx.is_full_size && !node_meters::are_wanted(cx.cluster) {
+            return Vec::new();
+        }
         sampled_rows(cx, &self.table, COLUMNS).cloned().map(Subject::Node).collect()
     }
 

@@ -1,6 +1,7 @@
 //! The Overview, which lays out panes for services, nodes, the preview, the selection's tasks, and
-//! events. Problems and usage get the room that is left.
+//! events. A wide terminal also has a sidebar with the sites, the problems and the charts.
 
+pub(super) mod node_meters;
 mod sidebar;
 
 use std::cell::Cell;
@@ -10,7 +11,7 @@ use ratatui::{
     layout::{Constraint, Layout, Rect},
     text::{Line, Span},
 };
-use skep_cluster::Subject;
+use skep_cluster::ServiceId;
 use skep_config::Slot;
 
 use crate::{
@@ -45,7 +46,7 @@ pub(super) const PANES: [View; 4] = [View::Services, View::Nodes, View::Tasks, V
 /// From this width on, the Overview has room for the problems and for charts.
 const WIDE_MIN_WIDTH: u16 = 140;
 /// The share of a wide terminal that the panes on the right take.
-const WIDE_RIGHT_PERCENT: u16 = 30;
+const WIDE_RIGHT_PERCENT: u16 = 38;
 /// The width of the Nodes pane without the names: its borders, and the role and tasks of each node.
 const NODES_WIDTH_WITHOUT_NAMES: u16 = 22;
 /// The width of the Services pane without the names: its borders, and the replicas, tag and update
@@ -54,24 +55,31 @@ const SERVICES_WIDTH_WITHOUT_NAMES: u16 = 50;
 /// A longer name of a service loses a part of its stack's prefix instead of displacing the nodes.
 const MAX_SERVICE_NAME_WIDTH: usize = 45;
 const MIN_PANE_WIDTH: u16 = 30;
-/// The height of the smallest Problems pane, which has three lines.
-const MIN_PROBLEMS_HEIGHT: u16 = 5;
+/// The most lines that the Sites pane and the Problems pane each have.
+const MAX_SIDEBAR_LINES: u16 = 6;
 /// The height at which the preview, and the tasks and events below it, are comfortable to read.
 const LOWER_PANES_HEIGHT: u16 = 21;
-/// The height that the charts keep beside the events, even if there are few of those.
-const CHARTS_HEIGHT: u16 = 12;
 
 /// What the layout needs to know about the cluster. None of it depends on the cursor.
 #[derive(Clone, Copy, Debug, Default)]
 struct Needs {
     service_name_width: u16,
     node_name_width: u16,
-    has_usage: bool,
+    /// The lines that the Sites pane and the Problems pane could fill.
+    site_lines: u16,
+    problem_lines: u16,
+    has_charts: bool,
 }
 
 impl Needs {
     fn services_width(self) -> u16 {
         self.service_name_width + SERVICES_WIDTH_WITHOUT_NAMES
+    }
+
+    /// Returns the heights of the Sites pane and of the Problems pane. An empty pane has none.
+    fn sidebar_heights(self) -> [u16; 2] {
+        let height = |lines: u16| if lines == 0 { 0 } else { lines.min(MAX_SIDEBAR_LINES) + 2 };
+        [self.site_lines, self.problem_lines].map(height)
     }
 
     fn nodes_width(self) -> u16 {
@@ -88,8 +96,10 @@ pub struct Overview {
     /// Whether the Tasks pane follows the selected node instead of the selected service.
     pub shows_node_tasks: bool,
     split: Split,
-    /// Whether the last frame had room for usage charts, which appear once there are samples.
-    has_room_for_charts: Cell<bool>,
+    /// Whether the last frame was wide enough for the sidebar.
+    has_sidebar: Cell<bool>,
+    /// Whether the last frame showed each of the [`PANES`].
+    shown_panes: Cell<[bool; 4]>,
     /// What the layout of the last frame was based on.
     needs: Cell<Needs>,
     /// Where the last frame named the hidden panes, in the order of [`PANES`].
@@ -105,7 +115,8 @@ impl Default for Overview {
             zoomed: false,
             shows_node_tasks: false,
             split: Split::default(),
-            has_room_for_charts: Cell::default(),
+            has_sidebar: Cell::default(),
+            shown_panes: Cell::default(),
             needs: Cell::default(),
             pane_links: Cell::default(),
             reserved_rows: Cell::default(),
@@ -153,14 +164,52 @@ fn is_tabbed(area: Rect) -> bool {
 struct Arrangement {
     panes: Vec<(View, Rect)>,
     preview: Option<Rect>,
-    problems: Option<Rect>,
-    charts: Option<Rect>,
-    has_room_for_charts: bool,
+    sidebar: Option<Sidebar>,
+}
+
+/// The areas of the panes that take no focus. A pane without room has an empty area.
+#[derive(Clone, Copy, Default)]
+struct Sidebar {
+    sites: Rect,
+    problems: Rect,
+    charts: Rect,
 }
 
 /// Returns the height of a pane that shows `rows` rows.
 fn pane_height(rows: usize) -> u16 {
     u16::try_from(rows).unwrap_or(u16::MAX).saturating_add(PANE_CHROME_HEIGHT)
+}
+
+/// Divides the right `column` of a wide Overview. Returns the area of the nodes, and those below it.
+fn split_sidebar(column: Rect, node_count: usize, needs: Needs) -> (Rect, Sidebar) {
+    let mut free = column.height;
+    let mut claim = |desired: u16, min: u16| {
+        let height = if free >= min { desired.min(free) } else { 0 };
+        free -= height;
+        height
+    };
+
+    // When space runs out, what is failing goes last.
+    let [sites, problems] = needs.sidebar_heights();
+    let nodes = pane_height(node_count);
+    let first_nodes = claim(nodes.min(pane_height(3)), 0);
+    let problems = claim(problems, 3);
+    let first_charts = if needs.has_charts {
+        claim(charts::MIN_PANE_HEIGHT + 6, charts::MIN_PANE_HEIGHT)
+    } else {
+        0
+    };
+    let sites = claim(sites, 3);
+    let nodes = first_nodes + claim(nodes - first_nodes, 0);
+    let rest = claim(u16::MAX, 0);
+
+    let heights = if first_charts > 0 {
+        [nodes, sites, problems, first_charts + rest]
+    } else {
+        [nodes + rest, sites, problems, 0]
+    };
+    let [nodes, sites, problems, charts] = Layout::vertical(heights).areas(column);
+    (nodes, Sidebar { sites, problems, charts })
 }
 
 /// Splits `row` into a left part of `width` columns and the rest.
@@ -169,10 +218,26 @@ fn split_at_column(row: Rect, width: u16) -> [Rect; 2] {
 }
 
 impl Screens {
-    /// Returns the object whose usage the sidebar shows, if any.
-    pub fn sidebar_subject(&self, cluster: &Cluster) -> Option<Subject> {
-        let is_shown = self.view == View::Overview && self.overview.has_room_for_charts.get();
-        is_shown.then(|| sidebar::subject(cluster, self.task_parent(cluster).as_ref())).flatten()
+    /// Returns true if the screen is the Overview with its sidebar.
+    pub fn shows_sidebar(&self) -> bool {
+        self.view == View::Overview && self.overview.has_sidebar.get()
+    }
+
+    /// Returns false for a pane of the Overview for which the last frame had no room.
+    pub fn is_on_screen(&self, view: View) -> bool {
+        let mut panes = PANES.into_iter().zip(self.overview.shown_panes.get());
+        self.view != View::Overview || panes.any(|(pane, is_shown)| pane == view && is_shown)
+    }
+
+    /// Returns the services on screen, unless the user is away.
+    pub fn listed_services(&self, cluster: &Cluster) -> Vec<ServiceId> {
+        let is_listed =
+            self.visible().contains(&View::Services) && self.is_on_screen(View::Services);
+        if !is_listed || cluster.sampling.is_idle(cluster.now()) {
+            return Vec::new();
+        }
+        let table = &self.services.table;
+        table.current().into_iter().chain(table.visible_rows()).cloned().collect()
     }
 
     /// Returns the visible panes and their areas.
@@ -220,32 +285,26 @@ impl Screens {
         let is_wide = area.width >= WIDE_MIN_WIDTH;
         let (top, middle) = self.row_heights(area, reserved_rows);
         let heights = [Constraint::Length(top), Constraint::Length(middle), Constraint::Min(6)];
-        let [top, middle, bottom] = Layout::vertical(heights).areas(area);
+        let [top, mut middle, bottom] = Layout::vertical(heights).areas(area);
 
         let left_width = self.left_width(area);
         let shows_nodes = self.shows_nodes(area);
         let [services, mut nodes] =
             if shows_nodes { split_at_column(top, left_width) } else { [top, Rect::ZERO] };
-        let mut nodes_height = pane_height(self.nodes.table.rows().len());
-        if is_wide && top.height >= 2 * MIN_PROBLEMS_HEIGHT {
-            nodes_height = nodes_height.min(top.height - MIN_PROBLEMS_HEIGHT);
-        }
-        let mut problems = None;
-        let is_below_nodes_free = top.height.saturating_sub(nodes_height) >= MIN_PROBLEMS_HEIGHT;
-        if is_wide && shows_nodes && is_below_nodes_free {
-            let height = top.height - nodes_height;
-            problems = Some(Rect { y: top.y + nodes_height, height, ..nodes });
-            nodes.height = nodes_height;
+
+        let needs = self.overview.needs.get();
+        let mut sidebar = None;
+        if is_wide && shows_nodes {
+            let mut column = nodes;
+            if needs.has_charts {
+                column.height += middle.height;
+                middle.width = left_width;
+            }
+            let (nodes_area, others) = split_sidebar(column, self.nodes.table.rows().len(), needs);
+            nodes = nodes_area;
+            sidebar = Some(others);
         }
 
-        let mut beside_charts = if has_preview { middle } else { bottom };
-        let has_room_for_charts = is_wide && beside_charts.height >= charts::MIN_HEIGHT;
-        let mut charts = None;
-        if has_room_for_charts && self.overview.needs.get().has_usage {
-            let [left, right] = split_at_column(beside_charts, left_width);
-            beside_charts = left;
-            charts = Some(right);
-        }
         let [tasks, events] = if has_preview {
             // The narrower pane cuts its text, so it must not be the one that the user is reading.
             let tasks_percent = match self.focus() {
@@ -255,11 +314,11 @@ impl Screens {
             };
             split_at_column(bottom, (u32::from(area.width) * tasks_percent / 100) as u16)
         } else {
-            [middle, beside_charts]
+            [middle, bottom]
         };
         let panes = PANES.into_iter().zip([services, nodes, tasks, events]).collect();
-        let preview = has_preview.then_some(beside_charts);
-        Arrangement { panes, preview, problems, charts, has_room_for_charts }
+        let preview = has_preview.then_some(middle);
+        Arrangement { panes, preview, sidebar }
     }
 
     /// Returns the width of the Services pane, which gets all that the nodes don't need.
@@ -289,9 +348,12 @@ impl Screens {
         let split = self.overview.split;
         let mut right_height = pane_height(self.nodes.table.rows().len());
         if area.width >= WIDE_MIN_WIDTH {
-            right_height = right_height.saturating_add(MIN_PROBLEMS_HEIGHT);
+            let needs = self.overview.needs.get();
+            // A sidebar with charts continues beside the middle row.
+            let others: u16 = needs.sidebar_heights().iter().sum();
+            right_height = if needs.has_charts { 0 } else { right_height.saturating_add(others) };
         }
-        let desired_top = pane_height(self.services.table.rows().len()).max(right_height);
+        let desired_top = pane_height(self.services.table.line_count()).max(right_height);
         // The services take half of the height, and more once the other panes have enough.
         let spare_height = area.height.saturating_sub(LOWER_PANES_HEIGHT);
         let max_top = spare_height.clamp(area.height / 2, area.height - area.height / 5 * 2);
@@ -328,9 +390,7 @@ impl Screens {
     ) -> (u16, u16) {
         let split = self.overview.split;
         let total_height = area.height;
-        let has_charts = area.width >= WIDE_MIN_WIDTH && self.overview.needs.get().has_usage;
-        let min_height = if has_charts { CHARTS_HEIGHT } else { 6 };
-        let events = pane_height(self.events.table.rows().len()).max(min_height);
+        let events = pane_height(self.events.table.rows().len()).max(6);
         let mut spare =
             total_height.saturating_sub(top + middle).saturating_sub(events.max(total_height / 5));
         let mut grow = |rows: u16, desired: u16, fixed: Option<u16>| {
@@ -398,17 +458,22 @@ impl Screens {
             Rect { height: pane.height.min(available), ..pane }
         };
         let cluster = shared_cx.cluster;
-        let chart_subject = sidebar::subject(cluster, task_parent.as_ref());
         self.overview.reserved_rows.set(reserved_rows);
         let name_width = cluster.model.names.widest_service().min(MAX_SERVICE_NAME_WIDTH);
-        self.overview.needs.set(Needs {
+        let mut needs = Needs {
             service_name_width: name_width as u16,
             node_name_width: u16::try_from(cluster.model.names.widest_node()).unwrap_or(u16::MAX),
-            has_usage: chart_subject.is_some() && cluster.model.store().has_cluster_usage(),
-        });
-        let Arrangement { mut panes, preview, problems, charts, has_room_for_charts } =
-            self.arrange(area, reserved_rows);
-        self.overview.has_room_for_charts.set(has_room_for_charts);
+            ..Needs::default()
+        };
+        let mut sites = Vec::new();
+        if self.view == View::Overview && area.width >= WIDE_MIN_WIDTH {
+            sites = sidebar::tested_sites(cluster);
+            needs.site_lines = u16::try_from(sites.len()).unwrap_or(u16::MAX);
+            needs.problem_lines = sidebar::problem_line_count(cluster);
+            needs.has_charts = sidebar::has_charts(cluster);
+        }
+        self.overview.needs.set(needs);
+        let Arrangement { mut panes, preview, sidebar } = self.arrange(area, reserved_rows);
         panes.iter_mut().for_each(|(_, pane)| *pane = clip(*pane));
         // If the lower pane is too short to show a row, give its space to the pane above.
         if is_tabbed(area)
@@ -417,15 +482,28 @@ impl Screens {
         {
             first.height += std::mem::take(&mut second.height);
         }
-        if let Some(area) = problems.map(clip).filter(|area| area.height > 2) {
+        panes.retain(|(_, area)| area.height > 2);
+        self.overview
+            .shown_panes
+            .set(PANES.map(|pane| panes.iter().any(|(view, _)| *view == pane)));
+
+        self.overview.has_sidebar.set(sidebar.is_some());
+        let sidebar = sidebar.unwrap_or_default();
+        let [sites_area, problems, charts] = [sidebar.sites, sidebar.problems, sidebar.charts]
+            .map(|area| Some(clip(area)).filter(|area| area.height > 2));
+        self.preview.has_charts_beside.set(charts.is_some());
+        if let Some(area) = sites_area {
+            sidebar::draw_sites(cluster, &sites, frame, area);
+        }
+        if let Some(area) = problems {
             sidebar::draw_problems(cluster, frame, area);
         }
-        if let Some(area) = charts.map(clip).filter(|area| area.height > 2)
-            && let Some(subject) = &chart_subject
-        {
-            sidebar::draw_usage(cluster, subject, frame, area);
+        if let (Some(area), Some(subject)) = (charts, &task_parent) {
+            let traffic = self.preview.traffic.as_ref().filter(|_| subject.service().is_some());
+            charts::draw_pane(cluster, subject, traffic, frame, area);
         }
-        for (view, area) in panes.into_iter().filter(|(_, area)| area.height > 2) {
+
+        for (view, area) in panes {
             self.get(view).draw(cx(view), frame, area);
         }
         let preview = preview.map(clip).filter(|area| area.height > 2);

@@ -72,6 +72,14 @@ impl<'a> ScreenState<'a> {
         subject.or_else(|| self.screen().subject(self.cluster)).filter(|s| *s != Subject::Other)
     }
 
+    /// Returns the filter that a key can look for in the logs of all services: that of a log, or
+    /// one that hides every row of a list.
+    pub fn text_for_all_logs(&self) -> Option<String> {
+        let rows = self.screen().rows()?;
+        let is_offered = self.context() == KeyContext::Log || rows.row_count() == 0;
+        (is_offered && !rows.filter_text().is_empty()).then(|| rows.filter_text().to_owned())
+    }
+
     /// Returns true if the focused list has marks.
     pub fn has_marks(&self) -> bool {
         self.screen().rows().is_some_and(|rows| rows.has_marks())

@@ -1,6 +1,6 @@
 //! The Services screen.
 
-use std::{borrow::Cow, collections::HashSet, time::Duration};
+use std::{borrow::Cow, collections::HashSet, sync::Arc, time::Duration};
 
 use ratatui::{Frame, layout::Rect, text::Line};
 use skep_base::text::format_age;
@@ -17,7 +17,11 @@ use crate::{
     pane::{draw_border, draw_empty, title, unavailable_message},
     screen::{
         Count, Cx, Screen,
-        usage::columns::{HasUsage, cpu_column, draw_rows_with_usage, memory_column, sampled_rows},
+        problems::format,
+        usage::columns::{
+            HasUsage, cpu_column, draw_rows_with_usage, memory_column, memory_limit_column,
+            sampled_rows,
+        },
     },
     state::{cluster::Cluster, model::Model},
     table::{
@@ -38,6 +42,8 @@ pub enum Health {
     Unreadable,
     Converging,
     Healthy,
+    /// The service is meant to run no task, and runs none.
+    Stopped,
 }
 
 /// Returns the health of a service.
@@ -59,15 +65,17 @@ pub fn health(service: &Service, model: &Model) -> Health {
     } else if service.is_updating() || !missing.is_satisfied() {
         // Replicas are missing but there is no finding, so the service is still converging.
         Health::Converging
+    } else if missing.running == 0 && !service.wants_tasks() {
+        Health::Stopped
     } else {
         Health::Healthy
     }
 }
 
 impl Health {
-    fn cell(self) -> Cell<'static> {
-        let (glyph, slot) = self.glyph_and_color();
-        Cell::new(glyph, slot)
+    /// Returns true if the service needs no attention, and nothing about it is in progress.
+    pub fn is_calm(self) -> bool {
+        self >= Self::Healthy
     }
 
     /// Returns the status glyph and its color.
@@ -77,19 +85,52 @@ impl Health {
             Self::Degraded => ("!", Slot::Warn),
             Self::Unreadable => ("?", Slot::Warn),
             Self::Converging => ("◐", Slot::Busy),
-            Self::Healthy => ("·", Slot::Dim),
+            Self::Healthy => ("●", Slot::Ok),
+            Self::Stopped => ("○", Slot::Dim),
         }
     }
 
-    /// Returns the color for the service's name.
+    /// Returns the color for the service's replicas.
     pub fn slot(self) -> Slot {
         match self {
             Self::Down => Slot::Critical,
             Self::Degraded | Self::Unreadable => Slot::Warn,
             Self::Converging => Slot::Busy,
             Self::Healthy => Slot::Text,
+            Self::Stopped => Slot::Dim,
         }
     }
+}
+
+/// Returns the status glyph, with the reason if the service has a problem.
+fn status_cell<'a>(service: &'a Service, model: &'a Model) -> Cell<'a> {
+    let (glyph, slot) = health(service, model).glyph_and_color();
+    let reason = model.service_problems.get(&service.id).map(|problem| {
+        let reason = |width| format::reason(problem, &model.names, width);
+        Box::new(Cell::new(reason(usize::MAX), slot).with_short_form(reason))
+    });
+    Cell { reason, ..Cell::new(glyph, slot) }
+}
+
+/// Returns the stack under whose heading a service stands in the default order. A service that
+/// needs attention stands above all headings.
+fn group_of<'s>(service: &'s Service, model: &Model) -> Option<&'s Arc<str>> {
+    let stack = service.stack.as_ref()?;
+    (model.names.has_heading(stack) && health(service, model).is_calm()).then_some(stack)
+}
+
+/// Returns the key of the default order, which starts with the service that the banner names.
+fn status_key(service: &Service, model: &Model) -> Key<'static> {
+    let health = health(service, model);
+    if model.banner_service.as_ref() == Some(&service.id) && !health.is_calm() {
+        return Key::Number(-1);
+    }
+    Key::Number(health.min(Health::Healthy) as i64)
+}
+
+/// Returns the color of a service's name and image.
+fn text_color(service: &Service) -> Slot {
+    if service.wants_tasks() || service.is_unreadable { Slot::Text } else { Slot::Dim }
 }
 
 /// Returns the running and the desired tasks, such as `2/4`, or what stands in for them.
@@ -105,7 +146,7 @@ pub(crate) fn replicas(service: &Service, model: &Model) -> String {
         Some((done, total)) => (done, total, " done"),
         None => (counts.running, counts.desired, ""),
     };
-    let is_healthy = health(service, model) == Health::Healthy;
+    let is_healthy = health(service, model).is_calm();
     let idle = idle_summary(&counts, model.now).filter(|_| is_healthy);
     idle.unwrap_or_else(|| format!("{current}/{whole}{suffix}"))
 }
@@ -171,9 +212,9 @@ fn update_cell(service: &Service, model: &Model) -> Cell<'static> {
     let has_faded = completed.is_some_and(|at| at.age(model.now) >= UPDATE_FADES_AFTER);
     let cell = update(service);
     match health(service, model) {
-        health if has_faded && (health == Health::Healthy || cell.is_routine) => Cell::dim(""),
+        health if has_faded && (health.is_calm() || cell.is_routine) => Cell::dim(""),
         // A rollback that the user asked for needs no attention.
-        Health::Healthy => Cell { slot: Slot::Dim, ..cell },
+        Health::Healthy | Health::Stopped => Cell { slot: Slot::Dim, ..cell },
         _ => cell,
     }
 }
@@ -291,9 +332,7 @@ fn traffic_cell(
     let slot = match traffic.stale_age(model.now) {
         Some(_) => Slot::Dim,
         // The figure includes the failures that scanners cause, which need no attention.
-        None if traffic.figures.is_failing() && health(service, model) != Health::Healthy => {
-            Slot::Critical
-        }
+        None if traffic.figures.is_failing() && !health(service, model).is_calm() => Slot::Critical,
         None => Slot::Text,
     };
     Cell::new(pick(Figures::cells(Some(&traffic.figures))), slot)
@@ -319,8 +358,8 @@ pub const COLUMNS: &[Column<Service>] = &[
         max: 1,
         drop_priority: 0,
         align_right: false,
-        cell: |s, c| health(s, c).cell(),
-        key: |s, c| Key::Number(health(s, c) as i64),
+        cell: status_cell,
+        key: status_key,
     },
     Column {
         title: "NAME",
@@ -328,7 +367,7 @@ pub const COLUMNS: &[Column<Service>] = &[
         max: 40,
         drop_priority: 0,
         align_right: false,
-        cell: |s, c| Cell::name(&*s.name, health(s, c).slot()),
+        cell: |s, _| Cell::name(&*s.name, text_color(s)),
         key: |_, _| Key::Position,
     },
     Column {
@@ -361,13 +400,7 @@ pub const COLUMNS: &[Column<Service>] = &[
         max: 20,
         drop_priority: 0,
         align_right: false,
-        cell: |s, c| {
-            let slot = match health(s, c) {
-                Health::Healthy => Slot::Text,
-                other => other.slot(),
-            };
-            Cell::new(replicas(s, c), slot)
-        },
+        cell: |s, c| Cell::new(replicas(s, c), health(s, c).slot()),
         key: |s, c| {
             let counts = c.store().service_progress(s);
             Key::Number(if counts.job.is_some() {
@@ -377,8 +410,6 @@ pub const COLUMNS: &[Column<Service>] = &[
             })
         },
     },
-    cpu_column(),
-    memory_column(),
     Column {
         title: "IMAGE",
         min: 20,
@@ -389,11 +420,14 @@ pub const COLUMNS: &[Column<Service>] = &[
             if s.is_unreadable {
                 Cell::new("unreadable", Slot::Warn)
             } else {
-                Cell::image(&s.image, Slot::Text)
+                Cell::image(&s.image, text_color(s))
             }
         },
         key: |s, _| Key::text(&*s.image),
     },
+    cpu_column(),
+    memory_column(),
+    memory_limit_column(),
     Column {
         title: RATE,
         min: 5,
@@ -407,7 +441,7 @@ pub const COLUMNS: &[Column<Service>] = &[
         title: FAILED,
         min: 6,
         max: 7,
-        drop_priority: 1,
+        drop_priority: 3,
         align_right: true,
         cell: |s, c| traffic_cell(s, c, |[_, failed, _]| failed),
         key: |s, c| traffic_key(s, c, |figures| figures.failed_share),
@@ -513,11 +547,28 @@ impl Screen for Services {
         };
         let matching: Vec<_> = services.filter(is_match).collect();
         let key = COLUMNS[table.sort].key;
-        let sorted = sort(&matching, table.reverse, |_| false, |s| key(s, model));
+        let mut sorted = sort(&matching, table.reverse, |_| false, |s| key(s, model));
+        table.stack_in_title = match &self.scope {
+            Some(Subject::Stack(stack)) => Some(stack.as_ref().into()),
+            _ => None,
+        };
+        let has_default_order = table.sort == 0 && !table.reverse && table.sort_label().is_none();
+        let mut groups = Vec::new();
+        if has_default_order && table.stack_in_title.is_none() {
+            let group = |service: &Service| group_of(service, model).cloned();
+            sorted = sort(
+                &sorted,
+                false,
+                |_| false,
+                |s| Key::text(group_of(s, model).map_or("", |stack| stack)),
+            );
+            groups.extend(sorted.iter().map(|service| group(service)));
+        }
         let rows = table.sorted_by_label(sorted.into_iter().map(|s| s.id.clone()).collect(), store);
         table.marked.retain(|id| store.service(id).is_some());
         let total = scope.as_ref().map_or(store.services().len(), HashSet::len);
         table.set_rows(rows, total, model.cache_key(SOURCE_KINDS), cx.cluster.now());
+        table.set_groups(groups);
         table.jump_to_match(|id| store.service(id).map(|service| &*service.name));
     }
 
@@ -570,6 +621,10 @@ impl Screen for Services {
             _ => Column { ..*column },
         }));
         draw_rows_with_usage(cx, frame, inner, (table, &columns), |id| store.service(id));
+    }
+
+    fn content_height(&self) -> usize {
+        self.table.line_count()
     }
 
     fn sampled_subjects(&self, cx: Cx<'_>) -> Vec<Subject> {

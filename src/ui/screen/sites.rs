@@ -23,7 +23,7 @@ use crate::{
     screen::{
         Count, Cx, FollowUp, Handled, Screen,
         generic_list::{List, ListKind, column},
-        preview::charts,
+        usage::charts,
     },
     state::{cluster::Cluster, model::Model},
     table::{
@@ -31,11 +31,12 @@ use crate::{
         columns::{Cell, Column, Key},
         rows::Rows,
     },
-    widget::text,
+    widget::{chart, text},
 };
 
 /// The number of spare rows from which the charts are drawn, including their border and their axis.
 const MIN_CHARTS_HEIGHT: u16 = 7;
+const MAX_CHARTS_HEIGHT: u16 = 2 * chart::MAX_HEIGHT + 2;
 
 pub(crate) struct Sites {
     sites: List<SiteKind>,
@@ -119,7 +120,7 @@ fn part_glyph(part: &TrafficPart) -> Cell<'static> {
     match part.kind {
         PartKind::Path => Cell::text(""),
         _ if part.figures.is_failing() => Cell::new("✗", Slot::Critical),
-        _ => Cell::new("·", Slot::Ok),
+        _ => Cell::new("●", Slot::Ok),
     }
 }
 
@@ -283,14 +284,13 @@ impl Sites {
         let Some(service) = service.filter(|_| has_data && spare >= MIN_CHARTS_HEIGHT) else {
             return area;
         };
-        let [tables, pane] =
-            Layout::vertical([Constraint::Fill(1), Constraint::Length(spare)]).areas(area);
-        let title = Line::styled(" Charts ", cluster.style(Slot::Title));
-        let inner = draw_border(cluster, frame, pane, title, false);
+        let [tables, pane] = Layout::vertical([
+            Constraint::Fill(1),
+            Constraint::Length(spare.min(MAX_CHARTS_HEIGHT)),
+        ])
+        .areas(area);
         let traffic = self.charted.as_ref().map(|(_, traffic)| traffic);
-        let legend = charts::draw(cluster, service, traffic, frame, inner);
-        let width = (legend.width() as u16).min(inner.width);
-        frame.render_widget(legend, Rect::new(inner.right() - width, pane.bottom() - 1, width, 1));
+        charts::draw_pane(cluster, &Subject::Service(service.id.clone()), traffic, frame, pane);
         tables
     }
 

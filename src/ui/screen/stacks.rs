@@ -64,7 +64,7 @@ fn health(row: &StackRow) -> (&'static str, Slot, i64) {
         _ if progress.updating > 0 || progress.converged < progress.services => {
             ("◐", Slot::Busy, 2)
         }
-        _ => ("·", Slot::Dim, 3),
+        _ => ("●", Slot::Ok, 3),
     }
 }
 

@@ -26,7 +26,7 @@ use crate::{
         operations::Operations,
         other_clusters::{OtherClusters, Request},
         performance::Performance,
-        sampling::Sampling,
+        sampling::{SampleScope, Sampling},
         settings::Settings,
         subscriptions::Subscriptions,
         toast::{Toast, Toasts},
@@ -283,9 +283,9 @@ impl Cluster {
     }
 
     /// Tells the session whose usage is on screen. A paused display needs no samples.
-    pub(crate) fn sample(&mut self, subjects: Vec<Subject>) {
+    pub(crate) fn sample(&mut self, subjects: Vec<Subject>, scope: SampleScope) {
         let subjects = if self.model.is_paused() { Vec::new() } else { subjects };
-        let command = self.sampling.set_subjects(subjects, self.model.live(), self.now());
+        let command = self.sampling.set_subjects(subjects, scope, self.model.live(), self.now());
         self.send_commands(command);
     }
 

@@ -19,10 +19,7 @@ use skep_triage::{Problem, Severity};
 
 use crate::{
     names::{Names, order::NameOrder},
-    state::{
-        containers::NodeContainers, sparkline_scales::SparklineScales, storage::Storage,
-        traffic::TrafficCache,
-    },
+    state::{containers::NodeContainers, storage::Storage, traffic::TrafficCache},
 };
 
 /// How long the header of a large cluster may show the same counts of services.
@@ -48,6 +45,10 @@ pub struct Model {
     pub now: Timestamp,
     /// The highest severity of each service that needs attention.
     pub service_severities: HashMap<ServiceId, Severity>,
+    /// The problem from which each of those services has its severity.
+    pub(crate) service_problems: HashMap<ServiceId, Arc<Problem>>,
+    /// The service that the banner's problem is about.
+    pub(crate) banner_service: Option<ServiceId>,
     /// The services that have a problem, or whose tasks have one. Muted problems count too.
     troubled_services: HashSet<ServiceId>,
     service_counts: Cell<Option<ServiceCounts>>,
@@ -66,7 +67,8 @@ pub struct Model {
     /// Services and nodes sorted by name.
     pub(crate) order: NameOrder,
     pub(crate) names: Names,
-    pub(crate) sparkline_scales: SparklineScales,
+    /// The CPU usage at the top of the sparklines, which all rows of a list share.
+    pub(crate) cpu_sparkline_scale: f64,
     pub(crate) traffic: TrafficCache<ServiceId>,
     pub(crate) site_traffic: TrafficCache<String>,
 }
@@ -85,6 +87,8 @@ impl Model {
             observer,
             paused: None,
             service_severities: HashMap::new(),
+            service_problems: HashMap::new(),
+            banner_service: None,
             troubled_services: HashSet::new(),
             service_counts: Cell::new(None),
             containers: None,
@@ -96,7 +100,7 @@ impl Model {
             consequences_key: None,
             order: NameOrder::default(),
             names: Names::default(),
-            sparkline_scales: SparklineScales::default(),
+            cpu_sparkline_scale: 0.0,
             traffic: TrafficCache::default(),
             site_traffic: TrafficCache::default(),
         }
@@ -157,9 +161,7 @@ impl Model {
         self.names.refresh(self.observer.store());
         let changed = self.observer.update_problems();
         if changed {
-            let severities = service_severities(self.observer.problems());
-            self.revision += u64::from(self.service_severities != severities);
-            self.service_severities = severities;
+            self.update_service_problems();
             self.service_counts.get_mut().iter_mut().for_each(|counts| counts.key = None);
             self.troubled_services.clear();
             for problem in self.observer.problems().iter().filter(|p| p.resolved_at.is_none()) {
@@ -167,6 +169,22 @@ impl Model {
             }
         }
         changed
+    }
+
+    fn update_service_problems(&mut self) {
+        self.service_problems = worst_problems(self.observer.problems());
+        let worst = self.service_problems.iter();
+        let severities = worst.map(|(id, problem)| (id.clone(), problem.severity)).collect();
+
+        let in_banner = self.observer.active_problems().take(1).flat_map(Problem::with_related);
+        let banner_service =
+            in_banner.filter_map(|problem| problem.subject.service()).next().cloned();
+
+        let has_changed =
+            self.service_severities != severities || self.banner_service != banner_service;
+        self.revision += u64::from(has_changed);
+        self.service_severities = severities;
+        self.banner_service = banner_service;
     }
 
     /// Returns true if a service has no problem. It may still be converging.
@@ -317,21 +335,23 @@ fn add_troubled_services(problem: &Problem, services: &mut HashSet<ServiceId>) {
     }
 }
 
-/// Returns the highest severity of each service with an unresolved problem, including problems
-/// that are grouped under others.
-fn service_severities(problems: &[Arc<Problem>]) -> HashMap<ServiceId, Severity> {
-    let mut severities = HashMap::new();
+/// Returns the most severe unresolved problem of each service, including problems that are grouped
+/// under others.
+fn worst_problems(problems: &[Arc<Problem>]) -> HashMap<ServiceId, Arc<Problem>> {
+    let mut by_service = HashMap::new();
     for problem in problems.iter().filter(|p| p.resolved_at.is_none()) {
         for related in std::iter::once(problem).chain(&problem.related) {
             if let Subject::Service(id) = &related.subject
                 && related.severity > Severity::Advice
             {
-                let worst = severities.entry(id.clone()).or_insert(related.severity);
-                *worst = related.severity.max(*worst);
+                let worst = by_service.entry(id.clone()).or_insert_with(|| related.clone());
+                if related.severity > worst.severity {
+                    *worst = related.clone();
+                }
             }
         }
     }
-    severities
+    by_service
 }
 
 #[cfg(test)]

@@ -30,10 +30,21 @@ pub(crate) fn is_small_swarm(store: &Store) -> bool {
         && store.task_count() <= MAX_SAMPLED_TASKS
 }
 
+/// Which tasks a view has sampled.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum SampleScope {
+    /// Only those on screen, at the slow pace. The user hasn't asked for usage by opening the view.
+    #[default]
+    OnScreen,
+    /// Also the other tasks of a small Swarm, from now on.
+    WholeSmallSwarm,
+}
+
 /// The tasks that the session was last asked to sample.
 #[derive(Debug, Default)]
 pub(crate) struct Sampling {
     subjects: Vec<Subject>,
+    scope: SampleScope,
     refreshed_at: Option<Timestamp>,
     targets: HashSet<SampleTarget>,
     /// The nodes that run the tasks of `subjects`, sorted.
@@ -62,24 +73,25 @@ impl Sampling {
     }
 
     /// Sets the objects to sample, most important first. Returns a command if their tasks changed.
-    /// The whole Swarm, which is [`Subject::Other`], is sampled at the slow pace.
     pub fn set_subjects(
         &mut self,
         subjects: Vec<Subject>,
+        scope: SampleScope,
         store: &Store,
         now: Timestamp,
     ) -> Option<Command> {
         let is_recent = self.refreshed_at.is_some_and(|at| at.age(now) < REFRESH_INTERVAL);
-        if subjects == self.subjects && is_recent && !self.targets.is_empty() {
+        let is_same = subjects == self.subjects && scope == self.scope;
+        if is_same && is_recent && !self.targets.is_empty() {
             return None;
         }
         self.active_at.get_or_insert(now);
-        self.samples_all |= !subjects.is_empty();
+        self.samples_all |= !subjects.is_empty() && scope == SampleScope::WholeSmallSwarm;
         let mut seen = HashSet::new();
         let mut targets_of = |subjects: &[Subject]| -> Vec<SampleTarget> {
             let targets = subjects.iter().flat_map(|subject| {
-                let pace =
-                    if *subject == Subject::Other { SamplePace::Slow } else { SamplePace::Normal };
+                let is_in_passing = *subject == Subject::Other || scope == SampleScope::OnScreen;
+                let pace = if is_in_passing { SamplePace::Slow } else { SamplePace::Normal };
                 let targets = store.usage_tasks(subject).filter_map(|t| store.sample_target(t));
                 targets.map(move |target| SampleTarget { pace, ..target })
             });
@@ -95,6 +107,7 @@ impl Sampling {
             targets.extend(targets_of(&[Subject::Other]));
         }
         self.subjects = subjects;
+        self.scope = scope;
         self.refreshed_at = Some(now);
         if targets.len() == self.targets.len() && targets.iter().all(|t| self.targets.contains(t)) {
             return None;

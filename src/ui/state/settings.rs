@@ -100,6 +100,8 @@ pub struct Appearance {
     pub themes: Arc<Themes>,
     /// Whether to restrict output to ASCII characters.
     pub ascii: bool,
+    /// Whether the terminal is the Linux console, whose font has no Braille patterns.
+    pub is_linux_console: bool,
     /// The border style of panes.
     pub borders: Borders,
 }
@@ -108,6 +110,12 @@ impl Default for Appearance {
     fn default() -> Self {
         let themes = Themes::embedded(TerminalColors { depth: ColorDepth::True, dark: None });
         let theme = themes.get(None).unwrap_or_default();
-        Self { theme, themes: Arc::new(themes), ascii: false, borders: Borders::default() }
+        Self {
+            theme,
+            themes: Arc::new(themes),
+            ascii: false,
+            is_linux_console: false,
+            borders: Borders::default(),
+        }
     }
 }

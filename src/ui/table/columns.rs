@@ -5,7 +5,10 @@ use std::borrow::Cow;
 use skep_cluster::Timestamp;
 use skep_config::Slot;
 
-use crate::{names::NameKind, state::model::Model};
+use crate::{names::NameKind, state::model::Model, widget::meter};
+
+/// The width of a meter in a table that has room for it.
+pub const METER_WIDTH: usize = 11;
 
 /// The text and style of a table cell.
 pub struct Cell<'a> {
@@ -19,13 +22,33 @@ pub struct Cell<'a> {
     pub is_routine: bool,
     /// A bit for each of the first columns of the text that is drawn in the error color.
     pub alarms: u32,
+    /// The color of the meter or the sparkline in the text.
+    pub graph_color: Option<Slot>,
+    /// For a status glyph, the reason for the row's trouble. It covers the row's last columns.
+    pub reason: Option<Box<Cell<'a>>>,
     /// Produces shorter text for a given width when `text` doesn't fit.
     pub shorten: Option<Box<dyn Fn(usize) -> String + 'a>>,
 }
 
 impl<'a> Cell<'a> {
     pub fn new(text: impl Into<Cow<'a, str>>, slot: Slot) -> Self {
-        Self { text: text.into(), slot, alarms: 0, name: None, is_routine: false, shorten: None }
+        Self {
+            text: text.into(),
+            slot,
+            alarms: 0,
+            name: None,
+            is_routine: false,
+            graph_color: None,
+            reason: None,
+            shorten: None,
+        }
+    }
+
+    /// Creates a cell with a meter. A narrow column shows a shorter bar, or only the percentage.
+    pub fn meter(share: f64) -> Self {
+        let cell = Self::new(meter::text(share, METER_WIDTH), meter::percent_color(share));
+        Self { graph_color: Some(meter::level_color(share)), ..cell }
+            .with_short_form(move |width| meter::text(share, width))
     }
 
     /// Creates a cell that holds the name of a service, a task or another object.

@@ -6,19 +6,25 @@ use std::{
     ops::Range,
 };
 
-use ratatui::{buffer::Buffer, layout::Rect, style::Style};
+use ratatui::{
+    buffer::Buffer,
+    layout::Rect,
+    style::{Modifier, Style},
+};
+use skep_base::text::SPARKLINE_STEPS;
 use skep_config::{Slot, Theme};
 
 use crate::{
-    names::{FittedName, Names},
+    names::{FittedName, NameKind, Names, without_prefix},
     state::{column_layout::ChosenColumn, model::Model},
     table::{
         Row, Table,
         columns::{Cell, Column},
+        lines::TableLine,
         pins::Status,
         widths::{self, CellWidths, Content, Demand, LONG_TEXT_WIDTH, Placement},
     },
-    widget::{cursor, scrollbar, text},
+    widget::{cursor, meter, scrollbar, text},
 };
 
 const HIDDEN: u8 = Column::<()>::HIDDEN;
@@ -31,6 +37,8 @@ const LABEL_WIDTHS: (usize, usize) = (8, 40);
 /// longer table is measured on a sample, and keeps its blank columns.
 const MAX_MEASURED_ROWS: usize = 500;
 const SAMPLE_SIZE: usize = 40;
+/// The reason for a row's trouble covers the image rather than have less room than this.
+const MIN_REASON_WIDTH: usize = 20;
 
 /// What has been measured since the rows were built.
 #[derive(Debug, Default)]
@@ -70,9 +78,10 @@ impl<T: Row> Table<T> {
             |row: usize| Status::of_glyph((columns[0].cell)(object(&self.rows[row])?, model).slot);
         // Lists with a fixed order, such as events and problems, have no rows that move.
         let has_status = columns[0].title.is_empty() && self.sort_column().is_some();
-        let can_hide_trouble = has_status && self.rows.len() > height;
+        let can_hide_trouble = has_status && self.line_count() > height;
         let notable = if can_hide_trouble { self.notable_rows(&status_of) } else { &[] };
-        let visible = self.lines_with_pins(height, notable);
+        let lines = self.lines_with_pins(height, notable);
+        let visible = Vec::from_iter(lines.iter().filter_map(|line| line.row()));
         let is_hidden_failure =
             |(row, status): &&(usize, Status)| *status == Status::Failing && !visible.contains(row);
         let hidden_failures = notable.iter().filter(is_hidden_failure).count();
@@ -102,6 +111,8 @@ impl<T: Row> Table<T> {
             cell: &cell,
             is_marked: &|row| self.marked.contains(&self.rows[row].id()),
             row_count: self.rows.len(),
+            stack_of: &|row| self.group_of(row, height).or(self.stack_in_title.as_deref()),
+            lines,
             window: self.offset.get()..self.offset.get() + visible.len(),
             visible,
             row_height,
@@ -125,16 +136,18 @@ impl<T: Row> Table<T> {
         })
     }
 
-    /// Returns the index of the row on each line, and remembers which healthy rows were seen.
-    fn lines_with_pins(&self, height: usize, notable: &[(usize, Status)]) -> Vec<usize> {
+    /// Returns what each line shows, and remembers which healthy rows were seen.
+    fn lines_with_pins(&self, height: usize, notable: &[(usize, Status)]) -> Vec<TableLine> {
         let id_of = |row: usize| self.rows[row].id();
         let mut pins = self.pins.borrow_mut();
-        let lines = self.lines(height, &pins.candidates(notable, id_of));
+        let lines = self.scroll(height, &pins.candidates(notable, id_of));
 
         // A table that fits has no notable rows, so its rows are not known to be healthy.
+        let is_scrolling = self.line_count() > height;
         let is_healthy =
-            |row: &usize| self.rows.len() > height && notable.iter().all(|(other, _)| other != row);
-        pins.set_seen_healthy(lines.iter().copied().filter(is_healthy).map(id_of));
+            |row: &usize| is_scrolling && notable.iter().all(|(other, _)| other != row);
+        let rows = lines.iter().filter_map(|line| line.row());
+        pins.set_seen_healthy(rows.filter(is_healthy).map(id_of));
         lines
     }
 }
@@ -169,7 +182,10 @@ struct Grid<'t, 'a> {
     cell: &'t dyn Fn(usize, usize) -> Cell<'a>,
     is_marked: &'t dyn Fn(usize) -> bool,
     row_count: usize,
-    /// The row on each line.
+    /// Returns the stack that a heading or the title names for a row.
+    stack_of: &'t dyn Fn(usize) -> Option<&'a str>,
+    lines: Vec<TableLine>,
+    /// The rows in `lines`.
     visible: Vec<usize>,
     /// The rows that the table is scrolled to, including those that pinned rows cover.
     window: Range<usize>,
@@ -212,8 +228,16 @@ impl<'a> Grid<'_, 'a> {
             }
         }
         let body = below(area, 1);
-        self.draw_cursor_and_marks(&cells, body, buf);
+        self.draw_headings(below(content, 1), buf);
+        self.draw_reasons(&cells, &placements, below(content, 1), buf);
+        self.draw_cursor_and_marks(body, buf);
         scrollbar::draw(buf, body, self.window.clone(), self.row_count);
+    }
+
+    /// Returns each visible row with its first line in `body`.
+    fn row_areas(&self, body: Rect) -> impl Iterator<Item = (usize, Rect)> {
+        let areas = body.rows().step_by(self.row_height.into());
+        self.lines.iter().zip(areas).filter_map(|(line, area)| Some((line.row()?, area)))
     }
 
     fn is_sorted_by(&self, column: usize) -> bool {
@@ -240,7 +264,11 @@ impl<'a> Grid<'_, 'a> {
             cell.text = sanitized.into();
         }
         if let Some(kind) = cell.name {
-            let short = self.names.short(kind, &cell.text);
+            let mut name = &*cell.text;
+            if kind == NameKind::Object {
+                name = without_prefix(name, (self.stack_of)(row).unwrap_or_default());
+            }
+            let short = self.names.short(kind, name);
             if short != cell.text {
                 cell.text = short.into_owned().into();
             }
@@ -337,8 +365,7 @@ impl<'a> Grid<'_, 'a> {
         let theme = self.style.theme;
         let names = cells.iter().filter(|cell| cell.name.is_some());
         let neighbors: Vec<&str> = names.map(|cell| &*cell.text).collect();
-        let lines = body.rows().step_by(self.row_height.into());
-        for ((row, cell), line) in self.visible.iter().copied().zip(cells).zip(lines) {
+        for ((row, line), cell) in self.row_areas(body).zip(cells) {
             let slot = match cell.slot {
                 _ if self.style.is_stale => Slot::Dim,
                 Slot::Text if (self.is_marked)(row) => Slot::Marked,
@@ -349,6 +376,17 @@ impl<'a> Grid<'_, 'a> {
             let (dimmed, rest) = fitted.text.split_at(fitted.dimmed_len);
             let rest_area = draw_text(dimmed, theme.style(Slot::Dim), area, buf);
             draw_text(rest, theme.style(slot), rest_area, buf);
+            if let Some(color) = cell.graph_color
+                && !self.style.is_stale
+            {
+                let text_width = text::width(&fitted.text) as u16;
+                color_graph(
+                    Rect { width: text_width, ..area }.intersection(area),
+                    color,
+                    theme,
+                    buf,
+                );
+            }
             if cell.alarms != 0 {
                 let alarms = (0..u32::BITS).zip(area.columns());
                 for (_, place) in alarms.filter(|(bit, _)| cell.alarms >> bit & 1 == 1) {
@@ -358,10 +396,71 @@ impl<'a> Grid<'_, 'a> {
         }
     }
 
-    fn draw_cursor_and_marks(&self, cells: &[Vec<Cell<'_>>], body: Rect, buf: &mut Buffer) {
+    fn draw_headings(&self, body: Rect, buf: &mut Buffer) {
+        let slot = if self.style.is_stale { Slot::Dim } else { Slot::Focus };
+        for (line, area) in self.lines.iter().zip(body.rows()) {
+            if let TableLine::Heading(row) = line {
+                let stack = text::clean((self.stack_of)(*row).unwrap_or_default());
+                let stack = text::truncate(&stack, area.width.into());
+                draw_text(&stack, self.style.theme.style(slot), area, buf);
+            }
+        }
+    }
+
+    /// Draws the reason of each row in trouble over as few of its last columns as necessary.
+    fn draw_reasons(
+        &self,
+        cells: &[Vec<Cell<'_>>],
+        placements: &[Option<Placement>],
+        body: Rect,
+        buf: &mut Buffer,
+    ) {
+        let Some(glyphs) = cells.first() else { return };
+        let reasons = glyphs.iter().filter_map(|glyph| glyph.reason.as_ref());
+        let Some(widest) = reasons.map(|reason| text::width(&reason.text)).max() else { return };
+
+        let total = usize::from(body.width);
+        let offset = self.reason_offset(cells, placements, total, widest).min(total);
+        let placement = Placement { offset, width: total - offset, has_only_tags: false };
+        for ((_, line), glyph) in self.row_areas(body).zip(glyphs) {
+            let Some(reason) = &glyph.reason else { continue };
+            let area = Rect { x: line.x + offset as u16, width: placement.width as u16, ..line };
+            let fitted = text::pad(&self.fit(reason, &[], placement).text, placement.width);
+            let slot = if self.style.is_stale { Slot::Dim } else { reason.slot };
+            let style = self.style.theme.style(slot).remove_modifier(Modifier::BOLD);
+            draw_text(&fitted, style, area, buf);
+        }
+    }
+
+    /// Returns the start of the column at which reasons of `width` columns are drawn.
+    fn reason_offset(
+        &self,
+        cells: &[Vec<Cell<'_>>],
+        placements: &[Option<Placement>],
+        total: usize,
+        width: usize,
+    ) -> usize {
+        let placed = placements.iter().enumerate();
+        let placed = Vec::from_iter(placed.filter_map(|(column, place)| Some((column, (*place)?))));
+        let table_end = placed.last().map_or(0, |(_, last)| last.offset + last.width + 2);
+        let mut start = table_end;
+        for (column, place) in placed.into_iter().rev() {
+            let room = total.saturating_sub(start);
+            let is_image = cells[column].iter().any(|cell| cell.name == Some(NameKind::Image));
+            let must_stay = self.are_columns_chosen
+                || self.drop_priority(column) == Some(0)
+                || is_image && room >= MIN_REASON_WIDTH;
+            if must_stay || room >= width {
+                break;
+            }
+            start = place.offset;
+        }
+        start
+    }
+
+    fn draw_cursor_and_marks(&self, body: Rect, buf: &mut Buffer) {
         let theme = self.style.theme;
-        let lines = body.rows().step_by(self.row_height.into());
-        for (position, (row, line)) in self.visible.iter().copied().zip(lines).enumerate() {
+        for (row, line) in self.row_areas(body) {
             let has_cursor = self.cursor == Some(row);
             if (self.is_marked)(row) {
                 draw_text("▌", theme.style(Slot::Marked), line, buf);
@@ -369,11 +468,24 @@ impl<'a> Grid<'_, 'a> {
                 draw_text("›", theme.style(Slot::Focus), line, buf);
             }
             if has_cursor {
-                let first_cell = cells.first().and_then(|column| column.get(position));
-                let status = first_cell.filter(|_| !self.style.is_stale).map(|cell| cell.slot);
-                let bar = Rect { height: self.row_height, ..line }.intersection(body);
-                buf.set_style(bar, cursor::style(theme, status.unwrap_or(Slot::Text)));
+                cursor::draw(
+                    Rect { height: self.row_height, ..line }.intersection(body),
+                    theme,
+                    buf,
+                );
             }
+        }
+    }
+}
+
+/// Colors the meter or the sparkline that has been drawn in `area`.
+fn color_graph(area: Rect, filled: Slot, theme: &Theme, buf: &mut Buffer) {
+    for position in area.positions() {
+        let cell = &mut buf[position];
+        if cell.symbol() == meter::FILLED || cell.symbol().starts_with(SPARKLINE_STEPS) {
+            cell.set_style(theme.style(filled));
+        } else if cell.symbol() == meter::EMPTY {
+            cell.set_style(theme.style(Slot::Border).remove_modifier(Modifier::BOLD));
         }
     }
 }

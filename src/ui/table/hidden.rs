@@ -29,7 +29,8 @@ impl HiddenRows {
     }
 
     /// Formats the message, shortening the filter text to suit a pane that is `width` columns wide.
-    pub fn message(&self, width: usize) -> String {
+    /// `logs_key` is the key that searches all logs for the same text.
+    pub fn message(&self, logs_key: &str, width: usize) -> String {
         let filters = self.filters.join(", ");
         let filters = text::truncate(&filters, width.saturating_sub(40).max(MIN_FILTER_WIDTH));
         let verb = if self.filters.len() > 1 { "hide" } else { "hides" };
@@ -38,7 +39,9 @@ impl HiddenRows {
             total => format!("{filters} {verb} all {total} {}. Press Esc to show them.", self.noun),
         };
         match self.searched_fields {
-            Some(searched_fields) => format!("{said}\nSearched: {searched_fields}"),
+            Some(searched_fields) => format!(
+                "{said}\nPress {logs_key} to search the logs of all services instead.\nSearched: {searched_fields}"
+            ),
             None => said,
         }
     }

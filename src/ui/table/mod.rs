@@ -3,6 +3,7 @@
 pub mod columns;
 pub(crate) mod draw;
 pub(crate) mod hidden;
+mod lines;
 pub(crate) mod order;
 mod pins;
 pub(crate) mod rows;
@@ -12,6 +13,7 @@ use std::{
     cell::{Cell, RefCell},
     collections::HashSet,
     hash::Hash,
+    sync::Arc,
 };
 
 use skep_base::text::filter::Filter;
@@ -19,7 +21,7 @@ use skep_cluster::{NodeId, ServiceId, Store, Timestamp};
 
 use crate::{
     state::column_layout::{ChosenColumn, ColumnLayout, label_value},
-    table::{columns::Key, draw::Measurements, pins::Pins},
+    table::{columns::Key, draw::Measurements, lines::TableLine, pins::Pins},
 };
 
 /// A table row with a stable identity.
@@ -94,8 +96,12 @@ pub struct Table<R: Row> {
     row_height: Cell<u16>,
     measurements: Measurements,
     pins: RefCell<Pins<R::Id>>,
-    /// The indexes of the rows that covered the first lines of the window at the last draw.
-    pinned_rows: RefCell<Vec<usize>>,
+    /// What each line showed at the last draw.
+    lines: RefCell<Vec<TableLine>>,
+    /// The stack under whose heading each row stands. It is empty for a flat table.
+    groups: Vec<Option<Arc<str>>>,
+    /// The stack that the pane's title names, so that no row repeats it.
+    pub stack_in_title: Option<Arc<str>>,
     /// The index of the sort column.
     pub sort: usize,
     /// The columns that the user has chosen, if any.
@@ -151,7 +157,9 @@ impl<R: Row> Default for Table<R> {
             row_height: Cell::new(1),
             measurements: Measurements::default(),
             pins: RefCell::default(),
-            pinned_rows: RefCell::default(),
+            lines: RefCell::default(),
+            groups: Vec::new(),
+            stack_in_title: None,
             sort: 0,
             layout: None,
             label_sort: None,
@@ -235,6 +243,7 @@ impl<R: Row> Table<R> {
     pub fn set_rows(&mut self, rows: Vec<R>, total: usize, version: u64, now: Timestamp) {
         self.built_at = Some(now);
         self.rows = rows;
+        self.groups.clear();
         self.measurements = Measurements::default();
         self.total = total;
         self.built_version = Some(version);
@@ -441,51 +450,14 @@ impl<R: Row> Table<R> {
 
     /// Returns the index of the row drawn at the given screen line.
     pub fn row_at_line(&self, line: u16) -> Option<usize> {
-        let row = usize::from(line.checked_sub(self.line.get())? / self.row_height.get());
-        let pinned = self.pinned_rows.borrow().get(row).copied();
-        let at = pinned.unwrap_or(row + self.offset.get());
-        (row < self.page.get() && at < self.rows.len()).then_some(at)
+        let position = usize::from(line.checked_sub(self.line.get())? / self.row_height.get());
+        let row = self.lines.borrow().get(position)?.row()?;
+        (row < self.rows.len()).then_some(row)
     }
 
     /// Returns the rows that were visible at the last draw.
     pub fn visible_rows(&self) -> &[R] {
         let start = self.offset.get().min(self.rows.len());
         &self.rows[start..(start + self.page.get()).min(self.rows.len())]
-    }
-
-    /// Scrolls a viewport of `height` rows to include the cursor. Returns the visible rows and the
-    /// cursor's index among them.
-    pub fn window(&self, height: usize) -> (&[R], Option<usize>) {
-        self.page.set(height);
-        let mut offset = self.offset.get();
-        if self.index < offset {
-            offset = self.index;
-        } else if height > 0 && self.index >= offset + height {
-            offset = self.index + 1 - height;
-        }
-        offset = offset.min(self.rows.len().saturating_sub(height));
-        self.offset.set(offset);
-        let end = (offset + height).min(self.rows.len());
-        let selected = (!self.rows.is_empty()).then(|| self.index - offset);
-        (&self.rows[offset..end], selected)
-    }
-
-    /// Scrolls like [`Self::window`], and pins the `candidates` that are above the window. Returns
-    /// the index of the row on each line.
-    fn lines(&self, height: usize, candidates: &[usize]) -> Vec<usize> {
-        let line_count = self.window(height).0.len();
-        let mut offset = self.offset.get();
-        let mut pinned = pins::choose(candidates, offset, height);
-        // Nothing is pinned at the top of the table, so scrolling up always uncovers the cursor.
-        while self.index < offset + pinned.len() {
-            offset -= 1;
-            pinned = pins::choose(candidates, offset, height);
-        }
-
-        self.offset.set(offset);
-        let scrolled = offset + pinned.len()..offset + line_count;
-        let lines = pinned.iter().copied().chain(scrolled).collect();
-        self.pinned_rows.replace(pinned);
-        lines
     }
 }

@@ -54,6 +54,12 @@ impl Workspace<'_> {
         if action.writes && self.cluster.is_read_only() {
             return self.cluster.show_toast("Read-only: changes are disabled.");
         }
+        if act == ActionKind::OpenMoreLogs
+            && let Some(text) = self.view_state().text_for_all_logs()
+        {
+            let result = self.search_all_logs(&text);
+            return self.show_if_error(result);
+        }
         if needs_object && self.rejects_selection(Some(act)) {
             return;
         }
@@ -432,6 +438,10 @@ impl Workspace<'_> {
 
     /// Opens the prompt that searches the zoomed preview, or else filters the focused list.
     fn prompt_for_search(&mut self) {
+        if self.screens.view == View::Logs && self.screens.logs.log.is_none() {
+            self.open_all_logs();
+        }
+
         let preview = &self.screens.preview;
         let prompt = match preview.tab() {
             _ if !preview.is_zoomed => LinePrompt::filter(self.filter_text()),

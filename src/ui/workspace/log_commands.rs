@@ -219,6 +219,27 @@ impl Workspace<'_> {
         Ok(())
     }
 
+    pub(crate) fn open_all_logs(&mut self) {
+        let services = self.cluster.model.store().services().map(|service| service.id.clone());
+        let services = Vec::from_iter(BTreeSet::from_iter(services));
+        self.follow_log(LogSource::Services(services), "all services".into());
+        self.screens.go(View::Logs, self.cluster);
+    }
+
+    /// Searches the logs of all services for `text`, which has the syntax of a filter.
+    pub(crate) fn search_all_logs(&mut self, text: &str) -> Result<(), String> {
+        let text = Filter::new(text);
+        if let Some(error) = text.error() {
+            return Err(error.to_string());
+        }
+
+        self.open_all_logs();
+        if let Some(log) = &mut self.screens.logs.log {
+            log.update_filter(|filter| filter.text = text);
+        }
+        Ok(())
+    }
+
     /// Opens one log for the services and stacks in `names`, which are separated by spaces.
     fn open_logs_named(&mut self, names: &str) -> Result<(), String> {
         let store = self.cluster.model.store();
@@ -236,7 +257,7 @@ impl Workspace<'_> {
         Ok(())
     }
 
-    /// Runs `logs NAME…`, `stack NAME`, `errors NAME`, `goto TIME`, `since TIME`, `until TIME`,
+    /// Runs `logs NAME…`, `grep TEXT`, `stack NAME`, `errors NAME`, `goto TIME`, `since TIME`, `until TIME`,
     /// `keys a,b`, `save FILE`, or `tee FILE`. Returns `None` for any other command.
     pub(crate) fn log_command(
         &mut self,
@@ -248,15 +269,13 @@ impl Workspace<'_> {
                 self.open_problem_logs();
                 Ok(())
             }
-            ("logs", Some("--all")) => {
-                let services =
-                    self.cluster.model.store().services().map(|service| service.id.clone());
-                self.follow_log(
-                    LogSource::Services(Vec::from_iter(BTreeSet::from_iter(services))),
-                    "all services".into(),
-                );
-                self.screens.go(View::Logs, self.cluster);
+            ("logs", Some("--all" | "*")) => {
+                self.open_all_logs();
                 Ok(())
+            }
+            ("grep", Some(text)) => self.search_all_logs(text),
+            ("grep", None) => {
+                Err("Usage: grep TEXT, which searches the logs of all services".into())
             }
             ("logs", Some(names)) => self.open_logs_named(names),
             ("stack", Some(stack)) => self.open_stack_logs(stack),

@@ -37,6 +37,8 @@ pub struct AccessLogQuery {
     pub limits: Vec<usize>,
     /// True if a user is looking at the figures, so the gaps of a followed log must be filled.
     pub needs_all_lines: bool,
+    /// See [`AccessLog::is_for_display`].
+    pub is_for_display: bool,
     previous: Option<Arc<AccessLog>>,
     /// The start of the requests to keep.
     since: Timestamp,
@@ -53,6 +55,7 @@ impl AccessLogQuery {
             query,
             limits,
             needs_all_lines: true,
+            is_for_display: false,
             previous: None,
             since,
             complete_since: store.fully_logged_since(service),
@@ -95,6 +98,7 @@ impl AccessLogQuery {
             query,
             limits,
             needs_all_lines: false,
+            is_for_display: false,
             previous: previous.cloned(),
             since,
             complete_since: store.fully_logged_since(service),
@@ -178,7 +182,15 @@ impl AccessLogQuery {
         for group in own_requests.values() {
             requests.entry(*group).or_default();
         }
-        AccessLog { summary, requests, names: traffic.names, tasks, own_requests, cost }
+        AccessLog {
+            summary,
+            requests,
+            names: traffic.names,
+            tasks,
+            own_requests,
+            cost,
+            is_for_display: self.is_for_display,
+        }
     }
 
     /// Removes each of skep's requests, unless an earlier reading has done so.

@@ -8,7 +8,7 @@ use std::{
 
 use skep_base::{sort::SharedSort, text::format_age};
 use skep_cluster::{
-    EntryCategory, Period, ServiceId, Since, Store, Subject, TaskId, Timestamp,
+    EntryCategory, Period, Service, ServiceId, Since, Store, Subject, TaskId, Timestamp,
     evidence::Confinement,
     logs::{LoggedRequest, NameId, RequestLog, mask_credentials, streamed_paths},
     sites::{AccessLog, RequestGroup},
@@ -35,8 +35,8 @@ const UNKNOWN: &str = "–";
 pub struct SiteTraffic {
     /// The service or the standalone proxy whose log was read.
     pub source: ServiceId,
-    /// The route that has determined `source`.
-    route: Route,
+    /// The route that has determined `source`, if the service has a site.
+    route: Option<Route>,
     pub read_at: Timestamp,
     pub figures: Figures,
     /// Equal spans of the chart's period. A span that was not read has no figures.
@@ -135,7 +135,8 @@ pub(super) fn format_latency(time: Duration) -> String {
 }
 
 impl SiteTraffic {
-    /// Returns the requests of a service's sites, with a chart of `cells` spans.
+    /// Returns the requests of a service's sites, or else those in its own log, with a chart of
+    /// `cells` spans.
     pub fn of_service(
         store: &Store,
         service: &ServiceId,
@@ -148,7 +149,18 @@ impl SiteTraffic {
         // the service's own.
         let main = sites
             .filter_map(|site| wiring.route_of(site))
-            .max_by_key(|route| route.router().is_some())?;
+            .max_by_key(|route| route.router().is_some());
+        let Some(main) = main else {
+            let service = store.service(service)?;
+            return Self::count(
+                store,
+                service,
+                store.access_log(&service.id)?,
+                &[],
+                periods,
+                cells,
+            );
+        };
         let source = |route: &Route| store.traffic_source(route).map(|source| &source.id);
         let others = wiring
             .routes()
@@ -173,7 +185,9 @@ impl SiteTraffic {
 
     /// Returns true unless the access log has been read again, or another log has taken its place.
     pub fn is_latest(&self, store: &Store) -> bool {
-        store.traffic_source(&self.route).is_some_and(|source| source.id == self.source)
+        let is_source =
+            |route| store.traffic_source(route).is_some_and(|source| source.id == self.source);
+        self.route.as_ref().is_none_or(is_source)
             && store.access_log(&self.source).is_some_and(|log| log.summary.read_at == self.read_at)
     }
 
@@ -185,17 +199,33 @@ impl SiteTraffic {
     pub(super) fn new(
         store: &Store,
         routes: &[&Route],
-        [period, chart_period]: [Duration; 2],
+        periods: [Duration; 2],
         cells: usize,
     ) -> Option<Self> {
         store.wiring().sites_of(routes[0]).next()?;
         let service = store.service(&routes[0].service)?;
-        let log = store
-            .access_log(&store.traffic_source(routes[0])?.id)
-            .filter(|log| !log.requests.is_empty())?;
+        let log = store.access_log(&store.traffic_source(routes[0])?.id)?;
+        Self::count(store, service, log, routes, periods, cells)
+    }
+
+    /// Counts the requests for `service` in `log`. If that is a proxy's, `routes` select them.
+    fn count(
+        store: &Store,
+        service: &Service,
+        log: &AccessLog,
+        routes: &[&Route],
+        [period, chart_period]: [Duration; 2],
+        cells: usize,
+    ) -> Option<Self> {
+        if log.requests.is_empty() {
+            return None;
+        }
         let source = &log.summary.service;
         let end = log.summary.read_at;
-        let is_proxy_log = store.proxy_of(routes[0]).is_some_and(|proxy| proxy.id == *source);
+        let is_proxy_log = routes
+            .first()
+            .and_then(|route| store.proxy_of(route))
+            .is_some_and(|proxy| proxy.id == *source);
         if is_proxy_log && routes.iter().all(|route| store.log_gap(route).is_some()) {
             return None;
         }
@@ -305,7 +335,7 @@ impl SiteTraffic {
         }
         Some(Self {
             source: source.clone(),
-            route: routes[0].clone(),
+            route: routes.first().copied().cloned(),
             read_at: end,
             figures: current.total(&requests),
             chart: spans

@@ -178,8 +178,9 @@ const LOG_COMMANDS: [(&str, &str); 3] = [
     ("goto ", "jump to TIME in the log: 10m, 14:32"),
 ];
 
-/// Commands whose argument is optional, with their descriptions.
-const SHORTCUTS: [(&str, &str); 3] = [
+/// Commands that work in every view, with their descriptions.
+const SHORTCUTS: [(&str, &str); 4] = [
+    ("grep ", "search the logs of all services: TEXT"),
     ("drift", "show what changed since a deploy"),
     ("export", "show a stack as a Compose file"),
     ("changes", "list the changes in Events"),
@@ -567,7 +568,7 @@ impl PopupBehavior for Palette {
             ]);
             frame.render_widget(line, row_area);
             if Some(row) == highlighted {
-                frame.buffer_mut().set_style(row_area, cursor::style(cluster.theme(), Slot::Text));
+                cursor::draw(row_area, cluster.theme(), frame.buffer_mut());
             }
         }
     }

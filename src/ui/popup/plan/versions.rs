@@ -311,7 +311,7 @@ impl PopupBehavior for VersionsPopup {
         if rows > 0 {
             let row = top + (self.selected - first_row) as u16;
             let selected_area = Rect { y: inner.y + row, height: 1, ..inner };
-            frame.buffer_mut().set_style(selected_area, cursor::style(cluster.theme(), Slot::Text));
+            cursor::draw(selected_area, cluster.theme(), frame.buffer_mut());
         }
         let height = 1 + detail_height as u16;
         let footer = Rect { y: inner.bottom() - height, height, ..inner };

@@ -13,11 +13,9 @@ use crate::{
         describe::{LABEL_WIDTH, PageBuilder},
         usage::columns::color,
     },
-    widget::usage_chart,
+    widget::history,
 };
 
-/// The height in lines of the CPU and memory charts.
-const CHART_HEIGHT: usize = 2;
 /// The width of the value in front of an I/O chart.
 const RATE_WIDTH: usize = 9;
 
@@ -53,7 +51,7 @@ impl PageBuilder<'_> {
         let store = self.cluster.model.store();
         let now = self.cluster.model.now;
         let total = store.usage_of(subject, metric, now);
-        let scale = usage_chart::scale(metric, history, total.limit);
+        let scale = history::scale(metric, history, total.limit);
         let width = self.width.saturating_sub(LABEL_WIDTH + 2);
         let label = match metric {
             Metric::Cpu => "cpu",
@@ -69,14 +67,11 @@ impl PageBuilder<'_> {
                 self.usage_summary(subject, metric, &total, history),
                 color(&total),
             );
-            let chart = usage_chart::chart(history, scale, width, CHART_HEIGHT);
-            for line in chart {
-                self.chart_line("", String::new(), line);
-            }
+            self.chart_line("", String::new(), history::sparkline(history, scale, width));
         } else if history.iter().any(Option::is_some) {
-            let chart = usage_chart::chart(history, scale, width.saturating_sub(RATE_WIDTH), 1);
+            let chart = history::sparkline(history, scale, width.saturating_sub(RATE_WIDTH));
             let value = format!("{:<RATE_WIDTH$}", total.measurement.format(metric));
-            self.chart_line(label, value, chart.concat());
+            self.chart_line(label, value, chart);
         }
     }
 

@@ -39,8 +39,7 @@ use crate::{
 fn slot(entry: &Entry) -> Slot {
     match entry.gravity {
         EntryLevel::Quiet => Slot::Dim,
-        EntryLevel::Note => Slot::Info,
-        EntryLevel::Good => Slot::Text,
+        EntryLevel::Note | EntryLevel::Good => Slot::Text,
         EntryLevel::Bad => Slot::Critical,
     }
 }
@@ -75,7 +74,7 @@ const COLUMNS: &[Column<Entry>] = &[
         max: 32,
         drop_priority: 0,
         align_right: false,
-        cell: |e, _| Cell::name(&*e.name, Slot::Text),
+        cell: |e, c| Cell::name(c.names.unique_part(&e.name), Slot::Text),
         key: |e, _| Key::text(&*e.name),
     },
     Column {

@@ -33,10 +33,13 @@ pub(crate) fn draw(log: Option<&LogPane>, cx: Cx<'_>, frame: &mut Frame<'_>, are
     let Some(log) = log else {
         let head = Row::styled(" Logs ", cluster.style(Slot::Title));
         let inner = draw_border(cluster, frame, area, head, focused);
-        let [one, stack] =
-            [ActionKind::OpenLogs, ActionKind::OpenMoreLogs].map(|act| cluster.key_hint(act));
-        let message =
-            format!("select a service, task or node and press {one}, or {stack} for a whole stack");
+        let [search, one, stack] =
+            [ActionKind::Filter, ActionKind::OpenLogs, ActionKind::OpenMoreLogs]
+                .map(|act| cluster.key_hint(act));
+        let message = format!(
+            "Press {search} to search the logs of all services. To follow a log, select a service, \
+             task or node and press {one}, or {stack} for a whole stack."
+        );
         return draw_message(cluster, frame, inner, &message);
     };
     let mut inner = draw_border(cluster, frame, area, title_line(cluster, log), focused);
@@ -73,7 +76,7 @@ pub(crate) fn draw_body(
     if window.lines.is_empty() {
         let store = cluster.model.store();
         let message = match coverage::empty_message(log) {
-            Some(message) => message.into(),
+            Some(message) => message.to_owned() + &wider_search_hint(cluster, log),
             None if log.tasks.is_empty() => no_logs_message(cluster, log),
             None if log
                 .tasks
@@ -109,7 +112,7 @@ pub(crate) fn draw_body(
             frame.buffer_mut().set_style(rect, style);
             frame.render_widget(row, rect);
             if on_cursor && focused {
-                frame.buffer_mut().set_style(rect, cursor::style(cluster.theme(), Slot::Text));
+                cursor::draw(rect, cluster.theme(), frame.buffer_mut());
             }
         }
     }
@@ -127,6 +130,17 @@ pub(crate) fn draw_body(
         let message = text::truncate(&message, inner.width as usize).into_owned();
         frame.render_widget(Row::styled(message, cluster.style(Slot::Warn)), rect);
     }
+}
+
+/// Offers to search all services, if a finished search of fewer has found nothing.
+fn wider_search_hint(cluster: &Cluster, log: &LogPane) -> String {
+    let service_count = cluster.model.store().services().len();
+    let has_all = matches!(&log.source, LogSource::Services(ids) if ids.len() >= service_count);
+    let is_finished = log.matches.as_ref().is_some_and(|matches| !matches.search.is_running());
+    if has_all || !is_finished || log.excerpt.is_some() || log.filter.text.is_empty() {
+        return String::new();
+    }
+    format!(". Press {} to search all services.", cluster.key_hint(ActionKind::OpenMoreLogs))
 }
 
 /// Returns the name of each task whose log can't be read, with the reason.

@@ -1,12 +1,13 @@
 //! Renders one line of a log. Each task has its own label color, and a ruler marks where
 //! a task ended.
 
-use std::{borrow::Cow, ops::Range};
+use std::{borrow::Cow, ops::Range, sync::LazyLock};
 
 use ratatui::{
     style::{Color, Modifier, Style},
     text::{Line as Row, Span},
 };
+use regex::Regex;
 use skep_base::text::{clean, filter::Filter, format_age};
 use skep_cluster::{
     Day, display_zone,
@@ -33,6 +34,8 @@ const LABEL_WIDTH: usize = 24;
 pub(super) const MAX_ROWS_PER_LINE: usize = 200;
 /// The width of the dashes and the space before the text of a ruler.
 const RULER_INDENT: usize = 3;
+/// The number of bytes at the start of a line in which its level is colored.
+const MAX_LEVEL_OFFSET: usize = 200;
 
 /// Renders the lines of a pane at one width.
 pub(super) struct LineRenderer<'l> {
@@ -174,17 +177,23 @@ impl<'l> LineRenderer<'l> {
     fn text_rows(&self, line: &Line<LogSourceId>, max_rows: usize) -> Vec<Vec<Span<'static>>> {
         let log = self.log;
         let width = self.text_width;
-        let base = self.cluster.style(match line.severity {
-            LogLevel::Error if is_stack_frame(line) => Slot::Dim,
-            LogLevel::Error => Slot::Critical,
-            LogLevel::Warning => Slot::Warn,
-            LogLevel::Debug => Slot::Dim,
-            LogLevel::None | LogLevel::Info => Slot::Text,
-        });
+        let (base, accent) = match line.severity {
+            LogLevel::Error if is_stack_frame(line) => (Slot::Dim, None),
+            LogLevel::Error => (Slot::Text, Some(Slot::Critical)),
+            LogLevel::Warning => (Slot::Text, Some(Slot::Warn)),
+            LogLevel::Debug => (Slot::Dim, None),
+            LogLevel::None | LogLevel::Info => (Slot::Text, None),
+        };
+        let base = self.cluster.style(base);
+        let with_accent = |spans: Vec<Span<'static>>| match accent {
+            Some(slot) => color_decisive_word(&spans, self.cluster.style(slot)),
+            None => spans,
+        };
         if self.is_expanded(line) {
             let style =
                 |row: String| spans(self.cluster, log, &[(TextStyle::default(), &*row)], base);
-            return expanded_rows(line, width).into_iter().map(style).collect();
+            let mut rows = expanded_rows(line, width).into_iter().map(style);
+            return rows.next().map(with_accent).into_iter().chain(rows).collect();
         }
         let search = [&log.highlight, &log.filter.text].into_iter().find(|f| !f.is_empty());
         let columns = if search.is_some() && log.scroll_x == 0 {
@@ -209,7 +218,7 @@ impl<'l> LineRenderer<'l> {
             *segment = segment.get(skipped..).unwrap_or(segment);
             hidden -= skipped;
         }
-        let line_spans = spans(self.cluster, log, &segments, base);
+        let line_spans = with_accent(spans(self.cluster, log, &segments, base));
         if max_rows > 1 {
             return wrap_spans(&line_spans, width, max_rows);
         }
@@ -249,7 +258,7 @@ impl<'l> Labels<'l> {
     /// Sanitizes a label or the text of a ruler, and shortens the names in it.
     fn shorten(&self, label: &str) -> String {
         let label = self.names.in_message(&text::clean(label));
-        without_prefix(&label, self.stack.unwrap_or_default()).to_owned()
+        self.names.without_prefixes(without_prefix(&label, self.stack.unwrap_or_default()))
     }
 
     fn fit(&self, label: &str) -> String {
@@ -424,6 +433,33 @@ fn byte_range<'a>(spans: &[Span<'a>], range: Range<usize>) -> Vec<Span<'a>> {
         offset += len;
     }
     parts
+}
+
+/// Applies `style` to the word that makes a line an error or a warning.
+fn color_decisive_word<'a>(spans: &[Span<'a>], style: Style) -> Vec<Span<'a>> {
+    let plain = String::from_iter(spans.iter().map(|span| &*span.content));
+    let word = decisive_word(&plain);
+    let colored = byte_range(spans, word.clone()).into_iter().map(|span| span.patch_style(style));
+    let before = byte_range(spans, 0..word.start).into_iter();
+    before.chain(colored).chain(byte_range(spans, word.end..plain.len())).collect()
+}
+
+/// Returns the bytes of a failed request's status, of the line's level, or else of its first word.
+fn decisive_word(line: &str) -> Range<usize> {
+    static LEVEL: LazyLock<Option<Regex>> = LazyLock::new(|| {
+        Regex::new(r"(?i-u)\b(\w*(error|exception)|err|warn(ing)?|wrn|fatal|ftl|panic|crit(ical)?|severe|emerg|alert)\b").ok()
+    });
+    let start = text::prefix(line, MAX_LEVEL_OFFSET);
+    if let Some(request) =
+        ParsedLine::parse(line).request.filter(|request| request.is_server_error())
+    {
+        return request.status_span;
+    }
+    if let Some(level) = LEVEL.as_ref().and_then(|pattern| pattern.find(start)) {
+        return level.range();
+    }
+    let indent = line.len() - line.trim_start().len();
+    indent..line[indent..].find(' ').map_or(line.len(), |len| indent + len)
 }
 
 /// Converts text segments to spans, applying their ANSI styles and highlighting matches.

@@ -201,9 +201,6 @@ impl Screen for Logs {
 
     fn handle_action(&mut self, act: ActionKind, cluster: &mut Cluster) -> Handled {
         match act {
-            ActionKind::Filter if self.log.is_none() => {
-                show_no_log_hint(cluster);
-            }
             ActionKind::Enter => self.toggle_expanded(cluster),
             ActionKind::Mark => self.toggle_selection(cluster),
             ActionKind::Copy => self.copy_lines(cluster),

@@ -13,7 +13,7 @@ use skep_config::Slot;
 
 use crate::{
     state::{cluster::Cluster, model::Model},
-    widget::bar::{level_color, meter},
+    widget::meter::{bar, level_color},
 };
 
 /// The smallest box, without its border, that has room for all meters in one row.
@@ -93,7 +93,7 @@ impl Reading {
         let cells = free - amount_width;
         let mut spans = vec![Span::styled(format!("{label:LABEL_WIDTH$}"), dim)];
         match self.share() {
-            Some(share) => spans.extend(meter(share, cells, &cluster.settings.appearance.theme)),
+            Some(share) => spans.extend(bar(share, cells, &cluster.settings.appearance.theme)),
             // An empty bar would look like zero.
             None => spans.push(Span::raw(" ".repeat(cells))),
         }

@@ -1,94 +1,173 @@
-//! The Overview's panes that take no focus: the current problems, and charts of CPU and memory.
+//! The Overview's panes that take no focus: the sites and the current problems.
 
 use ratatui::{
     Frame,
-    layout::Rect,
-    text::{Line, Span, Text},
+    layout::{Margin, Rect},
+    text::{Line, Span},
 };
-use skep_cluster::Subject;
+use skep_base::sort::SharedSort;
+use skep_cluster::{sites::SiteState, wiring::Site};
 use skep_config::Slot;
-use skep_triage::Problem;
+use skep_triage::{
+    Problem,
+    facts::sites::{Figures, SiteTraffic, site_state},
+};
 
 use crate::{
     actions::{ActionKind, views::View},
-    pane::draw_border,
-    screen::{
-        problems::format,
-        usage::{charts, columns::draw_notice},
-    },
-    state::{cluster::Cluster, sampling::is_small_swarm},
-    widget::text,
+    names::NameKind,
+    pane::{draw_border, draw_lines},
+    screen::problems::format,
+    state::cluster::Cluster,
+    widget::{history, text},
 };
 
 /// The maximum number of lines of one problem's message.
-const MAX_MESSAGE_LINES: usize = 4;
-/// The columns in front of a message, which hold its glyph.
-const INDENT: usize = 3;
+const MAX_MESSAGE_LINES: usize = 3;
+/// The columns in front of a message or a site, which hold its glyph.
+const INDENT: usize = 2;
+/// The width of a site's figures, such as ` 0.4/s  100% fail`.
+const FIGURES_WIDTH: usize = 18;
+const SPARKLINE_WIDTHS: std::ops::RangeInclusive<usize> = 5..=15;
 
-/// Returns the object to chart: the whole Swarm if it is small, and the selection otherwise. An
-/// unattended Overview charts nothing, so that it costs no requests and no terminal output.
-pub(super) fn subject(cluster: &Cluster, selection: Option<&Subject>) -> Option<Subject> {
+/// Returns true if there is anything to chart. An unattended Overview charts nothing, so that it
+/// costs no requests and no terminal output.
+pub(super) fn has_charts(cluster: &Cluster) -> bool {
+    let model = &cluster.model;
+    let has_data = model.store().has_cluster_usage() || !model.traffic.is_empty();
+    has_data && model.store().services().len() > 0 && !cluster.sampling.is_idle(cluster.now())
+}
+
+/// Draws a pane whose title has its count and the key that opens the full view.
+fn draw_pane(
+    cluster: &Cluster,
+    view: View,
+    count: usize,
+    frame: &mut Frame<'_>,
+    area: Rect,
+) -> Rect {
+    let key = cluster.key_hint(ActionKind::GoTo(view));
+    let title = Line::from(vec![
+        Span::styled(format!(" {} ", view.name()), cluster.style(Slot::Title)),
+        Span::styled(format!("{count} (press {key}) "), cluster.style(Slot::Dim)),
+    ]);
+    draw_border(cluster, frame, area, title, false).inner(Margin::new(1, 0))
+}
+
+/// Returns how many of `count` items fit in `height` lines, if one line must count the others.
+fn fitting_count(count: usize, height: usize) -> usize {
+    if count > height { height.saturating_sub(1).max(1) } else { count }
+}
+
+fn more_line(cluster: &Cluster, hidden: usize) -> Option<Line<'static>> {
+    let more = format!("{:INDENT$}and {hidden} more", "");
+    (hidden > 0).then(|| Line::styled(more, cluster.style(Slot::Dim)))
+}
+
+/// Returns the sites whose state is known, worst first.
+pub(super) fn tested_sites(cluster: &Cluster) -> Vec<(&Site, SiteState)> {
     let store = cluster.model.store();
-    if cluster.sampling.is_idle(cluster.now()) || !store.is_loaded() {
-        None
-    } else if is_small_swarm(store) {
-        Some(Subject::Other)
-    } else {
-        selection.filter(|subject| **subject != Subject::Other).cloned()
+    let sites = store.wiring().sites().iter();
+    let mut sites =
+        Vec::from_iter(sites.map(|site| (site, site_state(store, site, cluster.model.now))));
+    sites.retain(|(_, state)| *state != SiteState::Untested);
+    sites.shared_sort_by_key(|(_, state)| (*state).min(SiteState::Recovering));
+    sites
+}
+
+pub(super) fn draw_sites(
+    cluster: &Cluster,
+    sites: &[(&Site, SiteState)],
+    frame: &mut Frame<'_>,
+    area: Rect,
+) {
+    let inner = draw_pane(cluster, View::Sites, sites.len(), frame, area);
+    let shown = &sites[..fitting_count(sites.len(), inner.height.into())];
+
+    let addresses = Vec::from_iter(shown.iter().map(|(site, _)| text::clean(&site.address)));
+    let addresses = Vec::from_iter(addresses.iter().map(|address| &**address));
+    let available = usize::from(inner.width).saturating_sub(INDENT + FIGURES_WIDTH);
+    let name_width =
+        addresses.iter().map(|name| text::width(name)).max().unwrap_or(0).min(available);
+    let names = cluster.model.names.fit_all(NameKind::Site, &addresses, name_width);
+    let chart_width = (available - name_width).saturating_sub(2).min(*SPARKLINE_WIDTHS.end());
+
+    let mut lines = Vec::new();
+    for ((site, state), name) in shown.iter().zip(names) {
+        let (glyph, slot) = site_glyph(*state);
+        let mut line = Line::from(vec![
+            Span::styled(text::pad(glyph, INDENT), cluster.style(slot)),
+            Span::styled(text::pad(&name, name_width), cluster.style(Slot::Text)),
+        ]);
+        // Requests that never reach a site are missing from its log, which then looks healthy.
+        let traffic = cluster.model.site_traffic.get(&site.address, cluster.model.now);
+        match traffic.filter(|traffic| *state != SiteState::Down || traffic.figures.is_failing()) {
+            Some(traffic) => line.extend(traffic_spans(cluster, traffic, *state, chart_width)),
+            None => {
+                let slot = if slot == Slot::Ok { Slot::Dim } else { slot };
+                line.push_span(Span::styled(format!("  {}", state.id()), cluster.style(slot)));
+            }
+        }
+        lines.push(line);
+    }
+    lines.extend(more_line(cluster, sites.len() - shown.len()));
+    draw_lines(frame, inner, lines);
+}
+
+fn site_glyph(state: SiteState) -> (&'static str, Slot) {
+    match state {
+        SiteState::Down | SiteState::Failing => ("✗", Slot::Critical),
+        SiteState::Slow => ("!", Slot::Warn),
+        SiteState::Recovering => ("◐", Slot::Busy),
+        SiteState::Untested => ("?", Slot::Dim),
+        SiteState::Responds | SiteState::Ok => ("●", Slot::Ok),
     }
 }
 
+/// Returns a site's sparkline and its rate, and its failed share if it has an outage.
+fn traffic_spans(
+    cluster: &Cluster,
+    traffic: &SiteTraffic,
+    state: SiteState,
+    chart_width: usize,
+) -> Vec<Span<'static>> {
+    let mut spans = Vec::new();
+    if SPARKLINE_WIDTHS.contains(&chart_width) {
+        let rates = Vec::from_iter(traffic.chart.iter().map(|step| Some((*step)?.per_second)));
+        let line = history::sparkline(&rates, (history::peak(&rates) * 1.5).max(1.0), chart_width);
+        spans.push(Span::styled(format!("  {line}"), cluster.style(Slot::Info)));
+    }
+
+    let [rate, failed, latency] = Figures::cells(Some(&traffic.figures));
+    spans.push(Span::styled(format!(" {rate:>4}/s"), cluster.style(Slot::Text)));
+    if state.is_outage() {
+        spans.push(Span::styled(format!("  {failed} fail"), cluster.style(Slot::Critical)));
+    } else if state == SiteState::Slow {
+        spans.push(Span::styled(format!("  p95 {latency}"), cluster.style(Slot::Warn)));
+    }
+    spans
+}
+
+/// Returns the number of lines that the problems could fill.
+pub(super) fn problem_line_count(cluster: &Cluster) -> u16 {
+    let count = cluster.active_problems().take(u8::MAX.into()).count();
+    (count * MAX_MESSAGE_LINES) as u16
+}
+
+/// Draws the problems that need attention, worst first.
 pub(super) fn draw_problems(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
-    let inner =
-        draw_border(cluster, frame, area, title(cluster, "Problems", View::Problems), false);
-    let lines = problem_lines(cluster, inner.width.into(), inner.height.into());
-    frame.render_widget(Text::from(lines), inner);
-}
-
-/// Returns a title with the key that opens the full view.
-fn title(cluster: &Cluster, name: &str, view: View) -> Line<'static> {
-    Line::from(vec![
-        Span::styled(format!(" {name} "), cluster.style(Slot::Title)),
-        Span::styled(
-            format!("(press {}) ", cluster.key_hint(ActionKind::GoTo(view))),
-            cluster.style(Slot::Dim),
-        ),
-    ])
-}
-
-pub(super) fn draw_usage(cluster: &Cluster, subject: &Subject, frame: &mut Frame<'_>, area: Rect) {
-    charts::draw(cluster, subject, frame, area);
-    let inner = Rect { x: area.x + 1, width: area.width - 2, height: area.height - 1, ..area };
-    draw_notice(cluster, frame, inner, cluster.sampling.notice(&cluster.model));
-}
-
-/// Returns at most `height` lines for the problems that need attention, worst first.
-fn problem_lines(cluster: &Cluster, width: usize, height: usize) -> Vec<Line<'static>> {
     let count = cluster.active_problems().count();
-    if count == 0 {
-        return vec![all_clear(cluster)];
-    }
-    let shown = if count > height { height.saturating_sub(1).max(1) } else { count };
-    let lines_each = (height / count).max(1);
-    let problems = cluster.active_problems().take(shown);
-    let mut lines: Vec<Line<'static>> =
-        problems.flat_map(|problem| describe(cluster, problem, width, lines_each)).collect();
-    if shown < count && lines.len() < height {
-        let more = format!("{:INDENT$}and {} more", "", count - shown);
-        lines.push(Line::styled(more, cluster.style(Slot::Dim)));
-    }
-    lines
-}
+    let inner = draw_pane(cluster, View::Problems, count, frame, area);
+    let height = usize::from(inner.height);
+    let shown = fitting_count(count, height);
+    let lines_each = (height / count.max(1)).max(1);
 
-/// Returns the line for a cluster without problems. The line notes if some checks could not run.
-fn all_clear(cluster: &Cluster) -> Line<'static> {
-    let store = cluster.model.store();
-    let (message, slot) = match store.unavailable().essential_names() {
-        _ if !cluster.is_live() || !store.is_loaded() => (" ? not checked".to_owned(), Slot::Dim),
-        Some(parts) => (format!(" ? none found, but {parts} unknown"), Slot::Warn),
-        None => (" ✓ no problems".to_owned(), Slot::Dim),
-    };
-    Line::styled(message, cluster.style(slot))
+    let mut lines = Vec::new();
+    for problem in cluster.active_problems().take(shown) {
+        lines.extend(describe(cluster, problem, inner.width.into(), lines_each));
+    }
+    lines.extend(more_line(cluster, count - shown));
+    draw_lines(frame, inner, lines);
 }
 
 /// Returns a problem's message and then its cause, in at most `height` lines.
@@ -98,8 +177,7 @@ fn describe(
     width: usize,
     height: usize,
 ) -> Vec<Line<'static>> {
-    let width = width.saturating_sub(INDENT + 1);
-    let style = cluster.style(format::slot(problem.severity));
+    let width = width.saturating_sub(INDENT);
     let names = &cluster.model.names;
     let message_height = MAX_MESSAGE_LINES.min(height);
     let full = format::message(problem, names);
@@ -107,18 +185,22 @@ fn describe(
     // Wrapping leaves the ends of the lines unused.
     let capacity = width * (message_height + 1) / 2;
     let message = if has_room { full } else { format::fit_message(problem, names, capacity) };
-    let parts = wrap_into(&message, width, message_height);
-    let line = |(index, part): (usize, &String)| {
-        let glyph = if index == 0 { format::glyph(problem.severity) } else { " " };
-        Line::styled(format!(" {glyph} {part}"), style)
-    };
-    let mut lines: Vec<Line<'static>> = parts.iter().enumerate().map(line).collect();
-    let cause = format::with_short_names(problem, &problem.explanation, names);
-    if !cause.is_empty() {
-        let parts = wrap_into(&cause, width, height - lines.len()).into_iter();
-        let dim = cluster.style(Slot::Dim);
-        lines.extend(parts.map(|part| Line::styled(format!("{:INDENT$}{part}", ""), dim)));
+
+    let mut lines = Vec::new();
+    for part in wrap_into(&message, width, message_height) {
+        let glyph = if lines.is_empty() { format::glyph(problem.severity) } else { "" };
+        let glyph =
+            Span::styled(text::pad(glyph, INDENT), cluster.style(format::slot(problem.severity)));
+        lines.push(Line::from_iter(
+            std::iter::once(glyph).chain(format::emphasize(problem, &part, cluster)),
+        ));
     }
+
+    let cause = format::with_short_names(problem, &problem.explanation, names);
+    let parts =
+        wrap_into(&cause, width, height - lines.len()).into_iter().filter(|part| !part.is_empty());
+    let dim = cluster.style(Slot::Dim);
+    lines.extend(parts.map(|part| Line::styled(format!("{:INDENT$}{part}", ""), dim)));
     lines
 }
 

@@ -15,7 +15,8 @@ use crate::{
     screen::{
         describe::{brief, summary},
         logs,
-        preview::{Preview, Tab, charts, layout::Role, log::PreviewLog},
+        preview::{Preview, Tab, layout::Role, log::PreviewLog},
+        usage::charts,
     },
     state::cluster::Cluster,
     widget::text,
@@ -54,9 +55,13 @@ impl Preview {
                 self.draw_text(cluster, lines, frame, body)
             }
             (Tab::Logs, _) | (_, None) => self.draw_log(cluster, frame, body),
-            (Tab::Charts, Some(service)) => {
-                charts::draw(cluster, service, self.traffic.as_ref(), frame, inner)
-            }
+            (Tab::Charts, Some(service)) => charts::draw(
+                cluster,
+                &Subject::Service(service.id.clone()),
+                self.traffic.as_ref(),
+                frame,
+                inner,
+            ),
             (Tab::Errors, _) => {
                 self.draw_text(cluster, self.errors.brief_lines(cluster, width), frame, body)
             }

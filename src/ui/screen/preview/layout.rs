@@ -12,9 +12,7 @@ use crate::{
 /// The rows of a list's borders and column headings.
 const LIST_CHROME_HEIGHT: usize = 3;
 /// The share of the height that a long list takes.
-const MAX_LIST_PERCENT: usize = 55;
-/// The share of the height that a list may take if it then needs no scrolling.
-const MAX_WHOLE_LIST_PERCENT: usize = 62;
+const MAX_LIST_PERCENT: usize = 65;
 /// The smallest area that has room for a list and the preview.
 const MIN_SHARED_HEIGHT: u16 = 12;
 
@@ -77,10 +75,8 @@ impl Preview {
             return (area, None);
         }
 
-        let share = |percent: usize| usize::from(area.height) * percent / 100;
-        let whole = rows + LIST_CHROME_HEIGHT;
-        let fits = whole <= share(MAX_WHOLE_LIST_PERCENT);
-        let height = if fits { whole } else { share(MAX_LIST_PERCENT) } as u16;
+        let max_height = usize::from(area.height) * MAX_LIST_PERCENT / 100;
+        let height = (rows + LIST_CHROME_HEIGHT).min(max_height) as u16;
         (
             Rect { height, ..area },
             Some(Rect { y: area.y + height, height: area.height - height, ..area }),

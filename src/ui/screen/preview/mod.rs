@@ -3,7 +3,6 @@
 //! The preview never has the focus, so all keys of the list keep working. It appears unasked, and
 //! therefore masks credentials and limits what it reads.
 
-pub(super) mod charts;
 mod config;
 mod draw;
 mod layout;
@@ -14,7 +13,9 @@ use std::{cell::Cell, time::Duration};
 
 use ratatui::layout::Rect;
 use skep_base::sort::SharedSort;
-use skep_cluster::{Service, Subject, Timestamp, logs::SourceError, spec::SpecVersion};
+use skep_cluster::{
+    Service, Subject, Timestamp, logs::SourceError, spec::SpecVersion, usage::USAGE_HISTORY_LEN,
+};
 use skep_session::{Command, Event, Token};
 use skep_triage::{
     facts::sites::SiteTraffic,
@@ -26,8 +27,13 @@ use crate::{
     screen::{
         describe::summary,
         errors::Errors,
-        preview::{config::PreviewedConfig, log::PreviewLog, rollout::Rollout},
+        preview::{
+            config::PreviewedConfig,
+            log::PreviewLog,
+            rollout::{FIGURES_PERIOD, Rollout},
+        },
         screen_state::services_in,
+        usage::charts,
     },
     state::cluster::Cluster,
     table::rows::Navigable,
@@ -90,7 +96,10 @@ pub(crate) struct Preview {
     rollout: Option<Rollout>,
     config: Option<PreviewedConfig>,
     errors: Errors,
-    traffic: Option<SiteTraffic>,
+    /// The requests of the service, while something shows them.
+    pub traffic: Option<SiteTraffic>,
+    /// Whether the last frame had the service's charts in a pane of their own.
+    pub has_charts_beside: Cell<bool>,
     /// The service's stored specs, newest first.
     specs: Vec<SpecVersion>,
     /// The latest request for `specs`, and the version of the service at that time.
@@ -250,8 +259,12 @@ impl Preview {
         let id = service.id.clone();
         let version = service.version;
         let is_compared = has_versions_to_compare(service, cluster.model.now);
-        if is_compared || self.tab() == Tab::Charts {
-            charts::refresh_traffic(&mut self.traffic, &id, cluster.model.store());
+        let store = cluster.model.store();
+        let needs_traffic =
+            is_compared || self.tab() == Tab::Charts || self.has_charts_beside.get();
+        if needs_traffic && self.traffic.as_ref().is_none_or(|traffic| !traffic.is_latest(store)) {
+            let periods = [FIGURES_PERIOD, charts::PERIOD];
+            self.traffic = SiteTraffic::of_service(store, &id, periods, USAGE_HISTORY_LEN);
         }
         if let Some(ended) =
             self.rollout.take_if(|rollout| !is_compared || !rollout.comparison.leads_to(service))

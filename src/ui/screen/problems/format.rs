@@ -1,8 +1,9 @@
 //! Problem formatting shared by all screens: glyphs, colors, and messages shortened to fit.
 
+use ratatui::{style::Modifier, text::Span};
 use skep_cluster::{Subject, Timestamp};
 use skep_config::Slot;
-use skep_triage::{Problem, Quiet, RuleId, Severity};
+use skep_triage::{Family, Problem, Quiet, RuleId, Severity};
 
 use crate::{
     names::{NameKind, Names},
@@ -94,11 +95,51 @@ pub(super) fn recurrence(problem: &Problem) -> &'static str {
     if problem.occurrences > 1 { "again: " } else { "" }
 }
 
-/// Sanitizes a text about `problem`, and shortens the names of nodes and images in it.
+/// Sanitizes a text about `problem`, and shortens the names in it.
 pub(crate) fn with_short_names(problem: &Problem, message: &str, names: &Names) -> String {
-    let message = text::clean(message);
+    let mut message = text::clean(message).into_owned();
     // A site can have the same name as a node, and must keep its domain.
-    if problem.is_about_requests() { message.into_owned() } else { names.in_message(&message) }
+    if !problem.is_about_requests() {
+        message = names.in_message(&message);
+    }
+
+    // If one service fails to reach another, the fault may be the very prefix.
+    let is_wiring = |rule: RuleId| rule.rule().family == Family::Wiring;
+    if is_wiring(problem.rule) || problem.cause.is_some_and(is_wiring) {
+        let object = text::clean(&problem.object);
+        return message.replacen(&*object, names.unique_part(&object), 1);
+    }
+    names.without_prefixes(&message)
+}
+
+/// Styles a line of a text about `problem`. Only the object's name has a color.
+pub(crate) fn emphasize(problem: &Problem, line: &str, cluster: &Cluster) -> Vec<Span<'static>> {
+    let plain = cluster.style(Slot::Text);
+    let object = cluster.model.names.title(&text::clean(&problem.object), usize::MAX);
+    let accent = cluster.style(slot(problem.severity)).add_modifier(Modifier::BOLD);
+    match line.split_once(&object) {
+        Some((before, after)) if !object.is_empty() => vec![
+            Span::styled(before.to_owned(), plain),
+            Span::styled(object, accent),
+            Span::styled(after.to_owned(), plain),
+        ],
+        _ => vec![Span::styled(line.to_owned(), plain)],
+    }
+}
+
+/// Returns what is wrong in at most `width` columns, for a row that has the object's name.
+pub(crate) fn reason(problem: &Problem, names: &Names, width: usize) -> String {
+    let whole = if problem.brief.is_empty() { &problem.message } else { &problem.brief };
+    let whole = with_short_names(problem, whole.trim_start_matches([':', ' ']), names);
+    let whole = whole.strip_prefix("is ").unwrap_or(&whole);
+    if text::width(whole) <= width {
+        return whole.to_owned();
+    }
+
+    // The glyph and the replicas already show that the service is in trouble.
+    let cause = problem.wording.brief_cause.as_ref();
+    let cause = cause.map(|cause| with_short_names(problem, cause, names));
+    text::truncate_words(cause.as_deref().unwrap_or(whole), width).into_owned()
 }
 
 /// Returns a problem's whole message.

@@ -92,8 +92,10 @@ const COLUMNS: &[Column<Problem>] = &[
             let times = format::recurrence(p);
             let quiet =
                 p.resolved_at.is_some() || p.is_suppressed() || p.severity == Severity::Advice;
-            let message = format::with_short_names(p, &p.message_with_log_line(), &c.names);
-            let message = format!("{times}{message}");
+            let mut message = format!("{times}{}", format::message(p, &c.names));
+            if let Some(error) = &p.logged_error {
+                message += &format!(": \"{}\"", error.line);
+            }
             let cell = if quiet { Cell::dim(message) } else { Cell::text(message) };
             cell.with_short_form(|available| format::short_message(p, &c.names, available))
         },

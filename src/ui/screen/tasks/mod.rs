@@ -20,7 +20,10 @@ use crate::{
     screen::{
         Count, Cx, Screen,
         tasks::rows::{RowsByService, SortBudget},
-        usage::columns::{HasUsage, cpu_column, draw_rows_with_usage, memory_column, sampled_rows},
+        usage::columns::{
+            HasUsage, cpu_column, draw_rows_with_usage, memory_column, memory_limit_column,
+            sampled_rows,
+        },
     },
     state::{cluster::Cluster, model::Model},
     table::{
@@ -46,10 +49,10 @@ pub fn slot(task: &Task, store: &Store) -> Slot {
 
 pub(crate) fn glyph(task: &Task, store: &Store) -> &'static str {
     match slot(task, store) {
-        Slot::Ok => "·",
+        Slot::Ok => "●",
         Slot::Critical => "✗",
         Slot::Warn => "!",
-        Slot::Dim => "–",
+        Slot::Dim => "○",
         _ => "◐",
     }
 }
@@ -198,7 +201,7 @@ pub const COLUMNS: &[Column<TaskRow>] = &[
             Some(_) if recent_failure(r, c).is_some() => Cell::new("!", Slot::Warn),
             Some(t) => {
                 let slot = slot(t, c.store());
-                Cell::new(glyph(t, c.store()), if slot == Slot::Ok { Slot::Dim } else { slot })
+                Cell::new(glyph(t, c.store()), slot)
             }
             None => Cell::dim(""),
         },
@@ -251,8 +254,9 @@ pub const COLUMNS: &[Column<TaskRow>] = &[
         cell: |r, c| task_for_row(r, c).map_or(Cell::dim(""), |t| state_cell(t, c)),
         key: |r, c| Key::Number(task_for_row(r, c).map_or(0, |t| i64::from(t.state.ordinal()))),
     },
-    cpu_column(),
+    Column { drop_priority: 4, ..cpu_column() },
     memory_column(),
+    Column { drop_priority: 4, ..memory_limit_column() },
     Column {
         title: "DESIRED",
         min: 7,
@@ -385,8 +389,8 @@ impl Tasks {
 
     /// Returns the services of the visible tasks.
     fn visible_services(&self, store: &Store) -> HashSet<ServiceId> {
-        let (window, _) = self.table.window(self.table.window_size());
-        window.iter().filter_map(|r| store.task_at(r.task)).map(|t| t.service.clone()).collect()
+        let visible = self.table.visible_rows();
+        visible.iter().filter_map(|r| store.task_at(r.task)).map(|t| t.service.clone()).collect()
     }
 
     /// Returns true if there is history to show or hide.

@@ -1,38 +1,41 @@
-//! Charts of one object's usage over time, with its limit, restarts and deploys.
+//! The charts of one object: its requests and its usage, with its restarts and deploys.
+
+use std::time::Duration;
 
 use ratatui::{
     Frame,
-    layout::{Constraint, Layout, Rect},
+    layout::{Margin, Rect},
     text::{Line, Span},
 };
-use skep_base::text::format_age;
+use skep_base::text::{format_age, pluralize};
 use skep_cluster::{
     EntryCategory, RestartCondition, Store, Subject, Task, TaskState, Timestamp,
     usage::{Measurement, Metric, USAGE_HISTORY_LEN, USAGE_HISTORY_STEP, UsageTotal},
 };
 use skep_config::Slot;
+use skep_triage::facts::sites::{Figures, SiteTraffic};
 
 use crate::{
-    pane::draw_border,
+    pane::{draw_border, draw_notes},
     screen::usage::columns::color,
     state::cluster::Cluster,
-    widget::{bar::level_color, text, usage_chart},
+    widget::{
+        chart::{self, Chart, Series, TimeAxis},
+        history, text,
+    },
 };
 
-/// The height of the smallest useful chart, including its border and its time axis.
-pub(crate) const MIN_HEIGHT: u16 = 6;
-/// The smallest area that also has room for charts of network and disk I/O.
-const MIN_SIZE_WITH_IO: (u16, u16) = (120, 20);
-/// In a narrower or a very tall area, the CPU chart is above the memory chart.
-const MIN_SIDE_BY_SIDE_WIDTH: u16 = 76;
+/// The height of the smallest pane with charts, including its border.
+pub(crate) const MIN_PANE_HEIGHT: u16 = chart::MIN_HEIGHT + 2;
+/// The time that the charts of requests can cover.
+pub(crate) const PERIOD: Duration = USAGE_HISTORY_STEP.saturating_mul(USAGE_HISTORY_LEN as u32);
 /// The periods that a chart can cover, in steps. A short history is stretched to fill the chart.
 const PERIODS: [usize; 5] = [6, 12, 30, USAGE_HISTORY_LEN, 2 * USAGE_HISTORY_LEN];
-/// The width of the values on the vertical axis, including the gap after them.
-const AXIS_WIDTH: u16 = 7;
+const LIMIT_COLOR: Slot = Slot::Border;
 
 /// An event that is marked on the time axis.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Mark {
+enum Mark {
     Restart,
     Deploy,
 }
@@ -59,14 +62,10 @@ fn causes_restart(task: &Task) -> bool {
 }
 
 /// Returns the restarts of the subject's tasks, followed by the spec changes of its services.
-pub(crate) fn marks(store: &Store, subject: &Subject) -> Vec<(Timestamp, Mark)> {
+fn marks(store: &Store, subject: &Subject) -> Vec<(Timestamp, Mark)> {
     let restarts = store.usage_tasks(subject).filter(|task| causes_restart(task));
     let mut marks: Vec<_> = restarts.filter_map(|t| Some((t.since?, Mark::Restart))).collect();
-    let services = match subject {
-        Subject::Other => store.services().map(|service| service.id.clone()).collect(),
-        _ => store.users_of(subject).to_vec(),
-    };
-    for service in services.into_iter().map(Subject::Service) {
+    for service in store.users_of(subject).iter().cloned().map(Subject::Service) {
         let changes = store.observations().changes(&service);
         let deploys = changes.filter(|change| change.category == EntryCategory::Change);
         marks.extend(deploys.map(|change| (change.at, Mark::Deploy)));
@@ -74,209 +73,252 @@ pub(crate) fn marks(store: &Store, subject: &Subject) -> Vec<(Timestamp, Mark)> 
     marks
 }
 
-/// Draws the charts of a task, service, stack or node, or of the Swarm for [`Subject::Other`].
-pub(crate) fn draw(cluster: &Cluster, subject: &Subject, frame: &mut Frame<'_>, area: Rect) {
+/// Draws the charts of `subject` in a pane of their own.
+pub(crate) fn draw_pane(
+    cluster: &Cluster,
+    subject: &Subject,
+    traffic: Option<&SiteTraffic>,
+    frame: &mut Frame<'_>,
+    area: Rect,
+) {
+    let name = text::clean(&cluster.model.name_of(subject)).into_owned();
+    let name = cluster.model.names.title(&name, usize::from(area.width).saturating_sub(14));
+    let title = Line::from(vec![
+        Span::styled(" Charts ", cluster.style(Slot::Title)),
+        Span::styled(format!("{name} "), cluster.style(Slot::Dim)),
+    ]);
+    let inner = draw_border(cluster, frame, area, title, false);
+    let legend = draw(cluster, subject, traffic, frame, inner);
+    let width = (legend.width() as u16).min(inner.width);
+    frame.render_widget(legend, Rect::new(inner.right() - width, inner.bottom(), width, 1));
+}
+
+/// Draws the charts that have data, and says why usage is missing. Returns the legend.
+pub(crate) fn draw(
+    cluster: &Cluster,
+    subject: &Subject,
+    traffic: Option<&SiteTraffic>,
+    frame: &mut Frame<'_>,
+    area: Rect,
+) -> Line<'static> {
     let store = cluster.model.store();
     let now = cluster.model.now;
-    let history =
-        |metric, steps| store.usage().history(store.usage_tasks(subject), metric, steps, now);
-    let steps = steps_to_show(&history(Metric::Memory, store.usage().history_len()));
-    let marks = marks(store, subject);
-    let name = match subject {
-        Subject::Other => "all tasks".to_owned(),
-        _ => cluster.model.names.in_message(&text::clean(&store.name_of(subject))),
-    };
-    for (metric, area) in arrange(area) {
-        let total = store.usage_of(subject, metric, now);
-        let capacity = capacity(store, subject, metric);
-        let history = history(metric, steps);
-        let mut limits = Vec::new();
-        if capacity.is_none() {
-            let past = store.usage().limit_history(store.usage_tasks(subject), metric, steps, now);
-            let steps = past.into_iter().zip(&history);
-            limits.extend(
-                steps.map(|(past, value)| if value.is_some() { past } else { total.limit }),
-            );
+    let usage = UsageCharts { store, subject, now };
+    let [cpu, memory] = [Metric::Cpu, Metric::Memory].map(|metric| usage.with_limit(metric));
+    let network = usage.of_pair("Net", [("↓", Metric::NetworkIn), ("↑", Metric::NetworkOut)]);
+    let disk = usage.of_pair("Disk", [("r ", Metric::DiskRead), ("w ", Metric::DiskWrite)]);
+    let requests = traffic.map(|traffic| RequestCharts::new(traffic, subject, store, now));
+
+    let notice = cluster.sampling.notice(&cluster.model);
+    let note = match (notice, &memory) {
+        (Some(notice), None) => {
+            Some((notice.fit(area.width.saturating_sub(1).into()), notice.slot))
         }
-        let chart = Chart { cluster, metric, total, capacity, history, limits, marks: &marks };
-        chart.draw(&name, frame, area);
-    }
+        (None, None) => Some(("CPU and memory have no samples yet.".to_owned(), Slot::Dim)),
+        (_, Some(_)) => None,
+    };
+    let area = draw_notes(cluster, frame, area, note.as_slice()).inner(Margin::new(1, 0));
+
+    let rate = requests.as_ref().and_then(RequestCharts::rate);
+    let latency = requests.as_ref().and_then(RequestCharts::latency);
+    let charts = Vec::from_iter([rate, cpu, memory, network, latency, disk].into_iter().flatten());
+    let series =
+        charts.iter().flat_map(|chart| &chart.series).filter(|series| series.slot != LIMIT_COLOR);
+    let Some(steps) = series.map(|series| steps_to_show(&series.values)).max() else {
+        return Line::default();
+    };
+    let axis = time_axis(&marks(store, subject), steps, now);
+    let hidden = chart::draw_grid(&charts, &axis, cluster.theme(), area, frame.buffer_mut());
+    legend(cluster, &axis, hidden)
 }
 
 /// Returns the shortest period that has all values of `history`, in steps.
-pub(crate) fn steps_to_show(history: &[Option<f64>]) -> usize {
+fn steps_to_show(history: &[Option<f64>]) -> usize {
     let sampled_steps = history.iter().skip_while(|value| value.is_none()).count();
     PERIODS.into_iter().find(|steps| *steps >= sampled_steps).unwrap_or(history.len())
 }
 
-/// Returns the metrics that fit in `area`, and the area of each.
-fn arrange(area: Rect) -> Vec<(Metric, Rect)> {
-    let halves = [Constraint::Fill(1); 2];
-    let areas = if area.width >= MIN_SIZE_WITH_IO.0 && area.height >= MIN_SIZE_WITH_IO.1 {
-        let [top, bottom] = Layout::vertical([2, 1].map(Constraint::Fill)).areas(area);
-        let io = Layout::horizontal([Constraint::Fill(1); 4]).split(bottom);
-        [&*Layout::horizontal(halves).split(top), &*io].concat()
-    } else if area.width < MIN_SIDE_BY_SIDE_WIDTH.max(area.height.saturating_mul(4))
-        && area.height >= 2 * MIN_HEIGHT
-    {
-        Layout::vertical(halves).split(area).to_vec()
-    } else {
-        Layout::horizontal(halves).split(area).to_vec()
-    };
-    Metric::ALL.into_iter().zip(areas).collect()
-}
-
-/// Returns the CPU or memory of a node, or of all nodes that are up.
-fn capacity(store: &Store, subject: &Subject, metric: Metric) -> Option<f64> {
-    match subject {
-        Subject::Node(id) => store.node(id).and_then(|n| metric.amount(n.nano_cpus, n.memory)),
-        Subject::Other => {
-            let nodes = store.nodes().filter(|node| node.is_up());
-            nodes.filter_map(|n| metric.amount(n.nano_cpus, n.memory)).reduce(|a, b| a + b)
-        }
-        _ => None,
-    }
-}
-
-/// The chart of one metric.
-struct Chart<'a> {
-    cluster: &'a Cluster,
-    metric: Metric,
-    total: UsageTotal,
-    /// What the nodes provide. If this is set, it takes the place of the tasks' limits.
-    capacity: Option<f64>,
-    history: Vec<Option<f64>>,
-    /// The limit in each step, which changes with the number of tasks.
-    limits: Vec<Option<f64>>,
-    marks: &'a [(Timestamp, Mark)],
-}
-
-impl Chart<'_> {
-    fn draw(&self, name: &str, frame: &mut Frame<'_>, area: Rect) {
-        let title = self.title(name, area.width.saturating_sub(2).into());
-        let inner = draw_border(self.cluster, frame, area, title, false);
-        if inner.height < 2 || inner.width <= AXIS_WIDTH + 1 {
-            return;
-        }
-        let x = inner.x + AXIS_WIDTH;
-        let width = inner.width - AXIS_WIDTH - 1;
-        let plot = Rect { x, width, height: inner.height - 1, ..inner };
-        self.draw_plot(frame, plot);
-        let axis = Rect { y: plot.bottom(), height: 1, ..plot };
-        let legend = draw_time_axis(self.cluster, self.marks, self.history.len(), frame, axis);
-        if self.metric == Metric::Cpu {
-            frame.buffer_mut().set_line(axis.x, axis.y + 1, &legend, axis.width);
-        }
-    }
-
-    /// Returns a title such as `Memory 96M, limit 128M  shop_db`, without the parts that don't fit.
-    fn title(&self, name: &str, width: usize) -> Line<'static> {
-        let cluster = self.cluster;
-        let metric = self.metric;
-        let label = match metric {
-            Metric::Cpu => "CPU",
-            Metric::Memory => "Memory",
-            Metric::NetworkIn => "Network in",
-            Metric::NetworkOut => "Network out",
-            Metric::DiskRead => "Disk read",
-            Metric::DiskWrite => "Disk write",
-        };
-        let value = match self.total.measurement {
-            Measurement::NotRunning => "not running".to_owned(),
-            measurement => measurement.format(metric),
-        };
-        // Next to a capacity, the color shows the share of that capacity.
-        let share = self.capacity.zip(self.total.measurement.current()).map(|(max, n)| n / max);
-        let total =
-            UsageTotal { max_limit_ratio: share.or(self.total.max_limit_ratio), ..self.total };
-        let mut title = Line::from(vec![
-            Span::styled(format!(" {label} "), cluster.style(Slot::Title)),
-            Span::styled(format!("{value} "), cluster.style(color(&total))),
-        ]);
-        let ceiling =
-            self.capacity.or(self.total.limit).map(|n| format!("of {} ", metric.format(n)));
-        let name = matches!(metric, Metric::Cpu | Metric::Memory).then(|| format!("· {name} "));
-        for part in ceiling.into_iter().chain(name) {
-            if title.width() + text::width(&part) <= width {
-                title.push_span(Span::styled(part, cluster.style(Slot::Dim)));
-            }
-        }
-        title
-    }
-
-    /// Draws the bars, the limit and the vertical axis, which is to the left of `plot`.
-    fn draw_plot(&self, frame: &mut Frame<'_>, plot: Rect) {
-        let cluster = self.cluster;
-        let columns = usage_chart::resample(&self.history, plot.width.into());
-        let limits = usage_chart::resample(&self.limits, plot.width.into());
-        let max_limit = limits.iter().flatten().copied().reduce(f64::max);
-        let scale = usage_chart::axis_scale(self.metric, &columns, max_limit);
-        let lines = usage_chart::chart(&columns, scale, columns.len(), plot.height.into());
-        let row_of = |limit: f64| {
-            let rows_above = (1.0 - limit / scale) * f64::from(plot.height);
-            plot.y + (rows_above as u16).min(plot.height - 1)
-        };
-        let buffer = frame.buffer_mut();
-        for (y, line) in (plot.y..).zip(&lines) {
-            let cells = line.chars().zip(columns.iter().zip(&limits));
-            for (x, (symbol, (value, limit))) in (plot.x..).zip(cells) {
-                let level = value.zip(*limit).map(|(value, limit)| level_color(value / limit));
-                let (symbol, slot) = match symbol {
-                    ' ' if limit.map(row_of) == Some(y) => ('╌', Slot::Dim),
-                    ' ' => continue,
-                    _ => (symbol, level.unwrap_or(Slot::Info)),
-                };
-                buffer[(x, y)].set_char(symbol).set_style(cluster.style(slot));
-            }
-        }
-        let mut label = |y: u16, label: &str| {
-            let label = format!("{label:>width$}", width = usize::from(AXIS_WIDTH) - 1);
-            buffer.set_string(plot.x - AXIS_WIDTH, y, label, cluster.style(Slot::Dim));
-        };
-        if max_limit.is_some() || columns.iter().any(Option::is_some) {
-            label(plot.bottom() - 1, "0");
-            label(plot.y, &self.metric.format(scale));
-        }
-        if let Some(limit) = limits.first().copied().flatten() {
-            label(row_of(limit), "limit");
-        }
-    }
-}
-
-/// Draws a time axis of `steps` steps with its marks, and returns their legend.
-pub(crate) fn draw_time_axis(
-    cluster: &Cluster,
-    marks: &[(Timestamp, Mark)],
-    steps: usize,
-    frame: &mut Frame<'_>,
-    axis: Rect,
-) -> Line<'static> {
-    let buffer = frame.buffer_mut();
-    let dim = cluster.style(Slot::Dim);
-    let period = format!("-{}", format_age(USAGE_HISTORY_STEP * steps as u32));
-    let period = format!("{period:>width$}", width = usize::from(AXIS_WIDTH) - 1);
-    buffer.set_string(axis.x - AXIS_WIDTH, axis.y, period, dim);
-    let line = "─".repeat(axis.width.into());
-    buffer.set_string(axis.x, axis.y, line, cluster.style(Slot::Border));
-    // Marks move with the bars, one step at a time.
+fn time_axis(marks: &[(Timestamp, Mark)], steps: usize, now: Timestamp) -> TimeAxis {
+    // Marks move with the lines, one step at a time.
     let step_nanos = USAGE_HISTORY_STEP.as_nanos() as i64;
-    let end = (cluster.model.now.nanos().div_euclid(step_nanos) + 1) * step_nanos;
+    let end = (now.nanos().div_euclid(step_nanos) + 1) * step_nanos;
     let period = step_nanos * steps as i64;
+
+    let marks = marks.iter().filter_map(|(at, mark)| {
+        let offset = at.nanos().saturating_sub(end - period);
+        let (glyph, slot, _) = mark.appearance();
+        (0..period).contains(&offset).then_some((offset as f64 / period as f64, glyph, slot))
+    });
+    let label = format!("-{}", format_age(USAGE_HISTORY_STEP * steps as u32));
+    TimeAxis { steps, label, marks: marks.collect() }
+}
+
+/// Explains the marks on `axis`, and counts the charts that had no room.
+fn legend(cluster: &Cluster, axis: &TimeAxis, hidden: usize) -> Line<'static> {
+    let dim = cluster.style(Slot::Dim);
     let mut legend = Line::default();
-    for kind in [Mark::Restart, Mark::Deploy] {
-        let (glyph, slot, name) = kind.appearance();
-        let times = marks.iter().filter(|(_, mark)| *mark == kind);
-        let offsets = times.map(|(at, _)| at.nanos().saturating_sub(end - period));
-        let mut is_drawn = false;
-        for offset in offsets.filter(|offset| (0..period).contains(offset)) {
-            let x = axis.x + (offset * i64::from(axis.width) / period) as u16;
-            buffer[(x, axis.y)].set_symbol(glyph).set_style(cluster.style(slot));
-            is_drawn = true;
-        }
-        if is_drawn {
+    for (glyph, slot, name) in [Mark::Restart, Mark::Deploy].map(Mark::appearance) {
+        if axis.marks.iter().any(|(_, marked, _)| *marked == glyph) {
             legend.push_span(Span::styled(format!(" {glyph}"), cluster.style(slot)));
             legend.push_span(Span::styled(format!(" {name} "), dim));
         }
     }
+    if hidden > 0 {
+        let count = pluralize(hidden, "more chart", "more charts");
+        legend.push_span(Span::styled(format!(" {count} "), dim));
+    }
     legend
+}
+
+/// Builds the charts of a task's, a service's, a stack's or a node's usage.
+struct UsageCharts<'a> {
+    store: &'a Store,
+    subject: &'a Subject,
+    now: Timestamp,
+}
+
+impl UsageCharts<'_> {
+    /// Returns the history of `metric`, unless it has no samples.
+    fn history(&self, metric: Metric) -> Option<Vec<Option<f64>>> {
+        let usage = self.store.usage();
+        let tasks = self.store.usage_tasks(self.subject);
+        let values = usage.history(tasks, metric, usage.history_len(), self.now);
+        values.iter().any(Option::is_some).then_some(values)
+    }
+
+    /// Returns the CPU or the memory of a node, which takes the place of its tasks' limits.
+    fn capacity(&self, metric: Metric) -> Option<f64> {
+        let Subject::Node(id) = self.subject else { return None };
+        let node = self.store.node(id)?;
+        metric.amount(node.nano_cpus, node.memory)
+    }
+
+    /// Returns the limit in each step of `values`, which changes with the number of tasks.
+    fn limits(
+        &self,
+        metric: Metric,
+        values: &[Option<f64>],
+        current: Option<f64>,
+    ) -> Vec<Option<f64>> {
+        if let Some(capacity) = self.capacity(metric) {
+            return vec![Some(capacity); values.len()];
+        }
+        let tasks = self.store.usage_tasks(self.subject);
+        let past = self.store.usage().limit_history(tasks, metric, values.len(), self.now);
+        let steps = past.into_iter().zip(values);
+        steps.map(|(past, value)| if value.is_some() { past } else { current }).collect()
+    }
+
+    /// Returns the chart of the CPU or the memory, titled for example `Memory 96M of 128M`.
+    fn with_limit(&self, metric: Metric) -> Option<Chart> {
+        let values = self.history(metric)?;
+        let total = self.store.usage_of(self.subject, metric, self.now);
+        let capacity = self.capacity(metric);
+        let (name, slot) =
+            if metric == Metric::Cpu { ("CPU", Slot::Ok) } else { ("Memory", Slot::Marked) };
+
+        let value = match total.measurement {
+            Measurement::NotRunning => "not running".to_owned(),
+            measurement => measurement.format(metric),
+        };
+        // Next to a capacity, the color shows the share of that capacity.
+        let share = capacity.zip(total.measurement.current()).map(|(max, used)| used / max);
+        let colored = UsageTotal { max_limit_ratio: share.or(total.max_limit_ratio), ..total };
+        let mut title = vec![(name.to_owned(), Slot::Title), (value, color(&colored))];
+        if let Some(ceiling) = capacity.or(total.limit) {
+            title.push((format!("of {}", metric.format(ceiling)), Slot::Dim));
+        }
+
+        let mut limits = self.limits(metric, &values, total.limit);
+        let max_limit = limits.iter().flatten().copied().reduce(f64::max);
+        let scale = history::axis_scale(metric, history::peak(&values), max_limit);
+        for limit in &mut limits {
+            limit.take_if(|limit| *limit > scale);
+        }
+        let series = vec![Series { values: limits, slot: LIMIT_COLOR }, Series { values, slot }];
+        Some(Chart { title, series, scale: (scale, metric.format(scale)) })
+    }
+
+    /// Returns one chart for both directions of the network or of the disks.
+    fn of_pair(&self, name: &str, directions: [(&str, Metric); 2]) -> Option<Chart> {
+        let mut title = vec![(name.to_owned(), Slot::Title)];
+        let mut series = Vec::new();
+        for ((label, metric), slot) in directions.into_iter().zip([Slot::Busy, Slot::Dim]) {
+            let current = self.store.usage_of(self.subject, metric, self.now).measurement;
+            title.push((format!("{label}{}", current.format(metric)), slot));
+            series.insert(0, Series { values: self.history(metric)?, slot });
+        }
+
+        let peak = series.iter().map(|series| history::peak(&series.values)).fold(0.0, f64::max);
+        let scale = history::axis_scale(directions[0].1, peak, None);
+        // The title has the unit of time.
+        Some(Chart { title, series, scale: (scale, Metric::Memory.format(scale)) })
+    }
+}
+
+/// Builds the charts of a service's requests.
+struct RequestCharts {
+    /// The figures of each step, up to the present.
+    steps: Vec<Option<Figures>>,
+    current: Option<Figures>,
+}
+
+impl RequestCharts {
+    fn new(traffic: &SiteTraffic, subject: &Subject, store: &Store, now: Timestamp) -> Self {
+        let steps_since =
+            |at: Timestamp| (at.age(now).as_secs() / USAGE_HISTORY_STEP.as_secs()) as usize;
+
+        // The traffic ends when the log was read, and may start before the service existed.
+        let mut steps =
+            Vec::from_iter(traffic.chart.iter().copied().skip(steps_since(traffic.read_at)));
+        steps.resize(USAGE_HISTORY_LEN, None);
+        let created = subject.service().and_then(|id| store.service(id)?.created);
+        let lifetime = created.map_or(USAGE_HISTORY_LEN, |at| steps_since(at) + 1);
+        steps[..USAGE_HISTORY_LEN.saturating_sub(lifetime)].fill(None);
+
+        Self { steps, current: traffic.stale_age(now).is_none().then_some(traffic.figures) }
+    }
+
+    /// Returns the history of one figure, unless it is unknown throughout.
+    fn history(&self, figure: fn(&Figures) -> Option<f64>) -> Option<Vec<Option<f64>>> {
+        let values = Vec::from_iter(self.steps.iter().map(|step| figure(step.as_ref()?)));
+        values.iter().any(Option::is_some).then_some(values)
+    }
+
+    /// Returns the chart of all requests per second, and of those that failed.
+    fn rate(&self) -> Option<Chart> {
+        let values = self.history(|figures| Some(figures.per_second))?;
+        let scale = history::round_up((history::peak(&values) * 1.1).max(1.0));
+        let [rate, failed, _] = Figures::cells(self.current.as_ref());
+        let is_failing = self.current.as_ref().is_some_and(Figures::is_failing);
+        let mut title = vec![("Req/s".to_owned(), Slot::Title), (rate, Slot::Text)];
+        if self.current.is_some_and(|current| current.failed_share.is_some()) {
+            title.push((
+                format!("{failed} fail"),
+                if is_failing { Slot::Critical } else { Slot::Dim },
+            ));
+        }
+
+        // Without failures, the chart has nothing red.
+        let failures = self.history(|figures| {
+            Some(figures.per_second * figures.failed_share?).filter(|rate| *rate > 0.0)
+        });
+        let series = vec![
+            Series { values, slot: Slot::Info },
+            Series { values: failures.unwrap_or_default(), slot: Slot::Critical },
+        ];
+        Some(Chart { title, series, scale: (scale, scale.to_string()) })
+    }
+
+    fn latency(&self) -> Option<Chart> {
+        let values = self.history(|figures| Some(figures.p95?.as_secs_f64() * 1e3))?;
+        let scale = history::round_up((history::peak(&values) * 1.1).max(10.0));
+        let [.., current] = Figures::cells(self.current.as_ref());
+        let label = if scale < 1e3 { scale.to_string() } else { format!("{}s", scale / 1e3) };
+        Some(Chart {
+            title: vec![("p95".to_owned(), Slot::Title), (current, Slot::Text)],
+            series: vec![Series { values, slot: Slot::Info }],
+            scale: (scale, label),
+        })
+    }
 }

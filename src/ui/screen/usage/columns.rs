@@ -10,20 +10,23 @@ use skep_config::Slot;
 use crate::{
     pane,
     screen::Cx,
-    state::{cluster::Cluster, model::Model, sampling::Notice, sparkline_scales::SPARKLINE_STEPS},
+    state::{cluster::Cluster, model::Model, sampling::Notice, sparkline_scale::SPARKLINE_STEPS},
     table::{
         Row, Table,
         columns::{Cell, Column, Key},
     },
-    widget::{bar::level_color, text, usage_chart},
+    widget::{
+        history,
+        meter::{self, level_color},
+        text,
+    },
 };
 
 const CPU: &str = "CPU";
 const MEMORY: &str = "MEM";
+const MEMORY_LIMIT: &str = "MEM/LIMIT";
 /// The width of a value such as `≥123M`.
 const VALUE_WIDTH: usize = 5;
-/// The width of a limit such as `/128M`.
-const LIMIT_WIDTH: usize = 5;
 const MIN_SPARKLINE_STEPS: usize = 3;
 
 /// A table row whose tasks can be sampled.
@@ -31,13 +34,24 @@ pub(crate) trait HasUsage {
     fn usage_subject(&self, model: &Model) -> Subject;
 }
 
-/// Returns the CPU column. At 80 columns, most tables have room only for memory.
 pub(crate) const fn cpu_column<R: HasUsage>() -> Column<R> {
-    usage_column(CPU, 5, |r, m| cell(r, m, Metric::Cpu), |r, m| key(r, m, Metric::Cpu))
+    usage_column(CPU, 3, cpu_cell, |r, m| key(r, m, Metric::Cpu))
 }
 
 pub(crate) const fn memory_column<R: HasUsage>() -> Column<R> {
-    usage_column(MEMORY, 2, |r, m| cell(r, m, Metric::Memory), |r, m| key(r, m, Metric::Memory))
+    let column = usage_column(MEMORY, 2, memory_cell, |r, m| key(r, m, Metric::Memory));
+    Column { min: VALUE_WIDTH, max: VALUE_WIDTH + 1, ..column }
+}
+
+/// Returns the column with a meter of the memory limit.
+pub(crate) const fn memory_limit_column<R: HasUsage>() -> Column<R> {
+    let column = usage_column(
+        MEMORY_LIMIT,
+        3,
+        |r, m| limit_cell(r, m, Metric::Memory),
+        |r, m| limit_key(r, m, Metric::Memory),
+    );
+    Column { min: meter::PERCENT_WIDTH + 2, ..column }
 }
 
 const fn usage_column<R>(
@@ -66,51 +80,62 @@ pub(crate) fn color(total: &UsageTotal) -> Slot {
     }
 }
 
-/// Returns a cell such as `▂▃▃▄▅▆  96M/128M`. A narrow column omits the sparkline, then the limit.
-fn cell(row: &impl HasUsage, model: &Model, metric: Metric) -> Cell<'static> {
-    let store = model.store();
-    let subject = row.usage_subject(model);
-    let mut total = store.usage_of(&subject, metric, model.now);
-    // On a node's row, the sum of the tasks' limits would be read as the node's capacity.
-    total.limit = total.limit.filter(|_| !matches!(subject, Subject::Node(_)));
+fn memory_cell(row: &impl HasUsage, model: &Model) -> Cell<'static> {
+    let total = total(row, model, Metric::Memory);
     if total.measurement == Measurement::NotRunning {
         return Cell::dim("");
     }
-    let history =
-        store.usage().history(store.usage_tasks(&subject), metric, SPARKLINE_STEPS, model.now);
-    let scale = usage_chart::scale(metric, &history, None).max(model.sparkline_scales.of(metric));
-    let value = format!("{:>VALUE_WIDTH$}", total.measurement.format(metric));
-    // Few services have a CPU limit, so only the memory column has room for one.
-    let limit = (metric == Metric::Memory).then(|| {
-        let limit = total.limit.map(|limit| format!("/{}", metric.format(limit)));
-        format!("{:<LIMIT_WIDTH$}", limit.unwrap_or_default())
-    });
+    Cell::new(total.measurement.format(Metric::Memory), color(&total))
+}
+
+/// Returns a cell such as `▂▃▃▄▅▆   38%`. A narrow column omits the sparkline.
+fn cpu_cell(row: &impl HasUsage, model: &Model) -> Cell<'static> {
+    let store = model.store();
+    let subject = row.usage_subject(model);
+    let total = store.usage_of(&subject, Metric::Cpu, model.now);
+    if total.measurement == Measurement::NotRunning {
+        return Cell::dim("");
+    }
+
+    let tasks = store.usage_tasks(&subject);
+    let values = store.usage().history(tasks, Metric::Cpu, SPARKLINE_STEPS, model.now);
+    let scale = history::scale(Metric::Cpu, &values, None).max(model.cpu_sparkline_scale);
+    let value = format!("{:>VALUE_WIDTH$}", total.measurement.format(Metric::Cpu));
     let format = move |width: usize| {
-        let limit = limit.as_deref().filter(|_| width > VALUE_WIDTH + LIMIT_WIDTH).unwrap_or("");
-        let numbers = format!("{value}{limit}");
-        let steps = width.saturating_sub(text::width(&numbers) + 1).min(SPARKLINE_STEPS);
+        let steps = width.saturating_sub(text::width(&value) + 1).min(SPARKLINE_STEPS);
         if steps < MIN_SPARKLINE_STEPS {
-            return numbers;
+            return value.clone();
         }
-        let sparkline = usage_chart::chart(&history[SPARKLINE_STEPS - steps..], scale, steps, 1);
-        format!("{} {numbers}", sparkline.concat())
+        format!("{} {value}", history::sparkline(&values[SPARKLINE_STEPS - steps..], scale, steps))
     };
-    Cell::new(format(usize::MAX), color(&total)).with_short_form(format)
+    let cell = Cell::new(format(usize::MAX), color(&total));
+    Cell { graph_color: Some(Slot::Ok), ..cell }.with_short_form(format)
+}
+
+/// Returns a meter of the share of its limit that the busiest task uses.
+pub(super) fn limit_cell(row: &impl HasUsage, model: &Model, metric: Metric) -> Cell<'static> {
+    total(row, model, metric).max_limit_ratio.map_or(Cell::dim(""), Cell::meter)
+}
+
+pub(super) fn limit_key(row: &impl HasUsage, model: &Model, metric: Metric) -> Key<'static> {
+    Key::Number(total(row, model, metric).max_limit_ratio.map_or(1, |ratio| (ratio * -1e4) as i64))
 }
 
 fn is_usage_column<R>(column: &Column<R>) -> bool {
-    [CPU, MEMORY].contains(&column.title)
+    [CPU, MEMORY, MEMORY_LIMIT].contains(&column.title)
 }
 
 fn is_sorted_by_usage<T: Row, R>(table: &Table<T>, columns: &[Column<R>]) -> bool {
     table.sort_label().is_none() && columns.get(table.sort).is_some_and(is_usage_column)
 }
 
-/// Returns true if the table shows usage. A pane of the Overview has no room for it.
+/// Returns true if the table shows usage. An unattended Overview doesn't, so that it costs no
+/// requests and no terminal output.
 fn shows_usage<T: Row, R>(cx: Cx<'_>, table: &Table<T>, columns: &[Column<R>]) -> bool {
     let has_usage =
         columns.iter().enumerate().any(|(i, c)| is_usage_column(c) && table.has_column(i));
-    (has_usage && cx.is_full_size) || is_sorted_by_usage(table, columns)
+    let is_attended = cx.is_full_size || !cx.cluster.sampling.is_idle(cx.cluster.now());
+    (has_usage && is_attended) || is_sorted_by_usage(table, columns)
 }
 
 /// Returns the rows to sample: the visible ones, followed by all others if the table is
@@ -146,7 +171,8 @@ pub(crate) fn draw_rows_with_usage<'a, T: Row, R: 'a>(
     };
     let columns: Vec<Column<R>> = columns.iter().map(adjust).collect();
     pane::draw_rows(cluster, frame, inner, (table, &columns, cx.focused), object);
-    if is_shown {
+    // The Overview leaves out what it can't read, and only reports data that it has lost.
+    if is_shown && (cx.is_full_size || store.has_cluster_usage() && cx.focused) {
         draw_notice(cluster, frame, inner, cluster.sampling.notice(&cluster.model));
     }
 }

@@ -14,19 +14,16 @@ use crate::{
     screen::{
         Cx,
         generic_list::{List, ListKind, column},
-        usage::columns::{HasUsage, cpu_column, key, memory_column, total},
+        usage::columns::{HasUsage, cpu_column, key, limit_cell, limit_key, memory_column, total},
     },
     state::{cluster::Cluster, model::Model},
     table::{
         Row, Table,
         columns::{Cell, Column, Key},
     },
-    widget::bar::{level_color, share_bar},
+    widget::chart,
 };
 
-/// The width of a meter in the table.
-const METER_WIDTH: usize = 8;
-const MIN_METER_WIDTH: usize = 4;
 /// The rows that the table's borders and column headings take up.
 const TABLE_CHROME_HEIGHT: u16 = 3;
 
@@ -66,23 +63,6 @@ fn tasks_cell(row: &UsageRow, model: &Model) -> Cell<'static> {
     } else {
         Cell::dim(format!("{} ({} read)", total.running, total.sampled))
     }
-}
-
-/// Returns a meter of the share of its limit that the service's busiest task uses.
-fn limit_cell(row: &UsageRow, model: &Model, metric: Metric) -> Cell<'static> {
-    let Some(share) = total(row, model, metric).max_limit_ratio else { return Cell::dim("") };
-    let format = move |width: usize| {
-        let percent = format!("{:>3.0}%", share * 100.0);
-        match width.saturating_sub(percent.len() + 1).min(METER_WIDTH) {
-            ..MIN_METER_WIDTH => percent,
-            cells => format!("{} {percent}", share_bar(share, cells)),
-        }
-    };
-    Cell::new(format(usize::MAX), level_color(share)).with_short_form(format)
-}
-
-fn limit_key(row: &UsageRow, model: &Model, metric: Metric) -> Key<'static> {
-    Key::Number(total(row, model, metric).max_limit_ratio.map_or(1, |ratio| (ratio * -1e4) as i64))
 }
 
 fn reserved_cell(row: &UsageRow, model: &Model, metric: Metric) -> Cell<'static> {
@@ -137,7 +117,7 @@ impl ListKind for UsageKind {
         column("TASKS", (5, 14), 0, true, tasks_cell, |r, m| {
             Key::Number(-(m.store().tally(&r.id).running as i64))
         }),
-        Column { min: 18, drop_priority: 0, ..memory_column() },
+        Column { drop_priority: 0, ..memory_column() },
         Column { min: 12, drop_priority: 0, ..cpu_column() },
         Column { min: 9, max: 13, ..metric_column!("MEM/LIMIT", 1, limit_cell, limit_key, Memory) },
         Column { min: 9, max: 13, ..metric_column!("CPU/LIMIT", 5, limit_cell, limit_key, Cpu) },
@@ -166,14 +146,16 @@ impl ListKind for UsageKind {
     ) -> Rect {
         // Rows come and go with a service's tasks, which must not resize the charts.
         let rows = u16::try_from(cx.cluster.model.store().services().len()).unwrap_or(u16::MAX);
-        let height = rows.saturating_add(TABLE_CHROME_HEIGHT).min(area.height * 3 / 5);
+        let beside_charts = area.height.saturating_sub(2 * chart::MAX_HEIGHT + 2);
+        let height =
+            rows.saturating_add(TABLE_CHROME_HEIGHT).min(area.height * 3 / 5).max(beside_charts);
         let below = Rect { y: area.y + height, height: area.height - height, ..area };
-        let has_charts =
-            below.height >= charts::MIN_HEIGHT && cx.cluster.model.store().usage().has_samples();
+        let has_charts = below.height >= charts::MIN_PANE_HEIGHT
+            && cx.cluster.model.store().usage().has_samples();
         let Some(row) = table.current().filter(|_| has_charts) else {
             return area;
         };
-        charts::draw(cx.cluster, &Self::subject(row), frame, below);
+        charts::draw_pane(cx.cluster, &Self::subject(row), None, frame, below);
         Rect { height, ..area }
     }
 

@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use ratatui::{buffer::Buffer, layout::Rect};
 use skep_base::sort::SharedSort;
 
-use super::tiles::{Grid, Group, Tile};
+use super::tiles::{Grid, Group, TALL, Tile, TileFigures};
 use crate::{names::without_prefix, widget::text};
 
 /// The width of the labels at the left, including their gap. The names of stacks can widen it.
@@ -27,55 +27,61 @@ pub(super) struct Tiles {
     pub nodes: Group,
 }
 
-/// One way to show the services.
-enum Services {
-    /// A tile for each service.
-    Each(Vec<Group>),
-    /// A tile for each notable service, above one for each stack.
-    ByStack { notable: Group, stacks: Group },
+/// The tallest tile. A taller one would only be emptier.
+const MAX_TILE_HEIGHT: u16 = 16;
+
+/// Groups whose tiles have the same height.
+#[derive(Clone, Default)]
+struct Band {
+    groups: Vec<Group>,
+    /// The rows that the band keeps for a notice if it has no tiles.
+    notice_rows: u16,
+    tile_height: u16,
 }
 
-/// Where the parts of a section go.
+impl Band {
+    fn new(groups: Vec<Group>, notice_rows: u16) -> Self {
+        Self { groups, notice_rows, tile_height: 1 }
+    }
+
+    fn tiles(&self) -> impl Iterator<Item = &Tile> {
+        self.groups.iter().flat_map(|group| &group.tiles)
+    }
+
+    fn tile_rows(&self, columns: u16) -> u16 {
+        self.groups.iter().map(|group| group.row_count(columns)).fold(0, u16::saturating_add)
+    }
+
+    fn height(&self, columns: u16) -> u16 {
+        self.tile_rows(columns).saturating_mul(self.tile_height).max(self.notice_rows)
+    }
+
+    fn folded(&self, capacity: u16) -> Self {
+        let groups = self.groups.iter().map(|group| group.folded(capacity.into()));
+        Self::new(groups.collect(), self.notice_rows)
+    }
+
+    /// Returns how much taller than others the tiles should be, for their traffic or their meters.
+    fn head_start(&self) -> u16 {
+        let rows = |tile: &Tile| match tile.figures {
+            TileFigures::None => 0,
+            TileFigures::Meters(_) => 2,
+            TileFigures::Traffic(_) => 3,
+        };
+        self.tiles().map(rows).max().unwrap_or(0)
+    }
+}
+
+const SITES: usize = 0;
+const SERVICES: usize = 1;
+const STACKS: usize = 2;
+const NODES: usize = 3;
+
+/// The bands of a section in one grid: its sites, services, stacks and nodes.
+#[derive(Clone)]
 pub(super) struct Bands<'a> {
     grid: Grid<'a>,
-    services: Services,
-    pub sites_area: Rect,
-    pub services_area: Rect,
-    pub nodes_area: Rect,
-}
-
-/// The rows that the sites or the nodes can use.
-#[derive(Clone, Copy, Default)]
-struct Heights {
-    /// The rows for the notable tiles and a count.
-    min: u16,
-    /// The rows for all tiles.
-    full: u16,
-}
-
-impl Heights {
-    fn of(group: &Group, grid: &Grid<'_>) -> Self {
-        if group.tiles.is_empty() {
-            return Self { min: 1, full: 1 };
-        }
-        let full = grid.min_height(std::slice::from_ref(group));
-        let notable = group.tiles.iter().filter(|tile| tile.is_notable());
-        let notable = Group::new(&group.label, notable.cloned().collect());
-        let with_count = grid.min_height(&[notable]).saturating_add(1);
-        let limit = (grid.area.height / 4).max(1);
-        Self { min: with_count.min(full).min(limit), full }
-    }
-
-    /// Returns the rows for all tiles if `spare` has enough of them, and the minimum otherwise.
-    fn claim(self, spare: &mut u16) -> u16 {
-        match spare.checked_sub(self.full - self.min) {
-            Some(rest) => {
-                *spare = rest;
-                self.full
-            }
-            None => self.min,
-        }
-    }
+    bands: [Band; 4],
 }
 
 impl Tiles {
@@ -100,128 +106,176 @@ impl Tiles {
         self.stacks.iter().flat_map(|stack| &stack.tiles)
     }
 
-    fn services_by_stack(&self) -> Services {
+    /// Returns the ways to show the services, best first, each with the width of its labels.
+    fn service_layouts(&self, width: u16) -> Vec<([Band; 2], u16)> {
+        let mut layouts = Vec::new();
+        let grouped = self.grouped_services();
+        let widest_label = grouped.iter().map(|group| text::width(&group.label)).max().unwrap_or(0);
+        if widest_label < usize::from(width / 3) {
+            let label_width = LABEL_WIDTH.max(widest_label as u16 + 1);
+            layouts.push(([Band::new(grouped, 1), Band::default()], label_width));
+        }
+        let flat = Group::new("services", self.services().cloned().collect());
+        layouts.push(([Band::new(vec![flat], 1), Band::default()], LABEL_WIDTH));
+        layouts
+    }
+
+    /// Returns a band for the notable services, and one with a tile for each stack.
+    fn services_by_stack(&self) -> [Band; 2] {
         let mut notable = Vec::from_iter(self.services().filter(|tile| tile.is_notable()).cloned());
         notable.shared_sort_by_key(|tile| Reverse(tile.status.level()));
         let stack_tile =
             |stack: &Stack| Tile::of_stack(self.stack_label(stack), &Vec::from_iter(&stack.tiles));
-        Services::ByStack {
-            notable: Group::new("services", notable),
-            stacks: Group::new("stacks", self.stacks.iter().map(stack_tile).collect()),
-        }
-    }
-
-    /// Returns the heights of the sites and of the nodes.
-    fn other_heights(&self, grid: &Grid<'_>) -> [Heights; 2] {
-        let sites = self.sites.as_ref().filter(|_| grid.area.height >= 4);
-        [
-            sites.map_or(Heights::default(), |sites| Heights::of(sites, grid)),
-            Heights::of(&self.nodes, grid),
-        ]
-    }
-}
-
-impl Services {
-    fn min_height(&self, grid: &Grid<'_>) -> u16 {
-        let height = |group| grid.min_height(std::slice::from_ref(group));
-        match self {
-            Self::Each(groups) => grid.min_height(groups).max(1),
-            Self::ByStack { notable, stacks } => height(notable).saturating_add(height(stacks)),
-        }
-    }
-}
-
-/// Chooses how to show the services, and the width of the labels that this needs.
-fn choose_services<'a>(tiles: &Tiles, grid: Grid<'a>) -> (Services, Grid<'a>) {
-    let grouped = tiles.grouped_services();
-    let widest_label = grouped.iter().map(|group| text::width(&group.label)).max().unwrap_or(0);
-    let mut options = Vec::new();
-    if widest_label < usize::from(grid.area.width / 3) {
-        let label_width = LABEL_WIDTH.max(widest_label as u16 + 1);
-        options.push((Services::Each(grouped), Grid { label_width, ..grid }));
-    }
-    let flat = Group::new("services", tiles.services().cloned().collect());
-    options.push((Services::Each(vec![flat]), grid));
-
-    let first_that_fits = |height_of: fn(Heights) -> u16| {
-        options.iter().position(|(services, grid)| {
-            let others = tiles.other_heights(grid).map(height_of);
-            others.into_iter().fold(services.min_height(grid), u16::saturating_add)
-                <= grid.area.height
-        })
-    };
-    match first_that_fits(|heights| heights.full).or_else(|| first_that_fits(|heights| heights.min))
-    {
-        Some(index) => options.swap_remove(index),
-        None => (tiles.services_by_stack(), grid),
+        let stacks = Group::new("stacks", self.stacks.iter().map(stack_tile).collect());
+        [Group::new("services", notable), stacks].map(|group| Band::new(vec![group], 0))
     }
 }
 
 impl<'a> Bands<'a> {
-    /// Divides the area of `grid`.
+    /// Divides the area of `grid`, and chooses its columns.
     pub fn new(tiles: &Tiles, grid: Grid<'a>) -> Self {
-        let area = grid.area;
-        let (services, grid) = choose_services(tiles, grid);
-        let [sites, nodes] = tiles.other_heights(&grid);
-        let mut spare = area
-            .height
-            .saturating_sub(sites.min + nodes.min)
-            .saturating_sub(services.min_height(&grid));
-        let mut nodes_height = nodes.claim(&mut spare);
-        let mut sites_height = sites.claim(&mut spare);
+        let sites = tiles.sites.as_ref().filter(|_| grid.area.height >= 4);
+        let sites = sites.map_or(Band::default(), |sites| Band::new(vec![sites.clone()], 1));
+        let nodes = Band::new(vec![tiles.nodes.clone()], 1);
+        let with = |[services, stacks]: &[Band; 2], label_width: u16| Self {
+            grid: Grid { label_width, ..grid },
+            bands: [sites.clone(), services.clone(), stacks.clone(), nodes.clone()],
+        };
+        let layouts = tiles.service_layouts(grid.area.width);
+        let each = Vec::from_iter(layouts.iter().map(|(bands, labels)| with(bands, *labels)));
+        let by_stack = with(&tiles.services_by_stack(), LABEL_WIDTH);
 
-        // Sites and nodes get tiles that are tall enough to read from afar.
-        // The services get the rest.
-        let tall_height = (area.height / 6).clamp(2, 4);
-        let has_site_tiles = tiles.sites.as_ref().is_some_and(|sites| !sites.tiles.is_empty());
-        for (height, can_grow) in [(&mut sites_height, has_site_tiles), (&mut nodes_height, true)] {
-            if can_grow && *height > 0 {
-                let factor = (tall_height / *height).max(2).min(1 + spare / 2 / *height);
-                spare -= *height * (factor - 1);
-                *height *= factor;
+        const FOLDINGS: [&[usize]; 4] = [&[], &[SITES], &[NODES], &[SITES, NODES]];
+        let candidates =
+            FOLDINGS.iter().flat_map(|folded| each.iter().map(|bands| bands.folding(folded)));
+        let mut candidates =
+            candidates.chain(FOLDINGS.iter().map(|folded| by_stack.folding(folded)));
+        match candidates.find(Self::fits) {
+            Some(bands) => bands.with_best_shape(),
+            None => by_stack.folding(&[SITES, NODES]).squeezed(),
+        }
+    }
+
+    /// Returns the bands in the most columns that fit their names. The `folded` ones have only their
+    /// notable tiles and a count.
+    fn folding(&self, folded: &[usize]) -> Self {
+        let mut this = self.clone();
+        for index in folded {
+            this.bands[*index] = self.bands[*index].folded(u16::MAX);
+        }
+        this.grid.columns = this.max_columns()[0];
+
+        let max_rows = (self.grid.area.height / 4).max(1);
+        for index in folded {
+            this.bands[*index] = self.bands[*index].folded(max_rows * this.grid.columns);
+        }
+        this
+    }
+
+    fn max_columns(&self) -> [u16; 2] {
+        self.grid.max_columns(self.bands.iter().flat_map(Band::tiles))
+    }
+
+    fn height(&self) -> u16 {
+        self.bands.iter().map(|band| band.height(self.grid.columns)).fold(0, u16::saturating_add)
+    }
+
+    fn fits(&self) -> bool {
+        self.height() <= self.grid.area.height
+    }
+
+    /// Folds the stacks, and then the notable services, until they fit.
+    fn squeezed(mut self) -> Self {
+        let columns = self.grid.columns;
+        let others = self.bands[SITES].height(columns) + self.bands[NODES].height(columns);
+        let available = self.grid.area.height.saturating_sub(others);
+        let service_rows =
+            self.bands[SERVICES].tile_rows(columns).min(available.saturating_sub(1).max(1));
+        let stack_rows = available.saturating_sub(service_rows);
+
+        self.bands[SERVICES] = self.bands[SERVICES].folded(service_rows * columns);
+        if stack_rows == 0 {
+            self.bands[STACKS] = Band::default();
+        } else {
+            self.bands[STACKS] = self.bands[STACKS].folded(stack_rows * columns);
+        }
+        self
+    }
+
+    /// Chooses the columns that give the tiles the best shape. The states of the tiles don't count,
+    /// so that no tile moves when one changes.
+    fn with_best_shape(mut self) -> Self {
+        let [max_columns, columns_with_states] = self.max_columns();
+        let mut best = None;
+        for columns in 1..=max_columns {
+            self.grid.columns = columns;
+            if !self.grow() {
+                continue;
             }
+            let shown = self.bands.iter().filter(|band| band.tile_rows(columns) > 0);
+            let height = shown.map(|band| band.tile_height).min().unwrap_or(1);
+            let services = &self.bands[SERVICES];
+            let has_states = height >= TALL || columns <= columns_with_states;
+            let has_figures =
+                self.bands.iter().all(|band| band.head_start() == 0 || band.tile_height >= TALL);
+            let scale = self.grid.name_scale(&services.groups, services.tile_height);
+            let shape = (self.grid.tile_width() / 4).min(height * 4);
+            best = best.max(Some(((has_states, has_figures, scale, shape, height), columns)));
         }
 
-        let sites_area = Rect { height: sites_height, ..area }.intersection(area);
-        let nodes_y = area.bottom().saturating_sub(nodes_height).max(sites_area.bottom());
-        let nodes_area = Rect { y: nodes_y, height: area.bottom() - nodes_y, ..area };
-        let services_area =
-            Rect { y: sites_area.bottom(), height: nodes_y - sites_area.bottom(), ..area };
-        Self { grid, services, sites_area, services_area, nodes_area }
+        self.grid.columns = best.map_or(max_columns, |(_, columns)| columns);
+        self.grow();
+        self
+    }
+
+    /// Makes the tiles as tall as the area allows. Returns false if they don't fit at all.
+    fn grow(&mut self) -> bool {
+        self.bands.iter_mut().for_each(|band| band.tile_height = 1);
+        let Some(mut spare) = self.grid.area.height.checked_sub(self.height()) else {
+            return false;
+        };
+
+        let columns = self.grid.columns;
+        let needs = self.bands.each_ref().map(|band| (band.tile_rows(columns), band.head_start()));
+        loop {
+            let bands = self.bands.iter_mut().zip(needs);
+            let can_grow = bands.filter(|(band, (rows, _))| {
+                (1..=spare).contains(rows) && band.tile_height < MAX_TILE_HEIGHT
+            });
+            let shortest =
+                can_grow.min_by_key(|(band, (_, head_start))| band.tile_height + TALL - head_start);
+            let Some((band, (rows, _))) = shortest else { return true };
+            band.tile_height += 1;
+            spare -= rows;
+        }
     }
 
     pub fn label_width(&self) -> u16 {
         self.grid.label_width
     }
 
-    pub fn draw(&self, tiles: &Tiles, buf: &mut Buffer) {
-        let grid = |area| Grid { area, ..self.grid };
-        if let Some(sites) = &tiles.sites {
-            grid(self.sites_area).draw_folded(sites, buf);
-        }
-        let area = self.services_area;
-        match &self.services {
-            Services::Each(groups) => grid(area).draw(groups, buf),
-            Services::ByStack { notable, stacks } => {
-                let height = self.notable_height(notable, stacks);
-                grid(Rect { height, ..area }).draw_folded(notable, buf);
-                let below = Rect { y: area.y + height, height: area.height - height, ..area };
-                grid(below).draw_folded(stacks, buf);
-            }
-        }
-        grid(self.nodes_area).draw_folded(&tiles.nodes, buf);
+    /// Returns the area of each band. Rows that no band can use are between the services and the nodes.
+    fn areas(&self) -> [Rect; 4] {
+        let area = self.grid.area;
+        let mut heights = self.bands.each_ref().map(|band| band.height(self.grid.columns));
+        heights[STACKS] += area.height.saturating_sub(self.height());
+        let mut y = area.y;
+        heights.map(|height| {
+            let band = Rect { y, height, ..area }.intersection(area);
+            y = y.saturating_add(height);
+            band
+        })
     }
 
-    /// Returns the rows for the notable services. They come first, and also get spare rows first.
-    fn notable_height(&self, notable: &Group, stacks: &Group) -> u16 {
-        let available = self.services_area.height;
-        let needed = self.grid.min_height(std::slice::from_ref(notable));
-        let beside_stacks =
-            available.saturating_sub(self.grid.min_height(std::slice::from_ref(stacks)));
-        match beside_stacks.checked_div(needed) {
-            None => 0,
-            Some(0) => needed.min(available.saturating_sub(1).max(1)).min(available),
-            Some(rows_each) => needed * rows_each.min(3),
+    /// Returns the areas of the sites, the services and the nodes, for a notice in place of tiles.
+    pub fn notice_areas(&self) -> [Rect; 3] {
+        let areas = self.areas();
+        [areas[SITES], areas[SERVICES].union(areas[STACKS]), areas[NODES]]
+    }
+
+    pub fn draw(&self, buf: &mut Buffer) {
+        for (band, area) in self.bands.iter().zip(self.areas()) {
+            Grid { area, ..self.grid }.draw(&band.groups, band.tile_height.max(1), buf);
         }
     }
 }

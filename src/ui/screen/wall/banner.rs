@@ -2,7 +2,13 @@
 
 use std::cmp::Reverse;
 
-use ratatui::{buffer::Buffer, layout::Rect, style::Modifier, text::Line, widgets::Widget};
+use ratatui::{
+    buffer::Buffer,
+    layout::Rect,
+    style::Modifier,
+    text::{Line, Span},
+    widgets::Widget,
+};
 use skep_base::{sort::SharedSort, text::format_age};
 use skep_cluster::spec::without_variable_values;
 use skep_config::Slot;
@@ -10,7 +16,6 @@ use skep_session::observer::ConnectionState;
 use skep_triage::{Problem, RuleId};
 
 use crate::{
-    names::Names,
     screen::{
         problems::format,
         wall::{
@@ -81,18 +86,6 @@ fn data_notice(assessment: &Assessment<'_>) -> Option<String> {
     }
 }
 
-/// Returns a problem's text for one line. Unlike elsewhere, its object keeps the stack's prefix,
-/// unless the name would fill the line.
-fn summary(problem: &Problem, names: &Names, width: usize) -> String {
-    let object = names.in_message(&text::clean(&problem.object));
-    let has_long_message = text::width(&format::message(problem, names)) > width;
-    if has_long_message && !problem.brief.is_empty() && text::width(&object) < width {
-        object + &format::with_short_names(problem, &problem.brief, names)
-    } else {
-        format::fit_message(problem, names, width)
-    }
-}
-
 /// Returns the data notices and then the problems of all clusters, worst first.
 fn problem_lines(all: &[Assessment<'_>], width: usize, max_rows: usize) -> Vec<Line<'static>> {
     let Some(first) = all.first().filter(|_| max_rows > 0) else { return Vec::new() };
@@ -125,7 +118,8 @@ fn problem_lines(all: &[Assessment<'_>], width: usize, max_rows: usize) -> Vec<L
         let now = cluster.model.now;
         let prefix = prefix(cluster);
         let names = &cluster.model.names;
-        let short = summary(problem, names, available.saturating_sub(text::width(&prefix)));
+        let short =
+            format::fit_message(problem, names, available.saturating_sub(text::width(&prefix)));
         let lead =
             format!("{} {:>4}", format::glyph(problem.severity), problem.since.format_age(now));
         (
@@ -154,7 +148,11 @@ fn problem_lines(all: &[Assessment<'_>], width: usize, max_rows: usize) -> Vec<L
         spare_rows -= parts.len().saturating_sub(1);
         let leads = std::iter::once(lead.as_str()).chain(std::iter::repeat(""));
         let line = |(lead, part)| {
-            Line::styled(format!("{lead:INDENT$}{part}"), first.cluster.style(*slot))
+            let text_style = first.cluster.style(Slot::Text).add_modifier(Modifier::BOLD);
+            Line::from(vec![
+                Span::styled(format!("{lead:INDENT$}"), first.cluster.style(*slot)),
+                Span::styled(part, text_style),
+            ])
         };
         lines.extend(leads.zip(parts).map(line));
     }

@@ -111,8 +111,14 @@ fn draw_sections(
         let appearance = &all[index].cluster.settings.appearance;
         let tiles =
             all.iter().map(|each| Tile::new(&each.cluster.settings.name, each.status, vec![]));
-        let grid = Grid { appearance, area: strip, label_width: 0, is_outdated: false };
-        grid.draw_folded(&Group::new("", tiles.collect()), buf);
+        let mut clusters = Group::new("", tiles.collect());
+        let mut grid =
+            Grid { appearance, area: strip, label_width: 0, columns: 1, is_outdated: false };
+        grid.columns = grid.max_columns(&clusters.tiles)[0];
+        if clusters.row_count(grid.columns) > height {
+            clusters = clusters.folded((grid.columns * height).into());
+        }
+        grid.draw(&[clusters], 1, buf);
         area = rest;
     }
     let per_page = capacity(area).min(all.len());

@@ -14,7 +14,7 @@ use skep_base::{
 };
 use skep_cluster::{
     Entry, EntryCategory, Node, Period, Service, StatePart, Store, Subject, Timestamp, failures,
-    sites::SiteState, spec::without_variable_values, usage::Metric, wiring::Site,
+    sites::SiteState, spec::without_variable_values, wiring::Site,
 };
 use skep_config::Slot;
 use skep_triage::{
@@ -31,11 +31,11 @@ use crate::{
         wall::{
             bands::{Bands, LABEL_WIDTH, Stack, Tiles},
             status::{Assessment, Status},
-            tiles::{Grid, Group, Tile},
+            tiles::{Grid, Group, Tile, TileFigures},
         },
     },
-    state::cluster::Cluster,
-    widget::{bar::share_bar, text},
+    state::{cluster::Cluster, node_shares::NodeShares},
+    widget::text,
 };
 
 const HOUR_NANOS: i64 = 3_600_000_000_000;
@@ -74,24 +74,26 @@ pub(super) fn draw(assessment: &Assessment<'_>, area: Rect, buf: &mut Buffer) {
         appearance: &cluster.settings.appearance,
         area: body,
         label_width: LABEL_WIDTH,
+        columns: 1,
         is_outdated: assessment.status.is_outdated(),
     };
     let bands = Bands::new(&tiles, grid);
-    bands.draw(&tiles, buf);
+    bands.draw(buf);
+    let [sites_area, services_area, nodes_area] = bands.notice_areas();
 
     if !has_tested_site {
         let label = format!("{:>1$} ", "sites", usize::from(bands.label_width()) - 1);
         let count = format!(" {} not tested", assessment.sites.len());
         let label = Span::styled(label, cluster.style(Slot::Title));
         Line::from(vec![label, Span::styled(count, cluster.style(Slot::Dim))])
-            .render(bands.sites_area, buf);
+            .render(sites_area, buf);
     }
     if store.services().len() == 0 {
         let message = unavailable_message(cluster, StatePart::Services);
-        draw_notice(cluster, &message.unwrap_or("no services".into()), bands.services_area, buf);
+        draw_notice(cluster, &message.unwrap_or("no services".into()), services_area, buf);
     }
     if let Some(message) = nodes_message {
-        draw_notice(cluster, &format!("nodes {message}"), bands.nodes_area, buf);
+        draw_notice(cluster, &format!("nodes {message}"), nodes_area, buf);
     }
     draw_last_hour(cluster, bands.label_width(), chart, buf);
 }
@@ -122,18 +124,13 @@ fn node_tiles(assessment: &Assessment<'_>) -> Vec<Tile> {
     let cluster = assessment.cluster;
     let mut all: Vec<&Node> = cluster.model.live().nodes().collect();
     all.shared_sort_by(|a, b| natural_cmp(&a.hostname, &b.hostname));
-    let mut shares = Vec::from_iter(all.iter().map(|node| shares_of(cluster, node)));
-    drop_idle_meters(&mut shares);
-    all.into_iter().zip(shares).map(|(node, shares)| node_tile(assessment, node, shares)).collect()
+    all.into_iter().map(|node| node_tile(assessment, node)).collect()
 }
 
 fn site_tile(assessment: &Assessment<'_>, site: &Site, state: SiteState) -> Tile {
     let cluster = assessment.cluster;
-    let figures = cluster
-        .model
-        .site_traffic
-        .get(&site.address, cluster.manager_now())
-        .map(|traffic| &traffic.figures);
+    let traffic = cluster.model.site_traffic.get(&site.address, cluster.manager_now());
+    let figures = traffic.map(|traffic| &traffic.figures);
     // Requests that never reach a site are missing from its log, whose figures then look healthy.
     let figures = figures.filter(|figures| state != SiteState::Down || figures.is_failing());
     let [rate, failed, _] = Figures::cells(figures);
@@ -152,7 +149,13 @@ fn site_tile(assessment: &Assessment<'_>, site: &Site, state: SiteState) -> Tile
     };
     let label =
         if state <= SiteState::Slow { state.id().to_uppercase() } else { state.id().to_owned() };
-    Tile::new(&site.address, assessment.site(site, state), details).with_state(label)
+    let mut tile =
+        Tile::new(&site.address, assessment.site(site, state), details).with_state(label);
+    if let Some(traffic) = traffic {
+        let rates = traffic.chart.iter().map(|step| Some((*step)?.per_second));
+        tile.figures = TileFigures::Traffic(rates.collect());
+    }
+    tile
 }
 
 fn service_tile(assessment: &Assessment<'_>, service: &Service) -> Tile {
@@ -170,52 +173,29 @@ fn service_tile(assessment: &Assessment<'_>, service: &Service) -> Tile {
         .marked(assessment.causes.contains(&Subject::Service(service.id.clone())))
 }
 
-/// The name and the used share of a node's CPU, memory and disk.
-type Shares = [(&'static str, Option<f64>); 3];
-
-fn shares_of(cluster: &Cluster, node: &Node) -> Shares {
-    let store = cluster.model.live();
-    let now = cluster.manager_now();
-    let of_tasks = |metric: Metric| {
-        let usage = store.usage_of(&Subject::Node(node.id.clone()), metric, now);
-        Some(usage.measurement.current()? / metric.amount(node.nano_cpus, node.memory)?)
-    };
-    let host = store.usage().host(&node.id).filter(|host| host.is_current(now));
-    let disk = host.and_then(|host| host.machine.fullest_disk()).filter(|disk| disk.total > 0);
-    let disk = disk.map(|disk| 1.0 - disk.free as f64 / disk.total as f64);
-    [("cpu", of_tasks(Metric::Cpu)), ("mem", of_tasks(Metric::Memory)), ("disk", disk)]
-}
-
-/// Removes the meters that would show 0% on every node.
-fn drop_idle_meters(nodes: &mut [Shares]) {
-    const MIN_VISIBLE_SHARE: f64 = 0.005;
-    for meter in 0..3 {
-        if nodes.iter().all(|shares| shares[meter].1 < Some(MIN_VISIBLE_SHARE)) {
-            nodes.iter_mut().for_each(|shares| shares[meter].1 = None);
-        }
-    }
-}
-
-fn node_tile(assessment: &Assessment<'_>, node: &Node, shares: Shares) -> Tile {
+fn node_tile(assessment: &Assessment<'_>, node: &Node) -> Tile {
     let store = assessment.cluster.model.live();
-    let meters = |cells: usize| {
-        let meter = |(name, share): &(&str, Option<f64>)| match cells {
-            0 => Some(format!("{name} {:.0}%", (*share)? * 100.0)),
-            _ => Some(format!("{name} {}", share_bar((*share)?, cells))),
-        };
-        shares.iter().filter_map(meter).collect::<Vec<_>>().join(" ")
-    };
+    let mut meters = Vec::new();
     let mut details = Vec::new();
     if node.is_up() && store.tasks_known() {
-        details.extend([8, 5, 3, 0].map(meters).into_iter().filter(|meters| !meters.is_empty()));
-        details.extend(shares[1].1.map(|memory| format!("mem {:.0}%", memory * 100.0)));
+        let shares = NodeShares::of(node, store, assessment.cluster.manager_now());
+        let named = [("cpu", shares.cpu), ("mem", shares.memory), ("disk", shares.disk)];
+        if store.has_cluster_usage() || store.has_cluster_host_metrics() {
+            meters.extend(named.into_iter().filter_map(|(name, share)| Some((name, share?))));
+        }
+
+        let percentages =
+            meters.iter().map(|(name, share)| format!("{name} {:.0}%", share * 100.0));
+        let percentages = Vec::from_iter(percentages);
+        details.extend((1..=percentages.len()).rev().map(|count| percentages[..count].join(" ")));
         details.push(pluralize(store.node_tally(&node.id).running, "task", "tasks"));
     }
-    let tile = Tile::new(
-        assessment.cluster.model.names.node(&node.hostname),
-        assessment.node(node),
-        details,
-    );
+
+    let name = assessment.cluster.model.names.node(&node.hostname);
+    let mut tile = Tile::new(name, assessment.node(node), details);
+    if !meters.is_empty() {
+        tile.figures = TileFigures::Meters(meters);
+    }
     match condition(node).filter(|_| tile.status == Status::Inactive) {
         Some(availability) => tile.with_state(text::clean(availability).to_uppercase()),
         None => tile.marked(assessment.causes.contains(&Subject::Node(node.id.clone()))),

@@ -1,5 +1,4 @@
-//! Filled tiles, arranged in labeled groups that grow to fill an area. A layout fits only
-//! if every name is whole.
+//! Filled tiles in labeled groups. All tiles have the same width, so that their edges line up.
 
 use std::cmp::Reverse;
 
@@ -11,21 +10,21 @@ use ratatui::{
     widgets::{Block, Widget},
 };
 use skep_base::sort::SharedSort;
-use skep_config::Slot;
+use skep_config::{Slot, Theme};
 
 use crate::{
     names::{NameKind, Names},
     screen::wall::status::{Level, Status},
     state::settings::Appearance,
-    widget::{big_text::BigText, text},
+    widget::{big_text::BigText, chart, history, meter, text},
 };
 
 /// The minimum width of a tile that has its name and its state on one line, including its gap.
 const MIN_WIDTH: u16 = 17;
-/// The minimum width of a tile that has its state below its name.
-const MIN_TALL_WIDTH: u16 = 13;
+/// The width that a tile needs beside its name for a state such as `✗ CRASHING`.
+const STATE_WIDTH: u16 = 10;
 /// From this height on, including the gap, a tile has its state below its name.
-const TALL: u16 = 3;
+pub(super) const TALL: u16 = 3;
 /// The width of a tile's padding and of the gap after it.
 const TILE_OVERHEAD: usize = 3;
 const MAX_NAME_SCALE: u16 = 2;
@@ -43,13 +42,32 @@ pub(super) struct Tile {
     /// Whether the tile stands for several objects.
     /// Its state then has a count, and is always shown.
     is_summary: bool,
+    /// What a tall tile shows below its name.
+    pub figures: TileFigures,
+}
+
+#[derive(Clone, Default, PartialEq)]
+pub(super) enum TileFigures {
+    #[default]
+    None,
+    /// A site's requests per second over time.
+    Traffic(Vec<Option<f64>>),
+    /// The name and the used share of each of a node's resources.
+    Meters(Vec<(&'static str, f64)>),
 }
 
 impl Tile {
     pub fn new(name: &str, status: Status, details: Vec<String>) -> Self {
         let state = if status == Status::Ok { "" } else { status.label() };
         let name = text::clean(name).into_owned();
-        Self { name, status, state: state.into(), details, is_summary: false }
+        Self {
+            name,
+            status,
+            state: state.into(),
+            details,
+            is_summary: false,
+            figures: TileFigures::None,
+        }
     }
 
     fn worst<'t>(tiles: &[&'t Self]) -> Option<&'t Self> {
@@ -105,15 +123,10 @@ impl Tile {
 
     /// Returns the width that the tile needs on one line, including its gap. The state can be left
     /// out, because the color and the glyph remain.
-    fn line_width(&self, has_state: bool) -> usize {
-        let caption = if has_state || self.is_summary { self.state_width() } else { 1 };
-        text::width(&self.name) + 1 + caption + TILE_OVERHEAD
-    }
-
-    /// Returns the width that the tile needs with its state below its name, including its gap.
-    fn tall_width(&self) -> usize {
-        // A long state, such as `SITE DOWN`, may use the padding.
-        (text::width(&self.name) + TILE_OVERHEAD).max(self.state_width() + 1)
+    fn min_width(&self) -> u16 {
+        let caption = if self.is_summary { self.state_width() } else { 1 };
+        let width = text::width(&self.name) + 1 + caption + TILE_OVERHEAD;
+        u16::try_from(width).unwrap_or(u16::MAX).max(MIN_WIDTH)
     }
 
     /// Returns the glyph, and as much of the state and the details as fits in `width`.
@@ -126,6 +139,7 @@ impl Tile {
 }
 
 /// Tiles with a label to their left.
+#[derive(Clone)]
 pub(super) struct Group {
     pub label: String,
     pub tiles: Vec<Tile>,
@@ -135,10 +149,39 @@ impl Group {
     pub fn new(label: &str, tiles: Vec<Tile>) -> Self {
         Self { label: label.to_owned(), tiles }
     }
+
+    pub fn row_count(&self, columns: u16) -> u16 {
+        u16::try_from(self.tiles.len().div_ceil(columns.into())).unwrap_or(u16::MAX)
+    }
+
+    /// Returns the group with at most `capacity` tiles: as many of its notable tiles as fit, and one
+    /// that counts the others.
+    pub fn folded(&self, capacity: usize) -> Self {
+        let notable = self.tiles.iter().filter(|tile| tile.is_notable()).count();
+        if self.tiles.len() <= capacity.min(notable + 1) {
+            return self.clone();
+        }
+
+        let mut worst_first: Vec<(usize, &Tile)> = self.tiles.iter().enumerate().collect();
+        worst_first.shared_sort_by_key(|(_, tile)| Reverse(tile.status.rank()));
+        let (kept, others) = worst_first.split_at_mut(notable.min(capacity.saturating_sub(1)));
+        kept.shared_sort_by_key(|(index, _)| *index);
+
+        let others = Vec::from_iter(others.iter().map(|(_, tile)| *tile));
+        let name = format!("{} {}", if kept.is_empty() { "all" } else { "other" }, others.len());
+        let tiles = kept.iter().map(|(_, tile)| (*tile).clone());
+        Self::new(&self.label, tiles.chain([Tile::in_place_of(&name, &others)]).collect())
+    }
 }
 
-/// The parts of groups that share a row, each with its label.
-type Row<'g> = Vec<(&'g str, &'g [Tile])>;
+/// Where a tile has its name and its state.
+#[derive(Clone, Copy)]
+enum Shape {
+    /// Both are on the first line, above the tile's figures.
+    Line,
+    /// The state is below the name, which has the given scale.
+    Centered(u16),
+}
 
 /// Where and how tiles are drawn.
 #[derive(Clone, Copy)]
@@ -147,6 +190,7 @@ pub(super) struct Grid<'a> {
     /// The area, including the labels.
     pub area: Rect,
     pub label_width: u16,
+    pub columns: u16,
     /// Whether the tiles show the last known state, in which case they are gray.
     pub is_outdated: bool,
 }
@@ -157,163 +201,79 @@ impl Grid<'_> {
         (self.area.width + 1).saturating_sub(self.label_width)
     }
 
-    /// Breaks `groups` into rows of at most `columns` tiles, which line up like a table.
-    fn dense_rows<'g>(&self, groups: &'g [Group], columns: usize) -> Vec<Row<'g>> {
-        let mut rows = Vec::new();
-        for Group { label, tiles } in groups {
-            let labels = std::iter::once(label.as_str()).chain(std::iter::repeat(""));
-            rows.extend(labels.zip(tiles.chunks(columns)).map(|part| vec![part]));
-        }
-        rows
+    /// Returns the width of every tile, including its gap.
+    pub fn tile_width(&self) -> u16 {
+        self.width() / self.columns
     }
 
-    /// Like [`Self::dense_rows`], for tall tiles. A group's rows have about the same number of
-    /// tiles, and small groups share a row.
-    fn balanced_rows<'g>(&self, groups: &'g [Group], columns: usize) -> Vec<Row<'g>> {
-        let mut rows: Vec<Row<'g>> = Vec::new();
-        let mut free = 0;
-        for Group { label, tiles } in groups.iter().filter(|group| !group.tiles.is_empty()) {
-            if let Some(row) = rows.last_mut().filter(|_| tiles.len() <= free) {
-                row.push((label, tiles));
-                free -= tiles.len();
-                continue;
-            }
-            let count = tiles.len().div_ceil(columns);
-            let start = |row: usize| (row * tiles.len()).div_ceil(count);
-            let label = |row| if row == 0 { label.as_str() } else { "" };
-            rows.extend(
-                (0..count).map(|row| vec![(label(row), &tiles[start(row)..start(row + 1)])]),
+    /// Returns the most columns in which `tiles` have their whole names, and the most in which they
+    /// also have room for their states.
+    pub fn max_columns<'t>(&self, tiles: impl IntoIterator<Item = &'t Tile>) -> [u16; 2] {
+        let widest = tiles.into_iter().map(Tile::min_width).max().unwrap_or(MIN_WIDTH);
+        [widest, widest.saturating_add(STATE_WIDTH)].map(|width| (self.width() / width).max(1))
+    }
+
+    /// Returns the scale of the names in tiles of `height` rows. All names have the same scale, so
+    /// that none seems more important.
+    pub fn name_scale(&self, groups: &[Group], height: u16) -> u16 {
+        let width = self.tile_width().saturating_sub(TILE_OVERHEAD as u16);
+        let shrink = |scale: u16, tile: &Tile| {
+            let max = BigText::new(&tile.name)?.max_scale(
+                width,
+                height.saturating_sub(2),
+                self.appearance.ascii,
             );
-            free = columns.saturating_sub(tiles.len());
-        }
-        rows
-    }
-
-    /// Returns the width of a tile in the fullest row, including its gap.
-    fn tile_width(&self, rows: &[Row<'_>]) -> u16 {
-        let widths = rows.iter().map(|row| {
-            let labels = (row.len() - 1) * usize::from(self.label_width + 1);
-            let count: usize = row.iter().map(|(_, tiles)| tiles.len()).sum();
-            usize::from(self.width()).saturating_sub(labels) / count
-        });
-        widths.min().unwrap_or(0) as u16
-    }
-
-    /// Returns the width that `measure` gives the widest tile, but no more than a whole row.
-    fn widest(&self, groups: &[Group], measure: fn(&Tile) -> usize) -> u16 {
-        let widths = groups.iter().flat_map(|group| &group.tiles).map(measure);
-        widths.max().unwrap_or(0).min(self.width().into()) as u16
-    }
-
-    /// Returns the fewest rows in which every tile of `groups` has its whole name.
-    pub fn min_height(&self, groups: &[Group]) -> u16 {
-        let needed = self.widest(groups, |tile| tile.line_width(false)).max(MIN_WIDTH);
-        let layouts = (1..=self.width() / needed).rev().map(|n| self.dense_rows(groups, n.into()));
-        let mut fitting = layouts.filter(|rows| rows.is_empty() || self.tile_width(rows) >= needed);
-        fitting.next().map_or(u16::MAX, |rows| u16::try_from(rows.len()).unwrap_or(u16::MAX))
-    }
-
-    /// Returns the rows that give the tiles the best shape, and the scale of the names. All names
-    /// have the same scale, so that none seems more important. Returns `None` if no layout fits.
-    fn arrange<'g>(&self, groups: &'g [Group]) -> Option<(Vec<Row<'g>>, u16)> {
-        let names = || groups.iter().flat_map(|group| &group.tiles).map(|tile| &tile.name);
-        let longest = names().map(|name| text::width(name)).max().unwrap_or(0).clamp(6, 30) as u16;
-        let tall_width = self.widest(groups, Tile::tall_width).max(MIN_TALL_WIDTH);
-        let line_width = self.widest(groups, |tile| tile.line_width(false)).max(MIN_WIDTH);
-        let width_with_states = self.widest(groups, |tile| tile.line_width(true));
-        let layouts = (1..=self.width() / MIN_TALL_WIDTH).rev().filter_map(|columns| {
-            let height_of =
-                |rows: &[Row<'_>]| (usize::from(self.area.height) / rows.len().max(1)) as u16;
-            let mut rows = self.balanced_rows(groups, columns.into());
-            if height_of(&rows) < TALL || self.tile_width(&rows) < tall_width {
-                rows = self.dense_rows(groups, columns.into());
-            }
-            let height = height_of(&rows);
-            let width = self.tile_width(&rows);
-            let is_tall = height >= TALL;
-            if height == 0 || width < line_width && !(is_tall && width >= tall_width) {
-                return None;
-            }
-            let shrink = |scale: u16, name: &String| {
-                let height = height.saturating_sub(2);
-                let ascii = self.appearance.ascii;
-                Some(scale.min(BigText::new(name)?.max_scale(width - 3, height, ascii)))
-                    .filter(|scale| *scale > 0)
-            };
-            let scale = names().try_fold(MAX_NAME_SCALE, shrink).unwrap_or(0);
-            let shape = (width * 4 / longest).min(height * 4);
-            let has_states = is_tall || width >= width_with_states;
-            Some(((has_states, scale, shape, height), rows))
-        });
-        layouts.max_by_key(|(score, _)| *score).map(|((_, scale, ..), rows)| (rows, scale))
-    }
-
-    /// Returns `group` if it fits in `height` rows. Otherwise, as many of its notable tiles as fit
-    /// remain, and one tile counts the others.
-    pub fn fold(&self, group: &Group, height: u16) -> Group {
-        let fits = |group: &Group| self.min_height(std::slice::from_ref(group)) <= height;
-        if fits(group) {
-            return Group::new(&group.label, group.tiles.clone());
-        }
-        let mut worst_first: Vec<(usize, &Tile)> = group.tiles.iter().enumerate().collect();
-        worst_first.shared_sort_by_key(|(_, tile)| Reverse(tile.status.rank()));
-        let keeping = |count: usize| {
-            let mut kept = worst_first[..count].to_vec();
-            kept.shared_sort_by_key(|(index, _)| *index);
-            let others: Vec<&Tile> = worst_first[count..].iter().map(|(_, tile)| *tile).collect();
-            let name = format!("{} {}", if count == 0 { "all" } else { "other" }, others.len());
-            let tiles = kept.into_iter().map(|(_, tile)| tile.clone());
-            Group::new(&group.label, tiles.chain([Tile::in_place_of(&name, &others)]).collect())
+            (max > 0 && tile.figures == TileFigures::None).then_some(scale.min(max))
         };
-        let capacity = usize::from(self.width() / MIN_WIDTH) * usize::from(height);
-        let notable = group.tiles.iter().filter(|tile| tile.is_notable()).count();
-        let counts: Vec<usize> = (1..=notable.min(capacity).min(group.tiles.len() - 1)).collect();
-        keeping(counts.partition_point(|count| fits(&keeping(*count))))
+        groups.iter().flat_map(|group| &group.tiles).try_fold(MAX_NAME_SCALE, shrink).unwrap_or(0)
     }
 
-    /// Draws one group, folded as far as necessary.
-    pub fn draw_folded(&self, group: &Group, buf: &mut Buffer) {
-        if !group.tiles.is_empty() {
-            self.draw(&[self.fold(group, self.area.height)], buf);
+    /// Draws `groups` with tiles of `height` rows, as far as they fit.
+    pub fn draw(&self, groups: &[Group], height: u16, buf: &mut Buffer) {
+        let tile_width = self.tile_width();
+        if usize::from(tile_width) <= TILE_OVERHEAD {
+            return;
         }
-    }
 
-    /// Draws `groups`, unless they don't fit.
-    pub fn draw(&self, groups: &[Group], buf: &mut Buffer) {
-        let Some((rows, scale)) = self.arrange(groups) else { return };
-        // All tiles have the same size, so that none seems more important.
-        let tile_width = self.tile_width(&rows);
-        let height = self.area.height / rows.len() as u16;
         let mut places = Vec::new();
-        for (index, row) in rows.iter().enumerate() {
-            let mut x = self.area.x;
-            let y = self.area.y + index as u16 * height;
-            for (label, tiles) in row {
-                let width = self.label_width.saturating_sub(1);
-                let place = Rect::new(x, y + height.saturating_sub(2) / 2, width, 1);
-                Line::styled(*label, self.appearance.theme.style(Slot::Title))
-                    .right_aligned()
-                    .render(place, buf);
-                x += self.label_width;
-                for tile in *tiles {
+        let mut rows = (0..self.area.height / height).map(|row| self.area.y + row * height);
+        for group in groups {
+            let mut label = Some(&*group.label);
+            for (tiles, y) in group.tiles.chunks(self.columns.into()).zip(&mut rows) {
+                let place = Rect::new(
+                    self.area.x,
+                    y + height.saturating_sub(2) / 2,
+                    self.label_width.saturating_sub(1),
+                    1,
+                );
+                Line::styled(
+                    label.take().unwrap_or_default(),
+                    self.appearance.theme.style(Slot::Title),
+                )
+                .right_aligned()
+                .render(place, buf);
+                for (column, tile) in (0..).zip(tiles) {
+                    let x = self.area.x + self.label_width + column * tile_width;
                     places.push((tile, Rect::new(x, y, tile_width - 1, height)));
-                    x += tile_width;
                 }
-                x += 1;
             }
         }
+
         // Only a name that is wider than a whole row is cut.
         let names: Vec<&str> = places.iter().map(|(tile, _)| &*tile.name).collect();
-        let reserved = TILE_OVERHEAD + if height < TALL { 2 } else { 0 };
-        let name_width = usize::from(tile_width).saturating_sub(reserved);
+        let name_width = usize::from(tile_width).saturating_sub(TILE_OVERHEAD + 2);
         let names = Names::default().fit_all(NameKind::Object, &names, name_width);
+        let scale = self.name_scale(groups, height);
+        let has_figures = places.iter().any(|(tile, _)| tile.figures != TileFigures::None);
         for ((tile, area), name) in places.iter().zip(&names) {
-            self.draw_tile(tile, name, scale, *area, buf);
+            let shape =
+                if height < TALL || has_figures { Shape::Line } else { Shape::Centered(scale) };
+            self.draw_tile(tile, name, shape, *area, buf);
         }
     }
 
     /// Draws a tile in `area`, whose last row is mostly a gap unless it is the only one.
-    fn draw_tile(&self, tile: &Tile, name: &str, scale: u16, area: Rect, buf: &mut Buffer) {
+    fn draw_tile(&self, tile: &Tile, name: &str, shape: Shape, area: Rect, buf: &mut Buffer) {
         let theme = &self.appearance.theme;
         let level = tile.status.level();
         let level = if self.is_outdated { Level::Unknown } else { level };
@@ -324,7 +284,11 @@ impl Grid<'_> {
         let gap = Rect { y: body.bottom(), height: area.height - body.height, ..area };
         if let Some(color) = fill.bg.filter(|_| !self.appearance.ascii) {
             Line::styled("▀".repeat(gap.width.into()), Style::new().fg(color)).render(gap, buf);
-        } else if level < Level::Warning && fill.bg.is_none() && area.height > TALL {
+        } else if level < Level::Warning
+            && fill.bg.is_none()
+            && area.height > TALL
+            && matches!(shape, Shape::Centered(_))
+        {
             Block::bordered().border_style(theme.style(Slot::Border)).render(area, buf);
         }
         let bold = match level {
@@ -334,8 +298,14 @@ impl Grid<'_> {
         let bold = bold.add_modifier(Modifier::BOLD);
         let inner = Rect { x: body.x + 1, width: body.width - 2, ..body };
         let width = usize::from(inner.width);
-        if area.height < TALL {
-            let caption = tile.caption(glyph, width.saturating_sub(text::width(name) + 1));
+        let Shape::Centered(scale) = shape else {
+            let below = Rect { y: inner.y + 1, height: inner.height - 1, ..inner };
+            let has_meters = self.draw_figures(tile, level, below, buf);
+            let available = width.saturating_sub(text::width(name) + 1);
+            let caption = tile.caption(
+                glyph,
+                if has_meters { available.min(tile.state_width()) } else { available },
+            );
             // Without color, a caption at the right edge is closest to the next tile's name.
             if fill.bg.is_none() {
                 let spans = [Span::styled(name, bold), Span::raw(" "), Span::raw(caption)];
@@ -343,7 +313,7 @@ impl Grid<'_> {
             }
             Line::styled(name, bold).render(Rect { height: 1, ..inner }, buf);
             return Line::raw(caption).right_aligned().render(inner, buf);
-        }
+        };
         let name_rows = BigText::rows(scale).max(1);
         let name_rows = name_rows + u16::from(scale > 0 && inner.height > name_rows + 2);
         let y = inner.y + inner.height.saturating_sub(name_rows) / 2;
@@ -357,4 +327,62 @@ impl Grid<'_> {
             .centered()
             .render(Rect { y, height: 1, ..body }, buf);
     }
+
+    /// Draws a site's traffic or a node's meters in `area`. Returns true if it has drawn meters.
+    fn draw_figures(&self, tile: &Tile, level: Level, area: Rect, buf: &mut Buffer) -> bool {
+        if area.is_empty() {
+            return false;
+        }
+
+        // On a solid color, only the tile's own text color is readable.
+        let theme = &self.appearance.theme;
+        let is_tinted = level < Level::Unknown;
+        let own_color = Style { fg: level.fill(theme).fg, ..Style::new() };
+        match &tile.figures {
+            TileFigures::None => false,
+            TileFigures::Traffic(rates) => {
+                let style = if is_tinted { theme.style(Slot::Info) } else { own_color };
+                let scale = (history::peak(rates) * 1.2).max(1.0);
+                chart::draw_line(rates, rates.len(), scale, style, area, buf);
+                false
+            }
+            TileFigures::Meters(meters) => {
+                let Some(lines) = meter_lines(meters, area, theme) else { return false };
+                for (mut line, row) in lines.into_iter().zip(area.rows()) {
+                    if !is_tinted {
+                        line.iter_mut().for_each(|span| span.style = own_color);
+                    }
+                    line.render(row, buf);
+                }
+                true
+            }
+        }
+    }
+}
+
+/// Returns a line for each meter if `area` is tall enough, and otherwise one line for all of them.
+/// Returns `None` if their percentages don't fit.
+fn meter_lines(meters: &[(&str, f64)], area: Rect, theme: &Theme) -> Option<Vec<Line<'static>>> {
+    const MAX_METER_WIDTH: usize = 25;
+    let per_line = if usize::from(area.height) >= meters.len() { 1 } else { meters.len() };
+    let label_width = |name: &str| if per_line == 1 { "disk ".len() } else { name.len() + 1 };
+    let labels: usize = meters.iter().take(per_line).map(|(name, _)| label_width(name) + 2).sum();
+    let width = (usize::from(area.width) + 2).checked_sub(labels)? / per_line;
+    if width < meter::PERCENT_WIDTH {
+        return None;
+    }
+
+    let to_line = |meters: &[(&str, f64)]| {
+        let mut line = Line::default();
+        for (name, share) in meters {
+            line.push_span(Span::styled(
+                text::pad(name, label_width(name)),
+                theme.style(Slot::Dim),
+            ));
+            line.extend(meter::spans(*share, width.min(MAX_METER_WIDTH), theme));
+            line.push_span("  ");
+        }
+        line
+    };
+    Some(meters.chunks(per_line).map(to_line).collect())
 }
