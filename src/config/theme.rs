@@ -25,7 +25,7 @@ pub enum Slot {
     Border,
     /// The border of the focused pane.
     Focus,
-    /// The row under the cursor. If it has a text color, that replaces the colors of the row.
+    /// The row under the cursor. It keeps its own colors, unless this slot has a text color.
     Selected,
     /// The current line of an editor, or of a log that doesn't have the focus.
     Unfocused,

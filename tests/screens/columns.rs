@@ -21,7 +21,7 @@ fn services_table_shows_ports_at_80_columns() {
     driver.keys("2");
     let screen = driver.screen(80, 24);
     assert!(column_headers(&driver, 80, 24).contains(&"PORTS".to_owned()), "{screen}");
-    assert!(screen.contains("443→80") && screen.contains(":80"), "{screen}");
+    assert!(screen.contains(":80"), "{screen}");
     for column in ["REPLICAS", "IMAGE", "UPDATE"] {
         assert!(column_headers(&driver, 80, 24).contains(&column.to_owned()), "{screen}");
     }

@@ -89,7 +89,7 @@ fn preview_lists_the_tasks_of_a_node_and_the_users_of_an_object() {
     assert!(screen(&open(&c, "3")).contains("shop_web.1"));
     for view in ["secrets", "networks", "volumes"] {
         let screen = screen(&open(&c, &format!(":{view}<enter>")));
-        assert!(screen.contains("· shop_web  3/3"), "{screen}");
+        assert!(screen.contains("● shop_web  3/3"), "{screen}");
     }
 }
 

@@ -202,3 +202,31 @@ fn manager_only_mode_stops_reading_a_journal_that_is_no_longer_shown() {
         assert_eq!(followed, Some(usize::from(!manager_only)));
     }
 }
+
+#[test]
+fn every_route_to_a_search_of_all_logs_covers_all_services() {
+    let mut c = crate::preview::calm();
+    c.tasks.retain(|task| task.container.is_some());
+    for keys in [
+        ":grep timeout<enter>",
+        ":logs *<enter>/timeout<enter>",
+        "6/timeout<enter>",
+        "2/timeout<enter>L",
+        "2l/timeout<enter>L",
+    ] {
+        let mut driver = Driver::new(&c, true);
+        driver.keys(keys);
+        driver.advance_secs(1);
+        let (_, search) = running_searches(&driver).pop().expect(keys);
+        assert_eq!(search.logs.len(), c.tasks.len(), "{keys}");
+        assert!(driver.screen(80, 24).contains("/timeout"), "{keys}");
+    }
+}
+
+#[test]
+fn search_without_a_match_offers_to_search_all_services() {
+    let mut driver = open_recent_lines();
+    driver.keys("/timeout<enter>");
+    finish_search(&mut driver, &HISTORY, None);
+    insta::assert_snapshot!("log_search_without_a_match", driver.screen(80, 24));
+}

@@ -21,6 +21,7 @@ mod extremes;
 mod filters;
 mod form;
 mod forwards;
+mod groups;
 mod habits;
 mod hostile;
 mod huge;

@@ -170,10 +170,10 @@ fn zoomed_preview_scrolls_and_keeps_its_service() {
     log(&mut driver, 0, &[&["oldest"][..], &["filler"; 40]].concat());
     driver.keys("zjjg");
     let screen = driver.screen(80, 24);
-    assert!(screen.contains("oldest") && !screen.contains("shop_web"), "{screen}");
+    assert!(screen.contains("oldest") && !screen.contains("● web"), "{screen}");
     driver.keys("<esc>");
     let screen = driver.screen(80, 24);
-    assert!(screen.contains("›· shop_api") && !screen.contains("oldest"), "{screen}");
+    assert!(screen.contains("›● api") && !screen.contains("oldest"), "{screen}");
 }
 
 #[test]

@@ -18,12 +18,12 @@ use crate::{
 
 const SIZE: (u16, u16) = (160, 50);
 const NAMES: [&str; 6] = [
+    "uptime-probe",
     "ledger_production_api",
     "ledger_production_invoice-mailer",
     "ledger_production_postgres",
     "storefront_api",
     "storefront_search-indexer",
-    "uptime-probe",
 ];
 
 /// Returns a cluster with the services in `names`. Those in `failing` are sorted to the top.
@@ -49,20 +49,41 @@ fn preview_title(driver: &Driver) -> String {
     title.unwrap_or_default().to_owned()
 }
 
+/// Returns the full name of each listed service, with true if it is marked.
+fn listed(screen: &str) -> Vec<(&'static str, bool)> {
+    let rows = screen.lines().skip_while(|row| !row.contains("REPLICAS"));
+    let mut services = Vec::new();
+    let mut heading = "";
+    for row in rows.take_while(|row| !row.starts_with('╰')) {
+        let words = Vec::from_iter(row.split(['│', ' ']).filter(|word| !word.is_empty()));
+        let is_named = |name: &&str| {
+            words.iter().any(|word| word == name || *name == format!("{heading}_{word}"))
+        };
+        services.extend(NAMES.into_iter().find(is_named).map(|name| (name, row.starts_with("│▌"))));
+        if let [stack] = words[..] {
+            heading = stack;
+        }
+    }
+    services
+}
+
 /// Returns the services that the screen presents as the selection.
 fn named_on_screen(driver: &Driver) -> BTreeSet<String> {
-    let names_in = |text: &str| {
-        let words = Vec::from_iter(text.split_whitespace());
-        BTreeSet::from_iter(
-            NAMES.into_iter().filter(|name| words.contains(name)).map(str::to_owned),
-        )
-    };
     let title = preview_title(driver);
-    if !title.contains("Log of") {
-        return names_in(&title);
-    }
     let screen = driver.screen(SIZE.0, SIZE.1);
-    let marked = names_in(&String::from_iter(screen.lines().filter(|row| row.starts_with("│▌"))));
+    let listed = listed(&screen);
+    if !title.contains("Log of") {
+        // The title leaves out the stack if no other listed service has the rest of the name.
+        let is_listed = |name: &str| listed.iter().any(|(listed, _)| *listed == name);
+        let is_named = |name: &&str| {
+            let mut words = title.split_whitespace();
+            words
+                .any(|word| word == *name || name.ends_with(&format!("_{word}")) && is_listed(name))
+        };
+        return NAMES.into_iter().filter(is_named).map(str::to_owned).collect();
+    }
+    let marked = listed.iter().filter(|(_, is_marked)| *is_marked);
+    let marked = BTreeSet::from_iter(marked.map(|(name, _)| (*name).to_owned()));
     assert!(
         title.contains(&format!("{} marked", marked.len())) || title.contains("hidden"),
         "{screen}"
@@ -168,9 +189,9 @@ fn keys_work_again_after_two_seconds_or_a_move() {
 
 #[test]
 fn cursor_follows_the_worst_service_until_the_first_key() {
-    for (keys, expected) in [("", "uptime-probe"), (".", NAMES[0])] {
+    for (keys, expected) in [("", "storefront_api"), (".", NAMES[0])] {
         let mut driver = open(&services(&NAMES, &[], 0), keys);
-        driver.send_deltas(services(&NAMES, &["uptime-probe"], 1).deltas(2));
+        driver.send_deltas(services(&NAMES, &["storefront_api"], 1).deltas(2));
         driver.advance_secs(1);
         assert_eq!(named_on_screen(&driver), set(&[expected]));
     }
@@ -180,7 +201,7 @@ fn cursor_follows_the_worst_service_until_the_first_key() {
 fn preview_streams_the_marked_services_and_counts_hidden_marks() {
     let mut driver = open(&services(&NAMES, &[], 0), "2<space><space><space>G");
     assert_eq!(streams(&driver).1.len(), 3);
-    driver.keys("/!postgres<enter>");
+    driver.keys("/!mailer<enter>");
     driver.advance_secs(1);
     assert_eq!(streams(&driver).1.len(), 2);
     insta::assert_snapshot!("preview_of_marked_services", driver.screen(80, 24));
@@ -218,8 +239,8 @@ fn wheel_scrolls_the_log_in_the_preview() {
 
 #[test]
 fn search_in_zoomed_settings_keeps_the_service() {
-    let driver = open(&services(&NAMES, &[], 0), "2...z/api:1<enter>");
-    assert_eq!(named_on_screen(&driver), set(&NAMES[..1]));
+    let driver = open(&services(&NAMES, &[], 0), "2j...z/api:1<enter>");
+    assert_eq!(named_on_screen(&driver), set(&NAMES[1..2]));
     assert!(preview_title(&driver).contains("1 of 1"), "{}", preview_title(&driver));
 }
 

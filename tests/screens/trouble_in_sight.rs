@@ -49,7 +49,7 @@ fn service_that_fails_on_the_screen_stays_there_even_if_others_failed_before() {
 
     change_to(&mut driver, &services(&[1, 2, 3, 4, 28]), 2);
     let (names, selected) = listed(&driver);
-    assert_eq!(names[..2], ["app-01", "app-28"]);
+    assert_eq!(names[..2], ["app-28", "app-01"]);
     assert_eq!(selected, "app-30");
     insta::assert_snapshot!("pinned_rows", driver.screen(80, 24));
 }

@@ -78,7 +78,7 @@ fn sampled(c: &Cluster) -> Driver {
 #[test]
 fn tasks_are_sampled_at_the_normal_pace_only_while_usage_is_on_screen() {
     let mut driver = Driver::new(&shop(), true);
-    assert_eq!(targets(&driver).len(), 0, "a small Overview shows no usage");
+    assert_eq!(targets(&driver).len(), 0, "the Overview samples slowly");
     for (keys, count) in [
         ("2", 6),
         ("5", 0),
@@ -297,7 +297,7 @@ fn sparklines_of_a_column_share_one_scale() {
     driver.advance_secs(1);
     let screen = driver.screen(160, 24);
     let peak = |name: &str| {
-        let row = screen.lines().find(|line| line.contains(&format!("· {name}  "))).unwrap();
+        let row = screen.lines().find(|line| line.contains(&format!("● {name}  "))).unwrap();
         row.chars().filter(|c| ('▁'..='█').contains(c)).max()
     };
     assert_eq!([peak("a"), peak("c")], [Some('▁'), Some('▅')], "{screen}");
@@ -314,4 +314,17 @@ fn wall_keeps_node_meters_when_narrow_and_blames_no_login_for_a_dead_node() {
     driver.send_deltas(vec![Delta::Nodes(c.nodes.clone())]);
     driver.keys("j");
     insta::assert_snapshot!("wall_usage_dead_node_80x24", driver.screen(80, 24));
+}
+
+#[test]
+fn overview_samples_only_the_rows_that_it_shows() {
+    let c = (0..40).fold(cluster().manager("m1"), |c, n| c.service(&format!("svc{n}"), 1));
+    let mut driver = Driver::new(&with_containers(c), true);
+    driver.screen(80, 24);
+    driver.advance_secs(1);
+    let listed = driver.screen(80, 24).matches("● svc").count();
+    assert_eq!(targets_at(&driver, SamplePace::Slow).len(), listed);
+
+    driver.advance_secs(600);
+    assert!(targets_at(&driver, SamplePace::Slow).is_empty(), "nobody is looking");
 }

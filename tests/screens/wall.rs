@@ -630,5 +630,5 @@ fn last_change_includes_one_that_was_made_while_skep_was_not_connected() {
     let mut c = crate::cluster_fixture::cluster().manager("m1").service("billing_mailer", 1);
     c.last().created = Some(crate::cluster_fixture::ago(120));
     let screen = open_wall(&c, WallSettings::default()).screen(120, 35);
-    assert!(screen.contains("2m ago: billing_mailer created"), "{screen}");
+    assert!(screen.contains("2m ago: mailer created"), "{screen}");
 }

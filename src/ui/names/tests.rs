@@ -43,8 +43,7 @@ fn same_service_of_two_stacks_differs_even_if_each_is_shown_alone() {
 fn title_omits_the_prefix_only_if_the_rest_is_unique() {
     let services = [("accounting", "postgres"), ("warehouse", "postgres"), ("warehouse", "picker")];
     let names = names_of(&services, &[]);
-    assert_eq!(names.title("warehouse_picker", 16), "warehouse_picker");
-    assert_eq!(names.title("warehouse_picker", 15), "picker");
+    assert_eq!(names.title("warehouse_picker", 40), "picker");
     assert_eq!(names.title("warehouse_postgres", 16), "wareho…_postgres");
 }
 
@@ -141,6 +140,17 @@ proptest! {
         let fitted = names.fit(Object, &full, &[], names.min_width(Object, &full));
         prop_assert_eq!(&fitted.text[fitted.dimmed_len..], own);
     }
+}
+
+#[test]
+fn sentence_omits_long_prefixes_unless_the_spelling_matters() {
+    let services =
+        [("warehouse", "picker"), ("warehouse", "db"), ("ledger", "db"), ("shop", "api")];
+    let names = names_of(&services, &[]);
+    let short = names.without_prefixes("warehouse_picker's task (warehouse_picker.2) is down");
+    assert_eq!(short, "picker's task (picker.2) is down");
+    let unchanged = "shop_api warehouse_db ledger_picker 'warehouse_picker' warehouse_picker:80";
+    assert_eq!(names.without_prefixes(unchanged), unchanged);
 }
 
 #[test]

@@ -469,7 +469,9 @@ impl Screens {
         if self.view == View::Overview && area.width >= WIDE_MIN_WIDTH {
             sites = sidebar::tested_sites(cluster);
             needs.site_lines = u16::try_from(sites.len()).unwrap_or(u16::MAX);
-            needs.problem_lines = sidebar::problem_line_count(cluster);
+            self.overview.needs.set(needs);
+            let width = area.width - self.left_width(area);
+            needs.problem_lines = sidebar::problem_line_count(cluster, width);
             needs.has_charts = sidebar::has_charts(cluster);
         }
         self.overview.needs.set(needs);
@@ -500,7 +502,12 @@ impl Screens {
         }
         if let (Some(area), Some(subject)) = (charts, &task_parent) {
             let traffic = self.preview.traffic.as_ref().filter(|_| subject.service().is_some());
-            charts::draw_pane(cluster, subject, traffic, frame, area);
+            charts::draw_pane(
+                cluster,
+                charts::Charted::new(subject, traffic, cluster),
+                frame,
+                area,
+            );
         }
 
         for (view, area) in panes {

@@ -290,7 +290,8 @@ impl Sites {
         ])
         .areas(area);
         let traffic = self.charted.as_ref().map(|(_, traffic)| traffic);
-        charts::draw_pane(cluster, &Subject::Service(service.id.clone()), traffic, frame, pane);
+        let subject = Subject::Service(service.id.clone());
+        charts::draw_pane(cluster, charts::Charted::new(&subject, traffic, cluster), frame, pane);
         tables
     }
 

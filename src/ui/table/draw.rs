@@ -108,6 +108,7 @@ impl<T: Row> Table<T> {
         let grid = Grid {
             columns: shapes.collect(),
             are_columns_chosen: self.layout.is_some(),
+            has_groups: self.groups.iter().any(Option::is_some),
             cell: &cell,
             is_marked: &|row| self.marked.contains(&self.rows[row].id()),
             row_count: self.rows.len(),
@@ -178,6 +179,8 @@ struct Grid<'t, 'a> {
     columns: Vec<ColumnShape<'t>>,
     /// Whether the user has chosen the columns. They are then dropped from the right.
     are_columns_chosen: bool,
+    /// Whether some rows stand under the heading of their stack.
+    has_groups: bool,
     /// Builds the cell of a row and a column.
     cell: &'t dyn Fn(usize, usize) -> Cell<'a>,
     is_marked: &'t dyn Fn(usize) -> bool,
@@ -291,7 +294,8 @@ impl<'a> Grid<'_, 'a> {
             let step = if is_sampled { self.row_count / SAMPLE_SIZE } else { 1 };
             let rows = (0..self.row_count).step_by(step);
             let cells = rows.map(|row| self.widths_of(&self.short_cell(row, column)));
-            Content::of(&cells.collect::<Vec<_>>())
+            let content = Content::of(&cells.collect::<Vec<_>>());
+            if self.has_groups { content.with_prefixes_optional() } else { content }
         });
         // A visible cell may be missing from the sample, or have changed without a rebuild.
         visible.iter().for_each(|cell| content.include(self.widths_of(cell)));

@@ -62,6 +62,16 @@ impl Content {
         content
     }
 
+    /// Lets the stacks' prefixes have only the room that no column needs. In a list with headings,
+    /// few rows have a prefix, and a service that fails must not displace a column.
+    pub fn with_prefixes_optional(self) -> Self {
+        if self.name == Some(NameKind::Object) {
+            Self { typical: self.typical_min, ..self }
+        } else {
+            self
+        }
+    }
+
     /// Accounts for a cell that may not have been measured with the others.
     pub fn include(&mut self, cell: CellWidths) {
         self.name = self.name.or(cell.name);

@@ -15,12 +15,12 @@ use crate::widget::text;
 /// The height of the smallest chart: its title, two rows of lines, and its time axis.
 pub const MIN_HEIGHT: u16 = 4;
 pub const MAX_HEIGHT: u16 = 8;
-const MIN_WIDTH: u16 = 17;
+const MIN_WIDTH: u16 = 18;
 /// Charts are stacked rather than made narrower than this.
 const GOOD_WIDTH: u16 = 26;
 /// Charts are not stacked if that makes them shorter than this.
 const GOOD_HEIGHT: u16 = 5;
-const GAP: u16 = 2;
+const GAP: u16 = 1;
 /// The width of the labels on the vertical axis, including the gap after them.
 const AXIS_WIDTH: u16 = 5;
 
@@ -98,7 +98,8 @@ impl Chart {
             [(plot.bottom() - 1, "0"), (plot.y, scale_label), (plot.bottom(), &axis.label)];
         for (y, label) in labels {
             let label = format!("{label:>0$} ", usize::from(AXIS_WIDTH) - 1);
-            Line::styled(label, theme.style(Slot::Dim)).render(Rect { y, height: 1, ..area }, buf);
+            Line::styled(label, theme.style(Slot::Dim))
+                .render(Rect::new(area.x, y, AXIS_WIDTH, 1), buf);
         }
         axis.draw(theme, Rect { y: plot.bottom(), height: 1, ..plot }, buf);
     }

@@ -16,7 +16,7 @@ use skep::{
         facts::{
             errors::{ErrorQuery, LogScan, TaskLog},
             periods::RECENT_PERIOD,
-            sites::{AccessLogQuery, FIGURES_PERIOD, SiteRow},
+            sites::{AccessLogQuery, FIGURES_PERIOD, SiteRow, SiteTraffic},
         },
         problems,
     },
@@ -308,4 +308,21 @@ fn rate_accounts_for_the_time_and_the_tasks_that_were_not_read() {
         LogScan { gaps, ..scan(proxied("web@swarm", 200, (900, unread_for)), [None; 2]) }
     });
     assert_eq!(per_minute(&store), Some(180));
+}
+
+#[test]
+fn service_without_a_site_gets_figures_on_screen_and_no_problem_from_them() {
+    let mut store = swarm(&[spec("shop_api", &["back"])]).store();
+    let api = store.service_by_name("shop_api").unwrap().clone();
+    let mut reading = AccessLogQuery::next(&api, &store, NOW);
+    reading.is_for_display = true;
+    let served = repeated(r#"10.0.0.2 - - [date] "GET / HTTP/1.1" 200 2 "-" "-""#, 120, 90);
+    let failed = repeated(r#"10.0.0.2 - - [date] "GET / HTTP/1.1" 500 2 "-" "-""#, 90, 0);
+    let log = [served, failed].concat();
+    let scans = reading.query.logs.iter().map(|_| (scan(log.clone(), [None; 2]), 1)).collect();
+    add(&mut store, Reading::AccessLog(reading.finish(scans, &[], Duration::ZERO).into()));
+
+    let traffic = SiteTraffic::of_service(&store, &api.id, [FIGURES_PERIOD; 2], 1).unwrap();
+    assert_eq!(traffic.figures.failed_share, Some(1.0));
+    assert!(store.logged_requests(&api.id).is_none());
 }

@@ -17,7 +17,7 @@ use crate::{
     actions::{ActionKind, views::View},
     names::NameKind,
     pane::{draw_border, draw_lines},
-    screen::problems::format,
+    screen::{overview::MAX_SIDEBAR_LINES, problems::format},
     state::cluster::Cluster,
     widget::{history, text},
 };
@@ -28,6 +28,8 @@ const MAX_MESSAGE_LINES: usize = 3;
 const INDENT: usize = 2;
 /// The width of a site's figures, such as ` 0.4/s  100% fail`.
 const FIGURES_WIDTH: usize = 18;
+/// The width of a pane's borders and padding.
+const PANE_MARGINS: u16 = 4;
 const SPARKLINE_WIDTHS: std::ops::RangeInclusive<usize> = 5..=15;
 
 /// Returns true if there is anything to chart. An unattended Overview charts nothing, so that it
@@ -148,10 +150,11 @@ fn traffic_spans(
     spans
 }
 
-/// Returns the number of lines that the problems could fill.
-pub(super) fn problem_line_count(cluster: &Cluster) -> u16 {
-    let count = cluster.active_problems().take(u8::MAX.into()).count();
-    (count * MAX_MESSAGE_LINES) as u16
+/// Returns the number of lines that the worst problems fill in a pane of `width` columns.
+pub(super) fn problem_line_count(cluster: &Cluster, width: u16) -> u16 {
+    let width = usize::from(width.saturating_sub(PANE_MARGINS));
+    let worst = cluster.active_problems().take(MAX_SIDEBAR_LINES.into());
+    worst.map(|problem| describe(cluster, problem, width, MAX_MESSAGE_LINES).len() as u16).sum()
 }
 
 /// Draws the problems that need attention, worst first.
@@ -160,11 +163,13 @@ pub(super) fn draw_problems(cluster: &Cluster, frame: &mut Frame<'_>, area: Rect
     let inner = draw_pane(cluster, View::Problems, count, frame, area);
     let height = usize::from(inner.height);
     let shown = fitting_count(count, height);
-    let lines_each = (height / count.max(1)).max(1);
 
     let mut lines = Vec::new();
-    for problem in cluster.active_problems().take(shown) {
-        lines.extend(describe(cluster, problem, inner.width.into(), lines_each));
+    for (index, problem) in cluster.active_problems().take(shown).enumerate() {
+        // Each later problem keeps one line.
+        let free = height.saturating_sub(lines.len() + count - index - 1);
+        let max_lines = free.clamp(1, MAX_MESSAGE_LINES);
+        lines.extend(describe(cluster, problem, inner.width.into(), max_lines));
     }
     lines.extend(more_line(cluster, count - shown));
     draw_lines(frame, inner, lines);

@@ -55,13 +55,11 @@ impl Preview {
                 self.draw_text(cluster, lines, frame, body)
             }
             (Tab::Logs, _) | (_, None) => self.draw_log(cluster, frame, body),
-            (Tab::Charts, Some(service)) => charts::draw(
-                cluster,
-                &Subject::Service(service.id.clone()),
-                self.traffic.as_ref(),
-                frame,
-                inner,
-            ),
+            (Tab::Charts, Some(service)) => {
+                let subject = Subject::Service(service.id.clone());
+                let charted = charts::Charted::new(&subject, self.traffic.as_ref(), cluster);
+                charts::draw(cluster, charted, frame, inner)
+            }
             (Tab::Errors, _) => {
                 self.draw_text(cluster, self.errors.brief_lines(cluster, width), frame, body)
             }

@@ -129,8 +129,16 @@ pub(crate) fn emphasize(problem: &Problem, line: &str, cluster: &Cluster) -> Vec
 
 /// Returns what is wrong in at most `width` columns, for a row that has the object's name.
 pub(crate) fn reason(problem: &Problem, names: &Names, width: usize) -> String {
-    let whole = if problem.brief.is_empty() { &problem.message } else { &problem.brief };
-    let whole = with_short_names(problem, whole.trim_start_matches([':', ' ']), names);
+    // The row has the replicas, with which many summaries start.
+    let is_count =
+        |word: &str| word.contains('/') && word.chars().all(|c| c.is_ascii_digit() || c == '/');
+    let brief = problem.brief.strip_prefix("'s").unwrap_or(&problem.brief);
+    let brief = brief.trim_start_matches([':', ' ']);
+    let (first_word, rest) = brief.split_once([':', ',', ';', ' ']).unwrap_or((brief, ""));
+    let brief = if is_count(first_word) { rest.trim_start() } else { brief };
+
+    let whole = if brief.is_empty() { problem.wording.statement.text() } else { brief };
+    let whole = with_short_names(problem, whole, names);
     let whole = whole.strip_prefix("is ").unwrap_or(&whole);
     if text::width(whole) <= width {
         return whole.to_owned();

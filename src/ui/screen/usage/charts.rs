@@ -18,7 +18,7 @@ use skep_triage::facts::sites::{Figures, SiteTraffic};
 use crate::{
     pane::{draw_border, draw_notes},
     screen::usage::columns::color,
-    state::cluster::Cluster,
+    state::{cluster::Cluster, sampling::Notice},
     widget::{
         chart::{self, Chart, Series, TimeAxis},
         history, text,
@@ -73,22 +73,35 @@ fn marks(store: &Store, subject: &Subject) -> Vec<(Timestamp, Mark)> {
     marks
 }
 
-/// Draws the charts of `subject` in a pane of their own.
+/// What the charts of one object show.
+pub(crate) struct Charted<'a> {
+    pub subject: &'a Subject,
+    pub traffic: Option<&'a SiteTraffic>,
+    /// The reason for missing usage, unless the screen gives it elsewhere.
+    pub notice: Option<Notice>,
+}
+
+impl<'a> Charted<'a> {
+    pub fn new(subject: &'a Subject, traffic: Option<&'a SiteTraffic>, cluster: &Cluster) -> Self {
+        Self { subject, traffic, notice: cluster.sampling.notice(&cluster.model) }
+    }
+}
+
+/// Draws the charts in a pane of their own.
 pub(crate) fn draw_pane(
     cluster: &Cluster,
-    subject: &Subject,
-    traffic: Option<&SiteTraffic>,
+    charted: Charted<'_>,
     frame: &mut Frame<'_>,
     area: Rect,
 ) {
-    let name = text::clean(&cluster.model.name_of(subject)).into_owned();
+    let name = text::clean(&cluster.model.name_of(charted.subject)).into_owned();
     let name = cluster.model.names.title(&name, usize::from(area.width).saturating_sub(14));
     let title = Line::from(vec![
         Span::styled(" Charts ", cluster.style(Slot::Title)),
         Span::styled(format!("{name} "), cluster.style(Slot::Dim)),
     ]);
     let inner = draw_border(cluster, frame, area, title, false);
-    let legend = draw(cluster, subject, traffic, frame, inner);
+    let legend = draw(cluster, charted, frame, inner);
     let width = (legend.width() as u16).min(inner.width);
     frame.render_widget(legend, Rect::new(inner.right() - width, inner.bottom(), width, 1));
 }
@@ -96,8 +109,7 @@ pub(crate) fn draw_pane(
 /// Draws the charts that have data, and says why usage is missing. Returns the legend.
 pub(crate) fn draw(
     cluster: &Cluster,
-    subject: &Subject,
-    traffic: Option<&SiteTraffic>,
+    Charted { subject, traffic, notice }: Charted<'_>,
     frame: &mut Frame<'_>,
     area: Rect,
 ) -> Line<'static> {
@@ -109,12 +121,11 @@ pub(crate) fn draw(
     let disk = usage.of_pair("Disk", [("r ", Metric::DiskRead), ("w ", Metric::DiskWrite)]);
     let requests = traffic.map(|traffic| RequestCharts::new(traffic, subject, store, now));
 
-    let notice = cluster.sampling.notice(&cluster.model);
     let note = match (notice, &memory) {
         (Some(notice), None) => {
             Some((notice.fit(area.width.saturating_sub(1).into()), notice.slot))
         }
-        (None, None) => Some(("CPU and memory have no samples yet.".to_owned(), Slot::Dim)),
+        (None, None) => Some(("CPU and memory have no samples.".to_owned(), Slot::Dim)),
         (_, Some(_)) => None,
     };
     let area = draw_notes(cluster, frame, area, note.as_slice()).inner(Margin::new(1, 0));

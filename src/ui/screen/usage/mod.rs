@@ -155,7 +155,8 @@ impl ListKind for UsageKind {
         let Some(row) = table.current().filter(|_| has_charts) else {
             return area;
         };
-        charts::draw_pane(cx.cluster, &Self::subject(row), None, frame, below);
+        let charted = charts::Charted { subject: &Self::subject(row), traffic: None, notice: None };
+        charts::draw_pane(cx.cluster, charted, frame, below);
         Rect { height, ..area }
     }
 
