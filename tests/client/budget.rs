@@ -32,6 +32,10 @@ async fn idle_swarm_is_polled_rarely_until_a_key_is_pressed() {
     let before = demo.requests().len();
     live.run_for(Duration::from_secs(10)).await;
     let requests = demo.requests()[before..].to_vec();
+    // The Overview samples each task that it shows once in 15 seconds.
+    let (samples, requests): (Vec<_>, Vec<_>) =
+        requests.iter().partition(|r| r.ends_with("/stats"));
+    assert_eq!(std::collections::BTreeSet::from_iter(&samples).len(), samples.len(), "{samples:?}");
     assert!((3..=9).contains(&requests.len()), "{requests:?}");
     // These are listed only once, because events report changes to them.
     let list_count = |kind: &str| demo.requests().iter().filter(|r| r.ends_with(kind)).count();

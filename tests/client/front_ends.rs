@@ -401,6 +401,24 @@ fn confirm_in_ui(ui: &mut Tui, is_revised: bool) {
     }
 }
 
+/// Confirms the plan that has replaced the first one, and waits for its first write.
+fn confirm_revised_plan(ui: &mut Tui, swarm: &Swarm) {
+    let earlier_writes = swarm.applied_writes().len();
+    let has_written = || swarm.applied_writes().len() > earlier_writes;
+    loop {
+        // The rest of a name that was typed for the replaced plan may have landed in this one.
+        ui.keys("\x15");
+        confirm_in_ui(ui, true);
+        // The other writer's tasks may still be starting. If that changes the plan once more, the
+        // UI clears the typed name.
+        let asks_again = |screen: &str| screen.contains("\" to confirm: ▏");
+        ui.wait_until(LONG_TIMEOUT, "the new plan is applied", |s| has_written() || asks_again(s));
+        if has_written() {
+            return;
+        }
+    }
+}
+
 /// Returns the symbols of the cards in the Actions panel, once all of them have finished.
 fn finished_cards(screen: &str) -> Option<Vec<char>> {
     let panel = screen.lines().skip_while(|line| !line.contains("╭ Actions ")).skip(1);
@@ -454,14 +472,7 @@ fn by_key(swarm: &Swarm, case: &Case, race: Race, (plans, _): Expected) -> bool 
     }
     if plans > 1 {
         ui.wait_until(LONG_TIMEOUT, "a new plan appears", |screen| shows_plan(screen, true));
-        // The rest of a name that was typed for the replaced plan may have landed in this one.
-        ui.keys("\x15");
-        let earlier_writes = swarm.applied_writes().len();
-        confirm_in_ui(&mut ui, true);
-        // The card of a conflict stays until the new plan has been checked again.
-        ui.wait_until(LONG_TIMEOUT, "the new plan is applied", |_| {
-            swarm.applied_writes().len() > earlier_writes
-        });
+        confirm_revised_plan(&mut ui, swarm);
     }
 
     let started_at = Instant::now();

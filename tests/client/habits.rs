@@ -27,7 +27,7 @@ impl Setup {
         let env = ["XDG_STATE_HOME", "SCRATCH"]
             .map(|name| (name.to_owned(), dir.path().display().to_string()));
         let tui = Tui::start_with_env(100, 30, &args, &env);
-        tui.wait_for_text(LONG_TIMEOUT, "shop_db");
+        tui.wait_for_text(LONG_TIMEOUT, "edge_proxy");
         Self { tui, demo, dir }
     }
 

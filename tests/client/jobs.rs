@@ -319,7 +319,7 @@ async fn ui_stays_on_screen_during_a_backup_and_starts_the_service_before_it_qui
     let args = ["--config", config.to_str().unwrap(), "-H", &host(&swarm.demo)];
     let mut tui = Tui::start(80, 24, &args);
     // The plan needs the configs, which load after the services.
-    tui.wait_for_text(LONG_TIMEOUT, "shop_api");
+    tui.wait_for_text(LONG_TIMEOUT, "edge_proxy");
     tui.keys(":configs\r");
     tui.wait_for_text(LONG_TIMEOUT, "mon_agent_conf");
     // Hold the download, so that the service is stopped when the user quits.

@@ -307,7 +307,7 @@ async fn ui_keeps_the_last_state_and_reconnects_after_losing_the_engine() {
     drop(demo);
     // Stopping the engine closes its connections. The UI reports that and keeps its data.
     live.wait_for("✗ lost").await;
-    assert!(live.text().contains("shop_db"), "{}", live.text());
+    assert!(live.text().contains("edge_proxy"), "{}", live.text());
     let options = skep::demo::Options {
         scenario: "calm".into(),
         size: None,

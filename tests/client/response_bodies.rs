@@ -342,7 +342,7 @@ async fn ui_reports_unreadable_objects() {
         live.wait_for("unknown: 1 of ").await;
         live.wait_for(expected).await;
         live.keys("2").await;
-        let expected = if path[0] == "/services" { "? shop_db" } else { "· shop_db" };
+        let expected = if path[0] == "/services" { "? shop_db" } else { "● db" };
         live.wait_for(expected).await;
     }
 }
@@ -578,7 +578,7 @@ async fn ui_starts_without_waiting_for_the_network_list() {
     let proxy = FaultyProxy::new(&["/networks"], Body::Trickling);
     let mut live = HeadlessUi::open_endpoints(vec![(vec![proxy.endpoint.clone()], true)]);
     live.wait_for("● live").await;
-    live.wait_for("shop_web").await;
+    live.wait_for("edge_proxy").await;
     live.command("networks").await;
     assert!(live.text().contains("loading"), "{}", live.text());
 }

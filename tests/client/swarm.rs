@@ -30,7 +30,7 @@ fn audit_results(ui: &HeadlessUi) -> Vec<Value> {
 
 async fn rotate_worker_token(demo: &Demo, expected: &str) -> HeadlessUi {
     let mut ui = HeadlessUi::start(demo, false);
-    ui.wait_for("shop_api").await;
+    ui.wait_for("edge_proxy").await;
     ui.command("swarm").await;
     ui.wait_for("Join as a worker").await;
     ui.keys("W").await;

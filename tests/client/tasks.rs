@@ -157,7 +157,7 @@ async fn cp_follows_the_path_rules_of_docker_in_both_directions() {
 async fn run_takes_over_the_terminal_of_the_ui_and_returns_it() {
     let (demo, _dir) = serve("calm", &[]);
     let mut tui = Tui::start(80, 24, &["-H", &host(&demo)]);
-    tui.wait_for_text(LONG_TIMEOUT, "shop_api");
+    tui.wait_for_text(LONG_TIMEOUT, "edge_proxy");
     tui.keys(":run shop_api ./migrate \"a\\.b\"\r");
     tui.wait_for_text(LONG_TIMEOUT, "Plan: run once in shop_api");
     tui.keys("y");
@@ -167,7 +167,7 @@ async fn run_takes_over_the_terminal_of_the_ui_and_returns_it() {
             && tui.screen().contains("\nsimulated output of: ./migrate a\\.b")
     );
     tui.keys(" ");
-    tui.wait_for_text(LONG_TIMEOUT, "shop_web");
+    tui.wait_for_text(LONG_TIMEOUT, "edge_proxy");
     assert!(tui.in_alternate_screen());
     assert_eq!(writes(&demo), ["create", "delete"]);
     tui.quit();

@@ -58,9 +58,9 @@ async fn top_reports_null_and_exits_with_unknown_when_a_proxy_denies_stats() {
 async fn stats_are_requested_only_for_a_view_with_usage() {
     let (demo, _dir) = serve("calm", &[]);
     assert_eq!(skep(&["-H", &host(&demo), "check"]).await.0, 0);
-    let mut ui = HeadlessUi::start(&demo, true);
-    ui.wait_for("shop_web").await;
     assert_eq!(stats_requests(&demo), 0);
+    let mut ui = HeadlessUi::start(&demo, true);
+    ui.wait_for("edge_proxy").await;
     ui.command("usage").await;
     ui.wait_for("K/s").await;
     assert!(stats_requests(&demo) > 0);
@@ -178,7 +178,7 @@ async fn charts_open_with_the_last_hour_from_prometheus() {
         return crate::report_skip("prometheus is not installed");
     };
     let mut ui = HeadlessUi::open_with_prometheus(&demo, &format!("http://{address}"));
-    ui.wait_for("shop_db").await;
+    ui.wait_for("edge_proxy").await;
     ui.keys("H/shop_db\r..").await;
     ui.wait_until("the chart has the peak", |screen| {
         screen.contains("768M") && screen.contains("-1h")

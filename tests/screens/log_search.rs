@@ -210,7 +210,7 @@ fn every_route_to_a_search_of_all_logs_covers_all_services() {
     for keys in [
         ":grep timeout<enter>",
         ":logs *<enter>/timeout<enter>",
-        "6/timeout<enter>",
+        "6/timeout<enter>L",
         "2/timeout<enter>L",
         "2l/timeout<enter>L",
     ] {

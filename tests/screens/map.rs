@@ -126,11 +126,7 @@ fn selected_service_is_highlighted_among_two_hundred_nodes() {
     driver.keys("Mjjjjj<tab>");
     let screen = driver.screen(160, 45);
     assert!(screen.contains("db.") && screen.contains("on 3 nodes"), "{screen}");
-    assert_eq!(
-        screen.lines().filter(|row| row.starts_with('│')).collect::<String>().matches('●').count(),
-        3,
-        "{screen}"
-    );
+    assert_eq!(screen.lines().skip(1).collect::<String>().matches('●').count(), 3, "{screen}");
 }
 
 #[test]

@@ -57,9 +57,9 @@ fn click_on_a_tab_opens_its_view() {
 #[test]
 fn click_selects_and_double_click_drills_down() {
     let mut driver = Driver::new(&shop(), false);
-    let position = driver.find("● db", LARGE);
+    let position = driver.find("shop_db", LARGE);
     driver.click(position, LARGE);
-    assert!(driver.selected_row(LARGE).contains("● db"));
+    assert!(driver.selected_row(LARGE).contains("shop_db"));
     assert!(driver.screen(140, 44).contains("Tasks of shop_db"));
     let node = driver.find("mgr-3", LARGE);
     driver.click(node, LARGE);
@@ -72,7 +72,7 @@ fn click_selects_and_double_click_drills_down() {
 #[test]
 fn two_slow_clicks_are_not_a_double_click() {
     let mut driver = Driver::new(&shop(), false);
-    let position = driver.find("● db", LARGE);
+    let position = driver.find("shop_db", LARGE);
     driver.click(position, LARGE);
     driver.advance_secs(1);
     driver.click(position, LARGE);
@@ -115,7 +115,7 @@ fn tabs_and_scroll_wheel_work_on_a_small_screen() {
     driver.click(tab, small);
     assert!(driver.screen(80, 24).contains("╭ Nodes"));
     driver.keys("2");
-    let position = driver.find("● db", small);
+    let position = driver.find("shop_db", small);
     driver.mouse(MouseEventKind::ScrollDown, position, small);
     let last = driver.selected_row(small);
     driver.keys("G");

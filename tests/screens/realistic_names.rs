@@ -126,7 +126,10 @@ fn wall_has_only_whole_words_and_names_every_service_or_its_stack() {
         assert!(words.iter().any(|word| word.ends_with("shipment-tracking-ingest")), "{screen}");
     }
     let screen = driver.screen(200, 50);
-    assert!(HOSTS.iter().all(|host| screen.contains(&format!(" {host} "))), "{screen}");
+    assert!(
+        HOSTS.iter().all(|host| screen.split_whitespace().any(|word| word == *host)),
+        "{screen}"
+    );
 }
 
 #[test]

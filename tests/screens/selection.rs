@@ -73,12 +73,12 @@ fn named_on_screen(driver: &Driver) -> BTreeSet<String> {
     let screen = driver.screen(SIZE.0, SIZE.1);
     let listed = listed(&screen);
     if !title.contains("Log of") {
-        // The title leaves out the stack if no other listed service has the rest of the name.
-        let is_listed = |name: &str| listed.iter().any(|(listed, _)| *listed == name);
+        // The title leaves out the stack.
         let is_named = |name: &&str| {
             let mut words = title.split_whitespace();
-            words
-                .any(|word| word == *name || name.ends_with(&format!("_{word}")) && is_listed(name))
+            words.any(|word| {
+                word == *name || name.split_once('_').is_some_and(|(_, rest)| rest == word)
+            })
         };
         return NAMES.into_iter().filter(is_named).map(str::to_owned).collect();
     }
@@ -247,8 +247,8 @@ fn search_in_zoomed_settings_keeps_the_service() {
 #[test]
 fn name_of_a_stack_means_the_stack() {
     let mut driver = open(&services(&NAMES, &[], 0), "3");
-    assert_eq!(targets_of(&mut driver, ":force storefront<enter>"), set(&NAMES[3..5]));
-    assert_eq!(targets_of(&mut driver, ":scale storefront 2<enter>"), set(&NAMES[3..5]));
+    assert_eq!(targets_of(&mut driver, ":force storefront<enter>"), set(&NAMES[4..6]));
+    assert_eq!(targets_of(&mut driver, ":scale storefront 2<enter>"), set(&NAMES[4..6]));
     driver.keys(":logs storefront<enter>");
     assert!(driver.screen(120, 30).contains("Logs of storefront (2 tasks)"));
 }
@@ -258,8 +258,8 @@ fn ambiguous_name_needs_a_choice() {
     let mut driver = open(&services(&NAMES, &[], 0), "3");
     assert_eq!(targets_of(&mut driver, ":force api<enter><enter>"), set(&[]));
     insta::assert_snapshot!("palette_with_an_ambiguous_name", driver.screen(80, 24));
-    assert_eq!(targets_of(&mut driver, "<down><enter>"), set(&NAMES[..1]));
-    assert_eq!(targets_of(&mut driver, ":force postgres<enter>"), set(&NAMES[2..3]));
+    assert_eq!(targets_of(&mut driver, "<down><enter>"), set(&NAMES[1..2]));
+    assert_eq!(targets_of(&mut driver, ":force postgres<enter>"), set(&NAMES[3..4]));
 
     let names = ["storefront", "storefront_api", "storefront_search-indexer"];
     let mut driver = open(&services(&names, &[], 0), "3");

@@ -62,7 +62,7 @@ fn selection_stays_on_its_problem_when_a_worse_one_arrives() {
 
 #[test]
 fn typing_replaces_the_old_filter_unless_the_cursor_moves_first() {
-    assert!(selected_row(&driver_after("2/api<enter>/db<enter>")).contains("● db"));
+    assert!(selected_row(&driver_after("2/api<enter>/db<enter>")).contains("shop_db"));
     assert!(driver_after("2/shop<enter>/<end>_w<enter>").screen(80, 24).contains("/shop_w "));
 }
 

@@ -258,7 +258,10 @@ impl Tui {
         self.wait_for_text(LONG_TIMEOUT, " Services ");
         self.keys(&format!("/\x15{name}\r"));
         self.wait_until(LONG_TIMEOUT, &format!("the cursor is on {name}"), |s| {
-            s.lines().any(|l| l.contains('›') && l.contains(name))
+            // Under its stack's heading, a row has only the rest of the name.
+            let rest = name.split_once('_').map_or(name, |(_, rest)| rest);
+            let is_named = |word: &str| word == rest || word.contains(name);
+            s.lines().any(|l| l.contains('›') && l.split_whitespace().any(is_named))
         });
     }
 

@@ -321,7 +321,7 @@ impl Incident<'_> {
     }
 
     /// Returns a page as an indented block, in which no text can have a meaning in Markdown.
-    fn code_block(&self, fill: impl FnOnce(&mut Page)) -> String {
+    fn code_block(&self, fill: impl FnOnce(&mut Page<'_>)) -> String {
         let mut page = Page::new(u16::MAX.into(), self.now);
         fill(&mut page);
         let lines = Vec::from_iter(page.lines.into_iter().map(|(_, line)| line)).join("\n");

@@ -58,8 +58,6 @@ pub struct Names {
     shared_host_start: String,
     widest_host: usize,
     widest_service: usize,
-    /// The number of services in each stack.
-    stack_sizes: HashMap<String, usize>,
 }
 
 fn first_label(hostname: &str) -> &str {
@@ -86,10 +84,7 @@ impl Names {
         let mut names = Self { stacks: stacks.collect(), ..Self::default() };
         names.stacks.shared_sort();
         names.stacks.dedup();
-        for (service, stack) in services {
-            if let Some(stack) = stack {
-                *names.stack_sizes.entry_ref(*stack).or_default() += 1;
-            }
+        for (service, _) in services {
             let service = sanitize(service);
             let unprefixed = service[names.prefix_len(&service)..].to_owned();
             *names.unprefixed_counts.entry(unprefixed).or_default() += 1;
@@ -148,11 +143,6 @@ impl Names {
     /// Returns the width of the longest name of a service.
     pub fn widest_service(&self) -> usize {
         self.widest_service
-    }
-
-    /// Returns true if a list gives `stack` a heading, because it has several services.
-    pub fn has_heading(&self, stack: &str) -> bool {
-        self.stack_sizes.get(stack).is_some_and(|size| *size > 1)
     }
 
     /// Returns the name of a service or a task without its stack's prefix, if no other service has

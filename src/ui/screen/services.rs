@@ -1,6 +1,11 @@
 //! The Services screen.
 
-use std::{borrow::Cow, collections::HashSet, sync::Arc, time::Duration};
+use std::{
+    borrow::Cow,
+    collections::{HashMap, HashSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use ratatui::{Frame, layout::Rect, text::Line};
 use skep_base::text::format_age;
@@ -112,11 +117,28 @@ fn status_cell<'a>(service: &'a Service, model: &'a Model) -> Cell<'a> {
     Cell { reason, ..Cell::new(glyph, slot) }
 }
 
-/// Returns the stack under whose heading a service stands in the default order. A service that
-/// needs attention stands above all headings.
-fn group_of<'s>(service: &'s Service, model: &Model) -> Option<&'s Arc<str>> {
-    let stack = service.stack.as_ref()?;
-    (model.names.has_heading(stack) && health(service, model).is_calm()).then_some(stack)
+/// Reorders `services` by stack, and returns the heading of each. A service that needs attention
+/// stands above all headings, as does the only other one of its stack.
+fn group_by_stack(services: &mut Vec<&Service>, model: &Model) -> Vec<Option<Arc<str>>> {
+    let stack_if_calm = |service: &Service| {
+        if health(service, model).is_calm() { service.stack.clone() } else { None }
+    };
+    let mut rows =
+        Vec::from_iter(services.iter().map(|service| (*service, stack_if_calm(service))));
+
+    let mut sizes: HashMap<Arc<str>, usize> = HashMap::new();
+    for stack in rows.iter().filter_map(|(_, stack)| stack.clone()) {
+        *sizes.entry(stack).or_default() += 1;
+    }
+    for (_, stack) in &mut rows {
+        stack.take_if(|stack| sizes[&*stack] == 1);
+    }
+
+    let rows =
+        sort(&rows, false, |_| false, |(_, stack)| Key::text(stack.as_deref().unwrap_or("")));
+    let headings;
+    (*services, headings) = rows.into_iter().unzip();
+    headings
 }
 
 /// Returns the key of the default order, which starts with the service that the banner names.
@@ -215,6 +237,8 @@ fn update_cell(service: &Service, model: &Model) -> Cell<'static> {
         health if has_faded && (health.is_calm() || cell.is_routine) => Cell::dim(""),
         // A rollback that the user asked for needs no attention.
         Health::Healthy | Health::Stopped => Cell { slot: Slot::Dim, ..cell },
+        // The reason for the trouble covers this column.
+        _ if model.service_problems.contains_key(&service.id) => Cell { is_routine: true, ..cell },
         _ => cell,
     }
 }
@@ -555,14 +579,7 @@ impl Screen for Services {
         let has_default_order = table.sort == 0 && !table.reverse && table.sort_label().is_none();
         let mut groups = Vec::new();
         if has_default_order && table.stack_in_title.is_none() {
-            let group = |service: &Service| group_of(service, model).cloned();
-            sorted = sort(
-                &sorted,
-                false,
-                |_| false,
-                |s| Key::text(group_of(s, model).map_or("", |stack| stack)),
-            );
-            groups.extend(sorted.iter().map(|service| group(service)));
+            groups = group_by_stack(&mut sorted, model);
         }
         let rows = table.sorted_by_label(sorted.into_iter().map(|s| s.id.clone()).collect(), store);
         table.marked.retain(|id| store.service(id).is_some());

@@ -486,10 +486,11 @@ impl<'a> Grid<'_, 'a> {
 fn color_graph(area: Rect, filled: Slot, theme: &Theme, buf: &mut Buffer) {
     for position in area.positions() {
         let cell = &mut buf[position];
-        if cell.symbol() == meter::FILLED || cell.symbol().starts_with(SPARKLINE_STEPS) {
-            cell.set_style(theme.style(filled));
-        } else if cell.symbol() == meter::EMPTY {
+        let symbol = cell.symbol();
+        if symbol == meter::EMPTY || symbol.starts_with(SPARKLINE_STEPS[0]) {
             cell.set_style(theme.style(Slot::Border).remove_modifier(Modifier::BOLD));
+        } else if symbol == meter::FILLED || symbol.starts_with(SPARKLINE_STEPS) {
+            cell.set_style(theme.style(filled));
         }
     }
 }

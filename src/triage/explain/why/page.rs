@@ -26,7 +26,7 @@ pub enum LineStyle {
 }
 
 /// Sanitized lines. Only a command can be wider than the page.
-pub struct Page {
+pub struct Page<'a> {
     pub lines: Vec<(LineStyle, String)>,
     pub width: usize,
     /// The number of lines that a quote may take.
@@ -34,10 +34,12 @@ pub struct Page {
     pub quote_lines: usize,
     /// The text in front of the word `why` in a hint: `skep ` in a shell, and a key in the UI.
     pub prompt: String,
+    /// Shortens the names in a headline or a label. Quotes and commands always stay whole.
+    pub shorten_names: &'a dyn Fn(&str) -> String,
     now: Timestamp,
 }
 
-impl Page {
+impl Page<'_> {
     /// The values of `quote_lines` to try until a page fits.
     pub const QUOTE_LINES: [usize; 3] = [6, 2, 1];
 
@@ -47,6 +49,7 @@ impl Page {
             width,
             quote_lines: Self::QUOTE_LINES[0],
             prompt: "skep ".into(),
+            shorten_names: &str::to_owned,
             now,
         }
     }
@@ -85,13 +88,16 @@ impl Page {
         &mut self,
         rows: impl Iterator<Item = (LineStyle, &'r str, String, Option<&'r str>)>,
     ) {
-        let rows = Vec::from_iter(rows);
-        let width = label_width(rows.iter().map(|row| row.1));
+        let shorten = self.shorten_names;
+        let rows = Vec::from_iter(
+            rows.map(|(style, label, text, quote)| (style, shorten(label), text, quote)),
+        );
+        let width = label_width(rows.iter().map(|row| &*row.1));
         for (style, label, text, quote) in rows {
             if label.width() > width {
                 self.add(style, "  ", &format!("{label}  {text}"));
             } else if !text.is_empty() {
-                self.add(style, &format!("  {:width$}  ", clean(label)), &text);
+                self.add(style, &format!("  {:width$}  ", clean(&label)), &text);
             }
             if let Some(quote) = quote {
                 self.add_quote(
@@ -108,7 +114,11 @@ impl Page {
     /// Adds the headline, the links, the leads and the preceding change.
     pub fn add_chain(&mut self, chain: &Chain) {
         let root = &chain.root;
-        self.add(LineStyle::Headline(Some(root.severity)), "", &chain.headline);
+        self.add(
+            LineStyle::Headline(Some(root.severity)),
+            "",
+            &(self.shorten_names)(&chain.headline),
+        );
         self.end_paragraph();
         self.add_rows(chain.rows().enumerate().map(|(index, (link, text))| {
             (
@@ -168,12 +178,13 @@ impl Page {
     /// Adds the `count` most relevant of `rows`, in their order.
     pub(super) fn add_differences(&mut self, rows: &[Difference], count: usize) {
         let shown = || rows.iter().enumerate().filter(|(_, row)| row.rank < count);
-        let width = label_width(shown().map(|(_, row)| &*row.name));
-        for (index, row) in shown() {
+        let names = Vec::from_iter(shown().map(|(_, row)| (self.shorten_names)(&row.name)));
+        let width = label_width(names.iter().map(String::as_str));
+        for ((index, row), name) in shown().zip(&names) {
             let time =
                 row.observation.began_at.map_or("now".into(), |at| at.format_moment(self.now));
             let style = LineStyle::Difference(index);
-            let prefix = format!("  {time:8}  {:width$}  ", clean(&row.name));
+            let prefix = format!("  {time:8}  {:width$}  ", clean(name));
             if 2 * prefix.width() > self.width {
                 self.add(style, "  ", &format!("{}{}", prefix.trim_start(), row.text))
             } else {

@@ -25,7 +25,7 @@ impl Explanation {
         // The list follows the first problem, unless the user has asked about another time.
         let is_about_problem = !self.differences.is_asked;
         let (first, others) = self.chains.split_at(self.chains.len().min(is_about_problem.into()));
-        let add_chains = |page: &mut Page, chains: &[super::Chain]| {
+        let add_chains = |page: &mut Page<'_>, chains: &[super::Chain]| {
             for chain in chains.iter().take(MAX_CHAINS - 1) {
                 page.add_chain(chain);
                 page.add_remarks(chain);
@@ -61,7 +61,7 @@ impl Explanation {
     }
 
     /// Adds the result of an investigation that has found no problem.
-    pub fn add_result(&self, page: &mut Page) {
+    pub fn add_result(&self, page: &mut Page<'_>) {
         if self.severity().is_none() {
             self.add_headline(page);
         }
@@ -70,7 +70,7 @@ impl Explanation {
         }
     }
 
-    fn add_headline(&self, page: &mut Page) {
+    fn add_headline(&self, page: &mut Page<'_>) {
         let target = self.target.as_ref().map(|name| format!(" with {name}")).unwrap_or_default();
         let target = target + if self.differences.is_asked { " now" } else { "" };
         let (severity, headline) = match self.doubt() {
@@ -137,7 +137,7 @@ impl Explanation {
 
     /// Adds what happened in the period. With `max_lines`, it adds as many rows as leave the page
     /// that short, but at least one.
-    pub fn add_list(&self, page: &mut Page, max_lines: Option<usize>) {
+    pub fn add_list(&self, page: &mut Page<'_>, max_lines: Option<usize>) {
         let list = &self.differences;
         let Period { from, to } = self.differences.period;
         let [start, end] = [from, to].map(|at| at.format_moment(self.now));
@@ -172,7 +172,7 @@ impl Explanation {
     }
 
     /// Adds everything that follows the problems and the list.
-    pub fn add_notes(&self, page: &mut Page) {
+    pub fn add_notes(&self, page: &mut Page<'_>) {
         if !self.chains.is_empty() {
             self.add_request(page);
         }
@@ -202,7 +202,7 @@ impl Explanation {
         self.add_gaps(page);
     }
 
-    fn add_log_coverage(&self, page: &mut Page) {
+    fn add_log_coverage(&self, page: &mut Page<'_>) {
         let coverage = &self.coverage;
         let list = &self.differences;
         let prompt = page.prompt.clone();
@@ -236,7 +236,7 @@ impl Explanation {
         }
     }
 
-    fn add_site_coverage(&self, page: &mut Page) {
+    fn add_site_coverage(&self, page: &mut Page<'_>) {
         // Without a problem, the headline has the site counts.
         let note = match self.severity() {
             Some(_) => self.site_tally.describe().map(|tally| tally + "."),
@@ -255,7 +255,7 @@ impl Explanation {
         }
     }
 
-    fn add_gaps(&self, page: &mut Page) {
+    fn add_gaps(&self, page: &mut Page<'_>) {
         let coverage = &self.coverage;
         // Missing events matter only if they could hide the change before a problem.
         let may_hide_change = |at: &Timestamp| {
@@ -273,7 +273,7 @@ impl Explanation {
         }
     }
 
-    fn add_request(&self, page: &mut Page) {
+    fn add_request(&self, page: &mut Page<'_>) {
         let Some(report) = &self.request else { return };
         let severity = match report.verdict {
             Verdict::Yes => None,

@@ -297,7 +297,8 @@ fn no_logs_message(cluster: &Cluster, log: &LogPane) -> String {
             Mode::Replicated(_) => "is scaled to 0",
             _ => "has no node to run on",
         };
-        return text::clean(&format!("no logs: {} {reason}", service.name)).into_owned();
+        let name = cluster.model.names.unique_part(&service.name);
+        return text::clean(&format!("no logs: {name} {reason}")).into_owned();
     }
     "no task has a container yet".into()
 }

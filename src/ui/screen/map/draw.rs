@@ -24,6 +24,7 @@ use crate::{
         nodes,
     },
     state::cluster::Cluster,
+    table::columns::Cell,
     widget::{cursor, text},
 };
 
@@ -242,7 +243,11 @@ impl MapView<'_> {
             (_, Some(selected)) if selected == index => ("›", Slot::Focus),
             _ => (" ", Slot::Text),
         };
-        let glyph = nodes::glyph(node);
+        let mut glyph = nodes::glyph(node);
+        // On the map, the glyph of a healthy row marks the tasks of the selected service.
+        if glyph.slot == Slot::Ok {
+            glyph = Cell::dim("·");
+        }
         Line::from(vec![
             Span::styled(marker, self.cluster.style(slot)),
             Span::styled(glyph.text, self.cluster.style(glyph.slot)),

@@ -16,7 +16,7 @@ pub(crate) fn are_wanted(cluster: &Cluster) -> bool {
 /// Returns a note for the pane's title if the meters leave out the hosts' other processes.
 pub(crate) fn scope_note(nodes: &[&Node], model: &Model) -> Option<&'static str> {
     let mut shares = nodes.iter().map(|node| NodeShares::of(node, model.store(), model.now));
-    shares.any(|shares| shares.is_tasks_only).then_some("CPU and memory of tasks only")
+    shares.any(|shares| shares.is_tasks_only).then_some("tasks only")
 }
 
 fn cell(node: &Node, model: &Model, pick: fn(NodeShares) -> Option<f64>) -> Cell<'static> {
@@ -38,7 +38,9 @@ pub(crate) fn with_meter(column: Column<Node>) -> Column<Node> {
         "DISK FREE" => {
             Column { title: "DISK", cell: |n, m| cell(n, m, |shares| shares.disk), ..meter }
         }
-        _ if column.drop_priority == 0 => column,
+        // These are important only if a node is down or not active.
+        "" | "NAME" | "STATUS" | "AVAIL" => column,
+        "ROLE" | "TASKS" => Column { drop_priority: 4, ..column },
         _ => column.on_request(),
     }
 }

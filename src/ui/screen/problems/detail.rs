@@ -211,7 +211,13 @@ pub(super) fn content(cluster: &Cluster, detail: &Detail, width: usize, height: 
     let cursor = detail.selected();
     let mut builder = DetailBuilder { cluster, width, lines: Vec::new(), cursor, selected: None };
     answer.chain.iter().for_each(|chain| push_end(&mut builder, &chain.root));
+    let names = &cluster.model.names;
+    let shorten_names = |text: &str| match &answer.chain {
+        Some(chain) => format::without_prefixes(&chain.root, text, names),
+        None => names.without_prefixes(text),
+    };
     let mut page = Page::new(width.saturating_sub(2), cluster.manager_now());
+    page.shorten_names = &shorten_names;
     page.prompt = cluster.key_for(ActionKind::Palette, KeyContext::Problems).unwrap_or_default();
     let keys = step_keys(cluster, answer, cursor);
     // The last row counts the hidden lines.
@@ -243,9 +249,20 @@ pub(super) fn content(cluster: &Cluster, detail: &Detail, width: usize, height: 
 }
 
 /// Adds the problem and its steps. Unless the pane `scrolls`, they are fitted into `room` lines.
-fn lay_out_problem(page: &mut Page, answer: &Answer, keys: &[String], room: usize, scrolls: bool) {
+fn lay_out_problem(
+    page: &mut Page<'_>,
+    answer: &Answer,
+    keys: &[String],
+    room: usize,
+    scrolls: bool,
+) {
+    let describe = |step: &NextStep| match step.remedy {
+        // These steps may quote a value to enter, such as the name of a host.
+        Remedy::Update | Remedy::Edit | Remedy::Manual => step.description.clone(),
+        _ => (page.shorten_names)(&step.description),
+    };
     let steps = Vec::from_iter(answer.steps.iter().zip(keys).map(|(step, key)| NextStep {
-        description: format!("{key}{}", step.description),
+        description: format!("{key}{}", describe(step)),
         command: None,
         ..step.clone()
     }));
@@ -271,7 +288,12 @@ fn lay_out_problem(page: &mut Page, answer: &Answer, keys: &[String], room: usiz
 }
 
 /// Moves the lines of `page` into the pane.
-fn push_page(builder: &mut DetailBuilder<'_>, page: &mut Page, answer: &Answer, keys: &[String]) {
+fn push_page(
+    builder: &mut DetailBuilder<'_>,
+    page: &mut Page<'_>,
+    answer: &Answer,
+    keys: &[String],
+) {
     const STEP_LABEL_WIDTH: usize = " Next: ".len();
     let cluster = builder.cluster;
     let chain = answer.chain.as_ref();

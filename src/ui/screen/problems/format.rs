@@ -102,14 +102,18 @@ pub(crate) fn with_short_names(problem: &Problem, message: &str, names: &Names) 
     if !problem.is_about_requests() {
         message = names.in_message(&message);
     }
+    without_prefixes(problem, &message, names)
+}
 
+/// Removes the stacks' prefixes from the names in a text about `problem`.
+pub(super) fn without_prefixes(problem: &Problem, message: &str, names: &Names) -> String {
     // If one service fails to reach another, the fault may be the very prefix.
     let is_wiring = |rule: RuleId| rule.rule().family == Family::Wiring;
     if is_wiring(problem.rule) || problem.cause.is_some_and(is_wiring) {
         let object = text::clean(&problem.object);
         return message.replacen(&*object, names.unique_part(&object), 1);
     }
-    names.without_prefixes(&message)
+    names.without_prefixes(message)
 }
 
 /// Styles a line of a text about `problem`. Only the object's name has a color.

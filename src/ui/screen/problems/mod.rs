@@ -475,8 +475,10 @@ impl Problems {
             self.draw_list(cluster, frame, above);
             below
         };
-        let name =
-            problem.map_or_else(|| self.title(cluster), |p| text::clean(&p.object).into_owned());
+        let name = problem.map_or_else(
+            || self.title(cluster),
+            |p| cluster.model.names.unique_part(&text::clean(&p.object)).to_owned(),
+        );
         let mut heading = Line::from(Span::styled(format!(" {name} "), cluster.style(Slot::Title)));
         if let Some(key) = cluster.key_for(ActionKind::NextPane, KeyContext::Problems)
             && !detail.has_focus()

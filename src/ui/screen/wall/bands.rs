@@ -52,8 +52,10 @@ impl Band {
         self.groups.iter().map(|group| group.row_count(columns)).fold(0, u16::saturating_add)
     }
 
-    fn height(&self, columns: u16) -> u16 {
-        self.tile_rows(columns).saturating_mul(self.tile_height).max(self.notice_rows)
+    fn height(&self, grid: &Grid<'_>) -> u16 {
+        let headings = self.groups.iter().filter(|group| grid.has_heading(group)).count();
+        let tiles = self.tile_rows(grid.columns).saturating_mul(self.tile_height);
+        tiles.saturating_add(u16::try_from(headings).unwrap_or(u16::MAX)).max(self.notice_rows)
     }
 
     fn folded(&self, capacity: u16) -> Self {
@@ -113,8 +115,9 @@ impl Tiles {
         let widest_label = grouped.iter().map(|group| text::width(&group.label)).max().unwrap_or(0);
         if widest_label < usize::from(width / 3) {
             let label_width = LABEL_WIDTH.max(widest_label as u16 + 1);
-            layouts.push(([Band::new(grouped, 1), Band::default()], label_width));
+            layouts.push(([Band::new(grouped.clone(), 1), Band::default()], label_width));
         }
+        layouts.push(([Band::new(grouped, 1), Band::default()], 0));
         let flat = Group::new("services", self.services().cloned().collect());
         layouts.push(([Band::new(vec![flat], 1), Band::default()], LABEL_WIDTH));
         layouts
@@ -177,7 +180,7 @@ impl<'a> Bands<'a> {
     }
 
     fn height(&self) -> u16 {
-        self.bands.iter().map(|band| band.height(self.grid.columns)).fold(0, u16::saturating_add)
+        self.bands.iter().map(|band| band.height(&self.grid)).fold(0, u16::saturating_add)
     }
 
     fn fits(&self) -> bool {
@@ -187,7 +190,7 @@ impl<'a> Bands<'a> {
     /// Folds the stacks, and then the notable services, until they fit.
     fn squeezed(mut self) -> Self {
         let columns = self.grid.columns;
-        let others = self.bands[SITES].height(columns) + self.bands[NODES].height(columns);
+        let others = self.bands[SITES].height(&self.grid) + self.bands[NODES].height(&self.grid);
         let available = self.grid.area.height.saturating_sub(others);
         let service_rows =
             self.bands[SERVICES].tile_rows(columns).min(available.saturating_sub(1).max(1));
@@ -238,9 +241,12 @@ impl<'a> Bands<'a> {
         let columns = self.grid.columns;
         let needs = self.bands.each_ref().map(|band| (band.tile_rows(columns), band.head_start()));
         loop {
+            // Spare rows must not make the nodes seem more important than the services.
+            let services = self.bands[SERVICES].tile_height.max(self.bands[STACKS].tile_height);
             let bands = self.bands.iter_mut().zip(needs);
-            let can_grow = bands.filter(|(band, (rows, _))| {
-                (1..=spare).contains(rows) && band.tile_height < MAX_TILE_HEIGHT
+            let can_grow = bands.filter(|(band, (rows, head_start))| {
+                let max_height = (services + 1 + head_start).min(MAX_TILE_HEIGHT);
+                (1..=spare).contains(rows) && band.tile_height < max_height
             });
             let shortest =
                 can_grow.min_by_key(|(band, (_, head_start))| band.tile_height + TALL - head_start);
@@ -250,14 +256,15 @@ impl<'a> Bands<'a> {
         }
     }
 
+    /// Returns the width of a label that stands beside a notice or a chart.
     pub fn label_width(&self) -> u16 {
-        self.grid.label_width
+        self.grid.label_width.max(LABEL_WIDTH)
     }
 
     /// Returns the area of each band. Rows that no band can use are between the services and the nodes.
     fn areas(&self) -> [Rect; 4] {
         let area = self.grid.area;
-        let mut heights = self.bands.each_ref().map(|band| band.height(self.grid.columns));
+        let mut heights = self.bands.each_ref().map(|band| band.height(&self.grid));
         heights[STACKS] += area.height.saturating_sub(self.height());
         let mut y = area.y;
         heights.map(|height| {

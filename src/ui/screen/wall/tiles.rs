@@ -138,7 +138,7 @@ impl Tile {
     }
 }
 
-/// Tiles with a label to their left.
+/// Tiles with a label.
 #[derive(Clone)]
 pub(super) struct Group {
     pub label: String,
@@ -189,6 +189,7 @@ pub(super) struct Grid<'a> {
     pub appearance: &'a Appearance,
     /// The area, including the labels.
     pub area: Rect,
+    /// The width of the labels at the left. If it is 0, each label has a row above its tiles.
     pub label_width: u16,
     pub columns: u16,
     /// Whether the tiles show the last known state, in which case they are gray.
@@ -199,6 +200,11 @@ impl Grid<'_> {
     fn width(&self) -> u16 {
         // The last tile of a row needs no gap.
         (self.area.width + 1).saturating_sub(self.label_width)
+    }
+
+    /// Returns true if the label of `group` takes a row of its own.
+    pub fn has_heading(&self, group: &Group) -> bool {
+        self.label_width == 0 && !group.label.is_empty() && !group.tiles.is_empty()
     }
 
     /// Returns the width of every tile, including its gap.
@@ -236,26 +242,27 @@ impl Grid<'_> {
         }
 
         let mut places = Vec::new();
-        let mut rows = (0..self.area.height / height).map(|row| self.area.y + row * height);
-        for group in groups {
-            let mut label = Some(&*group.label);
-            for (tiles, y) in group.tiles.chunks(self.columns.into()).zip(&mut rows) {
-                let place = Rect::new(
-                    self.area.x,
-                    y + height.saturating_sub(2) / 2,
-                    self.label_width.saturating_sub(1),
-                    1,
-                );
-                Line::styled(
-                    label.take().unwrap_or_default(),
-                    self.appearance.theme.style(Slot::Title),
-                )
-                .right_aligned()
-                .render(place, buf);
+        let mut y = self.area.y;
+        for group in groups.iter().filter(|group| !group.tiles.is_empty()) {
+            let label = Line::styled(&*group.label, self.appearance.theme.style(Slot::Title));
+            if self.has_heading(group) {
+                label.render(Rect { y, height: 1, ..self.area }.intersection(self.area), buf);
+                y += 1;
+            } else {
+                let width = self.label_width.saturating_sub(1);
+                let place = Rect::new(self.area.x, y + height.saturating_sub(2) / 2, width, 1);
+                label.right_aligned().render(place.intersection(self.area), buf);
+            }
+
+            for tiles in group.tiles.chunks(self.columns.into()) {
+                if y + height > self.area.bottom() {
+                    break;
+                }
                 for (column, tile) in (0..).zip(tiles) {
                     let x = self.area.x + self.label_width + column * tile_width;
                     places.push((tile, Rect::new(x, y, tile_width - 1, height)));
                 }
+                y += height;
             }
         }
 
