@@ -569,7 +569,7 @@ fn blocked_deploy_cannot_be_confirmed() {
     // Rotating the config unblocks the deploy.
     driver.keys("R");
     let screen = driver.screen(80, 40);
-    assert!(screen.contains("+ config shop_cfg-"), "{screen}");
+    assert!(screen.contains("+ config cfg-"), "{screen}");
     driver.keys("y");
     assert_eq!(write_count(&driver), 1);
 }

@@ -9,6 +9,7 @@ mod count;
 mod duration;
 pub mod filter;
 mod sanitize;
+mod sentence;
 mod shell;
 mod sparkline;
 mod truncate;
@@ -21,6 +22,7 @@ pub use duration::{
     format_age, format_duration, format_duration_exact, format_elapsed, parse_ago, parse_duration,
 };
 pub use sanitize::{clean, sanitize_json, sanitize_multiline};
+pub use sentence::{shorten_names, split_first_sentence};
 pub use shell::{is_valid_host, is_valid_user, shell_quote};
 pub use sparkline::{SPARKLINE_STEPS, sparkline};
 pub use truncate::{truncate_end, truncate_message, truncate_middle};

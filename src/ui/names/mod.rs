@@ -135,6 +135,19 @@ impl Names {
         if self.hosts_with_domain.contains(hostname) { first_label(hostname) } else { hostname }
     }
 
+    /// Returns a word as a sentence shows it: a node without its domain, and a service or a task
+    /// without its stack's prefix if the rest is unique.
+    pub fn in_sentence<'n>(&self, word: &'n str) -> &'n str {
+        let word = self.without_domain(word);
+        let service = if self.services.contains(word) { word } else { first_label(word) };
+        if !self.services.contains(service) {
+            return word;
+        }
+        let prefix_len = self.prefix_len(service);
+        let is_unique = self.unprefixed_counts.get(&service[prefix_len..]) == Some(&1);
+        if is_unique { &word[prefix_len..] } else { word }
+    }
+
     /// Returns the width of the longest short name of a node.
     pub fn widest_node(&self) -> usize {
         self.widest_host

@@ -62,11 +62,14 @@ fn image_that_undoes_a_manual_update_is_marked_as_a_revert_whatever_its_digest()
     let row = |new: &str| {
         let mut recording = image_update(&format!("web:2@{}", digest('b')), new);
         recording.drift = Some(drift("TaskTemplate.ContainerSpec.Image", ago(60)));
-        plan(&recording).outline(String::new(), "").services.remove(0).changes.remove(0)
+        let change =
+            plan(&recording).outline(String::new(), "").services.remove(0).changes.remove(0);
+        (change.text, change.reverts)
     };
-    assert!(row("web:1").starts_with("revert: image 2 → 1"));
-    assert!(row(&format!("web:1@{}", digest('a'))).starts_with("revert: image 2 → 1"));
-    assert!(row("web:3").starts_with("image 2 → 3"));
+    let revert = ("image 2 → 1".to_owned(), Some(skep::action::plan::Reverted::Drift));
+    assert_eq!(row("web:1"), revert);
+    assert_eq!(row(&format!("web:1@{}", digest('a'))), revert);
+    assert_eq!(row("web:3"), ("image 2 → 3".to_owned(), None));
 }
 
 #[test]

@@ -8,7 +8,7 @@ use crate::{
         effects::Uptime,
         object::document::runs_no_tasks,
         review::{
-            OutlineLine, PlanOutline, ServiceRow, Suggestion, Verdict,
+            ChangeKind, OutlineLine, PlanOutline, RowChange, ServiceRow, Suggestion, Verdict,
             outline::{object_names, sort_rows},
         },
         risk::{Loss, Warning, notices},
@@ -35,20 +35,8 @@ impl Plan {
             outline.verdict = Verdict::neutral("Swarm stops tracking the node's tasks.");
         }
         match (self.steps.as_slice(), services.as_slice()) {
-            ([step], [row]) if step.is_for_service() => {
-                // The title already shows that the service is created or removed.
-                let (sign, skipped) =
-                    if step.before["TaskTemplate"].is_null() || step.after.is_null() {
-                        ("+", 1)
-                    } else {
-                        ("~", 0)
-                    };
-                let changes = row.changes.iter().skip(skipped);
-                let changes = changes.map(|change| OutlineLine::Item(format!("{sign} {change}")));
-                let removals = row.removals.iter().cloned().map(OutlineLine::Removed);
-                outline.changes.extend(removals.chain(changes));
-            }
-            _ => outline.services = services,
+            ([step], [row]) if step.is_for_service() => outline.changes = row.lines(),
+            _ => outline.set_table(services, &Vec::from_iter(risks()), store),
         }
         for skipped in &self.skipped {
             if self.is_empty() || self.blockers().any(|blocker| blocker == skipped) {
@@ -144,10 +132,30 @@ impl Step {
 }
 
 impl ServiceRow {
+    /// Lists the changes of a plan's only service, removals first.
+    fn lines(&self) -> Vec<OutlineLine> {
+        let is_new = self.changes.iter().any(|change| change.kind == ChangeKind::Existence);
+        let sign = if is_new { "+" } else { "~" };
+
+        let mut removals = Vec::new();
+        let mut others = Vec::new();
+        for RowChange { text, suffix, kind, .. } in &self.changes {
+            match kind {
+                // The title already shows that the service is created or removed.
+                ChangeKind::Existence => {}
+                ChangeKind::Removal => removals.push(OutlineLine::Removed(text.clone())),
+                ChangeKind::Image | ChangeKind::Other => {
+                    others.push(OutlineLine::Item(format!("{sign} {text}{suffix}")));
+                }
+            }
+        }
+        [removals, others].concat()
+    }
+
     /// Adds the eviction of the same service from another node of the same plan.
     fn merge_eviction(&mut self, other: &Self, store: &Store) {
         self.tasks += other.tasks;
-        self.changes = vec!["leaves several nodes".into()];
+        self.changes = vec![RowChange::other("leaves several nodes")];
         self.uptime = match self.uptime.min(other.uptime) {
             Uptime::Up { running, .. } if running <= self.tasks => {
                 store.service_by_name(&self.name).map_or(Uptime::DownBriefly, |service| {

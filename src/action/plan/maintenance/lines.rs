@@ -14,7 +14,7 @@ use super::{
 };
 use crate::plan::{
     effects::Uptime,
-    review::{OutlineLine, PlanOutline, ServiceRow, Suggestion, Verdict, outline::sort_rows},
+    review::{OutlineLine, PlanOutline, RowChange, ServiceRow, Suggestion, outline::sort_rows},
     risk::{Risk, Severity, Warning, notices},
 };
 
@@ -24,16 +24,15 @@ impl MaintenancePlan {
             warnings: self.warnings(store),
             losses: self.risks.iter().filter_map(Risk::loss).collect(),
             not_checked: self.query.describe_gaps(store),
-            services: self.service_rows(store),
             suggestion: Suggestion::find(&self.risks),
             confirm: (!self.is_empty()).then(|| self.confirm.clone()),
             confirm_name: Some(self.confirm_name.clone()),
             ..PlanOutline::new(&self.title, &self.summary())
         };
+        outline.set_table(self.service_rows(store), &Vec::from_iter(&self.risks), store);
         if outline.services.is_empty() {
             outline.changes = self.lines(store);
         } else {
-            outline.verdict = Verdict::new(&outline.services, &self.risks, store);
             outline.changes = vec![OutlineLine::Effect(self.summary())];
             outline.details = self.lines(store);
         }
@@ -48,14 +47,14 @@ impl MaintenancePlan {
             let service = store.service(&outline.id)?;
             let handover = |change: String, tasks| ServiceRow {
                 name: outline.name.clone(),
-                changes: vec![change],
+                changes: vec![RowChange::other(change)],
                 tasks,
                 uptime: Uptime::of_handover(service, store),
                 ..ServiceRow::default()
             };
             let mut row = match &outline.treatment {
                 Treatment::Evicted(obstacle, impact) => ServiceRow {
-                    changes: vec![format!("stops first ({obstacle})")],
+                    changes: vec![RowChange::other(format!("stops first ({obstacle})"))],
                     ..ServiceRow::of_eviction(impact, drained, store)?
                 },
                 Treatment::StartFirst(moved) => {

@@ -8,7 +8,8 @@ pub(super) mod outline;
 pub use self::{
     approval::{ApprovalError, Approved, ConfirmMode, Confirmation},
     outline::{
-        Level, ObjectChange, OutlineLine, PlanOutline, ServiceRow, StackAction, Suggestion,
-        TableLine, Verdict, table_lines,
+        ChangeKind, Headline, Level, MAX_LINES_PER_ROW, ObjectChange, OutlineLine, PlanOutline,
+        Reverted, RowChange, RowName, ServiceRow, StackAction, StackScope, Suggestion, Table,
+        TableLine, Tone, Verdict,
     },
 };

@@ -16,6 +16,7 @@ mod image_changes;
 mod images;
 mod losses;
 mod network;
+mod notices;
 mod order;
 mod outdated;
 mod plan_risks;
@@ -25,6 +26,7 @@ mod recording;
 mod rollback;
 mod rotate;
 mod rotation_order;
+mod rows;
 mod service;
 mod silence;
 mod steps;
@@ -72,7 +74,7 @@ use crate::{
     plan::{
         effects::Uptime,
         object::{document::missing_references, id_of, name_of},
-        review::{ConfirmMode, ServiceRow, StackAction, Verdict, churn::Churn},
+        review::{ConfirmMode, ServiceRow, StackAction, StackScope, Verdict, churn::Churn},
         risk::{Risk, Severity},
     },
     spec::{
@@ -161,6 +163,7 @@ pub struct StackPlan {
     pub confirm: ConfirmMode,
     /// The services that change, worst first.
     rows: Vec<ServiceRow>,
+    scope: Option<StackScope>,
     verdict: Verdict,
     /// The closest equivalent Docker command, which may write more than this plan does.
     command: String,
@@ -202,6 +205,7 @@ impl StackPlan {
             excluded: recording.excluded.clone(),
             confirm: ConfirmMode::Yes,
             rows: Vec::new(),
+            scope: None,
             verdict: Verdict::neutral(""),
             command: recording.command.clone(),
             private_values: recording.private_values.clone(),
@@ -316,8 +320,7 @@ impl StackPlan {
         }
         let services = plan.changes.iter().filter(|change| change.kind == StackObject::Service);
         plan.churn = Churn::observe(services.map(|change| change.name.as_str()), store);
-        plan.rows = plan.service_rows(&names, recording.drift.as_ref());
-        plan.verdict = Verdict::new(&plan.rows, plan.risks(), store);
+        plan.add_table(&names, recording.drift.as_ref(), store);
         let has_danger = plan.all_warnings().any(|warning| warning.severity() == Severity::Danger);
         if has_danger || plan.changes.iter().any(|change| change.is_dangerous) {
             plan.confirm = ConfirmMode::Type(plan.stack.clone());

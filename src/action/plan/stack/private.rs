@@ -14,7 +14,7 @@ impl StackPlan {
         let private = &self.private_values;
         for change in plan.changes.iter_mut().filter(|c| c.kind == StackObject::Service) {
             let rows = plan.rows.iter_mut().filter(|row| row.name == change.name);
-            for text in rows.flat_map(|row| row.changes.iter_mut().chain(&mut row.removals)) {
+            for text in rows.flat_map(|row| &mut row.changes).map(|own| &mut own.text) {
                 *text = private.hide_in_description(text, &change.before, &change.after);
             }
             change.hide_private_values(private);

@@ -226,6 +226,11 @@ impl StackWarning {
         if let Self::Service(warning) = self { Some(&warning.risk) } else { None }
     }
 
+    /// Returns true if the table marks the change that the warning is about.
+    pub(super) fn is_marked_in_table(&self) -> bool {
+        matches!(self, Self::RevertsDrift { .. } | Self::UndoesRotation { .. })
+    }
+
     /// Returns true for a remark about a Compose key that makes no difference in a Swarm.
     pub(super) fn is_harmless_key(&self) -> bool {
         match self {

@@ -1,68 +1,140 @@
 //! Formats the outline of any plan as human-readable text.
 
+use std::io::IsTerminal;
+
 use anstyle::{AnsiColor, Style};
 use skep_action::{
-    plan::{Level, OutlineLine, PlanOutline, Severity, table_lines},
+    plan::{Level, MAX_LINES_PER_ROW, OutlineLine, PlanOutline, RowName, Severity, Table, Tone},
     spec::{DiffLine, Mark},
 };
-use skep_base::text::clean;
+use skep_base::text::{clean, split_first_sentence};
 use skep_config::ColorDepth;
 
 use crate::shared::output::print_styled;
 
-/// The width of the table. The details below it have the full text.
-const TABLE_WIDTH: usize = 80;
+/// The width of the table, unless the terminal is narrower. The details have the full text.
+const MAX_TABLE_WIDTH: usize = 110;
 
-/// Prints a plan to standard output. On a terminal, its verdict has a color.
+/// The sanitized pieces of a line.
+type Line = Vec<(Style, String)>;
+
+/// Prints a plan to standard output.
 pub fn print_plan(plan: &PlanOutline) -> anyhow::Result<()> {
-    let color = match plan.headline().0 {
-        Level::Safe => Some(AnsiColor::Green),
-        Level::Neutral => None,
-        Level::Disruptive => Some(AnsiColor::Yellow),
-        Level::Dangerous => Some(AnsiColor::Red),
-    };
-    let style = match ColorDepth::detect() {
-        ColorDepth::Mono => Style::new(),
-        _ => Style::new().bold().fg_color(color.map(Into::into)),
-    };
-    let text = plan_text(plan);
-    let mut parts = text.splitn(3, '\n');
-    let [title, verdict, rest] = [(); 3].map(|()| parts.next().unwrap_or_default());
-    let (symbol, verdict) = verdict.split_once(' ').unwrap_or_default();
-    print_styled(&[
-        (Style::new(), &format!("{title}\n{symbol} ")),
-        (style, verdict),
-        (Style::new(), &format!("\n{rest}")),
-    ])
+    let is_terminal = std::io::stdout().is_terminal();
+    let size = if is_terminal { crossterm::terminal::size().ok() } else { None };
+    // A terminal with an unknown size reports 0 columns.
+    let columns = size.map(|(columns, _)| usize::from(columns)).filter(|columns| *columns > 0);
+    let has_color = ColorDepth::detect() != ColorDepth::Mono;
+
+    let lines = plan_lines(plan, columns);
+    let mut parts = Vec::new();
+    for line in &lines {
+        for (style, text) in line {
+            parts.push((if has_color { *style } else { Style::new() }, text.as_str()));
+        }
+        parts.push((Style::new(), "\n"));
+    }
+    print_styled(&parts)
 }
 
-/// Formats a plan: its verdict, blockers and warnings, then its changes, details,
-/// notes and commands.
+/// Formats a plan for a file or a pipe.
 pub fn plan_text(plan: &PlanOutline) -> String {
-    let (level, headline) = plan.headline();
-    let mut head = vec![format!("Plan: {}", plan.title), format!("{} {headline}", level.symbol())];
-    head.extend(plan.blockers.iter().map(|blocker| format!("✗ {blocker}")));
-    let mut cautions = Vec::new();
-    let mut foot = Vec::new();
-    for (severity, text) in &plan.warnings {
-        match severity {
-            Severity::Danger => head.push(format!("!! {text}")),
-            Severity::Caution if plan.leads_with_changes => cautions.push(format!("! {text}")),
-            Severity::Caution => head.push(format!("! {text}")),
-            Severity::Note => foot.push(format!("Note: {text}")),
-        }
+    let mut text = String::new();
+    for line in plan_lines(plan, None) {
+        text.extend(line.into_iter().map(|(_, piece)| piece));
+        text.push('\n');
     }
-    foot.extend(plan.not_checked.clone());
-    foot.extend(plan.commands.iter().map(|command| format!("$ {command}")));
-    let table = table_lines(&plan.services, TABLE_WIDTH).into_iter();
-    let table = table.map(|line| line.cells.concat().trim_end().to_owned()).collect();
-    let [changes, details] =
-        [&plan.changes, &plan.details].map(|lines| lines.iter().flat_map(change_lines).collect());
-    let sections = [head, table, changes, cautions, details, foot]
-        .into_iter()
-        .filter(|lines| !lines.is_empty());
-    let text = |lines: Vec<String>| lines.iter().map(|line| format!("{}\n", clean(line))).collect();
-    sections.map(text).collect::<Vec<String>>().join("\n")
+    text
+}
+
+/// Returns a plan's verdict, its changes and its warnings. The details of a table are long, so they
+/// go where they hide nothing: first on a terminal, which shows the end, and last in a file.
+fn plan_lines(plan: &PlanOutline, terminal_columns: Option<usize>) -> Vec<Line> {
+    let plan = &plan.with_short_names(&|_| None);
+    let head = head(plan);
+    let width = terminal_columns.map_or(MAX_TABLE_WIDTH, |columns| columns.min(MAX_TABLE_WIDTH));
+    let mut changes = table(plan, width);
+    changes.extend(plan.changes.iter().flat_map(change_lines).map(plain));
+    let details = plan.details.iter().flat_map(change_lines).map(plain).collect();
+    let notes = notes(plan);
+    let alerts = plan.alerts().into_iter().map(alert).collect();
+
+    let sections = if plan.services.is_empty() {
+        [head, changes, details, notes, alerts]
+    } else if terminal_columns.is_some() {
+        [details, notes, head, changes, alerts]
+    } else {
+        [head, changes, alerts, details, notes]
+    };
+    Vec::from_iter(sections.into_iter().filter(|lines| !lines.is_empty())).join(&Line::new())
+}
+
+/// Returns the title, the verdict and the blockers.
+fn head(plan: &PlanOutline) -> Vec<Line> {
+    let headline = plan.headline();
+    let verdict = vec![
+        styled(Style::new(), &format!("{} {}", headline.level.symbol(), headline.counts)),
+        styled(level_style(headline.effect_level).bold(), &headline.effect),
+        styled(Style::new(), &headline.rest),
+    ];
+    let mut lines = vec![plain(format!("Plan: {}", plan.title)), verdict];
+    lines.extend(plan.blockers.iter().map(|blocker| plain(format!("✗ {blocker}"))));
+    lines
+}
+
+fn table(plan: &PlanOutline, width: usize) -> Vec<Line> {
+    let names = plan.services.iter().map(|row| clean(plan.short_name(&row.name)).into_owned());
+    let table = Table {
+        rows: &plan.services,
+        names: names.map(|rest| RowName { prefix: String::new(), rest }).collect(),
+        heading: plan.table_heading(),
+        width,
+    };
+    let style = |tone| match tone {
+        Tone::Plain | Tone::Dim => Style::new(),
+        Tone::Removed => AnsiColor::Red.on_default(),
+        Tone::Level(level) => level_style(level),
+    };
+    let lines = table.lines(MAX_LINES_PER_ROW).into_iter();
+    lines.map(|line| line.0.into_iter().map(|(tone, text)| (style(tone), text)).collect()).collect()
+}
+
+/// Returns the notes, what was not checked, and the equivalent commands.
+fn notes(plan: &PlanOutline) -> Vec<Line> {
+    let mut lines = Vec::from_iter(plan.notes().into_iter().map(|note| format!("Note: {note}")));
+    lines.extend(plan.not_checked.clone());
+    lines.extend(plan.commands.iter().map(|command| format!("$ {command}")));
+    lines.into_iter().map(plain).collect()
+}
+
+fn alert((severity, text): (Severity, &str)) -> Line {
+    let (marker, style) = match severity {
+        Severity::Danger => ("!! ", level_style(Level::Dangerous)),
+        Severity::Caution | Severity::Note => ("! ", Style::new()),
+    };
+    let (consequence, advice) = split_first_sentence(text);
+    vec![
+        styled(Style::new(), marker),
+        styled(style.bold(), consequence),
+        styled(Style::new(), advice),
+    ]
+}
+
+fn level_style(level: Level) -> Style {
+    match level {
+        Level::Safe => AnsiColor::Green.on_default(),
+        Level::Neutral => Style::new(),
+        Level::Disruptive => AnsiColor::Yellow.on_default(),
+        Level::Dangerous => AnsiColor::Red.on_default(),
+    }
+}
+
+fn styled(style: Style, text: &str) -> (Style, String) {
+    (style, clean(text).into_owned())
+}
+
+fn plain(text: String) -> Line {
+    vec![styled(Style::new(), &text)]
 }
 
 fn change_lines(line: &OutlineLine) -> Vec<String> {

@@ -10,16 +10,17 @@ use skep_config::Slot;
 use crate::{
     actions::KeyContext,
     pane::{
-        popup,
+        draw_lines, popup,
         scroll::{Scroll, draw_scrolled, scroll_keys},
     },
     popup::{behavior::title, plan::ConfirmPrompt},
     screen::screen_state::ScreenState,
+    state::cluster::Cluster,
     widget::{text, wrap::wrap},
 };
 
-/// The rows taken by the border, the key hints and the prompt.
-const CHROME_ROWS: u16 = 4;
+/// The rows taken by the border, and by the screen's first and last row, which stay visible.
+const MARGIN_ROWS: u16 = 4;
 
 /// A dialog that shows content and asks for confirmation.
 pub(crate) struct ConfirmDialog<'a> {
@@ -34,55 +35,106 @@ pub(crate) struct ConfirmDialog<'a> {
     pub keys: Vec<(String, String)>,
 }
 
+/// The lines of a dialog that stay in sight while its content scrolls.
+#[derive(Default)]
+pub(crate) struct Pinned {
+    pub above: Vec<Line<'static>>,
+    /// These lines follow a rule.
+    pub below: Vec<Line<'static>>,
+}
+
+/// A key and its label.
+type Hint = (String, String);
+
 impl ConfirmDialog<'_> {
-    /// Returns the number of lines that fit without scrolling, next to two rows of key hints.
-    pub fn max_lines(area: Rect) -> usize {
-        area.height.saturating_sub(2 + CHROME_ROWS + 1).into()
+    /// Returns the number of rows for the content and the pinned lines, including their rule.
+    pub fn content_rows(&self, below: ScreenState<'_>, area: Rect) -> usize {
+        let title_rows = self.title_lines(below).len().saturating_sub(1);
+        max_inner_height(area).saturating_sub(title_rows + self.hint_rows(below).len() + 1)
     }
 
-    /// Draws the dialog. With several clusters, the title names the target, as in
-    /// `Plan: scale web 3 → 5 on prod`.
     pub fn draw(self, below: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
+        self.draw_with(Pinned::default(), below, frame, area);
+    }
+
+    /// Draws the dialog with `pinned` lines around its content.
+    pub fn draw_with(
+        self,
+        pinned: Pinned,
+        below: ScreenState<'_>,
+        frame: &mut Frame<'_>,
+        area: Rect,
+    ) {
         let cluster = below.cluster;
-        let Self { title: name, width, mut lines, scroll, prompt, keys: mut extra_keys } = self;
-        if let Some(prompt) = prompt.filter(|prompt| prompt.requires_typing()) {
-            let keys = [
-                ("Enter", prompt.verb),
-                ("Esc", if below.parent_popup.is_some() { "back" } else { "cancel" }),
-            ];
-            extra_keys.splice(0..0, keys.map(|(key, label)| (key.to_owned(), label.to_owned())));
-        }
-        let mut name = if cluster.settings.has_custom_name || cluster.others.names.len() > 1 {
-            format!("{name} on {}", cluster.settings.name)
-        } else {
-            name
-        };
-        // The target must be named in full, so a title that is too long continues in the content.
-        let title_width = usize::from(width).saturating_sub(4);
-        let mut title_lines = wrap(&text::clean(&name), title_width).into_iter();
-        name = title_lines.next().unwrap_or_default();
+        let width = usize::from(self.width).saturating_sub(4);
+
+        // The target must be named in full, so a title that is too long continues in the dialog.
+        let mut title_lines = self.title_lines(below).into_iter();
+        let name = title_lines.next().unwrap_or_default();
         let title_style = cluster.style(Slot::Title);
-        lines.splice(
-            0..0,
+        let mut head = Vec::from_iter(
             title_lines.map(|line| Line::styled(line.trim_start().to_owned(), title_style)),
         );
-        let key = cluster.style(Slot::Key);
-        let dim = cluster.style(Slot::Dim);
-        let max_height = area.height - 2;
-        let total = lines.len();
-        // Letter keys are text while a name is being typed.
-        let scroll_keys = if prompt.is_some_and(ConfirmPrompt::requires_typing) {
-            "↑ ↓".to_owned()
-        } else {
-            scroll_keys(cluster, KeyContext::Plan)
-        };
-        let hint_width =
-            |(name, label): &(String, String)| text::width(name) + text::width(label) + 4;
-        let widest_position = (scroll_keys.clone(), format!("scroll ({total}–{total} of {total})"));
-        let max_width = usize::from(width - 1);
-        let mut rows: Vec<Vec<(String, String)>> = vec![Vec::new()];
-        for hint in extra_keys {
-            let used = |row: &[(String, String)]| row.iter().map(hint_width).sum::<usize>();
+        head.extend(pinned.above);
+
+        let mut foot = pinned.below;
+        let has_warnings = !foot.is_empty();
+        foot.extend(self.hint_rows(below).into_iter().map(|hints| hint_line(cluster, hints)));
+        foot.push(match self.prompt {
+            Some(prompt) => prompt.prompt_line(below, width + 1),
+            None => hint_line(cluster, vec![("Esc".to_owned(), "back".to_owned())]),
+        });
+
+        // The rule also has the scroll position.
+        let total = self.lines.len();
+        let room = max_inner_height(area).saturating_sub(head.len() + foot.len());
+        let has_rule = has_warnings || total > room;
+        let visible = total.min(room.saturating_sub(has_rule.into()).max(1));
+        if has_rule {
+            foot.insert(0, self.rule(cluster, visible, width));
+        }
+
+        let height = (head.len() + visible + foot.len()).min(max_inner_height(area)) as u16 + 2;
+        let inner = popup(cluster, frame, self.width, height, title(cluster, &name));
+        let inner = Rect { x: inner.x + 1, width: inner.width - 1, ..inner };
+        // On a tiny screen, the prompt is the last thing to go.
+        foot.drain(..foot.len().saturating_sub(inner.height.into()));
+        let foot_height = foot.len() as u16;
+        let head_height = (head.len() as u16).min(inner.height - foot_height);
+        let body_height = inner.height - foot_height - head_height;
+        let body = Rect { y: inner.y + head_height, height: body_height, ..inner };
+
+        draw_lines(frame, Rect { height: head_height, ..inner }, head);
+        draw_scrolled(frame, body, self.lines, self.scroll);
+        draw_lines(frame, Rect { y: body.bottom(), height: foot_height, ..inner }, foot);
+    }
+
+    /// Wraps the title. With several clusters, it names the target, as in
+    /// `Plan: scale web 3 → 5 on prod`.
+    fn title_lines(&self, below: ScreenState<'_>) -> Vec<String> {
+        let cluster = below.cluster;
+        let mut name = self.title.clone();
+        if cluster.settings.has_custom_name || cluster.others.names.len() > 1 {
+            name += &format!(" on {}", cluster.settings.name);
+        }
+        wrap(&text::clean(&name), usize::from(self.width).saturating_sub(4))
+    }
+
+    /// Distributes the key hints over rows. There is always one, which sets the prompt apart.
+    fn hint_rows(&self, below: ScreenState<'_>) -> Vec<Vec<Hint>> {
+        let mut hints = Vec::new();
+        if let Some(prompt) = self.prompt.filter(|prompt| prompt.requires_typing()) {
+            let leave = if below.parent_popup.is_some() { "back" } else { "cancel" };
+            hints.push(("Enter".to_owned(), prompt.verb.to_owned()));
+            hints.push(("Esc".to_owned(), leave.to_owned()));
+        }
+        hints.extend(self.keys.iter().cloned());
+
+        let hint_width = |(key, label): &Hint| text::width(key) + text::width(label) + 4;
+        let max_width = usize::from(self.width - 1);
+        let mut rows: Vec<Vec<Hint>> = vec![Vec::new()];
+        for hint in hints {
+            let used = |row: &[Hint]| row.iter().map(hint_width).sum::<usize>();
             match rows.last_mut() {
                 Some(row) if row.is_empty() || used(row) + hint_width(&hint) <= max_width => {
                     row.push(hint)
@@ -90,40 +142,41 @@ impl ConfirmDialog<'_> {
                 _ => rows.push(vec![hint]),
             }
         }
-        let may_scroll =
-            total + rows.len() - 1 + usize::from(CHROME_ROWS) > usize::from(max_height);
-        // The scroll position gets its own row if it does not fit next to the keys.
-        let first_row: usize = rows[0].iter().chain([&widest_position]).map(hint_width).sum();
-        if may_scroll && first_row > max_width {
-            rows.insert(0, Vec::new());
-        }
-        let extra_rows = rows.len() as u16 - 1;
-
-        let height =
-            u16::try_from(total).unwrap_or(u16::MAX).saturating_add(CHROME_ROWS + extra_rows);
-        let inner =
-            popup(cluster, frame, width, height.min(max_height).max(6), title(cluster, &name));
-        let inner = Rect { x: inner.x + 1, width: inner.width - 1, ..inner };
-        let body = Rect { height: inner.height.saturating_sub(2 + extra_rows), ..inner };
-        draw_scrolled(frame, body, lines, scroll);
-
-        let position = (total > usize::from(body.height)).then(|| {
-            let first = scroll.clamp(total, body.height.into());
-            let last = first + usize::from(body.height);
-            (scroll_keys, format!("scroll ({}–{last} of {total})", first + 1))
-        });
-        rows[0].splice(0..0, position);
-        for (y, hints) in (body.bottom()..).zip(rows) {
-            let spans = hints.into_iter().flat_map(|(name, label)| {
-                [Span::styled(format!(" {name} "), key), Span::styled(format!("{label}  "), dim)]
-            });
-            frame.render_widget(spans.collect::<Line<'_>>(), Rect { y, height: 1, ..inner });
-        }
-        let prompt_line = match prompt {
-            Some(prompt) => prompt.prompt_line(below, inner.width.into()),
-            None => Line::from(vec![Span::styled(" Esc ", key), Span::styled("back", dim)]),
-        };
-        let prompt_area = Rect { y: inner.bottom() - 1, height: 1, ..inner };
-        frame.render_widget(prompt_line, prompt_area);
+        rows
     }
+
+    /// Returns the rule below the content, with the scroll position if only a part is `visible`.
+    fn rule(&self, cluster: &Cluster, visible: usize, width: usize) -> Line<'static> {
+        let total = self.lines.len();
+        let mut line = Line::default();
+        if visible < total {
+            // Letter keys are text while a name is being typed.
+            let keys = if self.prompt.is_some_and(ConfirmPrompt::requires_typing) {
+                "↑ ↓".to_owned()
+            } else {
+                scroll_keys(cluster, KeyContext::Plan)
+            };
+            let first = self.scroll.clamp(total, visible);
+            let position = format!("scroll ({}–{} of {total})", first + 1, first + visible);
+            line = hint_line(cluster, vec![(keys, position)]);
+        }
+
+        let dashes = "─".repeat(width.saturating_sub(line.width()));
+        line.spans.insert(0, Span::styled(dashes, cluster.style(Slot::Border)));
+        line
+    }
+}
+
+fn max_inner_height(area: Rect) -> usize {
+    area.height.saturating_sub(MARGIN_ROWS).into()
+}
+
+fn hint_line(cluster: &Cluster, hints: Vec<Hint>) -> Line<'static> {
+    let mut spans = Vec::new();
+    for (key, label) in hints {
+        let gap = if spans.is_empty() { " " } else { "   " };
+        spans.push(Span::styled(format!("{gap}{key} "), cluster.style(Slot::Key)));
+        spans.push(Span::styled(label, cluster.style(Slot::Dim)));
+    }
+    Line::from(spans)
 }

@@ -1,17 +1,20 @@
 //! The popup that shows the outline of any plan and asks for confirmation.
 
+mod alerts;
 mod changes;
 mod dialog;
 mod exclusions;
+mod layout;
 mod prompt;
 mod recheck;
 mod sheet;
+mod table;
 mod versions;
 
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::{Frame, layout::Rect};
 use skep_action::plan::{ConfirmMode, PlanOutline, Suggestion};
-use skep_config::Slot;
+use skep_base::text::pluralize;
 
 use crate::{
     actions::{ActionKind, KeyContext},
@@ -27,7 +30,11 @@ use crate::{
 };
 
 pub(crate) use self::{
-    dialog::ConfirmDialog, prompt::ConfirmPrompt, recheck::RecheckTimer, sheet::PlanSheet,
+    dialog::{ConfirmDialog, Pinned},
+    layout::{PlanLayout, PlanView},
+    prompt::ConfirmPrompt,
+    recheck::RecheckTimer,
+    sheet::PlanSheet,
     versions::VersionsPopup,
 };
 
@@ -111,16 +118,16 @@ impl PlanPopup {
         Reaction::Stay
     }
 
-    /// Returns the keys that change the plan or its layout, each with its label.
-    fn key_hints(&self, cluster: &Cluster, has_details: bool) -> Vec<(String, String)> {
-        let mut actions = self.review.keys(cluster);
-        if has_details {
-            let label = if self.is_expanded { "summary" } else { "details" };
-            actions.insert(0, (ActionKind::ToggleDiff, label.to_owned()));
-        }
+    /// Returns the keys that change the plan or its layout, each with its label. `details` is the
+    /// label of the key that opens them.
+    fn key_hints(&self, cluster: &Cluster, details: Option<String>) -> Vec<(String, String)> {
+        let mut actions = Vec::from_iter(details.map(|label| (ActionKind::ToggleDiff, label)));
+        actions.extend(self.review.keys(cluster));
         actions.extend(self.outline.suggestion.as_ref().map(|suggestion| {
             let label = match suggestion {
-                Suggestion::Move(service) => format!("move {}", text::clean(service)),
+                Suggestion::Move(service) => {
+                    format!("move {}", text::clean(self.outline.short_name(service)))
+                }
                 Suggestion::CopyImage(_) => "copy the image".to_owned(),
             };
             (ActionKind::FollowSuggestion, label)
@@ -130,10 +137,23 @@ impl PlanPopup {
             let is_typing = self.prompt.requires_typing();
             let chord = keys.split(' ').find(|key| key.len() > 1);
             let any = keys.split(' ').find(|key| !key.is_empty()).filter(|_| !is_typing);
-            let key = if self.avoids_letters { chord.or(any) } else { any.or(chord) };
+            // The details have the same key in every plan, so that key can't be a letter.
+            let avoids_letters = self.avoids_letters || action == ActionKind::ToggleDiff;
+            let key = if avoids_letters { chord.or(any) } else { any.or(chord) };
             Some((key?.to_owned(), label))
         };
         actions.into_iter().filter_map(hint).collect()
+    }
+
+    /// Returns the label of the key for the details, or `None` if they would add nothing.
+    fn details_label(&self, layout: &PlanLayout) -> Option<String> {
+        if self.is_expanded {
+            Some("summary".to_owned())
+        } else if layout.hidden_notes > 0 {
+            Some(format!("details ({})", pluralize(layout.hidden_notes, "more note", "more notes")))
+        } else {
+            layout.has_details.then(|| "details".to_owned())
+        }
     }
 }
 
@@ -191,25 +211,43 @@ impl PopupBehavior for PlanPopup {
 
     fn draw(&self, below: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
         if let Some(selected) = self.selected_service {
-            let services = self.review.exclusions();
+            let mut services = self.review.exclusions();
+            for (name, _) in &mut services {
+                *name = self.outline.short_name(name).to_owned();
+            }
             return exclusions::draw(&services, selected, below.cluster, frame, area);
         }
 
-        let width = (area.width - 4).min(MAX_WIDTH);
-        let mut sheet = PlanSheet::new(below.cluster, usize::from(width) - 4);
-        if let Some(notice) = &self.notice {
-            sheet.paragraph(0, notice, Slot::Warn);
-        }
-        let max_lines = ConfirmDialog::max_lines(area);
-        let has_details = sheet.outline(&self.outline, self.is_expanded, max_lines);
-        let dialog = ConfirmDialog {
+        let cluster = below.cluster;
+        let width = area.width.min(MAX_WIDTH);
+        let view = PlanView {
+            cluster,
+            plan: &self.outline,
+            notice: self.notice.as_deref(),
+            is_expanded: self.is_expanded,
+            width: usize::from(width) - 4,
+        };
+        let mut dialog = ConfirmDialog {
             title: format!("Plan: {}", self.outline.title),
             width,
-            lines: sheet.lines,
+            lines: Vec::new(),
             scroll: &self.scroll,
             prompt: self.outline.confirm.is_some().then_some(&self.prompt),
-            keys: self.key_hints(below.cluster, has_details),
+            keys: self.key_hints(cluster, None),
         };
-        dialog.draw(below, frame, area);
+
+        // The hint for the details depends on the layout, and may take a row from it.
+        let mut rows = dialog.content_rows(below, area);
+        let layout = loop {
+            let layout = view.layout(rows);
+            dialog.keys = self.key_hints(cluster, self.details_label(&layout));
+            let remaining_rows = dialog.content_rows(below, area);
+            if remaining_rows >= rows {
+                break layout;
+            }
+            rows = remaining_rows;
+        };
+        dialog.lines = layout.body;
+        dialog.draw_with(Pinned { above: layout.head, below: layout.warnings }, below, frame, area);
     }
 }

@@ -80,6 +80,17 @@ pub(crate) enum Response {
 
 pub(crate) type ConfirmResult = Result<Response, ApprovalError>;
 
+/// Returns `outline` with the short names of services and nodes in its sentences.
+fn with_short_names(outline: &PlanOutline, cluster: &Cluster) -> PlanOutline {
+    let names = &cluster.model.names;
+    outline.with_short_names(&|name| {
+        // Without its prefix, a service of another stack would look like one of the plan's stack.
+        let short =
+            if outline.scope.is_some() { names.node(name) } else { names.in_sentence(name) };
+        (short != name).then(|| short.to_owned())
+    })
+}
+
 /// Returns the grant, which is missing if the cluster has turned out to be read-only.
 fn required<G>(grant: Option<&G>) -> Result<&G, ApprovalError> {
     grant.ok_or(ApprovalError::ReadOnly)

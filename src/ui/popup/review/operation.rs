@@ -18,7 +18,7 @@ use crate::{
         behavior::Reaction,
         plan::RecheckTimer,
         request::{OperatorRequest, PopupRequest},
-        review::{ConfirmResult, FIXES, Response, Review, required},
+        review::{ConfirmResult, FIXES, Response, Review, required, with_short_names},
     },
     state::cluster::Cluster,
 };
@@ -169,7 +169,8 @@ impl Review for OperationReview {
         let hint = hint.map(|key| format!("Press {key} to create a new version."));
 
         let outline = self.operation.outline(cluster.model.live(), &hint.unwrap_or_default());
-        let outline = outline.unwrap_or_else(|| PlanOutline::new("", ""));
+        let outline =
+            with_short_names(&outline.unwrap_or_else(|| PlanOutline::new("", "")), cluster);
         PlanOutline { confirm: outline.confirm.filter(|_| !self.is_preview), ..outline }
     }
 

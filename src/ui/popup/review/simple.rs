@@ -16,7 +16,7 @@ use crate::{
     popup::{
         behavior::Reaction,
         request::{OperatorRequest, PopupRequest},
-        review::{ConfirmResult, Response, Review, required},
+        review::{ConfirmResult, Response, Review, required, with_short_names},
     },
     state::cluster::Cluster,
 };
@@ -125,7 +125,7 @@ impl TaskReview {
 
 impl Review for TaskReview {
     fn outline(&self, cluster: &Cluster) -> PlanOutline {
-        let mut outline = self.plan.outline(cluster.model.live());
+        let mut outline = with_short_names(&self.plan.outline(cluster.model.live()), cluster);
         let nodes = BTreeSet::from_iter(self.plan.operation.container_nodes());
         if !nodes.is_empty() && self.unreachable.len() == nodes.len() {
             return PlanOutline {

@@ -11,7 +11,7 @@ use skep_session::{ManagerStatus, Reachability};
 
 use crate::{
     pane::scroll::Scroll,
-    popup::plan::{ConfirmDialog, PlanSheet},
+    popup::plan::{ConfirmDialog, PlanSheet, PlanView},
     state::cluster::Cluster,
     widget::line_editor::LineEditor,
 };
@@ -86,7 +86,15 @@ impl UnlockDialog {
             ..PlanOutline::new("unlock a manager", &summary)
         };
         let mut sheet = PlanSheet::new(cluster, usize::from(width) - 4);
-        sheet.outline(&outline, false, usize::MAX);
+        let view = PlanView {
+            cluster,
+            plan: &outline,
+            notice: None,
+            is_expanded: false,
+            width: sheet.width,
+        };
+        let layout = view.layout(usize::MAX);
+        sheet.lines = [layout.head, layout.warnings, layout.body].concat();
         if let Some(error) = self.error {
             sheet.paragraph(0, &error.to_string(), Slot::Critical);
         }

@@ -67,7 +67,7 @@ fn downtime_lasts_until_the_first_health_check() {
 
     let outline = single.outline(&Change::Force);
     assert_eq!(
-        (outline.headline().0, outline.worst_warning().0),
+        (outline.headline().level, outline.worst_warning().0),
         (Level::Disruptive, Severity::Note)
     );
 

@@ -1,6 +1,6 @@
 //! Tests of the verdict and the table that a plan starts with.
 
-use skep::action::plan::{Level, PlanOutline, Suggestion, Uptime, table_lines};
+use skep::action::plan::{Level, PlanOutline, RowName, Suggestion, Table, Tone, Uptime};
 
 use super::*;
 
@@ -21,7 +21,7 @@ impl Setup {
     }
 
     fn level(&self, change: &Change) -> Level {
-        self.outline(change).headline().0
+        self.outline(change).headline().level
     }
 
     pub(super) fn edit(&self, edit: impl FnOnce(&mut Value)) -> Change {
@@ -93,10 +93,12 @@ fn table_shows_a_removed_variable_however_much_else_changes() {
     let new = old.clone().edited(env((0..40).map(|n| format!("A{n}=1")).collect()));
     let plan = StackPlan::new(ClusterNo(0), &recording(new.spec, old.spec.clone()), &old.store());
     let rows = vec![plan.outline(String::new(), "").services.remove(0); 8];
-    let lines = table_lines(&rows, 72);
-    assert_eq!(lines.len(), 1 + 2 * rows.len());
-    assert!(lines.iter().all(|line| line.cells.concat().chars().count() <= 72));
-    let removals = lines.iter().filter(|line| line.is_removal && line.cells[1].contains("URL"));
+    let names = vec![RowName { prefix: String::new(), rest: "web".into() }; rows.len()];
+    let lines = Table { rows: &rows, names, heading: None, width: 72 }.lines(1);
+    assert_eq!(lines.len(), 1 + rows.len());
+    assert!(lines.iter().all(|line| line.text().chars().count() <= 72));
+    let pieces = lines.iter().flat_map(|line| &line.0);
+    let removals = pieces.filter(|(tone, text)| *tone == Tone::Removed && text.contains("URL"));
     assert_eq!(removals.count(), rows.len());
 }
 

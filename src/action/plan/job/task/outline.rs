@@ -127,7 +127,8 @@ impl TaskPlan {
         }
         // The stop of a transfer is what the user has asked for, so it does not count as a warning.
         let severity = if has(TaskWarning::OnlyTask) { Severity::Caution } else { Severity::Note };
-        let mut verdict = Verdict { severity, ..Verdict::new(&rows, [], store) };
+        let mut verdict = Verdict::new(&rows, [], store);
+        verdict.severity = severity;
         for warning in &self.warnings {
             if let TaskWarning::Transfer(TransferWarning::Replaced { volume, node, .. }) = warning {
                 verdict

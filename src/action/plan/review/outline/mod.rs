@@ -3,16 +3,21 @@
 
 mod action;
 pub(in crate::plan) mod new_service;
+mod row;
+mod scope;
 mod table;
 mod verdict;
 
-use skep_cluster::grant::Grant;
+use skep_base::text::{pluralize, shorten_names};
+use skep_cluster::{Store, grant::Grant};
 
-pub(in crate::plan) use self::table::{named_differences, object_names, sort_rows};
+pub(in crate::plan) use self::row::{named_differences, object_names, sort_rows};
 pub use self::{
     action::StackAction,
-    table::{ServiceRow, TableLine, table_lines},
-    verdict::{Level, Verdict},
+    row::{ChangeKind, Reverted, RowChange, ServiceRow},
+    scope::StackScope,
+    table::{MAX_LINES_PER_ROW, RowName, Table, TableLine, Tone},
+    verdict::{Headline, Level, Verdict},
 };
 use super::ConfirmMode;
 use crate::{
@@ -29,12 +34,13 @@ pub struct PlanOutline {
     pub verdict: Verdict,
     /// The reasons why the plan can't be applied.
     pub blockers: Vec<String>,
-    /// The warnings and notes, most severe first.
+    /// The warnings and notes, most severe first. Each starts with a sentence that has its
+    /// consequence.
     pub warnings: Vec<(Severity, String)>,
     /// The dangers that are side effects, which `--yes` doesn't confirm.
     pub losses: Vec<Loss>,
-    /// True if only dangers come before the changes. The warnings of a whole stack would bury them.
-    pub leads_with_changes: bool,
+    /// The stack whose prefix is omitted, except in the details.
+    pub scope: Option<StackScope>,
     /// Names the checks that could not run.
     pub not_checked: Option<String>,
     /// The rows of the table, worst first.
@@ -127,7 +133,7 @@ impl PlanOutline {
             blockers: Vec::new(),
             warnings: Vec::new(),
             losses: Vec::new(),
-            leads_with_changes: false,
+            scope: None,
             not_checked: None,
             services: Vec::new(),
             changes: Vec::new(),
@@ -140,24 +146,106 @@ impl PlanOutline {
         }
     }
 
+    /// Gives the plan a table of `rows`, and the verdict that goes with it.
+    pub(in crate::plan) fn set_table(
+        &mut self,
+        rows: Vec<ServiceRow>,
+        risks: &[&Risk],
+        store: &Store,
+    ) {
+        if rows.is_empty() {
+            return;
+        }
+
+        let services = pluralize(rows.len(), "service", "services");
+        let counts = match rows.iter().map(|row| row.tasks).sum::<u64>() {
+            0 => format!("Changes {services}."),
+            tasks => format!("Affects {} of {services}.", pluralize(tasks, "task", "tasks")),
+        };
+        self.scope = StackScope::of_rows(&rows, store);
+        self.verdict = Verdict::of_table(counts, &rows, risks, self.scope.as_ref(), store);
+        self.services = rows;
+    }
+
     /// Returns the statement that the plan starts with. It is safe only if the plan has no warning,
     /// all checks have run, and `y` confirms it.
-    pub fn headline(&self) -> (Level, String) {
-        let Verdict { level, text, .. } = &self.verdict;
-        match self.warnings.first().map(|(severity, _)| severity) {
-            _ if !self.blockers.is_empty() => (Level::Neutral, "Nothing will be applied.".into()),
-            Some(Severity::Danger) if *level < Level::Disruptive => {
-                (Level::Dangerous, format!("{text} See the danger below."))
-            }
-            Some(Severity::Danger) => (Level::Dangerous, text.clone()),
-            Some(Severity::Caution) => (Level::Neutral.max(*level), text.clone()),
-            _ if self.not_checked.is_some()
-                || matches!(self.confirm, Some(ConfirmMode::Type(_))) =>
-            {
-                (Level::Neutral.max(*level), text.clone())
-            }
-            _ => (*level, text.clone()),
+    pub fn headline(&self) -> Headline {
+        if !self.blockers.is_empty() {
+            return Verdict::neutral("Nothing will be applied.").headline();
         }
+
+        let mut headline = self.verdict.headline();
+        let worst = self.warnings.first().map(|(severity, _)| *severity);
+        if worst == Some(Severity::Danger) {
+            if headline.level < Level::Disruptive {
+                headline.rest += " See the danger below.";
+            }
+            headline.level = Level::Dangerous;
+        } else if worst == Some(Severity::Caution)
+            || self.not_checked.is_some()
+            || matches!(self.confirm, Some(ConfirmMode::Type(_)))
+        {
+            headline.level = headline.level.max(Level::Neutral);
+        }
+        headline
+    }
+
+    /// Returns what is shown above the prompt: the dangers, what the verdict's line has no room
+    /// for, and the other warnings.
+    pub fn alerts(&self) -> Vec<(Severity, &str)> {
+        let mut alerts = Vec::from_iter(self.with_severity(Severity::Danger));
+        alerts.extend(self.aside(Severity::Caution));
+        alerts.extend(self.with_severity(Severity::Caution));
+        alerts
+    }
+
+    /// Returns the remarks that need no attention.
+    pub fn notes(&self) -> Vec<&str> {
+        let notes =
+            self.aside(Severity::Note).into_iter().chain(self.with_severity(Severity::Note));
+        notes.map(|(_, text)| text).collect()
+    }
+
+    fn with_severity(&self, severity: Severity) -> impl Iterator<Item = (Severity, &str)> {
+        let selected = self.warnings.iter().filter(move |(own, _)| *own == severity);
+        selected.map(|(severity, text)| (*severity, text.as_str()))
+    }
+
+    fn aside(&self, severity: Severity) -> Option<(Severity, &str)> {
+        let (own, text) = self.verdict.aside()?;
+        (own == severity && self.blockers.is_empty()).then_some((own, text))
+    }
+
+    /// Returns `name` without the prefix of the plan's stack.
+    pub fn short_name<'n>(&self, name: &'n str) -> &'n str {
+        self.scope.as_ref().and_then(|scope| scope.short(name)).unwrap_or(name)
+    }
+
+    /// Returns the stack that the table names above its rows, if any.
+    pub fn table_heading(&self) -> Option<&str> {
+        self.scope.as_ref()?.heading()
+    }
+
+    /// Returns the outline to show, whose sentences omit the prefix of its stack. `other` has the
+    /// short forms of other names. The details and the commands keep their full names.
+    #[must_use]
+    pub fn with_short_names(&self, other: &dyn Fn(&str) -> Option<String>) -> Self {
+        let short_form = |name: &str| {
+            let own = self.scope.as_ref().and_then(|scope| scope.short(name));
+            own.map(str::to_owned).or_else(|| other(name))
+        };
+        let shorten = |text: &mut String| *text = shorten_names(text, short_form);
+
+        let mut outline = self.clone();
+        outline.verdict.texts_mut().for_each(shorten);
+        outline.warnings.iter_mut().for_each(|(_, text)| shorten(text));
+        outline.not_checked.iter_mut().for_each(shorten);
+        for line in &mut outline.changes {
+            if let OutlineLine::Object(object) = line {
+                object.name = self.short_name(&object.name).to_owned();
+            }
+        }
+        outline
     }
 
     /// Returns the statement that `--fail-on` judges the plan by.
