@@ -102,6 +102,11 @@ fn is_in_name(c: char) -> bool {
     c.is_alphanumeric() || matches!(c, '_' | '-' | '.')
 }
 
+/// Returns true for a word such as `www-data`. An API key that stands in for a user has digits.
+fn is_account_name(word: &str) -> bool {
+    !word.is_empty() && word.chars().all(|c| c.is_ascii_lowercase() || matches!(c, '_' | '-'))
+}
+
 /// Masks the secrets that can be recognized by their form, such as the password in a URL.
 fn mask_within(line: &str) -> String {
     mask_credentials(&mask_text(line)).to_string()
@@ -123,6 +128,9 @@ fn secret_start(line: &str) -> Option<usize> {
         // nginx names its upstreams with directives such as `proxy_pass` and `fastcgi_pass`.
         let is_upstream =
             name.ends_with("_pass") && first_word.contains(':') && first_word.ends_with(';');
+        // The semicolon that ends a directive doesn't separate a user from a password.
+        let first_word =
+            first_word.strip_suffix(';').filter(|word| is_account_name(word)).unwrap_or(first_word);
         if is_assigned && !name.is_empty() && !is_upstream && looks_secret(name, first_word) {
             return Some(line.len() - value.len());
         }
@@ -143,6 +151,9 @@ mod tests {
             "{\"user\": \"app\", \"api_key\": \"hunter2\"}",
             "<password>hunter2</password>",
             "db_pass hunter2;",
+            "user carol:hunter2;",
+            "user carol;hunter2",
+            "user hunter2AbC9xQ7;",
             "user worker on >hunter2 ~* +@all",
             "{\n  \"token\":\n  \"hunter2\",\n  \"port\": 80\n}",
             "api_keys:\n- hunter2\n- hunter2",
@@ -168,6 +179,9 @@ mod tests {
         assert_eq!(mask_file(content).join("\n"), content);
         let content = "global:\n  targets:\n  - api:8080\ndb:5432\nhttp://api/health";
         assert_eq!(mask_file(content).join("\n"), content);
+        let content = "user www-data;\nuser nginx nginx;\nworker_processes 1;";
+        assert_eq!(mask_file(content).join("\n"), content);
+        assert_eq!(mask_file("password swordfish;"), ["password <hidden>"]);
         assert_eq!(mask_file("token: |\n  a\nport: 80"), ["token: <hidden>", "port: 80"]);
     }
 }
