@@ -39,6 +39,7 @@ mod newer_versions;
 mod node_reach;
 mod objects;
 mod pages;
+mod plan_layout;
 mod plans;
 mod preview;
 mod problem_order;

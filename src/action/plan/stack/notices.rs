@@ -64,7 +64,13 @@ impl StackPlan {
 
     /// Returns one warning for all reverted drift. The details of each service list its changes.
     fn drift_notice(&self) -> Option<Notice> {
-        let changed = self.changes.iter().filter(|change| change.action != StackAction::Unchanged);
+        // An undone rotation is drift as well, but has its own warning.
+        let only_undoes_rotation = |service: &str| {
+            self.is_marked(service, Reverted::Rotation) && !self.is_marked(service, Reverted::Drift)
+        };
+        let changed = self.changes.iter().filter(|change| {
+            change.action != StackAction::Unchanged && !only_undoes_rotation(&change.name)
+        });
         let (services, warnings): (Vec<&str>, Vec<&StackWarning>) =
             changed.filter_map(|change| Some((&*change.name, change.reverted_drift()?))).unzip();
 
@@ -77,16 +83,15 @@ impl StackPlan {
         Some((warnings.first()?.severity(), text))
     }
 
+    fn is_marked(&self, service: &str, reverted: Reverted) -> bool {
+        let rows = self.rows.iter().filter(|row| row.name == service);
+        rows.flat_map(|row| &row.changes).any(|change| change.reverts == Some(reverted))
+    }
+
     /// Counts `services` if the table marks each of them, and names them otherwise.
     fn refer_to(&self, services: &[&str], reverted: Reverted) -> String {
-        let is_marked = |name: &&str| {
-            let rows = self.rows.iter().filter(|row| row.name == *name);
-            let mut marks = rows.flat_map(|row| &row.changes).filter_map(|change| change.reverts);
-            // An undone rotation is drift as well.
-            marks.any(|mark| mark == reverted || mark == Reverted::Rotation)
-        };
         let names = name_list(services.iter().copied());
-        if !services.iter().all(is_marked) {
+        if !services.iter().all(|service| self.is_marked(service, reverted)) {
             return names;
         }
 

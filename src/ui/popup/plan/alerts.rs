@@ -97,14 +97,18 @@ impl Alert {
         let bold =
             if severity == Severity::Danger { accent } else { plain.add_modifier(Modifier::BOLD) };
         let (consequence, advice) = split_first_sentence(content);
-        let lines = |rest: &str| {
+        let lines = |consequence: &str, rest: &str| {
             let mut sheet = PlanSheet::new(cluster, width);
             sheet.pieces(&[(marker, accent), (consequence, bold), (rest, plain)]);
             sheet.lines
         };
 
-        let full = lines(advice);
-        let mut short = lines(if advice.is_empty() { "" } else { "…" });
+        let full = lines(consequence, advice);
+        let mut short = if advice.is_empty() {
+            full.clone()
+        } else {
+            lines(consequence.trim_end_matches('.'), "…")
+        };
         if short.len() > MAX_SHORT_LINES {
             short.truncate(MAX_SHORT_LINES);
             if let Some(last) = short.last_mut() {

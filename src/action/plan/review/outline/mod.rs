@@ -241,8 +241,13 @@ impl PlanOutline {
         outline.warnings.iter_mut().for_each(|(_, text)| shorten(text));
         outline.not_checked.iter_mut().for_each(shorten);
         for line in &mut outline.changes {
-            if let OutlineLine::Object(object) = line {
-                object.name = self.short_name(&object.name).to_owned();
+            match line {
+                OutlineLine::Object(object) => {
+                    object.name = self.short_name(&object.name).to_owned()
+                }
+                // Without a table, the items are settings, whose values must stay as they are.
+                OutlineLine::Item(text) if !self.services.is_empty() => shorten(text),
+                _ => {}
             }
         }
         outline

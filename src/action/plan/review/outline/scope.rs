@@ -16,15 +16,16 @@ pub struct StackScope {
 }
 
 impl StackScope {
-    /// Creates the scope of a plan whose title names `stack`. An object keeps its prefix if it would
-    /// otherwise look like another one.
+    /// Creates the scope of a plan whose title names `stack`, for its services and for `objects`. An
+    /// object keeps its prefix if it would otherwise look like another one.
     pub(in crate::plan) fn new<'n>(
         stack: &str,
         objects: impl IntoIterator<Item = &'n str>,
-        store: &Store,
+        store: &'n Store,
     ) -> Self {
         let prefix = format!("{stack}_");
-        let objects = BTreeSet::from_iter(objects);
+        let services = store.services().filter(|service| service.stack.as_deref() == Some(stack));
+        let objects = BTreeSet::from_iter(services.map(|service| &*service.name).chain(objects));
         let is_free = |rest: &str| {
             !rest.is_empty() && !objects.contains(rest) && store.service_by_name(rest).is_none()
         };
@@ -42,8 +43,7 @@ impl StackScope {
             return None;
         }
 
-        let names = rows.iter().map(|row| row.name.as_str());
-        Some(Self { is_in_title: false, ..Self::new(stack, names, store) })
+        Some(Self { is_in_title: false, ..Self::new(stack, [], store) })
     }
 
     /// Returns `name` without the stack's prefix, or `None` if it is not one of the stack's objects.
