@@ -40,7 +40,7 @@ fn spec(name: &str, image: &str, replicas: u64) -> Value {
     })
 }
 
-fn object_json(name: &str, spec: Value) -> Value {
+pub fn object_json(name: &str, spec: Value) -> Value {
     json!({ "ID": format!("id-of-{name}"), "Version": { "Index": 42 }, "Spec": spec })
 }
 
@@ -96,7 +96,7 @@ fn stack_request(driver: &Driver) -> Option<(Token, &StackRequest)> {
     })
 }
 
-fn record(driver: &mut Driver, recorded: Result<Recording, &str>) {
+pub fn record(driver: &mut Driver, recorded: Result<Recording, &str>) {
     let (token, _) = stack_request(driver).expect("a recording should have been requested");
     let recorded = recorded.map(Box::new).map_err(str::to_owned);
     driver.send(Event::StackRecorded(token, recorded));
@@ -452,7 +452,7 @@ fn long_error_does_not_hide_other_lines_of_the_card() {
     let rejected = Outcome::Rejected("the engine says a lot about it; ".repeat(9));
     driver.send(Event::Outcome(mail, Box::new(rejected)));
     let screen = driver.screen(80, 24);
-    assert!(screen.contains("│   applied: deploy shop_api"), "{screen}");
+    assert!(screen.contains("│   applied: deploy api"), "{screen}");
     assert!(screen.contains("… 2 more lines"), "{screen}");
     assert!(driver.screen(80, 40).contains("✗ shop_api: update paused"));
     // The card points to a page with the full text.

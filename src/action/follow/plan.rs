@@ -549,11 +549,6 @@ impl PlanTracker {
         let names = healthy.map(|service| service.name.as_str());
         names.filter(|name| self.written.created_service(name)).collect()
     }
-
-    /// Returns true if this is or was a canary rollout.
-    pub fn is_canary(&self) -> bool {
-        self.is_canary
-    }
 }
 
 /// Returns a tracker for `service`, which `step` wrote. It tracks from `started_at`, because tasks

@@ -33,7 +33,7 @@ impl JobOutcome {
                 Self::Partial(format!("was undone ({cause}), but {rest}"))
             }
             (MaintenanceStatus::Degraded(rest), None) => {
-                Self::Partial(format!("has ended, but {rest}"))
+                Self::Partial(format!("is finished, but {rest}"))
             }
             (MaintenanceStatus::Interrupted(cause), _) => {
                 Self::Unknown(format!("is unfinished: {cause}"))

@@ -72,6 +72,8 @@ pub struct FollowedRequests {
 pub enum RequestVerdict {
     /// Describes each comparison. There are none until the rollout has converged.
     NoFaults(Vec<String>),
+    /// Nothing got worse, but a site fails as it did before. The clauses say what was compared.
+    StillFailing(Vec<String>),
     Failing(Vec<RequestFault>),
     /// Requests fail, but the cause is known to lie outside the release.
     CausedElsewhere,
@@ -128,6 +130,8 @@ impl FollowedRequests {
         self.verdict = if is_caused_elsewhere {
             self.caused_elsewhere_at = Some(now);
             RequestVerdict::CausedElsewhere
+        } else if faults.is_empty() && self.watch.is_still_failing(now) {
+            RequestVerdict::StillFailing(self.watch.comparisons(now))
         } else if faults.is_empty() {
             RequestVerdict::NoFaults(self.watch.comparisons(now))
         } else {

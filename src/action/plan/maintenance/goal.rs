@@ -71,7 +71,7 @@ pub enum Failure {
     )]
     UnsafeScaleDown(String),
     /// Holds the names of the services.
-    #[error("tasks of {0} are not running")]
+    #[error("replicas are missing in {0}")]
     TasksMissing(String),
     /// Holds the names of the services.
     #[error("Swarm has not stopped the extra tasks of {0}")]

@@ -2,7 +2,7 @@
 
 use skep_base::{
     sort::SharedSort,
-    text::{sparkline, truncate_end},
+    text::{format_age, sparkline, truncate_end},
 };
 use skep_cluster::logs::{GroupKind, Histogram, TREND_CELLS, shorten};
 
@@ -34,8 +34,8 @@ impl ServiceErrors {
         self.errors.iter().filter(|error| !error.kind.is_request()).chain(&self.failed_requests)
     }
 
-    /// Returns the text of a row. A row of failed requests also states their share of all requests
-    /// and their most frequent paths.
+    /// Returns the text of a row. A row of failed requests also states their share of all requests,
+    /// the period of that share, and their most frequent paths.
     pub fn describe(&self, error: &LoggedError) -> String {
         let GroupKind::FailedRequests(status) = error.kind else {
             return error.pattern.to_string();
@@ -44,7 +44,8 @@ impl ServiceErrors {
             0 => "under 1%".to_owned(),
             percent => format!("{percent}%"),
         };
-        let mut text = format!("{status} for {share} of requests");
+        let period = format_age(self.period.start().age(*self.period.end()));
+        let mut text = format!("{status} for {share} of requests in {period}");
         let paths = self.failed_paths(error);
         let named = paths.iter().map(|path| &*path.message).filter(|path| !path.is_empty());
         for (index, path) in named.take(MAX_LISTED_PATHS).enumerate() {

@@ -8,7 +8,10 @@ use skep_base::text::{bar, format_age, format_duration, format_duration_exact, p
 use skep_cluster::{TaskHealthCheck, TaskState};
 use skep_config::Slot;
 
-use crate::{chrome::actions_panel::card::Card, state::cluster::Cluster, widget::text};
+use crate::{
+    chrome::actions_panel::card::{Card, short_text},
+    state::cluster::Cluster,
+};
 
 /// Shown after demoting the only manager that skep could use.
 const DEMOTED_WARNING: &str = "skep was connected to this node and can't reach another manager. \
@@ -97,7 +100,7 @@ pub(crate) fn lines(
     if let Some(reason) = &follow.audit_error {
         push_detail(reason, Slot::Warn);
     }
-    details.extend(cluster.operations.request_details(follow));
+    details.extend(cluster.request_details(follow));
     details.extend(cluster.operations.new_error_details(follow));
 
     let card = Card { glyph, slot, title: follow.title.clone(), status: status_text, details };
@@ -200,7 +203,7 @@ fn progress_line(cluster: &Cluster, follow: &ActionTracker, width: usize) -> Lin
             // The slot still has an old task, which runs until it is replaced.
             "" if rollout.canary.is_some() || with_old_tasks.is_some() => String::new(),
             "" => "a slot has no task yet".to_owned(),
-            label => text::clean(&format!("{label}: {}", slowest.state)).into_owned(),
+            label => short_text(cluster, &format!("{label}: {}", slowest.state)),
         };
         spans.push(Span::styled(status, cluster.style(Slot::Dim)));
     }

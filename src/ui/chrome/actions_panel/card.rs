@@ -1,7 +1,7 @@
 //! The layout of an operation's entry in the Actions panel.
 
 use ratatui::text::{Line, Span};
-use skep_base::text::format_age;
+use skep_base::text::{format_age, shorten_names};
 use skep_cluster::Timestamp;
 use skep_config::Slot;
 use skep_session::{
@@ -13,6 +13,9 @@ use crate::{
     state::{cluster::Cluster, operations::jobs::BackgroundJob},
     widget::{text, wrap::wrap},
 };
+
+/// The space between a detail and the status, if they share a line.
+const MIN_GAP: usize = 2;
 
 /// A title with a status, followed by detail messages.
 pub(super) struct Card {
@@ -72,7 +75,7 @@ impl Card {
     pub fn lines(self, cluster: &Cluster, width: usize, max_lines: usize) -> Vec<Line<'static>> {
         let style = cluster.style(self.slot);
         let title_width = width.saturating_sub(text::width(&self.status) + 3);
-        let title = text::truncate(&text::clean(&self.title), title_width).into_owned();
+        let title = text::truncate(&short_text(cluster, &self.title), title_width).into_owned();
         let padding = " ".repeat(title_width.saturating_sub(text::width(&title)) + 1);
         let mut lines = vec![Line::from(vec![
             Span::styled(format!("{} ", self.glyph), style),
@@ -81,10 +84,29 @@ impl Card {
             Span::styled(self.status, style),
         ])];
         for (detail, slot) in self.details {
-            let wrapped = wrap(&text::clean(&detail), width.saturating_sub(2)).into_iter();
+            let wrapped = wrap(&short_text(cluster, &detail), width.saturating_sub(2)).into_iter();
             let indent = |line| Line::styled(format!("  {line}"), cluster.style(slot));
             lines.extend(wrapped.take(max_lines).map(indent));
         }
         lines
     }
+}
+
+/// Sanitizes a title or a message, and replaces its names with their short forms.
+pub(super) fn short_text(cluster: &Cluster, message: &str) -> String {
+    let names = &cluster.model.names;
+    let message = names.in_message(&text::clean(message));
+    shorten_names(&message, |name| Some(names.in_sentence(name).to_owned()))
+}
+
+/// Shrinks the `lines` of a card to the first. A single detail moves there if it has room between
+/// the title and the status.
+pub(super) fn shrink(lines: &mut Vec<Line<'static>>) {
+    if let [first, detail] = &mut lines[..]
+        && let [.., padding, _status] = &mut first.spans[..]
+        && detail.width() + MIN_GAP <= padding.width()
+    {
+        *padding = Span::styled(text::pad(&detail.to_string(), padding.width()), detail.style);
+    }
+    lines.truncate(1);
 }

@@ -1,7 +1,7 @@
 //! The lines that graceful drains and rebalances add to the Actions panel.
 
 use ratatui::text::Line;
-use skep_action::follow::MaintenanceTracker;
+use skep_action::{follow::MaintenanceTracker, plan::maintenance::Maintenance};
 use skep_base::{sort::SharedSort, text::format_age};
 use skep_config::Slot;
 use skep_session::job::JobOutcome;
@@ -23,9 +23,9 @@ pub(super) fn tracker_card(tracker: &MaintenanceTracker, cluster: &Cluster) -> C
         (None, Some(cause)) => ("undoing".to_owned(), Some(cause.to_string())),
         (Some(done @ JobOutcome::Done(_)), _) => (done.label().to_owned(), None),
         (Some(outcome), _) if is_predicted => {
-            ("done, as predicted".to_owned(), Some(format!("It {outcome}")))
+            ("done, as predicted".to_owned(), Some(describe(tracker, outcome)))
         }
-        (Some(outcome), _) => (outcome.label().to_owned(), Some(format!("It {outcome}"))),
+        (Some(outcome), _) => (outcome.label().to_owned(), Some(describe(tracker, outcome))),
     };
     let awaited = tracker.awaited.as_ref().filter(|_| outcome.is_none());
     let awaited = awaited.map(|awaited| format!("waiting for {awaited}"));
@@ -38,6 +38,14 @@ pub(super) fn tracker_card(tracker: &MaintenanceTracker, cluster: &Cluster) -> C
     }
     let details = details.into_iter().map(|detail| (detail, slot)).collect();
     Card { glyph, slot, title: tracker.title().to_owned(), status, details }
+}
+
+/// Returns a sentence about an `outcome` that is not a plain success.
+fn describe(tracker: &MaintenanceTracker, outcome: &JobOutcome) -> String {
+    match tracker.operation() {
+        Maintenance::Drain(_) => format!("The drain {outcome}"),
+        Maintenance::Rebalance => format!("The rebalance {outcome}"),
+    }
 }
 
 /// Returns the lines of the unfinished operations that this process is not running. Each detail is

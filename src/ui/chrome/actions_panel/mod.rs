@@ -12,10 +12,10 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
-use skep_action::follow::PlanTracker;
 use skep_base::sort::SharedSort;
 use skep_cluster::Timestamp;
 use skep_config::Slot;
+use skep_session::lifecycle::StackOperation;
 
 use crate::{
     actions::{ActionKind, views::View},
@@ -32,7 +32,7 @@ const MAX_HEIGHT_DIVISOR: u16 = 3;
 /// The maximum number of lines per detail message.
 const MAX_DETAIL_LINES: usize = 4;
 
-/// Up to this height of the body, a finished action takes one line.
+/// Up to this height of the body, an earlier failure takes one line, as a success always does.
 const MAX_SHORT_BODY_HEIGHT: u16 = 22;
 
 /// Below the log of a rollout, the panel has room for a title, the progress and one detail.
@@ -95,8 +95,9 @@ fn lines(below: ScreenState<'_>, body: Rect) -> Vec<Line<'static>> {
     {
         // The details of the latest action are the only explanation of its result on other views.
         let is_explained = index == 0 && !yields_to_diagnosis(below, body);
-        let is_brief = cluster.is_success(card.started_at, card.title) || !is_explained;
-        if card.is_finished && is_brief && body.height <= MAX_SHORT_BODY_HEIGHT {
+        if cluster.is_success(card.started_at, card.title) {
+            card::shrink(&mut card.lines);
+        } else if card.is_finished && !is_explained && body.height <= MAX_SHORT_BODY_HEIGHT {
             card.lines.truncate(1);
         }
         lines.extend(card.lines);
@@ -129,7 +130,7 @@ fn cards(
     width: usize,
     max_lines: usize,
     is_shown: impl Fn(Timestamp, &str) -> bool,
-    stack_lines: impl Fn(&PlanTracker) -> Vec<Line<'static>>,
+    stack_lines: impl Fn(&StackOperation) -> Vec<Line<'static>>,
 ) -> Vec<Entry<'_>> {
     let operations = &cluster.operations;
     let mut cards = Vec::new();
@@ -144,8 +145,9 @@ fn cards(
             || maintenance_card::tracker_card(tracker, cluster).lines(cluster, width, max_lines);
         add(tracker.is_finished(), tracker.started_at, tracker.title(), &card);
     }
-    for plan in operations.runner.stacks.iter().rev().map(|stack| &stack.follow) {
-        add(plan.is_finished(), plan.started_at, &plan.title, &|| stack_lines(plan));
+    for stack in operations.runner.stacks.iter().rev() {
+        let plan = &stack.follow;
+        add(plan.is_finished(), plan.started_at, &plan.title, &|| stack_lines(stack));
     }
     for follow in operations.runner.follows.iter().rev() {
         let card = || action_card::lines(cluster, follow, width, max_lines);

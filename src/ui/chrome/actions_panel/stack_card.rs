@@ -2,18 +2,24 @@
 //! has not converged.
 
 use ratatui::text::Line;
-use skep_action::follow::{ActionTracker, Phase, PlanStatus, PlanTracker, Rollout, StopCause};
+use skep_action::{
+    follow::{ActionTracker, Phase, PlanStatus, Rollout, StopCause},
+    plan::Target,
+    spec::StackObject,
+};
 use skep_base::{
     sort::SharedSort,
-    text::{format_age, pluralize},
+    text::{format_age, pluralize, shorten_names},
 };
 use skep_config::Slot;
+use skep_session::lifecycle::StackOperation;
 
 use crate::{
     chrome::actions_panel::{
         action_card::{canary_comparison, next_step},
-        card::Card,
+        card::{Card, short_text},
     },
+    names::without_prefix,
     state::cluster::Cluster,
     widget::{text, wrap::wrap},
 };
@@ -25,10 +31,10 @@ const MAX_DETAIL_LINES: usize = 3;
 /// Detail messages are truncated to fit `rows`.
 pub(crate) fn lines(
     cluster: &Cluster,
-    plan: &PlanTracker,
+    operation: &StackOperation,
     (width, rows): (usize, usize),
 ) -> Vec<Line<'static>> {
-    let render = |max_lines| lines_with_limit(cluster, plan, width, max_lines);
+    let render = |max_lines| lines_with_limit(cluster, operation, width, max_lines);
     let fitting = (2..=MAX_DETAIL_LINES).rev().map(render).find(|lines| lines.len() <= rows);
     fitting.unwrap_or_else(|| render(1))
 }
@@ -36,10 +42,11 @@ pub(crate) fn lines(
 /// Returns the lines of a deploy, with each detail message limited to `max_lines` lines.
 pub(super) fn lines_with_limit(
     cluster: &Cluster,
-    plan: &PlanTracker,
+    operation: &StackOperation,
     width: usize,
     max_lines: usize,
 ) -> Vec<Line<'static>> {
+    let plan = &operation.follow;
     let (written, total) = plan.write_progress();
     let (converged, services) = plan.converged();
     let progress =
@@ -73,7 +80,7 @@ pub(super) fn lines_with_limit(
     let card = Card { glyph, slot, title: plan.title.clone(), status, details: Vec::new() };
     let mut lines = card.lines(cluster, width, max_lines);
     let mut push_detail = |message: &str, slot, max_lines| {
-        let clean = text::clean(message).into_owned();
+        let clean = short_text(cluster, &without_stack(message, operation));
         let width = width.saturating_sub(2);
         if max_lines == 1 {
             return lines.push(Line::styled(
@@ -122,7 +129,7 @@ pub(super) fn lines_with_limit(
         push_detail(&message, slot, max_lines);
     }
     for service in &plan.services {
-        for (text, slot) in cluster.operations.request_details(service) {
+        for (text, slot) in cluster.request_details(service) {
             push_detail(&text, slot, max_lines);
         }
         for (error, slot) in cluster.operations.new_error_details(service) {
@@ -133,6 +140,17 @@ pub(super) fn lines_with_limit(
         push_detail(warning, Slot::Warn, max_lines);
     }
     lines
+}
+
+/// Removes the prefix of the stack that the card's title names from its services and their tasks.
+fn without_stack(message: &str, operation: &StackOperation) -> String {
+    shorten_names(message, |name| {
+        let service = name.split('.').next()?;
+        let plan = &operation.follow;
+        let is_own = plan.services.iter().any(|own| own.name == service)
+            || plan.writes_to(&Target::New(StackObject::Service, service.into()));
+        is_own.then(|| without_prefix(name, operation.request.stack()).to_owned())
+    })
 }
 
 /// Returns the text and color for a service that has not converged.

@@ -10,7 +10,10 @@ use skep_config::Slot;
 use skep_session::{Command, Token};
 use skep_triage::{
     evidence::Purpose,
-    facts::errors::{LoggedError, ServiceErrors},
+    facts::{
+        errors::{LoggedError, ServiceErrors},
+        sites::site_tally,
+    },
     release::{FollowedRequests, FollowedRollout, ReleaseRead, ReleaseWatch, RequestVerdict},
 };
 
@@ -78,26 +81,6 @@ impl Operations {
         earlier.find(|requests| requests.services.first() == follow.target.service())
     }
 
-    /// Returns the lines of a card that compare the requests before and after `follow`.
-    pub(crate) fn request_details(&self, follow: &ActionTracker) -> Vec<(String, Slot)> {
-        let mut lines = Vec::new();
-        match self.requests_of(follow).map(|requests| &requests.verdict) {
-            Some(RequestVerdict::NoFaults(compared)) if !compared.is_empty() => {
-                lines.push((compared.join(", "), Slot::Dim));
-            }
-            Some(RequestVerdict::Failing(faults)) => {
-                let listed = faults.iter().take(MAX_LISTED_ERRORS);
-                lines.extend(listed.map(|fault| (fault.to_string(), Slot::Critical)));
-            }
-            Some(RequestVerdict::CausedElsewhere) => {
-                let hint = "The failures have their cause outside this release. See :why.";
-                lines.push((hint.into(), Slot::Warn));
-            }
-            Some(RequestVerdict::NoFaults(_)) | None => {}
-        }
-        lines
-    }
-
     /// Returns the new errors that count against the rollout of `follow`.
     fn new_errors(&self, follow: &ActionTracker) -> Vec<&LoggedError> {
         let Some(service) = follow.target.service() else { return Vec::new() };
@@ -144,6 +127,42 @@ impl Operations {
 }
 
 impl Cluster {
+    /// Returns the lines of a card that compare the requests before and after `follow`.
+    pub(crate) fn request_details(&self, follow: &ActionTracker) -> Vec<(String, Slot)> {
+        let Some(requests) = self.operations.requests_of(follow) else { return Vec::new() };
+        let summary = |compared: &[String]| format!("since the release: {}", compared.join(", "));
+        match &requests.verdict {
+            // The comparison covers only some sites and may be older than the header, which it must
+            // not contradict.
+            RequestVerdict::NoFaults(compared)
+                if compared.is_empty() || self.has_failing_site() =>
+            {
+                Vec::new()
+            }
+            RequestVerdict::NoFaults(compared) => vec![(summary(compared), Slot::Dim)],
+            RequestVerdict::StillFailing(compared) => vec![(summary(compared), Slot::Warn)],
+            RequestVerdict::Failing(faults) => {
+                let listed = faults.iter().take(MAX_LISTED_ERRORS);
+                listed.map(|fault| (fault.to_string(), Slot::Critical)).collect()
+            }
+            RequestVerdict::CausedElsewhere => {
+                let hint = "The failures have their cause outside this release. See :why.";
+                vec![(hint.into(), Slot::Warn)]
+            }
+        }
+    }
+
+    fn has_failing_site(&self) -> bool {
+        site_tally(self.model.store(), self.manager_now()).failing > 0
+    }
+
+    /// Returns true if a site fails now that the release of `follow` has not broken or not repaired.
+    pub(super) fn leaves_failing_requests(&self, follow: &ActionTracker) -> bool {
+        let verdict = self.operations.requests_of(follow).map(|requests| &requests.verdict);
+        matches!(verdict, Some(RequestVerdict::StillFailing(_) | RequestVerdict::CausedElsewhere))
+            && self.has_failing_site()
+    }
+
     /// Starts reading the baselines of the services whose tasks `steps` replace. The write follows
     /// at once, because a slow log must not delay a change during an incident.
     pub(crate) fn watch_releases(&mut self, steps: &[Step], is_undo: bool) {

@@ -2,44 +2,53 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use skep_action::follow::{ActionTracker, MaintenanceStatus, Phase, PlanStatus, PlanTracker};
+use skep_action::follow::{ActionTracker, MaintenanceStatus, Phase, PlanStatus};
 use skep_cluster::Timestamp;
+use skep_session::lifecycle::StackOperation;
 
 use crate::state::cluster::Cluster;
 
 /// How long the panel shows a success.
 const DISPLAY_TIME: Duration = Duration::from_secs(15);
+/// How long the panel shows the removal of a service, with the key that recreates it.
+const REMOVAL_DISPLAY_TIME: Duration = Duration::from_secs(120);
 
-/// When each action that needs no more attention was first seen as such, by start time and title.
+/// When each action that needs no more attention leaves the panel, by start time and title.
 #[derive(Default)]
 pub(crate) struct Successes(BTreeMap<(Timestamp, String), Timestamp>);
 
 impl Cluster {
     /// Records the actions that have succeeded, and forgets those that no longer count.
     pub(crate) fn record_successes(&mut self) {
-        let operations = &self.operations;
-        let follows =
-            operations.runner.follows.iter().filter(|follow| self.is_plain_success(follow));
-        let stacks = operations.runner.stacks.iter().map(|operation| &operation.follow);
-        let unwritten =
-            operations.runner.unwritten.iter().filter(|target| !target.outcome.is_failure());
-        let jobs = operations.jobs.iter().filter(|job| job.is_plain_success());
-        let maintenance = operations.runner.maintenance.iter();
-        let maintenance = maintenance.filter(|tracker| {
-            matches!(tracker.status, MaintenanceStatus::Done) && tracker.failure.is_none()
-        });
-        let actions = (follows.map(|follow| (follow.started_at, follow.title.clone())))
-            .chain(
-                stacks.filter(|plan| is_plain_plan(plan)).map(|p| (p.started_at, p.title.clone())),
-            )
-            .chain(unwritten.map(|target| (target.at, target.outcome.title.clone())))
-            .chain(jobs.map(|job| (job.started_at, job.title.clone())))
-            .chain(maintenance.map(|tracker| (tracker.started_at, tracker.title().to_owned())));
-        let with_time = |action| {
-            let since = operations.successes.0.get(&action).copied();
-            (action, since.unwrap_or(self.now()))
+        let runner = &self.operations.runner;
+        let mut successes = BTreeMap::new();
+        let mut add = |started_at, title: &str, display_time| {
+            let action = (started_at, title.to_owned());
+            let known = self.operations.successes.0.get(&action).copied();
+            successes.insert(action, known.unwrap_or(self.now().saturating_add(display_time)));
         };
-        self.operations.successes = Successes(actions.map(with_time).collect());
+
+        for follow in runner.follows.iter().filter(|follow| self.is_plain_success(follow)) {
+            let time =
+                if follow.has_removed_service() { REMOVAL_DISPLAY_TIME } else { DISPLAY_TIME };
+            add(follow.started_at, &follow.title, time);
+        }
+        for stack in runner.stacks.iter().filter(|stack| self.is_plain_plan(stack)) {
+            add(stack.follow.started_at, &stack.follow.title, DISPLAY_TIME);
+        }
+        for target in runner.unwritten.iter().filter(|target| !target.outcome.is_failure()) {
+            add(target.at, &target.outcome.title, DISPLAY_TIME);
+        }
+        for job in self.operations.jobs.iter().filter(|job| job.is_plain_success()) {
+            add(job.started_at, &job.title, DISPLAY_TIME);
+        }
+        if let Some(tracker) = &runner.maintenance
+            && matches!(tracker.status, MaintenanceStatus::Done)
+            && tracker.failure.is_none()
+        {
+            add(tracker.started_at, tracker.title(), DISPLAY_TIME);
+        }
+        self.operations.successes = Successes(successes);
     }
 
     /// Returns true if the action has succeeded and needs no more attention.
@@ -49,29 +58,31 @@ impl Cluster {
 
     /// Returns true if the action succeeded so long ago that the panel no longer shows it.
     pub(crate) fn has_left_panel(&self, started_at: Timestamp, title: &str) -> bool {
-        let since = self.operations.successes.0.get(&(started_at, title.to_owned()));
-        since.is_some_and(|since| since.age(self.now()) >= DISPLAY_TIME)
+        let leaves_at = self.operations.successes.0.get(&(started_at, title.to_owned()));
+        leaves_at.is_some_and(|leaves_at| *leaves_at <= self.now())
     }
 
-    /// Returns true if the action succeeded, has no warning, and offers no key to undo it.
+    /// Returns true if the action succeeded, has no warning, and has left no canary policy behind.
     fn is_plain_success(&self, follow: &ActionTracker) -> bool {
         let demoted = || self.lost_to_demotion();
         follow.phase == Phase::Done
             && follow.note().is_none()
             && !self.operations.has_new_errors(follow)
             && follow.audit_error.is_none()
-            && follow.undo_change().is_none()
-            && !follow.has_removed_service()
+            && !self.leaves_failing_requests(follow)
+            && follow.restore_policy_change(self.model.live()).is_none()
             && follow.target.node().is_none_or(|node| demoted().as_ref() != Some(node))
     }
-}
 
-/// Like [`Cluster::is_plain_success`], for a plan with several steps.
-fn is_plain_plan(plan: &PlanTracker) -> bool {
-    matches!(plan.status(), PlanStatus::Converged)
-        && plan.audit_error.is_none()
-        && plan.removal.note.is_none()
-        && plan.remaining_difference.is_none()
-        && !plan.has_new_errors
-        && !plan.is_canary()
+    /// Like [`Self::is_plain_success`], for a plan with several steps.
+    fn is_plain_plan(&self, operation: &StackOperation) -> bool {
+        let plan = &operation.follow;
+        matches!(plan.status(), PlanStatus::Converged)
+            && plan.audit_error.is_none()
+            && plan.removal.note.is_none()
+            && plan.remaining_difference.is_none()
+            && !plan.has_new_errors
+            && !plan.services.iter().any(|service| self.leaves_failing_requests(service))
+            && operation.policies_to_restore(self.model.live()).is_empty()
+    }
 }
