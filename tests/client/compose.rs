@@ -124,7 +124,7 @@ async fn docker_cli_with_compose_deploys_in_order_from_the_ui() {
     {
         let file = project(dir.path(), command);
         ui.command(&format!("stack deploy {file} {stack} --compose-spec")).await;
-        ui.wait_for("4 to create").await;
+        ui.wait_for("2 to create").await;
         ui.confirm().await;
         ui.wait_for(result).await;
         let (_, out, _) = skep(&["-H", &host, "stack", "services", stack]).await;

@@ -63,7 +63,8 @@ async fn stack_can_be_planned_deployed_updated_and_removed() {
     };
     let (code, out, err) = run_stack("plan", &first, &[]).await;
     assert_eq!(code, 2, "{out}{err}");
-    assert!(out.starts_with("Plan: deploy new\n") && out.contains("> 6 to create\n"), "{out}");
+    assert!(out.starts_with("Plan: deploy new\n") && out.contains(" 2 to create. "), "{out}");
+    assert_eq!(out.lines().filter(|line| line.starts_with("+ ")).count(), 6, "{out}");
     assert!(demo.requests().iter().all(|r| r.starts_with("GET")), "planning should only read");
 
     let (code, out, err) = run_stack("deploy", &first, &["--yes"]).await;
@@ -341,7 +342,10 @@ async fn interrupted_deploy_is_reported_until_it_is_repeated() {
         "{drift}"
     );
     let plan = assert_exit(&["plan", "new", "-c", &second_file], 2).await;
-    assert!(plan.contains(interrupted) && plan.contains("1 to update"), "{plan}");
+    assert!(
+        plan.contains(&interrupted.replace("new_", "")) && plan.contains("1 to update"),
+        "{plan}"
+    );
     assert_exit(&deploy, 0).await;
     let drift = assert_exit(&["drift", "new"], 0).await;
     assert!(!drift.contains("stopped after"), "{drift}");

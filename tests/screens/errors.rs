@@ -3,7 +3,9 @@
 use serde_json::json;
 use skep::{
     action::plan::{Change, Document},
-    cluster::UpdateState,
+    cluster::{
+        Delta, UpdateState, evidence::Reading, sites::RequestError, wiring::ContainerWiring,
+    },
     session::{Command, Event, Outcome, Token},
     triage::facts::errors::{ErrorQuery, TaskLog},
     ui::Effect,
@@ -111,6 +113,10 @@ fn document(image: &str, version: u64) -> Document {
 
 /// Updates `shop_api` to a version whose tasks log `new_log`.
 fn roll_out(new_log: &Log) -> Driver {
+    roll_out_in(shop, new_log)
+}
+
+fn roll_out_in(shop: fn() -> Cluster, new_log: &Log) -> Driver {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("2/shop_api<enter>u<c-u>shop/api:1.9<enter>");
     driver.respond_with_documents(vec![document("shop/api:1.8", 42)]);
@@ -157,6 +163,42 @@ fn card_compares_the_requests_before_and_after_a_rollout() {
     insta::assert_snapshot!("failed_requests_card_80", driver.screen(80, 24));
     driver.keys("<c-r>");
     assert!(driver.documents_request().is_some(), "a rollback should be offered");
+}
+
+/// Returns the shop next to a site that doesn't depend on it.
+fn shop_and_blog() -> Cluster {
+    let mut c = cluster().manager("node1").node("node2").node("node3").service("traefik", 1);
+    let flags = ["--providers.swarm.endpoint=tcp://socket:2375"];
+    c.last().wiring =
+        ContainerWiring::read(json!({ "Image": "traefik:v3.7", "Args": flags })).into();
+    c = c.port(80).service("blog", 1);
+    c.last().labels = vec![
+        ("traefik.http.routers.blog.rule".into(), "Host(`blog.example`)".into()),
+        ("traefik.http.services.blog.loadbalancer.server.port".into(), "80".into()),
+    ];
+    c.service("shop_web", 3).service("shop_api", 2)
+}
+
+#[test]
+fn success_takes_one_line_and_reports_good_requests_only_while_no_site_fails() {
+    let mut driver = roll_out_in(shop_and_blog, &Vec::new());
+    driver.advance_secs(13);
+    driver.send_deltas(Vec::new());
+    respond(&mut driver, |_| Some(repeated("GET / 200 3ms", 10, -20)));
+    driver.advance_secs(1);
+    let card = |driver: &Driver| {
+        let screen = driver.screen(160, 45);
+        let panel = screen.lines().skip_while(|line| !line.contains("╭ Actions")).skip(1);
+        let rows = Vec::from_iter(panel.take_while(|line| line.starts_with('│')));
+        assert!(matches!(rows[..], [row] if row.contains("✓ update image")), "{screen}");
+        rows[0].to_owned()
+    };
+    assert!(card(&driver).contains("since the release: 0 of"), "{}", card(&driver));
+
+    let refused = Reading::Site("blog.example".into(), Err(RequestError::TimedOut));
+    driver.send_deltas(vec![Delta::Evidence(refused)]);
+    assert!(driver.screen(160, 45).contains("sites 0/1"), "{}", driver.screen(160, 45));
+    assert!(!card(&driver).contains("since the release"), "{}", card(&driver));
 }
 
 #[test]

@@ -11,6 +11,7 @@ use skep::{
 };
 
 use crate::{
+    cluster_fixture::Cluster,
     driver::Driver,
     realistic_fixture::healthy,
     stacks::{object_json, record},
@@ -30,18 +31,20 @@ const SERVICES: [(&str, u64, bool); 9] = [
     ("web", 3, false),
 ];
 
+/// Returns the cluster without its routes, which the specs of the deploy don't have.
+fn swarm() -> Cluster {
+    let mut swarm = healthy();
+    swarm.services.iter_mut().for_each(|service| service.labels.clear());
+    swarm
+}
+
 fn spec(name: &str, replicas: u64, tag: &str, secret: Option<&str>) -> Value {
     let secrets = Vec::from_iter(secret.map(|secret| {
         let name = format!("{STACK}_{secret}");
         json!({ "SecretID": name, "SecretName": name, "File": { "Name": "mq_password" } })
     }));
-    let mut labels = json!({ "com.docker.stack.namespace": STACK });
-    let services = healthy().services;
-    for (key, value) in services.iter().filter(|s| &*s.name == name).flat_map(|s| &s.labels) {
-        labels[&**key] = json!(&**value);
-    }
     json!({
-        "Name": name, "Labels": labels,
+        "Name": name, "Labels": { "com.docker.stack.namespace": STACK },
         "TaskTemplate": { "ContainerSpec": { "Image": format!("app:{tag}"), "Secrets": secrets } },
         "Mode": { "Replicated": { "Replicas": replicas } },
     })
@@ -76,7 +79,7 @@ fn deploy(warnings: Vec<StackWarning>) -> Recording {
 }
 
 fn with_plan(warnings: Vec<StackWarning>) -> Driver {
-    let mut driver = Driver::new(&healthy(), false);
+    let mut driver = Driver::new(&swarm(), false);
     driver.keys(&format!(":stack deploy compose.yml {STACK}<enter>"));
     record(&mut driver, Ok(deploy(warnings)));
     driver
@@ -151,7 +154,7 @@ fn prompt_and_danger_are_visible_at_every_size() {
 
 #[test]
 fn command_prints_the_same_parts_and_has_full_names_in_its_details() {
-    let plan = StackPlan::new(ClusterNo(0), &deploy(Vec::new()), &healthy().store());
+    let plan = StackPlan::new(ClusterNo(0), &deploy(Vec::new()), &swarm().store());
     let text = plan_text(&plan.outline(format!("deploy {STACK}"), ""));
     let (summary, details) = text.split_once("\n~ service ").unwrap();
     insta::assert_snapshot!("deploy_command", summary);

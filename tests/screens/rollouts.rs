@@ -180,7 +180,7 @@ fn card_keeps_tracking_the_rollout_after_switching_to_full_speed() {
     c.last().spec = spec("shop/api:1.9", false).to_string().as_str().into();
     driver.send_deltas(c.deltas(3));
     let screen = driver.screen(80, 24);
-    assert!(screen.contains("promote canary: update image of api"), "{screen}");
+    assert!(screen.contains("promote canary: update image of shop_api"), "{screen}");
     assert!(screen.contains("1/4 new, 4 running"), "{screen}");
 }
 

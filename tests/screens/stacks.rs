@@ -454,14 +454,14 @@ fn long_error_does_not_hide_other_lines_of_the_card() {
     let screen = driver.screen(80, 24);
     assert!(screen.contains("│   applied: deploy api"), "{screen}");
     assert!(screen.contains("… 2 more lines"), "{screen}");
-    assert!(driver.screen(80, 40).contains("✗ shop_api: update paused"));
+    assert!(driver.screen(80, 40).contains("✗ api: update paused"));
     // The card points to a page with the full text.
     assert!(screen.contains("X show all"), "{screen}");
     driver.keys("X");
     let page = driver.screen(80, 24);
     let text = page.replace('│', " ").split_whitespace().collect::<Vec<_>>().join(" ");
     assert_eq!(text.matches("says a lot").count(), 9, "{page}");
-    assert!(page.contains("✗ shop_api: update paused"), "{page}");
+    assert!(page.contains("✗ api: update paused"), "{page}");
 }
 
 /// Returns a cluster in which one task of `shop_api` has been updated.

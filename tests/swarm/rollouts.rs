@@ -142,8 +142,8 @@ pub fn stack_canary(lab: &Lab) {
     tui.keys("\t");
     tui.wait_for_text(SHORT_TIMEOUT, "Plan: deploy first (canary)");
     tui.keys("first\r");
-    tui.wait_for_line(LONG_TIMEOUT, &["✗", "first_web", "rolled back"]);
-    tui.wait_for_line(LONG_TIMEOUT, &["◐", "first_api 1/3 new", "next task in"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["✗ web:", "rolled back"]);
+    tui.wait_for_line(LONG_TIMEOUT, &["◐ api 1/3 new", "next task in"]);
     assert_eq!(image("first_web"), "lab/app:1.0");
     assert_eq!(
         lab.inspect("first_db", "{{.Version.Index}}"),

@@ -182,7 +182,7 @@ pub fn moves_ports_between_services(lab: &Lab) {
     assert_eq!(code, 0, "{output}");
     let (code, output) = deploy(&file("2.yml", &[("new", 18201), ("other", 18202)]));
     assert!(
-        code == 0 && output.contains("Port 18201 is down until hands_new takes it over"),
+        code == 0 && output.contains("Port 18201 is down until new takes it over"),
         "{code} {output}"
     );
     let (code, output) =

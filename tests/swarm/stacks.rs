@@ -272,7 +272,7 @@ pub fn deploy_applies_only_changes(lab: &Lab) {
     );
     let (code, output) = skep_stack(lab, "plan", "twice", &only, &[]);
     assert!(
-        code == 0 && output.contains("twice_web is not in the Compose files"),
+        code == 0 && output.contains("Service web is not in the Compose files"),
         "{code} {output}"
     );
     let (code, output) = skep_stack(lab, "deploy", "twice", &only, &["--prune", "--yes"]);

@@ -1,6 +1,6 @@
 //! The short form of each kind of name, and how it is cut if that doesn't fit.
 //!
-//! Lists, titles, the banner, log prefixes and tiles all use these. Plans, details, filters and
+//! Lists, titles, the banner, plans, log prefixes and tiles all use these. Details, filters and
 //! commands use full names. Every function here expects sanitized text.
 
 mod cut;
@@ -133,19 +133,6 @@ impl Names {
     /// Returns a hostname up to its first dot, if that is unique and not part of an IP address.
     pub fn node<'n>(&self, hostname: &'n str) -> &'n str {
         if self.hosts_with_domain.contains(hostname) { first_label(hostname) } else { hostname }
-    }
-
-    /// Returns a word as a sentence shows it: a node without its domain, and a service or a task
-    /// without its stack's prefix if the rest is unique.
-    pub fn in_sentence<'n>(&self, word: &'n str) -> &'n str {
-        let word = self.without_domain(word);
-        let service = if self.services.contains(word) { word } else { first_label(word) };
-        if !self.services.contains(service) {
-            return word;
-        }
-        let prefix_len = self.prefix_len(service);
-        let is_unique = self.unprefixed_counts.get(&service[prefix_len..]) == Some(&1);
-        if is_unique { &word[prefix_len..] } else { word }
     }
 
     /// Returns the width of the longest short name of a node.

@@ -13,8 +13,8 @@ const CUT_SHORT: &str = r"and \d+ more";
 const STORAGE: &str = r"/data\b|_data\b|bind-mounted";
 const DATA_LOSS: &str = r"empty|lost|lose|discard|delete|without (its|their)";
 const OVERLAP: &str = r"(?i)\btwo\b|\bboth\b|at once|same time|\bshares?\b";
-const DOWNTIME: &str =
-    r"down briefly|\b(is|are|goes|go|stays?) down\b|requests may fail|gets no replacement";
+/// The table has the length of a downtime, after the two spaces that end a column.
+const DOWNTIME: &str = r"down briefly|  down \S|\b(is|are|goes|go|stays?) down\b|requests may fail|gets no replacement";
 /// Phrases that count the running tasks that a plan stops.
 const STOPPED_TASKS: &str = r"(\d+) (?:running tasks? (?:is replaced|are replaced|stops?)|of \d+ replicas stop|tasks? from .*, (?:no downtime|requests))";
 
@@ -41,7 +41,15 @@ impl Plan {
     /// names that is cut short may include it.
     pub fn about(&self, service: &str) -> Self {
         let cut_short = Regex::new(CUT_SHORT).unwrap();
-        let applies = |text: &&String| text.contains(service) || cut_short.is_match(text);
+        // If all services are in one stack, the table names it and the plan omits its prefix.
+        let (stack, own_name) = service.rsplit_once('_').expect("the service is in a stack");
+        let has_heading = self.0.iter().any(|statement| statement == stack);
+        let short_name = Regex::new(&format!(r"\b{own_name}\b")).unwrap();
+        let applies = |text: &&String| {
+            text.contains(service)
+                || has_heading && short_name.is_match(text)
+                || cut_short.is_match(text)
+        };
         Self(self.0.iter().filter(applies).cloned().collect())
     }
 

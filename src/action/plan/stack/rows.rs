@@ -62,7 +62,10 @@ impl StackPlan {
     /// Returns a row for each service that changes, worst first. Among rows that do equal harm,
     /// edits come before reverted drift.
     fn service_rows(&self, names: &[(&str, &str)], drift: Option<&Drift>) -> Vec<ServiceRow> {
-        let names = Vec::from_iter(names.iter().map(|(id, name)| (*id, self.short_name(name))));
+        // A spec refers to a network that doesn't exist yet by its name.
+        let networks = self.changes.iter().filter(|change| change.kind == StackObject::Network);
+        let names = names.iter().copied().chain(networks.map(|own| (&*own.name, &*own.name)));
+        let names = Vec::from_iter(names.map(|(id, name)| (id, self.short_name(name))));
         let changed = self.changes.iter().filter(|change| change.is_change());
         let services = changed.filter(|change| change.kind == StackObject::Service);
         let mut rows = Vec::from_iter(services.map(|change| self.row(change, &names, drift)));

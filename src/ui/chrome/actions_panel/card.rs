@@ -96,7 +96,7 @@ impl Card {
 pub(super) fn short_text(cluster: &Cluster, message: &str) -> String {
     let names = &cluster.model.names;
     let message = names.in_message(&text::clean(message));
-    shorten_names(&message, |name| Some(names.in_sentence(name).to_owned()))
+    shorten_names(&message, |name| Some(names.unique_part(name).to_owned()))
 }
 
 /// Shrinks the `lines` of a card to the first. A single detail moves there if it has room between

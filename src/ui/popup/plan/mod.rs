@@ -126,7 +126,7 @@ impl PlanPopup {
         actions.extend(self.outline.suggestion.as_ref().map(|suggestion| {
             let label = match suggestion {
                 Suggestion::Move(service) => {
-                    format!("move {}", text::clean(self.outline.short_name(service)))
+                    format!("move {}", cluster.model.names.unique_part(&text::clean(service)))
                 }
                 Suggestion::CopyImage(_) => "copy the image".to_owned(),
             };

@@ -32,18 +32,25 @@ pub(super) fn lines(
     lines.into_iter().map(|TableLine(pieces)| pieces.into_iter().map(span).collect()).collect()
 }
 
-/// Returns the names without the plan's stack. In a list of several stacks, only a prefix is cut.
+/// Returns the names without the plan's stack. A list of several stacks has full names if all fit.
+/// Otherwise it omits each prefix that it can, and cuts the others.
 fn row_names(cluster: &Cluster, plan: &PlanOutline, width: usize) -> Vec<RowName> {
+    let shown = plan.services.iter().map(|row| text::clean(plan.short_name(&row.name)));
+    let shown = Vec::from_iter(shown);
+    if plan.scope.is_some() {
+        let whole = |name: &str| RowName { prefix: String::new(), rest: name.to_owned() };
+        return shown.iter().map(|name| whole(name)).collect();
+    }
+
     let names = &cluster.model.names;
-    let shown =
-        Vec::from_iter(plan.services.iter().map(|row| text::clean(plan.short_name(&row.name))));
-    let shown = Vec::from_iter(shown.iter().map(|name| &**name));
+    let max_width = Table::max_name_width(width);
+    let mut shown = Vec::from_iter(shown.iter().map(|name| &**name));
+    if shown.iter().any(|name| text::width(name) > max_width) {
+        shown.iter_mut().for_each(|name| *name = names.unique_part(name));
+    }
 
     let fit = |name: &&str| {
-        if plan.scope.is_some() {
-            return RowName { prefix: String::new(), rest: (*name).to_owned() };
-        }
-        let width = Table::max_name_width(width).max(names.min_width(NameKind::Object, name));
+        let width = max_width.max(names.min_width(NameKind::Object, name));
         let fitted = names.fit(NameKind::Object, name, &shown, width);
         let (prefix, rest) = fitted.text.split_at(fitted.dimmed_len);
         RowName { prefix: prefix.to_owned(), rest: rest.to_owned() }

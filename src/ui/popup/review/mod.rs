@@ -85,8 +85,11 @@ fn with_short_names(outline: &PlanOutline, cluster: &Cluster) -> PlanOutline {
     let names = &cluster.model.names;
     outline.with_short_names(&|name| {
         // Without its prefix, a service of another stack would look like one of the plan's stack.
-        let short =
-            if outline.scope.is_some() { names.node(name) } else { names.in_sentence(name) };
+        let short = if outline.scope.is_some() {
+            names.node(name)
+        } else {
+            names.unique_part(names.node(name))
+        };
         (short != name).then(|| short.to_owned())
     })
 }

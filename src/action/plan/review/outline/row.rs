@@ -183,8 +183,12 @@ impl ServiceRow {
         if self.endangers_data { Level::Dangerous } else { self.uptime.level() }
     }
 
-    /// Returns what the service's clients notice, in two or three words.
-    pub(super) fn impact(&self) -> String {
+    /// Returns what the service's clients notice, in a few words. Only a wide table has room for
+    /// downtime next to a loss of data.
+    pub(super) fn impact(&self, is_wide: bool) -> String {
+        if self.endangers_data && self.uptime.is_down() && is_wide {
+            return "goes down, may lose data".to_owned();
+        }
         if self.endangers_data {
             return "may lose data".to_owned();
         }

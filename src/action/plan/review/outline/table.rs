@@ -13,8 +13,8 @@ const GAP: usize = 2;
 const SYMBOL_WIDTH: usize = 2;
 /// The columns that a name leaves to the change and the impact.
 const MIN_OTHER_WIDTH: usize = 42;
-/// The width from which the table counts the tasks that stop.
-const MIN_WIDTH_FOR_TASKS: usize = 96;
+/// The width from which the table counts the tasks that stop, and has the whole impact.
+const MIN_WIDE_WIDTH: usize = 96;
 /// The maximum number of lines for the changes of one service, apart from its image.
 pub const MAX_LINES_PER_ROW: usize = 4;
 const SEPARATOR: &str = "; ";
@@ -90,9 +90,9 @@ impl Table<'_> {
         let max_name_width = Self::max_name_width(self.width);
         let name_widths = self.names.iter().map(RowName::width);
         let name_width = widest("SERVICE", name_widths.filter(|width| *width <= max_name_width));
-        let impact_width = widest("IMPACT", self.rows.iter().map(|row| row.impact().len()));
-        let has_tasks = self.width >= MIN_WIDTH_FOR_TASKS;
-        let tasks_width = if has_tasks { "TASKS".len() + GAP } else { 0 };
+        let is_wide = self.width >= MIN_WIDE_WIDTH;
+        let impact_width = widest("IMPACT", self.rows.iter().map(|row| row.impact(is_wide).len()));
+        let tasks_width = if is_wide { "TASKS".len() + GAP } else { 0 };
         let change_column = SYMBOL_WIDTH + name_width + GAP;
         let room = self.width.saturating_sub(change_column + GAP + tasks_width + impact_width);
         let room = room.max("CHANGE".len());
@@ -102,7 +102,7 @@ impl Table<'_> {
         let tasks_column = change_column + change_width.min(room) + GAP;
         let finish = |line: &mut TableLine, tasks: (Tone, &str), impact: (Tone, &str)| {
             line.pad_to(tasks_column);
-            if has_tasks {
+            if is_wide {
                 line.push(tasks.0, format!("{:tasks_width$}", tasks.1));
             }
             line.push(impact.0, impact.1);
@@ -124,7 +124,7 @@ impl Table<'_> {
                 line.0.extend(change.0);
                 if index == 0 {
                     let tasks = if row.tasks == 0 { "-".into() } else { row.tasks.to_string() };
-                    let impact = (Tone::Level(row.level()), &*row.impact());
+                    let impact = (Tone::Level(row.level()), &*row.impact(is_wide));
                     finish(&mut line, (Tone::Plain, &tasks), impact);
                 }
                 lines.push(std::mem::take(&mut line));

@@ -139,7 +139,7 @@ impl Verdict {
         };
         let breaks_route =
             risks.iter().any(|risk| risk.consequence() == Some(Consequence::BrokenRoute));
-        let harmed = services.iter().filter(|row| harm_of(row).is_some()).count();
+        let harmed = count_harmed(services);
         let describe = |naming| {
             if harmed > 0 {
                 summarize_harm(services, naming)
@@ -225,13 +225,25 @@ impl Naming {
     }
 }
 
-/// Returns the harm to a service as a predicate in the singular and the plural.
-#[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
-fn harm_of(row: &ServiceRow) -> Option<[&'static str; 2]> {
+/// What happens to a service, as a predicate in the singular and in the plural.
+type Harm = [&'static str; 2];
+
+fn harms_of(row: &ServiceRow) -> Vec<Harm> {
+    let mut harms = Vec::new();
     if row.endangers_data {
-        return Some(["may lose data"; 2]);
+        harms.push(["may lose data"; 2]);
     }
-    Some(match row.uptime {
+    harms.extend(harm_to_uptime(row.uptime));
+    harms
+}
+
+fn count_harmed(services: &[ServiceRow]) -> usize {
+    services.iter().filter(|row| !harms_of(row).is_empty()).count()
+}
+
+#[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
+fn harm_to_uptime(uptime: Uptime) -> Option<Harm> {
+    Some(match uptime {
         Uptime::Down => ["goes down", "go down"],
         Uptime::MayStayDown => ["may stay down"; 2],
         Uptime::DownDuringTransfer | Uptime::DownUntilHealthy(_) => {
@@ -247,14 +259,14 @@ fn harm_of(row: &ServiceRow) -> Option<[&'static str; 2]> {
 /// Returns a clause for each kind of harm in the order of `services`, with its number of services.
 fn harm_clauses(services: &[ServiceRow], naming: Naming) -> Vec<(String, usize)> {
     let mut harms = Vec::new();
-    for harm in services.iter().filter_map(harm_of) {
+    for harm in services.iter().flat_map(harms_of) {
         if !harms.contains(&harm) {
             harms.push(harm);
         }
     }
 
-    let clause = |harm @ [singular, plural]: [&str; 2]| {
-        let harmed = services.iter().filter(|row| harm_of(row) == Some(harm));
+    let clause = |harm @ [singular, plural]: Harm| {
+        let harmed = services.iter().filter(|row| harms_of(row).contains(&harm));
         let names = Vec::from_iter(harmed.map(|row| row.name.as_str()));
         let count = names.len();
         let predicate = if count == 1 { singular } else { plural };
@@ -271,12 +283,11 @@ fn summarize_harm(services: &[ServiceRow], naming: Naming) -> String {
 
 /// Returns a sentence such as `1 may lose data, 5 more at risk.`
 fn summarize_worst_harm(services: &[ServiceRow]) -> String {
-    match &harm_clauses(services, Naming::Count)[..] {
-        [(worst, _), others @ ..] if !others.is_empty() => {
-            let others: usize = others.iter().map(|(_, count)| count).sum();
-            format!("{worst}, {others} more at risk.")
-        }
-        _ => summarize_harm(services, Naming::Count),
+    let clauses = harm_clauses(services, Naming::Count);
+    let Some((worst, count)) = clauses.first() else { return String::new() };
+    match count_harmed(services) - count {
+        0 => format!("{worst}."),
+        others => format!("{worst}, {others} more at risk."),
     }
 }
 
